@@ -5,6 +5,7 @@ import type { RaftNode } from '../src/node/raft-node.ts';
 import type { NodeMessage } from '../src/peers/codec.ts';
 import type { Dial } from '../src/peers/peers.ts';
 import { UNLIMITED_MEMORY } from '../src/ports/memory.ts';
+import type { Platform } from '../src/ports/platform.ts';
 import type { Client, Responder } from '../src/ports/requests.ts';
 import type { Storage } from '../src/ports/storage.ts';
 import type { Timing } from '../src/raft/core.ts';
@@ -198,6 +199,8 @@ export class SimNode implements LinkEnd {
         dial,
         codec: simCodec,
         queryStatus: this.#options.queryStatus(this),
+        // These nodes have neither sockets nor passwords.
+        platform: { clock: loop.clock } as Platform,
         clock: loop.clock,
         random: () => random.next(),
         newTokenKey: () => `key-${id}-${this.incarnation}`,

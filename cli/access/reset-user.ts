@@ -1,5 +1,6 @@
 import { statSync } from 'node:fs';
 import { join } from 'node:path';
+import { currentPlatform } from '../../client/platform.ts';
 import { DataDirectory } from '../../src/disk/data-directory.ts';
 import { FILE_MODE, REAL_FILE_SYSTEM } from '../../src/disk/file-system.ts';
 import { hashPassword } from '../../src/net/logins.ts';
@@ -34,7 +35,12 @@ not affected.
         throw new UsageError(`reset-user: ${data} is not the data directory of a node`);
       const password = await readNewPassword(user);
       if (password === '') throw new UsageError('reset-user: the password is empty: nothing was changed');
-      const request = { op: 'set-user', user, hash: await hashPassword(password), all: true };
+      const request = {
+        op: 'set-user',
+        user,
+        hash: await hashPassword(currentPlatform(), password),
+        all: true,
+      };
       const atomicFile = new AtomicFile(resetFilePath(data), FILE_MODE);
       atomicFile.write(Buffer.from(JSON.stringify(request)));
       // The node may run as another system user than this command, and must be able to read the file.

@@ -1,4 +1,5 @@
 import { type Client, type ClientOptions, connect, RaftlineError } from '../../client/client.ts';
+import { currentPlatform } from '../../client/platform.ts';
 import { DataDirectory } from '../../src/disk/data-directory.ts';
 import { REAL_FILE_SYSTEM } from '../../src/disk/file-system.ts';
 import { queryNode } from '../../src/peers/query-node.ts';
@@ -100,7 +101,11 @@ async function bootstrapCluster(
   const instances = Object.fromEntries(founders.map(({ id, instance }) => [id, instance]));
   await retryTransientErrors(async () => {
     const request = { op: 'init', nodes, instances, forward: false };
-    const outcome = await queryNode(self, request, INIT_TIMEOUT_MS, { signal, security });
+    const outcome = await queryNode(self, request, INIT_TIMEOUT_MS, {
+      platform: currentPlatform(),
+      signal,
+      security,
+    });
     if (!outcome.ok) throw new RaftlineError(outcome.error);
   }, signal);
 }

@@ -2,6 +2,7 @@ import { parseTargets } from '../../client/addresses.ts';
 import { type Client, connect, type Fields } from '../../client/client.ts';
 import { type ClusterId, isSameCluster } from '../../client/cluster-identity.ts';
 import { describeClusters, sightingOf } from '../../client/cluster-survey.ts';
+import { currentPlatform } from '../../client/platform.ts';
 import type { MemberStatus, MembersReply, StatusReply } from '../../client/results.ts';
 import type { Security } from '../../src/net/security.ts';
 import { removedNodeMessage } from '../../src/peers/handshake.ts';
@@ -119,7 +120,7 @@ function createNodeSender(options: JoinOptions): SendRequest {
     let lastError: unknown;
     const login = user && { user: user.user, password: user.password() };
     const request = { op, ...fields, timeout };
-    const connectionOptions = { security, proxy, login, signal };
+    const connectionOptions = { platform: currentPlatform(), security, proxy, login, signal };
     for (const address of targets.addresses.map(formatAddress)) {
       try {
         const outcome = await queryNode({ address }, request, timeout + REPLY_GRACE_MS, connectionOptions);
@@ -158,7 +159,7 @@ async function statusAt(address: string, options: JoinOptions): Promise<Success 
   const user = hasNodeCredentials(options) ? undefined : parseTargets(options.seeds).login;
   const login = user && { user: user.user, password: user.password() };
   const proxy = address === self.address ? undefined : options.proxy;
-  const connectionOptions = { security, proxy, login, signal };
+  const connectionOptions = { platform: currentPlatform(), security, proxy, login, signal };
   const status = await queryNode({ address }, { op: 'status' }, STATUS_TIMEOUT_MS, connectionOptions).catch(
     outcomeOfError,
   );

@@ -2,6 +2,7 @@ import { randomUUID } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join as joinPath } from 'node:path';
+import { currentPlatform } from '../../client/platform.ts';
 import { DEFAULT_SEGMENT_BYTES } from '../../src/disk/segmented-log.ts';
 import {
   BOOTSTRAP_DELAY_MS,
@@ -10,6 +11,7 @@ import {
   type TransportName,
 } from '../../src/node/options.ts';
 import { queryNode } from '../../src/peers/query-node.ts';
+import { systemPlatform } from '../../src/ports/platform.ts';
 import { DEFAULT_TIMING, type Timing } from '../../src/raft/core.ts';
 import {
   type CompactionLimits,
@@ -309,6 +311,7 @@ export function readOptions(invocation: Invocation, stage: Stage): NodeOptions {
   }
   const security = readSecurity(invocation, { id, listen, hasPeers: stage.hasPeers });
   return {
+    platform: systemPlatform,
     id,
     listen,
     security,
@@ -382,7 +385,7 @@ const INIT_TIMEOUT_MS = 5_000;
 /** Runs after listening, because the address is not known earlier if the system chooses the port. */
 async function bootstrapSingleNode(self: NodeAddress, security: NodeOptions['security']): Promise<void> {
   const request = { op: 'init', nodes: { [self.id]: self.address } };
-  const outcome = await queryNode(self, request, INIT_TIMEOUT_MS, { security });
+  const outcome = await queryNode(self, request, INIT_TIMEOUT_MS, { platform: currentPlatform(), security });
   if (!outcome.ok) throw new RaftlineError(outcome.error);
 }
 

@@ -1,6 +1,5 @@
 import { unlinkSync } from 'node:fs';
 import { type FileSystem, makeDirectory, REAL_FILE_SYSTEM } from '../../src/disk/file-system.ts';
-import { newInstanceId } from '../../src/disk/instance-id.ts';
 import { openLocked } from '../../src/disk/journal-open.ts';
 import type { NodeOptions, RunningNode } from '../../src/node/options.ts';
 import { UNLIMITED_MEMORY } from '../../src/ports/memory.ts';
@@ -9,7 +8,7 @@ import type { SimDisk } from '../sim-disk.ts';
 import type { SimHost } from './host.ts';
 import type { HostOptions, Simulation } from './simulation.ts';
 
-export interface HostedNodeOptions extends NodeOptions, HostOptions {
+export interface HostedNodeOptions extends Omit<NodeOptions, 'platform'>, HostOptions {
   /** Without a simulated disk, the data directory is a real one, which commands and tests can read and change. */
   readonly disk?: SimDisk;
 }
@@ -46,12 +45,7 @@ export async function startHostedNode(
   const node = await start({
     memory: UNLIMITED_MEMORY,
     openJournal: async (path, identity, journalOptions) =>
-      openLocked(path, identity, {
-        ...journalOptions,
-        files,
-        newInstance: () => newInstanceId(host.clock.date()),
-        fatal: onThrow,
-      }),
+      openLocked(path, identity, { ...journalOptions, files, fatal: onThrow }),
     ...options,
     platform: host,
   }).catch(error => {

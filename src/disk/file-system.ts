@@ -1,5 +1,6 @@
 import * as fs from 'node:fs';
 import { dirname, join } from 'node:path';
+import { systemClock } from '../ports/system-clock.ts';
 import { errorCodeOf, isNoSpace, isOutOfDescriptors } from './disk-errors.ts';
 
 export type DoneCallback = (error: Error | null) => void;
@@ -160,7 +161,7 @@ function closeNextUnlinked(): void {
     unlinkedFds.shift();
     closeNextUnlinked();
   };
-  fs.close(fd, () => setTimeout(next, UNLINKED_CLOSE_INTERVAL_MS).unref());
+  fs.close(fd, () => systemClock.after(UNLINKED_CLOSE_INTERVAL_MS, next));
 }
 
 /**

@@ -4,7 +4,7 @@ const TIME_DIGITS = 12;
 const RANDOM_BYTES = 8;
 
 /** The id of a new data directory: its creation time and a random number, in hex. */
-export function newInstanceId(now: number = Date.now()): string {
+export function newInstanceId(now: number): string {
   return now.toString(16).padStart(TIME_DIGITS, '0') + randomBytes(RANDOM_BYTES).toString('hex');
 }
 

@@ -2,7 +2,6 @@ import { accessSync, constants, existsSync } from 'node:fs';
 import type { Clock } from '../ports/clock.ts';
 import { emitEvent } from '../ports/events.ts';
 import type { RecoveredState } from '../ports/storage.ts';
-import { systemClock } from '../ports/system-clock.ts';
 import type { Position } from '../raft/log.ts';
 import type { LevelHold } from '../state/command-levels.ts';
 import { Store } from '../state/store.ts';
@@ -36,7 +35,7 @@ export interface JournalOptions {
   /** How many bytes of log entries are kept decoded on the heap at startup; all by default. */
   readonly maxDecodedBytes?: number;
   readonly files?: FileSystem;
-  readonly clock?: Clock;
+  readonly clock: Clock;
   /** Called with a failure after which the node must stop. By default it logs the error and exits. */
   readonly fatal?: (error: Error) => void;
   /** Called with a message about corruption that was repaired. By default it prints the message. */
@@ -83,7 +82,7 @@ interface NodeIdentity {
 export async function openJournal(
   path: string,
   identity: NodeIdentity,
-  options: JournalOptions = {},
+  options: JournalOptions,
 ): Promise<OpenedJournal> {
   makeDirectory(options.files ?? REAL_FILE_SYSTEM, path);
   let lock: DirectoryLock | undefined;
@@ -150,7 +149,8 @@ class JournalOpener {
   open(node: string, cluster: string | null, release: () => void): OpenedJournal {
     const directory = this.#directory;
     const storedIdentity = directory.readIdentity();
-    const instance = storedIdentity?.instance ?? (this.#options.newInstance ?? newInstanceId)();
+    const instance =
+      storedIdentity?.instance ?? this.#options.newInstance?.() ?? newInstanceId(this.#options.clock.date());
     if (storedIdentity === undefined) {
       this.#assertNoOrphanedData();
       directory.create(segmentPath(directory.log, 1));
@@ -252,7 +252,7 @@ class JournalOpener {
       last: replay.last,
       segmentBytes: this.#options.segmentBytes ?? DEFAULT_SEGMENT_BYTES,
     });
-    const clock = this.#options.clock ?? systemClock;
+    const { clock } = this.#options;
     const fatal = (error: Error) => (this.#options.fatal ?? exitWithError)(this.#toFatalError(error));
     const { snapshot, previous } = startupState;
     return new Journal({

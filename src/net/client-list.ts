@@ -1,3 +1,4 @@
+import type { Clock } from '../ports/clock.ts';
 import type { Client, Identity } from '../ports/requests.ts';
 import type { Access } from '../state/access.ts';
 import { formatAddress } from '../wire/address.ts';
@@ -16,13 +17,15 @@ export class ClientRecord {
   static #lastNumber = 0;
   /** Later connections have higher numbers. */
   readonly number: number;
-  readonly connectedAt = Date.now();
+  readonly connectedAt: number;
   #previousCount = 0;
   #currentCount = 0;
   #previousStartedAt: number;
   #currentStartedAt: number;
 
-  constructor(now: number) {
+  constructor(clock: Clock) {
+    const now = clock.now();
+    this.connectedAt = clock.date();
     ClientRecord.#lastNumber += 1;
     this.number = ClientRecord.#lastNumber;
     this.#previousStartedAt = now;

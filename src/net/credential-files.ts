@@ -15,8 +15,9 @@ export class CredentialFiles {
   readonly #node: string;
   readonly #paths: readonly string[];
   readonly #load: (files: readonly NamedFile[]) => void;
-  #timer: NodeJS.Timeout | undefined;
-  #isClosed = false;
+  readonly #isReloadable: boolean;
+  #isPolling = false;
+  #polledAt = 0;
   #loadedContents: string;
   #lastPolledContents: string;
   #notice: string | undefined;
@@ -38,8 +39,7 @@ export class CredentialFiles {
     }
     this.#lastPolledContents = this.#loadedContents;
     // A pipe, as in `--secret-file <(command)`, can be read only once.
-    if (paths.every(path => statSync(path, { throwIfNoEntry: false })?.isFile() !== false))
-      this.#schedulePoll();
+    this.#isReloadable = paths.every(path => statSync(path, { throwIfNoEntry: false })?.isFile() !== false);
   }
 
   /** Why the latest reload failed, for `status`. */
@@ -47,16 +47,14 @@ export class CredentialFiles {
     return this.#notice;
   }
 
-  close(): void {
-    this.#isClosed = true;
-    clearTimeout(this.#timer);
-  }
-
-  /** Polls never overlap, so that a slow file system cannot exhaust the thread pool. */
-  #schedulePoll(): void {
-    if (this.#isClosed) return;
-    const pollAndRepeat = () => void this.#poll().then(() => this.#schedulePoll());
-    this.#timer = setTimeout(pollAndRepeat, POLL_INTERVAL_MS).unref();
+  /** Called periodically. Polls never overlap, so that a slow file system cannot exhaust the thread pool. */
+  sweep(now: number): void {
+    if (!this.#isReloadable || this.#isPolling || now - this.#polledAt < POLL_INTERVAL_MS) return;
+    this.#polledAt = now;
+    this.#isPolling = true;
+    void this.#poll().then(() => {
+      this.#isPolling = false;
+    });
   }
 
   async #poll(): Promise<void> {

@@ -1,7 +1,7 @@
 import type { Server, Socket } from 'node:net';
 import type { Clock, Timer } from '../ports/clock.ts';
 import { logger } from '../ports/events.ts';
-import { type Platform, systemPlatform } from '../ports/platform.ts';
+import type { Platform } from '../ports/platform.ts';
 import type { MetricsRecorder, Responder, Service } from '../ports/requests.ts';
 import type { Address } from '../wire/address.ts';
 import type { Request } from '../wire/ops.ts';
@@ -46,8 +46,7 @@ export interface ProtocolListener {
 }
 
 export interface ServerOptions {
-  /** The real clock and network by default. */
-  readonly platform?: Platform;
+  readonly platform: Platform;
   /** By default, connections are plaintext and peers are not authenticated. */
   readonly security?: Security;
   /** How long a connection may stall in the middle of a line before it is closed. */
@@ -110,8 +109,8 @@ export abstract class Frontend {
   #port: number | undefined;
   #ratePeriodStartedAt = 0;
 
-  constructor(service: Service, options: ServerOptions = {}) {
-    this.platform = options.platform ?? systemPlatform;
+  constructor(service: Service, options: ServerOptions) {
+    this.platform = options.platform;
     this.clock = this.platform.clock;
     this.service = service;
     this.security = options.security ?? NO_SECURITY;
@@ -119,7 +118,7 @@ export abstract class Frontend {
     this.received = new MemoryBudget(maxReceivedBytes);
     this.#anonymousClients = new AnonymousClients(this, Math.min(MAX_ANONYMOUS_BYTES, maxReceivedBytes / 2));
     this.backlog = new ReplyBacklog(options.maxUnsentChars ?? boundedByHeap(DEFAULT_MAX_UNSENT_CHARS));
-    this.replies = new ReplyBudget(this.backlog);
+    this.replies = new ReplyBudget(this.backlog, this.clock);
     this.#partialLineTimeoutMs = options.partialLineTimeoutMs ?? 30_000;
     // A client such as `nc` may half-close the connection before it has received its reply.
     const socketOptions = {
@@ -135,9 +134,9 @@ export abstract class Frontend {
 
   protected abstract createLineConnection(socket: Socket, account: Account): LineConnection;
 
-  /** In seconds. */
+  /** In seconds. The monotonic clock starts with the process. */
   get uptime(): number {
-    return Math.floor(process.uptime());
+    return Math.floor(this.now() / 1_000);
   }
 
   /** The number of connected clients, excluding peers. */
@@ -328,6 +327,7 @@ export abstract class Frontend {
     this.backlog.sweep();
     this.replies.sweep();
     this.#anonymousClients.sweep();
+    this.security.sweep(now);
     for (const listener of this.listeners) listener.sweep(now);
   }
 
@@ -352,6 +352,5 @@ export abstract class Frontend {
     await closed;
     for (const listener of this.listeners) listener.close();
     this.#sweepTimer?.stop();
-    this.security.close();
   }
 }

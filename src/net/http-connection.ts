@@ -81,7 +81,7 @@ export class HttpConnection implements Recipient, ConnectedClient, MemoryHolder 
     this.clock = server.clock;
     this.protocol = protocol;
     this.#isMultiplexed = protocol === 'grpc';
-    this.record = new ClientRecord(server.clock.now());
+    this.record = new ClientRecord(server.clock);
     this.identity = server.security.identityOf(socket);
     this.caller = this.identity;
     this.#server = server;

@@ -1,5 +1,7 @@
-import { createHmac, randomBytes, scrypt, timingSafeEqual } from 'node:crypto';
+import { createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
+import { sleep, type Timer } from '../ports/clock.ts';
 import { emitEvent } from '../ports/events.ts';
+import type { Platform } from '../ports/platform.ts';
 import type { Access } from '../state/access.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { boundedByHeap } from './heap.ts';
@@ -56,6 +58,7 @@ const BUSY = failure('BUSY', 'too many pending password checks; try again later'
  */
 export class PasswordVerifier {
   readonly #access: () => Access | undefined;
+  readonly #platform: Platform;
   readonly #fingerprintKey = randomBytes(32);
   /** Used for users who do not exist or have no password, so that their check takes the same time. */
   readonly #dummyHash = `$scrypt$${SCRYPT_COST}$${randomBytes(SALT_BYTES).toString('base64')}$`;
@@ -71,11 +74,12 @@ export class PasswordVerifier {
   readonly #checks = new Map<string, Promise<Verdict> | false>();
   readonly #failedLogins = new Map<string, FailedLogins>();
   #isChecking = false;
-  #timer: NodeJS.Timeout | undefined;
+  #timer: Timer | undefined;
   #hashQueue: Promise<unknown> = Promise.resolve();
 
-  constructor(access: () => Access | undefined) {
+  constructor(access: () => Access | undefined, platform: Platform) {
     this.#access = access;
+    this.#platform = platform;
   }
 
   /**
@@ -90,7 +94,7 @@ export class PasswordVerifier {
     if (user !== undefined) {
       const isHit = isTrusted
         ? isCached()
-        : this.#cache.lookUp(user.login, fingerprint, address, performance.now());
+        : this.#cache.lookUp(user.login, fingerprint, address, this.#platform.clock.now());
       if (isHit) return user.login;
     }
     const attempt = { source: `${address} ${name}`, password, hash: user?.hash || this.#dummyHash, isCached };
@@ -104,14 +108,14 @@ export class PasswordVerifier {
   #check(attempt: Omit<LoginAttempt, 'done'>, address: string, fingerprint: string): Promise<Verdict> {
     const id = `${attempt.source} ${attempt.hash} ${fingerprint}`;
     const existing = this.#checks.get(id);
-    if (existing === false) return delayIfRejected(false);
+    if (existing === false) return this.#delayIfRejected(false);
     const attempts = this.#attemptsByAddress.get(address) ?? [];
     // A full queue also rejects a password that is already being checked. Otherwise, not getting BUSY would confirm a
     // guess.
-    if (attempts.length >= MAX_WAITING_PER_ADDRESS) return delayIfRejected(undefined);
+    if (attempts.length >= MAX_WAITING_PER_ADDRESS) return this.#delayIfRejected(undefined);
     if (this.#waitingCount >= MAX_WAITING_ATTEMPTS && !this.#evictFromLongestQueue(attempts.length))
-      return delayIfRejected(undefined);
-    if (existing !== undefined) return delayIfRejected(this.#joinPendingCheck(existing));
+      return this.#delayIfRejected(undefined);
+    if (existing !== undefined) return this.#delayIfRejected(this.#joinPendingCheck(existing));
     const check = new Promise<Verdict>(done => {
       attempts.push({ ...attempt, done });
     });
@@ -126,6 +130,12 @@ export class PasswordVerifier {
     });
     void this.#checkNext();
     return check;
+  }
+
+  async #delayIfRejected(verdict: Verdict | Promise<Verdict>): Promise<Verdict> {
+    const isCorrect = await verdict;
+    if (isCorrect !== true) await sleep(this.#platform.clock, REJECTION_DELAY_MS);
+    return isCorrect;
   }
 
   /** Waits for the result of an identical pending check; undefined if too many attempts are already waiting. */
@@ -152,18 +162,19 @@ export class PasswordVerifier {
     if (longestQueue.length <= ownQueueLength + 1) return false;
     const last = longestQueue.pop();
     this.#waitingCount -= 1;
-    setTimeout(() => last?.done(undefined), REJECTION_DELAY_MS).unref();
+    void this.#delayIfRejected(undefined).then(last?.done);
     return true;
   }
 
   async #checkNext(): Promise<void> {
     if (this.#isChecking) return;
-    clearTimeout(this.#timer);
+    this.#timer?.stop();
     const next = this.#takeNextAttempt();
     if (next === undefined) return;
     this.#isChecking = true;
     const { password, hash, source, isCached, done } = next;
-    const isCorrect = await (isCached() || verifyPassword(password, hash).catch(() => undefined));
+    const isCorrect = await (isCached() ||
+      verifyPassword(this.#platform, password, hash).catch(() => undefined));
     this.#isChecking = false;
     // Success does not reset the backoff: it may come from another client at the attacker's address.
     if (isCorrect === false) this.#recordFailure(source);
@@ -173,7 +184,7 @@ export class PasswordVerifier {
 
   /** Dequeues the next attempt that is not backing off. If all are, sets a timer for the earliest. */
   #takeNextAttempt(): LoginAttempt | undefined {
-    const now = performance.now();
+    const now = this.#platform.clock.now();
     let earliest = Number.POSITIVE_INFINITY;
     for (const [address, attempts] of this.#attemptsByAddress) {
       for (const [index, { source }] of attempts.entries()) {
@@ -188,7 +199,7 @@ export class PasswordVerifier {
       }
     }
     if (earliest < Number.POSITIVE_INFINITY)
-      this.#timer = setTimeout(() => void this.#checkNext(), earliest - now).unref();
+      this.#timer = this.#platform.clock.after(earliest - now, () => void this.#checkNext());
     return undefined;
   }
 
@@ -199,7 +210,7 @@ export class PasswordVerifier {
   }
 
   #recordFailure(source: string): void {
-    const now = performance.now();
+    const now = this.#platform.clock.now();
     const previous = this.#failedLogins.get(source);
     // Delete before setting, to keep the map in LRU order.
     this.#failedLogins.delete(source);
@@ -219,7 +230,7 @@ export class PasswordVerifier {
 
   /** Rejects the queued attempts with BUSY. Otherwise a node that has stopped would keep hashing their passwords. */
   dropQueuedAttempts(): void {
-    clearTimeout(this.#timer);
+    this.#timer?.stop();
     for (const attempts of this.#attemptsByAddress.values()) for (const { done } of attempts) done(undefined);
     this.#attemptsByAddress.clear();
     this.#waitingCount = 0;
@@ -227,16 +238,16 @@ export class PasswordVerifier {
 
   /** Hashes a new password. Such hashes run one at a time, in a queue separate from that of the password checks. */
   hash(password: string): Promise<string> {
-    const hash = this.#hashQueue.then(() => hashPassword(password));
+    const hash = this.#hashQueue.then(() => hashPassword(this.#platform, password));
     this.#hashQueue = hash.catch(() => {});
     return hash;
   }
 }
 
 /** Returns a salted scrypt hash in the PHC string format. */
-export async function hashPassword(password: string): Promise<string> {
+export async function hashPassword(platform: Platform, password: string): Promise<string> {
   const salt = randomBytes(SALT_BYTES).toString('base64').replaceAll('=', '');
-  const derived = await deriveKey(password, SCRYPT_COST, salt);
+  const derived = await deriveKey(platform, password, SCRYPT_COST, salt);
   return `$scrypt$${SCRYPT_COST}$${salt}$${derived.toString('base64').replaceAll('=', '')}`;
 }
 
@@ -248,27 +259,16 @@ function networkOf(address: string): string {
   return [...start, ...Array<string>(Math.max(0, missing)).fill('0'), ...(end ?? [])].slice(0, 4).join(':');
 }
 
-async function delayIfRejected<T>(result: T | Promise<T>): Promise<T> {
-  const isCorrect = await result;
-  if (isCorrect !== true) await new Promise(resolve => setTimeout(resolve, REJECTION_DELAY_MS).unref());
-  return isCorrect;
-}
-
-async function verifyPassword(password: string, hash: string): Promise<boolean> {
+async function verifyPassword(platform: Platform, password: string, hash: string): Promise<boolean> {
   const [, , cost = '', salt = '', encodedHash = ''] = hash.split('$');
   const expected = Buffer.from(encodedHash, 'base64');
-  const actual = await deriveKey(password, cost, salt);
+  const actual = await deriveKey(platform, password, cost, salt);
   return expected.length === actual.length && timingSafeEqual(expected, actual);
 }
 
 /** `cost` and `salt` as in the PHC string format. */
-function deriveKey(password: string, cost: string, salt: string): Promise<Buffer> {
+function deriveKey(platform: Platform, password: string, cost: string, salt: string): Promise<Buffer> {
   const [ln = 0, r = 0, p = 0] = cost.split(',').map(part => Number(part.split('=')[1]));
   const options = { N: 2 ** ln, r, p, maxmem: 2 ** ln * r * 256 };
-  return new Promise((resolve, reject) => {
-    scrypt(password, Buffer.from(salt, 'base64'), HASH_BYTES, options, (error, hash) => {
-      if (error === null) resolve(hash);
-      else reject(error);
-    });
-  });
+  return platform.scrypt(password, Buffer.from(salt, 'base64'), HASH_BYTES, options);
 }

@@ -3,7 +3,9 @@
  * releases it once the reply is sent. It waits while its connection or the node has too much reserved, so replies are
  * built only as fast as clients read them. Estimates can be wrong, so `ReplyBacklog` enforces the hard limit.
  */
+
 import type { Socket } from 'node:net';
+import type { Clock } from '../ports/clock.ts';
 import type { Recipient, ReplyBacklog } from './output.ts';
 
 /** Replies below this size need no reservation, since the limits on pending requests bound their total. */
@@ -23,6 +25,7 @@ export class ReplyBudget {
   readonly maxConnectionBytes: number;
   readonly #maxBytes: number;
   readonly #backlog: ReplyBacklog;
+  readonly #clock: Clock;
   readonly #queuesWithReservations = new Set<ReplyQueue>();
   /** The connections whose next request waits only for this budget. */
   readonly #waiting: ReplyQueue[] = [];
@@ -33,7 +36,8 @@ export class ReplyBudget {
   #isScheduled = false;
 
   /** Uses half of the backlog limit, leaving the rest for notifications, small replies and underestimates. */
-  constructor(backlog: ReplyBacklog) {
+  constructor(backlog: ReplyBacklog, clock: Clock) {
+    this.#clock = clock;
     this.#backlog = backlog;
     this.#maxBytes = backlog.maxBytes / 2;
     this.maxConnectionBytes = Math.min(MAX_RESERVED_BYTES_PER_CONNECTION, this.#maxBytes / 8);
@@ -76,7 +80,7 @@ export class ReplyBudget {
   #schedule(): void {
     if (this.#isScheduled || this.#waiting.length === 0) return;
     this.#isScheduled = true;
-    setImmediate(this.#startWaiting);
+    this.#clock.soon(this.#startWaiting);
   }
 
   /**

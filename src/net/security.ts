@@ -60,9 +60,10 @@ export class Security {
     return { address, isRemote, ...(this.tls.clientAuth ? { user } : { ignoredUser: user }) };
   }
 
-  close(): void {
-    this.tls?.close();
-    this.secret?.close();
+  /** Called periodically, to reload the files that have changed. */
+  sweep(now: number): void {
+    this.tls?.sweep(now);
+    this.secret?.sweep(now);
   }
 }
 
@@ -94,8 +95,8 @@ class ClusterSecret {
     return this.#files.notice;
   }
 
-  close(): void {
-    this.#files.close();
+  sweep(now: number): void {
+    this.#files.sweep(now);
   }
 
   sign(content: object): SignedStatement {

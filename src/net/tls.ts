@@ -16,6 +16,7 @@ import {
   secureContext,
   toPem,
   trustChain,
+  validationTime,
 } from '../wire/pem.ts';
 import { CredentialFiles } from './credential-files.ts';
 
@@ -181,7 +182,7 @@ export class Tls {
         index === 0 ? 'renew it with raftline certs' : 'replace it as docs/guides/security.md describes';
       const reason = describeInvalidPeriod(x509);
       if (reason !== undefined) return `${label} ${reason}: ${hint}`;
-      if (certificateExpiry(x509) - Date.now() < EXPIRY_WARNING_DAYS * DAY_MS)
+      if (certificateExpiry(x509) - validationTime() < EXPIRY_WARNING_DAYS * DAY_MS)
         return `${label} expires on ${formatDay(certificateExpiry(x509))}: ${hint}`;
     }
     return undefined;
@@ -230,8 +231,8 @@ export class Tls {
     return connect({ socket, servername: nodeDnsName(id ?? 'any'), ...this.connectOptions(id) }, onSecure);
   }
 
-  close(): void {
-    this.#files.close();
+  sweep(now: number): void {
+    this.#files.sweep(now);
   }
 }
 

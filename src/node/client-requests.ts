@@ -5,6 +5,7 @@ import type { Credentials } from '../net/legacy-token.ts';
 import { PasswordVerifier } from '../net/logins.ts';
 import { RateLimiter } from '../net/request-rates.ts';
 import type { Clock } from '../ports/clock.ts';
+import type { Platform } from '../ports/platform.ts';
 import type { Client, HealthMetrics, Identity, Responder, Service } from '../ports/requests.ts';
 import { noLeader, shuttingDown } from '../replica/leadership.ts';
 import type { Replica } from '../replica/replica.ts';
@@ -35,6 +36,16 @@ export interface ServedNode {
   readonly isShuttingDown: boolean;
   readonly status: NodeStatus;
   initialise(request: RequestOf<'init'>): Promise<Outcome>;
+}
+
+export interface ClientRequestsOptions {
+  /** For `init` and for passwords. Unlike `clock`, its clock is never slowed down. */
+  readonly platform: Platform;
+  readonly clock: Clock;
+  /** See `NodeOptions`. */
+  readonly tokenTtlMs?: number | undefined;
+  /** Returns the server for clients. It is a function because the server is created after the node. */
+  readonly server: () => LineServer;
 }
 
 const NO_ACCESS = new Access();
@@ -68,7 +79,7 @@ export class ClientRequests implements Service {
   readonly #earlyRequests: EarlyRequests;
   readonly #server: () => LineServer;
   readonly #clock: Clock;
-  readonly #passwordVerifier = new PasswordVerifier(() => this.#access);
+  readonly #passwordVerifier: PasswordVerifier;
   readonly #tokens: TokenLogins;
   readonly #rateLimiter = new RateLimiter();
   /** The key versions for which a delete was admitted above the rate limit. */
@@ -77,15 +88,14 @@ export class ClientRequests implements Service {
   constructor(
     node: ServedNode,
     earlyRequests: EarlyRequests,
-    server: () => LineServer,
-    clock: Clock,
-    tokenTtlMs?: number,
+    { server, platform, clock, tokenTtlMs }: ClientRequestsOptions,
   ) {
     this.stage = node.stage;
     this.#node = node;
     this.#earlyRequests = earlyRequests;
     this.#server = server;
     this.#clock = clock;
+    this.#passwordVerifier = new PasswordVerifier(() => this.#access, platform);
     this.#tokens = new TokenLogins(
       { store: () => node.replica?.store, catchUp: () => this.catchUp(), clock },
       tokenTtlMs,

@@ -1,4 +1,3 @@
-import type { LineServer } from '../api/lines/server.ts';
 import type { NodeStatus } from '../api/lines/status.ts';
 import { deriveClusterId, type Founding } from '../disk/data-directory.ts';
 import type { OpenedJournal } from '../disk/journal-open.ts';
@@ -28,7 +27,7 @@ import { NEW_CLUSTER_OFFSET } from '../wire/limits.ts';
 import { OPS, type RequestOf } from '../wire/ops.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
 import { Bootstrap } from './bootstrap.ts';
-import { ClientRequests, type ServedNode } from './client-requests.ts';
+import { ClientRequests, type ClientRequestsOptions, type ServedNode } from './client-requests.ts';
 import { EarlyRequests } from './early-requests.ts';
 import { EventDetector } from './events.ts';
 import {
@@ -52,10 +51,11 @@ import type { ListenAddresses, MemberState } from './options.ts';
 import { fencedNotice, type LocalCluster, SplitBrainGuard } from './split-brain-guard.ts';
 
 export interface RaftNodeOptions
-  extends Pick<
-    ReplicaOptions,
-    'id' | 'stage' | 'clock' | 'random' | 'newTokenKey' | 'timing' | 'limits' | 'history' | 'memory'
-  > {
+  extends ClientRequestsOptions,
+    Pick<
+      ReplicaOptions,
+      'id' | 'stage' | 'random' | 'newTokenKey' | 'timing' | 'limits' | 'history' | 'memory'
+    > {
   readonly journal: OpenedJournal;
   /** Opens the connections to other nodes. */
   readonly dial: Dial;
@@ -69,11 +69,7 @@ export interface RaftNodeOptions
   /** Whether to pin the cluster's feature level if an earlier version wrote the data directory. */
   readonly holdsLevel?: boolean | undefined;
   /** See `NodeOptions`. */
-  readonly tokenTtlMs?: number | undefined;
-  /** See `NodeOptions`. */
   readonly bootstrapDelayMs?: number | undefined;
-  /** Returns the server for clients. It is a function because the server is created after the node. */
-  readonly server: () => LineServer;
 }
 
 /** Defaults for the `MembershipView` of a node that has no cluster yet. */
@@ -132,13 +128,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     this.#metadata = new NodeMetadata(options.id, options.journal);
     this.#address = address;
     this.#earlyRequests = new EarlyRequests(options.clock, leaderTimeoutOf(options.timing ?? DEFAULT_TIMING));
-    this.requests = new ClientRequests(
-      this,
-      this.#earlyRequests,
-      options.server,
-      options.clock,
-      options.tokenTtlMs,
-    );
+    this.requests = new ClientRequests(this, this.#earlyRequests, options);
     this.#fencedBy = options.journal.fencedBy;
     this.#splitBrainGuard = new SplitBrainGuard({
       id: options.id,
@@ -479,7 +469,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
         'CHANGE_IN_PROGRESS',
         `${id} is already initialising a cluster; wait for that request to finish`,
       );
-    const { journal, stage, security, peerProxy: proxy } = this.#options;
+    const { journal, stage, platform, security, peerProxy: proxy } = this.#options;
     const ownInstance = { [id]: journal.instance };
     const directoryIds = this.#metadata.directoryIds;
     if (instances !== undefined && supportsMembershipChanges(stage))
@@ -499,7 +489,9 @@ export class RaftNode implements ServedNode, PeerAcceptor {
         const peerNodes = nodes.filter(node => node.id !== id);
         const newCluster = { id: cluster, nodes, force, instances: ownInstance };
         bootstrap(
-          forward === false ? instances : await initialisePeers(peerNodes, newCluster, { security, proxy }),
+          forward === false
+            ? instances
+            : await initialisePeers(peerNodes, newCluster, { platform, security, proxy }),
         );
       } finally {
         this.#isInitialising = false;

@@ -5,8 +5,7 @@ import { boundedByHeap, Heap } from '../net/heap.ts';
 import { NO_SECURITY } from '../net/security.ts';
 import { raftCodec } from '../peers/codec.ts';
 import { queryNode } from '../peers/query-node.ts';
-import { PacedClock } from '../ports/clock.ts';
-import { systemPlatform } from '../ports/platform.ts';
+import { type Clock, PacedClock, sleep } from '../ports/clock.ts';
 import { DEFAULT_TIMING, type Timing } from '../raft/core.ts';
 import type { Vote } from '../raft/log.ts';
 import { MAX_SNAPSHOT_INTERVAL_BYTES, NO_COMPACTION } from '../replica/compaction.ts';
@@ -33,9 +32,9 @@ const TRANSFER_WAIT_ELECTION_TIMEOUTS = 3;
 const FIRST_STAGE_WITH_ELECTIONS = OPS['transfer-leader'].stage;
 
 /** Asks a node for its status over a separate connection. */
-function createStatusQuery({ security, peerProxy: proxy }: NodeOptions): StatusQuery {
+function createStatusQuery({ platform, security, peerProxy: proxy }: NodeOptions): StatusQuery {
   return (node, timeout, done) => {
-    queryNode(node, { op: 'status' }, timeout, { security, proxy }).then(done, error =>
+    queryNode(node, { op: 'status' }, timeout, { platform, security, proxy }).then(done, error =>
       done(outcomeOfError(error)),
     );
   };
@@ -93,6 +92,7 @@ async function runNode(
   journal: OpenedJournal,
   options: NodeOptions,
 ): Promise<RunningNode> {
+  const { clock } = server;
   /** Closes the client connections first, and then the peer connections. */
   const disconnect = async () => {
     node.stopWaiting();
@@ -110,52 +110,55 @@ async function runNode(
     await disconnect();
     throw error;
   }
-  const cancelUserReset = resetUser(node, options.id, options.data ?? '');
+  const cancelUserReset = resetUser(node, clock, options.data ?? '');
   return {
     ...addresses,
     onMemberState: listener => node.onMemberState(listener),
     close: async () => {
       cancelUserReset();
-      await resign(node, options.timing);
-      await drainForwardedRequests(node);
+      await resign(node, clock, options.timing);
+      await drainForwardedRequests(node, clock);
       // The replica keeps running while requests drain, and fails those that it cannot finish in time.
-      const abortTimer = setTimeout(() => node.replica?.abortPendingRequests(), SHUTDOWN_TIMEOUT_MS);
+      const abortTimer = clock.after(SHUTDOWN_TIMEOUT_MS, () => node.replica?.abortPendingRequests());
       await disconnect();
-      clearTimeout(abortTimer);
+      abortTimer.stop();
       await journal.storage.close();
     },
   };
 }
 
 /** A leader transfers leadership before it stops, so that the other nodes need not wait for an election timeout. */
-async function resign(node: RaftNode, { tick, electionTicks }: Timing = DEFAULT_TIMING): Promise<void> {
+async function resign(
+  node: RaftNode,
+  clock: Clock,
+  { tick, electionTicks }: Timing = DEFAULT_TIMING,
+): Promise<void> {
   const replica = node.replica;
   if (replica?.resign() !== true) return;
   const { state } = replica.core;
   const deadline =
-    performance.now() +
-    Math.max(MIN_TRANSFER_WAIT_MS, TRANSFER_WAIT_ELECTION_TIMEOUTS * electionTicks * tick);
-  while (performance.now() < deadline) {
+    clock.now() + Math.max(MIN_TRANSFER_WAIT_MS, TRANSFER_WAIT_ELECTION_TIMEOUTS * electionTicks * tick);
+  while (clock.now() < deadline) {
     if (state.role !== 'leader' && state.leader !== null) return;
     // If the successor has not taken over within an election timeout, another node may be faster.
     if (state.role === 'leader' && state.transfer === undefined && !replica.resign()) return;
-    await new Promise(resolve => setTimeout(resolve, 10));
+    await sleep(clock, 10);
   }
 }
 
 /** Waits for the replies to forwarded requests, which would be lost if the connections were closed first. */
-async function drainForwardedRequests(node: RaftNode): Promise<void> {
-  const deadline = performance.now() + SHUTDOWN_TIMEOUT_MS;
-  for (let hasPendingReplies = true; hasPendingReplies && performance.now() < deadline; ) {
+async function drainForwardedRequests(node: RaftNode, clock: Clock): Promise<void> {
+  const deadline = clock.now() + SHUTDOWN_TIMEOUT_MS;
+  for (let hasPendingReplies = true; hasPendingReplies && clock.now() < deadline; ) {
     hasPendingReplies = node.replica?.hasPendingReplies === true;
     // One more wait after the last reply, which may not have been flushed yet.
-    await new Promise(resolve => setTimeout(resolve, 10));
+    await sleep(clock, 10);
   }
 }
 
 /** Starts a node of a stage that keeps a log, from its data directory. */
 export async function startRaftNode(options: NodeOptions, stage: RaftStage): Promise<RunningNode> {
-  const { id, nodes, data, platform = systemPlatform } = options;
+  const { id, nodes, data, platform } = options;
   if (data === undefined)
     rejectRequest('BAD_REQUEST', `stage ${stage.number} needs a data directory: pass --data DIR`);
   if (nodes !== undefined && !nodes.some(node => node.id === id)) {
@@ -186,6 +189,7 @@ export async function startRaftNode(options: NodeOptions, stage: RaftStage): Pro
       dial,
       codec: raftCodec,
       queryStatus: createStatusQuery(options),
+      platform,
       clock,
       random: platform.random,
       tokenTtlMs: options.tokenTtlMs,

@@ -10,10 +10,10 @@ type PortListener = ProtocolListener & { listen(address: Address): Promise<numbe
 
 /** gRPC is loaded only when it is used, since loading it is slow. */
 export async function createDialer(options: NodeOptions): Promise<Dial> {
-  const { transport, peerProxy, security = NO_SECURITY } = options;
-  if (transport !== 'grpc') return dialLines(peerProxy, security);
+  const { transport, platform, peerProxy: proxy, security = NO_SECURITY } = options;
+  if (transport !== 'grpc') return dialLines({ platform, security, proxy });
   const { dialGrpc } = await import('../api/grpc/outgoing-call.ts');
-  return dialGrpc(peerProxy, security);
+  return dialGrpc({ platform, security, proxy });
 }
 
 /**

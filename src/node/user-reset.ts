@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { REAL_FILE_SYSTEM, removeIfExists } from '../disk/file-system.ts';
+import type { Clock, Timer } from '../ports/clock.ts';
 import { emitEvent } from '../ports/events.ts';
 import { OWNER_LOGIN } from '../state/access.ts';
 import { nodeDnsName } from '../wire/address.ts';
@@ -22,7 +23,8 @@ export function resetFilePath(dataDirectory: string): string {
 }
 
 /** Submits the request in the reset file, retrying until the cluster accepts it. Returns a function that cancels. */
-export function resetUser(node: RaftNode, id: string, dataDirectory: string): () => void {
+export function resetUser(node: RaftNode, clock: Clock, dataDirectory: string): () => void {
+  const { id } = node;
   const path = resetFilePath(dataDirectory);
   const warn = (description: string) =>
     emitEvent({ event: 'user-reset', level: 'warn', message: `${id} ${description}`, node: id });
@@ -34,16 +36,16 @@ export function resetUser(node: RaftNode, id: string, dataDirectory: string): ()
     if (code !== 'ENOENT') warn(`cannot read the user to create: ${message}`);
     return () => {};
   }
-  let timer: NodeJS.Timeout;
+  let timer: Timer;
   const removeResetFile = (): void => {
-    if (!removeIfExists(REAL_FILE_SYSTEM, path)) timer = setTimeout(removeResetFile, RETRY_DELAY_MS).unref();
+    if (!removeIfExists(REAL_FILE_SYSTEM, path)) timer = clock.after(RETRY_DELAY_MS, removeResetFile);
   };
   const attempt = (): void => {
     // A request may get no reply while there is no leader. Creating the user is idempotent.
-    timer = setTimeout(attempt, ATTEMPT_TIMEOUT_MS + RETRY_DELAY_MS).unref();
+    timer = clock.after(ATTEMPT_TIMEOUT_MS + RETRY_DELAY_MS, attempt);
     const reply = (outcome: Outcome): void => {
-      clearTimeout(timer);
-      if (!outcome.ok && outcome.error.retry) timer = setTimeout(attempt, RETRY_DELAY_MS).unref();
+      timer.stop();
+      if (!outcome.ok && outcome.error.retry) timer = clock.after(RETRY_DELAY_MS, attempt);
       else {
         removeResetFile();
         if (outcome.ok) warn('has created the user from raftline reset-user, with all permissions');
@@ -56,7 +58,7 @@ export function resetUser(node: RaftNode, id: string, dataDirectory: string): ()
       const level = node.replica?.store.level ?? 0;
       const author = level < FEATURE_LEVEL.auditLog ? undefined : nodeDnsName(id);
       node.requests.execute(request, {
-        deadline: performance.now() + ATTEMPT_TIMEOUT_MS,
+        deadline: clock.now() + ATTEMPT_TIMEOUT_MS,
         login: OWNER_LOGIN,
         who: author,
         reply,
@@ -66,5 +68,5 @@ export function resetUser(node: RaftNode, id: string, dataDirectory: string): ()
     }
   };
   attempt();
-  return () => clearTimeout(timer);
+  return () => timer.stop();
 }

@@ -1,5 +1,5 @@
-import { lookup as systemLookup } from 'node:dns';
-import { connect, type LookupFunction, type Socket } from 'node:net';
+import type { LookupFunction, Socket } from 'node:net';
+import type { Network } from '../ports/platform.ts';
 import { parseAddress } from '../wire/address.ts';
 
 /**
@@ -8,11 +8,11 @@ import { parseAddress } from '../wire/address.ts';
  * forever.
  */
 export class AddressRotation {
-  readonly #resolve: typeof systemLookup;
+  readonly #resolve: Network['lookup'];
   #index = 0;
   #count = 1;
 
-  constructor(resolve: typeof systemLookup = systemLookup) {
+  constructor(resolve: Network['lookup']) {
     this.#resolve = resolve;
   }
 
@@ -47,6 +47,7 @@ export interface PendingConnection {
 }
 
 interface Route {
+  readonly network: Network;
   readonly lookup: LookupFunction;
   /** An HTTP proxy, as `http://ID@host:port`. It looks up host names itself. */
   readonly proxy: URL | undefined;
@@ -54,12 +55,12 @@ interface Route {
 
 export function connectToNode(
   address: string,
-  { lookup, proxy }: Route,
+  { network, lookup, proxy }: Route,
   onOpen: (socket: Socket) => void,
   onError: (error: Error) => void,
 ): PendingConnection {
-  if (proxy !== undefined) return openTunnel(proxy, address, onOpen, onError);
-  const socket = connect({ ...parseAddress(address), lookup, noDelay: true, keepAlive: true });
+  if (proxy !== undefined) return openTunnel(network, proxy, address, onOpen, onError);
+  const socket = network.connect({ ...parseAddress(address), lookup, noDelay: true, keepAlive: true });
   socket.once('connect', () => onOpen(socket));
   socket.on('error', onError);
   return socket;
@@ -67,6 +68,7 @@ export function connectToNode(
 
 /** Opens a CONNECT tunnel through an HTTP proxy (RFC 9110 §9.3.6), authenticating as the user in the proxy URL. */
 function openTunnel(
+  network: Network,
   proxy: URL,
   target: string,
   onOpen: (socket: Socket) => void,
@@ -75,9 +77,10 @@ function openTunnel(
   const user = Buffer.from(`${decodeURIComponent(proxy.username)}:`).toString('base64');
   // Loaded only here, since a node without a proxy needs no HTTP client.
   const { request } = process.getBuiltinModule('node:http');
+  const address = { host: proxy.hostname.replace(/^\[(.*)\]$/, '$1'), port: Number(proxy.port || 80) };
   const connectRequest = request({
-    host: proxy.hostname.replace(/^\[(.*)\]$/, '$1'),
-    port: proxy.port,
+    ...address,
+    createConnection: () => network.connect({ ...address, noDelay: true }),
     method: 'CONNECT',
     path: target,
     headers: { 'proxy-authorization': `Basic ${user}` },

@@ -1,5 +1,7 @@
 /* The accepting side of a peer connection over the line protocol. It starts out as a client connection. */
+
 import type { Socket } from 'node:net';
+import type { Clock, Timer } from '../ports/clock.ts';
 import { LARGE_LIMITS } from '../wire/limits.ts';
 
 /** The largest write, plus room for the log record or message that wraps it. */
@@ -11,15 +13,15 @@ const RECEIPT_DELAY_MS = 250;
  * connection, so the peer would otherwise receive nothing on this one. TCP alone detects a loss too late: after a
  * partition, its retransmission backoff can last as long as the partition did.
  */
-export function sendReceipts(socket: Socket): void {
-  let receiptTimer: NodeJS.Timeout | undefined;
+export function sendReceipts(socket: Socket, clock: Clock): void {
+  let receiptTimer: Timer | undefined;
   socket.on('data', () => {
-    receiptTimer ??= setTimeout(() => {
+    receiptTimer ??= clock.after(RECEIPT_DELAY_MS, () => {
       receiptTimer = undefined;
       if (socket.writable) socket.write('\n');
-    }, RECEIPT_DELAY_MS).unref();
+    });
   });
-  socket.once('close', () => clearTimeout(receiptTimer));
+  socket.once('close', () => receiptTimer?.stop());
 }
 
 export function parseHandshake(line: string): Readonly<Record<string, unknown>> | undefined {

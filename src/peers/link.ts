@@ -1,6 +1,8 @@
 import { HandshakeInitiator, type Security } from '../net/security.ts';
 import type { Tls } from '../net/tls.ts';
+import type { Clock, Timer } from '../ports/clock.ts';
 import { emitEvent, logger } from '../ports/events.ts';
+import type { Platform } from '../ports/platform.ts';
 import type { Frame } from '../ports/transport.ts';
 import type { NodeAddress } from '../wire/address.ts';
 import { AddressRotation } from './dialling.ts';
@@ -23,6 +25,14 @@ export const MAX_BACKOFF_MS = 1_000;
 const MAX_CONNECTION_REFUSED_BACKOFF_MS = 150;
 
 const log = logger('link');
+
+/** What the links of a node share. */
+export interface LinkOptions {
+  readonly platform: Platform;
+  readonly security: Security;
+  /** An HTTP proxy, as `http://ID@host:port`. */
+  readonly proxy?: string | undefined;
+}
 
 /** A peer transport: lines or gRPC. */
 export interface Connector<Encoded> {
@@ -85,6 +95,7 @@ export class Link<Encoded> implements PeerLink {
   readonly #peer: NodeAddress;
   readonly #handshake: Handshake;
   readonly #events: LinkEvents;
+  readonly #clock: Clock;
   readonly #security: Security;
   readonly #connector: Connector<Encoded>;
   readonly #addresses: AddressRotation;
@@ -93,7 +104,7 @@ export class Link<Encoded> implements PeerLink {
   #outbox: Outbox<Encoded>;
   /** Identifies the current attempt, so that events of earlier ones can be ignored. */
   #attemptId = 0;
-  #connectTimer: NodeJS.Timeout | undefined;
+  #connectTimer: Timer | undefined;
   /** Whether this attempt uses plaintext, because the peer may not have enabled TLS yet. */
   #isPlaintext = false;
   #isUp = false;
@@ -106,18 +117,18 @@ export class Link<Encoded> implements PeerLink {
     peer: NodeAddress,
     handshake: Handshake,
     events: LinkEvents,
-    security: Security,
+    { platform, security }: LinkOptions,
     connector: Connector<Encoded>,
-    addresses = new AddressRotation(),
   ) {
     this.#peer = peer;
     this.#handshake = handshake;
     this.#events = events;
+    this.#clock = platform.clock;
     this.#security = security;
     this.#connector = connector;
-    this.#outbox = new Outbox(connector.encode);
-    this.#addresses = addresses;
-    this.#backoff = new Backoff(peer, () => this.#dial());
+    this.#outbox = new Outbox(connector.encode, this.#clock);
+    this.#addresses = new AddressRotation(platform.network.lookup);
+    this.#backoff = new Backoff(peer, platform, () => this.#dial());
     this.#dial();
   }
 
@@ -203,10 +214,10 @@ export class Link<Encoded> implements PeerLink {
   }
 
   #startConnectTimer(): void {
-    this.#connectTimer = setTimeout(() => {
+    this.#connectTimer = this.#clock.after(CONNECT_TIMEOUT_MS, () => {
       if (this.#connection?.isStuck) this.#startConnectTimer();
       else this.#onBroken('connection timed out');
-    }, CONNECT_TIMEOUT_MS).unref();
+    });
   }
 
   /** The peer failed to authenticate. */
@@ -217,7 +228,7 @@ export class Link<Encoded> implements PeerLink {
   }
 
   #onAccepted(write: WriteBatch<Encoded>): void {
-    clearTimeout(this.#connectTimer);
+    this.#connectTimer?.stop();
     log('up: %s at %s', this.#peer.id, this.#peer.address);
     this.#isUp = true;
     this.#backoff.onSuccess();
@@ -227,7 +238,7 @@ export class Link<Encoded> implements PeerLink {
 
   #destroyConnection(): void {
     this.#attemptId += 1;
-    clearTimeout(this.#connectTimer);
+    this.#connectTimer?.stop();
     this.#connection?.destroy();
     this.#connection = undefined;
   }
@@ -239,7 +250,7 @@ export class Link<Encoded> implements PeerLink {
     this.#isUp = false;
     this.isRejected = isRejected;
     this.#queuesWhileConnecting = false;
-    this.#outbox = new Outbox(this.#connector.encode);
+    this.#outbox = new Outbox(this.#connector.encode, this.#clock);
     this.#destroyConnection();
     if (wasUp) log('down: %s (%s)', this.#peer.id, reason);
     // While TLS is optional, attempts with and without TLS alternate until one succeeds.
@@ -256,28 +267,32 @@ export class Link<Encoded> implements PeerLink {
 /** Exponential backoff with jitter. */
 class Backoff {
   readonly #peer: NodeAddress;
+  readonly #platform: Platform;
   readonly #connect: () => void;
   #delayMs = INITIAL_BACKOFF_MS;
-  #attemptStartedAt = performance.now();
-  #retryTimer: NodeJS.Timeout | undefined;
+  #attemptStartedAt: number;
+  #retryTimer: Timer | undefined;
   #lastWarning = '';
 
-  constructor(peer: NodeAddress, connect: () => void) {
+  constructor(peer: NodeAddress, platform: Platform, connect: () => void) {
     this.#peer = peer;
+    this.#platform = platform;
     this.#connect = connect;
+    this.#attemptStartedAt = platform.clock.now();
   }
 
   retryLater(maxWaitMs: number): void {
-    const elapsedMs = performance.now() - this.#attemptStartedAt;
+    const { clock, random } = this.#platform;
+    const elapsedMs = clock.now() - this.#attemptStartedAt;
     const delayMs =
-      Math.max(INITIAL_BACKOFF_MS, Math.min(this.#delayMs, maxWaitMs) - elapsedMs) * (0.5 + Math.random());
-    this.#retryTimer = setTimeout(() => this.retryNow(), delayMs).unref();
+      Math.max(INITIAL_BACKOFF_MS, Math.min(this.#delayMs, maxWaitMs) - elapsedMs) * (0.5 + random());
+    this.#retryTimer = clock.after(delayMs, () => this.retryNow());
     this.#delayMs = Math.min(this.#delayMs * 2, MAX_BACKOFF_MS);
   }
 
   retryNow(): void {
-    clearTimeout(this.#retryTimer);
-    this.#attemptStartedAt = performance.now();
+    this.#retryTimer?.stop();
+    this.#attemptStartedAt = this.#platform.clock.now();
     this.#connect();
   }
 
@@ -298,6 +313,6 @@ class Backoff {
   }
 
   stop(): void {
-    clearTimeout(this.#retryTimer);
+    this.#retryTimer?.stop();
   }
 }

@@ -1,5 +1,5 @@
+import type { Clock, Timer } from '../ports/clock.ts';
 import { logger } from '../ports/events.ts';
-import { systemClock } from '../ports/system-clock.ts';
 import type { Frame } from '../ports/transport.ts';
 import { jsonBytesOf } from '../wire/json.ts';
 import { utf8Bytes } from '../wire/text.ts';
@@ -29,7 +29,7 @@ export type WriteBatch<Encoded> = (messages: Encoded[], done: () => void) => voi
  */
 export class Outbox<Encoded> {
   readonly #encode: (frame: Frame) => Encoded;
-  readonly #now: () => number;
+  readonly #clock: Clock;
   /** Undefined until the connection is ready. */
   #write: WriteBatch<Encoded> | undefined;
   #queue: Encoded[] = [];
@@ -39,14 +39,14 @@ export class Outbox<Encoded> {
   #waitingBytes = 0;
   #isFlushScheduled = false;
   #heldCommitUpdate: Frame | undefined;
-  #commitUpdateTimer: NodeJS.Timeout | undefined;
+  #commitUpdateTimer: Timer | undefined;
   #commitUpdateAt = Number.NEGATIVE_INFINITY;
   /** The latest entries closely followed a commit-index update, so the next ones probably will too. */
   #expectsMoreEntries = false;
 
-  constructor(encode: (frame: Frame) => Encoded, now = () => performance.now()) {
+  constructor(encode: (frame: Frame) => Encoded, clock: Clock) {
     this.#encode = encode;
-    this.#now = now;
+    this.#clock = clock;
   }
 
   /** Whether no message is queued, or written but not yet sent. */
@@ -73,7 +73,7 @@ export class Outbox<Encoded> {
     const hasEntries = frame.payloadKind === 'entries';
     if (hasEntries) {
       this.#heldCommitUpdate = undefined;
-      this.#expectsMoreEntries = this.#now() - this.#commitUpdateAt < COMMIT_UPDATE_DELAY_MS;
+      this.#expectsMoreEntries = this.#clock.now() - this.#commitUpdateAt < COMMIT_UPDATE_DELAY_MS;
     } else this.#releaseCommitUpdate();
     const isQueued = this.#enqueue(frame);
     if (hasEntries) this.#flush();
@@ -84,14 +84,14 @@ export class Outbox<Encoded> {
   /** Holds the update only if more entries are likely to follow. An idle cluster sends it immediately. */
   #holdCommitUpdate(commitUpdate: Frame): void {
     this.#heldCommitUpdate = commitUpdate;
-    this.#commitUpdateAt = this.#now();
+    this.#commitUpdateAt = this.#clock.now();
     if (this.#expectsMoreEntries)
-      this.#commitUpdateTimer ??= setTimeout(this.#releaseCommitUpdate, COMMIT_UPDATE_DELAY_MS).unref();
+      this.#commitUpdateTimer ??= this.#clock.after(COMMIT_UPDATE_DELAY_MS, this.#releaseCommitUpdate);
     else this.#releaseCommitUpdate();
   }
 
   readonly #releaseCommitUpdate = (): void => {
-    clearTimeout(this.#commitUpdateTimer);
+    this.#commitUpdateTimer?.stop();
     this.#commitUpdateTimer = undefined;
     const commitUpdate = this.#heldCommitUpdate;
     this.#heldCommitUpdate = undefined;
@@ -118,7 +118,7 @@ export class Outbox<Encoded> {
   #scheduleFlush(): void {
     if (this.#isFlushScheduled || this.#write === undefined) return;
     this.#isFlushScheduled = true;
-    systemClock.sendSoon(() => {
+    this.#clock.sendSoon(() => {
       this.#isFlushScheduled = false;
       this.#flush();
     });

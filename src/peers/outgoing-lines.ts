@@ -1,15 +1,18 @@
 import type { Socket } from 'node:net';
 import split2 from 'split2';
 import { WholeLineStream } from '../net/line-input.ts';
-import type { RawFields, Security } from '../net/security.ts';
+import type { RawFields } from '../net/security.ts';
 import { describeTrustError } from '../net/tls.ts';
-import { type AddressRotation, connectToNode, type PendingConnection } from './dialling.ts';
+import type { Clock } from '../ports/clock.ts';
+import type { Platform } from '../ports/platform.ts';
+import { connectToNode, type PendingConnection } from './dialling.ts';
 import { type EncodedFrame, encodeFrame } from './frames.ts';
 import {
   type Connector,
   type Destination,
   type HandshakeRejection,
   Link,
+  type LinkOptions,
   type OutgoingConnection,
   type OutgoingEvents,
 } from './link.ts';
@@ -20,13 +23,14 @@ const RECEIPT_CHECK_INTERVAL_MS = 250;
 const RECEIPT_TIMEOUT_MS = 4_000;
 
 /** The `lines` transport, optionally through an HTTP proxy. */
-export function dialLines(proxy: string | undefined, security: Security, addresses?: AddressRotation): Dial {
+export function dialLines(options: LinkOptions): Dial {
+  const { platform, proxy } = options;
   const url = proxy === undefined ? undefined : new URL(proxy);
   const connector: Connector<EncodedFrame> = {
     encode: encodeFrame,
-    open: (destination, events) => new OutgoingLines(destination, events, url),
+    open: (destination, events) => new OutgoingLines(destination, events, platform, url),
   };
-  return (peer, handshake, events) => new Link(peer, handshake, events, security, connector, addresses);
+  return (peer, handshake, events) => new Link(peer, handshake, events, options, connector);
 }
 
 /** A connection to another node that carries messages as lines. */
@@ -34,12 +38,19 @@ class OutgoingLines implements OutgoingConnection {
   /** The TCP connection is open. */
   isReached = false;
   readonly #events: OutgoingEvents<EncodedFrame>;
+  readonly #clock: Clock;
   /** The socket, or the tunnel that is being opened. */
   #socketOrTunnel: PendingConnection;
 
-  constructor(destination: Destination, events: OutgoingEvents<EncodedFrame>, proxy: URL | undefined) {
+  constructor(
+    destination: Destination,
+    events: OutgoingEvents<EncodedFrame>,
+    { clock, network }: Platform,
+    proxy: URL | undefined,
+  ) {
     const { peer, addresses, tls } = destination;
     this.#events = events;
+    this.#clock = clock;
     const onConnect = (socket: Socket) => {
       this.isReached = true;
       if (tls === undefined) {
@@ -57,7 +68,7 @@ class OutgoingLines implements OutgoingConnection {
     const onError = (error: Error) => events.onBroken(error.message);
     this.#socketOrTunnel = connectToNode(
       peer.address,
-      { lookup: addresses.lookup, proxy },
+      { network, lookup: addresses.lookup, proxy },
       onConnect,
       onError,
     );
@@ -81,10 +92,10 @@ class OutgoingLines implements OutgoingConnection {
     });
     events.onOpen({
       sendHandshake: message => socket.write(`${JSON.stringify(message)}\n`),
-      finishHandshake({ receipts }) {
+      finishHandshake: ({ receipts }) => {
         lines.removeAllListeners('data');
         const onTimeout = () => events.onBroken(`received nothing for ${RECEIPT_TIMEOUT_MS} ms`);
-        const watchdog = receipts === true ? new ReceiptWatchdog(socket, onTimeout) : undefined;
+        const watchdog = receipts === true ? new ReceiptWatchdog(socket, this.#clock, onTimeout) : undefined;
         return (messages, done) => {
           writeFrames(socket, messages, done);
           watchdog?.expectReceipt();
@@ -118,19 +129,18 @@ class ReceiptWatchdog {
   #isAwaitingReceipt = false;
   /** Checks are counted rather than timed, so that a suspended process does not blame its own pause on the peer. */
   #missedChecks = 0;
-  readonly #timer: NodeJS.Timeout;
 
-  constructor(socket: Socket, onTimeout: () => void) {
+  constructor(socket: Socket, clock: Clock, onTimeout: () => void) {
     socket.on('data', () => {
       this.#isAwaitingReceipt = false;
       this.#missedChecks = 0;
     });
-    this.#timer = setInterval(() => {
+    const timer = clock.every(RECEIPT_CHECK_INTERVAL_MS, () => {
       if (!this.#isAwaitingReceipt) return;
       this.#missedChecks += 1;
       if (this.#missedChecks * RECEIPT_CHECK_INTERVAL_MS >= RECEIPT_TIMEOUT_MS) onTimeout();
-    }, RECEIPT_CHECK_INTERVAL_MS).unref();
-    socket.once('close', () => clearInterval(this.#timer));
+    });
+    socket.once('close', () => timer.stop());
   }
 
   /** Called after each write. */

@@ -3,8 +3,10 @@ import split2 from 'split2';
 import { WholeLineStream } from '../net/line-input.ts';
 import { HandshakeInitiator, NO_SECURITY, type Security } from '../net/security.ts';
 import { describeTrustError } from '../net/tls.ts';
+import type { Timer } from '../ports/clock.ts';
+import type { Platform } from '../ports/platform.ts';
 import { type Failure, rejectRequest } from '../wire/errors.ts';
-import { LIMITS, MAX_TIMER_MS } from '../wire/limits.ts';
+import { LIMITS } from '../wire/limits.ts';
 import type { Outcome } from '../wire/reply.ts';
 import { AddressRotation, connectToNode, type PendingConnection } from './dialling.ts';
 
@@ -30,6 +32,7 @@ export interface TargetNode {
 }
 
 export interface QueryOptions {
+  readonly platform: Platform;
   readonly security?: Security | undefined;
   /** The HTTP proxy for connections to other nodes, if there is one. */
   readonly proxy?: string | undefined;
@@ -50,15 +53,16 @@ export async function queryNode(
   node: TargetNode,
   request: object,
   timeoutMs: number,
-  { security = NO_SECURITY, proxy, login, signal }: QueryOptions = {},
+  { platform, security = NO_SECURITY, proxy, login, signal }: QueryOptions,
 ): Promise<Outcome> {
-  const addresses = new AddressRotation();
+  const { clock, network } = platform;
+  const addresses = new AddressRotation(network.lookup);
   const modes = securityModesOf(security);
   const url = proxy === undefined ? undefined : new URL(proxy);
-  const deadline = performance.now() + timeoutMs;
+  const deadline = clock.now() + timeoutMs;
   for (let addressIndex = 0; ; addressIndex += 1) {
-    const timeBudgetMs = () => (deadline - performance.now()) / Math.max(1, addresses.count - addressIndex);
-    const attempt = { security, addresses, proxy: url, login, timeBudgetMs, signal };
+    const timeBudgetMs = () => (deadline - clock.now()) / Math.max(1, addresses.count - addressIndex);
+    const attempt = { platform, security, addresses, proxy: url, login, timeBudgetMs, signal };
     let lastError: Error | undefined;
     for (const mode of modes) {
       try {
@@ -80,6 +84,7 @@ export async function queryNode(
 }
 
 interface Attempt {
+  readonly platform: Platform;
   readonly security: Security;
   readonly mode: SecurityMode;
   readonly addresses: AddressRotation;
@@ -91,16 +96,17 @@ interface Attempt {
 
 async function attemptQuery(node: TargetNode, request: object, attempt: Attempt): Promise<Outcome> {
   const { security, mode, addresses, proxy, login, timeBudgetMs, signal } = attempt;
+  const { clock, network } = attempt.platform;
   let socketOrTunnel: PendingConnection | undefined;
-  let timer: NodeJS.Timeout | undefined;
+  let timer: Timer | undefined;
   const abort = () => socketOrTunnel?.destroy(new Error('aborted'));
   signal?.addEventListener('abort', abort);
   try {
     return await new Promise<Outcome>((resolve, reject) => {
       const restartTimer = () => {
-        clearTimeout(timer);
-        const timeoutMs = Math.min(Math.ceil(timeBudgetMs()), MAX_TIMER_MS);
-        timer = setTimeout(() => reject(new Error(`no response within ${timeoutMs} ms`)), timeoutMs);
+        timer?.stop();
+        const timeoutMs = Math.ceil(timeBudgetMs());
+        timer = clock.after(timeoutMs, () => reject(new Error(`no response within ${timeoutMs} ms`)));
       };
       restartTimer();
       const lookup: LookupFunction = (name, options, done) =>
@@ -124,10 +130,10 @@ async function attemptQuery(node: TargetNode, request: object, attempt: Attempt)
           });
         }
       };
-      socketOrTunnel = connectToNode(node.address, { lookup, proxy }, onOpen, reject);
+      socketOrTunnel = connectToNode(node.address, { network, lookup, proxy }, onOpen, reject);
     });
   } finally {
-    clearTimeout(timer);
+    timer?.stop();
     signal?.removeEventListener('abort', abort);
     socketOrTunnel?.destroy();
   }

@@ -128,12 +128,17 @@ export function isSignedBy(certificate: X509Certificate, issuer: X509Certificate
   return certificate.checkIssued(issuer) && certificate.verify(issuer.publicKey);
 }
 
+/** The date against which OpenSSL checks certificates. It is the real one, also in a simulation. */
+export function validationTime(): number {
+  return Date.now();
+}
+
 /** Why a certificate is not valid now, as text that follows its name; undefined if it is valid. */
 export function describeInvalidPeriod(certificate: X509Certificate): string | undefined {
   const validFromMs = Date.parse(certificate.validFrom);
-  if (certificateExpiry(certificate) < Date.now())
+  if (certificateExpiry(certificate) < validationTime())
     return `expired on ${formatDay(certificateExpiry(certificate))}`;
-  return validFromMs > Date.now() ? `is not valid before ${formatDay(validFromMs)}` : undefined;
+  return validFromMs > validationTime() ? `is not valid before ${formatDay(validFromMs)}` : undefined;
 }
 
 export function certificateExpiry({ validTo }: X509Certificate): number {

@@ -1,4 +1,3 @@
-import { randomInt } from 'node:crypto';
 import { LineServer } from '../../src/api/lines/server.ts';
 import { handleNodeRequest, type NodeStatus, STATUS_WITHOUT_LOG } from '../../src/api/lines/status.ts';
 import { deriveClusterId } from '../../src/disk/data-directory.ts';
@@ -6,8 +5,8 @@ import type { NodeInspector, NodeOptions, RunningNode } from '../../src/node/opt
 import { createDialer, listen } from '../../src/node/transports.ts';
 import { type ForwardMessage, isForwardMessage, RequestForwarder } from '../../src/peers/forwarding.ts';
 import { type Dial, Peers } from '../../src/peers/peers.ts';
+import type { Timer } from '../../src/ports/clock.ts';
 import type { Responder, Service } from '../../src/ports/requests.ts';
-import { systemClock } from '../../src/ports/system-clock.ts';
 import type { Codec, TransportListener } from '../../src/ports/transport.ts';
 import { notLeader } from '../../src/replica/leadership.ts';
 import { keysView } from '../../src/replica/view.ts';
@@ -51,7 +50,7 @@ class NaiveNode implements Service, TransportListener<Message> {
   readonly #peers: Peers<Message>;
   readonly #forwarding: RequestForwarder;
   readonly #replication: NaiveReplication;
-  #sweepTimer: NodeJS.Timeout | undefined;
+  #sweepTimer: Timer | undefined;
 
   constructor(
     options: NodeOptions,
@@ -68,7 +67,8 @@ class NaiveNode implements Service, TransportListener<Message> {
     this.#server = new LineServer(this, options);
     this.#peers = new Peers<Message>({ id: self.id, cluster: this.#cluster, dial }, codec, this);
     this.#server.peers = this.#peers;
-    this.#forwarding = new RequestForwarder(this.#peers, this, systemClock, randomInt(2 ** 47));
+    const { clock, random } = options.platform;
+    this.#forwarding = new RequestForwarder(this.#peers, this, clock, Math.floor(random() * 2 ** 47));
     const peerIds = nodes.filter(node => node.id !== self.id).map(node => node.id);
     this.#replication = new NaiveReplication({
       store: this.#store,
@@ -84,7 +84,7 @@ class NaiveNode implements Service, TransportListener<Message> {
   async start(options: NodeOptions): Promise<RunningNode> {
     const addresses = await listen(this.#server, options);
     for (const node of this.#nodes) if (node.id !== this.#self.id) this.#peers.addContact(node);
-    this.#sweepTimer = setInterval(() => this.#forwarding.sweep(this.#leader.id), 1_000).unref();
+    this.#sweepTimer = this.#server.clock.every(1_000, () => this.#forwarding.sweep(this.#leader.id));
     return { ...addresses, inspector: this.#inspector, close: () => this.#close() };
   }
 
@@ -101,7 +101,7 @@ class NaiveNode implements Service, TransportListener<Message> {
   }
 
   async #close(): Promise<void> {
-    clearInterval(this.#sweepTimer);
+    this.#sweepTimer?.stop();
     await this.#server.close();
     this.#peers.close();
   }
@@ -135,10 +135,14 @@ class NaiveNode implements Service, TransportListener<Message> {
   #handleWrite(request: KeyWrite, responder: Responder): void {
     if (this.#isLeader) {
       const { id, timeout, forward, ...command } = request;
-      const number = this.#replication.propose(command, outcome => responder.reply(outcome));
+      let timer: Timer | undefined;
+      const number = this.#replication.propose(command, outcome => {
+        timer?.stop();
+        responder.reply(outcome);
+      });
       if (number === undefined) return;
-      const remainingMs = Math.min(MAJORITY_TIMEOUT_MS, responder.deadline - performance.now());
-      setTimeout(() => this.#replication.onTimeout(number), remainingMs).unref();
+      const remainingMs = Math.min(MAJORITY_TIMEOUT_MS, responder.deadline - this.#server.now());
+      timer = this.#server.clock.after(remainingMs, () => this.#replication.onTimeout(number));
     } else if (request.forward === false) {
       responder.reply(failed(notLeader(this.#leader)));
     } else {

@@ -116,7 +116,6 @@ describe('a client whose addresses lead to two clusters', function () {
       const joining = joinCluster({ ...options, ...credentials, signal: new AbortController().signal });
       expect((await failureOf<Error>(joining)).message).to.include('the addresses lead to two clusters');
     }
-    security.close();
   });
 
   long.it(

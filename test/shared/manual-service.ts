@@ -1,8 +1,10 @@
 import { LineServer } from '../../src/api/lines/server.ts';
 import type { ServerOptions } from '../../src/net/frontend.ts';
+import { systemPlatform } from '../../src/ports/platform.ts';
 import type { Responder, Service } from '../../src/ports/requests.ts';
 import { formatAddress } from '../../src/wire/address.ts';
 import type { Request } from '../../src/wire/ops.ts';
+import { isSimulated, simulation } from './simulated.ts';
 
 /** A service that never answers by itself. Its requests wait in `pending`, and the test answers them. */
 export class ManualService implements Service {
@@ -10,8 +12,11 @@ export class ManualService implements Service {
   readonly server: LineServer;
   readonly pending: { readonly request: Request; readonly responder: Responder }[] = [];
 
-  constructor(options: ServerOptions = {}) {
-    this.server = new LineServer(this, options);
+  constructor(options: Partial<ServerOptions> = {}) {
+    this.server = new LineServer(this, {
+      platform: isSimulated() ? simulation().createHost('service') : systemPlatform,
+      ...options,
+    });
   }
 
   /** Resolves with the address on which it listens. */

@@ -5,6 +5,7 @@ import { findStage } from '../../lab/cluster/cluster.ts';
 import { PROGRAM } from '../../lab/cluster/node-process.ts';
 import { type HostedNodeOptions, startHostedNode } from '../../sim/system/node.ts';
 import type { RunningNode } from '../../src/node/options.ts';
+import { systemPlatform } from '../../src/ports/platform.ts';
 import { isSimulated, simulation } from './simulated.ts';
 
 /** The options of a node in a test. By default, the system chooses the port. */
@@ -17,7 +18,7 @@ export async function startNode(stage: number, options: TestOptions = {}): Promi
   const nodeOptions = { id: 'n1', listen: LOOPBACK_ANY_PORT, ...options };
   if (isSimulated()) return startHostedNode(simulation(), findStage(stage), nodeOptions);
   const { start } = await findStage(stage).load();
-  return start(nodeOptions);
+  return start({ ...nodeOptions, platform: systemPlatform });
 }
 
 /** The resource usage of a `forkNode` process. Memory is in bytes, after a garbage collection. */

@@ -5,6 +5,7 @@ import { mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { openJournal } from '../../src/disk/journal-open.ts';
 import { restore } from '../../src/disk/restore.ts';
+import { systemClock } from '../../src/ports/system-clock.ts';
 import type { Status } from '../../src/wire/status.ts';
 import { PACKAGE } from '../../src/wire/version.ts';
 import { LineClient } from '../../tools/shared/line-client.ts';
@@ -99,7 +100,7 @@ client.close();
 for (const member of members) member.process.stdin?.end();
 for (const member of members) assert.equal(await exitCodeOf(member.process), 0, `${member.id} shuts down`);
 for (const { id, data } of members) {
-  const { storage, recovered } = await openJournal(data, { node: id });
+  const { storage, recovered } = await openJournal(data, { node: id }, { clock: systemClock });
   assert(recovered.commit >= written * KEY_COUNT, `${id} finds its log`);
   await storage.close();
 }

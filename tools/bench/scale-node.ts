@@ -1,5 +1,6 @@
 import { monitorEventLoopDelay } from 'node:perf_hooks';
 import type { NodeOptions } from '../../src/node/options.ts';
+import { systemPlatform } from '../../src/ports/platform.ts';
 import { STAGES } from '../../stages/stages.ts';
 
 // Runs a node and reports its event-loop stalls and heap size, which can only be measured in-process.
@@ -18,7 +19,7 @@ if (stage === undefined) throw new Error(`unknown stage ${number}`);
 const { start } = await stage.load();
 const delay = monitorEventLoopDelay({ resolution: 1 });
 delay.enable();
-const node = await start(JSON.parse(options) as NodeOptions);
+const node = await start({ ...(JSON.parse(options) as NodeOptions), platform: systemPlatform });
 process.on('disconnect', () => process.exit());
 process.on('message', query => {
   const stall = delay.max / 1e6;

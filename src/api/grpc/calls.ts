@@ -9,6 +9,7 @@ import type { Reservable } from '../../net/client-limits.ts';
 import type { Frontend } from '../../net/frontend.ts';
 import type { HttpConnection } from '../../net/http-connection.ts';
 import type { Release } from '../../net/reply-budget.ts';
+import type { Clock } from '../../ports/clock.ts';
 import {
   type Client,
   type ClientListener,
@@ -154,7 +155,7 @@ export class UnaryCall extends PendingRequest {
       return;
     }
     this.#reservedBytes = size;
-    serveCall(server, call, this, connection, msUntilDeadline(call.getDeadline()));
+    serveCall(server, call, this, connection, msUntilDeadline(call.getDeadline(), server.clock));
   }
 
   /** Executes the request once memory for its reply is reserved. The default timeout starts after that wait. */
@@ -224,8 +225,8 @@ export class UnaryCall extends PendingRequest {
 }
 
 /** gRPC reports the deadline as wall-clock time. */
-function msUntilDeadline(deadline: Date | number): number {
-  const remainingMs = Number(deadline) - Date.now();
+function msUntilDeadline(deadline: Date | number, clock: Clock): number {
+  const remainingMs = Number(deadline) - clock.date();
   return Number.isFinite(remainingMs) ? Math.max(0, remainingMs) : Number.POSITIVE_INFINITY;
 }
 

@@ -9,12 +9,11 @@ import {
   type ServiceError,
   setLogVerbosity,
 } from '@grpc/grpc-js';
-import type { Security } from '../../net/security.ts';
-import type { AddressRotation } from '../../peers/dialling.ts';
 import {
   type Connector,
   type Destination,
   Link,
+  type LinkOptions,
   type OutgoingConnection,
   type OutgoingEvents,
 } from '../../peers/link.ts';
@@ -40,13 +39,13 @@ setLogVerbosity(logVerbosity.NONE);
 const FLOW_CONTROL_WINDOW_BYTES = 4_194_304;
 
 /** The `grpc` transport, optionally through an HTTP proxy. */
-export function dialGrpc(proxy: string | undefined, security: Security, addresses?: AddressRotation): Dial {
-  const url = proxy === undefined ? undefined : new URL(proxy);
+export function dialGrpc(options: LinkOptions): Dial {
+  const url = options.proxy === undefined ? undefined : new URL(options.proxy);
   const connector: Connector<Message> = {
     encode: encodeFrame,
     open: (destination, events) => new OutgoingCall(destination, events, url),
   };
-  return (peer, handshake, events) => new Link(peer, handshake, events, security, connector, addresses);
+  return (peer, handshake, events) => new Link(peer, handshake, events, options, connector);
 }
 
 /**

@@ -3,6 +3,7 @@ import type { ServerDuplexStream } from '@grpc/grpc-js';
 import type { HttpConnection } from '../../net/http-connection.ts';
 import type { PeerAcceptor, PeerConnection, PeerSession } from '../../net/security.ts';
 import { Outbox } from '../../peers/outbox.ts';
+import type { Clock } from '../../ports/clock.ts';
 import { logger } from '../../ports/events.ts';
 import type { Frame } from '../../ports/transport.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
@@ -150,14 +151,15 @@ export class RaftCall implements PeerConnection {
   readonly #stream: Stream;
   readonly #acceptor: PeerAcceptor;
   readonly #connection: HttpConnection | undefined;
-  readonly #outbox = new Outbox(encodeFrame);
+  readonly #outbox: Outbox<Message>;
   #session: PeerSession | undefined;
   #isClosed = false;
 
-  constructor(stream: Stream, acceptor: PeerAcceptor, connection: HttpConnection | undefined) {
+  constructor(stream: Stream, acceptor: PeerAcceptor, connection: HttpConnection | undefined, clock: Clock) {
     this.#stream = stream;
     this.#acceptor = acceptor;
     this.#connection = connection;
+    this.#outbox = new Outbox(encodeFrame, clock);
     stream.on('data', (messages: PeerMessages) => this.#receiveAll(messages));
     stream.on('error', () => {});
     stream.once('cancelled', () => this.#markClosed());

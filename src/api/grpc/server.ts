@@ -1,4 +1,4 @@
-import { createServer, type Server as NetServer } from 'node:net';
+import type { Server as NetServer } from 'node:net';
 import {
   type ConnectionInjector,
   Server,
@@ -120,9 +120,9 @@ export class GrpcServer implements ProtocolListener {
   }
 
   #acceptPeerCall(call: ServerDuplexStream<PeerMessages, PeerMessages>): void {
-    const { peers } = this.#server;
+    const { peers, clock } = this.#server;
     if (peers === undefined) call.destroy();
-    else new RaftCall(call, peers, this.#connectionOf(call));
+    else new RaftCall(call, peers, this.#connectionOf(call), clock);
   }
 
   accept(connection: HttpConnection): void {
@@ -187,7 +187,7 @@ export class GrpcListener implements ProtocolListener {
   constructor(server: Frontend) {
     this.#server = server;
     this.#grpc = new GrpcServer(server, false);
-    this.#listener = createServer({
+    this.#listener = server.platform.network.createServer({
       noDelay: true,
       keepAlive: true,
       keepAliveInitialDelay: KEEP_ALIVE_INTERVAL_MS,
@@ -261,7 +261,7 @@ class AdmissionControl {
     const connection = this.#connections.get(call.getPeer());
     const rejection = this.#rejectionFor(method.path, connection);
     if (rejection !== undefined) {
-      setImmediate(() => this.#end(call, rejection));
+      this.#server.clock.soon(() => this.#end(call, rejection));
       // The request is never read.
       return new ServerInterceptingCall(call, { start: () => {} });
     }

@@ -119,7 +119,7 @@ export class Connection
     this.#input.allowLongLines(maxBytesOfLine);
     this.#output = new ReplyWriter(socket, this, server.backlog, server.flushThreshold);
     this.#lastActiveAt = server.now();
-    this.record = new ClientRecord(this.#lastActiveAt);
+    this.record = new ClientRecord(server.clock);
     this.pipeline = new Pipeline(this);
     account.holder = this;
     socket.on('data', chunk => {
@@ -218,7 +218,7 @@ export class Connection
     else {
       this.#peerSession = session;
       this.#server.overflowConnections.release(this.socket);
-      sendReceipts(this.socket);
+      sendReceipts(this.socket, this.#server.clock);
       this.#input.trustSender(MAX_PEER_LINE_BYTES);
       this.socket.once('close', () => session.onClosed());
     }

@@ -7,6 +7,7 @@ import { makeCertificates } from '../../../cli/access/certificates.ts';
 import { DataDirectory } from '../../../src/disk/data-directory.ts';
 import { REAL_FILE_SYSTEM } from '../../../src/disk/file-system.ts';
 import { openJournal } from '../../../src/disk/journal-open.ts';
+import { systemClock } from '../../../src/ports/system-clock.ts';
 import { NEW_CLUSTER_OFFSET } from '../../../src/wire/limits.ts';
 import { long } from '../../shared/long.ts';
 import { runInProcess } from '../../shared/program.ts';
@@ -49,7 +50,7 @@ async function interruptAt(step: number, command: () => Promise<unknown>): Promi
 /** Opens a data directory as a node does. Resolves with the revision of its snapshot, or with why it cannot start. */
 async function openAsNode(data: string): Promise<number | string> {
   try {
-    const { storage, state } = await openJournal(data, { node: 'n1' });
+    const { storage, state } = await openJournal(data, { node: 'n1' }, { clock: systemClock });
     await storage.close();
     return state.rev;
   } catch (error) {

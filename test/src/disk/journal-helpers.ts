@@ -1,6 +1,7 @@
 import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { currentPlatform } from '../../../client/platform.ts';
 import { withWindowsRules } from '../../../sim/windows-rules.ts';
 import { REAL_FILE_SYSTEM } from '../../../src/disk/file-system.ts';
 import {
@@ -47,7 +48,7 @@ export class TempJournals {
   }
 }
 
-export interface TestJournalOptions extends JournalOptions {
+export interface TestJournalOptions extends Partial<JournalOptions> {
   readonly node?: string;
   readonly cluster?: string;
 }
@@ -77,6 +78,7 @@ export class TestJournal implements StorageListener {
       path,
       { node: 'n1' },
       {
+        clock: currentPlatform().clock,
         fatal: error => journal.fatal.push(error),
         warn: message => journal.warnings.push(message),
         ...options,
@@ -94,6 +96,7 @@ export class TestJournal implements StorageListener {
     const journal = new TestJournal();
     const identity = cluster === undefined ? { node } : { node, cluster };
     journal.#opened = await openJournal(path, identity, {
+      clock: currentPlatform().clock,
       fatal: error => journal.fatal.push(error),
       warn: message => journal.warnings.push(message),
       ...options,

@@ -2,6 +2,7 @@ import { writeSync } from 'node:fs';
 import { REAL_FILE_SYSTEM } from '../../../src/disk/file-system.ts';
 import { openJournal } from '../../../src/disk/journal-open.ts';
 import type { StorageListener } from '../../../src/ports/storage.ts';
+import { systemClock } from '../../../src/ports/system-clock.ts';
 import { FaultyDisk } from './faulty-disk.ts';
 import { entries } from './journal-helpers.ts';
 
@@ -30,7 +31,11 @@ const disk = new FaultyDisk();
 if (failure !== undefined) disk.failures.set('fdatasync 0000000000000001.ndjson', failure);
 const options = { segmentBytes: 2_000, files: failure === undefined ? REAL_FILE_SYSTEM : disk };
 
-const { storage, recovered } = await openJournal(path, { node: 'n1' }, options).catch((error: Error) => {
+const { storage, recovered } = await openJournal(
+  path,
+  { node: 'n1' },
+  { ...options, clock: systemClock },
+).catch((error: Error) => {
   writeSync(2, `${error.message}\n`);
   process.exit(1);
 });

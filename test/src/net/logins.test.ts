@@ -3,6 +3,7 @@ import { createLegacyToken, decodeLegacyToken } from '../../../src/net/legacy-to
 import { hashPassword, PasswordVerifier } from '../../../src/net/logins.ts';
 import { PasswordCache } from '../../../src/net/password-cache.ts';
 import { addEventsListener, type NodeEvent } from '../../../src/ports/events.ts';
+import { systemPlatform } from '../../../src/ports/platform.ts';
 import { timeoutOf } from '../../../src/ports/requests.ts';
 import { Access } from '../../../src/state/access.ts';
 import { long } from '../../shared/long.ts';
@@ -31,7 +32,7 @@ describe('logins', () => {
 
   const verifiers: PasswordVerifier[] = [];
   function createVerifier(): PasswordVerifier {
-    const verifier = new PasswordVerifier(() => access);
+    const verifier = new PasswordVerifier(() => access, systemPlatform);
     verifiers.push(verifier);
     return verifier;
   }
@@ -156,12 +157,15 @@ describe('logins', () => {
   });
 
   it('password hashes have a random salt, and users can log in with them', async () => {
-    const [hash, secondHash] = [await hashPassword('secret'), await hashPassword('secret')];
+    const [hash, secondHash] = [
+      await hashPassword(systemPlatform, 'secret'),
+      await hashPassword(systemPlatform, 'secret'),
+    ];
     expect(hash)
       .to.match(/^\$scrypt\$ln=14,r=8,p=5\$/)
       .and.not.equal(secondHash);
     const next = access.withChange({ op: 'set-user', user: 'new', hash }, undefined) as Access;
-    const logins = new PasswordVerifier(() => next);
+    const logins = new PasswordVerifier(() => next, systemPlatform);
     expect(await logins.logIn('new', 'secret', '10.0.0.1')).to.equal(next.user('new')?.login);
   });
 

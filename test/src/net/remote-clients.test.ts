@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import { LineServer } from '../../../src/api/lines/server.ts';
 import { Security } from '../../../src/net/security.ts';
+import { systemPlatform } from '../../../src/ports/platform.ts';
 import type { Identity, Responder, Service } from '../../../src/ports/requests.ts';
 import { type Failure, failure } from '../../../src/wire/errors.ts';
 import type { Request } from '../../../src/wire/ops.ts';
@@ -19,7 +20,7 @@ function outcomeFor(
     execute: (_, responder) => responder.reply({ ok: true, rev: 0 }),
   };
   const { security = new Security('n1', { isInsecure: options.isInsecure === true }) } = options;
-  const server = new LineServer(service, { security });
+  const server = new LineServer(service, { platform: systemPlatform, security });
   let outcome: Outcome | undefined;
   const responder: Responder = {
     deadline: 0,
@@ -52,7 +53,6 @@ describe('a node without access control', () => {
       expect(outcomeFor({ ...remote, user: 'app' }, { security })).to.equal('ok');
       expect(outcomeFor(remote, { security })).to.equal('UNAUTHENTICATED');
     } finally {
-      security.close();
       certificates.remove();
     }
   });
@@ -69,7 +69,7 @@ describe('a remote client', () => {
 
   /** The reply of a server with this service to a remote request. */
   async function replyOf(service: Service, op = 'get'): Promise<string> {
-    const server = new LineServer(service, { security: new Security('n1') });
+    const server = new LineServer(service, { platform: systemPlatform, security: new Security('n1') });
     const outcome = await new Promise<Outcome>(outcome => {
       server.serve({ op, key: '/a' } as Request, { deadline: 0, identity: remote, reply: outcome });
     });

@@ -3,6 +3,7 @@ import { setImmediate as nextIteration } from 'node:timers/promises';
 import { expect } from 'chai';
 import { ReplyBacklog } from '../../../src/net/output.ts';
 import { type Release, ReplyBudget, ReplyQueue } from '../../../src/net/reply-budget.ts';
+import { systemClock } from '../../../src/ports/system-clock.ts';
 
 const MIB = 1_048_576;
 
@@ -16,7 +17,7 @@ describe('a reply budget that one huge reply has filled', () => {
     queue.reserve(bytes, () => started.push(name));
 
   beforeEach(() => {
-    budget = new ReplyBudget(new ReplyBacklog(32 * MIB));
+    budget = new ReplyBudget(new ReplyBacklog(32 * MIB), systemClock);
     started = [];
     releaseHuge = connect().reserve(20 * MIB, () => {});
   });
@@ -48,7 +49,7 @@ describe('a reply budget that one huge reply has filled', () => {
 
 describe('the reservations of one connection', () => {
   async function startedBehindUnreadReply(isMultiplexed: boolean): Promise<number> {
-    const budget = new ReplyBudget(new ReplyBacklog(256 * MIB));
+    const budget = new ReplyBudget(new ReplyBacklog(256 * MIB), systemClock);
     const queue = new ReplyQueue(budget, { disconnectSlowClient: () => {} }, new Socket(), isMultiplexed);
     queue.reserve(10 * MIB, () => {});
     let started = 0;

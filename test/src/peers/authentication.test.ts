@@ -15,23 +15,17 @@ const SECRET = 'the secret of this cluster';
 describe('peer authentication', () => {
   let certificates: TestCertificates;
   let secretFile: string;
-  const opened: Security[] = [];
 
   before(async () => {
     certificates = await TestCertificates.make();
     secretFile = certificates.path('secret');
     writeFileSync(secretFile, `${SECRET}\n`);
   });
-  after(() => {
-    for (const security of opened) security.close();
-    certificates.remove();
-  });
+  after(() => certificates.remove());
 
   /** The secret in a file, as a node has it. */
   function secretIn(file: string) {
-    const security = new Security('n2', { secretFile: file });
-    opened.push(security);
-    return security.secret;
+    return new Security('n2', { secretFile: file }).secret;
   }
 
   /** Starts three nodes, and makes a cluster of them. */

@@ -4,6 +4,7 @@ import { expect } from 'chai';
 import type { LineServer } from '../../../src/api/lines/server.ts';
 import { RaftNode } from '../../../src/node/raft-node.ts';
 import { raftCodec } from '../../../src/peers/codec.ts';
+import { systemPlatform } from '../../../src/ports/platform.ts';
 import { systemClock } from '../../../src/ports/system-clock.ts';
 import { Raft } from '../../../stages/8-membership/raft.ts';
 import { eventually } from '../../shared/cluster.ts';
@@ -31,6 +32,7 @@ describe('stage 8: the first handshake between two nodes', () => {
         dial: () => ({ isUp: false, send: () => false, redial: () => {}, reset: () => {}, close: () => {} }),
         codec: raftCodec,
         queryStatus: () => {},
+        platform: systemPlatform,
         clock: systemClock,
         random: () => 0.5,
         server: () => ({ connections: 0, uptime: 0 }) as LineServer,

@@ -2,10 +2,10 @@ import type { lookup } from 'node:dns';
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
 import { expect } from 'chai';
 import { NO_SECURITY } from '../../../src/net/security.ts';
-import { AddressRotation } from '../../../src/peers/dialling.ts';
 import { Outbox } from '../../../src/peers/outbox.ts';
 import { dialLines } from '../../../src/peers/outgoing-lines.ts';
 import type { PeerLink } from '../../../src/peers/peers.ts';
+import { systemPlatform } from '../../../src/ports/platform.ts';
 import type { Frame } from '../../../src/ports/transport.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { allowWarnings } from '../../shared/warnings.ts';
@@ -35,7 +35,7 @@ describe('a link to another node', () => {
     await new Promise<void>(resolve => server.listen(0, '127.0.0.1', resolve));
     const bound = server.address();
     const port = typeof bound === 'object' ? bound?.port : 0;
-    link = dialLines(undefined, NO_SECURITY)(
+    link = dialLines({ platform: systemPlatform, security: NO_SECURITY })(
       { id: 'n2', address: `127.0.0.1:${port}` },
       { op: 'peer', protocol: 1, cluster: 'c', from: 'n1', to: 'n2' },
       {
@@ -163,7 +163,13 @@ describe('a link to another node', () => {
       done(null, found);
     link?.close();
     lines = [];
-    const dial = dialLines(undefined, NO_SECURITY, new AddressRotation(find as unknown as typeof lookup));
+    const dial = dialLines({
+      platform: {
+        ...systemPlatform,
+        network: { ...systemPlatform.network, lookup: find as unknown as typeof lookup },
+      },
+      security: NO_SECURITY,
+    });
     link = dial(
       { id: 'n2', address: `nodes.test:${port}` },
       { op: 'peer', protocol: 1, cluster: 'c', from: 'n1', to: 'n2' },
@@ -179,7 +185,7 @@ describe('the send queue of a peer', () => {
 
   it('messages wait until the connection is open, and those of one event-loop iteration are sent in one write', async () => {
     const writes: string[][] = [];
-    const outbox = new Outbox(({ text = '' }) => text);
+    const outbox = new Outbox(({ text = '' }) => text, systemPlatform.clock);
     expect(outbox.send(frame('a'))).to.equal(true);
     outbox.open(messages => writes.push(messages));
     expect(writes).to.deep.equal([['a']]);
@@ -191,10 +197,7 @@ describe('the send queue of a peer', () => {
   it('entries are sent at once, and a queued commit index is dropped if the next entries carry it', async () => {
     const writes: string[][] = [];
     // Freeze the clock, so that the outbox sees these sends as back-to-back even on a slow machine.
-    const outbox = new Outbox(
-      ({ text = '' }) => text,
-      () => 0,
-    );
+    const outbox = new Outbox(({ text = '' }) => text, { ...systemPlatform.clock, now: () => 0 });
     outbox.open(messages => writes.push(messages));
     outbox.send({ ...frame('commit 1'), payloadKind: 'commit' });
     await eventually('an idle link sends the commit index at once', () => writes.length === 1);
@@ -213,7 +216,7 @@ describe('the send queue of a peer', () => {
   });
 
   it('entries sent before the connection opens count as queued, so that their loss is detected', () => {
-    const outbox = new Outbox(({ text = '' }) => text);
+    const outbox = new Outbox(({ text = '' }) => text, systemPlatform.clock);
     expect(outbox.isEmpty).to.equal(true);
     outbox.send(frame('a request'));
     outbox.send({ ...frame('entry 1'), payloadKind: 'entries' });
@@ -221,7 +224,7 @@ describe('the send queue of a peer', () => {
   });
 
   it('the backlog from before the connection opened is flushed in writes of the usual maximum size', () => {
-    const outbox = new Outbox(({ text = '' }) => text);
+    const outbox = new Outbox(({ text = '' }) => text, systemPlatform.clock);
     for (let count = 0; count < 12; count += 1) outbox.send(frame('x'.repeat(500_000)));
     const sizes: number[] = [];
     outbox.open(messages => sizes.push(messages.join('').length));
@@ -230,7 +233,7 @@ describe('the send queue of a peer', () => {
 
   it('the outbox rejects messages while too many bytes are unsent, and accepts them again once it drains', () => {
     const done: (() => void)[] = [];
-    const outbox = new Outbox(({ text = '' }) => text);
+    const outbox = new Outbox(({ text = '' }) => text, systemPlatform.clock);
     outbox.open((_, remaining) => done.push(remaining));
     const largeFrame = frame('x'.repeat(1_048_576));
     let count = 0;

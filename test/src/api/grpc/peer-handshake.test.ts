@@ -8,6 +8,7 @@ import { CONVERSE_METHOD, type PeerMessages } from '../../../../src/api/grpc/pee
 import { deriveClusterId } from '../../../../src/disk/data-directory.ts';
 import { NO_SECURITY } from '../../../../src/net/security.ts';
 import type { RunningNode } from '../../../../src/node/options.ts';
+import { systemPlatform } from '../../../../src/ports/platform.ts';
 import { parseAddress } from '../../../../src/wire/address.ts';
 import { failureFromTrailers } from '../../../../src/wire/grpc.ts';
 import { freePort } from '../../../../tools/shared/free-ports.ts';
@@ -201,7 +202,7 @@ describe('peer calls over gRPC', () => {
 
 describe('a gRPC link to another node', () => {
   allowWarnings('refused');
-  const dial = dialGrpc(undefined, NO_SECURITY);
+  const dial = dialGrpc({ platform: systemPlatform, security: NO_SECURITY });
 
   it('a link connects once, and rejects a message that is not in the schema', async () => {
     const node = await startNode(3, { nodes: NODES });
@@ -239,7 +240,11 @@ describe('a gRPC link to another node', () => {
       const proxy = createServer().on('connect', (_, socket) => proxySockets.push(socket as Socket));
       await once(proxy.listen(0, '127.0.0.1'), 'listening');
       const { port } = proxy.address() as AddressInfo;
-      const viaProxy = dialGrpc(`http://n2@127.0.0.1:${port}`, NO_SECURITY);
+      const viaProxy = dialGrpc({
+        platform: systemPlatform,
+        security: NO_SECURITY,
+        proxy: `http://n2@127.0.0.1:${port}`,
+      });
       const peer = { id: 'n1', address: node.address };
       const events = { onUp: () => {}, onDown: () => {}, onReply: () => {} };
       const link = viaProxy(peer, { op: 'peer', ...GREETING } as never, events);

@@ -5,8 +5,8 @@ import { join } from 'node:path';
 import { dialGrpc } from '../../../../src/api/grpc/outgoing-call.ts';
 import { NO_SECURITY } from '../../../../src/net/security.ts';
 import type { RunningNode } from '../../../../src/node/options.ts';
-import { AddressRotation } from '../../../../src/peers/dialling.ts';
 import type { PeerLink } from '../../../../src/peers/peers.ts';
+import { systemPlatform } from '../../../../src/ports/platform.ts';
 import { parseAddress } from '../../../../src/wire/address.ts';
 import { eventually } from '../../../shared/cluster.ts';
 import { startNode } from '../../../shared/nodes.ts';
@@ -32,7 +32,13 @@ describe('a link over gRPC to a host name with several addresses', function () {
     const find = (_name: string, _options: object, done: (error: null, results: typeof found) => void) =>
       done(null, found);
     let rejections = 0;
-    const dial = dialGrpc(undefined, NO_SECURITY, new AddressRotation(find as unknown as typeof lookup));
+    const dial = dialGrpc({
+      platform: {
+        ...systemPlatform,
+        network: { ...systemPlatform.network, lookup: find as unknown as typeof lookup },
+      },
+      security: NO_SECURITY,
+    });
     link = dial(
       { id: 'n2', address: `localhost:${port}` },
       { op: 'peer', protocol: 1, cluster: 'c', from: 'n1', to: 'n2' },

@@ -14,7 +14,7 @@ describe('a client connection whose handler replies late', () => {
   let address: string;
   const clients: LineClient[] = [];
 
-  async function start(options: ServerOptions = {}): Promise<LineClient> {
+  async function start(options: Partial<ServerOptions> = {}): Promise<LineClient> {
     service = new ManualService(options);
     address = await service.listen();
     return connect();

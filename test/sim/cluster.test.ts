@@ -1,0 +1,43 @@
+import { expect } from 'chai';
+import { advance, simulated } from '../shared/simulated.ts';
+import { TestCluster } from '../shared/test-cluster.ts';
+
+describe(
+  'a cluster on simulated sockets',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest();
+
+    it('a new leader takes over from a killed one, which catches up when it restarts', async () => {
+      const leader = await cluster.bootstrap();
+      expect(await cluster.set(leader, '/a', '1')).to.include({ ok: true });
+      cluster.node(leader).kill();
+      const successor = await cluster.leader();
+      expect(await cluster.request(successor, { op: 'get', key: '/a' })).to.include({ value: '1' });
+      expect(await cluster.set(successor, '/a', '2')).to.include({ ok: true });
+      await cluster.node(leader).start();
+      await cluster.waitForEqualState(successor, leader);
+    });
+
+    it('only the majority accepts writes during a partition, and the minority catches up after it', async () => {
+      await cluster.bootstrap();
+      const [isolated = '', ...majority] = await cluster.idsFromLeader();
+      cluster.partition([[isolated]]);
+      await advance(10_000);
+      expect(await cluster.set(isolated, '/a', 'minority')).to.include({ ok: false });
+      const leader = await cluster.leader(...majority);
+      expect(await cluster.set(leader, '/a', 'majority')).to.include({ ok: true });
+      cluster.heal();
+      await cluster.waitForEqualState(leader, isolated);
+    });
+
+    it('init bootstraps a cluster, and a user logs in with a password', async () => {
+      for (const id of ['n1', 'n2', 'n3']) await cluster.start(id);
+      const leader = await cluster.initialise('n1', 'n2', 'n3');
+      const login = { user: 'admin', password: 'correct horse' };
+      expect(await cluster.request(leader, { op: 'set-user', ...login, all: true })).to.include({ ok: true });
+      expect(await cluster.request(leader, { op: 'auth', ...login })).to.include({ ok: true });
+      const rejected = await cluster.request(leader, { op: 'auth', ...login, password: 'wrong' });
+      expect(rejected.error).to.include({ code: 'UNAUTHENTICATED' });
+    });
+  }),
+);
