@@ -84,7 +84,7 @@ for (const [language, { tool, build }] of Object.entries(LANGUAGES)) {
     after(() => rmSync(directory, { recursive: true, force: true }));
 
     it(`the client for ${language} applies every write once, and misses no event, when the leader is killed`, async () => {
-      const cluster = await startCluster({ nodes: 3, data: join(directory, 'data') });
+      const cluster = await startCluster({ nodes: 3, hasFailover: true, data: join(directory, 'data') });
       try {
         const request = requesterFor(() => cluster);
         const leader = await connectedLeader(cluster);

@@ -5,8 +5,9 @@ import { currentPlatform } from '../../client/platform.ts';
 import { Cluster, type ClusterOptions } from '../../lab/cluster/cluster.ts';
 import { slowdownFactor } from '../../sim/deadline.ts';
 import { sleep } from '../../src/ports/clock.ts';
-import { DEFAULT_TIMING } from '../../src/raft/core.ts';
+import { DEFAULT_TIMING, type Timing } from '../../src/raft/core.ts';
 import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
+import type { NodeAddress } from '../../src/wire/address.ts';
 import { LineClient, type Reply } from '../../tools/shared/line-client.ts';
 
 /**
@@ -17,21 +18,25 @@ export function timeoutFactor(): number {
   return Math.min(4, slowdownFactor());
 }
 
+/** An election timeout of ten minutes. With it, no leader on real time is replaced because it had to wait for a CPU. */
+export const PINNED_TIMING: Timing = { ...DEFAULT_TIMING, electionTicks: 600_000 / DEFAULT_TIMING.tick };
+
+export interface StartClusterOptions extends ClusterOptions {
+  /** Uses the production timing, for a test whose subject is failover. By default n1 leads, and is never replaced. */
+  readonly hasFailover?: boolean;
+}
+
 /**
- * Starts a cluster of node processes. Unless `flags` sets the election timeout, it is longer on a busy machine, so that
- * a leader that waits for a CPU is not taken for dead. Without `data`, the nodes use a temporary directory, which
- * `stop()` removes.
+ * Starts a cluster of node processes. Its leader is pinned, unless `hasFailover` is set or `flags` has an election
+ * timeout. Without `data`, the nodes use a temporary directory, which `stop()` removes.
  */
-export async function startCluster(options: ClusterOptions): Promise<Cluster> {
-  const { tick, heartbeatTicks, electionTicks } = DEFAULT_TIMING;
-  const factor = timeoutFactor();
-  const flagOf = (ticks: number) => String(Math.round(factor * ticks * tick));
-  const timing = ['--heartbeat', flagOf(heartbeatTicks), '--election-timeout', flagOf(electionTicks)];
-  const { flags: ownFlags = [] } = options;
-  const flags = ownFlags.includes('--election-timeout') ? ownFlags : [...timing, ...ownFlags];
-  if (options.data !== undefined) return Cluster.start({ ...options, flags });
+export async function startCluster(options: StartClusterOptions): Promise<Cluster> {
+  const { flags = [], hasFailover = flags.includes('--election-timeout') } = options;
+  const start = (data: string) =>
+    hasFailover ? Cluster.start({ ...options, data }) : startPinned({ ...options, data });
+  if (options.data !== undefined) return start(options.data);
   const data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-  const cluster = await Cluster.start({ ...options, flags, data });
+  const cluster = await start(data);
   const stop = cluster.stop.bind(cluster);
   cluster.stop = async () => {
     await stop();
@@ -40,13 +45,58 @@ export async function startCluster(options: ClusterOptions): Promise<Cluster> {
   return cluster;
 }
 
+/** Only a sole voter is elected without waiting for its election timeout. So n1 starts alone, and adds the others. */
+async function startPinned(options: ClusterOptions): Promise<Cluster> {
+  const { flags = [], nodes = 3, waiting = 0 } = options;
+  const timing = ['--election-timeout', String(PINNED_TIMING.electionTicks * PINNED_TIMING.tick)];
+  const cluster = await Cluster.start({
+    ...options,
+    nodes,
+    waiting: nodes - 1,
+    flags: [...timing, ...flags],
+  });
+  const stop = cluster.stop.bind(cluster);
+  cluster.stop = async () => {
+    // The leader stops first. Otherwise it could hand over to a node that is stopping too, and wait for that node.
+    await cluster.nodes[0]?.stop();
+    await stop();
+  };
+  try {
+    await addVoters(cluster.nodes.slice(0, nodes - waiting), LineClient.request);
+  } catch (error) {
+    await stop();
+    throw error;
+  }
+  return cluster;
+}
+
+/** Makes all these nodes voters of the cluster that so far has only the first. This needs stage 8. */
+export async function addVoters(
+  nodes: readonly NodeAddress[],
+  send: (address: string, request: object) => Promise<Reply>,
+): Promise<void> {
+  const [leader, ...others] = nodes;
+  if (leader === undefined || others.length === 0) return;
+  const additions = others.map(({ id, address }) => ({ op: 'add-learner', node: { id, address } }));
+  for (const request of [...additions, { op: 'change-membership', members: nodes.map(({ id }) => id) }]) {
+    await eventually(`${leader.id} accepts ${request.op}`, async () => {
+      const { ok, error } = await send(leader.address, { ...request, timeout: 30_000 });
+      if (error?.retry === false) throw new Error(`cannot pin the leader: ${error.message}`);
+      return ok;
+    });
+  }
+}
+
 /** Waits until a leader is connected to all other running nodes, and returns its id. */
 export async function connectedLeader(cluster: Cluster): Promise<string> {
   let leader: string | undefined;
-  await eventually('a node leads, and has a connection to every other', async () => {
-    leader = (await cluster.waitForLeader())?.id;
-    return leader !== undefined;
-  });
+  await eventually(
+    'a node leads and reaches every other (a pinned leader is not replaced: see hasFailover)',
+    async () => {
+      leader = (await cluster.waitForLeader())?.id;
+      return leader !== undefined;
+    },
+  );
   return leader ?? '';
 }
 

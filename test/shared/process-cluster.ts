@@ -1,12 +1,19 @@
 import { type Client, type ClientOptions, connect } from '../../client/client.ts';
-import type { Cluster, ClusterOptions } from '../../lab/cluster/cluster.ts';
+import type { Cluster } from '../../lab/cluster/cluster.ts';
 import type { TransportName } from '../../src/node/options.ts';
 import { freePorts } from '../../tools/shared/free-ports.ts';
 import { LineClient, type Reply } from '../../tools/shared/line-client.ts';
-import { connectedLeader, healCluster, startCluster, waitUntilReady } from './cluster.ts';
+import {
+  connectedLeader,
+  healCluster,
+  type StartClusterOptions,
+  startCluster,
+  waitUntilReady,
+} from './cluster.ts';
 import { RUNS_LONG_TESTS } from './long.ts';
 
-export interface ProcessClusterOptions extends Pick<ClusterOptions, 'nodes' | 'flags' | 'hasEtcd'> {
+export interface ProcessClusterOptions
+  extends Pick<StartClusterOptions, 'nodes' | 'flags' | 'hasEtcd' | 'hasFailover'> {
   /** The transport of both peers and clients; `lines` by default. */
   readonly transport?: TransportName;
 }
@@ -87,10 +94,11 @@ export class ProcessCluster {
   }
 
   async #start(): Promise<void> {
-    const { transport = 'lines', nodes = 3, flags = [], hasEtcd } = this.#options;
+    const { transport = 'lines', nodes = 3, flags = [], hasEtcd, ...others } = this.#options;
     // The etcd ports that the lab picks could collide with those of test files running in parallel.
     if (hasEtcd) this.#etcdPorts = await freePorts(nodes);
     this.#cluster = await startCluster({
+      ...others,
       nodes,
       flags: ['--transport', transport, ...flags],
       flagsOf: id => (hasEtcd ? ['--etcd', this.etcdAddress(id)] : []),

@@ -8,7 +8,7 @@ import { formatAddress } from '../../src/wire/address.ts';
 import { FIRST_STAGE_WITH_DATA } from '../../stages/stages.ts';
 import { freeAddresses } from '../../tools/shared/free-ports.ts';
 import { LineClient, type Reply } from '../../tools/shared/line-client.ts';
-import { eventually } from './cluster.ts';
+import { addVoters, eventually, PINNED_TIMING } from './cluster.ts';
 import { type RunResult, runInProcess } from './program.ts';
 import { isSimulated, simulation } from './simulated.ts';
 import { TestNode, type TestNodeOptions } from './test-node.ts';
@@ -70,6 +70,21 @@ export class TestCluster {
     if ((options.stage ?? FIRST_STAGE_WITH_DATA) >= FIRST_STAGE_WITH_DATA)
       await this.#waitUntilReady(this.ids);
     return this.leader();
+  }
+
+  /** For real time: starts a cluster whose leader is n1, however long any node has to wait for a CPU. */
+  async bootstrapPinned(
+    size: number,
+    optionsOf: (id: string) => TestNodeOptions = () => ({}),
+  ): Promise<void> {
+    const ids = Array.from({ length: size }, (_, index) => `n${index + 1}`);
+    for (const id of ids) await this.start(id, { timing: PINNED_TIMING, ...optionsOf(id) });
+    await this.initialise('n1');
+    await addVoters(
+      ids.map(id => this.node(id)),
+      (_address, request) => this.request('n1', request),
+    );
+    await this.#waitUntilReady(ids);
   }
 
   /** Bootstraps a cluster from uninitialised nodes, and resolves with the id of its leader. */
@@ -239,6 +254,13 @@ export class TestCluster {
 
   heal(): void {
     simulation().network.heal();
+  }
+
+  /** Resets the connections between two nodes. What a partition has held back on them is lost. */
+  resetConnections(id: string, other: string): void {
+    const { network } = simulation();
+    for (const socket of [...network.socketsOf(id, other), ...network.socketsOf(other, id)])
+      socket.resetAndDestroy();
   }
 
   /** Delays all messages between a node and the other nodes; 0 ends the delay. */

@@ -19,7 +19,7 @@ describe('raftline recover --survivor', function () {
 
   beforeEach(async () => {
     data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    cluster = await startCluster({ nodes: 3, data });
+    cluster = await startCluster({ nodes: 3, hasFailover: true, data });
   });
   afterEach(async () => {
     await Promise.all([survivor?.stop(), newNode?.stop()]);

@@ -29,7 +29,7 @@ describe('the queue of a lock', () => {
 
 long.describe('the lock service of etcd', function () {
   this.timeout(60_000);
-  const fixture = ProcessCluster.withoutReset({ hasEtcd: true });
+  const fixture = ProcessCluster.withoutReset({ hasEtcd: true, hasFailover: true });
   let locks: Readonly<Record<string, RawClient>>;
 
   before(async () => {

@@ -10,7 +10,7 @@ const IDS = ['n1', 'n2', 'n3'];
 
 describe('watches of etcd clients when nodes fail', function () {
   this.timeout(120_000);
-  const fixture = ProcessCluster.withoutReset({ hasEtcd: true });
+  const fixture = ProcessCluster.withoutReset({ hasEtcd: true, hasFailover: true });
 
   long.it('a watch continues at another node, and gets each change once', async () => {
     const etcd = new Etcd3({ hosts: IDS.map(id => fixture.etcdAddress(id)) });
