@@ -1,14 +1,16 @@
-import { AsyncLocalStorage } from 'node:async_hooks';
 import { type ChildProcess, type ChildProcessWithoutNullStreams, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, readFileSync, rmSync } from 'node:fs';
+import type { Readable, Writable } from 'node:stream';
 import { STANDALONE_COMMANDS } from '../../bin/commands.ts';
 import { runProgram } from '../../cli/program/program.ts';
 import { PROGRAM } from '../../lab/cluster/node-process.ts';
-import { slowdownFactor } from '../../sim/deadline.ts';
 import { eventually } from './cluster.ts';
+import { type Exit, VirtualProcess } from './virtual-process.ts';
 
 export { PROGRAM };
+
+type Env = Readonly<Record<string, string>>;
 
 export interface RunResult {
   readonly status: number | null;
@@ -19,97 +21,41 @@ export interface RunResult {
 export interface RunOptions {
   /** The whole of standard input. */
   readonly input?: string | Buffer;
-  readonly env?: Readonly<Record<string, string>>;
-  /** How long the process may run on an idle machine before it is killed. */
+  readonly env?: Env;
+  /** A process that hangs is killed after this time, so that it does not outlive its test. */
   readonly timeoutMs?: number;
 }
 
-const DEFAULT_RUN_TIMEOUT_MS = 60_000;
+const DEFAULT_RUN_TIMEOUT_MS = 300_000;
 
 /** Starts a `raftline` process. The caller must kill it, or wait for it to exit. */
-export function startProgram(
-  args: readonly string[],
-  env: RunOptions['env'] = {},
-  timeoutMs = DEFAULT_RUN_TIMEOUT_MS,
-): ChildProcessWithoutNullStreams {
-  const { RAFTLINE_ADDRESS: _, ...inheritedEnv } = process.env;
-  return spawn(process.execPath, [PROGRAM, ...args], {
-    env: { ...inheritedEnv, ...env },
-    timeout: Math.ceil(timeoutMs * slowdownFactor()),
-  });
+export function startProgram(args: readonly string[], env: Env = {}): ChildProcessWithoutNullStreams {
+  return new Program(args, 'pipe', env).child as ChildProcessWithoutNullStreams;
 }
 
-/** Runs `raftline` until it exits. */
-export async function raftline(
+/** Runs `raftline` in its own process until it exits. */
+export function raftline(
   args: readonly string[],
-  { input, env, timeoutMs }: RunOptions = {},
+  { input, env, timeoutMs = DEFAULT_RUN_TIMEOUT_MS }: RunOptions = {},
 ): Promise<RunResult> {
-  const child = startProgram(args, env, timeoutMs);
-  let out = '';
-  let err = '';
-  child.stdout.setEncoding('utf8').on('data', text => {
-    out += text;
-  });
-  child.stderr.setEncoding('utf8').on('data', text => {
-    err += text;
-  });
-  // A program that needs no input may exit before it reads any.
-  child.stdin.on('error', () => {});
-  child.stdin.end(input ?? '');
-  const [status] = await once(child, 'close');
-  return { status, out, err };
+  const program = new Program(args, 'pipe', env);
+  const timer = setTimeout(() => program.kill('SIGTERM'), timeoutMs);
+  return program.finish(input).finally(() => clearTimeout(timer));
 }
 
-/** The output of a run in this process. */
-const capturedOutput = new AsyncLocalStorage<{ out: string; err: string }>();
-
-/** Collects the output of a run. Other output is printed as usual. */
-function capture(stream: NodeJS.WriteStream, name: 'out' | 'err'): void {
-  const write = stream.write.bind(stream) as (...args: unknown[]) => boolean;
-  stream.write = (...args: unknown[]) => {
-    const run = capturedOutput.getStore();
-    if (run === undefined) return write(...args);
-    run[name] += String(args[0]);
-    const done = args.findLast(arg => typeof arg === 'function');
-    if (done !== undefined) queueMicrotask(done as () => void);
-    return true;
-  };
-}
-let isCaptured = false;
-
-/**
- * Runs `raftline` in this process, which is a hundred times faster, but without standard input, signals or a terminal.
- */
-export async function runInProcess(args: readonly string[], env: RunOptions['env'] = {}): Promise<RunResult> {
-  if (!isCaptured) {
-    isCaptured = true;
-    capture(process.stdout, 'out');
-    capture(process.stderr, 'err');
-  }
-  const run = { out: '', err: '' };
-  if (activeRuns === 0) savedEnv = { ...process.env };
-  activeRuns += 1;
-  Object.assign(process.env, env);
-  try {
-    const status = await capturedOutput.run(run, () => runProgram(args, STANDALONE_COMMANDS));
-    return { status, ...run };
-  } finally {
-    activeRuns -= 1;
-    if (activeRuns === 0) {
-      restoreEnvironment();
-      // While it is enabled, every promise of this process is slower, in later test files too.
-      capturedOutput.disable();
-    }
-  }
+/** Runs `raftline` in this process until it exits. See `InProcessProgram`. */
+export function runInProcess(
+  args: readonly string[],
+  env: Env = {},
+  input?: string | Buffer,
+): Promise<RunResult> {
+  return new InProcessProgram(args, env).finish(input);
 }
 
-/** The number of unfinished runs in this process, and the environment to restore after the last one. */
-let activeRuns = 0;
-let savedEnv: NodeJS.ProcessEnv = {};
-
-function restoreEnvironment(): void {
-  for (const name in process.env) if (!Object.hasOwn(savedEnv, name)) delete process.env[name];
-  Object.assign(process.env, savedEnv);
+/** The address of a developer's own cluster is left out, so that no test writes to it. */
+function environmentWith(env: Env): NodeJS.ProcessEnv {
+  const { RAFTLINE_ADDRESS: _, ...inherited } = process.env;
+  return { ...inherited, ...env };
 }
 
 /** Whether a process is running. A zombie does not count. */
@@ -126,50 +72,54 @@ export function isAlive(pid: number): boolean {
   }
 }
 
-/** The program in its own process, with its captured output. */
-export class Program {
-  readonly child: ChildProcess;
-  readonly exit: Promise<{ status: number | null; signal: NodeJS.Signals | null }>;
-  #output = '';
-  #errors = '';
+interface Process {
+  readonly stdin: Writable | null;
+  readonly stdout: Readable | null;
+  readonly stderr: Readable | null;
+  kill(signal: NodeJS.Signals): unknown;
+}
+
+/** A run of the program, with its captured output. */
+export class ProgramRun {
+  readonly exit: Promise<Exit>;
+  readonly #process: Process;
+  readonly #output: Buffer[] = [];
+  readonly #errors: Buffer[] = [];
   #readOffset = 0;
 
-  /** With `stdin: 'ignore'`, standard input is empty. `env` extends the environment of this process. */
-  constructor(args: readonly string[], stdin: 'pipe' | 'ignore' = 'pipe', env: Record<string, string> = {}) {
-    this.child = spawn(process.execPath, [PROGRAM, ...args], {
-      stdio: [stdin, 'pipe', 'pipe'],
-      env: { ...process.env, ...env },
-    });
-    this.child.stdin?.on('error', () => {});
-    this.child.stdout?.on('data', chunk => {
-      this.#output += chunk;
-    });
-    this.child.stderr?.on('data', chunk => {
-      this.#errors += chunk;
-    });
-    this.exit = once(this.child, 'close').then(([status, signal]) => ({ status, signal }));
+  protected constructor(process: Process, exit: Promise<Exit>) {
+    this.#process = process;
+    this.exit = exit;
+    // A program that needs no input may exit before it reads any.
+    process.stdin?.on('error', () => {});
+    process.stdout?.on('data', chunk => this.#output.push(chunk));
+    process.stderr?.on('data', chunk => this.#errors.push(chunk));
+  }
+
+  get stdin(): Writable | null {
+    return this.#process.stdin;
+  }
+
+  get outputBytes(): Buffer {
+    return Buffer.concat(this.#output);
   }
 
   get output(): string {
-    return this.#output;
+    return this.outputBytes.toString();
   }
 
   get errors(): string {
-    return this.#errors;
-  }
-
-  get pid(): number {
-    return this.child.pid ?? 0;
+    return Buffer.concat(this.#errors).toString();
   }
 
   /** Waits for the pattern in the output since the last call. Output after the match is left for the next call. */
   async waitForOutput(pattern: RegExp): Promise<RegExpExecArray> {
     let match: RegExpExecArray | null = null;
     const hasMatch = () => {
-      match = pattern.exec(this.#output.slice(this.#readOffset));
+      match = pattern.exec(this.output.slice(this.#readOffset));
       return match !== null;
     };
-    await eventually(() => `${pattern} in ${JSON.stringify(this.#output)} ${this.#errors}`, hasMatch);
+    await eventually(() => `${pattern} in ${JSON.stringify(this.output)} ${this.errors}`, hasMatch);
     const found = match as unknown as RegExpExecArray;
     this.#readOffset += found.index + found[0].length;
     return found;
@@ -177,21 +127,65 @@ export class Program {
 
   /** Types a line, and resolves with the first match of the pattern in what comes after. */
   async sendAndWait(line: string, pattern: RegExp): Promise<RegExpExecArray> {
-    this.#readOffset = this.#output.length;
-    this.child.stdin?.write(`${line}\n`);
+    this.#readOffset = this.output.length;
+    this.stdin?.write(`${line}\n`);
     return this.waitForOutput(pattern);
   }
 
-  /** Stops the process with SIGTERM. Unlike `end`, this also reaches a command that it has only just started. */
-  async terminate(): Promise<void> {
-    this.child.kill('SIGTERM');
-    await this.exit;
+  /** Ends standard input, and waits for the exit. */
+  async finish(input: string | Buffer = ''): Promise<RunResult> {
+    if (this.stdin?.writable) this.stdin.end(input);
+    const { status } = await this.exit;
+    return { status, out: this.output, err: this.errors };
   }
 
-  /** Kills the process. */
+  kill(signal: NodeJS.Signals): void {
+    this.#process.kill(signal);
+  }
+
+  /** Stops the program with SIGTERM. Unlike `end`, this also reaches a command that it has only just started. */
+  terminate(): Promise<Exit> {
+    this.kill('SIGTERM');
+    return this.exit;
+  }
+
+  /** Kills the program. */
   async end(): Promise<void> {
-    if (this.child.exitCode === null && this.child.signalCode === null) this.child.kill('SIGKILL');
+    this.kill('SIGKILL');
     await this.exit;
+  }
+}
+
+/**
+ * The program in this process, which is a hundred times faster than a real one, and is simulated in a simulated suite.
+ * It has no terminal, and a command that it starts writes to the real standard output.
+ */
+export class InProcessProgram extends ProgramRun {
+  constructor(args: readonly string[], env: Env = {}) {
+    const virtual = new VirtualProcess(() => runProgram(args, STANDALONE_COMMANDS), environmentWith(env));
+    super(virtual, virtual.exit);
+  }
+}
+
+/** The program in its own process, for real signals, terminals, child commands and `serve`. */
+export class Program extends ProgramRun {
+  readonly child: ChildProcess;
+
+  /** With `stdin: 'ignore'`, standard input is empty. `env` extends the environment of this process. */
+  constructor(args: readonly string[], stdin: 'pipe' | 'ignore' = 'pipe', env: Env = {}) {
+    const child = spawn(process.execPath, [PROGRAM, ...args], {
+      stdio: [stdin, 'pipe', 'pipe'],
+      env: environmentWith(env),
+    });
+    super(
+      child,
+      once(child, 'close').then(([status, signal]) => ({ status, signal })),
+    );
+    this.child = child;
+  }
+
+  get pid(): number {
+    return this.child.pid ?? 0;
   }
 }
 

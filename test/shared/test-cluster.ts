@@ -1,4 +1,4 @@
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type Client, type ClientOptions, connect } from '../../client/client.ts';
@@ -8,8 +8,10 @@ import { formatAddress } from '../../src/wire/address.ts';
 import { FIRST_STAGE_WITH_DATA } from '../../stages/stages.ts';
 import { freeAddresses } from '../../tools/shared/free-ports.ts';
 import { LineClient, type Reply } from '../../tools/shared/line-client.ts';
+
 import { addVoters, eventually, PINNED_TIMING } from './cluster.ts';
-import { type RunResult, runInProcess } from './program.ts';
+import { InProcessProgram, type RunResult } from './program.ts';
+
 import { isSimulated, simulation } from './simulated.ts';
 import { TestNode, type TestNodeOptions } from './test-node.ts';
 
@@ -34,6 +36,7 @@ export class TestCluster {
   /** Opens a connection to a node. Replace it to use TLS, for example. */
   connect: (address: string) => Promise<LineClient> = LineClient.connect;
   #temporaryDirectory: string | undefined;
+  readonly #programs: InProcessProgram[] = [];
   readonly #nodes = new Map<string, TestNode>();
   readonly #clients = new Map<Client, SimHost | undefined>();
 
@@ -110,6 +113,17 @@ export class TestCluster {
     return this.#temporaryDirectory;
   }
 
+  /** The path of a file in the temporary directory. */
+  path(name: string): string {
+    return join(this.temporaryDirectory, name);
+  }
+
+  /** Writes a file in the temporary directory, and returns its path. */
+  write(name: string, content: string | Buffer): string {
+    writeFileSync(this.path(name), content);
+    return this.path(name);
+  }
+
   /** The node with this id. A new one is not started yet. */
   node(id: string): TestNode {
     const node = this.#nodes.get(id) ?? new TestNode(id, this.temporaryDirectory);
@@ -172,7 +186,14 @@ export class TestCluster {
 
   /** Runs a command of the CLI in this process, against all nodes. */
   run(...args: string[]): Promise<RunResult> {
-    return runInProcess(args, { RAFTLINE_ADDRESS: this.addresses.join(','), ...this.env });
+    return this.launch(...args).finish();
+  }
+
+  /** Like `run`, for a command that reads input or keeps running. `reset` and `close` kill it, in a simulation. */
+  launch(...args: string[]): InProcessProgram {
+    const program = new InProcessProgram(args, { RAFTLINE_ADDRESS: this.addresses.join(','), ...this.env });
+    if (isSimulated()) this.#programs.push(program);
+    return program;
   }
 
   /** Sends one request to a node over a new connection. */
@@ -290,6 +311,7 @@ export class TestCluster {
   }
 
   async #closeClients(): Promise<void> {
+    await Promise.all(this.#programs.splice(0).map(program => program.end()));
     const living = [...this.#clients].filter(([, host]) => host?.loop.isStopped !== true);
     this.#clients.clear();
     for (const [, host] of living) host?.resume();
