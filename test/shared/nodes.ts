@@ -4,12 +4,12 @@ import { fileURLToPath } from 'node:url';
 import { findStage } from '../../lab/cluster/cluster.ts';
 import { PROGRAM } from '../../lab/cluster/node-process.ts';
 import { type HostedNodeOptions, startHostedNode } from '../../sim/system/node.ts';
-import type { RunningNode } from '../../src/node/options.ts';
+import type { NodeOptions, RunningNode } from '../../src/node/options.ts';
 import { systemPlatform } from '../../src/ports/platform.ts';
 import { isSimulated, simulation } from './simulated.ts';
 
 /** The options of a node in a test. By default, the system chooses the port. */
-export type TestOptions = Partial<HostedNodeOptions>;
+export type TestOptions = Partial<HostedNodeOptions & NodeOptions>;
 
 const LOOPBACK_ANY_PORT = { host: '127.0.0.1', port: 0 };
 
@@ -18,7 +18,7 @@ export async function startNode(stage: number, options: TestOptions = {}): Promi
   const nodeOptions = { id: 'n1', listen: LOOPBACK_ANY_PORT, ...options };
   if (isSimulated()) return startHostedNode(simulation(), findStage(stage), nodeOptions);
   const { start } = await findStage(stage).load();
-  return start({ ...nodeOptions, platform: systemPlatform });
+  return start({ platform: systemPlatform, ...nodeOptions });
 }
 
 /** The resource usage of a `forkNode` process. Memory is in bytes, after a garbage collection. */

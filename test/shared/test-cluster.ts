@@ -29,6 +29,7 @@ export interface TestClusterOptions extends Omit<TestNodeOptions, 'nodes'> {
 /**
  * A cluster in this process, with its clients. In a `simulated` suite, each node and client is a simulated process that
  * can be killed, paused and cut off. Elsewhere the nodes use real ports, for TLS and grpc-js, and there are no faults.
+ * Their leader is then pinned, unless `timing` is set: it is replaced only if it stops or hands over.
  */
 export class TestCluster {
   /** The environment of `run`, besides the addresses of the nodes. */
@@ -126,10 +127,13 @@ export class TestCluster {
 
   /** The node with this id. A new one is not started yet. */
   node(id: string): TestNode {
-    const node = this.#nodes.get(id) ?? new TestNode(id, this.temporaryDirectory);
+    const node = this.#nodes.get(id) ?? new TestNode(id, this.temporaryDirectory, this.#hasLeader);
     this.#nodes.set(id, node);
     return node;
   }
+
+  readonly #hasLeader = (): boolean =>
+    [...this.#nodes.values()].some(({ running }) => running?.inspector?.view()?.role === 'leader');
 
   /** Starts a node with these options, or starts it again. */
   start(id: string, options: TestNodeOptions = {}): Promise<void> {

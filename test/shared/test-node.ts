@@ -4,6 +4,8 @@ import type { RunningNode } from '../../src/node/options.ts';
 import { parseAddress } from '../../src/wire/address.ts';
 import { freeAddress } from '../../tools/shared/free-ports.ts';
 import { startNode, type TestOptions } from './nodes.ts';
+import { PinnedLeader } from './pinned-leader.ts';
+import { isSimulated } from './simulated.ts';
 
 /** The options of a node in a `TestCluster`. The stage is 8 by default. */
 export type TestNodeOptions = TestOptions & { readonly stage?: number };
@@ -14,13 +16,16 @@ export class TestNode {
   /** Empty until the first start. Set it to choose the address, or clear it to get a new one. */
   address = '';
   readonly #parentDirectory: string;
+  readonly #hasLeader: () => boolean;
+  #pin: PinnedLeader | undefined;
   #disks = 1;
   #options: TestNodeOptions = {};
   #running: RunningNode | undefined;
 
-  constructor(id: string, parentDirectory: string) {
+  constructor(id: string, parentDirectory: string, hasLeader: () => boolean) {
     this.id = id;
     this.#parentDirectory = parentDirectory;
+    this.#hasLeader = hasLeader;
   }
 
   get directory(): string {
@@ -49,10 +54,12 @@ export class TestNode {
     this.#options = options;
     // Avoid port 0: an ephemeral port could be in use by the time the node restarts.
     const listen = parseAddress(this.address || (await freeAddress()));
+    this.#pin = isSimulated() || options.timing !== undefined ? undefined : new PinnedLeader(this.#hasLeader);
     this.#running = await startNode(options.stage ?? 8, {
       id: this.id,
       listen,
       data: this.directory,
+      ...(this.#pin && { timing: this.#pin.timing, platform: this.#pin.platform }),
       ...options,
     });
     this.address = this.#running.address;
@@ -61,6 +68,7 @@ export class TestNode {
   /** Like SIGTERM. */
   async stop(): Promise<void> {
     if (this.state === 'paused') this.resume();
+    this.#pin?.release();
     if (this.state === 'running') await this.#running?.close();
     this.#running = undefined;
   }
