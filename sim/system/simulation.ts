@@ -6,6 +6,7 @@
  * synchronous, so it checks Raft's invariants after every callback and replays in a browser, and it loses, duplicates and
  * reorders single messages, which a TCP stream cannot do.
  */
+import { channel } from 'node:diagnostics_channel';
 import { replacePlatform } from '../../client/platform.ts';
 import type { Platform } from '../../src/ports/platform.ts';
 import { Rng } from '../core/rng.ts';
@@ -19,6 +20,8 @@ const START_DATE = Date.UTC(2026, 0, 15, 12);
 const STEPS_PER_BATCH = 16;
 /** The names that `process.getActiveResourcesInfo` has for a pending file operation, and for a child process. */
 const REAL_WORK = /Req|^ProcessWrap$/;
+/** `npm run mutate` counts the steps, idle ones too, to detect a test that hangs without measuring real time. */
+const STEP_CHANNEL = channel('raftline:simulation:step');
 
 export interface HostOptions {
   /** Loopback by default. A node treats a client with another address as remote. */
@@ -89,9 +92,11 @@ export class Simulation {
   readonly #step = (): void => {
     this.#queuedSteps -= 1;
     if (this.#realPlatform === undefined) return;
-    const mayAdvance = !this.timeline.isEmpty && !this.#isRealWorkPending();
+    const mayAdvance = !this.#isRealWorkPending();
     if (this.#queuedSteps === 0) this.#queueBatch();
-    if (mayAdvance) this.timeline.step(Number.POSITIVE_INFINITY);
+    if (!mayAdvance) return;
+    STEP_CHANNEL.publish(this);
+    if (!this.timeline.isEmpty) this.timeline.step(Number.POSITIVE_INFINITY);
   };
 
   /**

@@ -1,7 +1,7 @@
 /** Whether the long tests run, too: `npm test -- --all`. */
 export const RUNS_LONG_TESTS = process.env.RAFTLINE_TEST === 'all';
 
-/** Whether `npm run mutate` runs the tests. It skips long tests, unless they opt in with `long.unless`. */
+/** Whether `npm run mutate` runs the tests. Of the long ones it takes those that are simulated, or opt in with `long.unless`. */
 export const IS_MUTATION_RUN = process.env.RAFTLINE_TEST === 'mutation';
 
 /**
@@ -10,10 +10,10 @@ export const IS_MUTATION_RUN = process.env.RAFTLINE_TEST === 'mutation';
  */
 export const long = {
   it(title: string, test: (this: Mocha.Context) => unknown): void {
-    if (RUNS_LONG_TESTS) it(title, test);
+    if (RUNS_LONG_TESTS || IS_MUTATION_RUN) Object.assign(it(title, test), { isLong: true });
   },
   describe(title: string, declare: (this: Mocha.Suite) => void): void {
-    if (RUNS_LONG_TESTS) describe(title, declare);
+    if (RUNS_LONG_TESTS || IS_MUTATION_RUN) Object.assign(describe(title, declare), { isLong: true });
   },
   /** For a table of cases of which only some are quick: `long.unless(level === 1)(title, test)`. */
   unless(isQuick: boolean): (title: string, test: (this: Mocha.Context) => unknown) => void {

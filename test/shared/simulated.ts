@@ -15,6 +15,7 @@ let running: Simulation | undefined;
  */
 export function simulated(declare: (this: Mocha.Suite) => void): (this: Mocha.Suite) => void {
   return function () {
+    this.ctx.isSimulated = true; // for `npm run mutate`; nested suites inherit it
     before(() => {
       stopSimulation(); // Mocha skips the last `after` hook of a suite if an earlier one fails.
       running = new Simulation(SEED);

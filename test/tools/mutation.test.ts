@@ -1,18 +1,30 @@
-import { mkdtempSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
+import { appendFileSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { pathToFileURL } from 'node:url';
 import { expect } from 'chai';
+import { CoverageCache, measureCoverage } from '../../tools/mutation/coverage.ts';
 import { instrument } from '../../tools/mutation/instrument.ts';
 import { TestRunner, type Verdict } from '../../tools/mutation/test-runner.ts';
+import { TestSelection } from '../../tools/mutation/test-selection.ts';
+import { TestThread } from '../../tools/mutation/test-thread.ts';
 import { long } from '../shared/long.ts';
+
+const TEST_IMPORTS = `
+  import assert from 'node:assert';
+  import { spawn } from 'node:child_process';
+  import { once } from 'node:events';
+  import { long } from '${new URL('../shared/long.js', import.meta.url)}';
+  import { advance, simulated, simulation } from '${new URL('../shared/simulated.js', import.meta.url)}';
+  import * as subject from './subject.mjs';`;
 
 const namesIn = (source: string) => instrument(source, 0).mutants.map(({ name }) => name);
 
 describe('mutation testing', () => {
   let directory: string;
+  let leftOut: string[];
 
   beforeEach(() => {
+    leftOut = [];
     directory = realpathSync(mkdtempSync(join(tmpdir(), 'raftline-mutation-')));
   });
 
@@ -21,21 +33,19 @@ describe('mutation testing', () => {
   /** Runs tests against every mutant of a module, which they know as `subject`. */
   async function verdicts(source: string, tests: string): Promise<Record<string, Verdict>> {
     const [subject, testFile] = [join(directory, 'subject.mjs'), join(directory, 'subject.test.mjs')];
-    writeFileSync(subject, source);
-    writeFileSync(
-      testFile,
-      `import assert from 'node:assert'; import * as subject from './subject.mjs'; describe('subject', () => { ${tests} });`,
-    );
     const { code, mutants } = instrument(source, 0);
-    const modules = new Map([[pathToFileURL(subject).href, code]]);
-    const runner = new TestRunner({ modules, testFiles: [testFile], env: {}, maxTestSteps: 1_000 });
+    writeFileSync(subject, code);
+    writeFileSync(testFile, `${TEST_IMPORTS} describe('subject', () => { ${tests} });`);
+    const thread = new TestThread(true);
     try {
-      await runner.profile();
+      const profiles = await measureCoverage(thread, testFile, mutants.length, reason => leftOut.push(reason));
+      const selection = new TestSelection(profiles, 1_000_000);
+      const runner = new TestRunner(thread);
       const found: Record<string, Verdict> = {};
-      for (const { id, name } of mutants) found[name] = await runner.judge(id);
+      for (const { id, name } of mutants) found[name] = await runner.judge(id, selection.testsFor(id, subject));
       return found;
     } finally {
-      await runner.close();
+      await thread.close();
     }
   }
 
@@ -77,11 +87,88 @@ describe('mutation testing', () => {
     expect(found).to.include({ 'touch: false → true': 'killed', 'isPositive: n > 0 → n >= 0': 'survived' });
   });
 
-  long.it('a test that fails without a mutant stops the run', async () => {
-    const error = await verdicts(
+  long.it('a test that fails without a mutant is left out', async () => {
+    const found = await verdicts('export const f = b => !b;', `it('is red', () => assert.ok(subject.f(true)));`);
+    expect(found).to.deep.equal({ 'f: !b → b': 'unreached' });
+    expect(leftOut.join()).to.include('"subject is red" fails without a mutant');
+  });
+
+  long.it('a test that passes only after another one, or only once, kills no mutant', async () => {
+    const found = await verdicts(
       'export const f = b => !b;',
-      `it('is red', () => assert.ok(subject.f(true)));`,
-    ).catch(String);
-    expect(error).to.include('"subject is red" fails without a mutant');
+      `let runs = 0;
+       it('prepares', () => { runs += 1; });
+       it('passes only second', () => { subject.f(true); assert.equal(runs++, 1); });`,
+    );
+    expect(found).to.deep.equal({ 'f: !b → b': 'survived' });
+  });
+
+  long.it('a promise outside a simulated suite, or a child process, leaves a test out', async () => {
+    const found = await verdicts(
+      'export const f = b => !b;',
+      `it('waits', () => Promise.resolve(assert.ok(subject.f(false))));
+       describe('simulated', simulated(() => it('spawns', async () => {
+         assert.ok(subject.f(false));
+         await once(spawn(process.execPath, ['--version']), 'close');
+       })));`,
+    );
+    expect(found).to.deep.equal({ 'f: !b → b': 'unreached' });
+    expect(leftOut).to.deep.equal([
+      '"subject waits" runs on real time',
+      '"subject simulated spawns" runs on real time',
+    ]);
+  });
+
+  long.it('in a simulation, an exception, a rejection or a hang kills only the mutant that caused it', async () => {
+    const found = await verdicts(
+      `export const throws = () => false;
+       export const rejects = () => false;
+       export const deadlocks = () => false;
+       export const polls = () => false;
+       export const spins = () => false;
+       export const isHarmless = () => false;`,
+      `describe('simulated', simulated(() => {
+         beforeEach(() => advance(1_000));
+         long.it('runs', async () => {
+           assert.equal(globalThis.isPatched, undefined);
+           globalThis.isPatched = true;
+           if (subject.throws()) simulation().main.clock.after(1, assert.fail);
+           if (subject.rejects()) Promise.reject(new Error('unhandled'));
+           if (subject.deadlocks()) await new Promise(() => {});
+           while (subject.polls()) await advance(1);
+           for (let spins = true; spins; ) try { spins = subject.spins(); } catch {}
+           subject.isHarmless();
+           await advance(10);
+           globalThis.isPatched = undefined;
+         });
+       }));`,
+    );
+    expect(found).to.deep.equal({
+      'throws: false → true': 'killed',
+      'rejects: false → true': 'killed',
+      'deadlocks: false → true': 'endless',
+      'polls: false → true': 'endless',
+      'spins: false → true': 'endless',
+      'isHarmless: false → true': 'survived',
+    });
+  });
+
+  it('the coverage of a test file is measured again only after a change to it, its helpers or the mutated code', async () => {
+    const [file, helper] = [join(directory, 'a.test.js'), join(directory, 'helper.js')];
+    const isMeasured = async (mutatedCode: string) => {
+      let wasCalled = false;
+      await new CoverageCache(join(directory, 'cache'), directory, [mutatedCode]).get(file, async () => {
+        wasCalled = true;
+        return [];
+      });
+      return wasCalled;
+    };
+    writeFileSync(file, "import { a } from './helper.js';");
+    writeFileSync(helper, '');
+    expect([await isMeasured('a'), await isMeasured('a'), await isMeasured('b')]).to.deep.equal([true, false, true]);
+    for (const changed of [file, helper]) {
+      appendFileSync(changed, '\n');
+      expect([await isMeasured('b'), await isMeasured('b')]).to.deep.equal([true, false]);
+    }
   });
 });

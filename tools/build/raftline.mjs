@@ -472,7 +472,7 @@ const usage = `usage: node tools/build/raftline.mjs COMMAND
   sim [FLAGS]               simulated clusters under random faults; see sim --help
   chaos [FLAGS]             real clusters under random faults; see chaos --help
   docs [--check]            generates the references in docs/reference from the source
-  mutate [TARGET…] [FLAGS]  mutation testing of Raft and the state machine; see mutate --help
+  mutate [TARGET…] [FLAGS]  lists the one-line bugs that no test detects; see mutate --help
   site [--serve]            the page with the sandbox, the tour and the simulator, as static files in site/
   client [--branch NAME]    packs the client library alone; with --branch, also as a branch that npm can install
   build [--force]           compiles what has changed`;
@@ -503,6 +503,8 @@ const FLAGS_CONSUMED_BY_NPM = [
   'checkout',
   'sample',
   'survivors',
+  'tests',
+  'budget',
   'file',
 ];
 

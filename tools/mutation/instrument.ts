@@ -1,5 +1,5 @@
 /**
- * Compiles all mutants of a module into one copy of it, each behind a switch (mutant schemata). The tests are then loaded
+ * Compiles the mutants of a module into one copy of it, each behind a switch (mutant schemata). The tests are then loaded
  * once, and a mutant costs no more than the tests that it runs.
  */
 import { type AnyNode, parse } from 'acorn';
@@ -22,8 +22,11 @@ export interface Instrumented {
   readonly mutants: readonly Mutant[];
 }
 
-/** Code outside functions and classes runs before a mutant can be activated, so it is left as it is. */
-export function instrument(source: string, firstId: number): Instrumented {
+/**
+ * Returns all mutants, but compiles in only the `selected` ones, if given. Code outside functions and classes runs before
+ * a mutant can be activated, so it is left as it is.
+ */
+export function instrument(source: string, firstId: number, selected?: ReadonlySet<number>): Instrumented {
   const mutants: Mutant[] = [];
   const occurrences = new Map<string, number>();
 
@@ -53,13 +56,12 @@ export function instrument(source: string, firstId: number): Instrumented {
     for (const child of childrenOf(node)) {
       // The key and the value of a shorthand property overlap.
       if (child.start < position) continue;
-      code +=
-        source.slice(position, child.start) +
-        rewrite(child, node, innerPath, isDeferred || runsAfterModuleLoad(node));
+      const childCode = rewrite(child, node, innerPath, isDeferred || runsAfterModuleLoad(node));
+      code += source.slice(position, child.start) + withStep(childCode, child, node);
       position = child.end;
     }
     code += source.slice(position, node.end);
-    if (ids.length === 0) return code;
+    if (!ids.some(id => selected?.has(id) ?? true)) return code;
     const isMutated = `$reach(${ids[0]}, ${ids.length})`;
     if (replacements[0] === DELETED) return `{ if (!${isMutated}) ${code} }`;
     const choices = replacements.map(
@@ -74,8 +76,15 @@ export function instrument(source: string, firstId: number): Instrumented {
     locations: true,
     preserveParens: true,
   });
-  const imports = `import { reach as $reach, isActive as $isActive } from ${JSON.stringify(SWITCHES_URL)};`;
+  const imports = `import { reach as $reach, isActive as $isActive, step as $step } from ${JSON.stringify(SWITCHES_URL)};`;
   return { code: imports + rewrite(program, program, [], false), mutants };
+}
+
+/** Makes the body of a function or a loop count a step. */
+function withStep(code: string, node: AnyNode, parent: AnyNode): string {
+  const isBody = /Function|^(For|While|DoWhile)/.test(parent.type) && 'body' in parent && parent.body === node;
+  if (!isBody) return code;
+  return node.type.endsWith('Statement') ? `{ $step(); ${code} }` : `($step(), ${code})`;
 }
 
 /** Whether the code inside an AST node runs after the module has loaded. */

@@ -1,25 +1,36 @@
 /** `npm run mutate`: measures how many injected one-line bugs the tests detect. CONTRIBUTING.md describes the method. */
 import { createHash } from 'node:crypto';
-import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { availableParallelism } from 'node:os';
+import { join, relative } from 'node:path';
 import { parseArgs } from 'node:util';
+import { CoverageCache, measureCoverage, type Profile } from './coverage.ts';
 import { JUDGE_USAGE, measureJudge } from './judge.ts';
-import { prepare, ROOT, type SourceMutant, TARGETS, type Target } from './targets.ts';
+import { TARGETS, type Target } from './targets.ts';
 import { TestRunner, type Verdict } from './test-runner.ts';
+import { TestSelection } from './test-selection.ts';
+import { TestThread } from './test-thread.ts';
 import { positiveInteger, UsageError } from './usage.ts';
+import { ROOT, type SourceMutant, Workspace } from './workspace.ts';
 
-const USAGE = `usage: npm run mutate -- [raft] [state] [FLAGS]
+const DEFAULT_BUDGET = '6';
+
+const USAGE = `usage: npm run mutate -- [TARGET…] [FLAGS]
        npm run mutate -- judge --help
 
-Injects small bugs (mutants) into the Raft code and the state machine, one at a time, and prints those that no test detects.
+Injects small bugs (mutants) into the code of each target, one at a time, and prints those that no test detects.
 Exits with 1 if a score is below its target: ${TARGETS.map(({ name, minPercent }) => `${name} ${minPercent}%`).join(', ')}.
 
   --sample N [--seed N]   a random sample of N mutants of each target (default: all mutants; seed 1)
   --file TEXT             only the files with this text in their path
   --survivors             only the survivors of the previous run; exits with 1 if one still survives
+  --tests TEXT            only the test files with this text in their path
+  --budget N              the tests of one mutant take up to N million steps (default: ${DEFAULT_BUDGET})
+  --jobs N                the number of threads (default: one for each core)
   --help                  shows this help`;
 
 const EQUIVALENTS_FILE = 'tools/mutation/equivalent.json';
+const STATE_DIRECTORY = join(ROOT, '.raftline', 'mutation');
 const PROGRESS_INTERVAL = 250;
 
 interface Options {
@@ -27,11 +38,14 @@ interface Options {
   readonly seed: number;
   readonly file: string;
   readonly survivors: boolean;
+  readonly tests: string;
+  readonly budget: number;
+  readonly jobs: number;
 }
 
 const print = (line: string) => process.stdout.write(`${line}\n`);
 const keyOf = ({ file, name }: SourceMutant) => `${file} ${name}`;
-const survivorsFile = ({ name }: Target) => join(ROOT, '.raftline', 'mutation', `${name}-survivors.json`);
+const survivorsFile = ({ name }: Target) => join(STATE_DIRECTORY, `${name}-survivors.json`);
 
 /** The keys of the mutants that cannot change behaviour. The file gives the reason for each. */
 function readEquivalents({ sources }: Target): Set<string> {
@@ -43,12 +57,16 @@ function readEquivalents({ sources }: Target): Set<string> {
   );
 }
 
+function readSurvivors(target: Target): string[] {
+  const path = survivorsFile(target);
+  if (!existsSync(path)) throw new UsageError(`--survivors needs an earlier run of ${target.name}`);
+  return JSON.parse(readFileSync(path, 'utf8'));
+}
+
 function select(target: Target, allMutants: readonly SourceMutant[], options: Options): SourceMutant[] {
   let mutants = allMutants.filter(({ file }) => file.includes(options.file));
   if (options.survivors) {
-    const path = survivorsFile(target);
-    if (!existsSync(path)) throw new UsageError(`--survivors needs an earlier run of ${target.name}`);
-    const keys = new Set<string>(JSON.parse(readFileSync(path, 'utf8')));
+    const keys = new Set(readSurvivors(target));
     mutants = mutants.filter(mutant => keys.has(keyOf(mutant)));
   }
   // Ranking by a hash keeps most of a sample the same when the code changes.
@@ -65,14 +83,55 @@ function select(target: Target, allMutants: readonly SourceMutant[], options: Op
     .sort((a, b) => a.id - b.id);
 }
 
+/** Runs `work` for every item, in threads that have not loaded any code yet. */
+async function inThreads<T>(
+  items: readonly T[],
+  target: Target,
+  { jobs }: Options,
+  workIn: (thread: TestThread) => (item: T) => Promise<void>,
+): Promise<void> {
+  const queue = items.values();
+  const threads = Array.from({ length: jobs }, () => new TestThread(target.includesSimulated));
+  const results = await Promise.allSettled(
+    threads.map(async thread => {
+      const work = workIn(thread);
+      for (const item of queue) await work(item);
+    }),
+  );
+  await Promise.all(threads.map(thread => thread.close()));
+  for (const result of results) if (result.status === 'rejected') throw result.reason;
+}
+
+async function profileTests(
+  target: Target,
+  workspace: Workspace,
+  mutantCount: number,
+  options: Options,
+): Promise<Profile[]> {
+  const testRoot = join(workspace.root, 'dist', 'test');
+  const cache = new CoverageCache(join(STATE_DIRECTORY, target.name), testRoot, workspace.modules.values());
+  const files = workspace.testFiles.filter(file => relative(testRoot, file).includes(options.tests));
+  if (files.length === 0) throw new UsageError(`no test file of ${target.name} has "${options.tests}" in its path`);
+  const profiles = new Map<string, readonly Profile[]>();
+  await inThreads(files, target, options, thread => async file => {
+    const measure = () => measureCoverage(thread, file, mutantCount, reason => print(`left out: ${reason}`));
+    profiles.set(file, await cache.get(file, measure));
+  });
+  return files.flatMap(file => profiles.get(file) ?? []).filter(({ reached }) => reached.includes(1));
+}
+
 /** Returns whether the target is met, or undefined if the options select none of its mutants. */
-async function mutate(target: Target, options: Options): Promise<boolean | undefined> {
-  const { mutants: allMutants, setup } = prepare(target);
+async function mutate(target: Target, workspace: Workspace, options: Options): Promise<boolean | undefined> {
+  const allMutants = workspace.instrument();
   const equivalents = readEquivalents(target);
   const allKeys = new Set(allMutants.map(keyOf));
   for (const key of equivalents) if (!allKeys.has(key)) print(`stale entry in ${EQUIVALENTS_FILE}: ${key}`);
   const mutants = select(target, allMutants, options);
   if (mutants.length === 0) return undefined;
+  const profiles = await profileTests(target, workspace, allMutants.length, options);
+  const selection = new TestSelection(profiles, options.budget * 1_000_000);
+  workspace.instrument(new Set(mutants.map(({ id }) => id)));
+  print(`${target.name}: ${mutants.length} of ${allMutants.length} mutants, ${profiles.length} tests`);
 
   const counts: Record<Verdict | 'equivalent', number> = {
     killed: 0,
@@ -83,16 +142,13 @@ async function mutate(target: Target, options: Options): Promise<boolean | undef
   };
   const survivors: string[] = [];
   let isEquivalentsListCorrect = true;
-  const runner = new TestRunner(setup);
-  try {
-    print(
-      `${target.name}: ${mutants.length} of ${allMutants.length} mutants, ${await runner.profile()} tests`,
-    );
-    for (const [done, mutant] of mutants.entries()) {
+  await inThreads([...mutants.entries()], target, options, thread => {
+    const runner = new TestRunner(thread);
+    return async ([done, mutant]) => {
       if (done > 0 && done % PROGRESS_INTERVAL === 0) print(`${target.name}: ${done} mutants done`);
       const isEquivalent = equivalents.has(keyOf(mutant));
-      if (isEquivalent && options.survivors) continue;
-      const verdict = await runner.judge(mutant.id);
+      if (isEquivalent && options.survivors) return;
+      const verdict = await runner.judge(mutant.id, selection.testsFor(mutant.id, mutant.file));
       const hasSurvived = verdict === 'survived' || verdict === 'unreached';
       const description = `${mutant.file}:${mutant.line} ${mutant.name}`;
       counts[hasSurvived && isEquivalent ? 'equivalent' : verdict] += 1;
@@ -103,12 +159,12 @@ async function mutate(target: Target, options: Options): Promise<boolean | undef
         isEquivalentsListCorrect = false;
         print(`killed, but listed in ${EQUIVALENTS_FILE}: ${description}`);
       }
-    }
-  } finally {
-    await runner.close();
-  }
-  mkdirSync(dirname(survivorsFile(target)), { recursive: true });
-  writeFileSync(survivorsFile(target), JSON.stringify(survivors, undefined, 2));
+    };
+  });
+  // A run of some of the survivors keeps the others for the next one.
+  const tested = new Set(mutants.map(keyOf));
+  const untested = options.survivors ? readSurvivors(target).filter(key => !tested.has(key)) : [];
+  writeFileSync(survivorsFile(target), JSON.stringify([...untested, ...survivors], undefined, 2));
 
   const summary = Object.entries(counts).map(([verdict, count]) => `${count} ${verdict}`);
   print(`${target.name}: ${summary.join(', ')}`);
@@ -136,6 +192,9 @@ async function main(): Promise<number> {
       seed: { type: 'string', default: '1' },
       file: { type: 'string', default: '' },
       survivors: { type: 'boolean', default: false },
+      tests: { type: 'string', default: '' },
+      budget: { type: 'string', default: DEFAULT_BUDGET },
+      jobs: { type: 'string', default: String(availableParallelism()) },
       help: { type: 'boolean', default: false },
     },
   });
@@ -148,10 +207,15 @@ async function main(): Promise<number> {
     seed: positiveInteger('seed', values.seed),
     file: values.file,
     survivors: values.survivors,
+    tests: values.tests,
+    budget: positiveInteger('budget', values.budget),
+    jobs: positiveInteger('jobs', values.jobs),
   };
   const results: (boolean | undefined)[] = [];
-  for (const target of positionals.length > 0 ? positionals.map(targetNamed) : TARGETS)
-    results.push(await mutate(target, options));
+  for (const target of positionals.length > 0 ? positionals.map(targetNamed) : TARGETS) {
+    const workspace = new Workspace(target);
+    results.push(await mutate(target, workspace, options).finally(() => workspace.remove()));
+  }
   if (results.every(result => result === undefined)) {
     if (!options.survivors) throw new UsageError(`no mutated file has "${options.file}" in its path`);
     print('no survivors are left');

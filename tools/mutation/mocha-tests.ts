@@ -1,34 +1,51 @@
-/** Turns the tests of Mocha files into plain functions that can be called in any order, any number of times. */
+/** Turns the tests of a Mocha file into plain functions that can be called in any order, any number of times. */
+import { promisify } from 'node:util';
 import Mocha from 'mocha';
 
 export interface Test {
   readonly title: string;
-  /** Runs the test with all of its hooks, and throws if it fails. */
-  run(): void;
+  readonly isSimulated: boolean;
+  /** Runs the test with all of its hooks. Calls `abort` if it cannot be cleaned up. */
+  run(abort: (error: unknown) => void): Promise<void>;
 }
 
-/** Returns only the synchronous tests. They wait for no socket, process or timer, so their result does not depend on time. */
-export async function loadTests(files: readonly string[]): Promise<Test[]> {
-  const mocha = new Mocha();
-  for (const file of files) mocha.addFile(file);
+/** A function that is not declared `async` has returned a promise outside a simulated suite. */
+export class RealTimeError extends Error {}
+
+/**
+ * Returns the tests whose result does not depend on real time: the quick synchronous ones, and optionally all in
+ * simulated suites. test/shared sets `isSimulated` and `isLong`.
+ */
+export async function loadTests(file: string, includesSimulated: boolean): Promise<Test[]> {
+  const mocha = new Mocha().addFile(file);
   await mocha.loadFilesAsync();
   const tests: Test[] = [];
   mocha.suite.eachTest(test => {
-    if (test.isPending()) return;
     const suites: Mocha.Suite[] = [];
-    // The hooks of the root suite clean up after the asynchronous tests of other files.
-    for (let suite = test.parent; suite?.root === false; suite = suite.parent) suites.unshift(suite);
+    for (let suite = test.parent; suite !== undefined; suite = suite.parent) suites.unshift(suite);
     const setUp = ['beforeAll', 'beforeEach'].flatMap(kind => hooksOf(suites, kind));
     const tearDown = ['afterEach', 'afterAll'].flatMap(kind => hooksOf(suites.toReversed(), kind));
-    if (![...setUp, test, ...tearDown].every(isSynchronous)) return;
-    const run = () => {
+    const isLong = [test, ...suites].some(declared => 'isLong' in declared);
+    const isUsable = (runnable: Mocha.Runnable) =>
+      (includesSimulated && isSimulated(runnable)) || isSynchronous(runnable);
+    if (test.isPending() || ![...setUp, test].every(isUsable)) return;
+    if (isLong && !(includesSimulated && isSimulated(test))) return;
+    const run: Test['run'] = async abort => {
       try {
-        for (const runnable of [...setUp, test]) call(runnable);
+        for (const runnable of [...setUp, test]) {
+          const result = call(runnable, test);
+          if (result instanceof Promise && !isSimulated(runnable)) abort(new RealTimeError());
+          await result;
+        }
       } finally {
-        for (const hook of tearDown) call(hook);
+        try {
+          for (const hook of tearDown) await call(hook, test);
+        } catch (error) {
+          abort(error);
+        }
       }
     };
-    tests.push({ title: test.fullTitle(), run });
+    tests.push({ title: test.fullTitle(), isSimulated: isSimulated(test), run });
   });
   return tests;
 }
@@ -43,9 +60,13 @@ function isSynchronous({ fn }: Mocha.Runnable): boolean {
   return fn?.length === 0 && !/\basync\b/.test(String(fn));
 }
 
-function call(runnable: Mocha.Runnable): void {
-  runnable.ctx?.runnable(runnable);
-  const result: unknown = (runnable.fn as () => unknown).call(runnable.ctx);
-  if (result instanceof Promise)
-    throw new Error(`"${runnable.fullTitle()}" returns a promise: declare its function async`);
+function isSimulated({ ctx }: Mocha.Runnable): boolean {
+  return ctx?.isSimulated === true;
+}
+
+function call(runnable: Mocha.Runnable, test: Mocha.Test): unknown {
+  const context = Object.assign(runnable.ctx as Mocha.Context, { currentTest: test });
+  const fn = runnable.fn as () => unknown;
+  context.runnable(runnable);
+  return (fn.length === 0 ? fn : promisify(fn)).call(context);
 }

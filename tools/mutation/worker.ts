@@ -1,66 +1,112 @@
-/** The thread that runs tests against instrumented code. `TestRunner` starts it, and replaces it when a mutant breaks it. */
-import { register } from 'node:module';
+/** The thread that runs tests against instrumented code. `TestThread` starts it, and replaces it when a mutant breaks it. */
+import { subscribe } from 'node:diagnostics_channel';
+import fs from 'node:fs';
+import { syncBuiltinESMExports } from 'node:module';
+import { setImmediate } from 'node:timers/promises';
 import { parentPort, workerData } from 'node:worker_threads';
-import type { Modules } from './loader.ts';
-import { loadTests } from './mocha-tests.ts';
-import { execute, NO_MUTANT } from './switches.ts';
+import { loadTests, RealTimeError, type Test } from './mocha-tests.ts';
+import { activate, deactivate, step } from './switches.ts';
 
-export interface Setup {
-  readonly modules: Modules;
-  readonly testFiles: readonly string[];
-  readonly env: Readonly<Record<string, string>>;
-  /** A test that takes more steps than this without a mutant is too expensive, and is left out. */
-  readonly maxTestSteps: number;
+/** An event of a simulation takes about as much CPU time as this many calls. */
+const STEPS_PER_EVENT = 50;
+
+export interface WorkerData {
+  readonly includesSimulated: boolean;
+  /** Has the position of the running test in its trial. It can be read while the thread is busy, or after it has died. */
+  readonly position: Int32Array;
 }
 
-/** A test's coverage and cost without a mutant. */
-export interface Profile {
+export interface TestRun {
+  readonly file: string;
+  /** The position among the usable tests of the file. */
   readonly index: number;
-  readonly title: string;
-  readonly steps: number;
-  readonly cpuMicros: number;
-  readonly reached: ReadonlySet<number>;
+  readonly maxSteps: number;
 }
 
+/** Tests that run until the first of them fails. */
 export interface Trial {
   readonly mutant: number;
-  readonly tests: readonly { readonly index: number; readonly maxSteps: number }[];
+  readonly tests: readonly TestRun[];
+  /** Receives the mutants that the tests reach. */
+  readonly reached?: Uint8Array;
 }
 
-/** `contaminated`: the test also fails without the mutant, so a mutant has corrupted state that outlives a test. */
-export type TrialResult =
-  | { readonly outcome: 'survived' }
-  | { readonly outcome: 'failed' | 'endless' | 'contaminated'; readonly index: number };
+/** The result of the last test of a trial. */
+export interface TrialResult {
+  readonly outcome: 'passed' | 'failed' | 'endless' | 'real-time';
+  readonly steps: number;
+  readonly error: string;
+  /** Whether the test was abandoned, so that its simulation, its platform or its patches may still be in place. */
+  readonly isDirty: boolean;
+}
 
-const { modules, testFiles, maxTestSteps } = workerData as Setup;
-register('./loader.js', import.meta.url, { data: modules });
-// Mocha loads tests with `require`, which bypasses the hooks but finds the modules that are already imported.
-for (const url of modules.keys()) await import(url);
-const tests = await loadTests(testFiles);
+const { includesSimulated, position } = workerData as WorkerData;
+const testsByFile = new Map<string, Test[]>();
+let abort: (error: unknown) => void = () => {};
+let usesRealResources = false;
 
-function profileTests(): Profile[] {
-  return tests.flatMap(({ title, run }, index) => {
-    const reached = new Set<number>();
-    const before = process.cpuUsage();
-    const { outcome, steps, error } = execute(run, NO_MUTANT, maxTestSteps, reached);
-    if (outcome === 'failed') throw new Error(`"${title}" fails without a mutant: ${error}`);
-    return outcome === 'passed'
-      ? [{ index, title, steps, cpuMicros: process.cpuUsage(before).user, reached }]
-      : [];
+process.on('uncaughtException', error => abort(error));
+process.on('unhandledRejection', error => abort(error));
+subscribe('raftline:simulation:step', () => step(STEPS_PER_EVENT));
+for (const channel of ['child_process', 'net.client.socket'])
+  subscribe(channel, () => {
+    usesRealResources = true;
   });
+
+// A node writes its warnings straight to the standard error of the process, and mutants provoke many.
+const { writeSync } = fs;
+fs.writeSync = (fd: number, data: string | NodeJS.ArrayBufferView, ...rest: unknown[]): number =>
+  fd === 2 ? Buffer.byteLength(data) : Reflect.apply(writeSync, fs, [fd, data, ...rest]);
+syncBuiltinESMExports();
+
+async function testsOf(file: string): Promise<Test[]> {
+  const tests = testsByFile.get(file) ?? (await loadTests(file, includesSimulated));
+  testsByFile.set(file, tests);
+  return tests;
 }
 
-function runTrial({ mutant, tests: selected }: Trial): TrialResult {
-  for (const { index, maxSteps } of selected) {
-    const run = () => tests[index]?.run();
-    const { outcome } = execute(run, mutant, maxSteps);
-    if (outcome === 'passed') continue;
-    const control = execute(run, NO_MUTANT, maxSteps);
-    return { outcome: control.outcome === 'passed' ? outcome : 'contaminated', index };
+async function runTest({ file, index, maxSteps }: TestRun, { mutant, reached }: Trial): Promise<TrialResult> {
+  const test = (await testsOf(file))[index];
+  const errors: unknown[] = [];
+  let isDirty = false;
+  usesRealResources = false;
+  activate(mutant, maxSteps, reached);
+  await new Promise<void>(resolve => {
+    abort = error => {
+      errors.push(error);
+      isDirty = true;
+      resolve();
+    };
+    const ended = Promise.resolve(test?.run(abort)).catch(error => errors.push(error));
+    // Node.js reports an unhandled rejection only in the next turn of the event loop.
+    void ended.then(() => setImmediate()).then(resolve);
+  });
+  const steps = deactivate();
+  const result = { steps, error: String(errors[0]), isDirty };
+  // The test may have caught the error of `step`.
+  if (steps > maxSteps) return { ...result, outcome: 'endless', isDirty: isDirty || !!test?.isSimulated };
+  if (usesRealResources || errors[0] instanceof RealTimeError) return { ...result, outcome: 'real-time' };
+  return { ...result, outcome: errors.length === 0 ? 'passed' : 'failed' };
+}
+
+async function runTrial(trial: Trial): Promise<TrialResult | undefined> {
+  let result: TrialResult | undefined;
+  for (const [index, test] of trial.tests.entries()) {
+    position[0] = index;
+    result = await runTest(test, trial);
+    if (result.outcome !== 'passed') break;
   }
-  return { outcome: 'survived' };
+  return result;
 }
 
-parentPort?.on('message', (request: 'profile' | Trial) => {
-  parentPort?.postMessage(request === 'profile' ? profileTests() : runTrial(request));
+parentPort?.on('message', async (request: string | Trial) => {
+  // A test that waits for something that can never happen lets the thread exit.
+  parentPort?.unref();
+  const reply = typeof request === 'string' ? testsOf(request).then(titlesOf) : runTrial(request);
+  parentPort?.postMessage(await reply.catch(error => new Error(String(error))));
+  parentPort?.ref();
 });
+
+function titlesOf(tests: readonly Test[]): string[] {
+  return tests.map(({ title }) => title);
+}
