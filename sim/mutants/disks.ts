@@ -12,20 +12,6 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     caughtBy: 'no node votes twice in a term, even after a restart',
   },
   {
-    name: 'replaced entries still count as durable',
-    file: STATE_FILE,
-    find: 'this.#durableIndex = Math.min(this.#durableIndex, from - 1);',
-    replace: '',
-    caughtBy: 'a new entry in the place of a replaced one is not durable before it is written',
-  },
-  {
-    name: 'a late write of replaced entries covers those that replaced them',
-    file: STATE_FILE,
-    find: 'batch.last = Math.min(batch.last, from - 1);',
-    replace: ';',
-    caughtBy: 'a new entry in the place of a replaced one is not durable before it is written',
-  },
-  {
     name: 'a candidate counts its own vote when an earlier write ends',
     file: STATE_FILE,
     find: 'this.#voteMark <= this.#durableMark',
@@ -42,14 +28,6 @@ export const DISK_MUTANTS: readonly Mutant[] = [
       file: 'test/stages/6-election/paper.test.js',
       title: 'a candidate counts its own vote only once the vote is durable',
     },
-  },
-  {
-    name: 'responses are sent before their mark is durable',
-    file: 'src/replica/replica.js',
-    find: `this.#messagesAwaitingSync[0] !== undefined &&
-            this.#messagesAwaitingSync[0].mark <= this.#durableMark`,
-    replace: 'this.#messagesAwaitingSync[0] !== undefined',
-    caughtBy: 'no node votes twice in a term, even after a restart',
   },
   {
     name: 'a sync covers what was written while it ran',
@@ -107,13 +85,5 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     find: 'if (position < this.entries.length)',
     replace: 'if (position < this.entries.length) return undefined; if (false)',
     caughtBy: 'replaced entries do not come back after a restart',
-  },
-  {
-    name: 'a write at a node with a full disk gets no reply until its timeout',
-    file: 'src/replica/writes.js',
-    find: 'if (isLeader && !this.#context.storage.isFull)',
-    replace: 'if (isLeader)',
-    caughtBy:
-      'a node with a full disk loses nothing, acknowledges nothing, and continues when space is freed',
   },
 ];

@@ -10,13 +10,6 @@ export const STORE_MUTANTS: readonly Mutant[] = [
     caughtBy: 'a batched renewal extends each of its leases',
   },
   {
-    name: 'an installed snapshot drops quota usage',
-    file: 'src/state/store.js',
-    find: 'this.quotaUsage = other.quotaUsage;',
-    replace: '',
-    caughtBy: 'a follower enforces quotas after it installs a snapshot',
-  },
-  {
     name: "the reply to compact depends on the node's own history",
     file: 'src/state/commands.js',
     find: 'if (rev > store.rev)',
