@@ -37,40 +37,12 @@ function isKill({ finding }: TaskResult): boolean {
   return finding !== undefined && finding.property !== NO_EXCEPTION_PROPERTY;
 }
 
-/** Runs tests on the unmutated code. A test that already fails there does not count as a kill. */
-class Baseline {
-  readonly #worker = new TaskWorker();
-  readonly #results = new Map<string, Promise<TaskResult>>();
-  #lastRun: Promise<unknown> = Promise.resolve();
-
-  /** Runs each task once, in turn. */
-  async assertPasses(task: Task): Promise<void> {
-    const taskKey = JSON.stringify(task);
-    let result = this.#results.get(taskKey);
-    if (result === undefined) {
-      result = this.#lastRun.then(() =>
-        task.kind === 'test' ? runInFreshWorker(task) : this.#worker.run(task),
-      );
-      this.#lastRun = result;
-      this.#results.set(taskKey, result);
-    }
-    const { finding } = await result;
-    if (finding !== undefined) throw new Error(`${taskKey} fails without a mutant: ${finding.message}`);
-  }
-
-  close(): Promise<void> {
-    return this.#worker.terminate();
-  }
-}
-
-/** Runs a unit test in a new thread, because a test file registers its tests only when it is first loaded. */
-async function runInFreshWorker(task: Task): Promise<TaskResult> {
+/** A task that already fails on the unmutated code does not count as a kill. */
+async function assertPassesUnmutated(task: Task): Promise<void> {
+  // A new thread, because a test file registers its tests only when it is first loaded.
   const worker = new TaskWorker();
-  try {
-    return await worker.run(task);
-  } finally {
-    await worker.terminate();
-  }
+  const { finding } = await worker.run(task).finally(() => worker.terminate());
+  if (finding !== undefined) throw new Error(`${JSON.stringify(task)} fails without a mutant: ${finding.message}`);
 }
 
 export interface MutationOptions {
@@ -84,7 +56,6 @@ export interface MutationOptions {
 function testMutant(
   mutant: Mutant,
   { fallbackSeeds, skipsBaseline }: MutationOptions,
-  baseline: Baseline,
 ): Promise<MutantResult> {
   return withMutant(mutant, async tree => {
     const startedAt = performance.now();
@@ -97,7 +68,7 @@ function testMutant(
         const result = await worker.run(task);
         if (!isKill(result)) continue;
         const elapsedMs = performance.now() - startedAt;
-        if (skipsBaseline !== true) await baseline.assertPasses(task);
+        if (skipsBaseline !== true) await assertPassesUnmutated(task);
         return { mutant, killedBy: task, finding: result.finding, elapsedMs, runs };
       }
       return { mutant, elapsedMs: performance.now() - startedAt, runs };
@@ -120,13 +91,8 @@ export async function testMutants(
   options: MutationOptions,
   onResult: (result: MutantResult) => void,
 ): Promise<void> {
-  const baseline = new Baseline();
-  try {
-    await forEachConcurrently(mutants, CORES, async mutant => {
-      onResult(await testMutant(mutant, options, baseline));
-      return 'go on';
-    });
-  } finally {
-    await baseline.close();
-  }
+  await forEachConcurrently(mutants, CORES, async mutant => {
+    onResult(await testMutant(mutant, options));
+    return 'go on';
+  });
 }
