@@ -42,7 +42,8 @@ async function assertPassesUnmutated(task: Task): Promise<void> {
   // A new thread, because a test file registers its tests only when it is first loaded.
   const worker = new TaskWorker();
   const { finding } = await worker.run(task).finally(() => worker.terminate());
-  if (finding !== undefined) throw new Error(`${JSON.stringify(task)} fails without a mutant: ${finding.message}`);
+  if (finding !== undefined)
+    throw new Error(`${JSON.stringify(task)} fails without a mutant: ${finding.message}`);
 }
 
 export interface MutationOptions {

@@ -38,11 +38,14 @@ describe('mutation testing', () => {
     writeFileSync(testFile, `${TEST_IMPORTS} describe('subject', () => { ${tests} });`);
     const thread = new TestThread(true);
     try {
-      const profiles = await measureCoverage(thread, testFile, mutants.length, reason => leftOut.push(reason));
+      const profiles = await measureCoverage(thread, testFile, mutants.length, reason =>
+        leftOut.push(reason),
+      );
       const selection = new TestSelection(profiles, 1_000_000);
       const runner = new TestRunner(thread);
       const found: Record<string, Verdict> = {};
-      for (const { id, name } of mutants) found[name] = await runner.judge(id, selection.testsFor(id, subject));
+      for (const { id, name } of mutants)
+        found[name] = await runner.judge(id, selection.testsFor(id, subject));
       return found;
     } finally {
       await thread.close();
@@ -88,7 +91,10 @@ describe('mutation testing', () => {
   });
 
   long.it('a test that fails without a mutant is left out', async () => {
-    const found = await verdicts('export const f = b => !b;', `it('is red', () => assert.ok(subject.f(true)));`);
+    const found = await verdicts(
+      'export const f = b => !b;',
+      `it('is red', () => assert.ok(subject.f(true)));`,
+    );
     expect(found).to.deep.equal({ 'f: !b → b': 'unreached' });
     expect(leftOut.join()).to.include('"subject is red" fails without a mutant');
   });
@@ -119,15 +125,17 @@ describe('mutation testing', () => {
     ]);
   });
 
-  long.it('in a simulation, an exception, a rejection or a hang kills only the mutant that caused it', async () => {
-    const found = await verdicts(
-      `export const throws = () => false;
+  long.it(
+    'in a simulation, an exception, a rejection or a hang kills only the mutant that caused it',
+    async () => {
+      const found = await verdicts(
+        `export const throws = () => false;
        export const rejects = () => false;
        export const deadlocks = () => false;
        export const polls = () => false;
        export const spins = () => false;
        export const isHarmless = () => false;`,
-      `describe('simulated', simulated(() => {
+        `describe('simulated', simulated(() => {
          beforeEach(() => advance(1_000));
          long.it('runs', async () => {
            assert.equal(globalThis.isPatched, undefined);
@@ -142,16 +150,17 @@ describe('mutation testing', () => {
            globalThis.isPatched = undefined;
          });
        }));`,
-    );
-    expect(found).to.deep.equal({
-      'throws: false → true': 'killed',
-      'rejects: false → true': 'killed',
-      'deadlocks: false → true': 'endless',
-      'polls: false → true': 'endless',
-      'spins: false → true': 'endless',
-      'isHarmless: false → true': 'survived',
-    });
-  });
+      );
+      expect(found).to.deep.equal({
+        'throws: false → true': 'killed',
+        'rejects: false → true': 'killed',
+        'deadlocks: false → true': 'endless',
+        'polls: false → true': 'endless',
+        'spins: false → true': 'endless',
+        'isHarmless: false → true': 'survived',
+      });
+    },
+  );
 
   it('the coverage of a test file is measured again only after a change to it, its helpers or the mutated code', async () => {
     const [file, helper] = [join(directory, 'a.test.js'), join(directory, 'helper.js')];
@@ -165,7 +174,11 @@ describe('mutation testing', () => {
     };
     writeFileSync(file, "import { a } from './helper.js';");
     writeFileSync(helper, '');
-    expect([await isMeasured('a'), await isMeasured('a'), await isMeasured('b')]).to.deep.equal([true, false, true]);
+    expect([await isMeasured('a'), await isMeasured('a'), await isMeasured('b')]).to.deep.equal([
+      true,
+      false,
+      true,
+    ]);
     for (const changed of [file, helper]) {
       appendFileSync(changed, '\n');
       expect([await isMeasured('b'), await isMeasured('b')]).to.deep.equal([true, false]);

@@ -21,7 +21,12 @@ export interface Profile {
 }
 
 /** Runs each test of a file on its own, without a mutant. */
-export async function measureCoverage(thread: TestThread, file: string, mutantCount: number, onLeftOut: (reason: string) => void): Promise<Profile[]> {
+export async function measureCoverage(
+  thread: TestThread,
+  file: string,
+  mutantCount: number,
+  onLeftOut: (reason: string) => void,
+): Promise<Profile[]> {
   const profiles: Profile[] = [];
   for (const [index, title] of (await thread.list(file)).entries()) {
     const reached = new Uint8Array(new SharedArrayBuffer(mutantCount));

@@ -82,7 +82,8 @@ export function instrument(source: string, firstId: number, selected?: ReadonlyS
 
 /** Makes the body of a function or a loop count a step. */
 function withStep(code: string, node: AnyNode, parent: AnyNode): string {
-  const isBody = /Function|^(For|While|DoWhile)/.test(parent.type) && 'body' in parent && parent.body === node;
+  const isBody =
+    /Function|^(For|While|DoWhile)/.test(parent.type) && 'body' in parent && parent.body === node;
   if (!isBody) return code;
   return node.type.endsWith('Statement') ? `{ $step(); ${code} }` : `($step(), ${code})`;
 }

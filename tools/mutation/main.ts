@@ -111,7 +111,8 @@ async function profileTests(
   const testRoot = join(workspace.root, 'dist', 'test');
   const cache = new CoverageCache(join(STATE_DIRECTORY, target.name), testRoot, workspace.modules.values());
   const files = workspace.testFiles.filter(file => relative(testRoot, file).includes(options.tests));
-  if (files.length === 0) throw new UsageError(`no test file of ${target.name} has "${options.tests}" in its path`);
+  if (files.length === 0)
+    throw new UsageError(`no test file of ${target.name} has "${options.tests}" in its path`);
   const profiles = new Map<string, readonly Profile[]>();
   await inThreads(files, target, options, thread => async file => {
     const measure = () => measureCoverage(thread, file, mutantCount, reason => print(`left out: ${reason}`));

@@ -12,7 +12,8 @@ export interface Target {
   readonly minPercent: number;
 }
 
-const CORE_TEST_FILES = /^test\/(stages\/|src\/(kv|state|replica|disk)\/|released\/levels\.|sim\/(model|replay)\.)/;
+const CORE_TEST_FILES =
+  /^test\/(stages\/|src\/(kv|state|replica|disk)\/|released\/levels\.|sim\/(model|replay)\.)/;
 
 export const TARGETS: readonly Target[] = [
   {

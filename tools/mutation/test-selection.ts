@@ -49,7 +49,8 @@ export class TestSelection {
   #nearness({ reached }: Profile, mutant: number): number {
     let nearness = 0;
     for (let id = Math.max(0, mutant - NEIGHBOURS); id <= mutant + NEIGHBOURS; id += 1)
-      if (reached[id] === 1) nearness += 1 / (this.#testCounts[id] ?? 1) / Math.sqrt(1 + Math.abs(id - mutant));
+      if (reached[id] === 1)
+        nearness += 1 / (this.#testCounts[id] ?? 1) / Math.sqrt(1 + Math.abs(id - mutant));
     return nearness;
   }
 }
