@@ -149,6 +149,10 @@ export class TestCluster {
     return [...this.#nodes.values()].filter(({ address }) => address !== '').map(({ id }) => id);
   }
 
+  get nodes(): readonly TestNode[] {
+    return this.ids.map(id => this.node(id));
+  }
+
   get runningIds(): readonly string[] {
     return this.ids.filter(id => this.node(id).state === 'running');
   }
