@@ -1,88 +1,81 @@
-import { spawn } from 'node:child_process';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import split2 from 'split2';
 import type { CacheChange, Client, ClientError, WatchUpdate } from '../../../client/client.ts';
+import { DEFAULT_HISTORY } from '../../../src/state/history.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
-import { ProcessCluster, SINGLE_NODE_IF_QUICK } from '../../shared/process-cluster.ts';
 import { collect, failureOf } from '../../shared/scripted-server.ts';
-
-const WATCH_READER_SCRIPT = fileURLToPath(new URL('watch-reader.js', import.meta.url));
+import { simulated } from '../../shared/simulated.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
 
 /** The number of revisions that the nodes retain for watches. */
-const HISTORY_REVISIONS = 1_000;
+const HISTORY_REVISIONS = 200;
 
-describe('caches and watches of a real cluster', function () {
-  this.timeout(120_000).slow(30_000);
-  const fixture = ProcessCluster.forSuite({
-    ...SINGLE_NODE_IF_QUICK,
-    flags: ['--history-revisions', String(HISTORY_REVISIONS)],
-  });
-
-  it('a cache has the current keys, and follows every change', async () => {
-    const client = fixture.client();
-    await client.set('/c/a', '1');
-    await client.set('/c/b', '2');
-    const cache = fixture.client().cached('/c/');
-    expect(cache.get('/c/a'), 'not yet').to.equal(undefined);
-    await cache.ready;
-    expect(cache.entries()).to.deep.equal(await collect(client.list('/c/', { values: true })));
-    const received: (readonly CacheChange[])[] = [];
-    const stop = cache.onChange(changes => received.push(changes));
-    await client.set('/c/a', '10');
-    await client.transaction(tx => {
-      tx.remove('/c/b');
-      tx.set('/c/0', 'new');
+describe(
+  'caches and watches of a cluster',
+  simulated(() => {
+    const cluster = TestCluster.forSuite({
+      history: { ...DEFAULT_HISTORY, revisions: HISTORY_REVISIONS },
     });
-    await client.set('/elsewhere', '1');
-    const { rev } = await client.txn({
-      // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-      then: [
-        { op: 'set', key: '/c/moment', value: '1' },
-        { op: 'remove', key: '/c/moment' },
-      ],
-    });
-    await eventually('the cache has caught up', () => cache.rev === rev);
-    expect(received, 'what came and went changed nothing').to.have.length(2);
-    expect(received[0]?.map(({ key, before, entry }) => [key, before?.value, entry?.value])).to.deep.equal([
-      ['/c/a', '1', '10'],
-    ]);
-    expect(received[1], 'one revision, all at once').to.have.length(2);
-    expect(cache.entries()).to.deep.equal(await collect(client.list('/c/', { values: true })));
-    expect(cache.size).to.equal(2);
-    expect(cache.get('/c/b')).to.equal(undefined);
-    stop();
-    cache.close();
-    await client.set('/c/a', '11');
-    expect(cache.get('/c/a'), 'what was there when it was closed').to.equal('10');
-    const lateCache = fixture.client().cached('/c/');
-    lateCache.close();
-    expect(await failureOf<ClientError>(lateCache.ready)).to.include({ code: 'SHUTTING_DOWN' });
-  });
 
-  long.it(
-    'a watch gets every revision once and in order, even if all nodes are killed and restarted',
-    async () => {
-      const client = fixture.client();
+    it('a cache has the current keys, and follows every change', async () => {
+      const client = cluster.client();
+      await client.set('/c/a', '1');
+      await client.set('/c/b', '2');
+      const cache = cluster.client().cached('/c/');
+      expect(cache.get('/c/a'), 'not yet').to.equal(undefined);
+      await cache.ready;
+      expect(cache.entries()).to.deep.equal(await collect(client.list('/c/', { values: true })));
+      const received: (readonly CacheChange[])[] = [];
+      const stop = cache.onChange(changes => received.push(changes));
+      await client.set('/c/a', '10');
+      await client.transaction(tx => {
+        tx.remove('/c/b');
+        tx.set('/c/0', 'new');
+      });
+      await client.set('/elsewhere', '1');
+      const { rev } = await client.txn({
+        // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+        then: [
+          { op: 'set', key: '/c/moment', value: '1' },
+          { op: 'remove', key: '/c/moment' },
+        ],
+      });
+      await eventually('the cache has caught up', () => cache.rev === rev);
+      expect(received, 'what came and went changed nothing').to.have.length(2);
+      expect(received[0]?.map(({ key, before, entry }) => [key, before?.value, entry?.value])).to.deep.equal([
+        ['/c/a', '1', '10'],
+      ]);
+      expect(received[1], 'one revision, all at once').to.have.length(2);
+      expect(cache.entries()).to.deep.equal(await collect(client.list('/c/', { values: true })));
+      expect(cache.size).to.equal(2);
+      expect(cache.get('/c/b')).to.equal(undefined);
+      stop();
+      cache.close();
+      await client.set('/c/a', '11');
+      expect(cache.get('/c/a'), 'what was there when it was closed').to.equal('10');
+      const lateCache = cluster.client().cached('/c/');
+      lateCache.close();
+      expect(await failureOf<ClientError>(lateCache.ready)).to.include({ code: 'SHUTTING_DOWN' });
+    });
+
+    it('a watch gets every revision once and in order, even if all nodes are killed and restarted', async () => {
+      const client = cluster.client();
       const { rev } = await client.set('/every/0', '0');
       const updates: WatchUpdate[] = [];
       const abort = new AbortController();
       const watchLoop = (async () => {
-        for await (const update of fixture.client().watch('/every/', { from: rev, signal: abort.signal })) {
+        for await (const update of cluster.client().watch('/every/', { from: rev, signal: abort.signal })) {
           updates.push(update);
         }
       })();
       const written: number[] = [rev];
       const write = async (times: number) => {
-        const replies = await Promise.all(
-          Array.from({ length: times }, (_, n) => client.txn(twoKeyTxn(n), { timeout: 60_000 })),
-        );
+        const replies = await Promise.all(Array.from({ length: times }, (_, n) => client.txn(twoKeyTxn(n))));
         for (const reply of replies) written.push(reply.rev);
       };
       await write(50);
-      await Promise.all(fixture.cluster.nodes.map(node => node.kill()));
-      await Promise.all(fixture.cluster.nodes.map(node => node.start()));
+      for (const node of cluster.nodes) node.kill();
+      await Promise.all(cluster.nodes.map(node => node.start()));
       await write(50);
       await eventually('all events have arrived', () => updates.length === written.length);
       expect(updates.map(update => update.rev)).to.deep.equal(written.sort((a, b) => a - b));
@@ -91,64 +84,65 @@ describe('caches and watches of a real cluster', function () {
       }
       abort.abort();
       expect(await failureOf<ClientError>(watchLoop)).to.include({ name: 'AbortError' });
-    },
-  );
+    });
 
-  /** Writes enough revisions to push all earlier ones out of the history of every node. */
-  async function compactHistory(client: Client): Promise<void> {
-    const { rev } = await client.set('/filler/0', '');
-    await Promise.all(
-      Array.from({ length: HISTORY_REVISIONS + 100 }, (_, n) =>
-        client.set(`/filler/${n % 100}`, '', { timeout: 60_000 }),
-      ),
-    );
-    // A follower may apply the writes after they are acknowledged.
-    for (const id of fixture.cluster.ids) {
-      await eventually(`${id} has compacted revision ${rev}`, async () => {
-        const reply = await fixture.request(id, { op: 'watch', key: '/filler/0', from: rev });
-        return reply.error?.code === 'COMPACTED';
-      });
+    /** Writes enough revisions to push all earlier ones out of the history of every node. */
+    async function compactHistory(client: Client): Promise<void> {
+      const { rev } = await client.set('/filler/0', '');
+      await Promise.all(
+        Array.from({ length: HISTORY_REVISIONS + 100 }, (_, n) => client.set(`/filler/${n % 100}`, '')),
+      );
+      // A follower may apply the writes after they are acknowledged.
+      for (const id of cluster.ids) {
+        await eventually(`${id} has compacted revision ${rev}`, async () => {
+          const reply = await cluster.request(id, { op: 'watch', key: '/filler/0', from: rev });
+          return reply.error?.code === 'COMPACTED';
+        });
+      }
     }
-  }
 
-  it('a watch whose revision was compacted resets to the current keys', async () => {
-    const client = fixture.client();
-    await client.remove({ prefix: '/past/' });
-    const { rev } = await client.set('/past/kept', 'yes');
-    await client.set('/past/gone', 'soon');
-    await compactHistory(client);
-    await client.remove('/past/gone');
-    const updates = client.watch('/past/', { from: rev });
-    const first = (await updates.next()).value as WatchUpdate;
-    expect(first).to.include({ type: 'reset' });
-    expect(first.type === 'reset' && first.entries.map(({ key }) => key)).to.deep.equal(['/past/kept']);
-    await client.set('/past/new', '1');
-    const second = (await updates.next()).value as WatchUpdate;
-    expect(second.type === 'events' && second.events.map(({ key }) => key)).to.deep.equal(['/past/new']);
-    await updates.return();
-  });
+    it('a watch whose revision was compacted resets to the current keys', async () => {
+      const client = cluster.client();
+      await client.remove({ prefix: '/past/' });
+      const { rev } = await client.set('/past/kept', 'yes');
+      await client.set('/past/gone', 'soon');
+      await compactHistory(client);
+      await client.remove('/past/gone');
+      const updates = client.watch('/past/', { from: rev });
+      const first = (await updates.next()).value as WatchUpdate;
+      expect(first).to.include({ type: 'reset' });
+      expect(first.type === 'reset' && first.entries.map(({ key }) => key)).to.deep.equal(['/past/kept']);
+      await client.set('/past/new', '1');
+      const second = (await updates.next()).value as WatchUpdate;
+      expect(second.type === 'events' && second.events.map(({ key }) => key)).to.deep.equal(['/past/new']);
+      await updates.return();
+    });
 
-  long.it('a watch resumes after the node cancels it as a slow consumer', async () => {
-    const client = fixture.client(undefined, { timeout: 60_000 });
-    const [id = ''] = fixture.cluster.ids;
-    const node = fixture.client([id], { timeout: 60_000 });
-    const { rev } = await client.set('/slow/begin', '');
-    const args = [WATCH_READER_SCRIPT, fixture.cluster.node(id).address, '/slow/', String(rev)];
-    const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'inherit'], timeout: 600_000 });
-    try {
+    long.it('a watch resumes after the node cancels it as a slow consumer', async () => {
+      const client = cluster.client();
+      const reader = cluster.client(['n1']);
+      const { rev } = await client.set('/slow/begin', '');
       const received: { readonly type: string; readonly rev: number; readonly keys: readonly string[] }[] =
         [];
-      child.stdout.pipe(split2()).on('data', (line: string) => received.push(JSON.parse(line)));
+      const watchLoop = (async () => {
+        for await (const update of reader.watch('/slow/', { from: rev })) {
+          const items = update.type === 'reset' ? update.entries : update.events;
+          received.push({ type: update.type, rev: update.rev, keys: items.map(({ key }) => key) });
+        }
+      })();
       await eventually('the watch has started', () => received.length === 1);
       const written = [rev];
       const pauseReader = async (whilePaused?: () => Promise<unknown>) => {
-        child.kill('SIGSTOP');
+        cluster.hostOf(reader).pause();
         // More than the socket buffers and the node's backlog hold, but less than its history.
-        for (let count = 0; count < 120; count += 1)
+        for (let count = 0; count < 50; count += 1)
           written.push((await client.set('/slow/large', 'x'.repeat(500_000))).rev);
-        await eventually('the node has cancelled the watch', async () => (await node.status()).watches === 0);
+        await eventually(
+          'the node has cancelled the watch',
+          async () => (await cluster.status('n1')).watches === 0,
+        );
         await whilePaused?.();
-        child.kill('SIGCONT');
+        cluster.hostOf(reader).resume();
       };
       await pauseReader();
       await eventually('the watch has caught up', () => received.at(-1)?.rev === written.at(-1));
@@ -162,12 +156,12 @@ describe('caches and watches of a real cluster', function () {
       const last = await client.set('/slow/last', '');
       await eventually('the watch continues', () => received.at(-1)?.rev === last.rev);
       expect(received.filter(({ type }) => type === 'reset')).to.have.length(1);
-    } finally {
-      child.kill('SIGKILL');
-    }
-  });
+      await reader.close();
+      await watchLoop;
+    });
 
-  const set = (key: string) => ({ op: 'set', key, value: '1' }) as const;
-  // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-  const twoKeyTxn = (n: number) => ({ then: [set(`/every/${n}`), set('/every/both')] });
-});
+    const set = (key: string) => ({ op: 'set', key, value: '1' }) as const;
+    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+    const twoKeyTxn = (n: number) => ({ then: [set(`/every/${n}`), set('/every/both')] });
+  }),
+);

@@ -1,225 +1,225 @@
 import { expect } from 'chai';
-import type { Client, ClientError } from '../../../client/client.ts';
-import { startStore, type TestStore } from '../../../client/testing.ts';
+import { type Client, type ClientError, connect } from '../../../client/client.ts';
 import { long } from '../../shared/long.ts';
-import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 import { rejection, reply, startScriptedServer } from '../../shared/scripted-server.ts';
+import { simulated } from '../../shared/simulated.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
 
-describe('diff, rollback and promotion in the client', function () {
-  this.timeout(60_000);
-  let store: TestStore;
-  let client: Client;
+describe(
+  'diff, rollback and promotion in the client',
+  simulated(() => {
+    const cluster = TestCluster.forSuite({ nodes: 1 });
+    let client: Client;
 
-  before(async () => {
-    store = await startStore();
-    client = connectWithLongTimeout(store.address);
-  });
-  after(async () => {
-    await client.close();
-    await store.close();
-  });
-  beforeEach(() => client.remove({ prefix: '' }));
-
-  /** Resolves with the revision after the last write. */
-  async function setAll(values: Record<string, string>): Promise<number> {
-    const replies = await Promise.all(Object.entries(values).map(([key, value]) => client.set(key, value)));
-    return Math.max(...replies.map(({ rev }) => rev));
-  }
-  async function contents(prefix = '') {
-    const found: Record<string, string | null> = {};
-    for await (const { key, value } of client.list(prefix, { values: true })) found[key] = value;
-    return found;
-  }
-  const errorOf = (promise: Promise<unknown>) =>
-    promise.then(
-      () => expect.fail('the call succeeded'),
-      (error: ClientError) => error,
-    );
-
-  it('a node that does not know the conditions of a plan is reported as too old', async () => {
-    const server = await startScriptedServer(({ id, op, key }, socket) => {
-      const entries = key === '/s/' ? [{ key: '/s/a', value: '1' }] : [];
-      const unknownCondition = rejection('BAD_REQUEST', true, false, { field: 'if[0]' });
-      reply(socket, id, op === 'txn' ? unknownCondition : { ok: true, rev: 1, entries });
+    beforeEach(() => {
+      client = cluster.client();
+      return client.remove({ prefix: '' });
     });
-    const oldClient = connectWithLongTimeout(server.address);
-    try {
-      const plan = await oldClient.planPromote('/s/', '/p/');
-      expect((await errorOf(plan.apply())).message).to.include('require raftline 0.5.0');
-    } finally {
-      await oldClient.close();
-      await server.close();
-    }
-  });
 
-  it('a diff falls back to a text bound if the node rejects a binary one', async () => {
-    const server = await startScriptedServer(({ id, key, to }, socket) => {
-      const page = { ok: true, rev: 1, entries: [{ key: `${key}a`, value: to }] };
-      reply(
-        socket,
-        id,
-        String(to).isWellFormed() ? page : rejection('BAD_REQUEST', true, false, { field: 'to' }),
+    /** Resolves with the revision after the last write. */
+    async function setAll(values: Record<string, string>): Promise<number> {
+      const replies = await Promise.all(Object.entries(values).map(([key, value]) => client.set(key, value)));
+      return Math.max(...replies.map(({ rev }) => rev));
+    }
+    async function contents(prefix = '') {
+      const found: Record<string, string | null> = {};
+      for await (const { key, value } of client.list(prefix, { values: true })) found[key] = value;
+      return found;
+    }
+    const errorOf = (promise: Promise<unknown>) =>
+      promise.then(
+        () => expect.fail('the call succeeded'),
+        (error: ClientError) => error,
       );
-    });
-    const oldClient = connectWithLongTimeout(server.address);
-    try {
-      const { differences } = await oldClient.diff('/¿', '/\x7f');
-      expect(differences).to.deep.equal([{ type: 'changed', path: 'a', before: '/À', after: '/\x80' }]);
-    } finally {
-      await oldClient.close();
-      await server.close();
-    }
-  });
 
-  it('a rollback of a prefix that ends in the byte BF leaves the binary keys after it alone', async () => {
-    const rev = await setAll({ '/¿a': '1' });
-    await setAll({ '/¿a': '2', '/\udcc2\udcc0': '2' });
-    await (await client.planRollback('/¿', rev)).apply();
-    expect(await contents()).to.deep.equal({ '/¿a': '1', '/\udcc2\udcc0': '2' });
-  });
-
-  it('a prefix that ends inside a character is rejected', async () => {
-    const rev = await setAll({ '/éa': '1' });
-    await setAll({ '/éa': '2' });
-    expect(await errorOf(client.planRollback('/\udcc3', rev))).to.include({ code: 'BAD_REQUEST' });
-  });
-
-  it('a diff has the added, removed and changed keys in order, and leaves out leased ones', async () => {
-    await setAll({
-      '/s/a': '1',
-      '/s/b': '',
-      '/s/same': 'x',
-      '/p/a': '2',
-      '/p/c': '3',
-      '/p/same': 'x',
-      '/pp': '',
-    });
-    await client.set('/p/lock', 'me', { ttl: 600 });
-    expect(await client.diff('/s/', '/p/')).to.deep.equal({
-      differences: [
-        { type: 'changed', path: 'a', before: '1', after: '2' },
-        { type: 'removed', path: 'b', before: '', after: null },
-        { type: 'added', path: 'c', before: null, after: '3' },
-      ],
-      leased: ['lock'],
-    });
-  });
-
-  it('a rollback restores values and removes newer keys in one revision', async () => {
-    const original = { '/p/a': '1', '/p/b': '2', '/p/c': '3' };
-    const rev = await setAll(original);
-    await client.remove('/p/b');
-    const latest = await setAll({ '/p/a': 'bad', '/p/new': '4', '/other': '5' });
-    const plan = await client.planRollback('/p/', rev);
-    expect(await plan.apply()).to.deep.equal({ rev: latest + 1 });
-    expect(await contents()).to.deep.equal({ ...original, '/other': '5' });
-    expect((await client.get('/p/c')).version).to.equal(1);
-    expect((await client.diff('/p/', rev)).differences).to.deep.equal([]);
-  });
-
-  it('a rollback of a key covers the keys below it only with `recursive`', async () => {
-    const rev = await setAll({ '/a': '1', '/a/x': '1', '/a.b': '1' });
-    await setAll({ '/a': '2', '/a/x': '2', '/a.b': '2' });
-    await (await client.planRollback({ key: '/a' }, rev)).apply();
-    expect(await contents()).to.deep.equal({ '/a': '1', '/a/x': '2', '/a.b': '2' });
-    await (await client.planRollback({ key: '/a', recursive: true }, rev)).apply();
-    expect(await contents()).to.deep.equal({ '/a': '1', '/a/x': '1', '/a.b': '2' });
-  });
-
-  const interferences: Record<string, () => Promise<unknown>> = {
-    'a key of the plan was written': () => client.set('/p/a', 'theirs'),
-    'another key was written': () => client.set('/p/same', 'x'),
-    'another key was removed': () => client.remove('/p/same'),
-    'a key was created': () => client.set('/p/theirs', ''),
-    'a key of the plan got a lease': () => client.set('/p/a', '2', { ttl: 600 }),
-    'a key of the plan was created with a lease': () => client.set('/p/new', '', { ttl: 600 }),
-  };
-  for (const [title, interfere] of Object.entries(interferences))
-    it(`a plan fails without effect if ${title} after the diff`, async () => {
-      await setAll({ '/s/a': '1', '/s/new': '1', '/s/same': 'x', '/p/a': '2', '/p/same': 'x' });
-      const plan = await client.planPromote('/s/', '/p/');
-      await interfere();
-      const before = await contents();
-      expect(await errorOf(plan.apply())).to.include({ code: 'CONFLICT', definite: true });
-      expect(await contents()).to.deep.equal(before);
+    it('a node that does not know the conditions of a plan is reported as too old', async () => {
+      const server = await startScriptedServer(({ id, op, key }, socket) => {
+        const entries = key === '/s/' ? [{ key: '/s/a', value: '1' }] : [];
+        const unknownCondition = rejection('BAD_REQUEST', true, false, { field: 'if[0]' });
+        reply(socket, id, op === 'txn' ? unknownCondition : { ok: true, rev: 1, entries });
+      });
+      const oldClient = connect(server.address);
+      try {
+        const plan = await oldClient.planPromote('/s/', '/p/');
+        expect((await errorOf(plan.apply())).message).to.include('require raftline 0.5.0');
+      } finally {
+        await oldClient.close();
+        await server.close();
+      }
     });
 
-  it('leased keys are neither written nor removed, and their traffic does not fail a plan', async () => {
-    await setAll({ '/s/a': '1', '/s/held': 'source', '/p/old': '', '/p/session': 'target' });
-    await client.set('/s/session', 'source', { ttl: 600 });
-    await client.set('/p/held', 'target', { ttl: 600 });
-    const plan = await client.planPromote('/s/', '/p/', { prune: true });
-    expect(plan.leased).to.deep.equal(['held', 'session']);
-    await client.add('/p/limit', 1, { window: 600 });
-    await plan.apply();
-    const expected = { '/p/a': '1', '/p/held': 'target', '/p/limit': '1', '/p/session': 'target' };
-    expect(await contents('/p/')).to.deep.equal(expected);
-  });
-
-  it('excluded keys are neither copied nor pruned, also in a namespace', async () => {
-    await setAll({ '/n/s/a': '1', '/n/s/db/host': 's', '/n/p/db/user/name': 'p', '/n/p/old': '' });
-    const shop = client.namespace('/n/');
-    await (await shop.planPromote('s/', 'p/', { exclude: ['db/*'] })).apply();
-    expect(await contents('/n/p/')).to.deep.equal({
-      '/n/p/a': '1',
-      '/n/p/db/user/name': 'p',
-      '/n/p/old': '',
+    it('a diff falls back to a text bound if the node rejects a binary one', async () => {
+      const server = await startScriptedServer(({ id, key, to }, socket) => {
+        const page = { ok: true, rev: 1, entries: [{ key: `${key}a`, value: to }] };
+        reply(
+          socket,
+          id,
+          String(to).isWellFormed() ? page : rejection('BAD_REQUEST', true, false, { field: 'to' }),
+        );
+      });
+      const oldClient = connect(server.address);
+      try {
+        const { differences } = await oldClient.diff('/¿', '/\x7f');
+        expect(differences).to.deep.equal([{ type: 'changed', path: 'a', before: '/À', after: '/\x80' }]);
+      } finally {
+        await oldClient.close();
+        await server.close();
+      }
     });
-    await (await shop.planPromote('s/', 'p/', { exclude: ['db/*'], prune: true })).apply();
-    expect(await contents('/n/p/')).to.deep.equal({ '/n/p/a': '1', '/n/p/db/user/name': 'p' });
-    const { rev } = await client.set('/o', '');
-    await shop.set('p/a', '2');
-    await (await shop.planRollback('', rev)).apply();
-    expect((await shop.get('p/a')).value).to.equal('1');
-  });
 
-  it('a name that is compared with a prefix stands for its directory', async () => {
-    await setAll({ '/s/a': '1', '/s2/b': '2' });
-    await (await client.planPromote('/s', '/p/')).apply();
-    await (await client.planPromote('/s/', '/q')).apply();
-    expect(await contents()).to.deep.equal({ '/p/a': '1', '/q/a': '1', '/s/a': '1', '/s2/b': '2' });
-    expect((await client.diff('/s', '/p/')).differences).to.deep.equal([]);
-  });
-
-  it('a key cannot be compared with a prefix, or promoted to one', async () => {
-    await setAll({ '/s': '1', '/s/a': '1' });
-    for (const key of ['/s', { key: '/s', recursive: true }]) {
-      expect(await errorOf(client.planPromote(key, '/p/'))).to.include({ code: 'BAD_REQUEST' });
-      expect(await errorOf(client.diff('/p/', key))).to.include({ code: 'BAD_REQUEST' });
-    }
-  });
-
-  it('a promotion rejects an "exclude" that is not a list of patterns', async () => {
-    await setAll({ '/s/a': '1' });
-    for (const exclude of ['db/*', [/db/]]) {
-      const error = await errorOf(client.planPromote('/s/', '/p/', { exclude: exclude as never }));
-      expect(error.message).to.include('"exclude" must be a list');
-    }
-  });
-
-  it('a promotion from an empty or overlapping source is rejected', async () => {
-    await setAll({ '/p/a': '1' });
-    expect(await errorOf(client.planPromote('/typo/', '/p/', { prune: true }))).to.include({
-      code: 'KEY_NOT_FOUND',
+    it('a rollback of a prefix that ends in the byte BF leaves the binary keys after it alone', async () => {
+      const rev = await setAll({ '/¿a': '1' });
+      await setAll({ '/¿a': '2', '/\udcc2\udcc0': '2' });
+      await (await client.planRollback('/¿', rev)).apply();
+      expect(await contents()).to.deep.equal({ '/¿a': '1', '/\udcc2\udcc0': '2' });
     });
-    expect((await errorOf(client.planPromote('/p/', '/p/copy/'))).message).to.include('overlap');
-  });
 
-  it('a rollback to a compacted or future revision is rejected', async () => {
-    const rev = await setAll({ '/p/a': '1' });
-    const latest = await setAll({ '/p/a': '2', '/p/b': '2' });
-    await client.request('compact', { rev: latest });
-    expect(await errorOf(client.planRollback('/p/', rev))).to.include({ code: 'COMPACTED' });
-    expect(await errorOf(client.planRollback('/p/', latest + 1))).to.include({ code: 'FUTURE_REV' });
-  });
+    it('a prefix that ends inside a character is rejected', async () => {
+      const rev = await setAll({ '/éa': '1' });
+      await setAll({ '/éa': '2' });
+      expect(await errorOf(client.planRollback('/\udcc3', rev))).to.include({ code: 'BAD_REQUEST' });
+    });
 
-  long.it('2,000 keys are promoted in one revision, and a change beyond the limit is rejected', async () => {
-    const keys = Array.from({ length: 2_000 }, (_, index) => `/s/service/setting-${index}`);
-    const rev = await setAll(Object.fromEntries(keys.map(key => [key, 'v'.repeat(300)])));
-    expect(await (await client.planPromote('/s/', '/p/')).apply()).to.deep.equal({ rev: rev + 1 });
-    expect((await client.diff('/s/', '/p/')).differences).to.deep.equal([]);
-    await setAll(Object.fromEntries(keys.map(key => [key, 'w'.repeat(1_000)])));
-    expect((await client.diff('/s/', '/p/')).differences).to.have.length(2_000);
-    expect(await errorOf(client.planPromote('/s/', '/p/'))).to.include({ code: 'TOO_LARGE' });
-  });
-});
+    it('a diff has the added, removed and changed keys in order, and leaves out leased ones', async () => {
+      await setAll({
+        '/s/a': '1',
+        '/s/b': '',
+        '/s/same': 'x',
+        '/p/a': '2',
+        '/p/c': '3',
+        '/p/same': 'x',
+        '/pp': '',
+      });
+      await client.set('/p/lock', 'me', { ttl: 600 });
+      expect(await client.diff('/s/', '/p/')).to.deep.equal({
+        differences: [
+          { type: 'changed', path: 'a', before: '1', after: '2' },
+          { type: 'removed', path: 'b', before: '', after: null },
+          { type: 'added', path: 'c', before: null, after: '3' },
+        ],
+        leased: ['lock'],
+      });
+    });
+
+    it('a rollback restores values and removes newer keys in one revision', async () => {
+      const original = { '/p/a': '1', '/p/b': '2', '/p/c': '3' };
+      const rev = await setAll(original);
+      await client.remove('/p/b');
+      const latest = await setAll({ '/p/a': 'bad', '/p/new': '4', '/other': '5' });
+      const plan = await client.planRollback('/p/', rev);
+      expect(await plan.apply()).to.deep.equal({ rev: latest + 1 });
+      expect(await contents()).to.deep.equal({ ...original, '/other': '5' });
+      expect((await client.get('/p/c')).version).to.equal(1);
+      expect((await client.diff('/p/', rev)).differences).to.deep.equal([]);
+    });
+
+    it('a rollback of a key covers the keys below it only with `recursive`', async () => {
+      const rev = await setAll({ '/a': '1', '/a/x': '1', '/a.b': '1' });
+      await setAll({ '/a': '2', '/a/x': '2', '/a.b': '2' });
+      await (await client.planRollback({ key: '/a' }, rev)).apply();
+      expect(await contents()).to.deep.equal({ '/a': '1', '/a/x': '2', '/a.b': '2' });
+      await (await client.planRollback({ key: '/a', recursive: true }, rev)).apply();
+      expect(await contents()).to.deep.equal({ '/a': '1', '/a/x': '1', '/a.b': '2' });
+    });
+
+    const interferences: Record<string, () => Promise<unknown>> = {
+      'a key of the plan was written': () => client.set('/p/a', 'theirs'),
+      'another key was written': () => client.set('/p/same', 'x'),
+      'another key was removed': () => client.remove('/p/same'),
+      'a key was created': () => client.set('/p/theirs', ''),
+      'a key of the plan got a lease': () => client.set('/p/a', '2', { ttl: 600 }),
+      'a key of the plan was created with a lease': () => client.set('/p/new', '', { ttl: 600 }),
+    };
+    for (const [title, interfere] of Object.entries(interferences))
+      it(`a plan fails without effect if ${title} after the diff`, async () => {
+        await setAll({ '/s/a': '1', '/s/new': '1', '/s/same': 'x', '/p/a': '2', '/p/same': 'x' });
+        const plan = await client.planPromote('/s/', '/p/');
+        await interfere();
+        const before = await contents();
+        expect(await errorOf(plan.apply())).to.include({ code: 'CONFLICT', definite: true });
+        expect(await contents()).to.deep.equal(before);
+      });
+
+    it('leased keys are neither written nor removed, and their traffic does not fail a plan', async () => {
+      await setAll({ '/s/a': '1', '/s/held': 'source', '/p/old': '', '/p/session': 'target' });
+      await client.set('/s/session', 'source', { ttl: 600 });
+      await client.set('/p/held', 'target', { ttl: 600 });
+      const plan = await client.planPromote('/s/', '/p/', { prune: true });
+      expect(plan.leased).to.deep.equal(['held', 'session']);
+      await client.add('/p/limit', 1, { window: 600 });
+      await plan.apply();
+      const expected = { '/p/a': '1', '/p/held': 'target', '/p/limit': '1', '/p/session': 'target' };
+      expect(await contents('/p/')).to.deep.equal(expected);
+    });
+
+    it('excluded keys are neither copied nor pruned, also in a namespace', async () => {
+      await setAll({ '/n/s/a': '1', '/n/s/db/host': 's', '/n/p/db/user/name': 'p', '/n/p/old': '' });
+      const shop = client.namespace('/n/');
+      await (await shop.planPromote('s/', 'p/', { exclude: ['db/*'] })).apply();
+      expect(await contents('/n/p/')).to.deep.equal({
+        '/n/p/a': '1',
+        '/n/p/db/user/name': 'p',
+        '/n/p/old': '',
+      });
+      await (await shop.planPromote('s/', 'p/', { exclude: ['db/*'], prune: true })).apply();
+      expect(await contents('/n/p/')).to.deep.equal({ '/n/p/a': '1', '/n/p/db/user/name': 'p' });
+      const { rev } = await client.set('/o', '');
+      await shop.set('p/a', '2');
+      await (await shop.planRollback('', rev)).apply();
+      expect((await shop.get('p/a')).value).to.equal('1');
+    });
+
+    it('a name that is compared with a prefix stands for its directory', async () => {
+      await setAll({ '/s/a': '1', '/s2/b': '2' });
+      await (await client.planPromote('/s', '/p/')).apply();
+      await (await client.planPromote('/s/', '/q')).apply();
+      expect(await contents()).to.deep.equal({ '/p/a': '1', '/q/a': '1', '/s/a': '1', '/s2/b': '2' });
+      expect((await client.diff('/s', '/p/')).differences).to.deep.equal([]);
+    });
+
+    it('a key cannot be compared with a prefix, or promoted to one', async () => {
+      await setAll({ '/s': '1', '/s/a': '1' });
+      for (const key of ['/s', { key: '/s', recursive: true }]) {
+        expect(await errorOf(client.planPromote(key, '/p/'))).to.include({ code: 'BAD_REQUEST' });
+        expect(await errorOf(client.diff('/p/', key))).to.include({ code: 'BAD_REQUEST' });
+      }
+    });
+
+    it('a promotion rejects an "exclude" that is not a list of patterns', async () => {
+      await setAll({ '/s/a': '1' });
+      for (const exclude of ['db/*', [/db/]]) {
+        const error = await errorOf(client.planPromote('/s/', '/p/', { exclude: exclude as never }));
+        expect(error.message).to.include('"exclude" must be a list');
+      }
+    });
+
+    it('a promotion from an empty or overlapping source is rejected', async () => {
+      await setAll({ '/p/a': '1' });
+      expect(await errorOf(client.planPromote('/typo/', '/p/', { prune: true }))).to.include({
+        code: 'KEY_NOT_FOUND',
+      });
+      expect((await errorOf(client.planPromote('/p/', '/p/copy/'))).message).to.include('overlap');
+    });
+
+    it('a rollback to a compacted or future revision is rejected', async () => {
+      const rev = await setAll({ '/p/a': '1' });
+      const latest = await setAll({ '/p/a': '2', '/p/b': '2' });
+      await client.request('compact', { rev: latest });
+      expect(await errorOf(client.planRollback('/p/', rev))).to.include({ code: 'COMPACTED' });
+      expect(await errorOf(client.planRollback('/p/', latest + 1))).to.include({ code: 'FUTURE_REV' });
+    });
+
+    long.it(
+      '2,000 keys are promoted in one revision, and a change beyond the limit is rejected',
+      async () => {
+        const keys = Array.from({ length: 2_000 }, (_, index) => `/s/service/setting-${index}`);
+        const rev = await setAll(Object.fromEntries(keys.map(key => [key, 'v'.repeat(300)])));
+        expect(await (await client.planPromote('/s/', '/p/')).apply()).to.deep.equal({ rev: rev + 1 });
+        expect((await client.diff('/s/', '/p/')).differences).to.deep.equal([]);
+        await setAll(Object.fromEntries(keys.map(key => [key, 'w'.repeat(1_000)])));
+        expect((await client.diff('/s/', '/p/')).differences).to.have.length(2_000);
+        expect(await errorOf(client.planPromote('/s/', '/p/'))).to.include({ code: 'TOO_LARGE' });
+      },
+    );
+  }),
+);

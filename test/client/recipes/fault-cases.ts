@@ -11,11 +11,10 @@ import type {
 import { eventually } from '../../shared/cluster.ts';
 import { collect } from '../../shared/scripted-server.ts';
 
-/** The TTL of leases in seconds: several times as long as a failover takes. */
-export const TTL_SECONDS = 10;
-
 /** The environment in which a recipe is tested. */
 export interface FaultContext {
+  /** The TTL of leases in seconds: several times as long as a failover takes. */
+  readonly ttl: number;
   /** The leader at the time of the fault. */
   faultedLeader(): string | undefined;
   /** A client that prefers the leader. */
@@ -24,7 +23,7 @@ export interface FaultContext {
   followerClient(): Client;
   /** Signals that the fault has been injected. */
   readonly faultInjected: AbortSignal;
-  /** Resolves when more than `TTL_SECONDS` have passed since the fault. */
+  /** Resolves when more than `ttl` seconds have passed since the fault. */
   waitPastTtl(): Promise<void>;
 }
 
@@ -67,12 +66,13 @@ function follow<T>(items: AsyncIterable<T>): { readonly received: T[]; failure?:
 async function keepsLock({
   leaderClient,
   followerClient,
+  ttl,
   waitPastTtl,
 }: FaultContext): Promise<() => Promise<void>> {
   const [firstClient, secondClient] = [leaderClient(), followerClient()];
-  const first = await firstClient.lock('trial', { ttl: TTL_SECONDS });
+  const first = await firstClient.lock('trial', { ttl });
   let second: Lock | undefined;
-  const waiter = secondClient.lock('trial', { ttl: TTL_SECONDS }).then(lock => {
+  const waiter = secondClient.lock('trial', { ttl }).then(lock => {
     second = lock;
     return lock;
   });
@@ -251,12 +251,13 @@ async function appliesWritesOnce({
 async function keepsLease({
   leaderClient,
   followerClient,
+  ttl,
   waitPastTtl,
 }: FaultContext): Promise<() => Promise<void>> {
   const [first, second] = [followerClient(), leaderClient()];
   const clients = [first, second];
   const keys = () => collect(first.list('/trial/leased/'));
-  const leases = await Promise.all(clients.map(client => client.lease(TTL_SECONDS)));
+  const leases = await Promise.all(clients.map(client => client.lease(ttl)));
   await Promise.all(
     leases.map((lease, index) => clients[index]?.set(`/trial/leased/${index}`, '', { lease: lease.id })),
   );
@@ -276,12 +277,13 @@ async function keepsLease({
 async function staysRegistered({
   leaderClient,
   followerClient,
+  ttl,
   waitPastTtl,
 }: FaultContext): Promise<() => Promise<void>> {
   const ids = ['a', 'b'];
   const registrations = await Promise.all(
     [leaderClient(), followerClient()].map((client, index) =>
-      client.register('trial', { id: ids[index] ?? '', address: 'x' }, { ttl: TTL_SECONDS }),
+      client.register('trial', { id: ids[index] ?? '', address: 'x' }, { ttl }),
     ),
   );
   const lists = [leaderClient(), followerClient()].map(client => client.services('trial'));

@@ -1,271 +1,263 @@
-import { type ChildProcess, spawn } from 'node:child_process';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import split2 from 'split2';
 import type { Client, ClientError, Turn } from '../../../client/client.ts';
-import { eventually, timeoutFactor } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
-import { ProcessCluster, SINGLE_NODE_IF_QUICK } from '../../shared/process-cluster.ts';
+import { eventually } from '../../shared/cluster.ts';
 import { collect, failureOf } from '../../shared/scripted-server.ts';
-import { skip } from '../../shared/skip.ts';
-
-const WORKER_SCRIPT = fileURLToPath(new URL('once-worker.js', import.meta.url));
-
-/** A TTL that a test can wait out, and whose lease survives a stall of two seconds. */
-const SHORT_TTL_SECONDS = 4;
+import { advance, simulated } from '../../shared/simulated.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
 
 /** Resolves when the signal is aborted. */
 const aborted = (signal: AbortSignal) =>
   eventually('the work is aborted', () => signal.aborted).then(() => undefined);
 
-describe('once(): running a task on only one instance', function () {
-  this.timeout(90_000).slow(20_000);
-  const fixture = ProcessCluster.forSuite(SINGLE_NODE_IF_QUICK);
-  const children: ChildProcess[] = [];
+describe(
+  'once(): running a task on only one instance',
+  simulated(() => {
+    const cluster = TestCluster.forSuite();
 
-  afterEach(() => {
-    for (const child of children.splice(0)) child.kill('SIGKILL');
-  });
+    /** Begins the work in another process, which can be killed or paused. The work writes a key after `finish`. */
+    async function startWorker(name: string) {
+      const client = cluster.client();
+      const turns: Turn[] = [];
+      let finish = () => {};
+      const finished = new Promise<void>(resolve => {
+        finish = resolve;
+      });
+      const result = client.once(name, 'run', async turn => {
+        turns.push(turn);
+        await finished;
+        await client.set(`/done/${name}`, String(turn.fence), { if: turn.guard });
+      });
+      await eventually('the work has begun', () => turns.length > 0);
+      return { host: cluster.hostOf(client), turns, finish, result };
+    }
 
-  /** Another process that does the work, and its output so far. */
-  function startWorker(name: string) {
-    const args = [WORKER_SCRIPT, fixture.cluster.addresses.join(','), name, 'run', String(SHORT_TTL_SECONDS)];
-    const child = spawn(process.execPath, args, { stdio: ['pipe', 'pipe', 'inherit'] });
-    children.push(child);
-    const messages: Record<string, unknown>[] = [];
-    child.stdout.pipe(split2()).on('data', (line: string) => messages.push(JSON.parse(line)));
-    const waitForField = (field: string) =>
-      eventually(`the worker prints "${field}"`, () => messages.some(message => field in message));
-    return { child, said: messages, says: waitForField };
-  }
+    const queueLength = async (client: Client, name: string) =>
+      (await collect(client.list(`/locks/once/${name}/run/`))).length;
 
-  const queueLength = async (client: Client, name: string) =>
-    (await collect(client.list(`/locks/once/${name}/run/`))).length;
+    it('exactly one of several instances does the work, and later ones skip it', async () => {
+      const clients = Array.from({ length: 5 }, () => cluster.client());
+      let runs = 0;
+      const work = async () => {
+        runs += 1;
+        await eventually(
+          'all instances wait',
+          async () => (await queueLength(cluster.client(), 'shared')) === 5,
+        );
+      };
+      const results = await Promise.all(clients.map(client => client.once('shared', 'run', work)));
+      expect(results.filter(Boolean)).to.have.length(1);
+      expect(await cluster.client().once('shared', 'run', work)).to.equal(false);
+      expect(runs).to.equal(1);
+      expect(await cluster.client().once('shared', 'next run', async () => {})).to.equal(true);
+    });
 
-  it('exactly one of several instances does the work, and later ones skip it', async () => {
-    const clients = Array.from({ length: 5 }, () => fixture.client());
-    let runs = 0;
-    const work = async () => {
-      runs += 1;
-      await eventually(
-        'all instances wait',
-        async () => (await queueLength(fixture.client(), 'shared')) === 5,
-      );
-    };
-    const results = await Promise.all(clients.map(client => client.once('shared', 'run', work)));
-    expect(results.filter(Boolean)).to.have.length(1);
-    expect(await fixture.client().once('shared', 'run', work)).to.equal(false);
-    expect(runs).to.equal(1);
-    expect(await fixture.client().once('shared', 'next run', async () => {})).to.equal(true);
-  });
+    it('another instance takes over when the process that does the work is killed', async () => {
+      const first = await startWorker('killed');
+      const fences: number[] = [];
+      const second = cluster.client().once('killed', 'run', async ({ fence }) => fences.push(fence));
+      await eventually('the second waits', async () => (await queueLength(cluster.client(), 'killed')) === 2);
+      expect(fences).to.deep.equal([]);
+      first.host.kill();
+      expect(await second).to.equal(true);
+      expect(fences[0]).to.be.greaterThan(Number(first.turns[0]?.fence));
+    });
 
-  long.it('another instance takes over when the process that does the work is killed', async () => {
-    const first = startWorker('killed');
-    await first.says('began');
-    const fences: number[] = [];
-    const second = fixture.client().once('killed', 'run', async ({ fence }) => fences.push(fence));
-    await eventually('the second waits', async () => (await queueLength(fixture.client(), 'killed')) === 2);
-    expect(fences).to.deep.equal([]);
-    first.child.kill('SIGKILL');
-    expect(await second).to.equal(true);
-    expect(fences[0]).to.be.greaterThan(Number(first.said[0]?.began));
-  });
-
-  long.it('the lock is renewed while the work takes longer than its ttl', async () => {
-    const client = fixture.client();
-    const ttl = SHORT_TTL_SECONDS;
-    const startedAt = performance.now();
-    const work = ({ signal }: Turn) =>
-      eventually('twice the ttl has passed', () => {
+    it('the lock is renewed while the work takes longer than its ttl', async () => {
+      const client = cluster.client();
+      const ttl = 4;
+      const work = async ({ signal }: Turn) => {
+        await advance(2_000 * ttl);
         expect(signal.aborted).to.equal(false);
-        return performance.now() - startedAt > 2_000 * ttl;
-      });
-    const calls = [client, fixture.client()].map(client => client.once('long', 'run', work, { ttl }));
-    expect((await Promise.all(calls)).filter(Boolean)).to.have.length(1);
-    expect((await client.get('/once/long/run')).value).to.match(/^done by /);
-  });
-
-  long.it('a paused instance cannot write after another one has taken over', async function () {
-    if (process.platform === 'win32') skip(this, 'does not run on Windows'); // Windows has no SIGSTOP
-    const first = startWorker('paused');
-    await first.says('began');
-    first.child.kill('SIGSTOP');
-    const client = fixture.client();
-    const work = ({ guard, fence }: Turn) => client.set('/done/paused', String(fence), { if: guard });
-    expect(await client.once('paused', 'run', work)).to.equal(true);
-    const { value } = await client.get('/done/paused');
-    first.child.stdin.write('end\n');
-    first.child.kill('SIGCONT');
-    await first.says('done');
-    expect(first.said.slice(1)).to.deep.equal([{ aborted: true }, { done: false }]);
-    expect((await client.get('/done/paused')).value).to.equal(value);
-  });
-
-  long.it('work that is completed after its lock was lost is not done again', async () => {
-    const client = fixture.client(undefined, { timeout: Math.ceil(1_000 * timeoutFactor()) });
-    let runs = 0;
-    const work = async ({ signal }: Turn) => {
-      runs += 1;
-      for (const node of fixture.cluster.nodes) node.pause();
-      await aborted(signal);
-      for (const node of fixture.cluster.nodes) node.resume();
-    };
-    expect(await client.once('outage', 'run', work, { ttl: Math.ceil(timeoutFactor()) })).to.equal(true);
-    expect(await client.once('outage', 'run', work)).to.equal(false);
-    expect(runs).to.equal(1);
-  });
-
-  it('failed work is retried by the next instance until the attempt limit is reached', async () => {
-    const clients = Array.from({ length: 4 }, () => fixture.client());
-    let runs = 0;
-    const work = async () => {
-      runs += 1;
-      throw new Error(`fault ${runs}`);
-    };
-    const errors = await Promise.all(
-      clients.map(client => failureOf(client.once('faulty', 'run', work, { attempts: 2 }))),
-    );
-    const messages = errors.map(({ message }) => message).sort();
-    expect(messages.slice(0, 2)).to.deep.equal(['fault 1', 'fault 2']);
-    for (const message of messages.slice(2)) expect(message).to.contain('has begun 2 times');
-    expect(runs).to.equal(2);
-    const [client] = clients as [Client];
-    expect(await failureOf<ClientError>(client.once('faulty', 'run', work, { attempts: 2 }))).to.include({
-      code: 'CONFLICT',
-      definite: true,
-      retry: false,
+      };
+      const calls = [client, cluster.client()].map(client => client.once('long', 'run', work, { ttl }));
+      expect((await Promise.all(calls)).filter(Boolean)).to.have.length(1);
+      expect((await client.get('/once/long/run')).value).to.match(/^done by /);
     });
-    await client.remove('/once/faulty/run');
-    expect(await client.once('faulty', 'run', async () => {})).to.equal(true);
-  });
 
-  it('the marker key of once() expires after the time given by the keep option', async () => {
-    const client = fixture.client();
-    expect(await client.once('forgotten', 'run', async () => {}, { keep: 1 })).to.equal(true);
-    await eventually(
-      'the record has expired',
-      async () => (await client.get('/once/forgotten/run')).value === null,
-    );
-    expect(await collect(client.list('/locks/once/forgotten/'))).to.deep.equal([]);
-    expect(await client.once('forgotten', 'run', async () => {})).to.equal(true);
-  });
-
-  it('once() skips work whose marker key was set manually', async () => {
-    const client = fixture.client();
-    await client.set('/once/skipped/run', 'not this year');
-    expect(await client.once('skipped', 'run', () => expect.fail('it was skipped'))).to.equal(false);
-  });
-
-  it('a missing name or id and an unknown option are rejected', async () => {
-    const client = fixture.client();
-    for (const [name, id] of [
-      ['', 'run'],
-      ['name', ''],
-    ] as const)
-      expect(await failureOf<ClientError>(client.once(name, id, async () => {}))).to.include({
-        code: 'BAD_REQUEST',
-      });
-    for (const options of [{ keep: 0 }, { attempts: 0 }, { attempts: 1.5 }])
-      expect(await failureOf<ClientError>(client.once('a', 'b', async () => {}, options))).to.include({
-        code: 'BAD_REQUEST',
-      });
-    const misspeltOptions = { kept: 5 } as object;
-    expect((await failureOf(client.once('a', 'b', async () => {}, misspeltOptions))).message).to.contain(
-      'kept',
-    );
-  });
-});
-
-describe('lead(): running a task on the elected leader', function () {
-  this.timeout(90_000).slow(20_000);
-  const fixture = ProcessCluster.forSuite(SINGLE_NODE_IF_QUICK);
-
-  it('lead() restarts its callback with a higher fencing token after each loss of leadership, until the callback returns', async () => {
-    const client = fixture.client();
-    const fences: number[] = [];
-    const work = async ({ signal, fence, guard }: Turn) => {
-      fences.push(fence);
-      if (fences.length === 3) return 'finished';
-      await client.remove(guard.key);
-      await aborted(signal);
-      if (fences.length === 2) throw signal.reason;
-      return 'stopped';
-    };
-    expect(await client.lead('lost', 'me', work)).to.equal('finished');
-    expect(fences).to.deep.equal([...new Set(fences)].sort((a, b) => a - b));
-    expect(fences).to.have.length(3);
-    expect(await client.leader('lost')).to.equal(null);
-  });
-
-  it('lead() restarts its callback after a guarded write fails because leadership was lost', async () => {
-    const client = fixture.client();
-    let runs = 0;
-    const work = async ({ guard }: Turn) => {
-      runs += 1;
-      if (runs === 1) await client.remove(guard.key);
-      await client.set('/lead-test/guarded', String(runs), { if: guard });
-    };
-    await client.lead('guarded', 'me', work);
-    expect((await client.get('/lead-test/guarded')).value).to.equal('2');
-  });
-
-  long.it('lead() restarts its callback after an outage that outlasts the request timeout', async () => {
-    const client = fixture.client(undefined, { timeout: Math.ceil(600 * timeoutFactor()) });
-    let runs = 0;
-    const work = async ({ signal }: Turn) => {
-      runs += 1;
-      if (runs === 2) return;
-      for (const node of fixture.cluster.nodes) node.pause();
-      await aborted(signal);
-      const failed = await failureOf<ClientError>(client.get('/any'));
-      expect(failed).to.include({ code: 'TIMEOUT' });
-      for (const node of fixture.cluster.nodes) node.resume();
-    };
-    await client.lead('outage', 'me', work, { ttl: Math.ceil(timeoutFactor()) });
-    expect(runs).to.equal(2);
-  });
-
-  it('an exception in the callback gives up leadership, and another client takes over', async () => {
-    const [firstClient, second] = [fixture.client(), fixture.client()];
-    const first = firstClient.lead('faulty', 'one', async () => {
-      throw new Error('a fault');
+    it('a paused instance cannot write after another one has taken over', async () => {
+      const first = await startWorker('paused');
+      first.host.pause();
+      const client = cluster.client();
+      const work = ({ guard, fence }: Turn) => client.set('/done/paused', String(fence), { if: guard });
+      expect(await client.once('paused', 'run', work)).to.equal(true);
+      const { value } = await client.get('/done/paused');
+      first.finish();
+      first.host.resume();
+      expect(await first.result).to.equal(false);
+      expect(first.turns.map(({ signal }) => signal.aborted)).to.deep.equal([true]);
+      expect((await client.get('/done/paused')).value).to.equal(value);
     });
-    expect((await failureOf(first)).message).to.equal('a fault');
-    expect(await second.lead('faulty', 'two', async () => (await second.leader('faulty'))?.value)).to.equal(
-      'two',
-    );
-  });
 
-  it('closing the client ends lead() without an error, for both a leader and a candidate', async () => {
-    const [first, second] = [fixture.client(), fixture.client()];
-    const leading = first.lead('closed', 'one', async ({ signal }) => {
-      await aborted(signal);
-      throw signal.reason;
-    });
-    await eventually('the first leads', async () => (await second.leader('closed'))?.value === 'one');
-    const waitingCandidate = second.lead('closed', 'two', () => expect.fail('the node is the leader'));
-    const queueEntries = () => collect(fixture.client().list('/elections/closed/'));
-    await eventually('the second waits', async () => (await queueEntries()).length === 2);
-    await second.close();
-    await first.close();
-    expect(await Promise.all([leading, waitingCandidate])).to.deep.equal([undefined, undefined]);
-  });
-
-  it('lead() resigns and returns when its signal is aborted', async () => {
-    const client = fixture.client();
-    const stop = new AbortController();
-    await client.lead(
-      'told',
-      'me',
-      async ({ signal }) => {
-        stop.abort();
+    it('work that is completed after its lock was lost is not done again', async () => {
+      const client = cluster.client(undefined, { timeout: 1_000 });
+      let runs = 0;
+      const work = async ({ signal }: Turn) => {
+        runs += 1;
+        for (const node of cluster.nodes) node.pause();
         await aborted(signal);
-      },
-      { signal: stop.signal },
-    );
-    expect(await client.leader('told')).to.equal(null);
-    expect(await failureOf(client.lead('told', 'me', aborted as never, { signal: stop.signal }))).to.include({
-      name: 'AbortError',
+        for (const node of cluster.nodes) node.resume();
+      };
+      expect(await client.once('outage', 'run', work, { ttl: 1 })).to.equal(true);
+      expect(await client.once('outage', 'run', work)).to.equal(false);
+      expect(runs).to.equal(1);
     });
-  });
-});
+
+    it('failed work is retried by the next instance until the attempt limit is reached', async () => {
+      const clients = Array.from({ length: 4 }, () => cluster.client());
+      let runs = 0;
+      const work = async () => {
+        runs += 1;
+        throw new Error(`fault ${runs}`);
+      };
+      const errors = await Promise.all(
+        clients.map(client => failureOf(client.once('faulty', 'run', work, { attempts: 2 }))),
+      );
+      const messages = errors.map(({ message }) => message).sort();
+      expect(messages.slice(0, 2)).to.deep.equal(['fault 1', 'fault 2']);
+      for (const message of messages.slice(2)) expect(message).to.contain('has begun 2 times');
+      expect(runs).to.equal(2);
+      const [client] = clients as [Client];
+      expect(await failureOf<ClientError>(client.once('faulty', 'run', work, { attempts: 2 }))).to.include({
+        code: 'CONFLICT',
+        definite: true,
+        retry: false,
+      });
+      await client.remove('/once/faulty/run');
+      expect(await client.once('faulty', 'run', async () => {})).to.equal(true);
+    });
+
+    it('the marker key of once() expires after the time given by the keep option', async () => {
+      const client = cluster.client();
+      expect(await client.once('forgotten', 'run', async () => {}, { keep: 1 })).to.equal(true);
+      await eventually(
+        'the record has expired',
+        async () => (await client.get('/once/forgotten/run')).value === null,
+      );
+      expect(await collect(client.list('/locks/once/forgotten/'))).to.deep.equal([]);
+      expect(await client.once('forgotten', 'run', async () => {})).to.equal(true);
+    });
+
+    it('once() skips work whose marker key was set manually', async () => {
+      const client = cluster.client();
+      await client.set('/once/skipped/run', 'not this year');
+      expect(await client.once('skipped', 'run', () => expect.fail('it was skipped'))).to.equal(false);
+    });
+
+    it('a missing name or id and an unknown option are rejected', async () => {
+      const client = cluster.client();
+      for (const [name, id] of [
+        ['', 'run'],
+        ['name', ''],
+      ] as const)
+        expect(await failureOf<ClientError>(client.once(name, id, async () => {}))).to.include({
+          code: 'BAD_REQUEST',
+        });
+      for (const options of [{ keep: 0 }, { attempts: 0 }, { attempts: 1.5 }])
+        expect(await failureOf<ClientError>(client.once('a', 'b', async () => {}, options))).to.include({
+          code: 'BAD_REQUEST',
+        });
+      const misspeltOptions = { kept: 5 } as object;
+      expect((await failureOf(client.once('a', 'b', async () => {}, misspeltOptions))).message).to.contain(
+        'kept',
+      );
+    });
+  }),
+);
+
+describe(
+  'lead(): running a task on the elected leader',
+  simulated(() => {
+    const cluster = TestCluster.forSuite();
+
+    it('lead() restarts its callback with a higher fencing token after each loss of leadership, until the callback returns', async () => {
+      const client = cluster.client();
+      const fences: number[] = [];
+      const work = async ({ signal, fence, guard }: Turn) => {
+        fences.push(fence);
+        if (fences.length === 3) return 'finished';
+        await client.remove(guard.key);
+        await aborted(signal);
+        if (fences.length === 2) throw signal.reason;
+        return 'stopped';
+      };
+      expect(await client.lead('lost', 'me', work)).to.equal('finished');
+      expect(fences).to.deep.equal([...new Set(fences)].sort((a, b) => a - b));
+      expect(fences).to.have.length(3);
+      expect(await client.leader('lost')).to.equal(null);
+    });
+
+    it('lead() restarts its callback after a guarded write fails because leadership was lost', async () => {
+      const client = cluster.client();
+      let runs = 0;
+      const work = async ({ guard }: Turn) => {
+        runs += 1;
+        if (runs === 1) await client.remove(guard.key);
+        await client.set('/lead-test/guarded', String(runs), { if: guard });
+      };
+      await client.lead('guarded', 'me', work);
+      expect((await client.get('/lead-test/guarded')).value).to.equal('2');
+    });
+
+    it('lead() restarts its callback after an outage that outlasts the request timeout', async () => {
+      const client = cluster.client(undefined, { timeout: 600 });
+      let runs = 0;
+      const work = async ({ signal }: Turn) => {
+        runs += 1;
+        if (runs === 2) return;
+        for (const node of cluster.nodes) node.pause();
+        await aborted(signal);
+        const failed = await failureOf<ClientError>(client.get('/any'));
+        expect(failed).to.include({ code: 'TIMEOUT' });
+        for (const node of cluster.nodes) node.resume();
+      };
+      await client.lead('outage', 'me', work, { ttl: 1 });
+      expect(runs).to.equal(2);
+    });
+
+    it('an exception in the callback gives up leadership, and another client takes over', async () => {
+      const [firstClient, second] = [cluster.client(), cluster.client()];
+      const first = firstClient.lead('faulty', 'one', async () => {
+        throw new Error('a fault');
+      });
+      expect((await failureOf(first)).message).to.equal('a fault');
+      expect(await second.lead('faulty', 'two', async () => (await second.leader('faulty'))?.value)).to.equal(
+        'two',
+      );
+    });
+
+    it('closing the client ends lead() without an error, for both a leader and a candidate', async () => {
+      const [first, second] = [cluster.client(), cluster.client()];
+      const leading = first.lead('closed', 'one', async ({ signal }) => {
+        await aborted(signal);
+        throw signal.reason;
+      });
+      await eventually('the first leads', async () => (await second.leader('closed'))?.value === 'one');
+      const waitingCandidate = second.lead('closed', 'two', () => expect.fail('the node is the leader'));
+      const queueEntries = () => collect(cluster.client().list('/elections/closed/'));
+      await eventually('the second waits', async () => (await queueEntries()).length === 2);
+      await second.close();
+      await first.close();
+      expect(await Promise.all([leading, waitingCandidate])).to.deep.equal([undefined, undefined]);
+    });
+
+    it('lead() resigns and returns when its signal is aborted', async () => {
+      const client = cluster.client();
+      const stop = new AbortController();
+      await client.lead(
+        'told',
+        'me',
+        async ({ signal }) => {
+          stop.abort();
+          await aborted(signal);
+        },
+        { signal: stop.signal },
+      );
+      expect(await client.leader('told')).to.equal(null);
+      expect(
+        await failureOf(client.lead('told', 'me', aborted as never, { signal: stop.signal })),
+      ).to.include({
+        name: 'AbortError',
+      });
+    });
+  }),
+);
