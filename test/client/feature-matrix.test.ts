@@ -3,9 +3,11 @@ import type { Change, Client, ClientError, Entry } from '../../client/client.ts'
 import { encodeBinaryValue } from '../../src/wire/binary-value.ts';
 import { NEW_CLUSTER_OFFSET } from '../../src/wire/limits.ts';
 import { eventually } from '../shared/cluster.ts';
-import { FeatureFixture } from '../shared/feature-fixture.ts';
+import { backUpAndRestore, clientAs, logIn, startHeldAt } from '../shared/features.ts';
 import { long } from '../shared/long.ts';
 import { collect, failureOf } from '../shared/scripted-server.ts';
+import { simulated } from '../shared/simulated.ts';
+import { TestCluster } from '../shared/test-cluster.ts';
 
 /*
  * Runs every recipe of the client against every feature of the store. Each feature has one node, and each recipe has
@@ -143,30 +145,27 @@ interface Feature {
   readonly isQuick?: boolean;
   readonly value?: string;
   /** Runs before the keys are written, and resolves with the client under test. */
-  setUp?(fixture: FeatureFixture): Promise<Client>;
+  setUp?(cluster: TestCluster): Promise<Client>;
   readonly hasLeasedKeys?: boolean;
   /** Runs after the keys are written, and resolves with the client under test from then on. */
-  afterSeeding?(fixture: FeatureFixture): Promise<Client>;
+  afterSeeding?(cluster: TestCluster): Promise<Client>;
   readonly revisionOffset?: number;
   /** The recipes that must reject, with their error code. */
   readonly errors?: Partial<Record<RecipeName, string>>;
 }
 
 function asUser(role: Readonly<Record<string, unknown>>, namespace?: string): NonNullable<Feature['setUp']> {
-  return async fixture => {
-    await fixture.start();
-    await fixture.logIn(role);
-    const client = fixture.connect('app');
+  return async cluster => {
+    await cluster.bootstrap({ nodes: 1 });
+    await logIn(cluster, role);
+    const client = clientAs(cluster, 'app');
     return namespace === undefined ? client : client.namespace(namespace);
   };
 }
 
 function heldUpgrade(release: string): Feature {
   return {
-    async setUp(fixture) {
-      await fixture.startHeldAt(release);
-      return fixture.connect();
-    },
+    setUp: cluster => startHeldAt(cluster, release),
     errors: { 'add with a window': 'CHANGE_IN_PROGRESS' },
   };
 }
@@ -188,10 +187,10 @@ const FEATURES: Readonly<Record<string, Feature>> = {
   },
   'exhausted quotas': {
     setUp: asUser({ write: [''] }),
-    async afterSeeding(fixture) {
-      const client = fixture.connect('app');
+    async afterSeeding(cluster) {
+      const client = clientAs(cluster, 'app');
       await client.grant(ttl);
-      await fixture.admin.request('set-role', { role: 'app', limits: { keys: 1, leases: 1 } });
+      await clientAs(cluster, 'root').request('set-role', { role: 'app', limits: { keys: 1, leases: 1 } });
       return client;
     },
     errors: errorsFor(
@@ -211,51 +210,49 @@ const FEATURES: Readonly<Record<string, Feature>> = {
   'binary values': { value: encodeBinaryValue(Buffer.from([0, 0xff, 0xfe, 0x0d, 0x0a, 0x80])) },
   'a restored cluster': {
     hasLeasedKeys: true,
-    async afterSeeding(fixture) {
-      await fixture.restore();
-      return fixture.connect();
-    },
+    afterSeeding: backUpAndRestore,
     revisionOffset: NEW_CLUSTER_OFFSET,
   },
   'a held upgrade from 0.2.0': heldUpgrade('0.2.0'),
   'a held upgrade from 0.3.0': heldUpgrade('0.3.0'),
 };
 
-describe('each recipe combined with each feature', function () {
-  this.timeout(120_000).slow(5_000);
+describe(
+  'each recipe combined with each feature',
+  simulated(() => {
+    for (const [title, feature] of Object.entries(FEATURES))
+      (feature.isQuick ? describe : long.describe)(title, () => {
+        const { value = 'one', revisionOffset = 0, errors = {} } = feature;
+        const revisions: number[] = [];
+        const cluster = new TestCluster();
+        let client: Client;
 
-  for (const [title, feature] of Object.entries(FEATURES))
-    (feature.isQuick ? describe : long.describe)(title, () => {
-      const { value = 'one', revisionOffset = 0, errors = {} } = feature;
-      const revisions: number[] = [];
-      let fixture: FeatureFixture;
-      let client: Client;
-
-      before(async () => {
-        fixture = new FeatureFixture();
-        client = await (feature.setUp?.(fixture) ?? fixture.start().then(() => fixture.connect()));
-        const options = feature.hasLeasedKeys ? { ttl } : {};
-        for (const index of NAMES.keys()) {
-          await client.set(`/app/${index}/a`, value, options);
-          revisions.push((await client.set(`/app/${index}/b`, '2', options)).rev + revisionOffset);
-        }
-        client = (await feature.afterSeeding?.(fixture)) ?? client;
-      });
-      after(() => fixture.close());
-
-      for (const [index, name] of NAMES.entries()) {
-        const code = errors[name];
-        it(code === undefined ? `${name} works` : `${name} rejects with ${code}`, async () => {
-          const given = {
-            client,
-            name: `name${index}`,
-            prefix: `/app/${index}/`,
-            value,
-            rev: revisions[index] ?? 0,
-          };
-          if (code === undefined) await RECIPES[name](given);
-          else expect(await failureOf<ClientError>(RECIPES[name](given))).to.include({ code });
+        before(async () => {
+          client = await (feature.setUp?.(cluster) ??
+            cluster.bootstrap({ nodes: 1 }).then(() => cluster.client()));
+          const options = feature.hasLeasedKeys ? { ttl } : {};
+          for (const index of NAMES.keys()) {
+            await client.set(`/app/${index}/a`, value, options);
+            revisions.push((await client.set(`/app/${index}/b`, '2', options)).rev + revisionOffset);
+          }
+          client = (await feature.afterSeeding?.(cluster)) ?? client;
         });
-      }
-    });
-});
+        after(() => cluster.close());
+
+        for (const [index, name] of NAMES.entries()) {
+          const code = errors[name];
+          it(code === undefined ? `${name} works` : `${name} rejects with ${code}`, async () => {
+            const given = {
+              client,
+              name: `name${index}`,
+              prefix: `/app/${index}/`,
+              value,
+              rev: revisions[index] ?? 0,
+            };
+            if (code === undefined) await RECIPES[name](given);
+            else expect(await failureOf<ClientError>(RECIPES[name](given))).to.include({ code });
+          });
+        }
+      });
+  }),
+);

@@ -1,64 +1,38 @@
 import { execFile } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { expect } from 'chai';
 import { ClientError, connect } from '../../client/client.ts';
-import type { RunningNode } from '../../src/node/options.ts';
 import { parseAddress } from '../../src/wire/address.ts';
-import { STAGES } from '../../stages/stages.ts';
-import { freeAddress, freePort } from '../../tools/shared/free-ports.ts';
-import { LineClient } from '../../tools/shared/line-client.ts';
+import { freeAddress } from '../../tools/shared/free-ports.ts';
 import { eventually } from '../shared/cluster.ts';
 import { long } from '../shared/long.ts';
-import { startNode } from '../shared/nodes.ts';
 import { type RunResult, raftline } from '../shared/program.ts';
-
-const LAST_STAGE = STAGES.at(-1)?.number ?? 0;
+import { TestCluster } from '../shared/test-cluster.ts';
 
 /** On a busy machine, loading the gRPC library can outlast the default timeout. */
 const LONG_TIMEOUT = ['--timeout', '60s'];
 
-describe('the client over gRPC', function () {
-  this.timeout(60_000);
-  let node: RunningNode;
-  let data: string;
+describe('the client over gRPC', () => {
+  const cluster = new TestCluster();
   let address: string;
-  let port: number;
 
   before(async () => {
-    data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    port = await freePort();
     // Avoid port 0: an ephemeral port could be in use by the time the node restarts.
-    node = await start(await freeAddress());
-    address = `grpc://${node.grpcAddress}`;
-    const lines = await LineClient.connect(node.address);
-    await eventually(
-      'the node is the leader',
-      async () => (await lines.request({ op: 'hello' })).role === 'leader',
-    );
-    await lines.close();
+    const grpcAddress = await freeAddress();
+    await cluster.bootstrap({ nodes: 1, grpcListen: parseAddress(grpcAddress) });
+    address = `grpc://${grpcAddress}`;
   });
-  after(async () => {
-    await node.close();
-    rmSync(data, { recursive: true, force: true });
-  });
-
-  function start(grpc: string): Promise<RunningNode> {
-    const nodes = [{ id: 'n1', address: `127.0.0.1:${port}` }];
-    const listen = { host: '127.0.0.1', port };
-    return startNode(LAST_STAGE, { nodes, data, listen, grpcListen: parseAddress(grpc) });
-  }
+  after(() => cluster.close());
 
   const run = (...args: string[]): Promise<RunResult> =>
     raftline([...args, '--address', address, ...LONG_TIMEOUT]);
 
   it('a timeout may exceed the Node.js timer limit', async () => {
-    const client = connect(address);
+    const client = connect(address, { timeout: 60_000 });
     try {
-      const signal = AbortSignal.timeout(20_000);
-      expect((await client.get('/none', { timeout: 9_000_000_000, signal })).value).to.equal(null);
+      expect((await client.get('/none', { timeout: 9_000_000_000 })).value).to.equal(null);
     } finally {
       await client.close();
     }
@@ -81,7 +55,7 @@ describe('the client over gRPC', function () {
   });
 
   long.it('a watch resumes without a gap when its node has restarted', async () => {
-    const client = connect(address);
+    const client = connect(address, { timeout: 60_000 });
     const updates: unknown[] = [];
     const watchLoop = (async () => {
       for await (const update of client.watch('/w/', { initial: true })) {
@@ -93,8 +67,7 @@ describe('the client over gRPC', function () {
       await eventually('the watch has started', () => updates.length === 1);
       await client.set('/w/a', 'first');
       await eventually('the watch receives the write', () => updates.length === 2);
-      await node.close();
-      node = await start(node.grpcAddress ?? '');
+      await cluster.node('n1').restart();
       await client.set('/w/a', 'second');
       await watchLoop;
       expect(JSON.stringify(updates[1])).to.contain('first');
@@ -105,8 +78,8 @@ describe('the client over gRPC', function () {
   });
 
   long.it('raftline backup works over gRPC', async () => {
-    const client = connect(address);
-    const file = join(data, 'backup.ndjson');
+    const client = connect(address, { timeout: 60_000 });
+    const file = join(cluster.temporaryDirectory, 'backup.ndjson');
     await client.set('/kept', 'é'.repeat(50_000));
     // Read the hash first: a backup records its timestamp in the log, which changes the hash.
     const { hash } = (await client.request('hash')) as unknown as { hash: string };
@@ -126,13 +99,16 @@ describe('the client over gRPC', function () {
   long.it(
     'connecting with the wrong transport fails with an error that shows the correct address',
     async () => {
-      const lines = `grpc://${node.address}`;
-      const grpc = node.grpcAddress ?? '';
+      const lines = `grpc://${cluster.address('n1')}`;
+      const grpc = address.replace('grpc://', '');
       for (const [args, message] of [
         [['get', '/a', '--address', lines], 'omit grpc://'],
-        [['backup', join(data, 'none'), '--address', lines], 'omit grpc://'],
+        [['backup', join(cluster.temporaryDirectory, 'none'), '--address', lines], 'omit grpc://'],
         [['get', '/a', '--address', grpc], 'put grpc:// before its address'],
-        [['backup', join(data, 'none'), '--address', grpc], 'put grpc:// before its address'],
+        [
+          ['backup', join(cluster.temporaryDirectory, 'none'), '--address', grpc],
+          'put grpc:// before its address',
+        ],
       ] as const) {
         const { status, err } = await raftline([...args, ...LONG_TIMEOUT]);
         expect(status, args.join(' ')).to.equal(3);
@@ -147,7 +123,7 @@ describe('the client over gRPC', function () {
   });
 
   it('a client can have many pending calls, and rejects new ones after it is closed', async () => {
-    const client = connect(address);
+    const client = connect(address, { timeout: 60_000 });
     const writes = Array.from({ length: 50 }, (_, n) => client.set(`/many/${n}`, `${n}`));
     await Promise.all(writes);
     const found: string[] = [];
@@ -168,7 +144,7 @@ describe('the client over gRPC', function () {
       const loaded = Object.keys(createRequire(process.cwd() + '/x.js').cache);
       console.log(loaded.some(path => path.includes('grpc-js')));`;
     for (const [target, isLoaded] of [
-      [node.address, 'false\n'],
+      [cluster.address('n1'), 'false\n'],
       [address, 'true\n'],
     ] as const) {
       const args = ['--input-type=module', '--eval', script, target];

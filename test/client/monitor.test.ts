@@ -5,27 +5,27 @@ import { connect } from '../../client/client.ts';
 import { freeAddress } from '../../tools/shared/free-ports.ts';
 import { eventually } from '../shared/cluster.ts';
 import { long } from '../shared/long.ts';
-import { ProcessCluster } from '../shared/process-cluster.ts';
+import { advance, simulated } from '../shared/simulated.ts';
+import { TestCluster } from '../shared/test-cluster.ts';
 
 const CLIENT = new URL('../../client/client.js', import.meta.url).href;
 
-describe('the events of a client', function () {
-  this.timeout(90_000).slow(20_000);
-  const fixture = ProcessCluster.forSuite();
+describe(
+  'the events of a client',
+  simulated(() => {
+    const cluster = TestCluster.forSuite();
 
-  long.it(
-    'connected and disconnected events report the node address and the reason for a disconnect',
-    async () => {
-      const [first = '', ...others] = fixture.cluster.ids;
-      const addressOf = (id: string) => fixture.cluster.node(id).address;
-      const client = fixture.client(undefined, { timeout: 30_000 });
+    it('connected and disconnected events report the node address and the reason for a disconnect', async () => {
+      const [first = '', ...others] = cluster.ids;
+      const addressOf = (id: string) => cluster.address(id);
+      const client = cluster.client();
       const events: string[] = [];
       client.on('connected', ({ address }) => events.push(`connected ${address}`));
       client.on('disconnected', ({ address, reason }) => events.push(`disconnected ${address} ${reason}`));
       await client.set('/a', '1');
       await eventually('the first connection is reported', () => events.length > 0);
       expect(events).to.deep.equal([`connected ${addressOf(first)}`]);
-      await fixture.cluster.node(first).kill();
+      cluster.node(first).kill();
       await client.set('/a', '2');
       await eventually('the next connection is reported', () => events.length > 2);
       expect(events[1]).to.match(
@@ -35,43 +35,48 @@ describe('the events of a client', function () {
       const { length } = events;
       await client.close();
       expect(events, 'closing it is no news').to.have.length(length);
-    },
-  );
+    });
 
-  long.it('an unreachable cluster is reported once', async () => {
-    const addresses = [await freeAddress(), await freeAddress()];
-    const client = connect(addresses, { timeout: 300 });
-    const reasons: string[] = [];
-    client.on('disconnected', ({ reason }) => reasons.push(reason));
-    await client.get('/a').catch(() => {});
-    expect(reasons).to.deep.equal(['refused the connection (ECONNREFUSED)']);
-    await client.close();
-  });
+    it('an unreachable cluster is reported once', async () => {
+      const addresses = [await freeAddress(), await freeAddress()];
+      const client = connect(addresses, { timeout: 300 });
+      const reasons: string[] = [];
+      client.on('disconnected', ({ reason }) => reasons.push(reason));
+      await client.get('/a').catch(() => {});
+      expect(reasons).to.deep.equal(['refused the connection (ECONNREFUSED)']);
+      await client.close();
+    });
 
-  long.it('a listener is notified of each new leader until it is removed', async () => {
-    const [leader = ''] = await fixture.idsFromLeader();
-    const client = fixture.client(fixture.cluster.ids.filter(id => id !== leader));
-    const leaders: (string | null)[] = [];
-    const stop = client.on('leader', ({ id }) => leaders.push(id));
-    await eventually('the current leader is reported', () => leaders[0] === leader);
-    await fixture.cluster.node(leader).kill();
-    await eventually('the next leader is reported', () => ![leader, null].includes(leaders.at(-1) ?? null));
-    const { length } = leaders;
-    stop();
-    await fixture.cluster.node(leader).start();
-    await client.request('transfer', { to: leader }).catch(() => {});
-    expect(leaders).to.have.length(length);
-  });
+    it('a listener is notified of each new leader until it is removed', async () => {
+      const [leader = ''] = await cluster.idsFromLeader();
+      const client = cluster.client(cluster.ids.filter(id => id !== leader));
+      const leaders: (string | null)[] = [];
+      const stop = client.on('leader', ({ id }) => leaders.push(id));
+      await eventually('the current leader is reported', () => leaders[0] === leader);
+      cluster.node(leader).kill();
+      await eventually('the next leader is reported', () => ![leader, null].includes(leaders.at(-1) ?? null));
+      const { length } = leaders;
+      stop();
+      await cluster.node(leader).start();
+      await cluster.elect(leader);
+      await advance(1_000);
+      expect(leaders).to.have.length(length);
+    });
+  }),
+);
+
+describe('the debug log of a client', () => {
+  const cluster = TestCluster.forEachTest({ nodes: 1 });
 
   long.it('DEBUG=raftline* prints the events of a client, without values and passwords', async () => {
     const program = `
       import { connect } from ${JSON.stringify(CLIENT)};
-      const client = connect(process.argv[1], { shuffle: false, user: 'app', password: 'battery staple' });
+      const client = connect(process.argv[1], { shuffle: false, timeout: 60_000, user: 'app', password: 'battery staple' });
       await client.set('/a', 'very secret');
       await client.get('/a');
       await client.close();`;
     const deadAddress = await freeAddress();
-    const [node = ''] = fixture.cluster.addresses;
+    const [node = ''] = cluster.addresses;
     const args = ['--input-type=module', '-e', program, `${deadAddress},${node}`];
     const run = (DEBUG: string) =>
       promisify(execFile)(process.execPath, args, { env: { ...process.env, DEBUG }, timeout: 60_000 });

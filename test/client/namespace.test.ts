@@ -3,8 +3,9 @@ import type { Fields } from '../../client/call.ts';
 import type { Client, ClientError, Condition } from '../../client/client.ts';
 import { Namespace } from '../../client/namespace.ts';
 import type { ClientContext } from '../../client/recipes/context.ts';
-import { ProcessCluster } from '../shared/process-cluster.ts';
 import { failureOf } from '../shared/scripted-server.ts';
+import { simulated } from '../shared/simulated.ts';
+import { TestCluster } from '../shared/test-cluster.ts';
 
 describe('a namespace', () => {
   it('a range request is confined to the namespace, and an inverted range stays empty', async () => {
@@ -27,35 +28,37 @@ describe('a namespace', () => {
   });
 });
 
-describe('the guard of a lock', function () {
-  this.timeout(90_000).slow(20_000);
-  const fixture = ProcessCluster.forSuite({ nodes: 1 });
+describe(
+  'the guard of a lock',
+  simulated(() => {
+    const cluster = TestCluster.forSuite({ nodes: 1 });
 
-  const guardedWrites = (client: Client, guard: Condition) => [
-    () => client.set('k', '1', { if: guard }),
-    () => client.add('k', 1, { if: [guard, { exists: true }] }),
-    () => client.remove('k', { if: guard }),
-    () => client.transaction(tx => tx.set('k', '2'), { if: guard }),
-    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-    () => client.txn({ then: [{ op: 'set', key: 'k', value: '3', if: guard }] }),
-  ];
-
-  it('a lock guard succeeds in any namespace while the lock is held, and fails after release', async () => {
-    const root = fixture.client();
-    const clients = [
-      root,
-      root.namespace('/a/'),
-      root.namespace('/a/').namespace('b'),
-      root.namespace('/c/'),
+    const guardedWrites = (client: Client, guard: Condition) => [
+      () => client.set('k', '1', { if: guard }),
+      () => client.add('k', 1, { if: [guard, { exists: true }] }),
+      () => client.remove('k', { if: guard }),
+      () => client.transaction(tx => tx.set('k', '2'), { if: guard }),
+      // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+      () => client.txn({ then: [{ op: 'set', key: 'k', value: '3', if: guard }] }),
     ];
-    for (const holder of clients) {
-      const lock = await holder.lock('job');
-      expect((await holder.get(lock.guard.key)).create).to.equal(lock.fence);
-      const writes = clients.flatMap(client => guardedWrites(client, lock.guard));
-      for (const write of writes) await write();
-      await lock.release();
-      for (const write of writes)
-        expect(await failureOf<ClientError>(write())).to.include({ code: 'CONFLICT' });
-    }
-  });
-});
+
+    it('a lock guard succeeds in any namespace while the lock is held, and fails after release', async () => {
+      const root = cluster.client();
+      const clients = [
+        root,
+        root.namespace('/a/'),
+        root.namespace('/a/').namespace('b'),
+        root.namespace('/c/'),
+      ];
+      for (const holder of clients) {
+        const lock = await holder.lock('job');
+        expect((await holder.get(lock.guard.key)).create).to.equal(lock.fence);
+        const writes = clients.flatMap(client => guardedWrites(client, lock.guard));
+        for (const write of writes) await write();
+        await lock.release();
+        for (const write of writes)
+          expect(await failureOf<ClientError>(write())).to.include({ code: 'CONFLICT' });
+      }
+    });
+  }),
+);
