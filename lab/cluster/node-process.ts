@@ -9,6 +9,7 @@ import { type NodeAddress, parseAddress } from '../../src/wire/address.ts';
 import type { NodeReport, ReportRequest } from '../../src/wire/status.ts';
 import { PACKAGE } from '../../src/wire/version.ts';
 import { describeExit, type Exit, type LabNode, NoReplyError } from './commands.ts';
+import { LineConnection } from './line-connection.ts';
 
 /** A node loads its whole store before it listens, and the machine may be busy. */
 const START_TIMEOUT_MS = 120_000;
@@ -295,33 +296,19 @@ function rememberLogin(line: string): void {
 }
 
 /** Sends one line over a new connection, and resolves with the reply line. */
-export function requestOnce(address: string, line: string, timeout: number): Promise<string> {
+export async function requestOnce(address: string, line: string, timeout: number): Promise<string> {
   const lines = loginLine === undefined || isLogin(line) ? [line] : [loginLine, line];
-  return new Promise((resolve, reject) => {
-    const socket = openSocket(parseAddress(address), resolveTls(undefined, false), () => {});
-    const deadline = setTimeout(() => fail(`no reply within ${timeout} ms`), timeout);
-    const fail = (reason: string, isRefused = false) => {
-      reject(new NoReplyError(reason, isRefused));
-      socket.destroy();
-    };
-    socket.once('error', (error: NodeJS.ErrnoException) => {
-      const isRefused = error.code === 'ECONNREFUSED';
-      fail(isRefused ? 'connection refused' : error.message, isRefused);
-    });
-    socket.once('close', () => {
-      clearTimeout(deadline);
-      fail('connection closed without a reply');
-    });
-    // If the node exits in the middle of a line, the partial line is not a reply.
-    let replyCount = 0;
-    socket.pipe(split2(), { end: false }).on('data', (reply: string) => {
-      replyCount += 1;
-      if (replyCount < lines.length) return;
-      resolve(reply);
-      socket.destroy();
-    });
-    socket.write(`${lines.join('\n')}\n`);
-  });
+  const connection = new LineConnection(
+    openSocket(parseAddress(address), resolveTls(undefined, false), () => {}),
+  );
+  connection.send(...lines);
+  const reply = (await Promise.all(lines.map(() => connection.nextLine(timeout)))).at(-1);
+  const { error, isClosed } = connection;
+  void connection.close();
+  if (reply !== undefined) return reply;
+  if (error?.code === 'ECONNREFUSED') throw new NoReplyError('connection refused', true);
+  const reason = isClosed ? 'connection closed without a reply' : `no reply within ${timeout} ms`;
+  throw new NoReplyError(error?.message ?? reason, false);
 }
 
 function isLogin(line: string): boolean {

@@ -1,6 +1,5 @@
-import { connect, type Socket } from 'node:net';
-import { onDeadline } from '../../sim/deadline.ts';
-import { parseAddress } from '../../src/wire/address.ts';
+import { Deadline } from '../../sim/deadline.ts';
+import { dial, LineConnection } from '../cluster/line-connection.ts';
 import { excerpt, Violation } from './violation.ts';
 
 /** Ten times the contract's limit. Beyond it, the program is sending something other than lines. */
@@ -18,75 +17,48 @@ export interface Reply {
   readonly fields: Readonly<Record<string, unknown>>;
 }
 
-/** A client connection to a program that may send anything. Network errors are results here, not exceptions. */
-export class Connection {
+/** A connection to a program that may send anything. A line that is not a reply is a violation. */
+export class Connection extends LineConnection {
   readonly #node: string;
-  readonly #socket: Socket;
-  #unread = '';
-  #closeReason: string | undefined;
-  #onChange = () => {};
 
   constructor(node: string, address: string) {
+    super(dial(address));
     this.#node = node;
-    this.#socket = connect({ ...parseAddress(address), noDelay: true }).setEncoding('utf8');
-    this.#socket.on('data', (text: string) => {
-      this.#unread += text;
-      if (this.#unread.length > MAX_UNREAD_LENGTH) this.close();
-      this.#onChange();
-    });
-    this.#socket.on('error', ({ code }: NodeJS.ErrnoException) => {
-      this.#closeReason ??= code === 'ECONNREFUSED' ? 'connection refused' : `connection failed with ${code}`;
-    });
-    this.#socket.on('close', () => {
-      this.#closeReason ??= 'connection closed without a reply';
-      this.#onChange();
-    });
+    this.socket.on('data', () => this.unread.length > MAX_UNREAD_LENGTH && this.close());
   }
 
   get isOpen(): boolean {
-    return !this.#socket.destroyed;
-  }
-
-  send(bytes: string | Uint8Array): void {
-    this.#socket.write(bytes);
+    return !this.socket.destroyed;
   }
 
   /** Sends a line, and waits for its reply. All earlier replies must have been received. */
   request(line: string, timeoutMs: number): Promise<Reply> {
-    if (this.#unread.trim() !== '')
+    if (this.unread.trim() !== '')
       throw this.#violation(
-        `sent ${JSON.stringify(excerpt(this.#unread))}, but no request was waiting for a reply`,
+        `sent ${JSON.stringify(excerpt(this.unread))}, but no request was waiting for a reply`,
       );
-    this.send(`${line}\n`);
+    this.send(line);
     return this.receive(line, timeoutMs);
   }
 
   /** Waits for the next reply. If there is none, the connection is closed. `request` is for error messages. */
   async receive(request: string, timeoutMs: number): Promise<Reply> {
-    const hasLine = () => this.#unread.includes('\n');
-    let cancelTimeout = () => {};
-    await new Promise<void>(resolve => {
-      this.#onChange = () => (hasLine() || this.#closeReason !== undefined) && resolve();
-      // Timers run before sockets are read, so after a stall of this process the reply may be there already.
-      cancelTimeout = onDeadline(timeoutMs, () => setImmediate(resolve));
-      this.#onChange();
-    });
-    cancelTimeout();
-    if (hasLine()) {
-      const line = this.#unread.slice(0, this.#unread.indexOf('\n'));
-      this.#unread = this.#unread.slice(line.length + 1);
-      return this.#parse(line, request);
-    }
-    const problem =
-      this.#unread === ''
-        ? (this.#closeReason ?? 'no reply')
-        : `the reply ${JSON.stringify(excerpt(this.#unread))} does not end with a newline`;
-    this.close();
-    return { ok: false, problem, isIncomplete: this.#unread !== '', fields: {} };
+    const deadline = new Deadline(timeoutMs);
+    do {
+      const line = await this.nextLine(deadline.remainingMs);
+      if (line !== undefined) return this.#parse(line, request);
+    } while (!this.isClosed && deadline.remainingMs > 0);
+    const problem = this.#describeSilence();
+    void this.close();
+    return { ok: false, problem, isIncomplete: this.unread !== '', fields: {} };
   }
 
-  close(): void {
-    this.#socket.destroy();
+  #describeSilence(): string {
+    if (this.unread !== '')
+      return `the reply ${JSON.stringify(excerpt(this.unread))} does not end with a newline`;
+    if (this.error?.code === 'ECONNREFUSED') return 'connection refused';
+    if (this.error !== undefined) return `connection failed with ${this.error.code}`;
+    return this.isClosed ? 'connection closed without a reply' : 'no reply';
   }
 
   #parse(line: string, request: string): Reply {

@@ -52,7 +52,10 @@ interface RequestRing {
   readonly first: number;
 }
 
-/** One connection. All its requests are of one kind and answered in order, so counting the replies is enough. */
+/**
+ * One connection. All its requests are of one kind and answered in order, so counting the replies is enough. It does
+ * not use `LineConnection`, because decoding each line would make the load generator the bottleneck.
+ */
 class LineCaller {
   failure: string | undefined;
   readonly #socket: Socket;

@@ -1,8 +1,6 @@
 import { spawnSync } from 'node:child_process';
-import { connect, type Socket } from 'node:net';
 import { setTimeout as pause } from 'node:timers/promises';
-import split2 from 'split2';
-import { parseAddress } from '../../src/wire/address.ts';
+import { dial, LineConnection } from '../../lab/cluster/line-connection.ts';
 import { mutatedLine } from '../shared/mutated-lines.ts';
 import { Random } from '../shared/random.ts';
 import { GARBLED, parseReply } from './node-connection.ts';
@@ -13,6 +11,7 @@ import type { World } from './world.ts';
 const CONNECTION_COUNT = 6;
 const BATCH_SIZE = 100;
 const BATCH_TIMEOUT_MS = 20_000;
+const PING_ID = 'end of batch';
 /** The allowed growth of a node's memory, including its log cache. */
 const MAX_MEMORY_GROWTH_MIB = 300;
 const MEMORY_POLL_INTERVAL_MS = 1_000;
@@ -40,15 +39,14 @@ export async function sendHostileLines(world: World, lines: number, seed: number
   const send = async (index: number) => {
     const rng = new Random(seed + index);
     const address = world.cluster.addresses[index % world.ids.length] ?? '';
-    let connection: FuzzConnection | undefined;
+    let connection: LineConnection | undefined;
     while (remaining > 0) {
       const size = Math.min(BATCH_SIZE, remaining);
       remaining -= size;
-      connection ??= new FuzzConnection(address, counts);
-      const isOpen = await connection.send(harmlessLines(rng, size), world.verdicts);
-      if (!isOpen) connection = undefined;
+      if (connection === undefined || connection.isClosed) connection = new LineConnection(dial(address));
+      await sendBatch(connection, harmlessLines(rng, size), counts, world.verdicts);
     }
-    connection?.close();
+    await connection?.close();
   };
   await Promise.all(Array.from({ length: CONNECTION_COUNT }, (_, index) => send(index)));
   await pause(MEMORY_POLL_INTERVAL_MS);
@@ -83,49 +81,31 @@ function removesProtectedKeys(line: string): boolean {
   );
 }
 
-class FuzzConnection {
-  readonly #socket: Socket;
-  readonly #replyCountByCode: Map<string, number>;
-  #batchNumber = 0;
-  #onPingReply: ((isOpen: boolean) => void) | undefined;
-
-  constructor(address: string, counts: Map<string, number>) {
-    this.#replyCountByCode = counts;
-    this.#socket = connect({ ...parseAddress(address), noDelay: true });
-    this.#socket.on('error', () => {});
-    this.#socket.on('close', () => this.#onPingReply?.(false));
-    this.#socket.pipe(split2(), { end: false }).on('data', (line: string) => this.#onLine(line));
-  }
-
-  /** Sends the lines followed by a ping. Resolves with true on the ping's reply, or false on a close or timeout. */
-  async send(lines: readonly Buffer[], verdicts: Verdicts): Promise<boolean> {
-    this.#batchNumber += 1;
-    let timer: NodeJS.Timeout | undefined;
-    const outcome = new Promise<boolean | 'late'>(resolve => {
-      this.#onPingReply = resolve;
-      timer = setTimeout(() => resolve('late'), BATCH_TIMEOUT_MS);
-    });
-    this.#socket.write(
-      Buffer.concat([...lines, Buffer.from(`{"op":"ping","id":"mark ${this.#batchNumber}"}\n`)]),
-    );
-    const isOpen = await outcome;
-    clearTimeout(timer);
-    const message = `no reply within ${BATCH_TIMEOUT_MS} ms`;
-    verdicts.check('a valid request after corrupt lines is answered', isOpen !== 'late', message);
-    if (isOpen !== true) this.close();
-    return isOpen === true;
-  }
-
-  close(): void {
-    this.#socket.destroy();
-  }
-
-  #onLine(line: string): void {
+/** Sends the lines followed by a ping, and counts the replies by their code until the ping's. */
+async function sendBatch(
+  connection: LineConnection,
+  lines: readonly Buffer[],
+  counts: Map<string, number>,
+  verdicts: Verdicts,
+): Promise<void> {
+  connection.sendBytes(Buffer.concat([...lines, Buffer.from(`{"op":"ping","id":"${PING_ID}"}\n`)]));
+  const deadline = performance.now() + BATCH_TIMEOUT_MS;
+  let isAnswered = false;
+  while (!isAnswered) {
+    const line = await connection.nextLine(Math.max(0, deadline - performance.now()));
+    if (line === undefined) break;
     const { id, ok, error } = parseReply(line);
     const code = ok === true ? 'ok' : (error?.code ?? 'push');
-    this.#replyCountByCode.set(code, (this.#replyCountByCode.get(code) ?? 0) + 1);
-    if (id === `mark ${this.#batchNumber}`) this.#onPingReply?.(true);
+    counts.set(code, (counts.get(code) ?? 0) + 1);
+    isAnswered = id === PING_ID;
   }
+  const message = `no reply within ${BATCH_TIMEOUT_MS} ms`;
+  verdicts.check(
+    'a valid request after corrupt lines is answered',
+    isAnswered || connection.isClosed,
+    message,
+  );
+  if (!isAnswered) await connection.close();
 }
 
 /** The memory of a process in mebibytes; 0 if it has ended. */

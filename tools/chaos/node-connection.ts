@@ -1,6 +1,5 @@
-import { connect, type Socket } from 'node:net';
-import split2 from 'split2';
-import { parseAddress } from '../../src/wire/address.ts';
+import { currentPlatform } from '../../client/platform.ts';
+import { dial, LineConnection } from '../../lab/cluster/line-connection.ts';
 import type { Reply } from '../shared/line-client.ts';
 
 /** The outcome of a request: a reply; `unknown` if it was sent and not answered; `unsent` if it certainly had no effect. */
@@ -34,9 +33,8 @@ export class NodeConnection {
   readonly #pending = new Map<unknown, (outcome: RequestOutcome) => void>();
   /** Receives the lines that are not replies, such as events of a watch. */
   readonly #onPush: (line: Reply) => void;
-  #socket: Socket | undefined;
-  #isUp = false;
-  #connecting: Promise<boolean> | undefined;
+  #connection: LineConnection | undefined;
+  readonly #clock = currentPlatform().clock;
   #lastId = 0;
 
   constructor(address: string, onPush: (line: Reply) => void = () => {}) {
@@ -45,60 +43,49 @@ export class NodeConnection {
   }
 
   get isUp(): boolean {
-    return this.#isUp;
+    return this.#connection?.socket.connecting === false;
   }
 
   /** Whether a request is pending, or waits for the connection. */
   get isBusy(): boolean {
-    return this.#pending.size > 0 || this.#connecting !== undefined;
+    return this.#pending.size > 0;
   }
 
   /** Sends a request, and resolves with its outcome. Never rejects. */
-  async request(request: LineRequest): Promise<RequestOutcome> {
-    if (!this.#isUp) this.#connecting ??= this.#connect();
-    const isConnected = await (this.#connecting ?? true);
-    const socket = this.#socket;
-    if (!isConnected || socket === undefined) return 'unsent';
+  request(request: LineRequest): Promise<RequestOutcome> {
+    if (this.#connection === undefined) void this.#connectAndRead();
     this.#lastId += 1;
     const { id = this.#lastId, timeout = DEFAULT_TIMEOUT_MS } = request;
     return new Promise(resolve => {
       // If the node does not reply in time, the connection is dropped, and all pending requests have an unknown outcome.
-      const timer = setTimeout(() => socket.destroy(), timeout + TIMEOUT_MARGIN_MS);
+      const timer = this.#clock.after(timeout + TIMEOUT_MARGIN_MS, () => this.close());
       this.#pending.set(id, outcome => {
-        clearTimeout(timer);
+        timer.stop();
         this.#pending.delete(id);
         resolve(outcome);
       });
-      socket.write(`${JSON.stringify({ ...request, id })}\n`);
+      this.#connection?.send({ ...request, id });
     });
   }
 
   close(): void {
-    this.#socket?.destroy();
+    void this.#connection?.close();
   }
 
-  #connect(): Promise<boolean> {
-    const socket = connect({ ...parseAddress(this.#address), noDelay: true });
-    this.#socket = socket;
-    return new Promise(resolve => {
-      const connectTimer = setTimeout(() => socket.destroy(), TIMEOUT_MARGIN_MS);
-      socket.on('error', () => {});
-      socket.on('connect', () => {
-        clearTimeout(connectTimer);
-        this.#connecting = undefined;
-        this.#isUp = true;
-        resolve(true);
-      });
-      socket.on('close', () => {
-        clearTimeout(connectTimer);
-        this.#connecting = undefined;
-        this.#isUp = false;
-        for (const settle of [...this.#pending.values()]) settle('unknown');
-        resolve(false);
-      });
-      // If the node stops in the middle of a line, the partial line is discarded.
-      socket.pipe(split2(), { end: false }).on('data', (line: string) => this.#onLine(line));
+  async #connectAndRead(): Promise<void> {
+    const connection = new LineConnection(dial(this.#address));
+    this.#connection = connection;
+    let outcome: RequestOutcome = 'unsent';
+    const connectTimer = this.#clock.after(TIMEOUT_MARGIN_MS, () => this.close());
+    connection.socket.once('connect', () => {
+      connectTimer.stop();
+      outcome = 'unknown';
     });
+    for (let line = await connection.nextLine(); line !== undefined; line = await connection.nextLine())
+      this.#onLine(line);
+    connectTimer.stop();
+    this.#connection = undefined;
+    for (const settle of [...this.#pending.values()]) settle(outcome);
   }
 
   #onLine(line: string): void {
@@ -107,7 +94,7 @@ export class NodeConnection {
       // A garbled line cannot be matched to a request, so fail all pending requests.
       if (this.#pending.size === 0) this.#onPush(reply);
       for (const [id, settle] of [...this.#pending]) settle({ ...reply, id });
-      this.#socket?.destroy();
+      this.close();
     } else if (reply.id === undefined) this.#onPush(reply);
     else this.#pending.get(reply.id)?.(reply);
   }

@@ -1,7 +1,5 @@
 import { once } from 'node:events';
-import type { Socket } from 'node:net';
-import { currentPlatform } from '../../client/platform.ts';
-import { parseAddress } from '../../src/wire/address.ts';
+import { dial, LineConnection } from '../../lab/cluster/line-connection.ts';
 
 export interface Reply {
   readonly ok: boolean;
@@ -18,39 +16,11 @@ export type CloseReason = 'closed' | 'reset';
 /** Only turns a hang into an error that says what was awaited, before Mocha's own timeout ends the test. */
 const DEFAULT_TIMEOUT_MS = 45_000;
 
-/**
- * A client of the line protocol for tests. It sends exactly the given bytes, and returns the received lines one by one, each
- * within a deadline.
- */
-export class LineClient {
-  readonly socket: Socket;
-  readonly #clock = currentPlatform().clock;
-  readonly #lines: string[] = [];
-  readonly #waiters: ((line: string | Error) => void)[] = [];
-  readonly #closed: Promise<CloseReason>;
-  #partialLine: Buffer[] = [];
-  #closeReason: CloseReason | undefined;
-
-  constructor(socket: Socket) {
-    this.socket = socket;
-    socket.setNoDelay(true);
-    socket.on('data', chunk => this.#onData(chunk));
-    this.#closed = new Promise(resolve => {
-      let reason: CloseReason = 'closed';
-      socket.on('error', () => {
-        reason = 'reset';
-      });
-      socket.on('close', () => {
-        this.#closeReason = reason;
-        for (const waiter of this.#waiters.splice(0)) waiter(this.#closedError());
-        resolve(reason);
-      });
-    });
-  }
-
+/** A `LineConnection` for tests, which parses replies, and throws if an expected line does not arrive. */
+export class LineClient extends LineConnection {
   /** Connects. A half-open client keeps sending after the server has closed its side. */
   static async connect(address: string, { halfOpen = false } = {}): Promise<LineClient> {
-    const socket = currentPlatform().network.connect({ ...parseAddress(address), allowHalfOpen: halfOpen });
+    const socket = dial(address, { halfOpen });
     await once(socket, 'connect');
     return new LineClient(socket);
   }
@@ -69,33 +39,12 @@ export class LineClient {
     }
   }
 
-  /** Sends lines in a single write, each with its newline. Objects are sent as JSON. */
-  send(...lines: readonly (string | object)[]): void {
-    const texts = lines.map(line => (typeof line === 'string' ? line : JSON.stringify(line)));
-    this.socket.write(`${texts.join('\n')}\n`);
-  }
-
-  sendBytes(bytes: string | Uint8Array): void {
-    this.socket.write(bytes);
-  }
-
   /** The next line that comes back, without its newline. */
-  readLine(timeoutMs = DEFAULT_TIMEOUT_MS): Promise<string> {
-    const line = this.#lines.shift();
-    if (line !== undefined) return Promise.resolve(line);
-    if (this.#closeReason !== undefined) return Promise.reject(this.#closedError());
-    return new Promise((resolve, reject) => {
-      const waiter = (received: string | Error) => {
-        timer.stop();
-        if (typeof received === 'string') resolve(received);
-        else reject(received);
-      };
-      const timer = this.#clock.after(timeoutMs, () => {
-        this.#waiters.splice(this.#waiters.indexOf(waiter), 1);
-        reject(new Error(`no line received within ${timeoutMs} ms`));
-      });
-      this.#waiters.push(waiter);
-    });
+  async readLine(timeoutMs = DEFAULT_TIMEOUT_MS): Promise<string> {
+    const line = await this.nextLine(timeoutMs);
+    if (line !== undefined) return line;
+    if (!this.isClosed) throw new Error(`no line received within ${timeoutMs} ms`);
+    throw new Error(`the connection was ${this.#closeReason} before a line was received`);
   }
 
   async readReply(timeoutMs = DEFAULT_TIMEOUT_MS): Promise<Reply> {
@@ -122,16 +71,18 @@ export class LineClient {
   /** Reads all remaining lines until the peer closes the connection. Rejects on a reset. */
   async readUntilClosed(timeoutMs = DEFAULT_TIMEOUT_MS): Promise<string[]> {
     if ((await this.waitForClose(timeoutMs)) === 'reset') throw new Error('the connection was reset');
-    return this.#lines.splice(0);
+    const lines: string[] = [];
+    for (let line = await this.nextLine(); line !== undefined; line = await this.nextLine()) lines.push(line);
+    return lines;
   }
 
   /** Resolves with how the connection was closed. */
   waitForClose(timeoutMs = DEFAULT_TIMEOUT_MS): Promise<CloseReason> {
     return new Promise((resolve, reject) => {
-      const timer = this.#clock.after(timeoutMs, () => reject(new Error(`still open after ${timeoutMs} ms`)));
-      void this.#closed.then(reason => {
+      const timer = this.clock.after(timeoutMs, () => reject(new Error(`still open after ${timeoutMs} ms`)));
+      void this.closed.then(() => {
         timer.stop();
-        resolve(reason);
+        resolve(this.#closeReason);
       });
     });
   }
@@ -140,29 +91,7 @@ export class LineClient {
     this.socket.resetAndDestroy();
   }
 
-  /** Closes the connection, and waits for the close event. */
-  async close(): Promise<void> {
-    this.socket.destroy();
-    await this.#closed;
-  }
-
-  #onData(chunk: Buffer): void {
-    for (let start = 0; ; ) {
-      const newline = chunk.indexOf(0x0a, start);
-      if (newline === -1) {
-        this.#partialLine.push(chunk.subarray(start));
-        return;
-      }
-      const line = Buffer.concat([...this.#partialLine, chunk.subarray(start, newline)]).toString();
-      this.#partialLine = [];
-      start = newline + 1;
-      const waiter = this.#waiters.shift();
-      if (waiter) waiter(line);
-      else this.#lines.push(line);
-    }
-  }
-
-  #closedError(): Error {
-    return new Error(`the connection was ${this.#closeReason} before a line was received`);
+  get #closeReason(): CloseReason {
+    return this.error === undefined ? 'closed' : 'reset';
   }
 }

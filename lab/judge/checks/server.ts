@@ -48,7 +48,7 @@ async function receiveAll(
 }
 
 const allAtOnce: Sender = (connection, exchanges) => {
-  connection.send(exchanges.map(({ line }) => `${line}\n`).join(''));
+  connection.sendBytes(exchanges.map(({ line }) => `${line}\n`).join(''));
   return receiveAll(connection, exchanges);
 };
 
@@ -65,7 +65,7 @@ function inSmallPackets({ cluster }: CheckContext): Sender {
   return async (connection, exchanges) => {
     const bytes = Buffer.from(exchanges.map(({ line }) => `${line}\n`).join(''));
     for (let start = 0; start < bytes.length; start += 7) {
-      connection.send(bytes.subarray(start, start + 7));
+      connection.sendBytes(bytes.subarray(start, start + 7));
       await cluster.sleep(PACKET_INTERVAL_MS);
     }
     return receiveAll(connection, exchanges);
@@ -195,7 +195,7 @@ export const SERVER_CHECKS: readonly Check[] = [
       const node = cluster.node(await findServer(context));
       cluster.recording.addStep('one client stalls in the middle of a line, and one disconnects there');
       const [stalled, leaving] = [node.connect(), node.connect()];
-      for (const connection of [stalled, leaving]) connection.send('{"op":"set","key":"/never');
+      for (const connection of [stalled, leaving]) connection.sendBytes('{"op":"set","key":"/never');
       await converse(context, oneByOne, () => [PING]);
       leaving.close();
       const runClient = async (random = rng.fork()) => {
