@@ -24,13 +24,7 @@ const DEFAULT_MAX_STEPS = 2_000_000;
  * each has its own search. An operation with an unknown outcome may happen at any later time, or never.
  */
 export function checkLinearizable(history: readonly Operation[], options: { steps?: number } = {}): Verdict {
-  const keys = new Map<string, Operation[]>();
-  for (const operation of history) {
-    const keyOperations = keys.get(operation.key);
-    if (keyOperations === undefined) keys.set(operation.key, [operation]);
-    else keyOperations.push(operation);
-  }
-  const bySize = [...keys.entries()].sort(([, a], [, b]) => a.length - b.length);
+  const bySize = [...groupByKey(history)].sort(([, a], [, b]) => a.length - b.length);
   let steps = 0;
   for (const [key, operations] of bySize) {
     const search = new Search(operations, options.steps ?? DEFAULT_MAX_STEPS);
@@ -42,6 +36,12 @@ export function checkLinearizable(history: readonly Operation[], options: { step
     }
   }
   return { ok: true, steps };
+}
+
+export function groupByKey(history: readonly Operation[]): Map<string, Operation[]> {
+  const keys = new Map(history.map(({ key }): [string, Operation[]] => [key, []]));
+  for (const operation of history) keys.get(operation.key)?.push(operation);
+  return keys;
 }
 
 /** A backtracking point: the operation that was tried, the state before it, and the remaining candidates. */

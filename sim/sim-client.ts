@@ -115,7 +115,7 @@ export const COUNTER_BY_RESULT = {
 } as const;
 
 /** Converts a reply to a result for the linearizability checker. */
-export function resultOf(request: KeyRequest, outcome: Outcome | undefined): Result {
+export function resultOf(request: Pick<Action, 'op'>, outcome: Outcome | undefined): Result {
   if (outcome === undefined) return { kind: 'unknown' };
   if (!outcome.ok) {
     const { code, definite, mod } = outcome.error;

@@ -9,20 +9,21 @@ import {
   parseAddress,
 } from '../../src/wire/address.ts';
 import { OPS } from '../../src/wire/ops.ts';
-import type { ReportRequest } from '../../src/wire/status.ts';
+import type { ReportRequest, Status } from '../../src/wire/status.ts';
 import { closestNodeId } from '../../src/wire/suggestions.ts';
 import { STAGES, type Stage } from '../../stages/stages.ts';
 import type { LabCluster } from './commands.ts';
 import { LoadGenerator } from './load.ts';
 import { NodeProcess, type ProcessOptions, requestOnce, StartFailure } from './node-process.ts';
-import { poll } from './poll.ts';
-import { arePortsFree, etcdPortFor, type PortBlock, portBlocks, randomFirstPort } from './ports.ts';
+import { poll, until } from './poll.ts';
+import { arePortsFree, etcdPortFor, portBlocks, randomFirstPort } from './ports.ts';
 import { Switchboard } from './switchboard.ts';
 
 /** How many port blocks are tried before giving up. */
 const MAX_PORT_BLOCKS = 100;
 
 const POLL_TIMEOUT_MS = 500;
+const ELECTION_TIMEOUT_MS = 60_000;
 const JOIN_TIMEOUT_MS = 60_000;
 /** How often a node reports its state while a page is open, at real speed and in slow motion. */
 const REPORT_INTERVAL_MS = 200;
@@ -40,8 +41,10 @@ export interface ClusterOptions extends Pick<ProcessOptions, 'program' | 'onEnd'
   readonly data?: string;
   /** The first port to try; by default any free ports. */
   readonly firstPort?: number;
-  /** Whether each node opens an etcd port, if its stage supports one. */
+  /** Whether each node opens an etcd port, if its stage supports one. With `firstPort`, those are etcd's usual ports. */
   readonly hasEtcd?: boolean;
+  /** Whether nodes dial each other without the switchboard, which is faster, but allows no network faults. */
+  readonly isDirect?: boolean;
   readonly flags?: readonly string[];
   /** Further flags for one node, such as those that name its certificate. */
   readonly flagsOf?: (id: string) => readonly string[];
@@ -87,32 +90,24 @@ export class Cluster implements LabCluster {
     if (!stage.hasPeers && size > 1) {
       throw new Error(`stage ${stage.number} (${stage.title}) runs one node, not ${size}`);
     }
-    let attempts = 0;
-    for (const block of portBlocks(options.firstPort ?? randomFirstPort(), size)) {
-      const cluster = await Cluster.#startOn(block, options);
+    const portCount = options.hasEtcd && options.firstPort === undefined ? 2 * size : size;
+    for await (const layout of reserveLayouts(size, options.firstPort, portCount)) {
+      const cluster = await Cluster.#startOn(layout, options);
       if (cluster !== undefined) return cluster;
-      attempts += 1;
-      if (attempts === MAX_PORT_BLOCKS) break;
     }
     throw new Error(`cannot find ${size} consecutive free ports from ${options.firstPort}`);
   }
 
   /** Starts the nodes on these ports; undefined when one of the ports is in use. */
-  static async #startOn(block: PortBlock, options: ClusterOptions): Promise<Cluster | undefined> {
+  static async #startOn(layout: Layout, options: ClusterOptions): Promise<Cluster | undefined> {
     const stage = findStage(options.stage);
-    const switchboard = await reservePortBlock(block);
-    if (switchboard === undefined) return undefined;
-    const members = block.ports.map((port, index) => ({
-      id: `n${index + 1}`,
-      address: formatAddress({ host: '127.0.0.1', port }),
-    }));
-    for (const { id, address } of members) switchboard.register(id, address);
+    const { nodes: members, sparePorts, switchboard } = layout;
     const founders = members.slice(0, members.length - (options.waiting ?? 0));
     const memberList = founders.map(({ id, address }) => `${id}=${address}`).join(',');
     const nodes = await Promise.all(
-      members.map(async member => {
+      members.map(async (member, index) => {
         const nodesFlag = founders.includes(member) ? ['--nodes', memberList] : [];
-        const clusterFlags = [...nodesFlag, ...(await etcdFlags(member, stage, options))];
+        const clusterFlags = [...nodesFlag, ...(await etcdFlags(member, stage, options, sparePorts[index]))];
         return createNodeProcess(member, clusterFlags, switchboard, stage, options);
       }),
     );
@@ -126,15 +121,29 @@ export class Cluster implements LabCluster {
     throw fatalError;
   }
 
+  /** The status of the node that claims to lead the latest term. */
+  async findLeader(): Promise<Status | undefined> {
+    const running = this.nodes.filter(({ state }) => state === 'running');
+    const statuses = await Promise.all(running.map(node => fetchReply<Status>(node, 'status')));
+    const leaders = statuses.filter(status => status?.role === 'leader' || status?.role === 'single');
+    return leaders.sort((a, b) => Number(b?.term) - Number(a?.term))[0];
+  }
+
   /**
    * Resolves with the leader once it is connected to all other nodes, or with undefined after `timeout` milliseconds.
    * Until then a write may be rejected, and the early stages do not retry writes.
    */
   waitForLeader(timeout = 10_000): Promise<NodeProcess | undefined> {
     return poll(async () => {
-      const running = this.nodes.filter(node => node.state === 'running');
-      return running[(await Promise.all(running.map(isConnectedLeader))).indexOf(true)];
+      const status = await this.findLeader();
+      const isConnected = status?.role === 'single' || status?.members.every(({ active }) => active);
+      return isConnected ? this.nodes.find(({ id }) => id === status?.node) : undefined;
     }, timeout);
+  }
+
+  /** Like `waitForLeader`, but rejects if there is none. */
+  leader(): Promise<NodeProcess> {
+    return until('a leader is connected to all nodes', () => this.waitForLeader(0), ELECTION_TIMEOUT_MS);
   }
 
   get nodes(): readonly NodeProcess[] {
@@ -274,7 +283,7 @@ export class Cluster implements LabCluster {
     await node.start();
     const isVoter = async () => {
       if (node.state !== 'running') throw new StartFailure(id, node.exit, node.stderr);
-      return (await fetchRoles(node))?.get(id) === 'voter';
+      return (await fetchMembers(node))?.some(member => member.id === id && member.role === 'voter');
     };
     if (await poll(isVoter, JOIN_TIMEOUT_MS)) return node;
     throw new Error(`${id} is running, but is not a voter after ${JOIN_TIMEOUT_MS / 1_000} s: see status`);
@@ -331,18 +340,34 @@ export class Cluster implements LabCluster {
   }
 }
 
-/** Opens a switchboard on the port that reserves the block; undefined if any port of the block is in use. */
-export async function reservePortBlock(block: PortBlock): Promise<Switchboard | undefined> {
-  const switchboard = new Switchboard();
-  try {
-    await switchboard.open(block.claim);
-  } catch (error) {
-    if (isPortUnavailableError(error)) return undefined;
-    throw error;
+/** The addresses of the nodes n1, n2, …, and the network between them, which reserves their ports until it is closed. */
+export interface Layout {
+  readonly nodes: readonly NodeAddress[];
+  readonly sparePorts: readonly number[];
+  readonly switchboard: Switchboard;
+}
+
+/** Reserves one block of `portCount` free ports after another, for as long as the caller asks for more. */
+export async function* reserveLayouts(
+  size: number,
+  firstPort = randomFirstPort(),
+  portCount = size,
+): AsyncGenerator<Layout> {
+  for (const { ports, claim } of [...portBlocks(firstPort, portCount)].slice(0, MAX_PORT_BLOCKS)) {
+    const switchboard = new Switchboard();
+    try {
+      await switchboard.open(claim);
+    } catch (error) {
+      if (isPortUnavailableError(error)) continue;
+      throw error;
+    }
+    const nodes = ports
+      .slice(0, size)
+      .map((port, index) => ({ id: `n${index + 1}`, address: `127.0.0.1:${port}` }));
+    for (const { id, address } of nodes) switchboard.register(id, address);
+    if (await arePortsFree(ports)) yield { nodes, sparePorts: ports.slice(size), switchboard };
+    else await switchboard.close();
   }
-  if (await arePortsFree(block.ports)) return switchboard;
-  await switchboard.close();
-  return undefined;
 }
 
 export function findStage(number: number | undefined): Stage {
@@ -355,9 +380,14 @@ export function defaultClusterSize({ hasPeers }: Stage): number {
   return hasPeers ? 5 : 1;
 }
 
-async function etcdFlags({ address }: NodeAddress, stage: Stage, options: ClusterOptions): Promise<string[]> {
+async function etcdFlags(
+  { address }: NodeAddress,
+  stage: Stage,
+  options: ClusterOptions,
+  reservedPort?: number,
+): Promise<string[]> {
   if (!options.hasEtcd || stage.number < OPS.grant.stage) return [];
-  const port = await etcdPortFor(parseAddress(address).port);
+  const port = reservedPort ?? (await etcdPortFor(parseAddress(address).port));
   return ['--etcd', formatAddress({ host: '127.0.0.1', port })];
 }
 
@@ -366,35 +396,26 @@ function createNodeProcess(
   clusterFlags: readonly string[],
   switchboard: Switchboard,
   stage: Stage,
-  { data, flags = [], flagsOf, nodeFlags, ...others }: ClusterOptions,
+  { data, flags = [], flagsOf, nodeFlags, isDirect, ...others }: ClusterOptions,
 ): NodeProcess {
   const allFlags = ['--stage', String(stage.number)];
-  if (stage.hasPeers) allFlags.push(...clusterFlags, '--peer-proxy', switchboard.proxyOf(id));
+  if (stage.hasPeers) allFlags.push(...clusterFlags);
+  if (stage.hasPeers && !isDirect) allFlags.push('--peer-proxy', switchboard.proxyOf(id));
   if (data !== undefined) allFlags.push('--data', join(data, id));
   allFlags.push(...flags, ...(flagsOf?.(id) ?? []));
   return new NodeProcess({ id, address }, { ...others, flags: allFlags, nodeFlags: nodeFlags?.(id) ?? [] });
 }
 
-async function isConnectedLeader(node: NodeProcess): Promise<boolean> {
-  try {
-    const { role, members } = JSON.parse(await requestOnce(node.address, '{"op":"status"}', POLL_TIMEOUT_MS));
-    const isSingleNode = role === 'single';
-    return (
-      isSingleNode || (role === 'leader' && members.every((member: { active?: boolean }) => member.active))
-    );
-  } catch {
-    return false;
-  }
+/** Undefined if the node does not respond. */
+function fetchReply<Reply>({ address }: NodeProcess, op: string): Promise<Reply | undefined> {
+  return requestOnce(address, JSON.stringify({ op }), POLL_TIMEOUT_MS)
+    .then(JSON.parse)
+    .catch(() => undefined);
 }
 
-/** The members and their roles as a node reports them; undefined if the node does not respond. */
-async function fetchRoles({ address }: NodeProcess): Promise<ReadonlyMap<string, string> | undefined> {
-  try {
-    const { members } = JSON.parse(await requestOnce(address, '{"op":"members"}', POLL_TIMEOUT_MS));
-    return new Map(members.map(({ id, role }: { id: string; role: string }) => [id, role]));
-  } catch {
-    return undefined;
-  }
+/** The members as a node reports them; undefined if the node does not respond. */
+async function fetchMembers(node: NodeProcess): Promise<Status['members'] | undefined> {
+  return (await fetchReply<Pick<Status, 'members'>>(node, 'members'))?.members;
 }
 
 /**
@@ -403,7 +424,7 @@ async function fetchRoles({ address }: NodeProcess): Promise<ReadonlyMap<string,
  */
 async function removeMember(id: string, others: readonly NodeProcess[]): Promise<void> {
   const isRemoved = async () =>
-    (await Promise.all(others.map(fetchRoles))).some(roles => roles?.has(id) === false);
+    (await Promise.all(others.map(fetchMembers))).some(members => members?.every(member => member.id !== id));
   // The client retries if the leader has just died.
   const client = connect(others.map(({ address }) => address));
   try {

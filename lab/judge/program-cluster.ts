@@ -3,9 +3,7 @@ import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Deadline } from '../../sim/deadline.ts';
-import { formatAddress } from '../../src/wire/address.ts';
-import { reservePortBlock } from '../cluster/cluster.ts';
-import { portBlocks, randomFirstPort } from '../cluster/ports.ts';
+import { reserveLayouts } from '../cluster/cluster.ts';
 import type { Switchboard } from '../cluster/switchboard.ts';
 import { type ClusterLayout, contractFlags, raftlineFlags } from './node-flags.ts';
 import { ProgramNode } from './program-node.ts';
@@ -196,14 +194,7 @@ export class ProgramCluster {
 }
 
 async function reserveLayout(shape: ClusterShape): Promise<ClusterLayout> {
-  for (const block of portBlocks(randomFirstPort(), shape.nodes)) {
-    const switchboard = await reservePortBlock(block);
-    if (switchboard === undefined) continue;
-    const nodes = block.ports.map((port, index) => ({
-      id: `n${index + 1}`,
-      address: formatAddress({ host: '127.0.0.1', port }),
-    }));
-    for (const { id, address } of nodes) switchboard.register(id, address);
+  for await (const { nodes, switchboard } of reserveLayouts(shape.nodes)) {
     const voters = shape.voters === undefined ? undefined : nodes.slice(0, shape.voters).map(({ id }) => id);
     return { nodes, voters, switchboard };
   }

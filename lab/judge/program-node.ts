@@ -32,7 +32,10 @@ export interface ProgramNodeOptions extends NodeAddress {
   readonly onViolation: (violation: Violation) => void;
 }
 
-/** One node of the judged program: its process tree, and the judge's connections to it. */
+/**
+ * One node of the judged program: its process tree, and the judge's connections to it. It is not a `NodeProcess`,
+ * because any command may stand here: one that forks, announces nothing, and does not watch its parent.
+ */
 export class ProgramNode {
   readonly id: string;
   readonly address: string;

@@ -14,7 +14,10 @@ export interface NodeStatus {
   readonly term: number;
 }
 
-/** Observes the nodes through `status`. With elections, every reply is checked against all earlier ones. */
+/**
+ * Observes the nodes through `status`. With elections, every reply is checked against all earlier ones. So the judge
+ * finds the leader here, and not with `Cluster.findLeader`, which trusts the replies.
+ */
 export class RoleMonitor {
   readonly #cluster: ProgramCluster;
   readonly #hasElections: boolean;

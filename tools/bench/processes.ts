@@ -77,7 +77,7 @@ export async function stopProcess(child: ChildProcess): Promise<void> {
 const GUARD_SCRIPT = `"$0" "$@" >&2 & pid=$!; echo $pid; read -r _; exec >/dev/null 2>&1
 kill $pid; (sleep 20; kill -9 $pid) & wait $pid; kill $!`;
 
-/** A third-party server. It does not watch its parent, so a guard script stops it when this process exits. */
+/** A third-party server. Unlike a `NodeProcess`, it does not watch its parent, so a guard script stops it when this process exits. */
 export class Daemon {
   readonly #command: string;
   readonly #args: readonly string[];

@@ -18,7 +18,7 @@ const POLL_INTERVAL_MS = 5;
 /** Limits so high that no node compacts its log by itself. The bench asks for each snapshot. */
 const NO_COMPACTION = { entries: 1e12, bytes: 1e12 };
 
-/** A node in its own process, and a client of it. */
+/** A node in its own process, and a client of it. It runs scale-node.ts, because `raftline serve` reports no stalls. */
 class Node {
   readonly #options: object;
   #child: ChildProcess | undefined;

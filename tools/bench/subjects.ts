@@ -3,10 +3,10 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { makeCertificates } from '../../cli/access/certificates.ts';
 import { type Client, connect } from '../../client/client.ts';
-import { NodeProcess, PROGRAM } from '../../lab/cluster/node-process.ts';
+import { Cluster, type ClusterOptions } from '../../lab/cluster/cluster.ts';
+import { PROGRAM } from '../../lab/cluster/node-process.ts';
 import { until } from '../../lab/cluster/poll.ts';
 import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
-import { freeAddresses } from '../shared/free-ports.ts';
 import { type Etcd, startEtcd } from './etcd.ts';
 import { type RunningSubject, startProcess, stopProcess } from './processes.ts';
 import { CA_PATH_ENV } from './requests.ts';
@@ -39,14 +39,14 @@ export function cluster(
 ): Subject {
   return {
     name: `${size === 1 ? '1 node' : `${size} nodes`}${nameSuffix}`,
-    start: directory => startNodes(size, directory, () => flags, program),
+    start: directory => startNodes({ nodes: size, data: directory, flags, program }),
   };
 }
 
 /** One node of stage 0, which has no log. */
 export const stageZero: Subject = {
   name: 'stage 0',
-  start: () => startNodes(1, undefined, () => ['--stage', '0']),
+  start: () => startNodes({ stage: 0 }),
 };
 
 /** A cluster whose nodes and clients use TLS. */
@@ -55,14 +55,17 @@ export function encrypted(size: number): Subject {
     name: `${size} nodes with TLS`,
     start: async directory => {
       const certificates = join(directory, 'certificates');
-      const nodes = nodeIds(size).map(id => ({ id, address: '127.0.0.1:1' }));
+      const nodes = Array.from({ length: size }, (_, index) => ({
+        id: `n${index + 1}`,
+        address: '127.0.0.1:1',
+      }));
       await makeCertificates(certificates, { nodes, days: 1 });
       const path = (file: string) => join(certificates, file);
       const flagsOf = (id: string) => [
         ...['--tls-cert', path(`${id}.crt`), '--tls-key', path(`${id}.key`), '--tls-ca', path('ca.crt')],
         '--tls-optional', // `startNodes` connects without TLS
       ];
-      const running = await startNodes(size, directory, flagsOf);
+      const running = await startNodes({ nodes: size, data: directory, flagsOf });
       // The load generators, which start later, read the CA certificate from this path.
       process.env[CA_PATH_ENV] = path('ca.crt');
       return { ...running, address: `raftlines://${running.address}` };
@@ -93,51 +96,27 @@ export function withAccessControl({ name, start }: Subject): Subject {
   };
 }
 
-/** Starts a cluster in which each node also serves the etcd API. */
-export async function startNodesWithEtcdPorts(size: number, directory: string) {
-  const etcdAddresses = await freeAddresses(size);
-  const flagsOf = (id: string) => ['--etcd', etcdAddresses[nodeIds(size).indexOf(id)] ?? ''];
-  return { ...(await startNodes(size, directory, flagsOf)), etcdAddresses };
-}
-
 export function etcdCluster(etcd: Etcd, size: number): Subject {
   return { name: `etcd × ${size}`, start: directory => startEtcd(etcd, size, directory) };
 }
 
-const nodeIds = (size: number) => Array.from({ length: size }, (_, index) => `n${index + 1}`);
+export interface RunningNodes extends RunningSubject {
+  readonly cluster: Cluster;
+  /** With `hasEtcd`, the etcd port of each node. */
+  readonly etcdAddresses: readonly string[];
+}
 
-/** Starts a process of `raftline serve` for each node, and waits until all agree on a leader. */
-export async function startNodes(
-  size: number,
-  directory: string | undefined,
-  flagsOf: (id: string) => readonly string[],
-  program = PROGRAM,
-): Promise<RunningSubject & { readonly addresses: readonly string[] }> {
-  const addresses = await freeAddresses(size);
-  const members = addresses.map((address, index) => ({ id: `n${index + 1}`, address }));
-  const memberList = members.map(({ id, address }) => `${id}=${address}`).join(',');
-  const nodes = members.map(({ id, address }) => {
-    const data = directory === undefined ? [] : ['--nodes', memberList, '--data', join(directory, id)];
-    return new NodeProcess({ id, address }, { flags: [...data, ...flagsOf(id)], program });
-  });
-  const stop = async () => {
-    await Promise.all(nodes.map(node => node.stop()));
-  };
-  const clients = members.map(({ address }) => connect(address));
+/** Starts nodes that dial each other directly, and waits for their leader. */
+export async function startNodes(options: ClusterOptions): Promise<RunningNodes> {
+  const cluster = await Cluster.start({ ...options, isDirect: true });
+  const stop = () => cluster.stop();
   try {
-    await Promise.all(nodes.map(node => node.start()));
-    const address = await until('the nodes agree on a leader', async () => {
-      const [first, ...others] = await Promise.all(
-        clients.map(async client => (await client.status()).leader),
-      );
-      return others.every(other => other?.id === first?.id) && first?.address;
-    });
-    return { address, addresses, pids: nodes.map(node => node.pid ?? 0), stop };
+    const { address } = await cluster.leader();
+    const etcdAddresses = cluster.nodes.flatMap(({ etcdAddress }) => etcdAddress ?? []);
+    return { address, cluster, etcdAddresses, pids: cluster.nodes.map(({ pid }) => pid ?? 0), stop };
   } catch (error) {
     await stop();
     throw error;
-  } finally {
-    await Promise.all(clients.map(client => client.close()));
   }
 }
 
@@ -147,7 +126,7 @@ export async function withNode<T>(
   flags: readonly string[],
   use: (client: Client, address: string) => Promise<T>,
 ): Promise<T> {
-  const { address, stop } = await startNodes(1, mkdtempSync(`${directory}-`), () => flags);
+  const { address, stop } = await startNodes({ nodes: 1, data: mkdtempSync(`${directory}-`), flags });
   const client = connect(address, { timeout: 120_000 });
   try {
     // A new cluster starts at the lowest feature level. Clients that connect from here on use every feature.

@@ -27,7 +27,7 @@ async function countBytes(transport: 'lines' | 'grpc', directory: string): Promi
   const [peerCounter, clientCounter] = [new ByteCounter(), new ByteCounter()];
   const proxy = await peerCounter.peerProxy();
   const flagsOf = (id: string) => ['--transport', transport, '--peer-proxy', `http://${id}@${proxy}`];
-  const cluster = await startNodes(3, join(directory, transport), flagsOf);
+  const cluster = await startNodes({ nodes: 3, data: join(directory, transport), flagsOf });
   const address = await clientCounter.proxyTo(cluster.address);
   // Sessions are off, because a session adds one initial request and two fields to each write.
   const client = connect(`${transport === 'grpc' ? 'grpc://' : ''}${address}`, { session: false });

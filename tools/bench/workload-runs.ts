@@ -6,7 +6,7 @@ import { LoadGenerators } from './generators.ts';
 import { spread } from './measure.ts';
 import { cpuTimeMs, peakMemoryBytes, type RunningSubject } from './processes.ts';
 import type { Operation, Task } from './requests.ts';
-import { startNodesWithEtcdPorts } from './subjects.ts';
+import { startNodes } from './subjects.ts';
 import { KEY_COUNT, LINE_PROTOCOL_GOAL, RANGE_KEY, VALUE_BYTES, type Workload } from './workloads.ts';
 
 export interface WorkloadPlan {
@@ -60,7 +60,7 @@ export async function measureWorkload(
     const cluster = await startEtcd(plan.etcd, NODE_COUNT, directory, ['--bcrypt-cost=4']);
     return { ...cluster, etcdAddresses: cluster.nodes.map(({ address }) => address) };
   };
-  const startRaftline = () => startNodesWithEtcdPorts(NODE_COUNT, directory);
+  const startRaftline = () => startNodes({ nodes: NODE_COUNT, data: directory, hasEtcd: true });
   const runTool = (cluster: Cluster) => sampleWithTool(workload, plan, cluster);
   const toolRounds = [];
   const lineRounds = [];
@@ -70,7 +70,7 @@ export async function measureWorkload(
     if (lineOp === undefined) continue;
     const raftline = await measureRun(
       startRaftline,
-      ({ addresses, pids }) => sampleWithLines(workload, lineOp, plan, addresses, pids),
+      ({ cluster, pids }) => sampleWithLines(workload, lineOp, plan, cluster.addresses, pids),
       directory,
     );
     lineRounds.push({ etcd, raftline });

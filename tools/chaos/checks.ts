@@ -1,4 +1,4 @@
-import { checkLinearizable } from '../../sim/linearizability.ts';
+import { checkLinearizable, groupByKey } from '../../sim/linearizability.ts';
 import type { Reply } from '../shared/line-client.ts';
 import { INSERTED_PREFIX } from './clients.ts';
 import type { History, RevisionObservation } from './history.ts';
@@ -36,13 +36,7 @@ export function checkOutcomes({ outcomes }: History, verdicts: Verdicts): void {
 }
 
 export function checkHistory(history: History, verdicts: Verdicts): void {
-  const keys = new Map<string, typeof history.operations>();
-  for (const operation of history.operations) {
-    const keyOperations = keys.get(operation.key);
-    if (keyOperations === undefined) keys.set(operation.key, [operation]);
-    else keyOperations.push(operation);
-  }
-  for (const operations of keys.values()) {
+  for (const operations of groupByKey(history.operations).values()) {
     const verdict = checkLinearizable(operations, { steps: MAX_LINEARIZABILITY_STEPS });
     verdicts.check(
       'the history of each key is linearizable',

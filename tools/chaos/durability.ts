@@ -48,8 +48,7 @@ export async function withWorld(
   mkdirSync(runDir, { recursive: true });
   const world = await World.start({ stage, nodes, directory: runDir, verdicts, isTraced: true });
   try {
-    const leader = await world.cluster.waitForLeader(30_000);
-    if (leader === undefined) throw new Error('no leader was elected');
+    const leader = await world.cluster.leader();
     // The first leader appends the cluster's origin id, which must not disturb the measurement.
     await waitUntilIdle(world, runDir);
     await body(world, leader.id);

@@ -1,7 +1,8 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Action, Operation, Result } from '../../sim/register.ts';
-import type { Reply } from '../shared/line-client.ts';
+import { resultOf as resultOfOutcome } from '../../sim/sim-client.ts';
+import type { Outcome } from '../../src/wire/reply.ts';
 import type { RequestOutcome } from './node-connection.ts';
 
 /** A write to a key that nothing else writes. */
@@ -81,14 +82,5 @@ export function isOutcomeKnown(reply: RequestOutcome): boolean {
 /** Converts the reply to a single-key operation to a result for the linearizability checker. */
 export function resultOf(action: Action, reply: RequestOutcome): Result {
   if (reply === 'unsent') return { kind: 'failed' };
-  if (reply === 'unknown') return { kind: 'unknown' };
-  if (!reply.ok) return resultOfRejection(reply);
-  if (action.op === 'remove') return { kind: 'ok', removed: Number(reply.removed) };
-  const mod = Number(reply.mod);
-  return action.op === 'get' ? { kind: 'ok', value: reply.value, mod } : { kind: 'ok', mod };
-}
-
-function resultOfRejection({ error }: Reply): Result {
-  if (error?.code === 'CONFLICT') return { kind: 'conflict', mod: Number(error.mod) };
-  return { kind: error?.definite === true ? 'failed' : 'unknown' };
+  return resultOfOutcome(action, reply === 'unknown' ? undefined : (reply as Outcome));
 }

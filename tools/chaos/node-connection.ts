@@ -26,7 +26,8 @@ export interface LineRequest {
 
 /**
  * The connection of one client to one node. It reconnects when the connection is lost, but never repeats a request. If a
- * request was pending when the connection broke, its outcome is unknown.
+ * request was pending when the connection broke, its outcome is unknown. The client library would retry, and so hide
+ * the outcomes that the checks need.
  */
 export class NodeConnection {
   readonly #address: string;

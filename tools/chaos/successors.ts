@@ -4,6 +4,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { type Cached, type Client, type ClientError, connect } from '../../client/client.ts';
 import { Cluster } from '../../lab/cluster/cluster.ts';
 import { NodeProcess } from '../../lab/cluster/node-process.ts';
+import { poll } from '../../lab/cluster/poll.ts';
 import { restore } from '../../src/disk/restore.ts';
 import type { Random } from '../shared/random.ts';
 import { runCommand } from './command.ts';
@@ -197,14 +198,8 @@ class Application {
   async checkConvergence(): Promise<void> {
     this.#count += 1;
     const [key, value] = [`/jobs/${this.#name}`, `${this.#count}`];
-    const deadline = performance.now() + CONVERGE_TIMEOUT_MS;
     // An idle application may notice the new cluster only when its first write fails.
-    const trySet = () =>
-      this.#client.set(key, value).then(
-        () => true,
-        () => false,
-      );
-    while (!(await trySet()) && performance.now() < deadline) await pause(50);
+    await poll(() => this.#client.set(key, value).catch(() => undefined), CONVERGE_TIMEOUT_MS);
     const freshClient = connect(this.#addresses);
     try {
       const { value: found } = await freshClient.get(key);
@@ -223,11 +218,11 @@ class Application {
       };
       const cached = () => JSON.stringify(this.#cached.entries().map(entry => [entry.key, entry.value]));
       const watched = () => JSON.stringify([...this.#watched].sort(([a], [b]) => (a < b ? -1 : 1)));
-      let state = await readState();
-      while ((cached() !== state || watched() !== state) && performance.now() < deadline) {
-        await pause(50);
+      let state = '';
+      await poll(async () => {
         state = await readState();
-      }
+        return cached() === state && watched() === state;
+      }, CONVERGE_TIMEOUT_MS);
       this.#verdicts.check(
         'a cache has what the cluster has',
         cached() === state,

@@ -131,13 +131,11 @@ export class World {
   /** The last known leader. */
   #lastKnownLeader = 'n1';
 
-  /** Finds the leader. If two nodes claim leadership, the higher term wins. */
+  /** Finds the leader, and remembers it for the faults that target it. */
   async findLeader(): Promise<string | undefined> {
-    const statuses = await Promise.all(this.ids.map(id => this.request(id, { op: 'status' }, 400)));
-    const leaders = statuses.filter(status => status?.role === 'leader');
-    const [leader] = leaders.sort((a, b) => Number(b?.term) - Number(a?.term));
-    if (leader !== undefined) this.#lastKnownLeader = String(leader.node);
-    return leader === undefined ? undefined : String(leader.node);
+    const leader = (await this.cluster.findLeader())?.node;
+    this.#lastKnownLeader = leader ?? this.#lastKnownLeader;
+    return leader;
   }
 
   /** Sends a request to a node; undefined if the node does not respond. */

@@ -3,13 +3,12 @@ import { appendFileSync, cpSync, mkdirSync, readFileSync, rmSync, writeFileSync 
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { isDeepStrictEqual } from 'node:util';
-import { Cluster } from '../../lab/cluster/cluster.ts';
-import type { NodeProcess } from '../../lab/cluster/node-process.ts';
+import type { Cluster } from '../../lab/cluster/cluster.ts';
 import { until } from '../../lab/cluster/poll.ts';
 import { REAL_FILE_SYSTEM } from '../../src/disk/file-system.ts';
 import { LogReplay } from '../../src/disk/recovery.ts';
 import { startProcess } from '../bench/processes.ts';
-import { freeAddresses } from '../shared/free-ports.ts';
+import { startNodes } from '../bench/subjects.ts';
 import { Random } from '../shared/random.ts';
 import { buildGoProgram, type Judge, runForLines } from './compat-case.ts';
 
@@ -82,17 +81,15 @@ async function runOnce(
   mkdirSync(directory);
   const log = (line: string) =>
     appendFileSync(join(directory, 'cluster.txt'), `${new Date().toISOString()} ${line}\n`);
-  const endpoints = await freeAddresses(3);
-  const cluster = await Cluster.start({
-    nodes: endpoints.length,
+  const { cluster, etcdAddresses } = await startNodes({
+    nodes: 3,
     data: directory,
-    flagsOf: id => ['--etcd', endpoints[Number(id.slice(1)) - 1] ?? ''],
+    hasEtcd: true,
     onLine: (node, line) => log(`${node.id}: ${line}`),
   });
   let appliedIndex: number;
   try {
-    await findLeader(cluster);
-    const args = ['record', directory, traffic, ...endpoints];
+    const args = ['record', directory, traffic, ...etcdAddresses];
     const { child } = await startProcess(program, args);
     const exited = once(child, 'exit');
     try {
@@ -116,7 +113,7 @@ async function runOnce(
 /** Kills or pauses the leader until the other nodes have taken writes without it, and then brings it back. */
 async function injectFault(cluster: Cluster, random: Random, log: (line: string) => void): Promise<void> {
   await waitForWrites(cluster);
-  const leader = await findLeader(cluster);
+  const leader = await cluster.leader();
   const isKill = random.chance(0.5);
   log(`${isKill ? 'killing' : 'pausing'} ${leader.id}`);
   if (isKill) await leader.kill();
@@ -129,12 +126,6 @@ async function injectFault(cluster: Cluster, random: Random, log: (line: string)
     else leader.resume();
   }
   await waitForWrites(cluster);
-}
-
-async function findLeader(cluster: Cluster): Promise<NodeProcess> {
-  const leader = await cluster.waitForLeader(RECOVERY_TIMEOUT_MS);
-  if (leader === undefined) throw new Error(`no leader after ${RECOVERY_TIMEOUT_MS / 1_000} s`);
-  return leader;
 }
 
 function fetchStates(cluster: Cluster): Promise<{ rev: number; applied: number; hash: string }[]> {

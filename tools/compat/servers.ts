@@ -1,13 +1,12 @@
 import { join } from 'node:path';
 import { makeCertificates } from '../../cli/access/certificates.ts';
-import { Cluster } from '../../lab/cluster/cluster.ts';
 import { requestOnce } from '../../lab/cluster/node-process.ts';
 import { until } from '../../lab/cluster/poll.ts';
 import { type Etcd, postToEtcd, startEtcd } from '../bench/etcd.ts';
-import { freeAddress, freeAddresses } from '../shared/free-ports.ts';
+import { startNodes } from '../bench/subjects.ts';
+import { freeAddress } from '../shared/free-ports.ts';
 
-/** The timeout for a leader election and for a single request. */
-const TIMEOUT_MS = 30_000;
+const REQUEST_TIMEOUT_MS = 30_000;
 
 export interface ServerRequirements {
   /** The number of nodes; by default 1. */
@@ -87,49 +86,38 @@ export async function startRaftlineServer(
   { isEncrypted = false, nodes = 1 }: ServerRequirements,
 ): Promise<Server> {
   const certificate = isEncrypted ? await makeCertificate(join(directory, 'certificates')) : undefined;
-  const endpoints = await freeAddresses(nodes);
   const tlsFlags = certificate && [
     ...['--tls-cert', certificate.cert, '--tls-key', certificate.key],
     ...['--tls-ca', certificate.authority, '--tls-optional'],
   ];
-  const cluster = await Cluster.start({
+  const { cluster, etcdAddresses, stop } = await startNodes({
     nodes,
     data: directory,
-    flagsOf: id => ['--etcd', endpoints[Number(id.slice(1)) - 1] ?? '', ...(tlsFlags ?? [])],
+    hasEtcd: true,
+    flags: tlsFlags ?? [],
   });
-  const leader = async () => {
-    const node = await cluster.waitForLeader(TIMEOUT_MS);
-    if (node === undefined) throw new Error(`raftline has no leader after ${TIMEOUT_MS / 1_000} s`);
-    return node;
-  };
   const request = async (address: string, line: object) => {
-    const reply = JSON.parse(await requestOnce(address, JSON.stringify(line), TIMEOUT_MS));
+    const reply = JSON.parse(await requestOnce(address, JSON.stringify(line), REQUEST_TIMEOUT_MS));
     if (!reply.ok) throw new Error(`raftline rejected ${JSON.stringify(line)}: ${JSON.stringify(reply)}`);
     return reply;
   };
-  try {
-    await leader();
-  } catch (error) {
-    await cluster.stop();
-    throw error;
-  }
   return {
     name: 'raftline',
-    endpoints,
+    endpoints: etcdAddresses,
     ...(certificate && { certificate }),
     set: async (key, value) => {
-      await request((await leader()).address, { op: 'set', key, value });
+      await request((await cluster.leader()).address, { op: 'set', key, value });
     },
     killLeader: async () => {
-      const node = await leader();
+      const node = await cluster.leader();
       await node.kill();
       return () => node.start();
     },
     hashes: async () => {
-      await leader();
+      await cluster.leader();
       return convergedHashes(cluster.nodes, node => request(node.address, { op: 'hash' }));
     },
-    stop: () => cluster.stop(),
+    stop,
   };
 }
 
