@@ -40,7 +40,8 @@ export type MessageFilter = (from: string, to: string, message: NodeMessage) => 
 
 /**
  * A simulated cluster. Its nodes run the complete production code. Their disks, network, clocks and clients are simulated.
- * The same seed always gives the same history. All rules are checked while it runs.
+ * The same seed always gives the same history. All rules are checked while it runs. system/simulation.ts says why it is
+ * separate from the simulation of the whole system.
  */
 export class World {
   readonly timeline = new Timeline();

@@ -48,6 +48,9 @@ const MAX_DELIVERIES = 20_000;
 /**
  * A cluster of cores without time, threads or randomness. Messages wait on their links until a test delivers them. A crash
  * loses what was not synced. After every step, the safety rules of Raft are checked.
+ *
+ * The simulator (../world.ts) cannot replace it: the chapters' tests and scenario files name each tick, delivery and sync,
+ * and run the cores of every stage without a node around them.
  */
 export class CoreCluster {
   readonly timing: Timing;

@@ -30,6 +30,9 @@ interface LogContents {
 /**
  * The disk of a simulated node, in memory. What is written becomes durable a few milliseconds later, one sync at a time. A
  * crash loses the rest.
+ *
+ * The web page uses this in place of the real journal on a `SimDisk`, which would add `Buffer`, SHA-256 and most of
+ * src/disk to its first load.
  */
 export class MemoryStorage implements Storage<Store> {
   listener: StorageListener | undefined;

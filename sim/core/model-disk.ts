@@ -57,7 +57,10 @@ export interface DiskOptions {
   readonly size?: number;
 }
 
-/** A simulated disk. A crash loses everything that was not synced. */
+/**
+ * The disk of a bare core. A crash loses everything that was not synced. Unlike `SimDisk` it holds entries, not bytes, so
+ * that a test can state a log and choose the batch that is synced.
+ */
 export class ModelDisk {
   #durable: DurableState;
   #mark = 0;

@@ -1,3 +1,4 @@
+import type { Clock } from '../../src/ports/clock.ts';
 import type { LogView, NodeView } from '../../src/replica/view.ts';
 import type { Request } from '../../src/wire/ops.ts';
 import type { Outcome } from '../../src/wire/reply.ts';
@@ -20,6 +21,8 @@ export interface NodeEnvironment {
   onNodeChanged(id: string): void;
   /** Runs a callback after a delay, unless the node has stopped by then. */
   after(id: string, delayMs: number, run: () => void): void;
+  /** The clock of the node's current process. */
+  clockOf(id: string): Clock;
   onWatchEvent(id: string, line: string): void;
   onNodeRemoved(id: string): void;
 }

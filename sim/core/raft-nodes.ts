@@ -1,6 +1,6 @@
 import { handleNodeRequest, type NodeStatus } from '../../src/api/lines/status.ts';
 import type { NodeMessage } from '../../src/peers/codec.ts';
-import type { Clock, Timer } from '../../src/ports/clock.ts';
+import type { Clock } from '../../src/ports/clock.ts';
 import {
   type Client,
   type Notification,
@@ -39,7 +39,6 @@ interface Node {
 
 interface Process {
   readonly replica: Replica;
-  readonly startedAt: number;
   /** The peers that this node is connected to. */
   readonly links: Set<string>;
   readonly pending: Set<ReplyCallback>;
@@ -106,15 +105,33 @@ export class RaftNodes implements Nodes {
       ...(store && { store }),
       storage,
       transport,
-      clock: new WorldClock(id, world, () => this.#onNodeChanged(id)),
+      clock: this.#clockOf(id),
       random: () => world.random(),
       limits: this.#stage.number < OPS.snapshot.stage ? NO_COMPACTION : COMPACTION_LIMITS,
       cluster: CLUSTER_ID,
       queryStatus: this.#statusQueryFrom(id),
     });
     const client = new PageClient(push => world.onWatchEvent(id, push));
-    node.process = { replica, startedAt: world.now, links, pending: new Set(), client };
+    node.process = { replica, links, pending: new Set(), client };
     replica.applyRecoveredEntries();
+  }
+
+  #clockOf(id: string): Clock {
+    const clock = this.#world.clockOf(id);
+    const soon: Clock['soon'] = run =>
+      clock.soon(() => {
+        run();
+        this.#onNodeChanged(id);
+      });
+    // Start at a random phase, so that the nodes do not tick in lockstep.
+    const every: Clock['every'] = (milliseconds, run) => {
+      let timer = clock.after(this.#world.random() * milliseconds, () => {
+        timer = clock.every(milliseconds, run);
+        run();
+      });
+      return { stop: () => timer.stop() };
+    };
+    return { ...clock, soon, sendSoon: soon, every };
   }
 
   crash(id: string): void {
@@ -157,13 +174,13 @@ export class RaftNodes implements Nodes {
   }
 
   handleNodeRequest(id: string, request: Request): Outcome {
-    const { replica, startedAt } = this.#process(id);
+    const { replica } = this.#process(id);
     const { store } = replica;
     if (request.op === 'whoami') return { ok: true, rev: store.rev, ...store.access.describe(OWNER_LOGIN) };
     if (request.op === 'auth') return failed(NO_PASSWORDS);
     // Simulated clients have no connections.
     if (request.op === 'clients') return { ok: true, rev: store.rev, node: id, clients: [], next: null };
-    const uptime = Math.floor((this.#world.now - startedAt) / 1_000);
+    const uptime = Math.floor(this.#world.clockOf(id).now() / 1_000);
     return handleNodeRequest(request, this.#statusOf(id), { connections: 1, uptime });
   }
 
@@ -200,7 +217,7 @@ export class RaftNodes implements Nodes {
     const timeout = timeoutOf(request);
     this.#world.after(id, timeout, () => replyOnce(timeoutOutcome(request, true)));
     const responder: Responder = {
-      deadline: this.#world.now + timeout,
+      deadline: this.#world.clockOf(id).now() + timeout,
       login: OWNER_LOGIN,
       client,
       reply: (outcome, onSent) => {
@@ -328,64 +345,4 @@ class PageClient implements Client {
   }
 
   setListener(): void {}
-}
-
-class WorldClock implements Clock {
-  readonly #id: string;
-  readonly #world: NodeEnvironment;
-  readonly #onNodeChanged: () => void;
-
-  constructor(id: string, world: NodeEnvironment, onNodeChanged: () => void) {
-    this.#id = id;
-    this.#world = world;
-    this.#onNodeChanged = onNodeChanged;
-  }
-
-  date(): number {
-    return Math.floor(this.#world.now);
-  }
-
-  now(): number {
-    return this.#world.now;
-  }
-
-  soon(run: () => void): void {
-    this.#world.after(this.#id, 0, () => {
-      run();
-      this.#onNodeChanged();
-    });
-  }
-
-  sendSoon(run: () => void): void {
-    this.soon(run);
-  }
-
-  after(milliseconds: number, run: () => void): Timer {
-    let isStopped = false;
-    this.#world.after(this.#id, milliseconds, () => {
-      if (!isStopped) run();
-    });
-    return {
-      stop: () => {
-        isStopped = true;
-      },
-    };
-  }
-
-  every(milliseconds: number, run: () => void): Timer {
-    let isStopped = false;
-    const scheduleTick = (delayMs: number) =>
-      this.#world.after(this.#id, delayMs, () => {
-        if (isStopped) return;
-        scheduleTick(milliseconds);
-        run();
-      });
-    // Start at a random phase, so that the nodes do not tick in lockstep.
-    scheduleTick(this.#world.random() * milliseconds);
-    return {
-      stop: () => {
-        isStopped = true;
-      },
-    };
-  }
 }

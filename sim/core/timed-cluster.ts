@@ -5,6 +5,7 @@ import { isOfKind } from '../../src/wire/ops.ts';
 import { encodeReply, type Outcome } from '../../src/wire/reply.ts';
 import { parseRequestLine } from '../../src/wire/request.ts';
 import { truncateText } from '../../src/wire/text.ts';
+import { EventLoop, MS } from '../event-loop.ts';
 import { DecisionTracer } from './decision-tracer.ts';
 import { NaiveNodes } from './naive-nodes.ts';
 import type { AnyMessage, Nodes } from './nodes.ts';
@@ -15,8 +16,6 @@ import { webStage } from './stages.ts';
 import { Timeline } from './timeline.ts';
 
 const { tick: TICK_MS } = DEFAULT_TIMING;
-/** One millisecond in microseconds. */
-const MS = 1_000;
 /** The message delay and its jitter, exaggerated so that messages are visible. */
 const MESSAGE_DELAY_MS = 36;
 const MESSAGE_JITTER_MS = 14;
@@ -47,15 +46,16 @@ export interface TimedOptions {
 
 interface NodeSlot {
   process: ProcessState;
-  /** Incremented each time the node starts. */
-  incarnation: number;
-  /** The events that wait while the node is paused. */
-  deferred: (() => void)[];
+  /** The event loop of the node's latest process. */
+  readonly loop: EventLoop;
 }
 
 /**
  * A cluster in simulated time, with a network and clients. The same seed, with the same actions at the same times, always gives
  * the same history.
+ *
+ * This is the sandbox of the web page. It shares the timeline and the event loops of the simulator, but not its nodes:
+ * it also runs the earlier stages, slows messages down until they are visible, and must fit into the page's first load.
  */
 export class TimedCluster {
   readonly scene: Scene;
@@ -80,7 +80,7 @@ export class TimedCluster {
     this.scene = new Scene(stage, TICK_MS);
     this.#rng = new Rng(seed);
     const ids = Array.from({ length: size }, (_, index) => `n${index + 1}`);
-    for (const id of ids) this.#slots.set(id, { process: 'starting', incarnation: 1, deferred: [] });
+    for (const id of ids) this.#createProcess(id);
     const { make } = webStage(stage);
     const world = this.#createEnvironment();
     if (make === undefined) this.#nodes = new NaiveNodes(ids, world);
@@ -163,10 +163,12 @@ export class TimedCluster {
       send: (from: string, to: string, message: AnyMessage) => this.#send(from, to, message),
       onNodeChanged: (id: string) => this.#updateScene(id),
       after: (id: string, milliseconds: number, run: () => void) => this.#after(id, milliseconds, run),
+      clockOf: (id: string) => (this.#slots.get(id) as NodeSlot).loop.clock,
       onWatchEvent: (id: string, line: string) => {
         if (!this.#isReplaying) this.scene.addEvent('told', `${id} tells ${truncateText(line, 120)}`, id);
       },
       onNodeRemoved: (id: string) => {
+        this.#slots.get(id)?.loop.end();
         this.#slots.delete(id);
         this.scene.removeNode(id);
         this.scene.addEvent('members', `${id} is no longer a member, and ends`);
@@ -189,33 +191,26 @@ export class TimedCluster {
 
   /** Runs a callback on a node, unless it has stopped. A paused node defers it. */
   #after(id: string, milliseconds: number, run: () => void): void {
-    const slot = this.#slots.get(id);
-    const incarnation = slot?.incarnation;
-    const action = () => {
-      if (slot?.incarnation !== incarnation || this.#slots.get(id) !== slot || !this.#nodes.isRunning(id))
-        return;
-      if (slot?.process === 'paused') slot.deferred.push(action);
-      else this.#guard(id, run);
-    };
-    this.#timeline.after(milliseconds * MS, action);
+    const loop = this.#slots.get(id)?.loop;
+    this.#timeline.after(milliseconds * MS, () => loop?.runIoCallback(run));
   }
 
-  /** Runs a callback of a node, and stops the node if the callback throws. */
-  #guard(id: string, run: () => void): void {
-    try {
-      run();
-    } catch (error) {
+  /** A process ends if one of its callbacks throws. */
+  #createProcess(id: string): void {
+    const onThrow = (error: unknown) => {
       if (!this.#nodes.isRunning(id)) throw error;
       this.#stopNode(id, 'ended');
       this.scene.addEvent('alarm', error instanceof Error ? error.message : String(error), id);
-    }
+    };
+    const loop = new EventLoop({ timeline: this.#timeline, rng: this.#rng, rate: 1, onThrow });
+    this.#slots.set(id, { process: 'starting', loop });
   }
 
   #startNode(id: string): void {
     const slot = this.#slots.get(id);
     if (slot === undefined) return;
     slot.process = 'running';
-    this.#guard(id, () => this.#nodes.start(id));
+    slot.loop.runIoCallback(() => this.#nodes.start(id));
     this.#updateScene(id);
     for (const other of this.ids) if (other !== id) this.#connect(id, other);
   }
@@ -225,8 +220,7 @@ export class TimedCluster {
     if (slot === undefined || !this.#nodes.isRunning(id)) return;
     this.#nodes.crash(id);
     slot.process = process;
-    slot.incarnation += 1;
-    slot.deferred = [];
+    slot.loop.end();
     this.scene.dropMessages(flight => flight.to === id);
     this.#updateScene(id);
     // The kernel closes a dead process's sockets, so the other nodes notice.
@@ -291,6 +285,7 @@ export class TimedCluster {
       case 'start':
         this.#stopNode(action.node, 'stopped');
         this.scene.addEvent('repair', `${action.node} starts again`);
+        this.#createProcess(action.node);
         this.#startNode(action.node);
         return;
       case 'pause':
@@ -299,7 +294,7 @@ export class TimedCluster {
         return;
       case 'add':
         this.scene.addEvent('members', `${action.node} joins the cluster`);
-        this.#slots.set(action.node, { process: 'starting', incarnation: 1, deferred: [] });
+        this.#createProcess(action.node);
         this.#nodes.add?.(action.node);
         this.#startNode(action.node);
         return;
@@ -324,9 +319,8 @@ export class TimedCluster {
     slot.process = isPaused ? 'paused' : 'running';
     if (isPaused) this.scene.addEvent('fault', `${id} is paused`);
     else this.scene.addEvent('repair', `${id} goes on`);
-    const { deferred } = slot;
-    slot.deferred = [];
-    if (!isPaused) for (const run of deferred) run();
+    if (isPaused) slot.loop.pause();
+    else slot.loop.resume();
     this.#updateScene(id);
   }
 

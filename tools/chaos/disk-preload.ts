@@ -6,7 +6,8 @@ import type { DiskFaults, DiskSetup, TraceEvent } from './disk-faults.ts';
 import { UnsyncedTracker } from './unsynced.ts';
 
 // Preloaded into a node's process with `--import`. It patches `node:fs` to inject the faults that the chaos test
-// requests, and tracks what a power loss would destroy.
+// requests, and tracks what a power loss would destroy. `SimDisk` cannot serve here, because the subject is the unchanged
+// program on a real file system, whose files must outlive the process.
 
 const setup = JSON.parse(new URL(import.meta.url).searchParams.get('setup') ?? '{}') as DiskSetup;
 const realFs = { ...fs };

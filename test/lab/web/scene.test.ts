@@ -135,7 +135,7 @@ describe('the simulated cluster in the browser', () => {
     expect(durableLog?.last).to.be.above(0);
     void sandbox.execute('@n1 set /a 1');
     await Promise.resolve();
-    sandbox.goTo(500.01);
+    sandbox.goTo(502); // the entry is appended, but not synced yet
     expect(sandbox.scene.nodes.get('n1')?.view?.log?.last).to.be.above(durableLog?.last ?? 0);
     await sandbox.execute('kill n1');
     for (const time of [900, 700]) {
