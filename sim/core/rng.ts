@@ -42,9 +42,8 @@ export class Rng {
   }
 
   pick<T>(items: readonly T[]): T {
-    const item = items[this.below(items.length)];
-    if (item === undefined) throw new Error('cannot pick from an empty list');
-    return item;
+    if (items.length === 0) throw new Error('cannot pick from an empty list');
+    return items[this.below(items.length)] as T;
   }
 
   shuffled<T>(items: readonly T[]): T[] {

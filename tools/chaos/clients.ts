@@ -1,6 +1,6 @@
 import { setTimeout as pause } from 'node:timers/promises';
+import type { Rng } from '../../sim/core/rng.ts';
 import type { Action, Condition } from '../../sim/register.ts';
-import type { Random } from '../shared/random.ts';
 import type { AvailabilityMonitor } from './availability.ts';
 import { FailoverConnection, runInLoop, type WorkloadClient } from './failover-connection.ts';
 import { type History, isOutcomeKnown, resultOf } from './history.ts';
@@ -11,7 +11,7 @@ import type { Verdicts } from './verdicts.ts';
 export interface ClientOptions {
   readonly name: string;
   readonly addresses: () => readonly string[];
-  readonly rng: Random;
+  readonly rng: Rng;
   readonly keys: ContendedKeys;
   readonly history: History;
   readonly availability: AvailabilityMonitor;
@@ -52,7 +52,7 @@ export function contender(options: ClientOptions): WorkloadClient {
   return runInLoop(step, connection);
 }
 
-function randomAction(rng: Random, value: string, mod: number): Action {
+function randomAction(rng: Rng, value: string, mod: number): Action {
   const roll = rng.next();
   if (roll < 0.4) return { op: 'get' };
   const condition: { if?: Condition } = rng.chance(0.35)

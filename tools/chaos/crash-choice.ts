@@ -1,4 +1,4 @@
-import type { Random } from '../shared/random.ts';
+import type { Rng } from '../../sim/core/rng.ts';
 
 /** A longer run of identical operations on one file is tested only at both ends and at a random sample between. */
 const MAX_EXHAUSTIVE_RUN = 8;
@@ -6,18 +6,17 @@ const MAX_EXHAUSTIVE_RUN = 8;
 /** A random sample of these points, in order. */
 export function samplePoints(
   allPoints: readonly number[],
-  rng: Random,
+  rng: Rng,
   maxPoints = Number.POSITIVE_INFINITY,
 ): number[] {
-  const remaining = [...allPoints];
-  const points: number[] = [];
-  while (points.length < maxPoints && remaining.length > 0)
-    points.push(...remaining.splice(rng.below(remaining.length), 1));
-  return points.sort((a, b) => a - b);
+  return rng
+    .shuffled(allPoints)
+    .slice(0, maxPoints)
+    .sort((a, b) => a - b);
 }
 
 /** Selects crash points, as 1-based positions in `operations`. Long runs of identical operations are sampled. */
-export function selectCrashPoints(operations: readonly string[], rng: Random): number[] {
+export function selectCrashPoints(operations: readonly string[], rng: Rng): number[] {
   const runs: number[][] = [];
   for (const [index, operation] of operations.entries()) {
     const run = runs.at(-1);

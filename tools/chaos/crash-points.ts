@@ -3,9 +3,9 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { NodeProcess, StartFailure } from '../../lab/cluster/node-process.ts';
 import { arePortsFree } from '../../lab/cluster/ports.ts';
+import type { Rng } from '../../sim/core/rng.ts';
 import { encodeRecord } from '../../src/disk/record.ts';
 import { freePorts } from '../shared/free-ports.ts';
-import type { Random } from '../shared/random.ts';
 import { samplePoints, selectCrashPoints } from './crash-choice.ts';
 import { type DiskSetup, diskFlag } from './disk-faults.ts';
 import { isOk, type LineRequest, NodeConnection, type RequestOutcome } from './node-connection.ts';
@@ -17,7 +17,7 @@ export interface CrashOptions {
   readonly verdicts: Verdicts;
   /** The maximum crash points for each workload and kind of crash. By default all are tried. */
   readonly maxPoints?: number;
-  readonly rng: Random;
+  readonly rng: Rng;
   readonly print: (line: string) => void;
 }
 

@@ -1,5 +1,5 @@
 import { setTimeout as pause } from 'node:timers/promises';
-import type { Random } from '../shared/random.ts';
+import type { Rng } from '../../sim/core/rng.ts';
 import { type LineRequest, NodeConnection, type RequestOutcome } from './node-connection.ts';
 
 const MAX_FAILOVER_PAUSE_MS = 30;
@@ -7,10 +7,10 @@ const MAX_FAILOVER_PAUSE_MS = 30;
 /** The connection of a client to the cluster. It uses one node until a request fails there, and then another node. */
 export class FailoverConnection {
   readonly #addresses: () => readonly string[];
-  readonly #rng: Random;
+  readonly #rng: Rng;
   #connection: NodeConnection | undefined;
 
-  constructor(addresses: () => readonly string[], rng: Random) {
+  constructor(addresses: () => readonly string[], rng: Rng) {
     this.#addresses = addresses;
     this.#rng = rng;
   }

@@ -1,8 +1,8 @@
 import { spawnSync } from 'node:child_process';
 import { setTimeout as pause } from 'node:timers/promises';
 import { dial, LineConnection } from '../../lab/cluster/line-connection.ts';
+import { Rng } from '../../sim/core/rng.ts';
 import { mutatedLine } from '../shared/mutated-lines.ts';
-import { Random } from '../shared/random.ts';
 import { GARBLED, parseReply } from './node-connection.ts';
 import type { Verdicts } from './verdicts.ts';
 import type { World } from './world.ts';
@@ -37,7 +37,7 @@ export async function sendHostileLines(world: World, lines: number, seed: number
       growth.set(id, Math.max(growth.get(id) ?? 0, residentMebibytes(world.node(id).pid) - before));
   }, MEMORY_POLL_INTERVAL_MS).unref();
   const send = async (index: number) => {
-    const rng = new Random(seed + index);
+    const rng = new Rng(seed + index);
     const address = world.cluster.addresses[index % world.ids.length] ?? '';
     let connection: LineConnection | undefined;
     while (remaining > 0) {
@@ -64,7 +64,7 @@ export async function sendHostileLines(world: World, lines: number, seed: number
 }
 
 /** Generates corrupt lines, except those that happen to be valid removals of keys that other clients check. */
-function harmlessLines(rng: Random, count: number): Buffer[] {
+function harmlessLines(rng: Rng, count: number): Buffer[] {
   const lines: Buffer[] = [];
   while (lines.length < count) {
     const line = mutatedLine(rng);

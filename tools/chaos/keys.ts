@@ -1,4 +1,4 @@
-import type { Random } from '../shared/random.ts';
+import type { Rng } from '../../sim/core/rng.ts';
 
 /** The per-key limit on operations that are pending or have an unknown outcome. */
 export const MAX_OPEN_OPERATIONS = 8;
@@ -33,7 +33,7 @@ export class ContendedKeys {
   }
 
   /** Returns a key for one more operation. The caller calls `done` after it. */
-  acquire(rng: Random): { readonly key: string; readonly done: (isKnown: boolean) => void } | undefined {
+  acquire(rng: Rng): { readonly key: string; readonly done: (isKnown: boolean) => void } | undefined {
     const index = rng.below(this.#slots.length);
     const slot = this.#slots[index] as KeySlot;
     if (slot.unknown >= MAX_UNKNOWN_OUTCOMES || slot.operations >= MAX_OPERATIONS_PER_KEY)

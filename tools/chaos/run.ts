@@ -1,5 +1,5 @@
 import { mkdirSync, rmSync } from 'node:fs';
-import { Random } from '../shared/random.ts';
+import { Rng } from '../../sim/core/rng.ts';
 import { crashAtEveryPoint } from './crash-points.ts';
 import { auditDurability } from './durability.ts';
 import { type FaultCount, runFaultSchedule } from './fault-runner.ts';
@@ -172,7 +172,7 @@ export function runSuccessors(options: RunOptions, count: number): Promise<RunRe
     `the cluster is replaced ${count} times at stage ${options.stage}`,
     options,
     async verdicts => {
-      await replaceClusters({ ...options, count, verdicts, rng: new Random(options.seed) });
+      await replaceClusters({ ...options, count, verdicts, rng: new Rng(options.seed) });
       return {};
     },
   );
@@ -190,7 +190,7 @@ export function runDurability(options: RunOptions): Promise<RunResult> {
 /** Crashes a node at every file operation of a fixed workload, or at `maxPoints` of them, chosen by the seed. */
 export function runCrashPoints(options: RunOptions, maxPoints?: number): Promise<RunResult> {
   return runWithReport(`crash points at stage ${options.stage}`, options, async verdicts => {
-    const rng = new Random(options.seed);
+    const rng = new Rng(options.seed);
     await crashAtEveryPoint({ ...options, verdicts, rng, ...(maxPoints !== undefined && { maxPoints }) });
     return {};
   });

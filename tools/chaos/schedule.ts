@@ -1,4 +1,4 @@
-import { Random } from '../shared/random.ts';
+import { Rng } from '../../sim/core/rng.ts';
 import type { FaultPlan } from './faults/plan.ts';
 import { FAULTS, type FaultKind } from './faults.ts';
 import { REPORT_WITHIN_MS } from './health.ts';
@@ -26,13 +26,13 @@ export interface ScheduleOptions {
 
 /** Draws the faults and their times. Equal options give an equal schedule on every machine. */
 export function drawSchedule({ seed, length, ids, kinds }: ScheduleOptions): Episode[] {
-  const rng = new Random(seed);
+  const rng = new Rng(seed);
   const episodes: Episode[] = [];
   let remainingKinds: FaultKind[] = [];
   // Every kind of fault happens once before any kind happens again.
   const drawKind = (): FaultKind => {
-    if (remainingKinds.length === 0) remainingKinds = [...kinds];
-    return remainingKinds.splice(rng.below(remainingKinds.length), 1)[0] as FaultKind;
+    if (remainingKinds.length === 0) remainingKinds = rng.shuffled(kinds);
+    return remainingKinds.pop() as FaultKind;
   };
   for (let remainingMs = length; remainingMs > 0; ) {
     const count = rng.pick([1, 1, 2, 2, 3]);

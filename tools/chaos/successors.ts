@@ -5,8 +5,8 @@ import { type Cached, type Client, type ClientError, connect } from '../../clien
 import { Cluster } from '../../lab/cluster/cluster.ts';
 import { NodeProcess } from '../../lab/cluster/node-process.ts';
 import { poll } from '../../lab/cluster/poll.ts';
+import type { Rng } from '../../sim/core/rng.ts';
 import { restore } from '../../src/disk/restore.ts';
-import type { Random } from '../shared/random.ts';
 import { runCommand } from './command.ts';
 import { runInLoop } from './failover-connection.ts';
 import type { Verdicts } from './verdicts.ts';
@@ -32,7 +32,7 @@ export interface SuccessorsOptions {
   readonly count: number;
   readonly directory: string;
   readonly verdicts: Verdicts;
-  readonly rng: Random;
+  readonly rng: Rng;
   readonly print: (line: string) => void;
 }
 
@@ -98,7 +98,7 @@ async function setWriteOnceKeys(addresses: readonly string[], cluster: number): 
 }
 
 /** Recovers one node as a cluster of its own, as after the loss of a majority. */
-async function startSurvivor(cluster: Cluster, data: string, rng: Random): Promise<NodeProcess> {
+async function startSurvivor(cluster: Cluster, data: string, rng: Rng): Promise<NodeProcess> {
   const { id, address } = rng.pick(cluster.nodes);
   const dataFlags = ['--data', join(data, id)];
   await runOrThrow(['recover', ...dataFlags, '--survivor', '--yes']);

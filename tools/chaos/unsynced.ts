@@ -1,6 +1,6 @@
 import fs from 'node:fs';
 import { dirname } from 'node:path';
-import { Random } from '../shared/random.ts';
+import { Rng } from '../../sim/core/rng.ts';
 
 /** The original functions of Node.js, before `disk-preload.ts` replaces them. */
 const {
@@ -83,7 +83,7 @@ export class UnsyncedTracker {
 
   /** Destroys a random part of what was not synced, or all of it, as a power loss does. */
   simulatePowerLoss(seed: number, isAllLost = false): void {
-    const rng = new Random(seed);
+    const rng = new Rng(seed);
     for (const [path, { durable, written }] of this.#tails) {
       const keptBytes = isAllLost ? 0 : rng.below(written - durable + 1);
       if (written > durable) discardTail(path, durable + keptBytes, written);

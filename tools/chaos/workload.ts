@@ -1,8 +1,8 @@
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { poll } from '../../lab/cluster/poll.ts';
+import { Rng } from '../../sim/core/rng.ts';
 import type { Reply } from '../shared/line-client.ts';
-import { Random } from '../shared/random.ts';
 import { AvailabilityMonitor } from './availability.ts';
 import {
   type AgreedState,
@@ -62,7 +62,7 @@ export class Workload {
     const clientOptions = (name: string, number: number): ClientOptions => ({
       name,
       addresses,
-      rng: new Random(seed + number),
+      rng: new Rng(seed + number),
       keys: this.#keys,
       history: this.history,
       availability: this.#availability,

@@ -5,11 +5,11 @@ import { fileURLToPath } from 'node:url';
 import { isDeepStrictEqual } from 'node:util';
 import type { Cluster } from '../../lab/cluster/cluster.ts';
 import { until } from '../../lab/cluster/poll.ts';
+import { Rng } from '../../sim/core/rng.ts';
 import { REAL_FILE_SYSTEM } from '../../src/disk/file-system.ts';
 import { LogReplay } from '../../src/disk/recovery.ts';
 import { startProcess } from '../bench/processes.ts';
 import { startNodes } from '../bench/subjects.ts';
-import { Random } from '../shared/random.ts';
 import { buildGoProgram, type Judge, runForLines } from './compat-case.ts';
 
 /** The workloads of etcd's robustness tests. The seed selects one, and the fault; etcd's generators have no seed. */
@@ -93,7 +93,7 @@ async function runOnce(
     const { child } = await startProcess(program, args);
     const exited = once(child, 'exit');
     try {
-      await injectFault(cluster, new Random(seed), log);
+      await injectFault(cluster, new Rng(seed), log);
     } finally {
       child.stdin?.end();
       await exited;
@@ -111,7 +111,7 @@ async function runOnce(
 }
 
 /** Kills or pauses the leader until the other nodes have taken writes without it, and then brings it back. */
-async function injectFault(cluster: Cluster, random: Random, log: (line: string) => void): Promise<void> {
+async function injectFault(cluster: Cluster, random: Rng, log: (line: string) => void): Promise<void> {
   await waitForWrites(cluster);
   const leader = await cluster.leader();
   const isKill = random.chance(0.5);

@@ -1,4 +1,4 @@
-import type { Random } from './random.ts';
+import type { Rng } from '../../sim/core/rng.ts';
 
 const VALID_LINES = [
   '{"op":"get","key":"/app/db"}',
@@ -19,7 +19,7 @@ const TOKENS = [
 ];
 
 /** A valid line with random mutations, including its newline. */
-export function mutatedLine(random: Random): Buffer {
+export function mutatedLine(random: Rng): Buffer {
   let codePoints = Array.from(random.pick(VALID_LINES));
   for (let times = 1 + random.below(3); times > 0; times -= 1) codePoints = applyMutation(codePoints, random);
   const bytes = Buffer.from(`${codePoints.join('').replaceAll('\n', '')}\n`);
@@ -28,7 +28,7 @@ export function mutatedLine(random: Random): Buffer {
   return bytes;
 }
 
-function applyMutation(codePoints: readonly string[], random: Random): string[] {
+function applyMutation(codePoints: readonly string[], random: Rng): string[] {
   const start = random.below(codePoints.length + 1);
   const end = start + random.below(8);
   switch (random.below(6)) {

@@ -1,34 +1,7 @@
-/** Random numbers from a seed. The same seed gives the same numbers on every machine. */
-export class Random {
-  #state: number;
+import { Rng } from '../../sim/core/rng.ts';
 
-  constructor(seed: number) {
-    this.#state = seed >>> 0;
-  }
-
-  /** A number in [0, 1). The generator is mulberry32. */
-  next(): number {
-    this.#state = (this.#state + 0x6d2b79f5) >>> 0;
-    let mixed = this.#state;
-    mixed = Math.imul(mixed ^ (mixed >>> 15), mixed | 1);
-    mixed ^= mixed + Math.imul(mixed ^ (mixed >>> 7), mixed | 61);
-    return ((mixed ^ (mixed >>> 14)) >>> 0) / 2 ** 32;
-  }
-
-  /** An integer in [0, end). */
-  below(end: number): number {
-    return Math.floor(this.next() * end);
-  }
-
-  chance(probability: number): boolean {
-    return this.next() < probability;
-  }
-
-  pick<T>(items: readonly T[]): T {
-    if (items.length === 0) throw new Error('cannot pick from an empty list');
-    return items[this.below(items.length)] as T;
-  }
-
+/** The simulator's generator, with what only tests need. */
+export class Random extends Rng {
   /** A string of up to `maxLength` code points from an alphabet. */
   text(alphabet: readonly string[], maxLength: number): string {
     return Array.from({ length: this.below(maxLength + 1) }, () => this.pick(alphabet)).join('');

@@ -1,4 +1,4 @@
-import type { Random } from '../../shared/random.ts';
+import type { Rng } from '../../../sim/core/rng.ts';
 import type { World } from '../world.ts';
 import { type DirectedLink, type FaultPlan, LEADER } from './plan.ts';
 
@@ -7,7 +7,7 @@ export type Heal = () => Promise<void> | void;
 
 export interface Fault {
   readonly description: string;
-  readonly draw: (rng: Random, ids: readonly string[]) => FaultPlan;
+  readonly draw: (rng: Rng, ids: readonly string[]) => FaultPlan;
   /** Injects the fault. Returns nothing if that is impossible, for example because the node is already down. */
   readonly begin: (world: World, plan: FaultPlan) => Promise<Heal | undefined> | Heal | undefined;
   /** A majority of the nodes still works during this fault, so service must be back before the fault ends. */
@@ -43,15 +43,15 @@ export function inBackground(run: (isHealed: () => boolean) => Promise<void>): H
 }
 
 /** Picks the leader half of the time, and otherwise a random node. */
-export function pickOneNode(rng: Random, ids: readonly string[]): FaultPlan {
+export function pickOneNode(rng: Rng, ids: readonly string[]): FaultPlan {
   return { on: [rng.chance(0.5) ? LEADER : rng.pick(ids)] };
 }
 
-export function pickAllNodes(_rng: Random, ids: readonly string[]): FaultPlan {
+export function pickAllNodes(_rng: Rng, ids: readonly string[]): FaultPlan {
   return { on: ids };
 }
 
-export const randomSeed = (rng: Random) => rng.below(2 ** 32);
+export const randomSeed = (rng: Rng) => rng.below(2 ** 32);
 
 /** The links between all nodes, in both directions. */
 export function linksBetween(ids: readonly string[]): DirectedLink[] {
@@ -59,7 +59,7 @@ export function linksBetween(ids: readonly string[]): DirectedLink[] {
 }
 
 /** A random non-empty subset. */
-export function randomSubset<T>(rng: Random, items: readonly T[], probability: number): T[] {
+export function randomSubset<T>(rng: Rng, items: readonly T[], probability: number): T[] {
   const chosen = items.filter(() => rng.chance(probability));
   return chosen.length > 0 ? chosen : [rng.pick(items)];
 }

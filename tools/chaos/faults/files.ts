@@ -1,11 +1,11 @@
 import { appendFileSync, copyFileSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { Rng } from '../../../sim/core/rng.ts';
 import { encodeRecord } from '../../../src/disk/record.ts';
-import { Random } from '../../shared/random.ts';
 import { lastSegment, lastSnapshot, voteFile } from '../node-files.ts';
 import { type Fault, onOneNode, randomSeed } from './fault.ts';
 
 /** Flips one bit in the first half of a file, because corruption near the end could be mistaken for a torn write. */
-function flipRandomBit(bytes: Buffer, rng: Random): number {
+function flipRandomBit(bytes: Buffer, rng: Rng): number {
   const offset = rng.below(Math.floor(bytes.length / 2));
   bytes[offset] = (bytes[offset] ?? 0) ^ (1 << rng.below(8));
   return offset;
@@ -21,7 +21,7 @@ export const fileFaults = {
     draw: drawNodeAndSeed,
     begin: onOneNode(async (world, id, { amount = 0 }) => {
       await world.node(id).kill();
-      const rng = new Random(amount);
+      const rng = new Rng(amount);
       const path = lastSegment(world.disks.pathOf(id));
       // Use a record above the minimum length, or its bytes could complete an earlier torn record.
       const record = encodeRecord([1, 1, { op: 'set', key: '/torn', value: 'x'.repeat(rng.below(200)) }]);
@@ -44,7 +44,7 @@ export const fileFaults = {
     draw: drawNodeAndSeed,
     begin: onOneNode(async (world, id, { amount = 0 }) => {
       await world.node(id).kill();
-      const rng = new Random(amount);
+      const rng = new Rng(amount);
       const isVote = rng.chance(0.3);
       const path = (isVote ? voteFile : lastSegment)(world.disks.pathOf(id));
       const bytes = readFileSync(path);
@@ -80,7 +80,7 @@ export const fileFaults = {
         const bytes = readFileSync(path);
         const intactCopy = `${path}.sound`;
         copyFileSync(path, intactCopy);
-        flipRandomBit(bytes, new Random(amount));
+        flipRandomBit(bytes, new Rng(amount));
         writeFileSync(path, bytes);
         await world.checkReportsCorruptSnapshot(id, path);
         // If the older snapshot is already corrupt, the node cannot start without the newer snapshot.

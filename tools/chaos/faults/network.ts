@@ -1,5 +1,5 @@
 import { setTimeout as pause } from 'node:timers/promises';
-import type { Random } from '../../shared/random.ts';
+import type { Rng } from '../../../sim/core/rng.ts';
 import type { World } from '../world.ts';
 import { type Fault, inBackground, linksBetween, randomSubset } from './fault.ts';
 import type { DirectedLink, FaultPlan } from './plan.ts';
@@ -11,7 +11,7 @@ function cutLinks(world: World, plan: FaultPlan) {
 }
 
 /** Half of the time, retargets the fault at the leader, which is slow to notice that it is isolated. */
-function maybeSwapWithLeader(rng: Random, id: string): FaultPlan {
+function maybeSwapWithLeader(rng: Rng, id: string): FaultPlan {
   return rng.chance(0.5) ? { swapLeaderWith: id } : {};
 }
 
@@ -23,7 +23,7 @@ function repeatedly(step: (world: World, links: readonly DirectedLink[]) => Prom
 }
 
 /** The links between two random sides, in both directions. */
-function randomPartition(rng: Random, ids: readonly string[]): FaultPlan {
+function randomPartition(rng: Rng, ids: readonly string[]): FaultPlan {
   const pivot = rng.pick(ids);
   const side = ids.filter(id => id === pivot || rng.chance(0.3));
   const crossesPartition = ([from, to]: DirectedLink) => side.includes(from) !== side.includes(to);

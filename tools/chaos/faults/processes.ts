@@ -1,6 +1,6 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { poll } from '../../../lab/cluster/poll.ts';
-import { Random } from '../../shared/random.ts';
+import { Rng } from '../../../sim/core/rng.ts';
 import { isExpectedCode } from '../checks.ts';
 import type { World } from '../world.ts';
 import { type Fault, inBackground, onOneNode, pickAllNodes, pickOneNode, randomSeed } from './fault.ts';
@@ -36,7 +36,7 @@ async function kill(world: World, { on = [] }: FaultPlan) {
 /** Simulates a power loss, which discards some or all unsynced data. Syncs are often delayed first, to lose more. */
 async function cutPower(world: World, { on = [], amount = 0 }: FaultPlan) {
   const ids = world.reserve(on);
-  const rng = new Random(amount);
+  const rng = new Rng(amount);
   const isAllLost = rng.chance(0.5);
   if (rng.chance(0.7)) {
     const delay = 20 + rng.below(200);
@@ -48,7 +48,7 @@ async function cutPower(world: World, { on = [], amount = 0 }: FaultPlan) {
 }
 
 function withSeed(draw: Fault['draw']): Fault['draw'] {
-  return (rng: Random, ids) => ({ ...draw(rng, ids), amount: randomSeed(rng) });
+  return (rng: Rng, ids) => ({ ...draw(rng, ids), amount: randomSeed(rng) });
 }
 
 export const processFaults = {
