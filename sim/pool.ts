@@ -1,13 +1,12 @@
 import { once } from 'node:events';
 import { availableParallelism } from 'node:os';
 import { Worker, type WorkerOptions } from 'node:worker_threads';
-import { onDeadline } from './deadline.ts';
 import type { Task, TaskResult } from './worker.ts';
 
 const WORKER_URL = new URL('./worker.js', import.meta.url);
 
-/** The timeout on an idle machine; it is scaled up under load. */
-const TASK_TIMEOUT_MS = 120_000;
+/** Only ends an endless loop. A task takes seconds. */
+const TASK_TIMEOUT_MS = 600_000;
 
 /** A seed allocates many short-lived objects. With a larger young generation, fewer of them survive a collection. */
 const SEED_WORKER_OPTIONS: WorkerOptions = { resourceLimits: { maxYoungGenerationSizeMb: 192 } };
@@ -22,18 +21,13 @@ export class TaskWorker {
   }
 
   async run(task: Task): Promise<TaskResult> {
-    const timeout = new AbortController();
-    const cancel = onDeadline(TASK_TIMEOUT_MS, elapsed =>
-      timeout.abort(new Error(`timed out after ${elapsed}`)),
-    );
+    const signal = AbortSignal.timeout(TASK_TIMEOUT_MS);
     try {
       this.#worker.postMessage(task);
-      return (await once(this.#worker, 'message', { signal: timeout.signal }))[0];
+      return (await once(this.#worker, 'message', { signal }))[0];
     } catch (error) {
-      const cause = timeout.signal.reason ?? error;
+      const cause = signal.reason ?? error;
       throw new Error(`${JSON.stringify(task)}: ${cause.message}`, { cause });
-    } finally {
-      cancel();
     }
   }
 

@@ -3,7 +3,6 @@ import { rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { Worker } from 'node:worker_threads';
 import { type TransformFailure, transform } from 'esbuild';
-import { onDeadline } from '../../sim/deadline.ts';
 import { makeVariant } from '../../sim/variants.ts';
 import { directoryOf, type Exercise, fileOf, PROJECT_ROOT, rebaseImports, testsOf } from './exercise.ts';
 import type { TestResult, WorkerJob, WorkerReport } from './test-worker.ts';
@@ -25,9 +24,9 @@ const COMPILED_DIRECTORIES = ['src', 'stages', 'sim', 'client', 'cli', 'lab', 't
 /** Holds this process's temporary copies of the build. `npm run learn` removes the directory on exit. */
 export const BUILD_COPIES_DIR = join(PROJECT_ROOT, '.raftline', 'learn', String(process.pid));
 const WORKER_URL = new URL('./test-worker.js', import.meta.url);
-/** On an idle machine. After this, the learner's code is assumed to hang. */
+/** If one test takes this long, the learner's code is assumed to hang. */
 const TEST_TIMEOUT_MS = 30_000;
-/** The time limit after the first failure, on an idle machine. Without a leader, most tests would run until their timeout. */
+/** The time limit after the first failure. Without a leader, most tests would run until their timeout. */
 const GRACE_AFTER_FAILURE_MS = 5_000;
 /** Random schedules in each randomized test. The test suite runs more, but these catch every stub. */
 const SCHEDULES = '15';
@@ -135,30 +134,32 @@ function runInWorker(job: WorkerJob, signal: AbortSignal | undefined): Promise<V
     let tests = 0;
     let currentTest = 'the first test';
     let isFinished = false;
-    let cancelGraceTimer = () => {};
+    let graceTimer: NodeJS.Timeout | undefined;
     const finish = (errorMessage: string | undefined) => {
       if (isFinished) return;
       isFinished = true;
-      cancelTimeout();
-      cancelGraceTimer();
+      clearTimeout(testTimer);
+      clearTimeout(graceTimer);
       signal?.removeEventListener('abort', stop);
       worker.terminate().then(() => resolve({ tests, failures, error: errorMessage }));
     };
     const stop = () => finish('stopped');
-    const cancelTimeout = onDeadline(TEST_TIMEOUT_MS, elapsed =>
+    const testTimer = setTimeout(() => {
+      const limit = `${TEST_TIMEOUT_MS / 1_000} s`;
       finish(
-        `This test did not finish within ${elapsed}: ${currentTest}. Does your code loop or wait for ever?`,
-      ),
-    );
+        `This test did not finish within ${limit}: ${currentTest}. Does your code loop or wait for ever?`,
+      );
+    }, TEST_TIMEOUT_MS);
     signal?.addEventListener('abort', stop);
     worker.on('message', (report: WorkerReport) => {
+      if (isFinished) return;
+      testTimer.refresh();
       if (report === 'done') finish(undefined);
       else if ('starting' in report) currentTest = report.starting;
       else {
         tests += 1;
         if (report.message === undefined) return;
-        if (failures.length === 0)
-          cancelGraceTimer = onDeadline(GRACE_AFTER_FAILURE_MS, () => finish(undefined));
+        graceTimer ??= setTimeout(() => finish(undefined), GRACE_AFTER_FAILURE_MS);
         failures.push(report);
       }
     });

@@ -4,7 +4,6 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type Client, connect } from '../../client/client.ts';
-import { slowdownFactor } from '../../sim/deadline.ts';
 
 /** What a program or script printed on standard output, and its exit status. */
 export interface Output {
@@ -95,7 +94,7 @@ export async function run(file: string, program: string, address: string): Promi
     const child = spawn(file.endsWith('.sh') ? '/bin/sh' : process.execPath, [file], {
       env,
       stdio: ['ignore', 'pipe', 'pipe'],
-      timeout: Math.ceil(120_000 * slowdownFactor()),
+      timeout: 170_000,
     });
     let [out, err] = ['', ''];
     child.stdout.setEncoding('utf8').on('data', text => {

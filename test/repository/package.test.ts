@@ -17,7 +17,6 @@ import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { connect } from '../../client/client.ts';
 import { startStore } from '../../client/testing.ts';
-import { slowdownFactor } from '../../sim/deadline.ts';
 import { callConsole, urlOf } from '../cli/console/console-fixture.ts';
 import { FeatureFixture } from '../shared/feature-fixture.ts';
 import { long } from '../shared/long.ts';
@@ -42,7 +41,7 @@ const EXAMPLE_DEPENDENCIES = [
 ];
 
 function run(command: string, args: readonly string[], cwd: string) {
-  return spawnSync(command, args, { cwd, encoding: 'utf8', timeout: Math.ceil(120_000 * slowdownFactor()) });
+  return spawnSync(command, args, { cwd, encoding: 'utf8', timeout: 600_000 });
 }
 
 describe('the files of the package', function () {

@@ -1,7 +1,6 @@
 import { spawnSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import { slowdownFactor } from '../../sim/deadline.ts';
 import { long } from '../shared/long.ts';
 import { skip } from '../shared/skip.ts';
 
@@ -23,14 +22,14 @@ console.log(execFileSync(process.execPath, ['dist/raftline.cjs', ...locked], { e
 `;
 
 describe('runtimes other than Node.js', function () {
-  this.timeout(60_000).slow(10_000);
+  this.timeout(180_000).slow(10_000);
 
   for (const [name, command, ...args] of [
     ['Bun', 'bun', 'run', '-'],
     ['Deno', 'deno', 'run', '--allow-all', '-'],
   ] as const) {
     long.it(`a program in ${name} uses the library and the command line, and exits on its own`, function () {
-      const options = { cwd: root, encoding: 'utf8', timeout: Math.ceil(30_000 * slowdownFactor()) } as const;
+      const options = { cwd: root, encoding: 'utf8', timeout: 120_000 } as const;
       const { status, stdout, stderr, error } = spawnSync(command, args, { ...options, input: PROGRAM });
       if (error !== undefined && 'code' in error && error.code === 'ENOENT') skip(this, `needs ${command}`);
       expect(status, stderr).to.equal(0);

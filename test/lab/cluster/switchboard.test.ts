@@ -4,7 +4,7 @@ import { type AddressInfo, connect, createServer, type Server, type Socket } fro
 import { expect } from 'chai';
 import { Switchboard } from '../../../lab/cluster/switchboard.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
-import { eventually, timeoutFactor } from '../../shared/cluster.ts';
+import { eventually } from '../../shared/cluster.ts';
 
 /** A stand-in for a node: it listens, and records what it receives. */
 class Peer {
@@ -232,15 +232,16 @@ describe('the switchboard between nodes', () => {
 
   it('a delay can affect one direction only', async () => {
     const local = await tunnel();
-    const delay = 200 * timeoutFactor();
-    board.delayLink('a', 'b', delay);
+    board.delayLink('a', 'b', 200);
     const startedAt = performance.now();
     local.socket.write('slow');
+    await eventually('the bytes of a arrive', () => b.received === 'slow');
+    expect(performance.now() - startedAt).to.be.at.least(199);
+    board.delayLink('a', 'b', 3_600_000);
+    local.socket.write('never');
     local.far.write('fast');
     await once(local.socket, 'data');
-    expect([local.received, b.received]).to.deep.equal(['fast', '']);
-    await eventually('the bytes of a arrive', () => b.received === 'slow');
-    expect(performance.now() - startedAt).to.be.at.least(delay - 1);
+    expect([local.received, b.received]).to.deep.equal(['fast', 'slow']);
   });
 
   it('closing a connection does not propagate across a cut link', async () => {

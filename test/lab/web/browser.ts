@@ -1,6 +1,5 @@
 import { existsSync } from 'node:fs';
 import { type Browser, chromium, type Page, type Route } from 'playwright-core';
-import { slowdownFactor } from '../../../sim/deadline.ts';
 
 /** The usual paths of Chromium-based browsers. */
 const BROWSER_PATHS = [
@@ -68,7 +67,7 @@ export async function openPage(
   page.on('console', message => {
     if (message.type() === 'error') faults.push(message.text());
   });
-  page.setDefaultTimeout(60_000 * slowdownFactor());
+  page.setDefaultTimeout(120_000); // only turns a hang into an error that says what was awaited
   await page.addInitScript({ content: SEEDED_RANDOM_SCRIPT });
   if (hasManualClock) {
     // The installed clock runs until it is paused, and cannot be paused in its past.
