@@ -179,9 +179,8 @@ long.describe('tools/build/raftline.mjs', function () {
   }
 
   it('a test run reports each file and each failure, and its exit status shows the result', async () => {
-    const parts = ['reporter', 'timeouts', 'long', 'skip'].map(name => `test/shared/${name}.ts`);
-    for (const file of ['.mocharc.json', 'sim/deadline.ts', ...parts])
-      cpSync(join(root, file), join(project, file));
+    const parts = ['reporter', 'long', 'skip'].map(name => `test/shared/${name}.ts`);
+    for (const file of ['.mocharc.json', ...parts]) cpSync(join(root, file), join(project, file));
     write(
       'test/stages/2-two/good.test.ts',
       `import { skip } from '../../shared/skip.ts';

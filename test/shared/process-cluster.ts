@@ -1,7 +1,6 @@
 import { type Client, type ClientOptions, connect } from '../../client/client.ts';
 import type { Cluster } from '../../lab/cluster/cluster.ts';
 import type { TransportName } from '../../src/node/options.ts';
-import { freePorts } from '../../tools/shared/free-ports.ts';
 import { LineClient, type Reply } from '../../tools/shared/line-client.ts';
 import {
   connectedLeader,
@@ -27,7 +26,6 @@ export const SINGLE_NODE_IF_QUICK: ProcessClusterOptions = { nodes: RUNS_LONG_TE
  */
 export class ProcessCluster {
   #cluster: Cluster | undefined;
-  #etcdPorts: readonly number[] = [];
   readonly #options: ProcessClusterOptions;
   readonly #clients: Client[] = [];
 
@@ -73,7 +71,7 @@ export class ProcessCluster {
 
   /** The etcd port of a node, with `hasEtcd`. */
   etcdAddress(id: string): string {
-    return `127.0.0.1:${this.#etcdPorts[Number(id.slice(1)) - 1]}`;
+    return this.cluster.node(id).etcdAddress ?? '';
   }
 
   /** Waits until a leader is connected to all running nodes, and returns its id. */
@@ -94,14 +92,11 @@ export class ProcessCluster {
   }
 
   async #start(): Promise<void> {
-    const { transport = 'lines', nodes = 3, flags = [], hasEtcd, ...others } = this.#options;
-    // The etcd ports that the lab picks could collide with those of test files running in parallel.
-    if (hasEtcd) this.#etcdPorts = await freePorts(nodes);
+    const { transport = 'lines', nodes = 3, flags = [], ...others } = this.#options;
     this.#cluster = await startCluster({
       ...others,
       nodes,
       flags: ['--transport', transport, ...flags],
-      flagsOf: id => (hasEtcd ? ['--etcd', this.etcdAddress(id)] : []),
     });
     await waitUntilReady(this.#cluster);
   }

@@ -1,5 +1,5 @@
 import { existsSync } from 'node:fs';
-import { type Browser, chromium, type Page, type Route } from 'playwright-core';
+import type { Browser, Page, Route } from 'playwright-core';
 
 /** The usual paths of Chromium-based browsers. */
 const BROWSER_PATHS = [
@@ -15,8 +15,10 @@ export const CHROMIUM = BROWSER_PATHS.find(path => path !== '' && existsSync(pat
 
 export const NO_BROWSER = 'needs a browser: install chromium, or name one in CHROMIUM';
 
-export function openBrowser(): Promise<Browser> {
+export async function openBrowser(): Promise<Browser> {
   if (CHROMIUM === undefined) throw new Error(NO_BROWSER);
+  // Loading Playwright takes most of a second, which a run without the long tests should not pay.
+  const { chromium } = await import('playwright-core');
   // Chromium's sandbox does not work as root, which is the usual user in containers.
   const args = process.getuid?.() === 0 ? ['--no-sandbox'] : [];
   // Without subpixel antialiasing, text looks the same on every screen, and screenshots are smaller.
