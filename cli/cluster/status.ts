@@ -4,7 +4,8 @@ import { tolerableFailures } from '../../src/wire/status.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 import { sleep } from '../program/clock.ts';
 import { type CommandContext, clientCommand, sendRequest } from '../program/command-context.ts';
-import { alignColumns, colourise, formatCount, print, reportError } from '../program/output.ts';
+import { alignColumns } from '../program/layout.ts';
+import { colourise, formatCount, print, reportError } from '../program/output.ts';
 
 const MEMBER_TIMEOUT_MS = 1_500;
 const WATCH_INTERVAL_MS = 1_000;

@@ -42,3 +42,21 @@ export function formatColumns(rows: readonly (readonly [string, string])[]): str
     })
     .join('\n');
 }
+
+/** Formats rows as aligned columns. `numericColumns` are right-aligned. */
+export function alignColumns(
+  rows: readonly (readonly string[])[],
+  numericColumns: ReadonlySet<number> = new Set(),
+): string[] {
+  const widths: number[] = [];
+  for (const row of rows)
+    for (const [index, cell] of row.entries()) widths[index] = Math.max(widths[index] ?? 0, cell.length);
+  return rows.map(row =>
+    row
+      .map((cell, index) =>
+        numericColumns.has(index) ? cell.padStart(widths[index] ?? 0) : cell.padEnd(widths[index] ?? 0),
+      )
+      .join('  ')
+      .trimEnd(),
+  );
+}

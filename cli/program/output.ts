@@ -4,6 +4,7 @@ import { describeSystemError, type ErrorCode, isSystemError, RaftlineError } fro
 import { escapeControls, escapeInvisible, truncateText } from '../../src/wire/text.ts';
 import { monotonicNow } from './clock.ts';
 import { type Command, type Invocation, UsageError } from './command-spec.ts';
+import { alignColumns } from './layout.ts';
 
 /*
  * Terminal output of the CLI: results, errors and progress, with escaping and colours, and the exit status for each
@@ -46,24 +47,6 @@ export function colourise(
 ): string {
   const hasColours = stream.isTTY === true && stream.hasColors();
   return hasColours ? `\u001b[${COLOURS[colour]}m${text}\u001b[0m` : text;
-}
-
-/** Formats rows as aligned columns. `numericColumns` are right-aligned. */
-export function alignColumns(
-  rows: readonly (readonly string[])[],
-  numericColumns: ReadonlySet<number> = new Set(),
-): string[] {
-  const widths: number[] = [];
-  for (const row of rows)
-    for (const [index, cell] of row.entries()) widths[index] = Math.max(widths[index] ?? 0, cell.length);
-  return rows.map(row =>
-    row
-      .map((cell, index) =>
-        numericColumns.has(index) ? cell.padStart(widths[index] ?? 0) : cell.padEnd(widths[index] ?? 0),
-      )
-      .join('  ')
-      .trimEnd(),
-  );
 }
 
 /** Prints rows: on a terminal as columns under a heading, otherwise with tabs between the fields. */

@@ -1,3 +1,4 @@
+import { alignColumns } from '../../cli/program/layout.ts';
 import { tolerableFailures } from '../../src/wire/status.ts';
 
 /** How a process exited: with a status, or by a signal. */
@@ -335,14 +336,5 @@ function describeDelay(id: string, milliseconds: number): string {
 }
 
 export function formatTable(headers: readonly string[], rows: readonly (readonly string[])[]): string {
-  const widths = headers.map((head, column) =>
-    Math.max(head.length, ...rows.map(row => row[column]?.length ?? 0)),
-  );
-  const lines = [headers, ...rows].map(row =>
-    row
-      .map((cell, column) => cell.padEnd(widths[column] ?? 0))
-      .join('  ')
-      .trimEnd(),
-  );
-  return lines.join('\n');
+  return alignColumns([headers, ...rows]).join('\n');
 }

@@ -1,8 +1,8 @@
 import { rmSync, unwatchFile, watchFile } from 'node:fs';
 import { constants } from 'node:os';
 import { createInterface } from 'node:readline';
-import { wrap } from '../../cli/program/layout.ts';
-import { alignColumns, colourise } from '../../cli/program/output.ts';
+import { alignColumns, wrap } from '../../cli/program/layout.ts';
+import { colourise } from '../../cli/program/output.ts';
 import { messageOf } from '../../sim/violation.ts';
 import { EXERCISES } from './catalog.ts';
 import { type Exercise, fileOf, scenarioOf } from './exercise.ts';

@@ -1,6 +1,7 @@
 import { join } from 'node:path';
 import { stripVTControlCharacters } from 'node:util';
-import { alignColumns, colourise } from '../../cli/program/output.ts';
+import { alignColumns } from '../../cli/program/layout.ts';
+import { colourise } from '../../cli/program/output.ts';
 import { escapeControls } from '../../src/wire/text.ts';
 import { type ClientOperation, describeOperation } from './history.ts';
 import type { CheckResult, Failure } from './judge.ts';

@@ -3,7 +3,7 @@ import { execFile, spawnSync } from 'node:child_process';
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { alignColumns } from '../../cli/program/output.ts';
+import { alignColumns } from '../../cli/program/layout.ts';
 import type { FailureReport } from '../../lab/judge/report.ts';
 import { PACKAGE } from '../../src/wire/version.ts';
 import { MISTAKES, type Mistake, sourceWith } from './judge-mistakes.ts';
