@@ -1,7 +1,7 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
-import { Session } from 'node:inspector/promises';
+import { Worker } from 'node:worker_threads';
 import { connect as connectSocket } from 'node:net';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
@@ -94,23 +94,11 @@ describe('the small server', () => {
   });
 
   it('serving a get executes code from at most six source files, which total at most 800 lines', async () => {
-    await client.request({ op: 'set', key: '/app/db', value: 'pg' });
-    const session = new Session();
-    session.connect();
-    await session.post('Profiler.enable');
-    await session.post('Profiler.startPreciseCoverage', { callCount: true });
-    await session.post('Profiler.takePreciseCoverage');
-    const reader = await LineClient.connect(server.address);
-    await reader.request({ op: 'get', key: '/app/db' });
-    const { result } = await session.post('Profiler.takePreciseCoverage');
-    await session.post('Profiler.stopPreciseCoverage');
-    session.disconnect();
-    await reader.close();
-    const files = result
-      .filter(
-        ({ url, functions }) => url.startsWith(DIST.href) && functions.some(({ ranges }) => ranges[0]?.count),
-      )
-      .map(({ url }) => url.slice(DIST.href.length).replace(/\.js$/, '.ts'))
+    // A worker thread has its own coverage, which the code of other tests cannot enter.
+    const [urls] = (await once(new Worker(new URL('coverage-worker.js', import.meta.url)), 'message')) as [string[]];
+    const files = urls
+      .filter(url => url.startsWith(DIST.href))
+      .map(url => url.slice(DIST.href.length).replace(/\.js$/, '.ts'))
       .filter(file => /^(src|stages)\//.test(file));
     const lines = files.flatMap(file =>
       readFileSync(new URL(`../${file}`, DIST), 'utf8')
