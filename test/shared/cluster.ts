@@ -57,8 +57,8 @@ async function startPinned(options: ClusterOptions): Promise<Cluster> {
   });
   const stop = cluster.stop.bind(cluster);
   cluster.stop = async () => {
-    // The leader stops first. Otherwise it could hand over to a node that is stopping too, and wait for that node.
-    await cluster.nodes[0]?.stop();
+    // The leader stops last. Otherwise it could hand over to a node that is stopping too, and wait for that node.
+    await Promise.all(cluster.nodes.slice(1).map(node => node.stop()));
     await stop();
   };
   try {

@@ -38,6 +38,7 @@ export class TestCluster {
   connect: (address: string) => Promise<LineClient> = LineClient.connect;
   #temporaryDirectory: string | undefined;
   readonly #programs: InProcessProgram[] = [];
+  #isPinned = false;
   readonly #nodes = new Map<string, TestNode>();
   readonly #clients = new Map<Client, SimHost | undefined>();
 
@@ -83,6 +84,7 @@ export class TestCluster {
   ): Promise<void> {
     const ids = Array.from({ length: size }, (_, index) => `n${index + 1}`);
     for (const id of ids) await this.start(id, { timing: PINNED_TIMING, ...optionsOf(id) });
+    this.#isPinned = true;
     await this.initialise('n1');
     await addVoters(
       ids.map(id => this.node(id)),
@@ -232,7 +234,7 @@ export class TestCluster {
       const statuses = await Promise.all((ids.length > 0 ? ids : this.runningIds).map(id => this.status(id)));
       const term = Math.max(...statuses.map(status => status.term ?? 0));
       leader = statuses.find(status => status.role === 'leader' && (status.term ?? 0) === term);
-      return leader !== undefined && leader.commit === leader.log.last;
+      return leader !== undefined && leader.commit === leader.log?.last;
     });
     return leader?.node;
   }
@@ -326,10 +328,18 @@ export class TestCluster {
     await Promise.all(living.map(([client]) => client.close()));
   }
 
+  /** A pinned leader that hands over to a node that is stopping too would wait for that node for minutes. */
+  async #stopFollowers(): Promise<void> {
+    this.#isPinned = false;
+    await Promise.all(this.ids.filter(id => id !== 'n1').map(id => this.stop(id)));
+    if (this.node('n1').state === 'running') await this.request('n1', { op: 'ping' }); // it has seen them leave
+  }
+
   /** Stops everything, and removes the data. The cluster can then be used again from the start. */
   async close(): Promise<void> {
     this.#repairNetwork();
     await this.#closeClients();
+    if (this.#isPinned) await this.#stopFollowers();
     await Promise.all([...this.#nodes.values()].map(node => node.stop()));
     this.#nodes.clear();
     this.env = {};
