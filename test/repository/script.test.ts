@@ -181,6 +181,7 @@ long.describe('tools/build/raftline.mjs', function () {
   it('a test run reports each file and each failure, and its exit status shows the result', async () => {
     const parts = ['reporter', 'long', 'skip'].map(name => `test/shared/${name}.ts`);
     for (const file of ['.mocharc.json', ...parts]) cpSync(join(root, file), join(project, file));
+    write('test/shared/leak-check.ts', 'export {};\n'); // the real one needs the client library
     write(
       'test/stages/2-two/good.test.ts',
       `import { skip } from '../../shared/skip.ts';

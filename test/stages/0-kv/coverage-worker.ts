@@ -16,7 +16,9 @@ await once(server, 'listening');
 /** Sends a request over a new connection, and waits until that is closed. No client of this project takes part. */
 async function send(request: object): Promise<void> {
   const { port } = server.address() as AddressInfo;
-  await connect(port, '127.0.0.1').end(`${JSON.stringify(request)}\n`).toArray();
+  await connect(port, '127.0.0.1')
+    .end(`${JSON.stringify(request)}\n`)
+    .toArray();
 }
 
 await send({ op: 'set', key: '/app/db', value: 'pg' });
@@ -25,4 +27,6 @@ await send({ op: 'get', key: '/app/db' });
 const { result } = await session.post('Profiler.takePreciseCoverage');
 server.close();
 session.disconnect();
-parentPort?.postMessage(result.filter(({ functions }) => functions.some(({ ranges }) => ranges[0]?.count)).map(({ url }) => url));
+parentPort?.postMessage(
+  result.filter(({ functions }) => functions.some(({ ranges }) => ranges[0]?.count)).map(({ url }) => url),
+);

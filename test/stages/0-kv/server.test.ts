@@ -1,9 +1,9 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
-import { Worker } from 'node:worker_threads';
 import { connect as connectSocket } from 'node:net';
 import { fileURLToPath } from 'node:url';
+import { Worker } from 'node:worker_threads';
 import { expect } from 'chai';
 import { connect } from '../../../client/client.ts';
 import { LIMITS } from '../../../src/wire/limits.ts';
@@ -95,7 +95,9 @@ describe('the small server', () => {
 
   it('serving a get executes code from at most six source files, which total at most 800 lines', async () => {
     // A worker thread has its own coverage, which the code of other tests cannot enter.
-    const [urls] = (await once(new Worker(new URL('coverage-worker.js', import.meta.url)), 'message')) as [string[]];
+    const [urls] = (await once(new Worker(new URL('coverage-worker.js', import.meta.url)), 'message')) as [
+      string[],
+    ];
     const files = urls
       .filter(url => url.startsWith(DIST.href))
       .map(url => url.slice(DIST.href.length).replace(/\.js$/, '.ts'))

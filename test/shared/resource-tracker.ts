@@ -1,0 +1,134 @@
+/*
+ * Records where this process creates real timers, servers, sockets and child processes. It wraps their constructors,
+ * since Node.js does not list timers that are unref'd, and `async_hooks` would slow down every promise.
+ */
+import { ChildProcess } from 'node:child_process';
+import { syncBuiltinESMExports } from 'node:module';
+import { Server, Socket } from 'node:net';
+import timers from 'node:timers';
+import timerPromises from 'node:timers/promises';
+import { inspect } from 'node:util';
+
+const PROJECT_URL = new URL('../..', import.meta.url).href;
+/** Its servers reserve ports until the process exits. */
+const PORT_RESERVATIONS_URL = `${PROJECT_URL}tools/shared/free-ports.js`;
+const MIN_PRUNED_SIZE = 256;
+const MAX_FRAMES = 16;
+
+/** The creation of a resource. Its stack is formatted only on demand, since that is the expensive part. */
+export class Origin {
+  readonly kind: 'timer' | 'server' | 'socket' | 'child process';
+  readonly #error: Error;
+
+  constructor(kind: Origin['kind']) {
+    this.kind = kind;
+    const { stackTraceLimit } = Error;
+    Error.stackTraceLimit = MAX_FRAMES;
+    this.#error = new Error();
+    Error.stackTraceLimit = stackTraceLimit;
+  }
+
+  /** The stack frames in this project. There are none if Node.js or a library has created the resource for itself. */
+  get frames(): readonly string[] {
+    const all = (this.#error.stack ?? '')
+      .split('\n')
+      .filter(line => /:\d+:\d+\)?$/.test(line) && !line.includes(import.meta.url));
+    const isOurs = (frame = '') => frame.includes(PROJECT_URL);
+    if (this.kind === 'timer' && !isOurs(all[0])) return [];
+    if (all.some(frame => frame.includes(PORT_RESERVATIONS_URL))) return [];
+    return all.filter(frame => isOurs(frame)).map(frame => frame.trim());
+  }
+}
+
+/** Keeps the resources that are open, each with the owner that `onCreate` has named. */
+export class ResourceTracker<Owner> {
+  // Weak, so that tracking does not show in tests of the heap. Node.js holds every resource that is still open.
+  #references: WeakRef<object>[] = [];
+  readonly #records = new WeakMap<object, { origin: Origin; owner: Owner; isOpen(): boolean }>();
+  readonly #onCreate: (origin: Origin) => Owner;
+  #pruneAtSize = MIN_PRUNED_SIZE;
+
+  /** Must run before any module keeps a reference to a timer function. */
+  constructor(onCreate: (origin: Origin) => Owner) {
+    this.#onCreate = onCreate;
+    for (const name of ['setTimeout', 'setInterval'] as const) {
+      observe<unknown, { _destroyed?: boolean }>(timers, name, (_, timer) =>
+        this.#add('timer', timer, () => !timer._destroyed),
+      );
+      Object.assign(globalThis, { [name]: timers[name] });
+    }
+    observe<unknown, Promise<unknown>>(timerPromises, 'setTimeout', (_, promise) =>
+      // A handler would hide an unhandled rejection, so the state of the promise is inspected instead.
+      this.#add('timer', promise, () => /^Promise \{\s+<pending>/.test(inspect(promise, { depth: 0 }))),
+    );
+    observe<Server>(Server.prototype, 'listen', server =>
+      this.#add('server', server, () => server.listening),
+    );
+    observe<ChildProcess>(ChildProcess.prototype, 'spawn', child =>
+      // A child that has been sent a signal counts as ended, since its exit may have to wait for a CPU.
+      this.#add(
+        'child process',
+        child,
+        () => !child.killed && child.exitCode === null && child.signalCode === null,
+      ),
+    );
+    // These cannot be left behind: a socket ends with its server, and such a signal cannot be cancelled.
+    observe(Socket.prototype, 'connect', () => onCreate(new Origin('socket')));
+    observe(globalThis, 'fetch', () => onCreate(new Origin('socket')));
+    observe(AbortSignal, 'timeout', () => onCreate(new Origin('timer')));
+    syncBuiltinESMExports();
+  }
+
+  /** The origins of the open resources that this project has created. */
+  open(isOwner: (owner: Owner) => boolean): Origin[] {
+    return this.#references.flatMap(reference => {
+      const record = this.#openRecord(reference);
+      return record !== undefined && isOwner(record.owner) && record.origin.frames.length > 0
+        ? [record.origin]
+        : [];
+    });
+  }
+
+  forget(origins: readonly Origin[]): void {
+    this.#references = this.#references.filter(reference => {
+      const record = this.#openRecord(reference);
+      return record !== undefined && !origins.includes(record.origin);
+    });
+  }
+
+  #openRecord(reference: WeakRef<object>) {
+    const resource = reference.deref();
+    const record = resource && this.#records.get(resource);
+    return record?.isOpen() ? record : undefined;
+  }
+
+  #add(kind: Origin['kind'], resource: object, isOpen: () => boolean): void {
+    const origin = new Origin(kind);
+    this.#records.set(resource, { origin, owner: this.#onCreate(origin), isOpen });
+    this.#references.push(new WeakRef(resource));
+
+    if (this.#references.length < this.#pruneAtSize) return;
+    this.#references = this.#references.filter(reference => {
+      const other = reference.deref();
+      // A server may not be listening yet.
+      return other instanceof Server || this.#openRecord(reference) !== undefined;
+    });
+    this.#pruneAtSize = Math.max(MIN_PRUNED_SIZE, 2 * this.#references.length);
+  }
+}
+
+/** Calls `onCall` after each call of a method. The proxy keeps its properties, such as `util.promisify.custom`. */
+function observe<Self, Result = unknown>(
+  holder: object,
+  name: string,
+  onCall: (self: Self, result: Result) => void,
+): void {
+  const proxy = new Proxy(Reflect.get(holder, name), {
+    apply(method, self, args) {
+      const result = Reflect.apply(method, self, args) as Result;
+      onCall(self, result);
+      return result;
+    },
+  });
+  Reflect.set(holder, name, proxy);
+}
