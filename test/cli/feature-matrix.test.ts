@@ -1,4 +1,4 @@
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { STANDALONE_COMMANDS } from '../../bin/commands.ts';
@@ -7,9 +7,19 @@ import type { Client } from '../../client/client.ts';
 import { encodeBinaryValue } from '../../src/wire/binary-value.ts';
 import { NEW_CLUSTER_OFFSET } from '../../src/wire/limits.ts';
 import { eventually } from '../shared/cluster.ts';
-import { FeatureFixture, PASSWORD } from '../shared/feature-fixture.ts';
+import {
+  backUpAndRestore,
+  clientAs,
+  logIn,
+  PASSWORD,
+  startFromBackup,
+  startHeldAt,
+  waitForLatestLevel,
+} from '../shared/features.ts';
 import { long } from '../shared/long.ts';
-import { Program, raftline, runInProcess } from '../shared/program.ts';
+import { Program, runInProcess } from '../shared/program.ts';
+import { advance, simulated } from '../shared/simulated.ts';
+import { TestCluster } from '../shared/test-cluster.ts';
 import { allowWarnings } from '../shared/warnings.ts';
 
 /*
@@ -114,17 +124,34 @@ const FILES = {
   'editor.sh': 'echo 3 > "$1"',
 };
 
+const cluster = new TestCluster();
+/** A client with all permissions. */
+let admin: Client;
+
+async function startEmpty(): Promise<Client> {
+  await cluster.bootstrap({ nodes: 1 });
+  return cluster.client();
+}
+
+function waitForFile(path: string, text: string): Promise<void> {
+  return eventually(
+    `${path} has ${text}`,
+    () => existsSync(path) && readFileSync(path, 'utf8').includes(text),
+  );
+}
+
 interface Feature {
   /** Whether `COMMANDS` run against this feature even without `--all`. */
   readonly isQuick?: boolean;
   /** The value of the key `a`. */
   readonly value?: string;
-  setUp?(fixture: FeatureFixture): Promise<void>;
+  /** Starts the node, and resolves with a client that has all permissions. */
+  setUp?(): Promise<Client>;
   /** Writes the keys of a line, and resolves with the last revision. */
-  seed?(fixture: FeatureFixture, prefix: string): Promise<number>;
+  seed?(prefix: string): Promise<number>;
   readonly outcomes?: Partial<Record<Line, Outcome>>;
   /** Declares the tests that are specific to the feature. They run before `COMMANDS`. */
-  tests?(fixture: () => FeatureFixture): void;
+  tests?(): void;
 }
 
 async function seed(client: Client, prefix: string, value: string, options = {}): Promise<number> {
@@ -146,20 +173,20 @@ const ADMIN_OUTCOMES = outcomesOf(
 
 const auth: Feature = {
   isQuick: true,
-  async setUp(fixture) {
-    await fixture.start();
-    await fixture.logIn({ write: ['/app/'] });
+  async setUp() {
+    await startEmpty();
+    return logIn(cluster, { write: ['/app/'] });
   },
   outcomes: {
     ...ADMIN_OUTCOMES,
     ...outcomesOf(/^(lock|elect|register|services|lease list)/, DENIED),
     whoami: [0, 'app'],
   },
-  tests(fixture) {
+  tests() {
     it('a command on keys outside the user’s permissions is denied, and changes nothing', async () => {
-      const rev = await seed(fixture().admin, '/other/', 'secret');
-      await seed(fixture().admin, '/app/own/', 'one');
-      const template = fixture().write('other.liquid', '{{ "/other/a" | key: "default" }}');
+      const rev = await seed(admin, '/other/', 'secret');
+      await seed(admin, '/app/own/', 'one');
+      const template = cluster.write('other.liquid', '{{ "/other/a" | key: "default" }}');
       for (const line of [
         ...['get', 'edit', 'add', 'remove', 'history'].map(name => `${name} /other/a`),
         ...['list', 'watch', 'changes', 'env', 'export'].map(name => `${name} /other/`),
@@ -173,67 +200,50 @@ const auth: Feature = {
         'services web --watch',
       ]) {
         const [name = '', ...args] = line.split(' ');
-        expect(await fixture().run(name, ...args), line).to.include({ status: 4, out: '' });
+        expect(await cluster.run(name, ...args), line).to.include({ status: 4, out: '' });
       }
-      expect((await fixture().admin.get('/')).rev).to.equal(rev + 2);
-      expect((await fixture().admin.request('leases', {})).leases, 'no lease is left behind').to.deep.equal(
-        [],
-      );
+      expect((await admin.get('/')).rev).to.equal(rev + 2);
+      expect((await admin.request('leases', {})).leases, 'no lease is left behind').to.deep.equal([]);
     });
 
-    long.it('the prompt continues after a denied command', async () => {
-      const input = 'get /other/a\nset /app/prompt 1\n';
-      const { status, out, err } = await raftline(['repl', '--timeout', '60s'], {
-        input,
-        env: fixture().env,
-      });
+    it('the prompt continues after a denied command', async () => {
+      const { status, out, err } = await cluster.launch('repl').finish('get /other/a\nset /app/prompt 1\n');
       expect(err).to.include('DENIED');
       expect(out).to.include('/app/prompt is set');
       expect(status).to.equal(0);
     });
 
     it('env and export --as accept a permitted prefix even if its trailing slash is omitted', async () => {
-      await fixture().admin.set('/app/slash', '1');
-      expect(await fixture().run('env', '/app')).to.include({ status: 0 });
-      expect(await fixture().run('export', '/app', '--as', '/copy')).to.include({ status: 0 });
+      await admin.set('/app/slash', '1');
+      expect(await cluster.run('env', '/app')).to.include({ status: 0 });
+      expect(await cluster.run('export', '/app', '--as', '/copy')).to.include({ status: 0 });
     });
 
-    long.it(
-      'when a permission is revoked, watching commands exit with 4, but env keeps its child process running',
-      async () => {
-        const { admin, env, directory } = fixture();
-        await admin.request('set-role', {
-          role: 'app',
-          write: ['/app/'],
-          read: ['/shared/', '/services/web/'],
-        });
-        await admin.set('/shared/a', 'ready');
-        const registration = await admin.register(
-          'web',
-          { id: 'ready', address: '127.0.0.1:80' },
-          { ttl: 600 },
-        );
-        const template = fixture().write('shared.liquid', '{{ "/shared/a" | key }}');
-        const start = (...args: string[]) => new Program(['--timeout', '60s', ...args], 'ignore', env);
-        const server = start('env', '/shared/', '--watch', '--', 'sh', '-c', 'echo $A; exec sleep 600');
-        const watchers = [
-          start('watch', '/shared/', '--from', '1'),
-          start('watch', '/shared/', '--', 'cat'),
-          start('services', 'web', '--watch'),
-          start('render', template, '--out', join(directory, 'shared'), '--watch', '--then', 'echo ready'),
-        ];
-        try {
-          for (const program of [server, ...watchers]) await program.waitForOutput(/ready/);
-          await admin.request('set-role', { role: 'app', write: ['/app/'] });
-          for (const program of watchers) expect((await program.exit).status, program.errors).to.equal(4);
-          await eventually('env reports it', () => server.errors.includes('keeps its current variables'));
-          expect(server.child.exitCode).to.equal(null);
-        } finally {
-          await Promise.all([server, ...watchers].map(program => program.terminate()));
-          await registration.withdraw();
-        }
-      },
-    );
+    it('when a permission is revoked, watching commands exit with 4', async () => {
+      await admin.request('set-role', {
+        role: 'app',
+        write: ['/app/'],
+        read: ['/shared/', '/services/web/'],
+      });
+      await admin.set('/shared/a', 'ready');
+      const registration = await admin.register('web', { id: 'ready', address: '127.0.0.1:80' });
+      const template = cluster.write('shared.liquid', '{{ "/shared/a" | key }}');
+      const [watched, rendered] = [cluster.path('watched'), cluster.path('rendered')];
+      const printers = [
+        cluster.launch('watch', '/shared/', '--from', '1'),
+        cluster.launch('services', 'web', '--watch'),
+      ];
+      const writers = [
+        cluster.launch('watch', '/shared/', '--', 'sh', '-c', `cat > ${watched}`),
+        cluster.launch('render', template, '--out', rendered, '--watch'),
+      ];
+      for (const program of printers) await program.waitForOutput(/ready/);
+      for (const path of [watched, rendered]) await waitForFile(path, 'ready');
+      await admin.request('set-role', { role: 'app', write: ['/app/'] });
+      for (const program of [...printers, ...writers])
+        expect((await program.exit).status, program.errors).to.equal(4);
+      await registration.withdraw();
+    });
   },
 };
 
@@ -241,13 +251,14 @@ const auth: Feature = {
 function quotas(): Feature {
   let app: Client;
   return {
-    async setUp(fixture) {
-      await fixture.start();
-      await fixture.logIn({ write: [''], limits: { leases: 1, sessions: 1, watches: 1 } });
-      app = fixture.connect('app');
+    async setUp() {
+      await startEmpty();
+      const root = await logIn(cluster, { write: [''], limits: { leases: 1, sessions: 1, watches: 1 } });
+      app = clientAs(cluster, 'app');
       await app.grant(3_600);
+      return root;
     },
-    async seed({ admin }, prefix) {
+    async seed(prefix) {
       await admin.request('set-role', { role: 'app', limits: { keys: 0, bytes: 0 } });
       const rev = await seed(app, prefix, 'one');
       await admin.request('set-role', { role: 'app', limits: { keys: 1, bytes: 1 } });
@@ -259,63 +270,41 @@ function quotas(): Feature {
       // A TTL on an existing key does not count against the lease quota.
       'set {p}b 3 --ttl 600': [0, 'for 600 s'],
     },
-    tests(fixture) {
-      long.it(
-        'render --watch reports a key that it cannot watch, and catches up when the quota is raised',
-        async () => {
-          const { admin, env, directory } = fixture();
-          await seed(admin, '/watched/', '1');
-          const template = fixture().write(
-            'two.liquid',
-            '{{ "/watched/a" | key }}{{ "/watched/b" | key }}\n',
-          );
-          const out = join(directory, 'two');
-          const args = [
-            'render',
-            template,
-            '--out',
-            out,
-            '--watch',
-            '--then',
-            `cat ${out}`,
-            '--timeout',
-            '60s',
-          ];
-          const program = new Program(args, 'ignore', env);
-          try {
-            await program.waitForOutput(/^12$/m);
-            await eventually('it warns', () => program.errors.includes('watch quota is exhausted'));
-            await admin.request('set-role', { role: 'app', limits: { watches: 2 } });
-            await admin.set('/watched/a', '3');
-            await admin.set('/watched/b', '4');
-            await program.waitForOutput(/^34$/m);
-          } finally {
-            await program.terminate();
-            await admin.request('set-role', { role: 'app', limits: { watches: 1 } });
-          }
-        },
-      );
+    tests() {
+      it('render --watch reports a key that it cannot watch, and catches up when the quota is raised', async () => {
+        await seed(admin, '/watched/', '1');
+        const template = cluster.write('two.liquid', '{{ "/watched/a" | key }}{{ "/watched/b" | key }}');
+        const out = cluster.path('two');
+        const program = cluster.launch('render', template, '--out', out, '--watch');
+        await waitForFile(out, '12');
+        await eventually('it warns', () => program.errors.includes('watch quota is exhausted'));
+        await admin.request('set-role', { role: 'app', limits: { watches: 2 } });
+        await admin.set('/watched/a', '3');
+        await admin.set('/watched/b', '4');
+        await waitForFile(out, '34');
+        await program.terminate();
+        await admin.request('set-role', { role: 'app', limits: { watches: 1 } });
+      });
     },
   };
 }
 
 const leasedKeys: Feature = {
-  seed: async ({ admin }, prefix) => seed(admin, prefix, 'one', { lease: (await admin.grant(3_600)).lease }),
+  seed: async prefix => seed(admin, prefix, 'one', { lease: (await admin.grant(3_600)).lease }),
   outcomes: {
     ...outcomesOf(/^export/, [0, '2 keys left out because of a lease']),
     'export {p} --at now': [0],
     'set {p}b 2 --if-changed': [0, 'is set'],
     ...outcomesOf(/^(diff|rollback|promote)/, [0, 'left out because of a lease']),
   },
-  tests(fixture) {
+  tests() {
     it('edit --keep-lease, add and move keep the lease of a key', async () => {
-      const { admin, env } = fixture();
       const { lease } = await admin.grant(3_600);
       await admin.set('/leased/a', '1', { lease });
-      env.VISUAL = `sh ${fixture().write('editor.sh', FILES['editor.sh'])}`;
-      await fixture().run('edit', '/leased/a', '--keep-lease');
-      await fixture().run('add', '/leased/a');
-      await fixture().run('move', '/leased/a', '/leased/b');
+      cluster.env.VISUAL = `sh ${cluster.write('editor.sh', FILES['editor.sh'])}`;
+      await cluster.run('edit', '/leased/a', '--keep-lease');
+      await cluster.run('add', '/leased/a');
+      await cluster.run('move', '/leased/a', '/leased/b');
       expect(await admin.get('/leased/b')).to.include({ value: '4', lease });
     });
   },
@@ -323,14 +312,14 @@ const leasedKeys: Feature = {
 
 const binaryValues: Feature = {
   value: BINARY_VALUE,
-  tests(fixture) {
+  tests() {
     it('export --to writes the bytes with --bytes, and otherwise warns of data URLs', async () => {
-      const out = join(fixture().directory, 'exported');
-      await seed(fixture().admin, '/files/', BINARY_VALUE);
-      const asText = await fixture().run('export', '/files/', '--to', out);
+      const out = cluster.path('exported');
+      await seed(admin, '/files/', BINARY_VALUE);
+      const asText = await cluster.run('export', '/files/', '--to', out);
       expect(asText.err).to.include('1 binary value written as a data URL (--bytes');
       expect(readFileSync(join(out, 'a'), 'utf8')).to.equal(BINARY_VALUE);
-      const asBytes = await fixture().run('export', '/files/', '--to', out, '--bytes');
+      const asBytes = await cluster.run('export', '/files/', '--to', out, '--bytes');
       expect(asBytes).to.deep.equal({ status: 0, out: '1 file written, 1 file unchanged\n', err: '' });
       expect(readFileSync(join(out, 'a'))).to.deep.equal(BYTES);
     });
@@ -345,13 +334,13 @@ const binaryValues: Feature = {
         zeros: Buffer.alloc(300_000),
         'data-url': Buffer.from(BINARY_VALUE),
       };
-      const [source, copy] = [join(fixture().directory, 'source'), join(fixture().directory, 'copy')];
+      const [source, copy] = [cluster.path('source'), cluster.path('copy')];
       mkdirSync(source);
       for (const [name, bytes] of Object.entries(files)) writeFileSync(join(source, name), bytes);
-      expect(await fixture().run('import', source, '--prefix', '/trip/', '--bytes')).to.include({
+      expect(await cluster.run('import', source, '--prefix', '/trip/', '--bytes')).to.include({
         status: 0,
       });
-      expect(await fixture().run('export', '/trip/', '--to', copy, '--bytes')).to.include({
+      expect(await cluster.run('export', '/trip/', '--to', copy, '--bytes')).to.include({
         status: 0,
         err: '',
       });
@@ -360,44 +349,44 @@ const binaryValues: Feature = {
     });
 
     it('render warns of the binary values that it writes as data URLs', async () => {
-      await seed(fixture().admin, '/warned/', BINARY_VALUE);
-      const value = fixture().write('value.liquid', '{{ "/warned/a" | key }}');
-      const asText = await fixture().run('render', value);
+      await seed(admin, '/warned/', BINARY_VALUE);
+      const value = cluster.write('value.liquid', '{{ "/warned/a" | key }}');
+      const asText = await cluster.run('render', value);
       expect(asText).to.include({ status: 0, out: BINARY_VALUE });
       expect(asText.err).to.include('1 binary value rendered as a data URL (--bytes');
-      const out = join(fixture().directory, 'warned');
-      expect((await fixture().run('render', value, '--out', out)).err).to.equal(asText.err);
+      const out = cluster.path('warned');
+      expect((await cluster.run('render', value, '--out', out)).err).to.equal(asText.err);
       expect(readFileSync(out, 'utf8')).to.equal(BINARY_VALUE);
       for (const flag of ['--quiet', '--bytes'])
-        expect(await fixture().run('render', value, '--out', out, flag)).to.include({ status: 0, err: '' });
-      const names = fixture().write('names.liquid', '{{ "/warned/" | keys | map: "name" | join }}');
-      expect(await fixture().run('render', names)).to.deep.equal({ status: 0, out: 'a b', err: '' });
+        expect(await cluster.run('render', value, '--out', out, flag)).to.include({ status: 0, err: '' });
+      const names = cluster.write('names.liquid', '{{ "/warned/" | keys | map: "name" | join }}');
+      expect(await cluster.run('render', names)).to.deep.equal({ status: 0, out: 'a b', err: '' });
     });
 
     it('render --bytes writes each binary value intact, even if one value is a prefix of another', async () => {
-      const out = join(fixture().directory, 'rendered');
-      await fixture().admin.set('/parts/long', BINARY_VALUE);
-      await fixture().admin.set('/parts/short', encodeBinaryValue(BYTES.subarray(0, 3)));
-      const template = fixture().write(
+      const out = cluster.path('rendered');
+      await admin.set('/parts/long', BINARY_VALUE);
+      await admin.set('/parts/short', encodeBinaryValue(BYTES.subarray(0, 3)));
+      const template = cluster.write(
         'parts.liquid',
         '{{ "/parts/short" | key }}ü{{ "/parts/long" | key -}}\n',
       );
-      expect(await fixture().run('render', template, '--bytes', '--out', out)).to.include({ status: 0 });
+      expect(await cluster.run('render', template, '--bytes', '--out', out)).to.include({ status: 0 });
       expect(readFileSync(out)).to.deep.equal(Buffer.concat([BYTES.subarray(0, 3), Buffer.from('ü'), BYTES]));
     });
 
     it('edit --bytes gives the editor the bytes, and stores what it saved', async () => {
-      await fixture().admin.set('/edited', BINARY_VALUE);
-      fixture().env.VISUAL = `sh ${fixture().write('append.sh', 'echo >> "$1"')}`;
-      expect(await fixture().run('edit', '/edited', '--bytes')).to.include({ status: 0 });
+      await admin.set('/edited', BINARY_VALUE);
+      cluster.env.VISUAL = `sh ${cluster.write('append.sh', 'echo >> "$1"')}`;
+      expect(await cluster.run('edit', '/edited', '--bytes')).to.include({ status: 0 });
       const appended = encodeBinaryValue(Buffer.concat([BYTES, Buffer.from('\n')]));
-      expect((await fixture().admin.get('/edited')).value).to.equal(appended);
+      expect((await admin.get('/edited')).value).to.equal(appended);
     });
 
     long.it('env reports a value that is too large for an environment variable', async () => {
       const blob = encodeBinaryValue(Buffer.alloc(700_000, 0xff));
-      for (let index = 0; index < 8; index += 1) await fixture().admin.set(`/large/blob${index}`, blob);
-      const { status, err } = await raftline(['env', '/large/', '--', 'true'], { env: fixture().env });
+      for (let index = 0; index < 8; index += 1) await admin.set(`/large/blob${index}`, blob);
+      const { status, err } = await cluster.run('env', '/large/', '--', 'true');
       expect(status).to.equal(126);
       expect(err).to.include('the largest variable is BLOB0');
     });
@@ -405,17 +394,17 @@ const binaryValues: Feature = {
 };
 
 const namespaces: Feature = {
-  seed: ({ admin }, prefix) => seed(admin.namespace(prefix), '/', 'one'),
-  tests(fixture) {
+  seed: prefix => seed(admin.namespace(prefix), '/', 'one'),
+  tests() {
     it('lock, elect and services do not see the locks, elections and services of a namespace', async () => {
-      const shop = fixture().admin.namespace('/shop/');
+      const shop = admin.namespace('/shop/');
       await shop.lock('job', { ttl: 600 });
       await shop.elect('job', 'shop', { ttl: 600 });
       await shop.register('job', { id: 'one', address: '127.0.0.1:80' }, { ttl: 600 });
-      expect(await fixture().run('lock', 'job', '--ttl', '600', '--', 'true')).to.include({ status: 0 });
-      expect(await fixture().run('elect', 'job')).to.include({ status: 1 });
-      expect(await fixture().run('services', 'job')).to.include({ status: 1 });
-      expect(await fixture().run('export', '/shop/'), 'their keys have leases').to.include({
+      expect(await cluster.run('lock', 'job', '--ttl', '600', '--', 'true')).to.include({ status: 0 });
+      expect(await cluster.run('elect', 'job')).to.include({ status: 1 });
+      expect(await cluster.run('services', 'job')).to.include({ status: 1 });
+      expect(await cluster.run('export', '/shop/'), 'their keys have leases').to.include({
         status: 0,
         out: '',
       });
@@ -428,35 +417,33 @@ function restoredCluster(): Feature {
   const revisions = new Map<string, number>();
   const overwrites: number[] = [];
   return {
-    async setUp(fixture) {
-      await fixture.start();
+    async setUp() {
+      admin = await startEmpty();
       for (const value of ['first', 'second', 'third'])
-        overwrites.push((await fixture.admin.set('/past/a', value)).rev);
+        overwrites.push((await admin.set('/past/a', value)).rev);
       for (const index of Object.keys(COMMANDS).keys())
-        revisions.set(prefixOf(index), await seed(fixture.admin, prefixOf(index), 'one'));
-      await fixture.restore();
+        revisions.set(prefixOf(index), await seed(admin, prefixOf(index), 'one'));
+      return backUpAndRestore(cluster);
     },
-    seed: async (_, prefix) => NEW_CLUSTER_OFFSET + (revisions.get(prefix) ?? 0),
-    tests(fixture) {
+    seed: async prefix => NEW_CLUSTER_OFFSET + (revisions.get(prefix) ?? 0),
+    tests() {
       it('get --rev and export --rev read the revisions that history lists from before the restore', async () => {
-        const listed = (await fixture().run('history', '/past/a')).out.trimEnd().split('\n');
+        const listed = (await cluster.run('history', '/past/a')).out.trimEnd().split('\n');
         expect(listed).to.have.length(3);
         for (const [rev = '', , value] of listed.map(line => line.split('\t'))) {
-          expect((await fixture().run('get', '/past/a', '--rev', rev)).out).to.equal(`${value}\n`);
-          expect((await fixture().run('export', '/past/', '--rev', rev)).out).to.include(
-            `"value":"${value}"`,
-          );
+          expect((await cluster.run('get', '/past/a', '--rev', rev)).out).to.equal(`${value}\n`);
+          expect((await cluster.run('export', '/past/', '--rev', rev)).out).to.include(`"value":"${value}"`);
         }
       });
 
       it('a read at a revision from before the restore fails if the key was overwritten later, and succeeds otherwise', async () => {
         const [first, , last] = overwrites.map(String);
-        expect(await fixture().run('get', '/past/a', '--rev', first ?? '')).to.include({
+        expect(await cluster.run('get', '/past/a', '--rev', first ?? '')).to.include({
           status: 1,
           out: '',
         });
-        expect(await fixture().run('get', '/past/a', '--rev', last ?? '')).to.include({ out: 'third\n' });
-        expect(await fixture().run('export', '/past/', '--rev', first ?? '')).to.include({
+        expect(await cluster.run('get', '/past/a', '--rev', last ?? '')).to.include({ out: 'third\n' });
+        expect(await cluster.run('export', '/past/', '--rev', first ?? '')).to.include({
           status: 1,
           out: '',
         });
@@ -467,7 +454,7 @@ function restoredCluster(): Feature {
 
 function heldUpgrade(release: string, outcomes: NonNullable<Feature['outcomes']>): Feature {
   return {
-    setUp: fixture => fixture.startHeldAt(release),
+    setUp: () => startHeldAt(cluster, release),
     outcomes: {
       'hold-level on': [0, 'is held'],
       ...outcomesOf(/^(rollback|promote|policy set)/, [1, 'hold-level off']),
@@ -483,10 +470,11 @@ const FEATURES: Readonly<Record<string, Feature>> = {
   'binary values': binaryValues,
   namespaces,
   'a policy with versions and a schema': {
-    async setUp(fixture) {
-      await fixture.start();
+    async setUp() {
+      const client = await startEmpty();
       const schema = { additionalProperties: { properties: { b: { type: 'integer', maximum: 3 } } } };
-      await fixture.admin.setPolicy('/app/', { keepVersions: 3, schema });
+      await client.setPolicy('/app/', { keepVersions: 3, schema });
+      return client;
     },
   },
   'a restored cluster': restoredCluster(),
@@ -501,17 +489,12 @@ function prefixOf(lineIndex: number): string {
   return `/app/${lineIndex}/`;
 }
 
-async function checkLine(
-  fixture: FeatureFixture,
-  feature: Feature,
-  line: Line,
-  index: number,
-): Promise<void> {
+async function checkLine(feature: Feature, line: Line, index: number): Promise<void> {
   const { value = 'one' } = feature;
   const p = prefixOf(index);
-  const rev = await (feature.seed?.(fixture, p) ?? seed(fixture.admin, p, value));
+  const rev = await (feature.seed?.(p) ?? seed(admin, p, value));
   const name = `line${index}`;
-  const dir = join(fixture.directory, name);
+  const dir = cluster.path(name);
   const fields: Record<string, unknown> = {
     p,
     value,
@@ -519,135 +502,155 @@ async function checkLine(
     previous: rev - 1,
     name,
     dir,
-    address: fixture.address,
+    address: cluster.address('n1'),
   };
   const fill = (text: string) => text.replace(/\{(\w+)\}/g, (_, field) => String(fields[field]));
   mkdirSync(dir);
   for (const [file, content] of Object.entries(FILES)) writeFileSync(join(dir, file), fill(content));
-  fixture.env.VISUAL = `sh ${join(dir, 'editor.sh')}`;
+  cluster.env.VISUAL = `sh ${join(dir, 'editor.sh')}`;
   const [command = '', ...args] = line.split(' ').map(fill);
-  const { status, out, err } = await fixture.run(command, ...args);
+  const { status, out, err } = await cluster.run(command, ...args);
   const [expectedStatus, text = '']: Outcome = feature.outcomes?.[line] ?? COMMANDS[line];
   expect(status, out + err).to.equal(expectedStatus);
   expect(out + err).to.include(fill(text));
 }
 
 /** Runs the commands that work on files, and checks that the keys and the feature level survive them. */
-async function checkRecovery(fixture: FeatureFixture): Promise<void> {
-  const { data, address, directory } = fixture;
+async function checkRecovery(): Promise<void> {
+  const { directory: data, address } = cluster.node('n1');
   const login = { RAFTLINE_USER: 'root', RAFTLINE_PASSWORD: PASSWORD };
-  if (fixture.env.RAFTLINE_USER !== undefined) Object.assign(fixture.env, login);
-  const exportAll = (...flags: string[]) => fixture.run('export', '/app/', '--leased', ...flags);
-  await seed(fixture.admin, '/app/last/', BINARY_VALUE);
+  if (cluster.env.RAFTLINE_USER !== undefined) Object.assign(cluster.env, login);
+  const exportAll = (...flags: string[]) => cluster.run('export', '/app/', '--leased', ...flags);
+  await seed(admin, '/app/last/', BINARY_VALUE);
   const exported = await exportAll();
   expect(exported.out).to.include('/app/last/a');
-  const { level } = await fixture.admin.status();
-  const backup = join(directory, 'last.ndjson.gz');
-  expect(await fixture.run('backup', backup)).to.include({ status: 0, err: '' });
+  const { level } = await admin.status();
+  const backup = cluster.path('last.ndjson.gz');
+  expect(await cluster.run('backup', backup)).to.include({ status: 0, err: '' });
   expect(await exportAll('--from', backup)).to.deep.equal(exported);
-  await fixture.stop();
+  await cluster.stop('n1');
   for (const args of [
-    ['restore', backup, '--data', join(directory, 'restored'), '--nodes', `n1=${address}`],
+    ['restore', backup, '--data', cluster.path('restored'), '--nodes', `n1=${address}`],
     ['log', '--data', data],
     ['recover', '--data', data, '--survivor', '--yes'],
   ]) {
     const { status, err } = await runInProcess(args);
     expect(status, err).to.equal(0);
   }
-  const reset = await raftline(['reset-user', 'rescue', '--data', data], { input: `${PASSWORD}\n` });
+  const reset = await runInProcess(['reset-user', 'rescue', '--data', data], {}, `${PASSWORD}\n`);
   expect(reset.status, reset.err).to.equal(0);
-  await fixture.resume();
-  fixture.env.RAFTLINE_USER = 'rescue';
-  fixture.env.RAFTLINE_PASSWORD = PASSWORD;
-  await eventually('the user can log in', async () => (await fixture.run('whoami')).status === 0);
+  await cluster.start('n1');
+  cluster.env.RAFTLINE_USER = 'rescue';
+  cluster.env.RAFTLINE_PASSWORD = PASSWORD;
+  await eventually('the user can log in', async () => (await cluster.run('whoami')).status === 0);
   expect(await exportAll()).to.deep.equal(exported);
-  expect(JSON.parse((await fixture.run('status', '--json')).out)).to.include({ level });
+  expect(JSON.parse((await cluster.run('status', '--json')).out)).to.include({ level });
 }
 
-describe('each command combined with each feature', function () {
-  this.timeout(120_000).slow(5_000);
-  allowWarnings('user-reset');
+describe(
+  'each command combined with each feature',
+  simulated(() => {
+    allowWarnings('user-reset');
 
-  it('the feature matrix covers every command', () => {
-    const names = new Set(Object.keys(COMMANDS).map(line => line.split(' ')[0]));
-    expect([...names, ...OFFLINE_COMMANDS, ...OTHER_COMMANDS]).to.have.members(
-      Object.keys({ ...CLIENT_COMMANDS, ...STANDALONE_COMMANDS }),
-    );
-  });
-
-  for (const [title, feature] of Object.entries(FEATURES))
-    describe(title, () => {
-      let fixture: FeatureFixture;
-      before(() => {
-        fixture = new FeatureFixture();
-        return feature.setUp?.(fixture) ?? fixture.start();
-      });
-      after(() => fixture.close());
-
-      feature.tests?.(() => fixture);
-      for (const [index, line] of (Object.keys(COMMANDS) as Line[]).entries())
-        long.unless(feature.isQuick === true)(line, () => checkLine(fixture, feature, line, index));
-      long.it('the commands that work on backups and data directories preserve all keys', () =>
-        checkRecovery(fixture),
+    it('the feature matrix covers every command', () => {
+      const names = new Set(Object.keys(COMMANDS).map(line => line.split(' ')[0]));
+      expect([...names, ...OFFLINE_COMMANDS, ...OTHER_COMMANDS]).to.have.members(
+        Object.keys({ ...CLIENT_COMMANDS, ...STANDALONE_COMMANDS }),
       );
     });
 
-  long.it(
-    'env --watch and render --watch follow a cluster that is restored at the same address',
-    async () => {
-      const fixture = new FeatureFixture();
-      const programs: Program[] = [];
-      try {
-        await fixture.start();
-        await fixture.admin.set('/app/a', 'saved');
-        const backup = join(fixture.directory, 'all.ndjson');
-        await fixture.run('backup', backup);
-        await fixture.admin.set('/app/a', 'lost');
-        const template = fixture.write('a.liquid', '{{ "/app/a" | key }}');
-        const out = join(fixture.directory, 'a');
-        for (const args of [
-          ['env', '/app/', '--watch', '--', 'sh', '-c', 'echo $A; exec sleep 600'],
-          ['render', template, '--out', out, '--watch', '--then', `cat ${out}`],
-        ])
-          programs.push(new Program(['--timeout', '60s', ...args], 'ignore', fixture.env));
-        for (const program of programs) await program.waitForOutput(/lost/);
-        await fixture.start(backup);
-        for (const program of programs) await program.waitForOutput(/saved/);
-      } finally {
-        await Promise.all(programs.map(program => program.terminate()));
-        await fixture.close();
-      }
-    },
-  );
+    for (const [title, feature] of Object.entries(FEATURES))
+      describe(title, () => {
+        before(async () => {
+          admin = await (feature.setUp ?? startEmpty)();
+        });
+        after(() => cluster.close());
 
-  long.it(
-    'after an upgrade, export --at fails for a time before timestamps were recorded, and works for a later time',
-    async () => {
-      const fixture = new FeatureFixture();
-      try {
+        feature.tests?.();
+        for (const [index, line] of (Object.keys(COMMANDS) as Line[]).entries())
+          long.unless(feature.isQuick === true)(line, () => checkLine(feature, line, index));
+        long.it('the commands that work on backups and data directories preserve all keys', () =>
+          checkRecovery(),
+        );
+      });
+
+    describe('a cluster that changes', () => {
+      beforeEach(async () => {
+        admin = await startEmpty();
+      });
+      afterEach(() => cluster.close());
+
+      it('render --watch follows a cluster that is restored at the same address', async () => {
+        await admin.set('/app/a', 'saved');
+        await cluster.run('backup', cluster.path('all.ndjson'));
+        await admin.set('/app/a', 'lost');
+        const out = cluster.path('a');
+        cluster.launch('render', cluster.write('a.liquid', '{{ "/app/a" | key }}'), '--out', out, '--watch');
+        await waitForFile(out, 'lost');
+        await startFromBackup(cluster, cluster.path('all.ndjson'));
+        await waitForFile(out, 'saved');
+      });
+
+      it('after an upgrade, export --at fails for a time before timestamps were recorded, and works for a later time', async () => {
         // The backup of an empty store has the lowest feature level.
-        await fixture.start();
-        await fixture.restore({ holdsLevel: true });
-        await seed(fixture.admin, '/kept/', 'before the upgrade');
-        await fixture.admin.request('hold-level', { on: false });
-        await fixture.waitForLatestLevel();
-        await fixture.admin.set('/kept/a', 'after the upgrade');
-        const unknown = await fixture.run('export', '/kept/', '--at', '1h');
+        admin = await backUpAndRestore(cluster, { holdsLevel: true });
+        await seed(admin, '/kept/', 'before the upgrade');
+        await admin.request('hold-level', { on: false });
+        await waitForLatestLevel(admin);
+        await admin.set('/kept/a', 'after the upgrade');
+        const unknown = await cluster.run('export', '/kept/', '--at', '1h');
         expect(unknown).to.include({ status: 1, out: '' });
         expect(unknown.err).to.include('has no timestamp');
-        const { out } = await fixture.run('export', '/kept/');
+        const { out } = await cluster.run('export', '/kept/');
         expect(out).to.include('after the upgrade');
         // Timestamps are approximate, so the last write may seem to lie in the future for a moment.
-        await eventually(
-          'a later time gives the keys',
-          async () => (await fixture.run('export', '/kept/', '--at', 'now')).out === out,
-        );
-        expect((await fixture.run('changes', '/kept/', '--since', '1h')).err).to.include(
+        await advance(1_000);
+        expect((await cluster.run('export', '/kept/', '--at', 'now')).out).to.equal(out);
+        expect((await cluster.run('changes', '/kept/', '--since', '1h')).err).to.include(
           'may be older than --since',
         );
-      } finally {
-        await fixture.close();
-      }
-    },
-  );
+      });
+    });
+  }),
+);
+
+long.describe('env --watch with a command that keeps running', () => {
+  let server: Program;
+
+  beforeEach(async () => {
+    admin = await startEmpty();
+  });
+  afterEach(async () => {
+    await server.terminate();
+    await cluster.close();
+  });
+
+  function startServer(): void {
+    const flags = ['--address', cluster.address('n1'), '--timeout', '60s', '--watch'];
+    server = new Program(
+      ['env', '/app/', ...flags, '--', 'sh', '-c', 'echo $A; exec sleep 600'],
+      'ignore',
+      cluster.env,
+    );
+  }
+
+  it('when a permission is revoked, env keeps its child process running', async () => {
+    admin = await logIn(cluster, { read: ['/app/'] });
+    await admin.set('/app/a', 'ready');
+    startServer();
+    await server.waitForOutput(/ready/);
+    await admin.request('set-role', { role: 'app', read: ['/other/'] });
+    await eventually('env reports it', () => server.errors.includes('keeps its current variables'));
+    expect(server.child.exitCode).to.equal(null);
+  });
+
+  it('env follows a cluster that is restored at the same address', async () => {
+    await admin.set('/app/a', 'saved');
+    await cluster.run('backup', cluster.path('all.ndjson'));
+    await admin.set('/app/a', 'lost');
+    startServer();
+    await server.waitForOutput(/lost/);
+    await startFromBackup(cluster, cluster.path('all.ndjson'));
+    await server.waitForOutput(/saved/);
+  });
 });

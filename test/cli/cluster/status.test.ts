@@ -7,9 +7,9 @@ import {
 } from '../../../cli/cluster/status.ts';
 import type { MemberStatus, StatusReply } from '../../../client/results.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
-import { long } from '../../shared/long.ts';
-import { raftline } from '../../shared/program.ts';
+import { runInProcess } from '../../shared/program.ts';
 import { reply, startScriptedServer } from '../../shared/scripted-server.ts';
+import { simulated } from '../../shared/simulated.ts';
 
 const address = (id: string) => `10.0.0.${id.slice(1)}:7001`;
 
@@ -338,32 +338,37 @@ describe('the output of raftline status', () => {
     const waiting = statusOf('n1', { role: 'uninitialised', members: [] });
     expect(collectFindings(waiting, probesOf({ n1: waiting }))[0]).to.include('belongs to no cluster yet');
   });
-
-  long.it('status queries every member, and names any member that does not respond', async () => {
-    const deadAddress = await freeAddress();
-    const members: MemberStatus[] = [];
-    const localStatus = (id: string) => statusOf(id, { members, address: '' });
-    const first = await startScriptedServer((request, socket) =>
-      reply(socket, request.id, localStatus('n1')),
-    );
-    const second = await startScriptedServer((request, socket) =>
-      reply(socket, request.id, localStatus('n2')),
-    );
-    members.push(
-      { id: 'n1', address: first.address, role: 'voter', lag: 0 },
-      { id: 'n2', address: second.address, role: 'voter', lag: 3 },
-      { id: 'n3', address: deadAddress, role: 'voter', lag: 9 },
-    );
-    const { status, out } = await raftline(['status', '--address', first.address]);
-    expect(status).to.equal(0);
-    expect(out).to.match(/^n2 .* 3 {2}yes$/m);
-    expect(out).to.match(/^n3 .* 9 {2}NO$/m);
-    expect(out).to.include(`n3 does not answer: ${deadAddress} refused the connection (ECONNREFUSED).`);
-    expect(first.received, 'the seed node is queried only once').to.have.length(1);
-    await second.close();
-    // Only a minority is left, and the exit status reports that.
-    expect((await raftline(['status', '--address', first.address])).status).to.equal(1);
-    expect((await raftline(['status', '--json', '--address', first.address])).status).to.equal(0);
-    await first.close();
-  });
 });
+
+describe(
+  'raftline status',
+  simulated(() => {
+    it('status queries every member, and names any member that does not respond', async () => {
+      const deadAddress = await freeAddress();
+      const members: MemberStatus[] = [];
+      const localStatus = (id: string) => statusOf(id, { members, address: '' });
+      const first = await startScriptedServer((request, socket) =>
+        reply(socket, request.id, localStatus('n1')),
+      );
+      const second = await startScriptedServer((request, socket) =>
+        reply(socket, request.id, localStatus('n2')),
+      );
+      members.push(
+        { id: 'n1', address: first.address, role: 'voter', lag: 0 },
+        { id: 'n2', address: second.address, role: 'voter', lag: 3 },
+        { id: 'n3', address: deadAddress, role: 'voter', lag: 9 },
+      );
+      const { status, out } = await runInProcess(['status', '--address', first.address]);
+      expect(status).to.equal(0);
+      expect(out).to.match(/^n2 .* 3 {2}yes$/m);
+      expect(out).to.match(/^n3 .* 9 {2}NO$/m);
+      expect(out).to.include(`n3 does not answer: ${deadAddress} refused the connection (ECONNREFUSED).`);
+      expect(first.received, 'the seed node is queried only once').to.have.length(1);
+      await second.close();
+      // Only a minority is left, and the exit status reports that.
+      expect((await runInProcess(['status', '--address', first.address])).status).to.equal(1);
+      expect((await runInProcess(['status', '--json', '--address', first.address])).status).to.equal(0);
+      await first.close();
+    });
+  }),
+);

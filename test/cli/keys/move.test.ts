@@ -1,95 +1,87 @@
-import { once } from 'node:events';
 import { expect } from 'chai';
 import type { Client } from '../../../client/client.ts';
-import { startStore, type TestStore } from '../../../client/testing.ts';
-import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
-import { connectWithLongTimeout } from '../../shared/patient-client.ts';
-import { runInProcess, startProgram } from '../../shared/program.ts';
+import { advance, simulated } from '../../shared/simulated.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
 
-describe('raftline move', function () {
-  this.timeout(60_000);
-  let store: TestStore;
-  let client: Client;
+describe(
+  'raftline move',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest({ nodes: 1 });
+    let client: Client;
 
-  before(async () => {
-    store = await startStore();
-    client = connectWithLongTimeout(store.address);
-  });
-  after(async () => {
-    await client.close();
-    await store.close();
-  });
-  beforeEach(() => client.remove({ prefix: '' }));
+    beforeEach(() => {
+      client = cluster.client();
+    });
 
-  const move = (...args: string[]) => runInProcess(['move', ...args, '--address', store.address]);
-  async function entries(): Promise<Record<string, string | null>> {
-    const found: Record<string, string | null> = {};
-    for await (const { key, value } of client.list('', { values: true })) found[key] = value;
-    return found;
-  }
+    const move = (...args: string[]) => cluster.run('move', ...args);
+    async function entries(): Promise<Record<string, string | null>> {
+      const found: Record<string, string | null> = {};
+      for await (const { key, value } of client.list('', { values: true })) found[key] = value;
+      return found;
+    }
 
-  it('a few keys are renamed in one revision, and keep their leases', async () => {
-    await client.set('/a/x', '1');
-    const { rev } = await client.set('/a/y', '2', { ttl: 600 });
-    await client.set('/ab', 'other');
-    const { lease } = await client.get('/a/y');
-    const { status, out, err } = await move('/a/', '/b/');
-    expect({ status, err }).to.deep.equal({ status: 0, err: '' });
-    expect(out).to.equal(`2 keys renamed from /a/ to /b/ in revision ${rev + 2}\n`);
-    expect(await entries()).to.deep.equal({ '/ab': 'other', '/b/x': '1', '/b/y': '2' });
-    expect((await client.get('/b/y')).lease).to.equal(lease);
-    expect(await move('/a/', '/b/')).to.include({ status: 1, out: '' });
-  });
+    it('a few keys are renamed in one revision, and keep their leases', async () => {
+      await client.set('/a/x', '1');
+      const { rev } = await client.set('/a/y', '2', { ttl: 600 });
+      await client.set('/ab', 'other');
+      const { lease } = await client.get('/a/y');
+      const { status, out, err } = await move('/a/', '/b/');
+      expect({ status, err }).to.deep.equal({ status: 0, err: '' });
+      expect(out).to.equal(`2 keys renamed from /a/ to /b/ in revision ${rev + 2}\n`);
+      expect(await entries()).to.deep.equal({ '/ab': 'other', '/b/x': '1', '/b/y': '2' });
+      expect((await client.get('/b/y')).lease).to.equal(lease);
+      expect(await move('/a/', '/b/')).to.include({ status: 1, out: '' });
+    });
 
-  it('moving a path without a trailing slash moves the key and its child keys', async () => {
-    for (const key of ['/a', '/a/x', '/ab']) await client.set(key, key);
-    expect((await move('/a', '/c')).status).to.equal(0);
-    expect(await entries()).to.deep.equal({ '/ab': '/ab', '/c': '/a', '/c/x': '/a/x' });
-    for (const args of [
-      ['/c', '/d/'],
-      ['/c', '/c/x'],
-      ['/c/', '/'],
-      ['/c', `/${'d'.repeat(1_024)}`],
-    ])
-      expect((await move(...args)).status, args.join(' ')).to.equal(2);
-    expect(Object.keys(await entries())).to.deep.equal(['/ab', '/c', '/c/x']);
-  });
+    it('moving a path without a trailing slash moves the key and its child keys', async () => {
+      for (const key of ['/a', '/a/x', '/ab']) await client.set(key, key);
+      expect((await move('/a', '/c')).status).to.equal(0);
+      expect(await entries()).to.deep.equal({ '/ab': '/ab', '/c': '/a', '/c/x': '/a/x' });
+      for (const args of [
+        ['/c', '/d/'],
+        ['/c', '/c/x'],
+        ['/c/', '/'],
+        ['/c', `/${'d'.repeat(1_024)}`],
+      ])
+        expect((await move(...args)).status, args.join(' ')).to.equal(2);
+      expect(Object.keys(await entries())).to.deep.equal(['/ab', '/c', '/c/x']);
+    });
 
-  it('a key that exists at the destination is replaced only with --overwrite', async () => {
-    for (const key of ['/a/x', '/a/y', '/b/x', '/b/z']) await client.set(key, key);
-    const before = await entries();
-    const rejected = await move('/a/', '/b/');
-    expect(rejected).to.include({ status: 1, out: '' });
-    expect(rejected.err).to.include('1 key would be replaced, such as /b/x; nothing was renamed');
-    expect(await entries()).to.deep.equal(before);
-    expect(await move('/a/', '/b/', '--overwrite', '--json')).to.include({ status: 0 });
-    expect(await entries()).to.deep.equal({ '/b/x': '/a/x', '/b/y': '/a/y', '/b/z': '/b/z' });
-  });
+    it('a key that exists at the destination is replaced only with --overwrite', async () => {
+      for (const key of ['/a/x', '/a/y', '/b/x', '/b/z']) await client.set(key, key);
+      const before = await entries();
+      const rejected = await move('/a/', '/b/');
+      expect(rejected).to.include({ status: 1, out: '' });
+      expect(rejected.err).to.include('1 key would be replaced, such as /b/x; nothing was renamed');
+      expect(await entries()).to.deep.equal(before);
+      expect(await move('/a/', '/b/', '--overwrite', '--json')).to.include({ status: 0 });
+      expect(await entries()).to.deep.equal({ '/b/x': '/a/x', '/b/y': '/a/y', '/b/z': '/b/z' });
+    });
 
-  long.it('a move that is killed and rerun loses neither keys nor concurrent writes', async () => {
-    const names = Array.from({ length: 600 }, (_, index) => String(index));
-    await Promise.all(names.map(name => client.set(`/a/${name}`, '0')));
-    let added = 0;
-    let isDone = false;
-    /** Keeps incrementing the old keys, like an application that does not know the new names yet. */
-    const counterLoop = (async () => {
-      for (; !isDone; added += 1) await client.add(`/a/${(added * 7) % 50}`, 1);
-    })();
-    const killed = startProgram(['move', '/a/', '/b/', '--address', store.address]);
-    const exited = once(killed, 'exit');
-    await eventually('some are renamed', async () => (await client.get('/b/10')).value !== null);
-    killed.kill('SIGKILL');
-    await exited;
-    isDone = true;
-    await counterLoop;
-    const sum = async () => Object.values(await entries()).reduce((sum, value) => sum + Number(value), 0);
-    expect(await sum()).to.equal(added);
-    // The rerun must discard neither the rewritten source keys nor the keys that were already moved.
-    const retried = await move('/a/', '/b/');
-    if (retried.status !== 0) expect(retried.err).to.include('would be replaced');
-    expect(await sum()).to.equal(added);
-    const found = new Set(Object.keys(await entries()).map(key => key.slice('/a/'.length)));
-    expect(found.size).to.equal(names.length);
-  });
-});
+    long.it('a move that is killed and rerun loses neither keys nor concurrent writes', async () => {
+      const names = Array.from({ length: 600 }, (_, index) => String(index));
+      await Promise.all(names.map(name => client.set(`/a/${name}`, '0')));
+      let added = 0;
+      let isDone = false;
+      /** Keeps incrementing the old keys, like an application that does not know the new names yet. */
+      const counterLoop = (async () => {
+        for (; !isDone; added += 1) await client.add(`/a/${(added * 7) % 50}`, 1);
+      })();
+      const killed = cluster.launch('move', '/a/', '/b/');
+      while ((await client.get('/b/10')).value === null) await advance(1);
+      await killed.end();
+      expect(await killed.exit).to.include({ signal: 'SIGKILL' });
+      isDone = true;
+      await counterLoop;
+      const sum = async () => Object.values(await entries()).reduce((sum, value) => sum + Number(value), 0);
+      expect(await sum()).to.equal(added);
+      // The rerun must discard neither the rewritten source keys nor the keys that were already moved.
+      const retried = await move('/a/', '/b/');
+      if (retried.status !== 0) expect(retried.err).to.include('would be replaced');
+      expect(await sum()).to.equal(added);
+      const found = new Set(Object.keys(await entries()).map(key => key.slice('/a/'.length)));
+      expect(found.size).to.equal(names.length);
+    });
+  }),
+);

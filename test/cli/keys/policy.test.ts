@@ -1,87 +1,88 @@
 import { expect } from 'chai';
-import { FeatureFixture } from '../../shared/feature-fixture.ts';
+import { type Client, connect } from '../../../client/client.ts';
 import { long } from '../../shared/long.ts';
-import { connectWithLongTimeout } from '../../shared/patient-client.ts';
+import { simulated } from '../../shared/simulated.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
 
-describe('raftline policy', function () {
-  this.timeout(60_000);
-  let fixture: FeatureFixture;
+describe(
+  'raftline policy',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest({ nodes: 1 });
+    let admin: Client;
 
-  before(() => {
-    fixture = new FeatureFixture();
-    return fixture.start();
-  });
-  after(() => fixture.close());
-  afterEach(async () => {
-    for (const { prefix } of await fixture.admin.policies()) await fixture.admin.removePolicy(prefix);
-  });
+    beforeEach(() => {
+      admin = cluster.client();
+    });
 
-  async function run(name: string, ...args: string[]): Promise<string> {
-    const { status, out, err } = await fixture.run(name, ...args);
-    expect(status, err).to.equal(0);
-    return out;
-  }
-
-  it('policy set keeps the settings that it is not given, and none removes one', async () => {
-    await run('policy', 'set', '/app', '--keep-versions', '50');
-    await run('policy', 'set', '/app/', '--sensitive', 'db/password', '--sensitive', 'tls/*');
-    expect(await run('policy', 'list')).to.equal('/app/\t50\tdb/password,tls/*\t\n');
-    await run('policy', 'set', '/app/', '--sensitive', 'none');
-    expect(await fixture.admin.policies()).to.deep.equal([{ prefix: '/app/', keepVersions: 50 }]);
-    await run('policy', 'remove', '/app');
-    expect(await run('policy', 'list')).to.equal('');
-  });
-
-  it('a wrong invocation is rejected with its cause', async () => {
-    for (const [args, message] of [
-      [['set', '/app/'], 'give at least one of'],
-      [['set', '--keep-versions', '1'], 'missing argument PREFIX'],
-      [['set', '/app/', '--keep-versions', '0'], 'from 1 to 1000, or none'],
-      [['set', '/app/', '--sensitive', ''], 'sensitive'],
-      [['set', '/app', '--sensitive', '/app/db/password'], 'write db/password instead'],
-      [['remove', '/app/', '--keep-versions', '1'], 'applies only to policy set'],
-      [['remove', '/app/'], 'there is no policy'],
-    ] as const) {
-      const { status, err } = await fixture.run('policy', ...args);
-      expect(status, err).to.not.equal(0);
-      expect(err).to.include(message);
+    async function run(name: string, ...args: string[]): Promise<string> {
+      const { status, out, err } = await cluster.run(name, ...args);
+      expect(status, err).to.equal(0);
+      return out;
     }
-  });
 
-  it('in a namespace, policies are relative to it, and an enclosing one has a base', async () => {
-    const { admin } = fixture;
-    const app = admin.namespace('/team/app/');
-    await app.setPolicy('db/', { keepVersions: 2 });
-    await admin.setPolicy('/team/', { sensitive: ['*/password'] });
-    await admin.setPolicy('/team/other/', { keepVersions: 1 });
-    expect(await app.policies()).to.deep.equal([
-      { prefix: '/', base: 'app/', sensitive: ['*/password'] },
-      { prefix: '/db/', keepVersions: 2 },
-    ]);
-    await app.removePolicy('/db/');
-    expect(await admin.policies()).to.have.length(2);
-  });
+    it('policy set keeps the settings that it is not given, and none removes one', async () => {
+      await run('policy', 'set', '/app', '--keep-versions', '50');
+      await run('policy', 'set', '/app/', '--sensitive', 'db/password', '--sensitive', 'tls/*');
+      expect(await run('policy', 'list')).to.equal('/app/\t50\tdb/password,tls/*\t\n');
+      await run('policy', 'set', '/app/', '--sensitive', 'none');
+      expect(await admin.policies()).to.deep.equal([{ prefix: '/app/', keepVersions: 50 }]);
+      await run('policy', 'remove', '/app');
+      expect(await run('policy', 'list')).to.equal('');
+    });
 
-  it('every writing command records its message, and a lone -m is a value', async () => {
-    await run('set', '/m/a', '1', '-m', 'set it');
-    await run('add', '/m/a', '--message', 'add to it');
-    await run('txn', '{"then":[{"op":"set","key":"/m/a","value":"3"}]}', '-m', 'txn');
-    await run('import', fixture.write('m.json', '{"a":4}'), '--prefix', '/m/', '-m', 'import');
-    await run('move', '/m/a', '/m/b', '-m', 'move');
-    await run('set', '/m/a', '-m');
-    await run('remove', '-m', 'remove', '/m/a');
-    const { events } = await fixture.admin.history('/m/a');
-    const messages = events.map(({ message }) => message);
-    expect(messages).to.deep.equal(['set it', 'add to it', 'txn', 'import', 'move', undefined, 'remove']);
-    expect(events.at(-1)?.prev?.value).to.equal('-m');
-    expect(await run('history', '/m/a', '--who')).to.include('\tset it\n');
-    expect(await run('history', '/m/a')).to.not.include('set it');
-    expect(await run('changes', '/m/')).to.include('\tadd to it\n');
-  });
+    it('a wrong invocation is rejected with its cause', async () => {
+      for (const [args, message] of [
+        [['set', '/app/'], 'give at least one of'],
+        [['set', '--keep-versions', '1'], 'missing argument PREFIX'],
+        [['set', '/app/', '--keep-versions', '0'], 'from 1 to 1000, or none'],
+        [['set', '/app/', '--sensitive', ''], 'sensitive'],
+        [['set', '/app', '--sensitive', '/app/db/password'], 'write db/password instead'],
+        [['remove', '/app/', '--keep-versions', '1'], 'applies only to policy set'],
+        [['remove', '/app/'], 'there is no policy'],
+      ] as const) {
+        const { status, err } = await cluster.run('policy', ...args);
+        expect(status, err).to.not.equal(0);
+        expect(err).to.include(message);
+      }
+    });
 
-  long.it('policies and messages work over gRPC', async () => {
-    await fixture.start(undefined, { transport: 'grpc' });
-    const client = connectWithLongTimeout(`grpc://${fixture.address}`);
+    it('in a namespace, policies are relative to it, and an enclosing one has a base', async () => {
+      const app = admin.namespace('/team/app/');
+      await app.setPolicy('db/', { keepVersions: 2 });
+      await admin.setPolicy('/team/', { sensitive: ['*/password'] });
+      await admin.setPolicy('/team/other/', { keepVersions: 1 });
+      expect(await app.policies()).to.deep.equal([
+        { prefix: '/', base: 'app/', sensitive: ['*/password'] },
+        { prefix: '/db/', keepVersions: 2 },
+      ]);
+      await app.removePolicy('/db/');
+      expect(await admin.policies()).to.have.length(2);
+    });
+
+    it('every writing command records its message, and a lone -m is a value', async () => {
+      await run('set', '/m/a', '1', '-m', 'set it');
+      await run('add', '/m/a', '--message', 'add to it');
+      await run('txn', '{"then":[{"op":"set","key":"/m/a","value":"3"}]}', '-m', 'txn');
+      await run('import', cluster.write('m.json', '{"a":4}'), '--prefix', '/m/', '-m', 'import');
+      await run('move', '/m/a', '/m/b', '-m', 'move');
+      await run('set', '/m/a', '-m');
+      await run('remove', '-m', 'remove', '/m/a');
+      const { events } = await admin.history('/m/a');
+      const messages = events.map(({ message }) => message);
+      expect(messages).to.deep.equal(['set it', 'add to it', 'txn', 'import', 'move', undefined, 'remove']);
+      expect(events.at(-1)?.prev?.value).to.equal('-m');
+      expect(await run('history', '/m/a', '--who')).to.include('\tset it\n');
+      expect(await run('history', '/m/a')).to.not.include('set it');
+      expect(await run('changes', '/m/')).to.include('\tadd to it\n');
+    });
+  }),
+);
+
+long.describe('policies with grpc-js', () => {
+  const cluster = TestCluster.forEachTest({ nodes: 1, transport: 'grpc' });
+
+  it('policies and messages work over gRPC', async () => {
+    const client = connect(`grpc://${cluster.address('n1')}`);
     try {
       await client.setPolicy('', { keepVersions: 3, sensitive: ['x'] });
       await client.setPolicy('', { sensitive: [] });

@@ -1,7 +1,6 @@
 import { statSync } from 'node:fs';
 import { expect } from 'chai';
-import { long } from '../../shared/long.ts';
-import { raftline } from '../../shared/program.ts';
+import { runInProcess } from '../../shared/program.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
 import { TempJournals } from '../../src/disk/journal-helpers.ts';
 import {
@@ -41,7 +40,7 @@ async function createRestartedLog(): Promise<string> {
 
 describe('raftline log after a compaction', () => {
   it('the output names the snapshot that replaces the beginning of the log', async () => {
-    const { status, out, err } = await raftline(['log', '--data', await createCompactedLog()]);
+    const { status, out, err } = await runInProcess(['log', '--data', await createCompactedLog()]);
     expect({ status, err }).to.deep.equal({ status: 0, err: '' });
     const [, snapshot, first, ...rest] = out.trimEnd().split('\n');
     expect(snapshot).to.equal(
@@ -51,44 +50,41 @@ describe('raftline log after a compaction', () => {
     expect(rest.at(-1)).to.match(/committed up to 60$/);
   });
 
-  long.it('log --from prints entries older than the snapshot if they are still on disk', async () => {
-    const { out } = await raftline(['log', '--data', await createCompactedLog(), '--from', '10']);
+  it('log --from prints entries older than the snapshot if they are still on disk', async () => {
+    const { out } = await runInProcess(['log', '--data', await createCompactedLog(), '--from', '10']);
     expect(out.split('\n')[2]).to.match(/^ +10 {2}term 1/);
   });
 
-  long.it('the output shows where the log restarts after an installed snapshot', async () => {
+  it('the output shows where the log restarts after an installed snapshot', async () => {
     const path = await createRestartedLog();
-    const fullLog = await raftline(['log', '--data', path, '--from', '1']);
+    const fullLog = await runInProcess(['log', '--data', path, '--from', '1']);
     expect(fullLog.out).to.include(
       'the log restarts after a snapshot of entry 70 of term 2\n      71  term 2',
     );
     expect(fullLog.out).not.to.include('replaced');
-    const remaining = await raftline(['log', '--data', path]);
+    const remaining = await runInProcess(['log', '--data', path]);
     expect(remaining.out).not.to.match(/^ +5 /m);
   });
 
-  long.it('a corrupt snapshot is skipped with a warning if the log does not need it', async () => {
+  it('a corrupt snapshot is skipped with a warning if the log does not need it', async () => {
     const path = await createCompactedLog();
     const [name = ''] = snapshotsIn(path);
     corruptByte(`${path}/snapshots/${name}`, 20);
-    const { status, out, err } = await raftline(['log', '--data', path]);
+    const { status, out, err } = await runInProcess(['log', '--data', path]);
     expect(status).to.equal(0);
     expect(err).to.include(name);
     expect(out).to.match(/^ +1 {2}term 1/m);
   });
 
-  long.it(
-    'a corrupt snapshot that the log needs is reported with the error that serve would give',
-    async () => {
-      const path = await createRestartedLog();
-      const [name = ''] = snapshotsIn(path);
-      const file = `${path}/snapshots/${name}`;
-      corruptByte(file, statSync(file).size - 20);
-      const { message } = await failureOf(journals.open(path));
-      expect(message).to.include(name).and.include('the log does not reach back to entry 1');
-      const { status, out, err } = await raftline(['log', '--data', path]);
-      expect({ status, err }).to.deep.equal({ status: 1, err: `raftline: log: ${message}\n` });
-      expect(out).to.include('a snapshot replaces the log up to entry 70 of term 2');
-    },
-  );
+  it('a corrupt snapshot that the log needs is reported with the error that serve would give', async () => {
+    const path = await createRestartedLog();
+    const [name = ''] = snapshotsIn(path);
+    const file = `${path}/snapshots/${name}`;
+    corruptByte(file, statSync(file).size - 20);
+    const { message } = await failureOf(journals.open(path));
+    expect(message).to.include(name).and.include('the log does not reach back to entry 1');
+    const { status, out, err } = await runInProcess(['log', '--data', path]);
+    expect({ status, err }).to.deep.equal({ status: 1, err: `raftline: log: ${message}\n` });
+    expect(out).to.include('a snapshot replaces the log up to entry 70 of term 2');
+  });
 });

@@ -3,6 +3,7 @@ import { appendFileSync, closeSync, openSync, readFileSync, rmSync, writeFileSyn
 import { expect } from 'chai';
 import { encodeEntryLine, encodeRecord } from '../../../src/disk/record.ts';
 import { long } from '../../shared/long.ts';
+import { type RunResult, runInProcess } from '../../shared/program.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
 import { contents, entries, entry, segments, TempJournals } from '../../src/disk/journal-helpers.ts';
 
@@ -22,14 +23,18 @@ const PROGRAM = `
   if (flags.memory) process.stderr.write(String(most));
 `;
 
-interface CommandOutput {
-  readonly status: number | null;
-  readonly out: string;
-  readonly err: string;
+function run(flags: Readonly<Record<string, string | number | true>>): Promise<RunResult> {
+  const args = Object.entries(flags).map(([name, value]) =>
+    value === true ? `--${name}` : `--${name}=${value}`,
+  );
+  return runInProcess(['log', ...args]);
 }
 
-/** Runs the command, and stops reading after `max` bytes of its output. */
-async function run(flags: Record<string, unknown>, max = Number.POSITIVE_INFINITY): Promise<CommandOutput> {
+/** Runs the command in a process with a small heap, and stops reading after `max` bytes of its output. */
+async function runWithSmallHeap(
+  flags: Record<string, unknown>,
+  max = Number.POSITIVE_INFINITY,
+): Promise<RunResult> {
   // With a small heap, memory use does not depend on when V8 collects garbage.
   const heap = '--max-old-space-size=64';
   const child = spawn(process.execPath, [heap, '--input-type=module', '-e', PROGRAM, JSON.stringify(flags)]);
@@ -156,25 +161,22 @@ describe('raftline log', () => {
     ['the vote file is missing', (path: string) => rmSync(`${path}/vote.ndjson`), 'the vote of this node'],
     ['no vote is saved', (path: string) => writeFileSync(`${path}/vote.ndjson`, ''), 'an entry of term 1'],
   ] as const) {
-    long.it(
-      `when ${description}, raftline log prints the rest and the error that serve would give`,
-      async () => {
-        const path = journals.directory();
-        const journal = await journals.open(path);
-        journal.write({ vote: { term: 1, votedFor: null } });
-        await journal.durable(journal.write({ entries: entries(1, 5, 1), commit: 2 }));
-        await journal.close();
-        corrupt(path);
-        const before = contents(path);
-        const { message } = await failureOf(journals.open(path));
-        expect(message).to.include(expected);
-        const { status, out, err } = await run({ data: path });
-        expect({ status, err }).to.deep.equal({ status: 1, err: `raftline: log: ${message}\n` });
-        expect(out).to.match(/^node n1, no cluster: /);
-        expect(out.includes('       5  term 1')).to.equal(segments(path).length > 0);
-        expect(contents(path)).to.deep.equal(before);
-      },
-    );
+    it(`when ${description}, raftline log prints the rest and the error that serve would give`, async () => {
+      const path = journals.directory();
+      const journal = await journals.open(path);
+      journal.write({ vote: { term: 1, votedFor: null } });
+      await journal.durable(journal.write({ entries: entries(1, 5, 1), commit: 2 }));
+      await journal.close();
+      corrupt(path);
+      const before = contents(path);
+      const { message } = await failureOf(journals.open(path));
+      expect(message).to.include(expected);
+      const { status, out, err } = await run({ data: path });
+      expect({ status, err }).to.deep.equal({ status: 1, err: `raftline: log: ${message}\n` });
+      expect(out).to.match(/^node n1, no cluster: /);
+      expect(out.includes('       5  term 1')).to.equal(segments(path).length > 0);
+      expect(contents(path)).to.deep.equal(before);
+    });
   }
 
   it('raftline log rejects a missing --data, and a path that is not a data directory', async () => {
@@ -199,11 +201,11 @@ describe('raftline log', () => {
       for (let index = 1; index <= 2_000; index += 1)
         writeSync(fd, `${encodeEntryLine(entry(index, 1, text))}\n`);
       closeSync(fd);
-      const fullRun = await run({ data: path, memory: true });
+      const fullRun = await runWithSmallHeap({ data: path, memory: true });
       expect(fullRun.status).to.equal(0);
       expect(fullRun.out.length).to.be.greaterThan(200_000_000);
       expect(Number(fullRun.err), 'bytes of memory').to.be.lessThan(190_000_000);
-      const head = await run({ data: path }, 1_000);
+      const head = await runWithSmallHeap({ data: path }, 1_000);
       expect(head.status).to.equal(0);
       expect(head.err).to.equal('');
     },

@@ -1,14 +1,11 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { expect } from 'chai';
 import { serve } from '../../../cli/nodes/serve.ts';
 import { readHistory, readTiming } from '../../../cli/nodes/serve-options.ts';
 import { parseInvocation } from '../../../cli/program/arguments.ts';
-import { Cluster } from '../../../lab/cluster/cluster.ts';
 import { DEFAULT_HISTORY } from '../../../src/state/history.ts';
-import { requesterFor } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { freeAddresses } from '../../../tools/shared/free-ports.ts';
+import { advance, simulated } from '../../shared/simulated.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
 
 const read = (flags: Record<string, number>) => readTiming({ args: [], flags, childArgv: [] });
 
@@ -41,9 +38,7 @@ describe('the history flags of serve', () => {
   });
 });
 
-describe('the timing flags of serve', function () {
-  this.timeout(30_000);
-
+describe('the timing flags of serve', () => {
   it('times are converted to ticks, and omitted flags keep their defaults', () => {
     expect(read({})).to.equal(undefined);
     expect(read({ tick: 10 })).to.deep.equal({ tick: 10, heartbeatTicks: 10, electionTicks: 50 });
@@ -55,16 +50,23 @@ describe('the timing flags of serve', function () {
   it('an election timeout that is too close to the heartbeat interval is rejected', () => {
     expect(() => read({ heartbeat: 400 })).to.throw('--election-timeout');
   });
-
-  long.it('a long --election-timeout delays the first election', async () => {
-    const data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    const flags = ['--election-timeout', '600000'];
-    const cluster = await Cluster.start({ stage: 6, nodes: 3, data, flags });
-    const request = requesterFor(() => cluster);
-    const { error } = await request('n1', { op: 'set', key: '/a', value: '1' });
-    expect(error).to.include({ code: 'NO_LEADER', definite: true });
-    expect(await request('n1', { op: 'status' })).to.include({ role: 'follower', term: 1 });
-    await cluster.stop();
-    rmSync(data, { recursive: true, force: true });
-  });
 });
+
+describe(
+  'a cluster with the timing flags of serve',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest();
+
+    it('a long --election-timeout delays the first election', async () => {
+      const timing = read({ 'election-timeout': 60_000 });
+      const nodes = (await freeAddresses(3)).map((address, index) => ({ id: `n${index + 1}`, address }));
+      for (const { id, address } of nodes) cluster.node(id).address = address;
+      await Promise.all(
+        nodes.map(({ id }) => cluster.start(id, { stage: 6, nodes, ...(timing && { timing }) })),
+      );
+      await advance(50_000);
+      expect((await cluster.set('n1', '/a', '1')).error).to.include({ code: 'NO_LEADER', definite: true });
+      expect(await cluster.status('n1')).to.include({ role: 'follower', term: 1 });
+    });
+  }),
+);

@@ -7,16 +7,184 @@ import { expect } from 'chai';
 import { loadClientCommands } from '../../../cli/program/client-commands.ts';
 import { complete, History } from '../../../cli/prompt/repl.ts';
 import { connect } from '../../../client/client.ts';
-import { slowdownFactor } from '../../../sim/deadline.ts';
 import type { RunningNode } from '../../../src/node/options.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { startNode } from '../../shared/nodes.ts';
-import { PROGRAM, type RunResult, raftline, startProgram } from '../../shared/program.ts';
+import { InProcessProgram, PROGRAM, type RunResult, runInProcess } from '../../shared/program.ts';
 import { failureOf, reply, startScriptedServer } from '../../shared/scripted-server.ts';
+import { simulated } from '../../shared/simulated.ts';
 import { skip } from '../../shared/skip.ts';
 
-describe('the prompt', () => {
+describe(
+  'the prompt',
+  simulated(() => {
+    let node: RunningNode;
+    let directory: string;
+
+    beforeEach(async () => {
+      node = await startNode(0);
+      directory = mkdtempSync(join(tmpdir(), 'raftline-'));
+    });
+
+    afterEach(async () => {
+      await node.close();
+      rmSync(directory, { recursive: true });
+    });
+
+    const pipe = (...lines: string[]): Promise<RunResult> =>
+      runInProcess(['repl', '--address', node.address], {}, lines.map(line => `${line}\n`).join(''));
+
+    it('the prompt executes each line of a pipe, and exits with the status of the last one', async () => {
+      const { status, out, err } = await pipe(
+        'set /a 1',
+        'get /a',
+        '',
+        '# a comment',
+        'get /none',
+        'set /b "two words"',
+        'get /b',
+      );
+      expect({ status, err }).to.deep.equal({
+        status: 0,
+        err: `raftline: get /none at ${node.address}: there is no such key\n`,
+      });
+      expect(out).to.equal('/a is set, mod 1\n1\n/b is set, mod 2\ntwo words\n');
+      expect((await pipe('get /a', 'get /none')).status).to.equal(1);
+      expect((await pipe('get /none', ' # and nothing behind it')).status).to.equal(1);
+      expect((await pipe('gte /a')).err).to.include('did you mean get?');
+      expect((await pipe('set /a -')).status).to.equal(2);
+      expect((await pipe('lock x -- ls')).err).to.include('run it from a shell');
+    });
+
+    it('a JSON line is sent unchanged, and its reply is printed unchanged', async () => {
+      const { status, out } = await pipe(
+        '{"op":"set","key":"/a","value":"1"}',
+        '  {"id":"mine","op":"get","key":"/a"}',
+        '{"id":1,"op":"ping"}',
+        '{"op":',
+        '{"op":"get"}',
+      );
+      expect(status).to.equal(2);
+      const replies = out
+        .trim()
+        .split('\n')
+        .map(line => JSON.parse(line));
+      expect(replies[0]).to.deep.equal({ ok: true, rev: 1, mod: 1 });
+      expect(replies[1]).to.include({ id: 'mine', value: '1' });
+      expect(replies[2]).to.include({ id: 1, pong: true });
+      expect(replies[3].error.code).to.equal('BAD_JSON');
+      expect(replies[4].error.code).to.equal('BAD_REQUEST');
+      expect(
+        (await pipe('{"op":"quit"}', '{"op":"ping"}')).status,
+        'a connection that was left is opened anew',
+      ).to.equal(0);
+    });
+
+    it('the prompt accepts UTF-16 input, and exits at a line that is not valid UTF-8', async () => {
+      const text = '\ufeffset /saved ä\r\nget /saved';
+      const { status, out } = await runInProcess(
+        ['repl', '--address', node.address],
+        {},
+        Buffer.from(text, 'utf16le'),
+      );
+      expect({ status, out: out.split('\n').at(-2) }).to.deep.equal({ status: 0, out: 'ä' });
+      const rejected = await runInProcess(
+        ['repl', '--address', node.address],
+        {},
+        Buffer.from('get /saved\nset /saved ö\n', 'latin1'),
+      );
+      expect(rejected.status).to.equal(2);
+      expect(rejected.err).to.include('standard input, line 2, has bytes that are not UTF-8');
+    });
+
+    it('an incomplete reply is an error, and is not printed', async () => {
+      const server = await startScriptedServer(({ op, id }, socket) => {
+        if (op === 'get') socket.end('{"ok":true,"rev":1');
+        else reply(socket, id);
+      });
+      try {
+        const { status, out, err } = await runInProcess(
+          ['repl', '--address', server.address],
+          {},
+          '{"op":"get","key":"/a"}\n',
+        );
+        expect({ status, out }).to.deep.equal({ status: 3, out: '' });
+        expect(err).to.include('closed the connection before replying');
+      } finally {
+        await server.close();
+      }
+    });
+
+    it('quit exits the prompt, even if more input follows', async () => {
+      const program = new InProcessProgram(['repl', '--address', node.address]);
+      program.stdin?.write('set /a 1\nquit\nset /a 2\n');
+      expect((await program.exit).status).to.equal(0);
+      const client = connect(node.address);
+      expect((await client.get('/a')).value).to.equal('1');
+      await client.close();
+    });
+
+    it('commands at the prompt share one connection, unless they specify --address', async () => {
+      const other = await startNode(0);
+      const { out } = await pipe(
+        'set /a 1',
+        'get /a',
+        'status --json',
+        `list --address ${other.address}`,
+        'help',
+      );
+      expect(JSON.parse(out.split('\n')[2] ?? '')).to.include({ connections: 1, keys: 1 });
+      expect(out).to.not.match(/^\/a$/m);
+      expect(out).to.include('help [COMMAND]');
+      await other.close();
+    });
+
+    it('the prompt completes commands, flags, and keys one level at a time', async () => {
+      const client = connect(node.address);
+      const commands = await loadClientCommands();
+      for (const key of ['/app/db', '/app/dx/1', '/app/dx/2', '/with space']) await client.set(key, 'v');
+      expect(await complete(client, commands, 'g')).to.deep.equal([['get '], 'g']);
+      expect(await complete(client, commands, 'he')).to.deep.equal([['hello ', 'help '], 'he']);
+      expect(await complete(client, commands, 'help l')).to.deep.equal([['list ', 'lease ', 'lock '], 'l']);
+      expect(await complete(client, commands, 'lease re')).to.deep.equal([['renew ', 'revoke '], 're']);
+      expect(await complete(client, commands, 'get /a')).to.deep.equal([['/app/'], '/a']);
+      expect(await complete(client, commands, 'get /app/d')).to.deep.equal([
+        ['/app/db ', '/app/dx/'],
+        '/app/d',
+      ]);
+      expect(await complete(client, commands, 'set /app/db --if')).to.deep.equal([
+        ['--if-changed ', '--if-mod ', '--if-absent '],
+        '--if',
+      ]);
+      expect(await complete(client, commands, 'set /app/db /a'), 'a value is not a key').to.deep.equal([
+        [],
+        '/a',
+      ]);
+      expect(
+        await complete(client, commands, 'get /w'),
+        'what would need quotes is left to the person',
+      ).to.deep.equal([[], '/w']);
+      await client.close();
+      await failureOf(client.ping());
+      expect(await complete(client, commands, 'get /a'), 'no node, no keys').to.deep.equal([[], '/a']);
+    });
+
+    it('the history file is readable only by its owner, and the prompt works without a history file', () => {
+      const path = join(directory, 'state', 'raftline', 'history');
+      const history = new History(path);
+      expect(history.load()).to.deep.equal([]);
+      for (const line of ['get /a', '  ', 'set /b "x y"']) history.add(line);
+      expect(new History(path).load()).to.deep.equal(['set /b "x y"', 'get /a']);
+      expect(statSync(path).mode & 0o777).to.equal(0o600);
+      const unwritable = new History(join(path, 'below a file'));
+      unwritable.add('get /a');
+      expect(unwritable.load()).to.deep.equal([]);
+    });
+  }),
+);
+
+long.describe('the prompt at a terminal', () => {
   let node: RunningNode;
   let directory: string;
 
@@ -30,211 +198,63 @@ describe('the prompt', () => {
     rmSync(directory, { recursive: true });
   });
 
-  const pipe = (...lines: string[]): Promise<RunResult> =>
-    raftline(['repl', '--address', node.address], { input: lines.map(line => `${line}\n`).join('') });
-
-  it('the prompt executes each line of a pipe, and exits with the status of the last one', async () => {
-    const { status, out, err } = await pipe(
-      'set /a 1',
-      'get /a',
-      '',
-      '# a comment',
-      'get /none',
-      'set /b "two words"',
-      'get /b',
-    );
-    expect({ status, err }).to.deep.equal({
-      status: 0,
-      err: `raftline: get /none at ${node.address}: there is no such key\n`,
-    });
-    expect(out).to.equal('/a is set, mod 1\n1\n/b is set, mod 2\ntwo words\n');
-    expect((await pipe('get /a', 'get /none')).status).to.equal(1);
-    expect((await pipe('get /none', ' # and nothing behind it')).status).to.equal(1);
-    expect((await pipe('gte /a')).err).to.include('did you mean get?');
-    expect((await pipe('set /a -')).status).to.equal(2);
-    expect((await pipe('lock x -- ls')).err).to.include('run it from a shell');
-  });
-
-  long.it('a JSON line is sent unchanged, and its reply is printed unchanged', async () => {
-    const { status, out } = await pipe(
-      '{"op":"set","key":"/a","value":"1"}',
-      '  {"id":"mine","op":"get","key":"/a"}',
-      '{"id":1,"op":"ping"}',
-      '{"op":',
-      '{"op":"get"}',
-    );
-    expect(status).to.equal(2);
-    const replies = out
-      .trim()
-      .split('\n')
-      .map(line => JSON.parse(line));
-    expect(replies[0]).to.deep.equal({ ok: true, rev: 1, mod: 1 });
-    expect(replies[1]).to.include({ id: 'mine', value: '1' });
-    expect(replies[2]).to.include({ id: 1, pong: true });
-    expect(replies[3].error.code).to.equal('BAD_JSON');
-    expect(replies[4].error.code).to.equal('BAD_REQUEST');
-    expect(
-      (await pipe('{"op":"quit"}', '{"op":"ping"}')).status,
-      'a connection that was left is opened anew',
-    ).to.equal(0);
-  });
-
-  long.it('the prompt accepts UTF-16 input, and exits at a line that is not valid UTF-8', async () => {
-    const text = '\ufeffset /saved ä\r\nget /saved';
-    const { status, out } = await raftline(['repl', '--address', node.address], {
-      input: Buffer.from(text, 'utf16le'),
-    });
-    expect({ status, out: out.split('\n').at(-2) }).to.deep.equal({ status: 0, out: 'ä' });
-    const rejected = await raftline(['repl', '--address', node.address], {
-      input: Buffer.from('get /saved\nset /saved ö\n', 'latin1'),
-    });
-    expect(rejected.status).to.equal(2);
-    expect(rejected.err).to.include('standard input, line 2, has bytes that are not UTF-8');
-  });
-
-  long.it('an incomplete reply is an error, and is not printed', async () => {
-    const server = await startScriptedServer(({ op, id }, socket) => {
-      if (op === 'get') socket.end('{"ok":true,"rev":1');
-      else reply(socket, id);
-    });
-    try {
-      const { status, out, err } = await raftline(['repl', '--address', server.address], {
-        input: '{"op":"get","key":"/a"}\n',
-      });
-      expect({ status, out }).to.deep.equal({ status: 3, out: '' });
-      expect(err).to.include('closed the connection before replying');
-    } finally {
-      await server.close();
+  it('raftline without a command opens the prompt, with history, completion, Ctrl-C and Ctrl-D', async function () {
+    if (spawnSync('script', ['--version']).status !== 0) {
+      skip(this, 'needs script (util-linux) for a pseudo-terminal');
     }
+    const command = `'${process.execPath}' '${PROGRAM}' --address ${node.address}`;
+    const terminal = spawn('script', ['--quiet', '--return', '--command', command, '/dev/null'], {
+      env: { ...process.env, XDG_STATE_HOME: directory, TERM: 'xterm' },
+      timeout: 60_000,
+    });
+    let screen = '';
+    terminal.stdout.on('data', chunk => {
+      screen += chunk;
+    });
+    /** Waits until the terminal shows something, and discards the output before it. */
+    const waitForScreen = async (text: string) => {
+      await eventually(
+        () => `the terminal shows ${JSON.stringify(text)} in ${JSON.stringify(screen)}`,
+        () => screen.includes(text),
+      );
+      screen = screen.slice(screen.indexOf(text) + text.length);
+    };
+    await waitForScreen('n1 answers (stage 0, single)');
+    await waitForScreen(`${node.address}> `);
+    terminal.stdin.write('set /app/db "my host"\r');
+    await waitForScreen('/app/db is set, mod 1');
+    await waitForScreen(`${node.address}> `);
+    terminal.stdin.write('ge');
+    await waitForScreen('ge');
+    terminal.stdin.write('\t');
+    await waitForScreen('t ');
+    terminal.stdin.write('/a');
+    await waitForScreen('/a');
+    terminal.stdin.write('\t');
+    await waitForScreen('pp/');
+    terminal.stdin.write('\t');
+    await waitForScreen('db ');
+    terminal.stdin.write('\r');
+    await waitForScreen('my host');
+    await waitForScreen(`${node.address}> `);
+    terminal.stdin.write('half a line');
+    await waitForScreen('half a line');
+    terminal.stdin.write('\u0003');
+    await waitForScreen(`${node.address}> `);
+    terminal.stdin.write('\u0003');
+    await waitForScreen('use quit or Ctrl-D to exit');
+    await waitForScreen(`${node.address}> `);
+    terminal.stdin.write('status --watch\r');
+    await waitForScreen('REACHABLE');
+    terminal.stdin.write('\u0003');
+    await waitForScreen(`${node.address}> `);
+    terminal.stdin.write('get /none\r');
+    await waitForScreen('there is no such key');
+    await waitForScreen(`${node.address}> `);
+    terminal.stdin.write('\u0004');
+    const [status] = await once(terminal, 'close');
+    expect(status, 'the status of the last line').to.equal(1);
+    const savedHistory = readFileSync(join(directory, 'raftline', 'history'), 'utf8');
+    expect(savedHistory).to.equal('set /app/db "my host"\nget /app/db \nstatus --watch\nget /none\n');
   });
-
-  long.it('quit exits the prompt, even if more input follows', async () => {
-    const child = startProgram(['repl', '--address', node.address]);
-    child.stdin.write('set /a 1\nquit\nset /a 2\n');
-    const [status] = await once(child, 'exit');
-    expect(status).to.equal(0);
-    const client = connect(node.address);
-    expect((await client.get('/a')).value).to.equal('1');
-    await client.close();
-  });
-
-  long.it('commands at the prompt share one connection, unless they specify --address', async () => {
-    const other = await startNode(0);
-    const { out } = await pipe(
-      'set /a 1',
-      'get /a',
-      'status --json',
-      `list --address ${other.address}`,
-      'help',
-    );
-    expect(JSON.parse(out.split('\n')[2] ?? '')).to.include({ connections: 1, keys: 1 });
-    expect(out).to.not.match(/^\/a$/m);
-    expect(out).to.include('help [COMMAND]');
-    await other.close();
-  });
-
-  it('the prompt completes commands, flags, and keys one level at a time', async () => {
-    const client = connect(node.address);
-    const commands = await loadClientCommands();
-    for (const key of ['/app/db', '/app/dx/1', '/app/dx/2', '/with space']) await client.set(key, 'v');
-    expect(await complete(client, commands, 'g')).to.deep.equal([['get '], 'g']);
-    expect(await complete(client, commands, 'he')).to.deep.equal([['hello ', 'help '], 'he']);
-    expect(await complete(client, commands, 'help l')).to.deep.equal([['list ', 'lease ', 'lock '], 'l']);
-    expect(await complete(client, commands, 'lease re')).to.deep.equal([['renew ', 'revoke '], 're']);
-    expect(await complete(client, commands, 'get /a')).to.deep.equal([['/app/'], '/a']);
-    expect(await complete(client, commands, 'get /app/d')).to.deep.equal([
-      ['/app/db ', '/app/dx/'],
-      '/app/d',
-    ]);
-    expect(await complete(client, commands, 'set /app/db --if')).to.deep.equal([
-      ['--if-changed ', '--if-mod ', '--if-absent '],
-      '--if',
-    ]);
-    expect(await complete(client, commands, 'set /app/db /a'), 'a value is not a key').to.deep.equal([
-      [],
-      '/a',
-    ]);
-    expect(
-      await complete(client, commands, 'get /w'),
-      'what would need quotes is left to the person',
-    ).to.deep.equal([[], '/w']);
-    await client.close();
-    await failureOf(client.ping());
-    expect(await complete(client, commands, 'get /a'), 'no node, no keys').to.deep.equal([[], '/a']);
-  });
-
-  it('the history file is readable only by its owner, and the prompt works without a history file', () => {
-    const path = join(directory, 'state', 'raftline', 'history');
-    const history = new History(path);
-    expect(history.load()).to.deep.equal([]);
-    for (const line of ['get /a', '  ', 'set /b "x y"']) history.add(line);
-    expect(new History(path).load()).to.deep.equal(['set /b "x y"', 'get /a']);
-    expect(statSync(path).mode & 0o777).to.equal(0o600);
-    const unwritable = new History(join(path, 'below a file'));
-    unwritable.add('get /a');
-    expect(unwritable.load()).to.deep.equal([]);
-  });
-
-  long.it(
-    'raftline without a command opens the prompt, with history, completion, Ctrl-C and Ctrl-D',
-    async function () {
-      if (spawnSync('script', ['--version']).status !== 0) {
-        skip(this, 'needs script (util-linux) for a pseudo-terminal');
-      }
-      const command = `'${process.execPath}' '${PROGRAM}' --address ${node.address}`;
-      const terminal = spawn('script', ['--quiet', '--return', '--command', command, '/dev/null'], {
-        env: { ...process.env, XDG_STATE_HOME: directory, TERM: 'xterm' },
-        timeout: Math.ceil(30_000 * slowdownFactor()),
-      });
-      let screen = '';
-      terminal.stdout.on('data', chunk => {
-        screen += chunk;
-      });
-      /** Waits until the terminal shows something, and discards the output before it. */
-      const waitForScreen = async (text: string) => {
-        await eventually(
-          () => `the terminal shows ${JSON.stringify(text)} in ${JSON.stringify(screen)}`,
-          () => screen.includes(text),
-        );
-        screen = screen.slice(screen.indexOf(text) + text.length);
-      };
-      await waitForScreen('n1 answers (stage 0, single)');
-      await waitForScreen(`${node.address}> `);
-      terminal.stdin.write('set /app/db "my host"\r');
-      await waitForScreen('/app/db is set, mod 1');
-      await waitForScreen(`${node.address}> `);
-      terminal.stdin.write('ge');
-      await waitForScreen('ge');
-      terminal.stdin.write('\t');
-      await waitForScreen('t ');
-      terminal.stdin.write('/a');
-      await waitForScreen('/a');
-      terminal.stdin.write('\t');
-      await waitForScreen('pp/');
-      terminal.stdin.write('\t');
-      await waitForScreen('db ');
-      terminal.stdin.write('\r');
-      await waitForScreen('my host');
-      await waitForScreen(`${node.address}> `);
-      terminal.stdin.write('half a line');
-      await waitForScreen('half a line');
-      terminal.stdin.write('\u0003');
-      await waitForScreen(`${node.address}> `);
-      terminal.stdin.write('\u0003');
-      await waitForScreen('use quit or Ctrl-D to exit');
-      await waitForScreen(`${node.address}> `);
-      terminal.stdin.write('status --watch\r');
-      await waitForScreen('REACHABLE');
-      terminal.stdin.write('\u0003');
-      await waitForScreen(`${node.address}> `);
-      terminal.stdin.write('get /none\r');
-      await waitForScreen('there is no such key');
-      await waitForScreen(`${node.address}> `);
-      terminal.stdin.write('\u0004');
-      const [status] = await once(terminal, 'close');
-      expect(status, 'the status of the last line').to.equal(1);
-      const savedHistory = readFileSync(join(directory, 'raftline', 'history'), 'utf8');
-      expect(savedHistory).to.equal('set /app/db "my host"\nget /app/db \nstatus --watch\nget /none\n');
-    },
-  );
 });
