@@ -56,8 +56,9 @@ export class SimSocket extends Duplex {
   open(): void {
     if (this.destroyed) return;
     this.connecting = false;
-    this.#resumeWriting();
+    // An end that waits behind a write is not blocked yet, and follows that write by itself.
     this.#blockedEnd?.();
+    this.#resumeWriting();
     this.#scheduleRead();
     this.emit('connect');
     this.emit('ready');
