@@ -3,7 +3,7 @@ import { currentPlatform } from '../../../client/platform.ts';
 import { sleep } from '../../../src/ports/clock.ts';
 import { long } from '../../shared/long.ts';
 import { ProcessCluster } from '../../shared/process-cluster.ts';
-import { simulated } from '../../shared/simulated.ts';
+import { isSimulated, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 import { type FaultContext, RECIPE_CASES } from './fault-cases.ts';
 
@@ -35,7 +35,7 @@ function declareRecipeTests(fixture: Fixture, ttl: number, injectFault: (leader:
     });
     await Promise.all(started);
     // On real time, another node may lead by now.
-    [faultedLeader = leader] = await fixture.idsFromLeader();
+    [faultedLeader = leader] = isSimulated() ? [leader] : await fixture.idsFromLeader();
     await injectFault(faultedLeader);
     waitPastTtl = sleep(currentPlatform().clock, (ttl + 0.5) * 1_000);
     faultController.abort();
