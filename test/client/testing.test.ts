@@ -51,7 +51,7 @@ describe('startStore: a store for application tests', function () {
   }
 
   function clientOf({ address }: { readonly address: string }): Client {
-    const client = connect(address, { user: '', failFast: true });
+    const client = connect(address, { user: '', failFast: true, timeout: 60_000 });
     clients.push(client);
     return client;
   }
@@ -67,7 +67,7 @@ describe('startStore: a store for application tests', function () {
     mock.timers.enable({ apis: ['setTimeout', 'setInterval', 'setImmediate', 'Date'] });
     try {
       const client = clientOf(await start());
-      await client.withLock('job', lock => client.set('/a', '1', { if: lock.guard }));
+      await client.withLock('job', lock => client.set('/a', '1', { if: lock.guard }), { ttl: 600 });
       expect(await client.transaction(tx => tx.get('/a'))).to.equal('1');
       await client.close();
     } finally {

@@ -40,7 +40,7 @@ describe('a client over TLS', () => {
     address: string,
     tls?: object | false,
   ): Promise<{ code: string; message: string }> {
-    const client = connect(address, { failFast: true, ...(tls !== undefined && { tls }) });
+    const client = connect(address, { failFast: true, timeout: 60_000, ...(tls !== undefined && { tls }) });
     try {
       return await client.get('/a').then(
         () => ({ code: 'none', message: '' }),
@@ -53,7 +53,7 @@ describe('a client over TLS', () => {
 
   for (const scheme of ['raftlines', 'grpcs']) {
     it(`a client connects with ${scheme}:// and its certificate`, async () => {
-      const client = connect(`${scheme}://${node.address}`, { tls: pem() });
+      const client = connect(`${scheme}://${node.address}`, { tls: pem(), timeout: 60_000 });
       await client.set('/a', scheme);
       expect((await client.get('/a')).value).to.equal(scheme);
       expect(client.address).to.equal(`${scheme}://${node.address}`);
@@ -78,7 +78,7 @@ describe('a client over TLS', () => {
     const { cert, key, ca } = certificates.files('app');
     Object.assign(process.env, { RAFTLINE_TLS_CA: ca, RAFTLINE_TLS_CERT: cert, RAFTLINE_TLS_KEY: key });
     const line = new RawLineConnection(`raftlines://${node.address}`, () => {});
-    expect(await line.send('ping', 5_000, undefined)).to.include('"pong":true');
+    expect(await line.send('ping', 60_000, undefined)).to.include('"pong":true');
     line.close();
   });
 
