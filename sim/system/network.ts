@@ -198,10 +198,10 @@ export class SimListener extends EventEmitter {
         this.emit('drop');
       } else {
         this.#connectionCount += 1;
-        socket.once('close', () => {
+        socket.onDestroy = () => {
           this.#connectionCount -= 1;
           this.#emitCloseIfDrained();
-        });
+        };
         socket.open();
         this.emit('connection', socket);
       }

@@ -26,6 +26,8 @@ export class SimSocket extends Duplex {
   bytesRead = 0;
   bytesWritten = 0;
   timeout = 0;
+  /** As in Node.js, a listener stops counting a socket when it is destroyed, which is before `close`. */
+  onDestroy: (() => void) | undefined;
   readonly #loop: EventLoop;
   #link: { readonly peer: SimSocket; readonly path: NetworkPath } | undefined;
   #local: AddressInfo | undefined;
@@ -178,6 +180,7 @@ export class SimSocket extends Duplex {
     this.connecting = false;
     this.#idleTimer?.stop();
     this.closeDescriptor();
+    this.onDestroy?.();
     // `close` follows in a later phase of the event loop, as it does in libuv.
     this.#loop.clock.soon(() => {
       blockedWrite?.done(error ?? socketError('write', 'ECANCELED'));
