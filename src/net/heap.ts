@@ -77,6 +77,7 @@ export function boundedByHeap(defaultBytes: number): number {
 export class Heap implements MemoryMonitor {
   readonly maxBytes: number;
   readonly #readUsedBytes: () => number;
+  readonly #observer: PerformanceObserver;
   #isFull = false;
   #isExhausted = false;
   #liveBytes = 0;
@@ -93,14 +94,19 @@ export class Heap implements MemoryMonitor {
   constructor(capacity = heapCapacity(), readUsedBytes = () => getHeapStatistics().used_heap_size) {
     this.maxBytes = capacity;
     this.#readUsedBytes = readUsedBytes;
-    const observer = new PerformanceObserver(list => {
+    this.#observer = new PerformanceObserver(list => {
       const collections = list.getEntries() as unknown as { detail: { kind: number } }[];
       if (!collections.some(({ detail }) => detail.kind === GC_KIND_MAJOR)) return;
       // Recently deleted keys may still be in memory, and must not count as overhead.
       const storeBytes = Math.max(this.#store.bytes, ...this.#recentStoreSizes);
       this.#overheadBytes = Math.max(MIN_OVERHEAD_BYTES, this.#readUsedBytes() - storeBytes);
     });
-    observer.observe({ entryTypes: ['gc'] });
+    this.#observer.observe({ entryTypes: ['gc'] });
+  }
+
+  /** Node.js keeps an observer, and with it the store, until it is disconnected. */
+  stop(): void {
+    this.#observer.disconnect();
   }
 
   get isFull(): boolean {

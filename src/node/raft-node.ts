@@ -66,6 +66,8 @@ export interface RaftNodeOptions
   readonly security?: Security;
   /** The HTTP proxy for connections to other nodes, which `init` uses too. */
   readonly peerProxy?: string | undefined;
+  /** Aborts the queries of `init`. */
+  readonly signal?: AbortSignal;
   /** Whether to pin the cluster's feature level if an earlier version wrote the data directory. */
   readonly holdsLevel?: boolean | undefined;
   /** See `NodeOptions`. */
@@ -469,7 +471,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
         'CHANGE_IN_PROGRESS',
         `${id} is already initialising a cluster; wait for that request to finish`,
       );
-    const { journal, stage, platform, security, peerProxy: proxy } = this.#options;
+    const { journal, stage, platform, security, peerProxy: proxy, signal } = this.#options;
     const ownInstance = { [id]: journal.instance };
     const directoryIds = this.#metadata.directoryIds;
     if (instances !== undefined && supportsMembershipChanges(stage))
@@ -491,7 +493,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
         bootstrap(
           forward === false
             ? instances
-            : await initialisePeers(peerNodes, newCluster, { platform, security, proxy }),
+            : await initialisePeers(peerNodes, newCluster, { platform, security, proxy, signal }),
         );
       } finally {
         this.#isInitialising = false;

@@ -1,3 +1,4 @@
+import { setMaxListeners } from 'node:events';
 import { LineServer } from '../api/lines/server.ts';
 import { deriveClusterId } from '../disk/data-directory.ts';
 import { type OpenedJournal, openJournal } from '../disk/journal-open.ts';
@@ -32,9 +33,12 @@ const TRANSFER_WAIT_ELECTION_TIMEOUTS = 3;
 const FIRST_STAGE_WITH_ELECTIONS = OPS['transfer-leader'].stage;
 
 /** Asks a node for its status over a separate connection. */
-function createStatusQuery({ platform, security, peerProxy: proxy }: NodeOptions): StatusQuery {
+function createStatusQuery(
+  { platform, security, peerProxy: proxy }: NodeOptions,
+  signal: AbortSignal,
+): StatusQuery {
   return (node, timeout, done) => {
-    queryNode(node, { op: 'status' }, timeout, { platform, security, proxy }).then(done, error =>
+    queryNode(node, { op: 'status' }, timeout, { platform, security, proxy, signal }).then(done, error =>
       done(outcomeOfError(error)),
     );
   };
@@ -122,7 +126,6 @@ async function runNode(
       const abortTimer = clock.after(SHUTDOWN_TIMEOUT_MS, () => node.replica?.abortPendingRequests());
       await disconnect();
       abortTimer.stop();
-      await journal.storage.close();
     },
   };
 }
@@ -172,6 +175,14 @@ export async function startRaftNode(options: NodeOptions, stage: RaftStage): Pro
     maxDecodedBytes: boundedByHeap(Number.POSITIVE_INFINITY),
     ...(options.segmentBytes !== undefined && { segmentBytes: options.segmentBytes }),
   });
+  const queries = new AbortController();
+  setMaxListeners(0, queries.signal); // each pending query listens
+  const memory = options.memory ?? new Heap();
+  const release = (): Promise<void> => {
+    queries.abort();
+    if (memory instanceof Heap) memory.stop();
+    return journal.storage.close();
+  };
   try {
     const { snapshot, vote } = journal.recovered;
     if (snapshot !== undefined && stage.number < OPS.snapshot.stage) {
@@ -188,7 +199,8 @@ export async function startRaftNode(options: NodeOptions, stage: RaftStage): Pro
       journal,
       dial,
       codec: raftCodec,
-      queryStatus: createStatusQuery(options),
+      queryStatus: createStatusQuery(options, queries.signal),
+      signal: queries.signal,
       platform,
       clock,
       random: platform.random,
@@ -199,15 +211,19 @@ export async function startRaftNode(options: NodeOptions, stage: RaftStage): Pro
       holdsLevel: options.holdsLevel,
       bootstrapDelayMs: options.bootstrapDelayMs,
       server: () => server,
-      memory: options.memory ?? new Heap(),
+      memory,
     };
     const node = new RaftNode(nodeOptions, formatAddress(options.listen));
     const server: LineServer = new LineServer(node.requests, options);
     server.peers = node;
     const running = await runNode(node, server, journal, options);
-    return { ...running, inspector: createInspector(node, clock) };
+    return {
+      ...running,
+      close: () => running.close().then(release),
+      inspector: createInspector(node, clock),
+    };
   } catch (error) {
-    await journal.storage.close();
+    await release();
     throw error;
   }
 }

@@ -55,6 +55,7 @@ export async function queryNode(
   timeoutMs: number,
   { platform, security = NO_SECURITY, proxy, login, signal }: QueryOptions,
 ): Promise<Outcome> {
+  signal?.throwIfAborted();
   const { clock, network } = platform;
   const addresses = new AddressRotation(network.lookup);
   const modes = securityModesOf(security);
