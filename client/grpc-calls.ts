@@ -7,6 +7,7 @@ import {
   setLogVerbosity,
   status,
 } from '@grpc/grpc-js';
+// biome-ignore lint/style/noRestrictedImports: grpc-js compares deadlines with the real date
 import { systemClock } from '../src/ports/system-clock.ts';
 import { formatAddress } from '../src/wire/address.ts';
 import { type Failure, failure, RaftlineError } from '../src/wire/errors.ts';

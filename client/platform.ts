@@ -1,3 +1,4 @@
+// biome-ignore-all lint/style/noRestrictedImports: this is where a client gets the real platform
 import { type Platform, systemPlatform } from '../src/ports/platform.ts';
 import { foregroundClock } from '../src/ports/system-clock.ts';
 

@@ -2,6 +2,7 @@ import { spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
 import { type BigIntStats, closeSync, constants, existsSync, openSync, statSync } from 'node:fs';
+// biome-ignore lint/style/noRestrictedImports: an abstract socket serves as the lock of a real directory
 import { createServer, type Server } from 'node:net';
 import { dirname, join } from 'node:path';
 import { isNonNegativeInteger } from '../raft/log.ts';

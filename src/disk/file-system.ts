@@ -1,5 +1,6 @@
 import * as fs from 'node:fs';
 import { dirname, join } from 'node:path';
+// biome-ignore lint/style/noRestrictedImports: the real file system paces its work in real time
 import { systemClock } from '../ports/system-clock.ts';
 import { errorCodeOf, isNoSpace, isOutOfDescriptors } from './disk-errors.ts';
 

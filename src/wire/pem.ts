@@ -128,8 +128,9 @@ export function isSignedBy(certificate: X509Certificate, issuer: X509Certificate
   return certificate.checkIssued(issuer) && certificate.verify(issuer.publicKey);
 }
 
-/** The date against which OpenSSL checks certificates. It is the real one, also in a simulation. */
+/** The date at which certificates must be valid. */
 export function validationTime(): number {
+  // biome-ignore lint/plugin: OpenSSL checks them against the real date, whatever the platform
   return Date.now();
 }
 
