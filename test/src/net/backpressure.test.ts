@@ -146,8 +146,7 @@ describe('backpressure for large replies', function () {
   });
 
   long.it('a follower forwards transactions only as fast as their replies are read', async () => {
-    // The large replies delay heartbeats, and an election would fail the forwarded transactions.
-    const nodes = await SmallHeapNode.startCluster(3, ['--election-timeout', '3000']);
+    const nodes = await SmallHeapNode.startCluster(3);
     try {
       const statuses = await Promise.all(
         nodes.map(member => LineClient.request(member.address('lines'), 'status')),

@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { currentPlatform } from '../../../client/platform.ts';
 import { createLegacyToken, decodeLegacyToken } from '../../../src/net/legacy-token.ts';
 import { hashPassword, PasswordVerifier } from '../../../src/net/logins.ts';
 import { PasswordCache } from '../../../src/net/password-cache.ts';
@@ -6,8 +7,8 @@ import { addEventsListener, type NodeEvent } from '../../../src/ports/events.ts'
 import { systemPlatform } from '../../../src/ports/platform.ts';
 import { timeoutOf } from '../../../src/ports/requests.ts';
 import { Access } from '../../../src/state/access.ts';
-import { long } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
+import { now, simulated } from '../../shared/simulated.ts';
 
 /** Users whose password is their name. */
 function accessFor(...names: readonly string[]): Access {
@@ -18,144 +19,198 @@ function accessFor(...names: readonly string[]): Access {
   }, new Access());
 }
 
-describe('logins', () => {
-  const access = accessFor('app', 'other');
-  const login = access.user('app')?.login;
-  /** The events that the node has logged. */
-  const events: NodeEvent[] = [];
-  let removeEventsListener: () => void;
+describe(
+  'logins',
+  simulated(() => {
+    const access = accessFor('app', 'other');
+    const login = access.user('app')?.login;
+    /** The events that the node has logged. */
+    const events: NodeEvent[] = [];
+    let removeEventsListener: () => void;
 
-  before(() => {
-    removeEventsListener = addEventsListener(event => events.push(event));
-  });
-  after(() => removeEventsListener());
-
-  const verifiers: PasswordVerifier[] = [];
-  function createVerifier(): PasswordVerifier {
-    const verifier = new PasswordVerifier(() => access, systemPlatform);
-    verifiers.push(verifier);
-    return verifier;
-  }
-  afterEach(() => {
-    for (const verifier of verifiers.splice(0)) verifier.dropQueuedAttempts();
-  });
-
-  it('dropping queued login attempts fails them with BUSY, but the attempt in progress completes', async () => {
-    const logins = createVerifier();
-    const attempts = ['a', 'b', 'c'].map(guess => logins.logIn('app', guess, '10.0.0.1'));
-    logins.dropQueuedAttempts();
-    const codes = (await Promise.all(attempts)).map(result => (result as { code: string }).code);
-    expect(codes).to.deep.equal(['UNAUTHENTICATED', 'BUSY', 'BUSY']);
-  });
-
-  it('a request times out after a minute if it carries a password, and after five seconds otherwise', () => {
-    expect(timeoutOf({ op: 'auth' })).to.equal(60_000);
-    expect(timeoutOf({ op: 'set-user', timeout: 100 })).to.equal(100);
-    expect(timeoutOf({ op: 'set' })).to.equal(5_000);
-  });
-
-  long.it('a wrong password, a user without a password and an unknown user get the same error', async () => {
-    const logins = createVerifier();
-    expect(await logins.logIn('app', 'app', '10.0.0.1')).to.equal(login);
-    const replies = await Promise.all(
-      ['app', 'nobody', ''].map(name => logins.logIn(name, 'wrong', '10.0.0.1')),
-    );
-    expect(replies[0]).to.include({ code: 'UNAUTHENTICATED' });
-    for (const reply of replies) expect(reply).to.deep.equal(replies[0]);
-  });
-
-  it('simultaneous logins of one user compute one password hash', async () => {
-    const logins = createVerifier();
-    const results = await Promise.all(
-      Array.from({ length: 1_000 }, () => logins.logIn('app', 'app', '10.0.0.1')),
-    );
-    expect(new Set(results)).to.deep.equal(new Set([login]));
-  });
-
-  it('wrong passwords from one network delay no other network', async () => {
-    const logins = createVerifier();
-    await logins.logIn('app', 'app', '2001:db8::1');
-    let guesses = 0;
-    const flood = Array.from({ length: 100 }, async (_, guess) => {
-      const reply = await logins.logIn('app', `guess ${guess}`, `2001:db8:0:0:${guess}::1`);
-      // Guesses beyond the queue limit get BUSY from a timer, whatever is being verified at the time.
-      if ((reply as { code: string }).code !== 'BUSY') guesses += 1;
-      return reply;
+    before(() => {
+      removeEventsListener = addEventsListener(event => events.push(event));
     });
-    expect(await logins.logIn('app', 'app', '2001:db9::1')).to.equal(login);
-    expect(guesses, 'at once').to.equal(0);
-    expect(await logins.logIn('other', 'other', '10.0.0.2')).to.equal(access.user('other')?.login);
-    expect(guesses, 'in its turn').to.be.below(5);
-    const codes = new Set(
-      (await Promise.all(flood.slice(40))).map(reply => (reply as { code: string }).code),
-    );
-    expect(codes, 'beyond what may wait').to.deep.equal(new Set(['BUSY']));
-  });
+    after(() => removeEventsListener());
 
-  it('wrong passwords from many networks do not lock out a user from another network', async () => {
-    const logins = createVerifier();
-    for (let network = 0; network < 40; network += 1) {
-      for (let guess = 0; guess < 30; guess += 1)
-        void logins.logIn('app', `guess ${guess}`, `2001:db8:0:${network}::1`);
+    const verifiers: PasswordVerifier[] = [];
+    function createVerifier(): PasswordVerifier {
+      const verifier = new PasswordVerifier(() => access, currentPlatform());
+      verifiers.push(verifier);
+      return verifier;
     }
-    expect(await logins.logIn('other', 'other', '10.0.0.2')).to.equal(access.user('other')?.login);
-  });
+    afterEach(() => {
+      for (const verifier of verifiers.splice(0)) verifier.dropQueuedAttempts();
+    });
 
-  it('a correct password sent amid many guesses gets BUSY, even if the user has logged in before', async () => {
-    const logins = createVerifier();
-    await logins.logIn('app', 'app', '10.0.0.1');
-    for (let guess = 0; guess < 100; guess += 1) void logins.logIn('app', `guess ${guess}`, '10.0.0.1');
-    expect(await logins.logIn('app', 'app', '10.0.0.1')).to.include({ code: 'BUSY' });
-    expect(await logins.logIn('app', 'app', '10.0.0.1', true), 'from a token').to.equal(login);
-  });
+    it('dropping queued login attempts fails them with BUSY, but the attempt in progress completes', async () => {
+      const logins = createVerifier();
+      const attempts = ['a', 'b', 'c'].map(guess => logins.logIn('app', guess, '10.0.0.1'));
+      logins.dropQueuedAttempts();
+      const codes = (await Promise.all(attempts)).map(result => (result as { code: string }).code);
+      expect(codes).to.deep.equal(['UNAUTHENTICATED', 'BUSY', 'BUSY']);
+    });
 
-  it('a correct password sent amid many guesses gets BUSY, even if an identical login is already pending', async () => {
-    const logins = createVerifier();
-    const guess = (n: number) => void logins.logIn('app', `guess ${n}`, '10.0.0.1');
-    guess(0);
-    const validLogin = logins.logIn('app', 'app', '10.0.0.1');
-    for (let n = 1; n < 100; n += 1) guess(n);
-    expect(await logins.logIn('app', 'app', '10.0.0.1')).to.include({ code: 'BUSY' });
-    expect(await validLogin).to.equal(login);
-  });
+    it('a request times out after a minute if it carries a password, and after five seconds otherwise', () => {
+      expect(timeoutOf({ op: 'auth' })).to.equal(60_000);
+      expect(timeoutOf({ op: 'set-user', timeout: 100 })).to.equal(100);
+      expect(timeoutOf({ op: 'set' })).to.equal(5_000);
+    });
 
-  it('clients that retry an outdated password delay no other login, even from the same address', async () => {
-    const logins = createVerifier();
-    await logins.logIn('app', 'app', '10.0.0.1');
-    let rejected = 0;
-    for (let n = 0; n < 3_000; n += 1) {
-      void logins.logIn('app', 'outdated', `10.0.1.${n % 200}`).then(() => {
-        rejected += 1;
+    it('a wrong password, a user without a password and an unknown user get the same error', async () => {
+      const logins = createVerifier();
+      expect(await logins.logIn('app', 'app', '10.0.0.1')).to.equal(login);
+      const replies = await Promise.all(
+        ['app', 'nobody', ''].map(name => logins.logIn(name, 'wrong', '10.0.0.1')),
+      );
+      expect(replies[0]).to.include({ code: 'UNAUTHENTICATED' });
+      for (const reply of replies) expect(reply).to.deep.equal(replies[0]);
+    });
+
+    it('the delay after a wrong password doubles with each failure, up to a second', async () => {
+      const logins = createVerifier();
+      const durations: number[] = [];
+      for (let guess = 0; guess < 8; guess += 1) {
+        const startedAt = now();
+        await logins.logIn('app', `guess ${guess}`, '10.0.0.4');
+        // Rounding removes the time of the hash.
+        durations.push(50 * Math.round((now() - startedAt) / 50));
+      }
+      expect(durations).to.deep.equal([0, 50, 100, 200, 400, 800, 1_000, 1_000]);
+    });
+
+    it('simultaneous logins of one user compute one password hash', async () => {
+      const logins = createVerifier();
+      const results = await Promise.all(
+        Array.from({ length: 1_000 }, () => logins.logIn('app', 'app', '10.0.0.1')),
+      );
+      expect(new Set(results)).to.deep.equal(new Set([login]));
+    });
+
+    it('wrong passwords from one network delay no other network', async () => {
+      const logins = createVerifier();
+      await logins.logIn('app', 'app', '2001:db8::1');
+      let guesses = 0;
+      const flood = Array.from({ length: 100 }, async (_, guess) => {
+        const reply = await logins.logIn('app', `guess ${guess}`, `2001:db8:0:0:${guess}::1`);
+        // Guesses beyond the queue limit get BUSY from a timer, whatever is being verified at the time.
+        if ((reply as { code: string }).code !== 'BUSY') guesses += 1;
+        return reply;
       });
-    }
-    const attempts = Array.from({ length: 1_000 }, (_, n) => logins.logIn('app', 'app', `10.0.1.${n % 250}`));
-    expect(new Set(await Promise.all(attempts))).to.deep.equal(new Set([login]));
-    expect(rejected).to.equal(0);
-  });
+      expect(await logins.logIn('app', 'app', '2001:db9::1')).to.equal(login);
+      expect(guesses, 'at once').to.equal(0);
+      expect(await logins.logIn('other', 'other', '10.0.0.2')).to.equal(access.user('other')?.login);
+      expect(guesses, 'in its turn').to.be.below(5);
+      const codes = new Set(
+        (await Promise.all(flood.slice(40))).map(reply => (reply as { code: string }).code),
+      );
+      expect(codes, 'beyond what may wait').to.deep.equal(new Set(['BUSY']));
+    });
 
-  it('guesses from many addresses share a rate limit, which exempts addresses the user has logged in from', () => {
-    const cache = new PasswordCache();
-    const fingerprint = (n: number) => Buffer.alloc(32, n);
-    const right = fingerprint(255);
-    cache.add(1, right, 'known');
-    for (let n = 0; n < 99; n += 1) cache.lookUp(1, fingerprint(n), `address ${n}`, 0);
-    expect(cache.lookUp(1, right, 'early', 0)).to.equal(true);
-    cache.lookUp(1, fingerprint(99), 'address 99', 0);
-    const hits = ['late', 'early', 'known'].map(address => cache.lookUp(1, right, address, 0));
-    expect(hits).to.deep.equal([false, true, true]);
-    expect(cache.lookUp(1, right, 'late', 1_000), 'a second later').to.equal(true);
-  });
+    it('wrong passwords from many networks do not lock out a user from another network', async () => {
+      const logins = createVerifier();
+      for (let network = 0; network < 40; network += 1) {
+        for (let guess = 0; guess < 30; guess += 1)
+          void logins.logIn('app', `guess ${guess}`, `2001:db8:0:${network}::1`);
+      }
+      expect(await logins.logIn('other', 'other', '10.0.0.2')).to.equal(access.user('other')?.login);
+    });
 
-  long.it('repeated wrong passwords are reported with their address, but without the user', async () => {
-    const logins = createVerifier();
-    const source = '10.0.0.9';
-    for (let guess = 0; !events.some(({ address }) => address === source); guess += 1) {
-      expect(guess).to.be.below(21);
-      await logins.logIn('app', `${guess}`, source);
-    }
-    expect(events.at(-1)?.message).to.equal('10.0.0.9 has sent 20 wrong passwords for one user');
-  });
+    it('a correct password sent amid many guesses gets BUSY, even if the user has logged in before', async () => {
+      const logins = createVerifier();
+      await logins.logIn('app', 'app', '10.0.0.1');
+      for (let guess = 0; guess < 100; guess += 1) void logins.logIn('app', `guess ${guess}`, '10.0.0.1');
+      expect(await logins.logIn('app', 'app', '10.0.0.1')).to.include({ code: 'BUSY' });
+      expect(await logins.logIn('app', 'app', '10.0.0.1', true), 'from a token').to.equal(login);
+    });
 
+    it('a correct password sent amid many guesses gets BUSY, even if an identical login is already pending', async () => {
+      const logins = createVerifier();
+      const guess = (n: number) => void logins.logIn('app', `guess ${n}`, '10.0.0.1');
+      guess(0);
+      const validLogin = logins.logIn('app', 'app', '10.0.0.1');
+      for (let n = 1; n < 100; n += 1) guess(n);
+      expect(await logins.logIn('app', 'app', '10.0.0.1')).to.include({ code: 'BUSY' });
+      expect(await validLogin).to.equal(login);
+    });
+
+    it('clients that retry an outdated password delay no other login, even from the same address', async () => {
+      const logins = createVerifier();
+      await logins.logIn('app', 'app', '10.0.0.1');
+      let rejected = 0;
+      for (let n = 0; n < 3_000; n += 1) {
+        void logins.logIn('app', 'outdated', `10.0.1.${n % 200}`).then(() => {
+          rejected += 1;
+        });
+      }
+      const attempts = Array.from({ length: 1_000 }, (_, n) =>
+        logins.logIn('app', 'app', `10.0.1.${n % 250}`),
+      );
+      expect(new Set(await Promise.all(attempts))).to.deep.equal(new Set([login]));
+      expect(rejected).to.equal(0);
+    });
+
+    it('guesses from many addresses share a rate limit, which exempts addresses the user has logged in from', () => {
+      const cache = new PasswordCache();
+      const fingerprint = (n: number) => Buffer.alloc(32, n);
+      const right = fingerprint(255);
+      cache.add(1, right, 'known');
+      for (let n = 0; n < 99; n += 1) cache.lookUp(1, fingerprint(n), `address ${n}`, 0);
+      expect(cache.lookUp(1, right, 'early', 0)).to.equal(true);
+      cache.lookUp(1, fingerprint(99), 'address 99', 0);
+      const hits = ['late', 'early', 'known'].map(address => cache.lookUp(1, right, address, 0));
+      expect(hits).to.deep.equal([false, true, true]);
+      expect(cache.lookUp(1, right, 'late', 1_000), 'a second later').to.equal(true);
+    });
+
+    it('repeated wrong passwords are reported with their address, but without the user', async () => {
+      const logins = createVerifier();
+      const source = '10.0.0.9';
+      for (let guess = 0; !events.some(({ address }) => address === source); guess += 1) {
+        expect(guess).to.be.below(21);
+        await logins.logIn('app', `${guess}`, source);
+      }
+      expect(events.at(-1)?.message).to.equal('10.0.0.9 has sent 20 wrong passwords for one user');
+    });
+
+    it('a legacy token is valid until the password changes or the user is removed', () => {
+      const token = createLegacyToken(access, login ?? 0, 'app') ?? '';
+      expect(decodeLegacyToken(access, token)).to.deep.equal({ user: 'app', password: 'app' });
+      const changed = access.withChange({ op: 'set-user', user: 'app', hash: cheapHash('app') }, undefined);
+      expect(decodeLegacyToken(changed as Access, token)).to.equal(undefined);
+      const removed = access.withChange({ op: 'remove-user', user: 'app' }, undefined);
+      expect(decodeLegacyToken(removed as Access, token)).to.equal(undefined);
+      expect(createLegacyToken(removed as Access, login ?? 0, 'app')).to.equal(undefined);
+    });
+
+    it('a tampered or malformed legacy token is rejected', () => {
+      const token = createLegacyToken(access, login ?? 0, 'app') ?? '';
+      const other = access.user('other')?.login;
+      const alteredTokens = [token.slice(0, -2), `${token}AA`, token.replace(/^\d+/, String(other))];
+      for (const invalidToken of [
+        ...alteredTokens,
+        token.replace(/^\d+/, '0'),
+        '',
+        '1',
+        '1.',
+        `${login}.AAAA`,
+        'a b',
+      ])
+        expect(decodeLegacyToken(access, invalidToken), invalidToken).to.equal(undefined);
+    });
+
+    it('a legacy token forged without the password is rejected, and token length hides password length', async () => {
+      const forged = decodeLegacyToken(access, createLegacyToken(access, login ?? 0, 'a guess') ?? '');
+      const { user = '', password = '' } = forged ?? {};
+      const logins = createVerifier();
+      expect(await logins.logIn(user, password, '10.0.0.3')).to.include({ code: 'UNAUTHENTICATED' });
+      const lengths = ['a', 'ä'.repeat(31)].map(text => createLegacyToken(access, login ?? 0, text)?.length);
+      expect(lengths[0]).to.equal(lengths[1]);
+    });
+  }),
+);
+
+describe('the real scrypt', () => {
   it('password hashes have a random salt, and users can log in with them', async () => {
     const [hash, secondHash] = [
       await hashPassword(systemPlatform, 'secret'),
@@ -164,43 +219,8 @@ describe('logins', () => {
     expect(hash)
       .to.match(/^\$scrypt\$ln=14,r=8,p=5\$/)
       .and.not.equal(secondHash);
-    const next = access.withChange({ op: 'set-user', user: 'new', hash }, undefined) as Access;
+    const next = new Access().withChange({ op: 'set-user', user: 'new', hash }, undefined) as Access;
     const logins = new PasswordVerifier(() => next, systemPlatform);
     expect(await logins.logIn('new', 'secret', '10.0.0.1')).to.equal(next.user('new')?.login);
-  });
-
-  it('a legacy token is valid until the password changes or the user is removed', () => {
-    const token = createLegacyToken(access, login ?? 0, 'app') ?? '';
-    expect(decodeLegacyToken(access, token)).to.deep.equal({ user: 'app', password: 'app' });
-    const changed = access.withChange({ op: 'set-user', user: 'app', hash: cheapHash('app') }, undefined);
-    expect(decodeLegacyToken(changed as Access, token)).to.equal(undefined);
-    const removed = access.withChange({ op: 'remove-user', user: 'app' }, undefined);
-    expect(decodeLegacyToken(removed as Access, token)).to.equal(undefined);
-    expect(createLegacyToken(removed as Access, login ?? 0, 'app')).to.equal(undefined);
-  });
-
-  it('a tampered or malformed legacy token is rejected', () => {
-    const token = createLegacyToken(access, login ?? 0, 'app') ?? '';
-    const other = access.user('other')?.login;
-    const alteredTokens = [token.slice(0, -2), `${token}AA`, token.replace(/^\d+/, String(other))];
-    for (const invalidToken of [
-      ...alteredTokens,
-      token.replace(/^\d+/, '0'),
-      '',
-      '1',
-      '1.',
-      `${login}.AAAA`,
-      'a b',
-    ])
-      expect(decodeLegacyToken(access, invalidToken), invalidToken).to.equal(undefined);
-  });
-
-  it('a legacy token forged without the password is rejected, and token length hides password length', async () => {
-    const forged = decodeLegacyToken(access, createLegacyToken(access, login ?? 0, 'a guess') ?? '');
-    const { user = '', password = '' } = forged ?? {};
-    const logins = createVerifier();
-    expect(await logins.logIn(user, password, '10.0.0.3')).to.include({ code: 'UNAUTHENTICATED' });
-    const lengths = ['a', 'ä'.repeat(31)].map(text => createLegacyToken(access, login ?? 0, text)?.length);
-    expect(lengths[0]).to.equal(lengths[1]);
   });
 });

@@ -5,6 +5,7 @@ import { expect } from 'chai';
 import { makeCertificates } from '../../../cli/access/certificates.ts';
 import { connect } from '../../../client/client.ts';
 import type { RunningNode } from '../../../src/node/options.ts';
+import { systemPlatform } from '../../../src/ports/platform.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { TestCertificates } from '../../shared/certificates.ts';
@@ -187,11 +188,22 @@ describe('TLS', () => {
     }
   });
 
+  /** Starts a node whose clock runs 20 times as fast, so that it polls its files that much more often. */
+  async function startReloading(ownCertificates: TestCertificates): Promise<RunningNode> {
+    const clock = { ...systemPlatform.clock, now: () => 20 * systemPlatform.clock.now() };
+    const node = await startNode(0, {
+      security: ownCertificates.security('n1'),
+      platform: { ...systemPlatform, clock },
+      partialLineTimeoutMs: Number.POSITIVE_INFINITY,
+    });
+    nodes.push(node);
+    return node;
+  }
+
   it('changed certificate files are reloaded, but invalid files leave the old certificates in use', async () => {
     const ownCertificates = await TestCertificates.make(10);
     try {
-      const node = await startNode(0, { security: ownCertificates.security('n1') });
-      nodes.push(node);
+      const node = await startReloading(ownCertificates);
       const readSerial = async () => {
         const client = await ownCertificates.connect(node.address);
         const { serialNumber } = (client.socket as TLSSocket).getPeerCertificate();
@@ -224,8 +236,7 @@ describe('TLS', () => {
       const ownCertificates = await TestCertificates.make();
       const authority = readFileSync(ownCertificates.path('ca.crt'));
       try {
-        const node = await startNode(0, { security: ownCertificates.security('n1') });
-        nodes.push(node);
+        const node = await startReloading(ownCertificates);
         const notice = async () => {
           // This client's certificate is from the original CA, so a node that used the new file would reject it.
           const client = await connectWithCertificate(node.address);
@@ -319,8 +330,7 @@ describe('TLS', () => {
       };
       writeFileSync(ownCertificates.path('ca.crt'), authority.cert);
       put(await issueCertificate('n1', names));
-      const node = await startNode(0, { security: ownCertificates.security('n1') });
-      nodes.push(node);
+      const node = await startReloading(ownCertificates);
       put(await issueCertificate('n1', { ...names, from: -9, to: -1 }));
       await eventually('the node reports the expired certificate', async () => {
         const client = await ownCertificates.connect(node.address);

@@ -21,7 +21,7 @@ describe('requests that were forwarded to this node', () => {
       stage: 4,
       execute: (_request: object, responder: Responder) => void responders.push(responder),
     };
-    forwarding = new RequestForwarder(transport, service, systemClock, 0);
+    forwarding = new RequestForwarder(transport, service, { ...systemClock, now: () => 0 }, 0);
   });
 
   const forward = (number: number, timeoutMs: number, request: object = { op: 'get', key: '/a' }) =>
