@@ -1,16 +1,14 @@
 import { EventEmitter, once } from 'node:events';
-import { mkdtempSync, rmSync } from 'node:fs';
 import { type ClientHttp2Session, type ClientHttp2Stream, connect as connectHttp2 } from 'node:http2';
 import { connect } from 'node:net';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { Client, credentials, Metadata, status } from '@grpc/grpc-js';
 import { expect } from 'chai';
 import { service as healthService } from 'grpc-health-check';
 import { UnaryCall } from '../../../../src/api/grpc/calls.ts';
 import { GrpcListener } from '../../../../src/api/grpc/server.ts';
 import type { RunningNode } from '../../../../src/node/options.ts';
-import { formatAddress, type NodeAddress } from '../../../../src/wire/address.ts';
+import { systemPlatform } from '../../../../src/ports/platform.ts';
+import { formatAddress } from '../../../../src/wire/address.ts';
 import { freePort } from '../../../../tools/shared/free-ports.ts';
 import { LineClient } from '../../../../tools/shared/line-client.ts';
 import { eventually } from '../../../shared/cluster.ts';
@@ -18,15 +16,20 @@ import { GrpcClient, methodOf } from '../../../shared/grpc-client.ts';
 import { ManualService } from '../../../shared/manual-service.ts';
 import { startNode } from '../../../shared/nodes.ts';
 import { skip } from '../../../shared/skip.ts';
+import { ANY_PORT, TestCluster } from '../../../shared/test-cluster.ts';
 
-const LOCAL = { host: '127.0.0.1', port: 0 };
+/** Real sockets, with a clock that stands still until the test moves it. So no timeout depends on the machine. */
+class ManualTime {
+  now = 0;
+  readonly platform = { ...systemPlatform, clock: { ...systemPlatform.clock, now: () => this.now } };
+}
 
 describe('the gRPC services for clients', () => {
   let node: RunningNode;
   let client: GrpcClient;
 
   before(async () => {
-    node = await startNode(0, { grpcListen: LOCAL });
+    node = await startNode(0, { grpcListen: ANY_PORT });
     client = new GrpcClient(node.grpcAddress ?? '');
   });
   after(async () => {
@@ -162,23 +165,15 @@ describe('the gRPC services for clients', () => {
 });
 
 describe('the gRPC health service', () => {
-  let node: RunningNode;
-  let data: string;
   let client: Client;
   const { Check, Watch } = healthService;
+  const options = { stage: 6, grpcListen: ANY_PORT };
 
-  beforeEach(() => {
-    data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-  });
-  afterEach(async () => {
-    client.close();
-    await node.close();
-    rmSync(data, { recursive: true, force: true });
-  });
+  afterEach(() => client.close());
+  const cluster = TestCluster.forEachTest();
 
-  async function start(nodes?: readonly NodeAddress[], listen = LOCAL): Promise<void> {
-    node = await startNode(6, { data, listen, grpcListen: LOCAL, ...(nodes && { nodes }) });
-    client = new Client(`dns:${node.grpcAddress}`, credentials.createInsecure(), {
+  function connectClient(): void {
+    client = new Client(`dns:${cluster.node('n1').running?.grpcAddress}`, credentials.createInsecure(), {
       'grpc.use_local_subchannel_pool': 1,
       'grpc.enable_http_proxy': 0,
     });
@@ -195,7 +190,8 @@ describe('the gRPC health service', () => {
   }
 
   it('a node without a cluster reports the cluster service as serving, and the store as not serving', async () => {
-    await start();
+    await cluster.start('n1', options);
+    connectClient();
     expect(await health('')).to.equal('SERVING');
     expect(await health('raftline.v1.Cluster')).to.equal('SERVING');
     expect(await health('raftline.v1.Kv')).to.equal('NOT_SERVING');
@@ -203,8 +199,8 @@ describe('the gRPC health service', () => {
   });
 
   it('a health watch reports when a leader is elected and when the node stops', async () => {
-    const port = await freePort();
-    await start([{ id: 'n1', address: `127.0.0.1:${port}` }], { host: '127.0.0.1', port });
+    await cluster.bootstrap({ nodes: 1, ...options });
+    connectClient();
     if (Watch === undefined) throw new Error('health has no watch');
     const { path, requestSerialize, responseDeserialize } = Watch;
     const stream = client.makeServerStreamRequest(path, requestSerialize, responseDeserialize, {
@@ -214,20 +210,24 @@ describe('the gRPC health service', () => {
     stream.on('data', ({ status: word }) => output.push(word));
     stream.on('error', () => {});
     await eventually('the status is SERVING', () => output.at(-1) === 'SERVING');
-    await node.close();
+    await cluster.stop('n1');
     await eventually('the status is NOT_SERVING', () => output.at(-1) === 'NOT_SERVING');
-    node = { ...node, close: async () => {} };
   });
 });
 
 describe('the connection limit over gRPC', () => {
   const nodes = [{ id: 'n1', address: '127.0.0.1:1' }];
   for (const [description, options] of [
-    ['an address for clients alone', { grpcListen: LOCAL }],
+    ['an address for clients alone', { grpcListen: ANY_PORT }],
     ['an address for nodes and clients', { nodes, transport: 'grpc' }],
   ] as const) {
     it(`gRPC connections at ${description} count towards the limit: beyond it, calls get BUSY, except Status`, async () => {
-      const node = await startNode(options.nodes ? 3 : 0, { ...options, maxConnections: 2 });
+      const time = new ManualTime();
+      const node = await startNode(options.nodes ? 3 : 0, {
+        ...options,
+        platform: time.platform,
+        maxConnections: 2,
+      });
       const lines = await LineClient.connect(node.address);
       await lines.request('ping');
       const address = node.grpcAddress ?? node.address;
@@ -239,6 +239,7 @@ describe('the connection limit over gRPC', () => {
           code: 'BUSY',
           connections: 2,
         });
+        time.now += 3_001;
         await eventually(
           'the connection is closed',
           async () => (await lines.request('status')).connections === 2,
@@ -259,14 +260,16 @@ describe('the connection limit over gRPC', () => {
 });
 
 describe('a call over gRPC', () => {
+  let time: ManualTime;
   let service: ManualService;
   let client: GrpcClient;
   let address: string;
 
   beforeEach(async () => {
-    service = new ManualService();
+    time = new ManualTime();
+    service = new ManualService({ platform: time.platform });
     const listener = new GrpcListener(service.server);
-    address = formatAddress({ host: LOCAL.host, port: await listener.listen(LOCAL) });
+    address = formatAddress({ host: ANY_PORT.host, port: await listener.listen(ANY_PORT) });
     service.server.listeners.push(listener);
     await service.listen();
     client = new GrpcClient(address);
@@ -277,28 +280,28 @@ describe('a call over gRPC', () => {
     await service.server.close();
   });
 
-  it('a call ends at its gRPC deadline, and the handler gets that deadline', async () => {
-    const timeout = 300;
-    const startedAt = performance.now();
-    // On a busy machine, a call may expire before it is sent.
-    await eventually('a call reaches the service', async () => {
-      const { code } = await client.call(
-        'Set',
-        { key: '/a', value: '1' },
-        { deadline: Date.now() + timeout },
-      );
-      expect(code).to.equal(status.DEADLINE_EXCEEDED);
-      return service.pending.length > 0;
-    });
-    const remainingMs = (service.pending[0]?.responder.deadline ?? 0) - startedAt;
-    expect(remainingMs).to.be.within(0, performance.now() - startedAt + timeout);
+  it('a call ends at its gRPC deadline', async () => {
+    const { code } = await client.call('Set', { key: '/a', value: '1' }, { deadline: Date.now() + 50 });
+    expect(code).to.equal(status.DEADLINE_EXCEEDED);
+  });
+
+  it('the handler of a call gets its gRPC deadline, if that precedes the timeout', async () => {
+    const deadline = Date.now() + 300_000;
+    void client.call('Set', { key: '/a', value: '1', timeout: 600_000 }, { deadline });
+    await eventually('the call reaches the service', () => service.pending.length === 1);
+    // gRPC rounds the remaining time up to a millisecond.
+    expect(service.pending[0]?.responder.deadline).to.be.within(deadline - Date.now() - 1, 300_001);
   });
 
   it('a call with a timeout field times out with the same error as over the line protocol', async () => {
-    const { reply, code } = await client.call('Set', { key: '/a', value: '1', timeout: 200 });
+    const write = client.call('Set', { key: '/a', value: '1', timeout: 200 });
+    const read = client.call('Get', { key: '/a', timeout: 100 });
+    await eventually('the calls reach the service', () => service.pending.length === 2);
+    time.now += 200;
+    const { reply, code } = await write;
     expect(code).to.equal(status.DEADLINE_EXCEEDED);
     expect(reply.error).to.include({ code: 'TIMEOUT', definite: false, retry: true });
-    expect((await client.call('Get', { key: '/a', timeout: 100 })).reply.error).to.include({
+    expect((await read).reply.error).to.include({
       code: 'TIMEOUT',
       definite: true,
     });
@@ -344,7 +347,7 @@ describe('a call over gRPC', () => {
     await eventually('the request reaches the service', () => service.pending.length === 1);
     call.cancel();
     const [{ responder } = { responder: { deadline: 0 } }] = service.pending;
-    await eventually('the request has expired', () => responder.deadline <= performance.now());
+    await eventually('the request has expired', () => responder.deadline <= time.now);
     service.reply(service.pending.findIndex(({ request }) => request.op === 'get'));
     const ping = client.call('Ping');
     await eventually('the next request reaches the service', () => service.pending.length === 2);
@@ -369,9 +372,10 @@ describe('a call over gRPC', () => {
     let session: ClientHttp2Session;
     const streams: ClientHttp2Stream[] = [];
 
-    beforeEach(() => {
+    beforeEach(async () => {
       session = connectHttp2(`http://${address}`);
       session.on('error', () => {});
+      await once(session, 'remoteSettings');
     });
     afterEach(() => {
       streams.length = 0;
@@ -392,6 +396,9 @@ describe('a call over gRPC', () => {
 
     it('only 64 incomplete calls may be pending: beyond that, the oldest get BUSY', async () => {
       for (let count = 0; count < 66; count += 1) openStream().write(Buffer.from([0, 0, 4]));
+      // The reply to a later call shows that the node has all of these. They count as slow a second later.
+      await once(openStream().end(Buffer.alloc(5)), 'response');
+      time.now += 1_001;
       const [first, second, third] = streams;
       const codes = await Promise.all(
         [first, second].map(async stream => {

@@ -1,46 +1,20 @@
 import { once } from 'node:events';
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { type ClientReadableStream, type ServiceError, status } from '@grpc/grpc-js';
 import { expect } from 'chai';
-import type { RunningNode } from '../../../../src/node/options.ts';
 import { failureFromTrailers, type Message } from '../../../../src/wire/grpc.ts';
-import { freePort } from '../../../../tools/shared/free-ports.ts';
 import { eventually } from '../../../shared/cluster.ts';
 import { GrpcClient } from '../../../shared/grpc-client.ts';
 import { long } from '../../../shared/long.ts';
-import { startNode } from '../../../shared/nodes.ts';
-
-const EPHEMERAL_ADDRESS = { host: '127.0.0.1', port: 0 };
+import { ANY_PORT, TestCluster } from '../../../shared/test-cluster.ts';
 
 describe('watches over gRPC', function () {
   this.timeout(60_000);
-  let node: RunningNode;
-  let data: string;
   let client: GrpcClient;
 
-  beforeEach(async () => {
-    data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    const listen = { host: '127.0.0.1', port: await freePort() };
-    const nodes = [{ id: 'n1', address: `127.0.0.1:${listen.port}` }];
-    node = await startNode(7, {
-      nodes,
-      data,
-      listen,
-      grpcListen: EPHEMERAL_ADDRESS,
-      http: EPHEMERAL_ADDRESS,
-    });
-    client = new GrpcClient(node.grpcAddress ?? '');
-    await eventually(
-      'the node is the leader',
-      async () => (await client.call('Hello')).reply.role === 'leader',
-    );
-  });
-  afterEach(async () => {
-    client.close();
-    await node.close();
-    rmSync(data, { recursive: true, force: true });
+  afterEach(() => client.close());
+  const cluster = TestCluster.forEachTest({ nodes: 1, stage: 7, grpcListen: ANY_PORT, http: ANY_PORT });
+  beforeEach(() => {
+    client = new GrpcClient(cluster.node('n1').running?.grpcAddress ?? '');
   });
 
   const set = async (key: string, value: string) => (await client.call('Set', { key, value })).reply.mod;
@@ -81,7 +55,7 @@ describe('watches over gRPC', function () {
     await collect(client.stream('Watch', {})).closed;
     const backup = client.stream('Backup').resume();
     await once(backup, 'end');
-    const metrics = await (await fetch(`http://${node.httpAddress}/metrics`)).text();
+    const metrics = await (await fetch(`http://${cluster.httpAddress('n1')}/metrics`)).text();
     for (const labels of ['op="watch",code="OK"', 'op="watch",code="BAD_REQUEST"', 'op="backup",code="OK"'])
       expect(metrics).to.include(`raftline_requests_total{${labels}} 1\n`);
   });
@@ -152,9 +126,7 @@ describe('watches over gRPC', function () {
     await eventually('the watch has started', () => messages.length === 1);
     const mod = await set('/a', '1');
     await eventually('the closing message arrives', () => messages.length === 2);
-    const shutdown = node.close();
-    node = { ...node, close: () => shutdown };
-    const error = await closed;
+    const [error] = await Promise.all([closed, cluster.stop('n1')]);
     expect(codeOf(error), error.message).to.equal('SHUTTING_DOWN');
     const failure = failureFromTrailers(error.details, name => error.metadata.get(name)[0]?.toString());
     expect(failure).to.include({ resume: mod + 1, retry: true });
