@@ -5,6 +5,7 @@ import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import type { Entry, Vote } from '../../../src/raft/log.ts';
 import { long, RUNS_LONG_TESTS } from '../../shared/long.ts';
+import { simulated } from '../../shared/simulated.ts';
 import { skip } from '../../shared/skip.ts';
 import { FaultyDisk } from './faulty-disk.ts';
 import { entry, flushCallbacks, summarize, TempJournals, type TestJournal } from './journal-helpers.ts';
@@ -107,46 +108,49 @@ function expectDurableStateRecovered(
   expect(recovered.commit, context).to.be.at.most(Math.min(model.commit, recovered.entries.length));
 }
 
-describe('the journal: power loss', () => {
-  it('a power loss at any moment loses nothing that was reported durable', async () => {
-    let torn = 0;
-    for (let seed = 1; seed <= (RUNS_LONG_TESTS ? 25 : 3); seed += 1) {
-      const randomUpTo = seededRandom(seed);
-      let path = journals.directory();
-      let model = new Model();
-      for (let run = 1; run <= 5; run += 1) {
-        const disk = new FaultyDisk();
-        const journal = await journals.open(path, { files: disk, segmentBytes: 700, voteFileBytes: 150 });
-        torn += journal.warnings.length;
-        disk.holdsSyncs = true;
-        for (let steps = randomUpTo(60); steps >= 0; steps -= 1) {
-          if (randomUpTo(2) > 0) writeRandomBatch(journal, model, randomUpTo);
-          else if (disk.pendingSyncs > 0) disk.finishSync(randomUpTo(disk.pendingSyncs - 1));
-          if (randomUpTo(3) === 0) await flushCallbacks();
+describe(
+  'the journal: power loss',
+  simulated(() => {
+    it('a power loss at any moment loses nothing that was reported durable', async () => {
+      let torn = 0;
+      for (let seed = 1; seed <= (RUNS_LONG_TESTS ? 25 : 3); seed += 1) {
+        const randomUpTo = seededRandom(seed);
+        let path = journals.directory();
+        let model = new Model();
+        for (let run = 1; run <= 5; run += 1) {
+          const disk = new FaultyDisk();
+          const journal = await journals.open(path, { files: disk, segmentBytes: 700, voteFileBytes: 150 });
+          torn += journal.warnings.length;
+          disk.holdsSyncs = true;
+          for (let steps = randomUpTo(60); steps >= 0; steps -= 1) {
+            if (randomUpTo(2) > 0) writeRandomBatch(journal, model, randomUpTo);
+            else if (disk.pendingSyncs > 0) disk.finishSync(randomUpTo(disk.pendingSyncs - 1));
+            if (randomUpTo(3) === 0) await flushCallbacks();
+          }
+          const next = journals.directory();
+          disk.crash(path, next, randomUpTo);
+          const durableMark = journal.durableMarks.at(-1) ?? 0;
+          disk.holdsSyncs = false;
+          while (disk.pendingSyncs > 0) {
+            disk.finishSync();
+            await flushCallbacks();
+          }
+          await journal.close();
+          const context = `seed ${seed}, life ${run}`;
+          expect(journal.fatal, context).to.deep.equal([]);
+          path = next;
+          const reopened = await journals.open(path, { segmentBytes: 700, voteFileBytes: 150 });
+          const { recovered } = reopened.opened;
+          expectDurableStateRecovered(recovered, model, durableMark, context);
+          torn += reopened.warnings.length;
+          await reopened.close();
+          model = Model.after(recovered);
         }
-        const next = journals.directory();
-        disk.crash(path, next, randomUpTo);
-        const durableMark = journal.durableMarks.at(-1) ?? 0;
-        disk.holdsSyncs = false;
-        while (disk.pendingSyncs > 0) {
-          disk.finishSync();
-          await flushCallbacks();
-        }
-        await journal.close();
-        const context = `seed ${seed}, life ${run}`;
-        expect(journal.fatal, context).to.deep.equal([]);
-        path = next;
-        const reopened = await journals.open(path, { segmentBytes: 700, voteFileBytes: 150 });
-        const { recovered } = reopened.opened;
-        expectDurableStateRecovered(recovered, model, durableMark, context);
-        torn += reopened.warnings.length;
-        await reopened.close();
-        model = Model.after(recovered);
       }
-    }
-    expect(torn, 'some records were torn').to.be.greaterThan(RUNS_LONG_TESTS ? 10 : 2);
-  });
-});
+      expect(torn, 'some records were torn').to.be.greaterThan(RUNS_LONG_TESTS ? 10 : 2);
+    });
+  }),
+);
 
 describe('the journal: real processes and system calls', () => {
   const writer = fileURLToPath(new URL('./journal-writer.js', import.meta.url));

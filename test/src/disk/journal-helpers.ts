@@ -11,8 +11,10 @@ import {
   openLocked,
 } from '../../../src/disk/journal-open.ts';
 import { encodeEntryLine } from '../../../src/disk/record.ts';
+import { yieldToEventLoop } from '../../../src/ports/clock.ts';
 import type { Batch, StorageListener } from '../../../src/ports/storage.ts';
 import type { Entry, Position, Vote } from '../../../src/raft/log.ts';
+import { isSimulated } from '../../shared/simulated.ts';
 
 /** The temporary directories of a test, and the journals that it leaves open. */
 export class TempJournals {
@@ -25,8 +27,9 @@ export class TempJournals {
     return join(path, 'data');
   }
 
-  /** Opens a directory as node n1, unless the options say otherwise. */
+  /** Opens a directory as node n1, unless the options say otherwise. Only real processes take its lock. */
   async open(path: string, options: TestJournalOptions = {}): Promise<TestJournal> {
+    if (isSimulated()) return this.openUnlocked(path, options);
     const journal = await TestJournal.open(path, options);
     this.#open.push(journal);
     return journal;
@@ -72,19 +75,15 @@ export class TestJournal implements StorageListener {
   #waiting: { readonly mark: number; readonly resolve: () => void }[] = [];
 
   /** Opens a directory without locking it, so that a test can abandon the journal to simulate a power loss. */
-  static openUnlocked(path: string, options: TestJournalOptions): TestJournal {
+  static openUnlocked(path: string, { node = 'n1', cluster, ...options }: TestJournalOptions): TestJournal {
     const journal = new TestJournal();
-    journal.#opened = openLocked(
-      path,
-      { node: 'n1' },
-      {
-        clock: currentPlatform().clock,
-        fatal: error => journal.fatal.push(error),
-        warn: message => journal.warnings.push(message),
-        ...options,
-        files: withWindowsRules(options.files ?? REAL_FILE_SYSTEM),
-      },
-    );
+    journal.#opened = openLocked(path, cluster === undefined ? { node } : { node, cluster }, {
+      clock: currentPlatform().clock,
+      fatal: error => journal.fatal.push(error),
+      warn: message => journal.warnings.push(message),
+      ...options,
+      files: withWindowsRules(options.files ?? REAL_FILE_SYSTEM),
+    });
     journal.#opened.storage.listener = journal;
     return journal;
   }
@@ -183,6 +182,7 @@ export function contents(path: string): Record<string, string> {
 }
 
 /** Resolves when all callbacks that are due have run. */
-export function flushCallbacks(): Promise<void> {
-  return new Promise(resolve => setImmediate(() => setImmediate(resolve)));
+export async function flushCallbacks(): Promise<void> {
+  await yieldToEventLoop(currentPlatform().clock);
+  await yieldToEventLoop(currentPlatform().clock);
 }

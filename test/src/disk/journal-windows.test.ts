@@ -3,6 +3,7 @@ import { dirname, join } from 'node:path';
 import { expect } from 'chai';
 import { withWindowsRules } from '../../../sim/windows-rules.ts';
 import { type FileSystem, REAL_FILE_SYSTEM, withSharingRetries } from '../../../src/disk/file-system.ts';
+import { simulated } from '../../shared/simulated.ts';
 import { systemError } from './faulty-disk.ts';
 import { segments, TempJournals, type TestJournal } from './journal-helpers.ts';
 import { compact, keyedEntries, snapshotsIn, stateOf } from './snapshot-helpers.ts';
@@ -52,54 +53,60 @@ async function write(journal: TestJournal, from: number, to: number): Promise<vo
   }
 }
 
-describe('the journal on Windows', () => {
-  it('a node keeps working while a virus scanner briefly opens every file', async () => {
-    const path = journals.directory();
-    const options = { files: scannedDisk(), segmentBytes: 700, voteFileBytes: 150 };
-    for (let run = 0; run < 3; run += 1) {
+describe(
+  'the journal on Windows',
+  simulated(() => {
+    it('a node keeps working while a virus scanner briefly opens every file', async () => {
+      const path = journals.directory();
+      const options = { files: scannedDisk(), segmentBytes: 700, voteFileBytes: 150 };
+      for (let run = 0; run < 3; run += 1) {
+        const journal = await journals.open(path, options);
+        const last = journal.storage.extent.last;
+        for (const end of [last + 20, last + 40]) {
+          await write(journal, end - 19, end);
+          await compact(journal, { index: end, term: 1 });
+        }
+        await journal.close();
+        expect(journal.fatal).to.deep.equal([]);
+      }
       const journal = await journals.open(path, options);
-      const last = journal.storage.extent.last;
-      for (const end of [last + 20, last + 40]) {
+      expect(stateOf(journal).get('/19')?.value).to.equal('119 in 1');
+    });
+
+    it('a segment and a snapshot that another process has open are removed later', async () => {
+      const path = journals.directory();
+      let isHeld = true;
+      const remove = (file: string) => !isHeld && REAL_FILE_SYSTEM.remove(file);
+      const journal = await journals.open(path, {
+        files: { ...REAL_FILE_SYSTEM, remove },
+        segmentBytes: 700,
+      });
+      for (const end of [20, 40, 60, 80]) {
+        isHeld = end < 80;
         await write(journal, end - 19, end);
         await compact(journal, { index: end, term: 1 });
+        if (isHeld) expect(existsSync(segments(path)[0] ?? '')).to.equal(true);
       }
-      await journal.close();
+      expect(snapshotsIn(path)).to.deep.equal(['60-1.ndjson', '80-1.ndjson']);
+      expect(journal.storage.extent.first).to.equal(79);
+      expect(segments(path)[0]).to.not.match(/0001\.ndjson$/);
       expect(journal.fatal).to.deep.equal([]);
-    }
-    const journal = await journals.open(path, options);
-    expect(stateOf(journal).get('/19')?.value).to.equal('119 in 1');
-  });
-
-  it('a segment and a snapshot that another process has open are removed later', async () => {
-    const path = journals.directory();
-    let isHeld = true;
-    const remove = (file: string) => !isHeld && REAL_FILE_SYSTEM.remove(file);
-    const journal = await journals.open(path, { files: { ...REAL_FILE_SYSTEM, remove }, segmentBytes: 700 });
-    for (const end of [20, 40, 60, 80]) {
-      isHeld = end < 80;
-      await write(journal, end - 19, end);
-      await compact(journal, { index: end, term: 1 });
-      if (isHeld) expect(existsSync(segments(path)[0] ?? '')).to.equal(true);
-    }
-    expect(snapshotsIn(path)).to.deep.equal(['60-1.ndjson', '80-1.ndjson']);
-    expect(journal.storage.extent.first).to.equal(79);
-    expect(segments(path)[0]).to.not.match(/0001\.ndjson$/);
-    expect(journal.fatal).to.deep.equal([]);
-  });
-
-  it('a permanent EPERM error is thrown without a retry', () => {
-    let calls = 0;
-    const { open } = withSharingRetries({
-      ...REAL_FILE_SYSTEM,
-      open: () => {
-        calls += 1;
-        throw systemError('EPERM', 'open');
-      },
     });
-    expect(() => open('/', 'r+')).to.throw('EPERM');
-    expect(calls).to.equal(1);
-  });
-});
+
+    it('a permanent EPERM error is thrown without a retry', () => {
+      let calls = 0;
+      const { open } = withSharingRetries({
+        ...REAL_FILE_SYSTEM,
+        open: () => {
+          calls += 1;
+          throw systemError('EPERM', 'open');
+        },
+      });
+      expect(() => open('/', 'r+')).to.throw('EPERM');
+      expect(calls).to.equal(1);
+    });
+  }),
+);
 
 describe('Windows file semantics emulated in tests', () => {
   it('an open file cannot be replaced, removed or moved with its directory, and only writable files can be synced', () => {

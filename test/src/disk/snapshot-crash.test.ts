@@ -4,6 +4,7 @@ import { expect } from 'chai';
 import type { Position } from '../../../src/raft/log.ts';
 import { Random } from '../../../tools/shared/random.ts';
 import { RUNS_LONG_TESTS } from '../../shared/long.ts';
+import { simulated } from '../../shared/simulated.ts';
 import { FaultyDisk } from './faulty-disk.ts';
 import { flushCallbacks, TempJournals, TestJournal } from './journal-helpers.ts';
 import { compact, keyedEntries, stateAt, stateOf, termOfEntry, writeSnapshot } from './snapshot-helpers.ts';
@@ -116,67 +117,70 @@ async function runIncarnation(incarnation: Incarnation): Promise<void> {
   await incarnation.compact({ index: 150, term: 2 });
 }
 
-describe('snapshots: power loss between any two disk operations', () => {
-  const lines = new Map<string, { lines: readonly string[]; hash: string }>();
+describe(
+  'snapshots: power loss between any two disk operations',
+  simulated(() => {
+    const lines = new Map<string, { lines: readonly string[]; hash: string }>();
 
-  before(async () => {
-    for (const position of [70, 120, 130].map(index => ({ index, term: 2 }))) {
+    before(async () => {
+      for (const position of [70, 120, 130].map(index => ({ index, term: 2 }))) {
+        const path = journals.directory();
+        const journal = await journals.open(path);
+        const snapshotInfo = await writeSnapshot(journal, position, 2, termOfEntry);
+        const name = `${position.index}-${position.term}`;
+        const text = readFileSync(join(path, 'snapshots', `${name}.ndjson`), 'utf8');
+        lines.set(name, { lines: text.trimEnd().split('\n'), hash: snapshotInfo?.hash ?? '' });
+      }
+    });
+
+    async function crashAfter(calls: number): Promise<boolean> {
       const path = journals.directory();
-      const journal = await journals.open(path);
-      const snapshotInfo = await writeSnapshot(journal, position, 2, termOfEntry);
-      const name = `${position.index}-${position.term}`;
-      const text = readFileSync(join(path, 'snapshots', `${name}.ndjson`), 'utf8');
-      lines.set(name, { lines: text.trimEnd().split('\n'), hash: snapshotInfo?.hash ?? '' });
+      const disk = new FaultyDisk();
+      const journal = TestJournal.openUnlocked(path, { files: disk, segmentBytes: 700 });
+      disk.callsLeft = calls;
+      const incarnation = new Incarnation(journal, lines);
+      let isDone = true;
+      try {
+        await runIncarnation(incarnation);
+      } catch (error) {
+        if (error !== POWER_LOST && !/simulated power loss/.test(String(error))) throw error;
+        isDone = false;
+      }
+      for (const [index, random] of [new Random(calls), undefined, new Random(calls + 1)].entries()) {
+        const next = journals.directory();
+        disk.crash(path, next, n => (random === undefined ? n * (index - 1) : random.below(n + 1)));
+        // Real syncs are unnecessary here, and there are hundreds of these copies.
+        const reader = new FaultyDisk();
+        check(
+          TestJournal.openUnlocked(next, { files: reader, segmentBytes: 700 }),
+          incarnation.promised,
+          `after ${calls} calls`,
+        );
+        reader.abandon();
+        rmSync(dirname(next), { recursive: true });
+      }
+      disk.abandon();
+      rmSync(dirname(path), { recursive: true });
+      return isDone;
     }
-  });
 
-  async function crashAfter(calls: number): Promise<boolean> {
-    const path = journals.directory();
-    const disk = new FaultyDisk();
-    const journal = TestJournal.openUnlocked(path, { files: disk, segmentBytes: 700 });
-    disk.callsLeft = calls;
-    const incarnation = new Incarnation(journal, lines);
-    let isDone = true;
-    try {
-      await runIncarnation(incarnation);
-    } catch (error) {
-      if (error !== POWER_LOST && !/simulated power loss/.test(String(error))) throw error;
-      isDone = false;
-    }
-    for (const [index, random] of [new Random(calls), undefined, new Random(calls + 1)].entries()) {
-      const next = journals.directory();
-      disk.crash(path, next, n => (random === undefined ? n * (index - 1) : random.below(n + 1)));
-      // Real syncs are unnecessary here, and there are hundreds of these copies.
-      const reader = new FaultyDisk();
-      check(
-        TestJournal.openUnlocked(next, { files: reader, segmentBytes: 700 }),
-        incarnation.promised,
-        `after ${calls} calls`,
+    function check(journal: TestJournal, durable: DurablePosition, context: string): void {
+      const { recovered } = journal.opened;
+      const last = Math.max(recovered.entries.at(-1)?.index ?? 0, recovered.snapshot?.index ?? 0);
+      expect(last, `${context}: promised entries are gone`).to.be.at.least(durable.index);
+      expect(recovered.base.index, context).to.be.at.most(recovered.snapshot?.index ?? 0);
+      expect(stateOf(journal).hash, `${context}: another state`).to.equal(
+        stateAt(recovered.commit, termOfEntry).hash,
       );
-      reader.abandon();
-      rmSync(dirname(next), { recursive: true });
+      for (const { index, term } of recovered.entries) {
+        if (index <= recovered.commit) expect(term, `${context}: ${index}`).to.equal(termOfEntry(index));
+      }
     }
-    disk.abandon();
-    rmSync(dirname(path), { recursive: true });
-    return isDone;
-  }
 
-  function check(journal: TestJournal, durable: DurablePosition, context: string): void {
-    const { recovered } = journal.opened;
-    const last = Math.max(recovered.entries.at(-1)?.index ?? 0, recovered.snapshot?.index ?? 0);
-    expect(last, `${context}: promised entries are gone`).to.be.at.least(durable.index);
-    expect(recovered.base.index, context).to.be.at.most(recovered.snapshot?.index ?? 0);
-    expect(stateOf(journal).hash, `${context}: another state`).to.equal(
-      stateAt(recovered.commit, termOfEntry).hash,
-    );
-    for (const { index, term } of recovered.entries) {
-      if (index <= recovered.commit) expect(term, `${context}: ${index}`).to.equal(termOfEntry(index));
-    }
-  }
-
-  it('a power loss leaves a matching snapshot and log, and loses nothing that was reported durable', async () => {
-    let calls = 0;
-    while (!(await crashAfter(calls))) calls += RUNS_LONG_TESTS ? 1 : 19;
-    expect(calls).to.be.greaterThan(100);
-  }).timeout(120_000);
-});
+    it('a power loss leaves a matching snapshot and log, and loses nothing that was reported durable', async () => {
+      let calls = 0;
+      while (!(await crashAfter(calls))) calls += RUNS_LONG_TESTS ? 1 : 19;
+      expect(calls).to.be.greaterThan(100);
+    }).timeout(120_000);
+  }),
+);
