@@ -1,9 +1,6 @@
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { readFileSync } from 'node:fs';
 import { status } from '@grpc/grpc-js';
 import { expect } from 'chai';
-import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
 import { ERRORS, type ErrorCode, failure } from '../../src/wire/errors.ts';
 import {
   METHODS,
@@ -16,11 +13,9 @@ import {
 import { CONDITION_FIELDS, KEY_OPS } from '../../src/wire/key-ops.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { COMMON_FIELDS, OPS, type Op } from '../../src/wire/ops.ts';
-import { STAGES } from '../../stages/stages.ts';
-import { freePort } from '../../tools/shared/free-ports.ts';
 import { LineClient } from '../../tools/shared/line-client.ts';
-import { eventually } from '../shared/cluster.ts';
-import { startNode } from '../shared/nodes.ts';
+import { simulated } from '../shared/simulated.ts';
+import { TestCluster } from '../shared/test-cluster.ts';
 
 /**
  * Operations that gRPC itself provides: cancelling a watch call, closing the channel, and call metadata. `progress`
@@ -144,17 +139,22 @@ describe('the gRPC schema and the line protocol', () => {
     }
   });
 
-  it('replies to the example requests have the same fields on both transports', async () => {
-    const data = mkdtempSync(join(tmpdir(), 'raftline-parity-'));
-    const listen = { host: '127.0.0.1', port: await freePort() };
-    const nodes = [{ id: 'n1', address: `${listen.host}:${listen.port}` }];
-    const node = await startNode(STAGES.at(-1)?.number ?? 0, { data, nodes, listen });
-    const client = await LineClient.connect(node.address);
-    try {
-      await eventually(
-        'the cluster is at the highest feature level',
-        async () => (await client.request('status')).level === MAX_FEATURE_LEVEL,
-      );
+  it('every request field in the gRPC schema is optional or repeated, so unset fields can be detected', () => {
+    for (const { request } of METHODS) {
+      for (const field of request.fields) {
+        expect(field.isOptional || field.isRepeated, `${request.name}.${field.name}`).to.equal(true);
+      }
+    }
+  });
+});
+
+describe(
+  'the gRPC schema and the replies of a node',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest({ nodes: 1 });
+
+    it('replies to the example requests have the same fields on both transports', async () => {
+      const client = await LineClient.connect(cluster.address('n1'));
       const failed: string[] = [];
       const missing: string[] = [];
       for (const { op, reply: shape } of METHODS) {
@@ -170,18 +170,7 @@ describe('the gRPC schema and the line protocol', () => {
       }
       expect(missing, 'fields that proto/raftline.proto lacks').to.deep.equal([]);
       expect(failed.sort(), 'operations whose example fails').to.deep.equal(OPS_NEEDING_SETUP);
-    } finally {
       await client.close();
-      await node.close();
-      rmSync(data, { recursive: true, force: true });
-    }
-  });
-
-  it('every request field in the gRPC schema is optional or repeated, so unset fields can be detected', () => {
-    for (const { request } of METHODS) {
-      for (const field of request.fields) {
-        expect(field.isOptional || field.isRepeated, `${request.name}.${field.name}`).to.equal(true);
-      }
-    }
-  });
-});
+    });
+  }),
+);

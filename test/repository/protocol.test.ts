@@ -1,17 +1,11 @@
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { readFileSync } from 'node:fs';
 import { expect } from 'chai';
-import type { RunningNode } from '../../src/node/options.ts';
-import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
 import { ERRORS } from '../../src/wire/errors.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
-import { STAGES } from '../../stages/stages.ts';
-import { freePort } from '../../tools/shared/free-ports.ts';
 import { LineClient } from '../../tools/shared/line-client.ts';
-import { eventually } from '../shared/cluster.ts';
-import { startNode } from '../shared/nodes.ts';
 import { protocolExamples } from '../shared/protocol-examples.ts';
+import { simulated } from '../shared/simulated.ts';
+import { TestCluster } from '../shared/test-cluster.ts';
 
 const page = new URL('../../../PROTOCOL.md', import.meta.url);
 const text = readFileSync(page, 'utf8');
@@ -23,38 +17,26 @@ function pattern(line: string): RegExp {
   return new RegExp(`^${parts.join('.*')}$`);
 }
 
+describe(
+  'the examples of PROTOCOL.md',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest({ nodes: 1 });
+
+    it('a node answers the example requests as PROTOCOL.md shows', async () => {
+      expect(conversation.filter(line => line.startsWith('> '))).to.have.length.of.at.least(20);
+      const client = await LineClient.connect(cluster.address('n1'));
+      for (const line of conversation) {
+        if (line.startsWith('> ')) client.send(line.slice(2));
+        else expect(await client.readLine()).to.match(pattern(line));
+      }
+      // The next reply is the pong, so the node sent nothing beyond what the page shows.
+      expect((await client.request('ping')).pong).to.equal(true);
+      await client.close();
+    });
+  }),
+);
+
 describe('PROTOCOL.md', () => {
-  let node: RunningNode;
-  let client: LineClient;
-  let data: string;
-
-  before(async () => {
-    data = mkdtempSync(join(tmpdir(), 'raftline-protocol-'));
-    const port = await freePort();
-    const nodes = [{ id: 'n1', address: `127.0.0.1:${port}` }];
-    node = await startNode(STAGES.at(-1)?.number ?? 0, { data, nodes, listen: { host: '127.0.0.1', port } });
-    client = await LineClient.connect(node.address);
-    await eventually(
-      'the cluster is at the highest feature level',
-      async () => (await client.request('status')).level === MAX_FEATURE_LEVEL,
-    );
-  });
-  after(async () => {
-    await client.close();
-    await node.close();
-    rmSync(data, { recursive: true, force: true });
-  });
-
-  it('a node answers the example requests as PROTOCOL.md shows', async () => {
-    expect(conversation.filter(line => line.startsWith('> '))).to.have.length.of.at.least(20);
-    for (const line of conversation) {
-      if (line.startsWith('> ')) client.send(line.slice(2));
-      else expect(await client.readLine()).to.match(pattern(line));
-    }
-    // The next reply is the pong, so the node sent nothing beyond what the page shows.
-    expect((await client.request('ping')).pong).to.equal(true);
-  });
-
   it('PROTOCOL.md lists every error code with its properties', () => {
     for (const [code, { definite, retry }] of Object.entries(ERRORS)) {
       const marks = `${definite ? '' : ' !'}${retry ? ' ↻' : ''}`;

@@ -14,6 +14,7 @@ type Content = Readonly<Record<string, unknown>>;
 /** Not generated: a password is hashed before it is logged, and configurations come from sim/operator.ts. */
 const NON_STORE_FIELDS = /^(set-user password$|configure )/;
 const LAST_STAGE = 8;
+const MAX_LOGS = 20;
 
 /** A command's fields, named as in `COMMAND_LEVELS`, and their short string values, such as `set keep=both`. */
 function namesIn(content: Content, owner = String(content.op)): string[] {
@@ -38,8 +39,6 @@ function choicesIn(owner: string, fields: Fields): string[] {
 
 describe('the generator of commands', () => {
   it('every operation, field and condition that can enter the log is generated', () => {
-    const log = [1, 2, 3].flatMap(seed => generateLog({ seed, length: 2_000 }));
-    const generated = new Set(log.flatMap(command => namesIn({ ...command })));
     const writes = Object.entries(OPS).filter(([, { kind }]) => kind === 'change');
     // A leader adds these to any write, and one code path handles each of them for all operations.
     const envelope = /^(\S+) (at|epoch|who|session|seq|answered)$/;
@@ -54,7 +53,14 @@ describe('the generator of commands', () => {
       ...choicesIn('if', CONDITION_FIELDS),
     ];
     expect(expected).to.include.members(['renew leases', 'txn range by=value', 'if is=<', 'limits bytes']);
-    const missing = expected.filter(name => !generated.has(name) && !NON_STORE_FIELDS.test(name));
+    let missing = expected.filter(name => !NON_STORE_FIELDS.test(name));
+    // The model gets slower as its store grows, so many short logs cost less than a few long ones.
+    for (let seed = 1; missing.length > 0 && seed <= MAX_LOGS; seed += 1) {
+      const generated = new Set(
+        generateLog({ seed, length: 300 }).flatMap(command => namesIn({ ...command })),
+      );
+      missing = missing.filter(name => !generated.has(name));
+    }
     expect(missing, 'add these to sim/generator, and their rules to sim/model').to.deep.equal([]);
   });
 
