@@ -3,6 +3,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
+import { connect } from '../../client/client.ts';
 import { openJournal } from '../../src/disk/journal-open.ts';
 import { restore } from '../../src/disk/restore.ts';
 import { systemClock } from '../../src/ports/system-clock.ts';
@@ -10,10 +11,10 @@ import type { Status } from '../../src/wire/status.ts';
 import { PACKAGE } from '../../src/wire/version.ts';
 import { LineClient } from '../../tools/shared/line-client.ts';
 import { eventually } from '../shared/cluster.ts';
-import { connectWithLongTimeout } from '../shared/patient-client.ts';
 
 // Runs a cluster of processes on Windows, and exits with an error if a check fails. The arguments are an empty
-// directory, and an address for each node.
+// directory, and an address for each node. It does not use `NodeProcess`, which on Windows preloads code and opens
+// further pipes: the subject is the plain `raftline serve`.
 const [directory = '', ...addresses] = process.argv.slice(2);
 
 /** The number of keys that each round of writes updates. A round is enough to trigger a snapshot. */
@@ -54,7 +55,8 @@ const members: Member[] = addresses.map((address, index) => {
   const data = join(directory, id);
   return { id, address, data, process: start(id, data) };
 });
-const client = connectWithLongTimeout(addresses);
+// The first write waits for the nodes to start, and a later one for a failover.
+const client = connect(addresses, { timeout: 120_000 });
 let written = 0;
 
 /** Gives all keys a new value. */

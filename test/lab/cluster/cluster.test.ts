@@ -3,17 +3,18 @@ import { createServer, Server } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
+import { connect } from '../../../client/client.ts';
 import { Cluster, type ClusterOptions } from '../../../lab/cluster/cluster.ts';
 import { type NodeProcess, requestOnce, StartFailure } from '../../../lab/cluster/node-process.ts';
-import { connectedLeader, eventually, startCluster } from '../../shared/cluster.ts';
+import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { isAlive } from '../../shared/program.ts';
 
 describe('a test cluster of real processes', () => {
   const started: Cluster[] = [];
 
-  async function start(options: ClusterOptions, starter = Cluster.start): Promise<Cluster> {
-    const cluster = await starter(options);
+  async function start(options: ClusterOptions): Promise<Cluster> {
+    const cluster = await Cluster.start(options);
     started.push(cluster);
     return cluster;
   }
@@ -105,7 +106,7 @@ describe('a test cluster of real processes', () => {
 
   long.it('a cluster without a running node has no leader', async () => {
     const cluster = await start({ stage: 0 });
-    expect((await cluster.waitForLeader())?.id).to.equal('n1');
+    expect((await cluster.leader()).id).to.equal('n1');
     await cluster.node('n1').kill();
     expect(await cluster.waitForLeader(50)).to.equal(undefined);
   });
@@ -151,7 +152,7 @@ describe('a test cluster of real processes', () => {
         NodeProcess,
         NodeProcess,
       ];
-      expect(await cluster.waitForLeader()).to.equal(n1);
+      expect(await cluster.leader()).to.equal(n1);
       await set(n1, 'old');
       await eventually(
         'all nodes have the value',
@@ -176,6 +177,12 @@ describe('a test cluster of real processes', () => {
   describe('with a data directory', () => {
     let data: string;
 
+    /** These nodes hold elections, so a write needs the client, which follows a change of leader. */
+    async function commit({ address }: NodeProcess, text: string): Promise<void> {
+      const client = connect(address, { timeout: 45_000 });
+      await client.set('/a', text).finally(() => client.close());
+    }
+
     beforeEach(() => {
       data = mkdtempSync(join(tmpdir(), 'raftline-cluster-'));
     });
@@ -186,8 +193,8 @@ describe('a test cluster of real processes', () => {
     });
 
     long.it('a cluster with a data directory keeps its data when every node is killed', async () => {
-      const cluster = await start({ stage: 6, nodes: 3, data }, startCluster);
-      expect(await set(cluster.node('n2'), 'kept')).to.contain('"ok":true');
+      const cluster = await start({ stage: 6, nodes: 3, data });
+      await commit(cluster.node('n2'), 'kept');
       await Promise.all(cluster.nodes.map(node => node.kill()));
       await Promise.all(cluster.nodes.map(node => node.restart()));
       const reply = await requestOnce(
@@ -200,9 +207,9 @@ describe('a test cluster of real processes', () => {
     });
 
     long.it('the larger side of a partition elects another leader', async () => {
-      const cluster = await start({ stage: 6, nodes: 3, data }, startCluster);
-      const leader = cluster.node(await connectedLeader(cluster));
-      await set(leader, 'before');
+      const cluster = await start({ stage: 6, nodes: 3, data });
+      const leader = await cluster.leader();
+      await commit(leader, 'before');
       const status = async (id: string) =>
         JSON.parse(await requestOnce(cluster.node(id).address, 'status', 30_000));
       const others = cluster.ids.filter(id => id !== leader.id);
@@ -211,7 +218,7 @@ describe('a test cluster of real processes', () => {
         const observedLeader = (await status(others[0] ?? '')).leader;
         return observedLeader !== null && observedLeader.id !== leader.id;
       });
-      expect(await set(cluster.node(others[0] ?? ''), 'after')).to.contain('"ok":true');
+      await commit(cluster.node(others[0] ?? ''), 'after');
       cluster.heal();
       await eventually('the old leader follows', async () => (await value(leader)) === 'after');
     });

@@ -34,21 +34,14 @@ describe('raftline lab', () => {
     }
   });
 
-  /**
-   * Polls the status until it matches, since a node may respond more slowly than the lab waits, and elections take
-   * time.
-   */
+  /** Polls the status until it matches, since elections take time. */
   async function status(program: LabProgram, pattern: RegExp): Promise<RegExpExecArray> {
     let found: RegExpExecArray | null = null;
     await eventually(`status shows ${pattern}`, async () => {
-      const before = program.output.length;
-      const hasMatched = () => {
-        found = pattern.exec(program.output.slice(before));
-        return found !== null;
-      };
-      program.child.stdin?.write('status\n');
-      await eventually('the output matches', hasMatched, 2_000).catch(() => {});
-      return found !== null;
+      // The reply to `use` marks the end of the table.
+      const [table] = await program.sendAndWait('status\nuse', /[\s\S]*asks the first node/);
+      found = pattern.exec(table);
+      return found;
     });
     return found as unknown as RegExpExecArray;
   }

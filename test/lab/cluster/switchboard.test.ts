@@ -1,6 +1,7 @@
 import { once } from 'node:events';
 import { type ClientRequest, request } from 'node:http';
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
+import { setImmediate, setTimeout } from 'node:timers/promises';
 import { expect } from 'chai';
 import { Switchboard } from '../../../lab/cluster/switchboard.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
@@ -92,8 +93,11 @@ describe('the switchboard between nodes', () => {
     return local;
   }
 
-  /** Waits long enough for any bytes that are not blocked to arrive. */
-  const settle = () => new Promise(resolve => setTimeout(resolve, 150));
+  /** Waits long enough for any bytes that are not blocked to arrive. After a stall, timers run before sockets are read. */
+  async function settle(): Promise<void> {
+    await setTimeout(150);
+    for (let turn = 0; turn < 10; turn += 1) await setImmediate();
+  }
 
   describe('a route', () => {
     async function dialRoute(address: string): Promise<Socket> {
@@ -272,7 +276,7 @@ describe('the switchboard between nodes', () => {
     const local = await tunnel();
     board.delay('a', 150);
     local.socket.write('slow,');
-    await new Promise(resolve => setTimeout(resolve, 50));
+    await setTimeout(50);
     board.delay('a', 0);
     local.socket.write('quick');
     await eventually('both arrive', () => b.received.length === 10);
