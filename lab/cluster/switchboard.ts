@@ -392,7 +392,7 @@ class Flow {
     clearTimeout(this.#timer);
     for (let next = this.#chunks[0]; next !== undefined && this.#canDeliver(); next = this.#chunks[0]) {
       const waitMs = next.due - performance.now();
-      if (waitMs > 0) {
+      if (waitMs > 0 && !this.#target.destroyed) {
         this.#timer = setTimeout(() => this.flush(), Math.min(waitMs, MAX_TIMER_MS));
         break;
       }
