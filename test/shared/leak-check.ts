@@ -12,6 +12,8 @@ import { type Origin, ResourceTracker } from './resource-tracker.ts';
  */
 const GRACE_MS = 1_000;
 const POLL_INTERVAL_MS = 10;
+/** Files are real in a simulation too. A socket locks a directory, and a timer paces the closing of removed files. */
+const FILE_SYSTEM_FRAME = /\/src\/disk\/(data-directory|file-system)\.js/;
 
 let currentFile: string | undefined;
 let isSimulating = (): boolean => false;
@@ -46,7 +48,7 @@ async function check(isOwner: (file: string | undefined) => boolean): Promise<vo
   const findings = isSimulating() ? ['a simulation is still running'] : [];
   replacePlatform(realPlatform);
   for (const origin of startedInSimulation.splice(0))
-    if (origin.frames.length > 0) findings.push(describeOrigin(origin, 'was started during a simulation'));
+    if (origin.frames.length > 0 && !FILE_SYSTEM_FRAME.test(origin.frames.join())) findings.push(describeOrigin(origin, 'was started during a simulation'));
   const origins = await leftBehind(isOwner);
   tracker.forget(origins);
   findings.push(...origins.map(origin => describeOrigin(origin, 'was left behind')));
