@@ -9,7 +9,7 @@ import { eventually } from '../../shared/cluster.ts';
 import { GrpcClient } from '../../shared/grpc-client.ts';
 import { long, RUNS_LONG_TESTS } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
-import { TestCluster } from '../../shared/test-cluster.ts';
+import { TestCluster, ANY_PORT } from '../../shared/test-cluster.ts';
 
 /** One role for each permission. */
 const ROLES = {
@@ -123,26 +123,17 @@ async function overHttp(address: string, user?: string, password = user): Promis
 
 const OVER_HTTP: readonly OpName[] = ['get', 'list', 'watch'];
 
-describe('access control on every interface', function () {
-  this.timeout(60_000);
+describe('access control on every interface', () => {
   /** The nodes accept both TLS and plaintext connections. */
   let certificates: TestCertificates;
   let cluster: TestCluster;
-  let leader: string;
-  let follower: string;
+  const [leader, follower] = ['n1', 'n2'];
   let root: Requester;
 
   before(async () => {
     certificates = await TestCertificates.make();
     cluster = new TestCluster();
-    const ids = ['n1', 'n2'];
-    const http = { host: '127.0.0.1', port: 0 };
-    for (const id of ids) {
-      const security = certificates.security(id, { isOptional: true });
-      await cluster.start(id, { transport: 'grpc', security, http });
-    }
-    leader = await cluster.initialise(...ids);
-    follower = leader === 'n1' ? 'n2' : 'n1';
+    await cluster.bootstrapPinned(2, id => ({ transport: 'grpc', security: certificates.security(id, { isOptional: true }), http: ANY_PORT }));
     const setUp = await overLines(connect(leader));
     const expectOk = async (request: AnyRequest) =>
       expect((await setUp.send(request)).ok, JSON.stringify(request)).to.equal(true);

@@ -1,30 +1,27 @@
+import { type TestNodeOptions } from '../../shared/test-node.ts';
 import { expect } from 'chai';
-import type { NodeOptions } from '../../../src/node/options.ts';
 import { type NodeAddress, parseAddress } from '../../../src/wire/address.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 import { allowWarnings } from '../../shared/warnings.ts';
+import { simulated } from '../../shared/simulated.ts';
 
 /** A request waits four election timeouts for a leader, which is practically forever with this timing. */
 const SLOW_ELECTIONS = { tick: 100, heartbeatTicks: 1, electionTicks: 6_000 };
 
-describe('bootstrapping a cluster with --nodes', function () {
-  this.timeout(60_000);
+describe('bootstrapping a cluster with --nodes', simulated(() => {
   allowWarnings('refused');
-  let cluster: TestCluster;
+  const cluster = TestCluster.forEachTest();
   let nodes: NodeAddress[];
 
   beforeEach(async () => {
-    cluster = new TestCluster();
     nodes = [];
     for (const id of ['n1', 'n2', 'n3']) nodes.push({ id, address: await freeAddress() });
   });
-  afterEach(() => cluster.close());
 
-  const start = (id: string, options: Partial<NodeOptions> = {}) =>
+  const start = (id: string, options: TestNodeOptions = {}) =>
     cluster.start(id, { nodes, listen: listenOf(id), ...options });
   const listenOf = (id: string) => parseAddress(nodes.find(node => node.id === id)?.address ?? '');
   const addressesById = () => Object.fromEntries(nodes.map(({ id, address }) => [id, address]));
@@ -46,17 +43,17 @@ describe('bootstrapping a cluster with --nodes', function () {
     expect((await cluster.status('n1')).notice).to.equal(undefined);
   });
 
-  long.it('requests wait until the cluster has bootstrapped, and keep their order', async () => {
+  it('requests wait until the cluster has bootstrapped, and keep their order', async () => {
     await start('n1', { timing: SLOW_ELECTIONS });
     const client = await LineClient.connect(cluster.address('n1'));
     for (const value of ['1', '2']) client.send({ op: 'set', key: '/a', value, timeout: 60_000 });
     client.send({ id: 1, op: 'status' });
-    expect(JSON.parse(await client.readLine(20_000))).to.include({ id: 1, role: 'uninitialised' });
+    expect(await client.readReply()).to.include({ id: 1, role: 'uninitialised' });
     client.send({ op: 'get', key: '/a', timeout: 60_000 });
     await start('n2');
     await start('n3');
-    for (const rev of [1, 2]) expect(JSON.parse(await client.readLine(20_000))).to.include({ ok: true, rev });
-    expect(JSON.parse(await client.readLine(20_000))).to.include({ value: '2' });
+    for (const rev of [1, 2]) expect(await client.readReply()).to.include({ ok: true, rev });
+    expect(await client.readReply()).to.include({ value: '2' });
     await client.close();
   });
 
@@ -65,16 +62,16 @@ describe('bootstrapping a cluster with --nodes', function () {
     const client = await LineClient.connect(cluster.address('n1'));
     client.send({ op: 'get', key: '/a', timeout: 60_000 });
     client.send({ id: 1, op: 'ping' });
-    expect(JSON.parse(await client.readLine(20_000))).to.include({ id: 1 });
+    expect(await client.readReply()).to.include({ id: 1 });
     await cluster.stop('n1');
-    expect(JSON.parse(await client.readLine(20_000)).error).to.include({
+    expect((await client.readReply()).error).to.include({
       code: 'SHUTTING_DOWN',
       definite: true,
     });
     await client.close();
   });
 
-  long.it(
+  it(
     'a node left out of an already bootstrapped cluster rejects requests instead of queuing them',
     async () => {
       await Promise.all(['n1', 'n2', 'n3'].map(id => start(id)));
@@ -88,7 +85,7 @@ describe('bootstrapping a cluster with --nodes', function () {
     },
   );
 
-  long.it('init --force bootstraps a cluster without a missing node, which can join later', async () => {
+  it('init --force bootstraps a cluster without a missing node, which can join later', async () => {
     await start('n1');
     await start('n2');
     const rejected = await cluster.request('n1', { op: 'init', nodes: addressesById() });
@@ -103,7 +100,7 @@ describe('bootstrapping a cluster with --nodes', function () {
     await cluster.waitForEqualState('n1', 'n2', 'n3');
   });
 
-  long.it(
+  it(
     'nodes that have lost their data one after the other do not bootstrap a new cluster on their own',
     async () => {
       await Promise.all(['n1', 'n2', 'n3'].map(id => start(id)));
@@ -133,7 +130,7 @@ describe('bootstrapping a cluster with --nodes', function () {
     },
   );
 
-  long.it('init is rejected if a majority lost its data but one node still has it', async () => {
+  it('init is rejected if a majority lost its data but one node still has it', async () => {
     await Promise.all(['n1', 'n2', 'n3'].map(id => start(id)));
     await Promise.all(['n1', 'n2', 'n3'].map(waitForLeaderAt));
     await cluster.set('n1', '/a', '1');
@@ -149,4 +146,4 @@ describe('bootstrapping a cluster with --nodes', function () {
     expect(error?.message).to.match(/n1 .* has data of this cluster/);
     expect(await cluster.status('n3')).to.include({ role: 'uninitialised' });
   });
-});
+}));

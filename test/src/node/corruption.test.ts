@@ -1,15 +1,15 @@
-import { chownSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { type TestNode } from '../../shared/test-node.ts';
+import { ServedCluster } from './served-cluster.ts';
+import { chownSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import type { Cluster } from '../../../lab/cluster/cluster.ts';
-import { NodeProcess } from '../../../lab/cluster/node-process.ts';
-import { eventually, leaderOf, requesterFor, startCluster } from '../../shared/cluster.ts';
+import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
-import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 import { runInProcess } from '../../shared/program.ts';
 import { skip } from '../../shared/skip.ts';
 import { contents, segments } from '../disk/journal-helpers.ts';
+import { simulated } from '../../shared/simulated.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
 
 /** Zeroes a stopped node's log from key `/kept/<from>` up to `/kept/<to>`, and returns the expected error text. */
 function corruptEntries(data: string, from: number, to: number): string {
@@ -22,39 +22,30 @@ function corruptEntries(data: string, from: number, to: number): string {
 }
 
 /** The error with which a node refuses to start. */
-const rejectionOf = (node: NodeProcess) =>
+const rejectionOf = (node: TestNode) =>
   node.start().then(
     () => 'none',
     (error: Error) => error.message,
   );
 
 /** Sets the keys `/kept/1` to `/kept/20`. */
-async function fill(cluster: Cluster): Promise<void> {
-  const client = connectWithLongTimeout(cluster.addresses);
+async function fill(cluster: TestCluster): Promise<void> {
+  const client = cluster.client();
   for (let number = 1; number <= 20; number += 1) await client.set(`/kept/${number}`, `of ${number}`);
   await client.close();
 }
 
 /** A cluster of one node has no other copy of its data. */
-describe('a single node with a corrupt disk', function () {
-  this.timeout(60_000);
-  let directory: string;
+describe('a single node with a corrupt disk', simulated(() => {
   let data: string;
-  let cluster: Cluster;
-  const request = requesterFor(() => cluster);
+  const cluster = TestCluster.forEachTest({ nodes: 1 });
   const recover = (...flags: string[]) => runInProcess(['recover', '--data', data, '--survivor', ...flags]);
 
   beforeEach(async () => {
-    directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    data = join(directory, 'n1');
-    cluster = await startCluster({ nodes: 1, data: directory });
-    await leaderOf(cluster.ids, request);
+    data = cluster.node('n1').directory;
+    writeFileSync(join(data, 'lock'), ''); // a real node leaves this file, and a simulated one takes no lock
     await fill(cluster);
-    await cluster.node('n1').kill();
-  });
-  afterEach(async () => {
-    await cluster.stop();
-    rmSync(directory, { recursive: true, force: true });
+    cluster.node('n1').kill();
   });
 
   const start = () => cluster.node('n1').start();
@@ -82,18 +73,18 @@ describe('a single node with a corrupt disk', function () {
     expect(done, done.err).to.include({ status: 0, err: '' });
     expect(done.out).to.include('n1 is the only member').and.to.include('.ndjson.damaged');
     await start();
-    await leaderOf(['n1'], request);
-    expect((await request('n1', { op: 'get', key: '/kept/11' })).value).to.equal('of 11');
-    expect((await request('n1', { op: 'get', key: '/kept/12' })).value).to.equal(null);
-    const { mod } = await request('n1', { op: 'set', key: '/kept/12', value: 'again' });
+    await cluster.leader('n1');
+    expect((await cluster.request('n1', { op: 'get', key: '/kept/11' })).value).to.equal('of 11');
+    expect((await cluster.request('n1', { op: 'get', key: '/kept/12' })).value).to.equal(null);
+    const { mod } = await cluster.request('n1', { op: 'set', key: '/kept/12', value: 'again' });
     expect(mod, 'no revision is used twice').to.be.above(1_000_000_000_000);
     await cluster.node('n1').stop();
     await start();
-    await leaderOf(['n1'], request);
-    expect((await request('n1', { op: 'get', key: '/kept/12' })).value).to.equal('again');
+    await cluster.leader('n1');
+    expect((await cluster.request('n1', { op: 'get', key: '/kept/12' })).value).to.equal('again');
   });
 
-  long.it('raftline recover replaces a lost or corrupt vote file of a single node', async () => {
+  it('raftline recover replaces a lost or corrupt vote file of a single node', async () => {
     rmSync(join(data, 'vote.ndjson'));
     expect(await rejection()).to.include('and with it the vote of this node');
     expect((await recover()).out)
@@ -101,11 +92,11 @@ describe('a single node with a corrupt disk', function () {
       .and.not.to.include('lost');
     expect(await recover('--yes')).to.include({ status: 0, err: '' });
     await start();
-    await leaderOf(['n1'], request);
-    expect((await request('n1', { op: 'get', key: '/kept/20' })).value).to.equal('of 20');
+    await cluster.leader('n1');
+    expect((await cluster.request('n1', { op: 'get', key: '/kept/20' })).value).to.equal('of 20');
   });
 
-  long.it('raftline recover rebuilds node.json of a single node from its log', async () => {
+  it('raftline recover rebuilds node.json of a single node from its log', async () => {
     writeFileSync(join(data, 'node.json'), 'not a record\n');
     expect(await rejection()).to.include('node.json is corrupt at byte 0');
     expect((await recover()).out)
@@ -115,11 +106,11 @@ describe('a single node with a corrupt disk', function () {
     expect((await recover('--id', 'n2')).err).to.include('specify with --id which of n1 this node is');
     expect(await recover('--yes')).to.include({ status: 0, err: '' });
     await start();
-    await leaderOf(['n1'], request);
-    expect((await request('n1', { op: 'get', key: '/kept/20' })).value).to.equal('of 20');
+    await cluster.leader('n1');
+    expect((await cluster.request('n1', { op: 'get', key: '/kept/20' })).value).to.equal('of 20');
   });
 
-  long.it('raftline recover changes nothing if no entry can be recovered', async () => {
+  it('raftline recover changes nothing if no entry can be recovered', async () => {
     const [segment = ''] = segments(data);
     writeFileSync(segment, Buffer.concat([Buffer.alloc(40), readFileSync(segment).subarray(40)]));
     const before = contents(data);
@@ -141,23 +132,19 @@ describe('a single node with a corrupt disk', function () {
       for (const file of files()) expect(statSync(file).uid, file).to.equal(user);
     }
   });
-});
+}));
 
-describe('a member with a corrupt disk in a cluster that has a leader', function () {
-  this.timeout(60_000);
+describe('a member with a corrupt disk in a cluster that has a leader', simulated(() => {
+  const cluster = new ServedCluster();
+  afterEach(() => cluster.close());
 
-  long.it('a member with corrupt data can rejoin under its id with an empty data directory', async () => {
-    const directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    const cluster = await startCluster({ nodes: 3, data: directory });
-    const request = requesterFor(() => cluster);
-    let restarted: NodeProcess | undefined;
-    try {
-      await leaderOf(cluster.ids, request);
+  it('a member with corrupt data can rejoin under its id with an empty data directory', async () => {
+    await cluster.bootstrap();
       await fill(cluster);
       const corrupt = cluster.node('n2');
-      await eventually('n2 has all keys', async () => (await request('n2', { op: 'status' })).keys === 20);
-      await corrupt.kill();
-      const data = join(directory, 'n2');
+      await eventually('n2 has all keys', async () => (await cluster.status('n2')).keys === 20);
+      corrupt.kill();
+      const data = corrupt.directory;
       corruptEntries(data, 12, 15);
       const rejection = await rejectionOf(corrupt);
       expect(rejection)
@@ -167,22 +154,16 @@ describe('a member with a corrupt disk in a cluster that has a leader', function
       expect(status).to.equal(0);
       expect(out).to.include('If the other nodes have a leader, stop here');
 
-      await leaderOf(['n1', 'n3'], request);
+      await cluster.leader('n1', 'n3');
       const { address } = cluster.node('n1');
       const removed = await runInProcess(['remove-node', 'n2', '--address', address]);
       expect(removed, removed.err).to.include({ status: 0 });
-      const flags = ['--data', join(directory, 'n2 anew'), '--join', address];
-      restarted = new NodeProcess({ id: 'n2', address: corrupt.address }, { flags });
-      await restarted.start();
+      corrupt.wipe();
+      await cluster.serve('n2', { join: 'n1' });
       await eventually('n2 is a voter, and has all keys', async () => {
-        const { members = [], keys } = await request('n2', { op: 'status' });
+        const { members = [], keys } = await cluster.status('n2');
         const ownMember = members.find(({ id }: { id: string }) => id === 'n2');
         return ownMember?.role === 'voter' && keys === 20;
       });
-    } finally {
-      await restarted?.stop();
-      await cluster.stop();
-      rmSync(directory, { recursive: true, force: true });
-    }
   });
-});
+}));

@@ -1,29 +1,22 @@
+import { startFromBackup, waitForLatestLevel } from '../../shared/features.ts';
 import { cpSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import { freePort } from '../../../tools/shared/free-ports.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
-import { withNode, withTempDirectory } from '../../released/release.ts';
-import { connectedLeader, eventually, startCluster } from '../../shared/cluster.ts';
+import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
-import { PROGRAM, raftline } from '../../shared/program.ts';
+import { simulated } from '../../shared/simulated.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
+import { runInProcess } from '../../shared/program.ts';
 
-const TIMEOUT_MS = 60_000;
 const WRITES = 5_000;
 const RELEASES = fileURLToPath(new URL('../../../../test/released/', import.meta.url));
 
-/** Sends a request over a new connection, until the node accepts it. */
 async function send(address: string, request: object): Promise<Reply> {
-  let reply: Reply | undefined;
-  await eventually(
-    () => `the node accepts ${JSON.stringify(request)}: ${JSON.stringify(reply)}`,
-    async () => {
-      reply = await LineClient.request(address, request).catch(() => undefined);
-      return reply?.ok;
-    },
-  );
-  return reply as Reply;
+  const reply = await LineClient.request(address, request);
+  expect(reply.error).to.equal(undefined);
+  return reply;
 }
 
 /** Writes revisions of 1 KB to a hundred keys. */
@@ -36,9 +29,8 @@ async function write(address: string): Promise<void> {
         op: 'set',
         key: `/h/${key}`,
         value: String(first + key).padEnd(1_000),
-        timeout: TIMEOUT_MS,
       });
-    for (const reply of await client.readReplies(100, TIMEOUT_MS)) expect(reply).to.include({ ok: true });
+    for (const reply of await client.readReplies(100)) expect(reply).to.include({ ok: true });
   }
   await client.close();
 }
@@ -57,67 +49,40 @@ async function expectWholeHistory(address: string): Promise<void> {
   expect(values).to.deep.equal(values.map((_, index) => [index, index < 100 ? undefined : index - 100]));
 }
 
-describe('the history of real nodes', function () {
-  this.timeout(300_000);
+describe('the history after a restart', simulated(() => {
+
+  const cluster = TestCluster.forEachTest();
 
   for (const release of ['0.2.0', '0.3.0']) {
-    long.it(`a snapshot and a restart keep the history in a data directory from ${release}`, () =>
-      withTempDirectory(async directory => {
-        const data = join(directory, 'n1');
-        cpSync(join(RELEASES, release, 'data'), data, { recursive: true });
-        const flags = ['--listen', '127.0.0.1:0'];
-        const oldest = async (address: string) =>
-          (await send(address, { op: 'changes', prefix: '' })).oldest.rev;
-        let before: unknown;
-        await withNode(PROGRAM, data, flags, async ({ address }) => {
-          before = await oldest(address);
-          await write(address);
-          await send(address, { op: 'snapshot' });
-        });
-        await withNode(PROGRAM, data, flags, async ({ address }) => {
-          expect(await oldest(address)).to.equal(before);
-          await expectWholeHistory(address);
-        });
-      }),
-    );
+    long.it(`a snapshot and a restart keep the history in a data directory from ${release}`, async () => {
+      const node = cluster.node('n1');
+      cpSync(join(RELEASES, release, 'data'), node.directory, { recursive: true });
+      const oldest = async () => (await send(node.address, { op: 'changes', prefix: '' })).oldest.rev;
+      await node.start();
+      await waitForLatestLevel(cluster.client());
+      const before = await oldest();
+      await write(node.address);
+      await send(node.address, { op: 'snapshot' });
+      await node.restart();
+      expect(await oldest()).to.equal(before);
+      await expectWholeHistory(node.address);
+    });
   }
 
-  long.it('an installed snapshot and a restored backup include the full history', () =>
-    withTempDirectory(async directory => {
-      const cluster = await startCluster({ nodes: 3, data: join(directory, 'cluster') });
-      const backup = join(directory, 'backup.ndjson');
-      try {
-        const leader = await connectedLeader(cluster);
-        const follower = cluster.node(cluster.ids.find(id => id !== leader) ?? '');
-        await follower.stop();
-        await write(cluster.node(leader).address);
-        for (const id of cluster.ids)
-          if (id !== follower.id) await send(cluster.node(id).address, { op: 'snapshot' });
-        await follower.start();
-        await eventually('the follower has installed a snapshot', async () => {
-          const { snapshot } = await send(follower.address, { op: 'status' });
-          return snapshot.index > 0;
-        });
-        await expectWholeHistory(follower.address);
-        const backupResult = await raftline(['backup', backup, '--address', follower.address]);
-        expect(backupResult, backupResult.err).to.include({ status: 0 });
-      } finally {
-        await cluster.stop();
-      }
-      const data = join(directory, 'restored');
-      const address = `127.0.0.1:${await freePort()}`;
-      const restored = await raftline([
-        'restore',
-        backup,
-        '--data',
-        data,
-        '--id',
-        'n1',
-        '--nodes',
-        `n1=${address}`,
-      ]);
-      expect(restored, restored.err).to.include({ status: 0 });
-      await withNode(PROGRAM, data, ['--listen', address], node => expectWholeHistory(node.address));
-    }),
-  );
-});
+  long.it('an installed snapshot and a restored backup include the full history', async () => {
+    await cluster.bootstrap();
+    const [leader = '', other = '', follower = ''] = await cluster.idsFromLeader();
+    await cluster.stop(follower);
+    await write(cluster.address(leader));
+    for (const id of [leader, other]) await send(cluster.address(id), { op: 'snapshot' });
+    await cluster.node(follower).start();
+    await eventually('the follower has installed a snapshot', async () => (await cluster.status(follower)).snapshot.index > 0);
+    await expectWholeHistory(cluster.address(follower));
+    const backup = cluster.path('backup.ndjson');
+    const result = await runInProcess(['backup', backup, '--address', cluster.address(follower)]);
+    expect(result, result.err).to.include({ status: 0 });
+    for (const id of cluster.ids) await cluster.stop(id);
+    await startFromBackup(cluster, backup);
+    await expectWholeHistory(cluster.address('n1'));
+  });
+}));

@@ -1,8 +1,8 @@
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import { expect } from 'chai';
-import type { Client } from '../../../client/client.ts';
-import type { Clock } from '../../../src/ports/clock.ts';
+import { type Client } from '../../../client/client.ts';
+import { type Clock } from '../../../src/ports/clock.ts';
 import { FailedLoginReports } from '../../../src/replica/failed-logins.ts';
 import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { Store } from '../../../src/state/store.ts';
@@ -11,29 +11,19 @@ import { withSeed } from '../../../tools/shared/random.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
-import { connectWithLongTimeout } from '../../shared/patient-client.ts';
-import { PROGRAM, raftline } from '../../shared/program.ts';
+import { PROGRAM, runInProcess } from '../../shared/program.ts';
 import { skip } from '../../shared/skip.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
+import { advance, date, simulated } from '../../shared/simulated.ts';
 
-describe('point-in-time reads and the audit log', function () {
-  this.timeout(60_000);
-  let cluster: TestCluster;
-  let leader: string;
+describe('point-in-time reads and the audit log', simulated(() => {
+  const cluster = TestCluster.forSuite({ nodes: 2, history: { revisions: 500, characters: 100_000_000 } });
   let follower: string;
   let client: Client;
 
-  before(async () => {
-    cluster = new TestCluster();
-    for (const id of ['n1', 'n2'])
-      await cluster.start(id, { history: { revisions: 500, characters: 100_000_000 } });
-    leader = await cluster.initialise('n1', 'n2');
-    follower = leader === 'n1' ? 'n2' : 'n1';
-    client = connectWithLongTimeout(cluster.address(follower), { user: '' });
-  });
-  after(async () => {
-    await client.close();
-    await cluster.close();
+  beforeEach(async () => {
+    [, follower = ''] = await cluster.idsFromLeader();
+    client = cluster.client([follower], { user: '' });
   });
 
   async function keysNow(prefix: string): Promise<object[]> {
@@ -50,7 +40,7 @@ describe('point-in-time reads and the audit log', function () {
 
   it('a read at an earlier revision or time returns exactly the keys that existed then', () =>
     withSeed(async random => {
-      const states: { rev: number; date: Date; entries: object[] }[] = [];
+      const states: { rev: number; time: Date; entries: object[] }[] = [];
       for (let step = 0; step < 5; step += 1) {
         for (let change = 0; change < 8; change += 1) {
           const key = `/past/${random.pick(['a', 'b', 'ä', '\uff5e', '\u{1f600}'])}${random.below(4)}`;
@@ -58,15 +48,15 @@ describe('point-in-time reads and the audit log', function () {
           else await client.set(key, `${step}`);
         }
         const { rev } = await client.get('/past/');
-        // Timestamps are accurate to 100 ms, so leave a gap on either side of `date`.
-        await new Promise(resolve => setTimeout(resolve, 150));
-        const date = new Date();
-        await new Promise(resolve => setTimeout(resolve, 150));
-        states.push({ rev, date, entries: await keysNow('/past/') });
+        // Timestamps are accurate to 100 ms, so leave a gap on either side of `time`.
+        await advance(150);
+        const time = new Date(date());
+        await advance(150);
+        states.push({ rev, time, entries: await keysNow('/past/') });
       }
-      for (const { rev, date, entries } of states) {
+      for (const { rev, time, entries } of states) {
         expect(await keysAt('/past/', rev), `revision ${rev}`).to.deep.equal(entries);
-        expect(await keysAt('/past/', date), `${date.toISOString()}`).to.deep.equal(entries);
+        expect(await keysAt('/past/', time), time.toISOString()).to.deep.equal(entries);
       }
     }));
 
@@ -79,20 +69,20 @@ describe('point-in-time reads and the audit log', function () {
     expect(await keysAt('/large/', rev)).to.deep.equal([]);
   });
 
-  long.it(
+  it(
     'raftline export --rev and --at print the keys as they were, and raftline changes lists their history',
     async () => {
       const address = ['--address', cluster.address(follower)];
       const { mod } = await client.set('/told/a', 'before');
-      await new Promise(resolve => setTimeout(resolve, 150));
-      const time = new Date().toISOString();
-      await new Promise(resolve => setTimeout(resolve, 150));
+      await advance(150);
+      const time = new Date(date()).toISOString();
+      await advance(150);
       await client.remove('/told/a');
       const line = '{"key":"/told/a","value":"before"}\n';
-      expect((await raftline(['export', '/told/', '--rev', `${mod}`, ...address])).out).to.equal(line);
-      expect((await raftline(['export', '/told/', '--at', time, ...address])).out).to.equal(line);
-      expect((await raftline(['export', '/told/', ...address])).out).to.equal('');
-      const { out, status } = await raftline(['changes', '/told/', '--since', '1h', ...address]);
+      expect((await runInProcess(['export', '/told/', '--rev', `${mod}`, ...address])).out).to.equal(line);
+      expect((await runInProcess(['export', '/told/', '--at', time, ...address])).out).to.equal(line);
+      expect((await runInProcess(['export', '/told/', ...address])).out).to.equal('');
+      const { out, status } = await runInProcess(['changes', '/told/', '--since', '1h', ...address]);
       const rows = out.split('\n').map(row => row.split('\t').slice(1));
       expect([status, ...rows.slice(0, 2)]).to.deep.equal([
         0,
@@ -102,25 +92,7 @@ describe('point-in-time reads and the audit log', function () {
     },
   );
 
-  long.it(
-    'on a terminal, raftline changes also truncates values that contain escaped characters',
-    async function () {
-      const run = promisify(execFile);
-      const hasTerminals = await run('script', ['-qec', 'true', '/dev/null']).then(
-        () => true,
-        () => false,
-      );
-      if (!hasTerminals) skip(this, 'needs script, from util-linux');
-      await client.set('/wide/zeros', '\0'.repeat(100));
-      await client.set('/wide/words', 'a b '.repeat(100));
-      const line = `"${process.execPath}" "${PROGRAM}" changes /wide/ --address ${cluster.address(follower)}`;
-      const { stdout } = await run('script', ['-qec', line, '/dev/null']);
-      const values = stdout.split('\r\n').flatMap(row => row.match(/\/wide\/\w+ +(.*…)/)?.[1] ?? []);
-      expect(values).to.deep.equal([`"${'\\u0000'.repeat(7)}…`, `${'a b '.repeat(10)}…`]);
-    },
-  );
-
-  long.it(
+  it(
     'a read of a compacted revision is rejected, and the error names the oldest retained revision and the retention flag',
     async () => {
       const { mod } = await client.set('/first', '1');
@@ -131,18 +103,18 @@ describe('point-in-time reads and the audit log', function () {
         ['--rev', `${mod}`],
         ['--at', '2020-01-01'],
       ]) {
-        const { status, out, err } = await raftline(['export', ...flags, ...address]);
+        const { status, out, err } = await runInProcess(['export', ...flags, ...address]);
         expect([status, out]).to.deep.equal([1, '']);
         expect(err).to.match(
           /oldest available revision is \d+, of 20\d\d-\d\d-\d\d \d\d:\d\d:\d\d; .*--history-time/,
         );
       }
-      const { err } = await raftline(['changes', '/', '--since', 'yesterday', ...address]);
+      const { err } = await runInProcess(['changes', '/', '--since', 'yesterday', ...address]);
       expect(err).to.match(/up to revision \d+, of .* has been compacted .*--history-time/);
     },
   );
 
-  long.it(
+  it(
     'a login rejected by any node appears in the audit log, with the user name omitted if unknown',
     async () => {
       await client.request('set-user', { user: 'ann', hash: cheapHash('ann') });
@@ -158,7 +130,7 @@ describe('point-in-time reads and the audit log', function () {
       await anonymous.close();
       const rejected = async () => {
         const logins: unknown[] = [];
-        for await (const change of client.changes('/', { since: new Date(Date.now() - 600_000) }))
+        for await (const change of client.changes('/', { since: new Date(date() - 600_000) }))
           if (change.type === 'access' && change.op === 'auth') logins.push([change.name, change.count]);
         return JSON.stringify(logins);
       };
@@ -172,11 +144,36 @@ describe('point-in-time reads and the audit log', function () {
       );
     },
   );
+}));
 
+long.describe('the audit log on a terminal', () => {
+  const cluster = TestCluster.forSuite({ nodes: 1 });
+
+  it(
+    'on a terminal, raftline changes also truncates values that contain escaped characters',
+    async function () {
+      const run = promisify(execFile);
+      const hasTerminals = await run('script', ['-qec', 'true', '/dev/null']).then(
+        () => true,
+        () => false,
+      );
+      if (!hasTerminals) skip(this, 'needs script, from util-linux');
+      const client = cluster.client();
+      await client.set('/wide/zeros', '\0'.repeat(100));
+      await client.set('/wide/words', 'a b '.repeat(100));
+      const line = `"${process.execPath}" "${PROGRAM}" changes /wide/ --address ${cluster.address('n1')}`;
+      const { stdout } = await run('script', ['-qec', line, '/dev/null']);
+      const values = stdout.split('\r\n').flatMap(row => row.match(/\/wide\/\w+ +(.*…)/)?.[1] ?? []);
+      expect(values).to.deep.equal([`"${'\\u0000'.repeat(7)}…`, `${'a b '.repeat(10)}…`]);
+    },
+  );
+});
+
+describe('reports of rejected logins', () => {
   it('a flood of rejected logins adds one short log entry per second', () => {
-    let now = 0;
+    let time = 0;
     const store = new Store();
-    const reports = new FailedLoginReports({ store, clock: { now: () => now } as Clock });
+    const reports = new FailedLoginReports({ store, clock: { now: () => time } as Clock });
     const flood = () => {
       for (let count = 0; count < 100_000; count += 1) reports.add(`user-${count % 1_000}`, 1, '10.0.0.7');
     };
@@ -187,9 +184,9 @@ describe('point-in-time reads and the audit log', function () {
     expect(logins).to.have.length.within(2, 100);
     expect(logins.reduce((sum, [, count]) => sum + count, 0)).to.equal(100_000);
     flood();
-    now = 999;
+    time = 999;
     expect(reports.dueCommand).to.equal(undefined);
-    now = 1_000;
+    time = 1_000;
     expect(reports.dueCommand?.logins).to.have.length(logins.length);
   });
 });

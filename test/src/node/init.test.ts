@@ -1,36 +1,18 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { expect } from 'chai';
-import type { RunningNode } from '../../../src/node/options.ts';
-import { parseAddress } from '../../../src/wire/address.ts';
-import { freeAddress } from '../../../tools/shared/free-ports.ts';
-import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
+import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { startNode } from '../../shared/nodes.ts';
 import { rejection, startScriptedServer } from '../../shared/scripted-server.ts';
 import { allowWarnings } from '../../shared/warnings.ts';
+import { simulated } from '../../shared/simulated.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
 
-describe('nodes that wait for a cluster', function () {
-  this.timeout(30_000);
+describe('nodes that wait for a cluster', simulated(() => {
   allowWarnings('refused');
-  let data: string;
-  const running: RunningNode[] = [];
-
-  beforeEach(() => {
-    data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-  });
-  afterEach(async () => {
-    await Promise.all(running.splice(0).map(node => node.close()));
-    rmSync(data, { recursive: true, force: true });
-  });
+  const cluster = TestCluster.forEachTest();
 
   async function startUninitialisedNode(id: string): Promise<string> {
-    // Reserve a fixed port, since another process could take an ephemeral one while the node restarts.
-    const listen = parseAddress(await freeAddress());
-    const node = await startNode(6, { id, listen, data: join(data, id) });
-    running.push(node);
-    return node.address;
+    await cluster.start(id, { stage: 6 });
+    return cluster.address(id);
   }
 
   it('a node without a cluster serves only node-local requests', async () => {
@@ -54,17 +36,9 @@ describe('nodes that wait for a cluster', function () {
       b: await startUninitialisedNode('b'),
       c: await startUninitialisedNode('c'),
     };
-    let reply: Reply | undefined;
-    // On a busy machine a node may time out. The request is idempotent, so retry it.
-    await eventually(
-      () => `init succeeds: ${JSON.stringify(reply)}`,
-      async () => {
-        reply = await LineClient.request(nodes.b, { op: 'init', nodes });
-        return reply.ok || reply.error?.code !== 'NODE_UNREACHABLE';
-      },
-    );
-    expect(reply?.ok, JSON.stringify(reply)).to.equal(true);
-    expect(reply?.members).to.have.length(3);
+    const reply = await LineClient.request(nodes.b, { op: 'init', nodes });
+    expect(reply.ok, JSON.stringify(reply)).to.equal(true);
+    expect(reply.members).to.have.length(3);
     await eventually(
       'the cluster accepts writes',
       async () => (await LineClient.request(nodes.c, { op: 'set', key: '/a', value: '1' })).ok,
@@ -72,9 +46,8 @@ describe('nodes that wait for a cluster', function () {
     const { error } = await LineClient.request(nodes.a, { op: 'init', nodes });
     expect(error).to.include({ code: 'ALREADY_INITIALISED' });
     expect(error?.message).to.contain('to create another, give it another data directory, and keep this one');
-    for (const node of running.splice(0)) await node.close();
-    for (const [id, address] of Object.entries(nodes))
-      running.push(await startNode(6, { id, listen: parseAddress(address), data: join(data, id) }));
+    for (const id of cluster.ids) await cluster.stop(id);
+    for (const id of cluster.ids) await cluster.node(id).start();
     await eventually(
       'the value has survived the restart',
       async () => (await LineClient.request(nodes.a, { op: 'get', key: '/a' })).value === '1',
@@ -135,4 +108,4 @@ describe('nodes that wait for a cluster', function () {
       rev: 1,
     });
   });
-});
+}));

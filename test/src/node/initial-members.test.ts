@@ -4,22 +4,19 @@ import { REAL_FILE_SYSTEM } from '../../../src/disk/file-system.ts';
 import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
-import { eventually, retryUntilFinal } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { eventually } from '../../shared/cluster.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 import { allowWarnings } from '../../shared/warnings.ts';
+import { simulated } from '../../shared/simulated.ts';
 
-describe('init distributes the data directory ids of the initial members', function () {
-  this.timeout(60_000);
+describe('init distributes the data directory ids of the initial members', simulated(() => {
   allowWarnings('refused');
-  let cluster: TestCluster;
+  const cluster = TestCluster.forEachTest();
   let nodes: Record<string, string>;
 
   beforeEach(async () => {
-    cluster = new TestCluster();
     nodes = { n1: await freeAddress(), n2: await freeAddress(), n3: await freeAddress() };
   });
-  afterEach(() => cluster.close());
 
   const start = (id: string, options: object = {}): Promise<void> =>
     cluster.start(id, { listen: parseAddress(nodes[id] ?? ''), ...options });
@@ -35,7 +32,7 @@ describe('init distributes the data directory ids of the initial members', funct
     ...fields,
   });
 
-  long.it(
+  it(
     'initial members know each other’s data directory ids before they connect, so none can vote twice',
     async () => {
       // Nothing listens at this proxy, so n2 and n3 cannot start a handshake. n1, which sends `init`, has no proxy.
@@ -76,7 +73,7 @@ describe('init distributes the data directory ids of the initial members', funct
       );
   });
 
-  long.it(
+  it(
     'after init --force with one node missing, the cluster has the highest feature level and rejects older versions',
     async () => {
       await Promise.all([start('n1'), start('n2')]);
@@ -90,7 +87,7 @@ describe('init distributes the data directory ids of the initial members', funct
         ),
       );
       const user = { op: 'set-user', user: 'app', password: 'a long enough password' };
-      expect(await retryUntilFinal((node, request) => cluster.request(node, request), 'n1', user)).to.include(
+      expect(await cluster.request('n1', user)).to.include(
         {
           ok: true,
         },
@@ -105,4 +102,4 @@ describe('init distributes the data directory ids of the initial members', funct
       await cluster.waitForEqualState('n1', 'n2', 'n3');
     },
   );
-});
+}));

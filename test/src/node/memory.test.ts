@@ -8,8 +8,8 @@ import { encodeRecord, parseEntry } from '../../../src/disk/record.ts';
 import { Heap } from '../../../src/net/heap.ts';
 import { freePort } from '../../../tools/shared/free-ports.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
-import { retryUntilFinal } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
+import { eventually } from '../../shared/cluster.ts';
 
 /** The node's heap size in megabytes. */
 const HEAP_MEGABYTES = 80;
@@ -53,7 +53,7 @@ describe('the memory limit for the data of a node', () => {
   });
 });
 
-describe('a node with little memory', function () {
+long.describe('a node with little memory', function () {
   this.timeout(120_000);
   let data: string;
   let node: NodeProcess;
@@ -61,7 +61,7 @@ describe('a node with little memory', function () {
   beforeEach(async () => {
     data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     const address = `127.0.0.1:${await freePort()}`;
-    const flags = ['--data', join(data, 'n1'), '--nodes', `n1=${address}`];
+    const flags = ['--data', join(data, 'n1'), '--nodes', `n1=${address}`, '--election-timeout', '600000'];
     node = new NodeProcess(
       { id: 'n1', address },
       { flags, nodeFlags: [`--max-old-space-size=${HEAP_MEGABYTES}`] },
@@ -88,9 +88,14 @@ describe('a node with little memory', function () {
     }
   }
 
-  /** Retries a request until it succeeds or fails with a non-retryable error. */
-  function sendUntilFinal(request: object): Promise<Reply> {
-    return retryUntilFinal((_id, attempt) => withConnection(request => request(attempt)), 'n1', request);
+  /** Sends a request, and repeats it while the node has not yet collected its garbage. */
+  async function send(message: object): Promise<Reply> {
+    let reply: Reply = { ok: false };
+    await eventually('the node has space', async () => {
+      reply = await withConnection(request => request(message));
+      return reply.error?.code !== 'NO_SPACE';
+    });
+    return reply;
   }
 
   async function restart(): Promise<void> {
@@ -101,35 +106,35 @@ describe('a node with little memory', function () {
   // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
   const txnOf = (op: object, session: number) => ({ op: 'txn', then: [op], session, seq: 1 });
 
-  long.it(
+  it(
     'a node loads a snapshot larger than its heap, in which many sessions retain the same value',
     async () => {
       const get = { op: 'get', key: '/big' };
-      await sendUntilFinal({ op: 'set', key: '/big', value: VALUE });
+      await send({ op: 'set', key: '/big', value: VALUE });
       for (let count = 0; count < 300; count += 1) {
-        const { session } = await sendUntilFinal({ op: 'session' });
-        expect(await sendUntilFinal(txnOf(get, session))).to.include({ ok: true });
+        const { session } = await send({ op: 'session' });
+        expect(await send(txnOf(get, session))).to.include({ ok: true });
       }
-      await sendUntilFinal({ op: 'set', key: '/big', value: 'changed' });
-      expect(await sendUntilFinal({ op: 'snapshot' })).to.include({ ok: true });
+      await send({ op: 'set', key: '/big', value: 'changed' });
+      expect(await send({ op: 'snapshot' })).to.include({ ok: true });
       await restart();
       for (const session of [1, 300])
-        expect((await sendUntilFinal(txnOf(get, session))).results[0].value === VALUE).to.equal(true);
+        expect((await send(txnOf(get, session))).results[0].value === VALUE).to.equal(true);
     },
   );
 
-  long.it('read-only transactions are rejected before their retained results exhaust the heap', async () => {
+  it('read-only transactions are rejected before their retained results exhaust the heap', async () => {
     for (let batch = 0; batch < 80; batch += 1) {
       const then = Array.from({ length: 128 }, (_, index) => ({
         op: 'set',
         key: `/${batch}/${index}`,
         value: '',
       }));
-      await sendUntilFinal({ op: 'txn', then });
+      await send({ op: 'txn', then });
     }
     const range = { op: 'range', key: '/', to: '' };
     const sessions: number[] = [];
-    while (sessions.length < 200) sessions.push((await sendUntilFinal({ op: 'session' })).session);
+    while (sessions.length < 200) sessions.push((await send({ op: 'session' })).session);
     const code = await withConnection(async request => {
       for (const session of sessions) {
         const { error } = await request(txnOf(range, session));
@@ -139,12 +144,12 @@ describe('a node with little memory', function () {
     });
     expect(code).to.equal('NO_SPACE');
     await restart();
-    expect((await sendUntilFinal({ op: 'get', key: '/0/0' })).value).to.equal('');
+    expect((await send({ op: 'get', key: '/0/0' })).value).to.equal('');
   });
 
-  long.it('a node replays a log that is larger than its heap', async () => {
-    await sendUntilFinal({ op: 'set', key: '/config', value: VALUE });
-    const { term } = await sendUntilFinal({ op: 'status' });
+  it('a node replays a log that is larger than its heap', async () => {
+    await send({ op: 'set', key: '/config', value: VALUE });
+    const { term } = await send({ op: 'status' });
     await node.kill();
     // Version 0.3.0 counted such entries as 200 bytes each, and so took no snapshot between them.
     const directory = join(data, 'n1', 'log');
@@ -156,10 +161,10 @@ describe('a node with little memory', function () {
     for (let count = 1; count <= 300; count += 1)
       appendFileSync(segment, `${encodeRecord([last + count, term, command])}\n`);
     await node.start();
-    expect((await sendUntilFinal({ op: 'get', key: '/count' })).value).to.equal('300');
+    expect((await send({ op: 'get', key: '/count' })).value).to.equal('300');
   });
 
-  long.it(
+  it(
     'a node with little memory rejects new data before its heap is full, and restarts with all its data',
     async () => {
       const { count, refusal } = await withConnection(async request => {

@@ -1,31 +1,28 @@
-import type { AddressInfo } from 'node:net';
+import { type TestNodeOptions } from '../../shared/test-node.ts';
+import { type AddressInfo } from 'node:net';
 import { Metadata } from '@grpc/grpc-js';
 import { expect } from 'chai';
-import type { Client } from '../../../client/client.ts';
+import { type Client, connect } from '../../../client/client.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { GrpcClient } from '../../shared/grpc-client.ts';
-import { long } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
-import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 import { runInProcess } from '../../shared/program.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
-import { TestCluster } from '../../shared/test-cluster.ts';
+import { TestCluster, ANY_PORT } from '../../shared/test-cluster.ts';
+import { now, simulated } from '../../shared/simulated.ts';
 
-describe('per-user quotas on real nodes', function () {
-  this.timeout(60_000);
-  let cluster: TestCluster;
-  let leader: string;
-  let follower: string;
+const [leader, follower] = ['n1', 'n2'];
+let cluster: TestCluster;
   let root: LineClient;
   const clients: (LineClient | Client)[] = [];
 
+
+/** Gives the current suite two nodes with access control, and users with and without limits. */
+function useCluster(options: TestNodeOptions): void {
   before(async () => {
     cluster = new TestCluster();
-    const http = { host: '127.0.0.1', port: 0 };
-    for (const id of ['n1', 'n2']) await cluster.start(id, { transport: 'grpc', http });
-    leader = await cluster.initialise('n1', 'n2');
-    follower = leader === 'n1' ? 'n2' : 'n1';
+    await cluster.bootstrapPinned(2, () => ({ http: ANY_PORT, ...options }));
     root = await LineClient.connect(cluster.address(leader));
     await expectOk({ op: 'set-role', role: 'writer', write: [''] });
     await expectOk({ op: 'set-role', role: 'limited' });
@@ -42,6 +39,7 @@ describe('per-user quotas on real nodes', function () {
     await root.close();
     await cluster.close();
   });
+}
 
   async function expectOk(request: object): Promise<void> {
     expect(await root.request(request), JSON.stringify(request)).to.include({ ok: true });
@@ -60,6 +58,15 @@ describe('per-user quotas on real nodes', function () {
     for (const { error } of replies) codes[error?.code ?? 'ok'] = (codes[error?.code ?? 'ok'] ?? 0) + 1;
     return codes;
   }
+
+async function metricsOf(address: string): Promise<string> {
+  const client = await LineClient.connect(address);
+  client.sendBytes('GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n');
+  return (await client.readUntilClosed()).join('\n');
+}
+
+describe('per-user quotas', simulated(() => {
+  useCluster({});
 
   it('a user’s watches share one quota per node, and closed watches stop counting', async () => {
     await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 0, watches: 3 } });
@@ -106,10 +113,10 @@ describe('per-user quotas on real nodes', function () {
     const waitTimes = errors.map(({ wait }) => Number(wait));
     expect(Math.min(...waitTimes)).to.be.above(0);
     expect(Math.max(...waitTimes)).to.be.within(201, 1_000);
-    const startedAt = performance.now();
+    const startedAt = now();
     noisy.send(...requests('noisy').slice(0, 20));
     expect(codesIn(await noisy.readReplies(20))).to.include.keys('LIMIT_REACHED');
-    expect(performance.now() - startedAt, 'a rejection is delayed').to.be.above(90);
+    expect(now() - startedAt, 'a rejection is delayed').to.be.at.least(100);
     expect(await noisy.request('status'), 'questions about the node do not count').to.include({ ok: true });
   });
 
@@ -127,6 +134,100 @@ describe('per-user quotas on real nodes', function () {
     });
     expect(await send(atLeader, 8), 'at the leader').to.deep.equal({ ok: 8 });
   });
+
+  it('the client library backs off when rate-limited, but reports other quota errors at once', async () => {
+    await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 100, keys: 300 } });
+    const client = connect(cluster.address(follower), { user: 'noisy', password: 'noisy' });
+    clients.push(client);
+    await client.remove({ prefix: '/' });
+    await Promise.all(Array.from({ length: 130 }, (_, id) => client.set(`/kept/${id}`, 'x')));
+    await expectOk({ op: 'set-role', role: 'limited', limits: { keys: 130 } });
+    const error = await failureOf(client.set('/more', 'x'));
+    expect(error).to.include({ code: 'LIMIT_REACHED', definite: true, retry: false });
+    const env = { RAFTLINE_USER: 'root', RAFTLINE_PASSWORD: 'root' };
+    const { out } = await runInProcess(
+      ['users', '--usage', '--address', cluster.address(leader)],
+      env,
+    );
+    expect(out).to.match(/^noisy\twriter,limited\t130 keys\t[\d,]+ bytes\t0 leases\t\d+ sessions?$/m);
+  });
+
+  it('a client whose user has reached the session quota falls back to sessionless writes', async () => {
+    await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 0, keys: 0, sessions: 1 } });
+    await expectOk({ op: 'set-user', user: 'busy', hash: cheapHash('busy'), roles: ['writer', 'limited'] });
+    for (const key of ['/one', '/two']) {
+      const client = connect(cluster.address(leader), { user: 'busy', password: 'busy' });
+      clients.push(client);
+      expect((await client.set(key, 'x')).mod).to.be.above(0);
+    }
+    const { users } = await root.request({ op: 'users', usage: true });
+    const busyUser = users.find(({ user }: { readonly user: string }) => user === 'busy');
+    expect(busyUser).to.include({ keys: 2, sessions: 1 });
+  });
+
+  it(
+    'after losing their leases, `lead` and `register` retry until the user’s lease quota allows new ones',
+    async () => {
+      await expectOk({ op: 'set-role', role: 'limited', limits: { sessions: 0, leases: 4 } });
+      await expectOk({
+        op: 'set-user',
+        user: 'lasting',
+        hash: cheapHash('lasting'),
+        roles: ['writer', 'limited'],
+      });
+      const client = connect(cluster.address(leader), {
+        user: 'lasting',
+        password: 'lasting',
+      });
+      clients.push(client);
+      const stop = new AbortController();
+      let iterations = 0;
+      const leadership = client.lead(
+        'limits',
+        'me',
+        ({ signal }) => {
+          iterations += 1;
+          return new Promise<void>(resolve => signal.addEventListener('abort', () => resolve()));
+        },
+        { signal: stop.signal },
+      );
+      const outcome = leadership.then(
+        () => undefined,
+        (error: unknown) => error,
+      );
+      const registration = await client.register('limits', { id: 'a', address: '127.0.0.1:1' });
+      await eventually('the node is the leader', () => iterations === 1);
+      const line = await connectAs('lasting');
+      const others = [
+        await line.request({ op: 'grant', ttl: 600 }),
+        await line.request({ op: 'grant', ttl: 600 }),
+      ];
+      await expectOk({ op: 'set-role', role: 'limited', limits: { leases: 2 } });
+      const { leases } = await root.request({ op: 'leases' });
+      const leasesWithKeys = leases.filter(({ keys }: { readonly keys: number }) => keys > 0);
+      expect(leasesWithKeys).to.have.length(2);
+      for (const { lease } of leasesWithKeys) await expectOk({ op: 'revoke', lease });
+      await eventually('both lease grants are rejected', async () => {
+        const metrics = await metricsOf(cluster.httpAddress(leader));
+        const [, rejected = 0] =
+          /^raftline_requests_total\{op="grant",code="LIMIT_REACHED"\} (\d+)/m.exec(metrics) ?? [];
+        return Number(rejected) >= 2;
+      });
+      for (const { lease } of others) await expectOk({ op: 'revoke', lease });
+      await eventually(
+        'the registration and the leadership are restored',
+        () => registration.isThere && iterations === 2,
+      );
+      expect(registration.failure).to.equal(undefined);
+      stop.abort();
+      await outcome;
+    },
+  );
+}));
+
+// On real time, because of grpc-js.
+describe('the clients of a node', () => {
+  useCluster({ transport: 'grpc' });
 
   it('the `clients` request lists each node’s line-protocol, gRPC and HTTP clients', async () => {
     await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 0, watches: 0 } });
@@ -182,93 +283,4 @@ describe('per-user quotas on real nodes', function () {
       await waiting;
     }
   });
-
-  it('the client library backs off when rate-limited, but reports other quota errors at once', async () => {
-    await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 100, keys: 300 } });
-    const client = connectWithLongTimeout(cluster.address(follower), { user: 'noisy', password: 'noisy' });
-    clients.push(client);
-    await client.remove({ prefix: '/' });
-    await Promise.all(Array.from({ length: 130 }, (_, id) => client.set(`/kept/${id}`, 'x')));
-    await expectOk({ op: 'set-role', role: 'limited', limits: { keys: 130 } });
-    const error = await failureOf(client.set('/more', 'x'));
-    expect(error).to.include({ code: 'LIMIT_REACHED', definite: true, retry: false });
-    const env = { RAFTLINE_USER: 'root', RAFTLINE_PASSWORD: 'root' };
-    const { out } = await runInProcess(
-      ['users', '--usage', '--timeout', '60s', '--address', cluster.address(leader)],
-      env,
-    );
-    expect(out).to.match(/^noisy\twriter,limited\t130 keys\t[\d,]+ bytes\t0 leases\t\d+ sessions?$/m);
-  });
-
-  it('a client whose user has reached the session quota falls back to sessionless writes', async () => {
-    await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 0, keys: 0, sessions: 1 } });
-    await expectOk({ op: 'set-user', user: 'busy', hash: cheapHash('busy'), roles: ['writer', 'limited'] });
-    for (const key of ['/one', '/two']) {
-      const client = connectWithLongTimeout(cluster.address(leader), { user: 'busy', password: 'busy' });
-      clients.push(client);
-      expect((await client.set(key, 'x')).mod).to.be.above(0);
-    }
-    const { users } = await root.request({ op: 'users', usage: true });
-    const busyUser = users.find(({ user }: { readonly user: string }) => user === 'busy');
-    expect(busyUser).to.include({ keys: 2, sessions: 1 });
-  });
-
-  long.it(
-    'after losing their leases, `lead` and `register` retry until the user’s lease quota allows new ones',
-    async () => {
-      await expectOk({ op: 'set-role', role: 'limited', limits: { sessions: 0, leases: 4 } });
-      await expectOk({
-        op: 'set-user',
-        user: 'lasting',
-        hash: cheapHash('lasting'),
-        roles: ['writer', 'limited'],
-      });
-      const client = connectWithLongTimeout(cluster.address(leader), {
-        user: 'lasting',
-        password: 'lasting',
-      });
-      clients.push(client);
-      const stop = new AbortController();
-      let iterations = 0;
-      const leadership = client.lead(
-        'limits',
-        'me',
-        ({ signal }) => {
-          iterations += 1;
-          return new Promise<void>(resolve => signal.addEventListener('abort', () => resolve()));
-        },
-        { signal: stop.signal },
-      );
-      const outcome = leadership.then(
-        () => undefined,
-        (error: unknown) => error,
-      );
-      const registration = await client.register('limits', { id: 'a', address: '127.0.0.1:1' });
-      await eventually('the node is the leader', () => iterations === 1);
-      const line = await connectAs('lasting');
-      const others = [
-        await line.request({ op: 'grant', ttl: 600 }),
-        await line.request({ op: 'grant', ttl: 600 }),
-      ];
-      await expectOk({ op: 'set-role', role: 'limited', limits: { leases: 2 } });
-      const { leases } = await root.request({ op: 'leases' });
-      const leasesWithKeys = leases.filter(({ keys }: { readonly keys: number }) => keys > 0);
-      expect(leasesWithKeys).to.have.length(2);
-      for (const { lease } of leasesWithKeys) await expectOk({ op: 'revoke', lease });
-      await eventually('both lease grants are rejected', async () => {
-        const metrics = await (await fetch(`http://${cluster.httpAddress(leader)}/metrics`)).text();
-        const [, rejected = 0] =
-          /^raftline_requests_total\{op="grant",code="LIMIT_REACHED"\} (\d+)/m.exec(metrics) ?? [];
-        return Number(rejected) >= 2;
-      });
-      for (const { lease } of others) await expectOk({ op: 'revoke', lease });
-      await eventually(
-        'the registration and the leadership are restored',
-        () => registration.isThere && iterations === 2,
-      );
-      expect(registration.failure).to.equal(undefined);
-      stop.abort();
-      await outcome;
-    },
-  );
 });

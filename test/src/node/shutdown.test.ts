@@ -1,55 +1,45 @@
 import { expect } from 'chai';
-import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
-import { eventually, healCluster, requesterFor, startCluster } from '../../shared/cluster.ts';
+import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
+import { simulated } from '../../shared/simulated.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
+import { ProcessCluster } from '../../shared/process-cluster.ts';
 
-describe('graceful shutdown of a cluster member', function () {
-  this.timeout(60_000);
-  let cluster: Cluster;
+describe('graceful shutdown of a cluster member', simulated(() => {
+  const cluster = TestCluster.forEachTest({ stage: 6 });
   let leader = '';
   let follower = '';
-  const sendRequest = requesterFor(() => cluster);
 
-  before(async () => {
-    cluster = await startCluster({ stage: 6, nodes: 3 });
-  });
   beforeEach(async () => {
-    leader = await healCluster(cluster);
-    follower = cluster.ids.find(id => id !== leader) ?? '';
-    await eventually(
-      'the follower serves reads',
-      async () => (await sendRequest(follower, { op: 'get', key: '/a' })).ok,
-    );
+    [leader = '', follower = ''] = await cluster.idsFromLeader();
   });
-  after(() => cluster.stop());
 
   for (const role of ['leader', 'follower']) {
-    long.it(`a ${role} completes its pending requests before it shuts down`, async () => {
+    it(`a ${role} completes its pending requests before it shuts down`, async () => {
       const id = role === 'leader' ? leader : follower;
       cluster.delay(leader, 100); // so that a request is in flight
-      const client = await LineClient.connect(cluster.node(id).address);
+      const client = await LineClient.connect(cluster.address(id));
       const lines = [1, 2, 3, 4].map(number => ({ op: 'set', key: `/a/${number}`, value: '1' }));
       client.send({ op: 'ping' }, ...lines);
       await client.readLine();
       const stopped = cluster.node(id).stop();
-      const replies = (await client.readUntilClosed(30_000)).map(line => JSON.parse(line));
+      const replies = (await client.readUntilClosed()).map(line => JSON.parse(line));
       expect(replies.map(({ ok }) => ok)).to.deep.equal([true, true, true, true]);
       await stopped;
-      expect(cluster.node(id).exit).to.include({ status: 0 });
     });
   }
 
-  long.it('a leader that shuts down tries a second successor if the first does not take over', async () => {
+  it('a leader that shuts down tries a second successor if the first does not take over', async () => {
     // When the followers' logs are equal, the leader tries them in membership order.
     const [slow = '', quick = ''] = cluster.ids.filter(id => id !== leader);
-    const client = await LineClient.connect(cluster.node(quick).address);
+    const client = await LineClient.connect(cluster.address(quick));
     await client.request({ op: 'watch', cluster: true });
     cluster.node(slow).pause();
     const stopped = cluster.node(leader).stop();
     let next: string | null = leader;
     while (next === leader || next === null) {
-      const { events = [] } = await client.readReply(20_000);
+      const { events = [] } = await client.readReply();
       for (const event of events) if (event.type === 'leader') next = event.id;
     }
     expect(next).to.equal(quick);
@@ -58,26 +48,26 @@ describe('graceful shutdown of a cluster member', function () {
     await client.close();
   });
 
-  long.it(
+  it(
     'a leader that stops without a majority reports an unknown outcome for its pending writes',
     async () => {
-      const client = await LineClient.connect(cluster.node(leader).address);
+      const client = await LineClient.connect(cluster.address(leader));
       cluster.partition([[leader]]);
       // Send the write immediately, because a leader that has noticed the loss of its quorum would reject it.
       client.send({ op: 'ping' }, { op: 'set', key: '/a', value: '1' });
       await client.readLine();
       const stopped = cluster.node(leader).stop();
-      const [reply] = (await client.readUntilClosed(30_000)).map(line => JSON.parse(line));
+      const [reply] = (await client.readUntilClosed()).map(line => JSON.parse(line));
       expect(reply.error).to.include({ definite: false });
       await stopped;
     },
   );
 
-  long.it('a follower redirects the client to the leader if the request forbids forwarding', async () => {
+  it('a follower redirects the client to the leader if the request forbids forwarding', async () => {
     const expected = {
       code: 'NOT_LEADER',
       definite: true,
-      leader: { id: leader, address: cluster.node(leader).address },
+      leader: { id: leader, address: cluster.address(leader) },
     };
     for (const request of [
       { op: 'get', key: '/a' },
@@ -86,29 +76,52 @@ describe('graceful shutdown of a cluster member', function () {
       { op: 'remove', key: '/a' },
       { op: 'transfer-leader' },
     ]) {
-      const { error } = await sendRequest(follower, { ...request, forward: false });
+      const { error } = await cluster.request(follower, { ...request, forward: false });
       expect(error, request.op).to.deep.include(expected);
     }
-    expect(await sendRequest(follower, { op: 'get', key: '/a', read: 'stale', forward: false })).to.include({
+    expect(await cluster.request(follower, { op: 'get', key: '/a', read: 'stale', forward: false })).to.include({
       ok: true,
     });
-    expect(await sendRequest(leader, { op: 'get', key: '/a', forward: false })).to.include({ ok: true });
+    expect(await cluster.request(leader, { op: 'get', key: '/a', forward: false })).to.include({ ok: true });
   });
+}));
 
-  long.it(
+long.describe('SIGTERM for a cluster member', () => {
+  const fixture = ProcessCluster.withoutReset({});
+
+  it('a follower and a leader complete their pending requests, and exit with status 0', async () => {
+    const { cluster } = fixture;
+    cluster.delay('n1', 100); // so that a request is in flight
+    for (const node of [cluster.node('n3'), cluster.node('n1')]) {
+      const client = await LineClient.connect(node.address);
+      client.send({ op: 'ping' }, { op: 'set', key: '/a', value: '1' });
+      await client.readLine();
+      await node.stop();
+      expect((await client.readUntilClosed()).map(line => JSON.parse(line).ok)).to.deep.equal([true]);
+      expect(node.exit).to.include({ status: 0 });
+    }
+  });
+});
+
+// In a simulation, work takes no time and so could never cause an election.
+long.describe('a busy leader on real time', () => {
+  const fixture = ProcessCluster.withoutReset({ flags: ['--election-timeout', '2000'] });
+
+  it(
     'a leader keeps its leadership while a client floods it with list requests and reads no replies',
     async () => {
-      const client = await LineClient.connect(cluster.node(leader).address);
+      const leader = await fixture.leader();
+      const client = await LineClient.connect(fixture.cluster.node(leader).address);
       const value = 'x'.repeat(500);
       for (let key = 0; key < 2_000; key += 1) client.send({ id: key, op: 'set', key: `/k/${key}`, value });
       for (let key = 0; key < 2_000; key += 1) await client.readLine();
-      const { term } = await sendRequest(leader, { op: 'status' });
+      const { term } = await fixture.request(leader, { op: 'status' });
       client.socket.pause();
       for (let id = 0; id < 500; id += 1) client.send({ id, op: 'list', values: true, limit: 10_000 });
       for (let ping = 0; ping < 20; ping += 1)
-        expect((await sendRequest(leader, { op: 'ping' })).ok).to.equal(true);
-      await eventually('time passes', async () => (await sendRequest(leader, { op: 'get', key: '/k/1' })).ok);
-      expect(await sendRequest(leader, { op: 'status' })).to.include({ role: 'leader', term });
+        expect((await fixture.request(leader, { op: 'ping' })).ok).to.equal(true);
+      await eventually('time passes', async () => (await fixture.request(leader, { op: 'get', key: '/k/1' })).ok);
+      expect(await fixture.request(leader, { op: 'status' })).to.include({ role: 'leader', term });
       client.reset();
     },
   );

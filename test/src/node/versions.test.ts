@@ -1,11 +1,12 @@
+import { type Reply, LineClient } from '../../../tools/shared/line-client.ts';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import type { Cluster } from '../../../lab/cluster/cluster.ts';
+import { type Cluster } from '../../../lab/cluster/cluster.ts';
 import { DIST_DIR, makeVariant, NEXT_VERSION_PATCHES } from '../../../sim/variants.ts';
 import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
-import { eventually, requesterFor, retryUntilFinal, startCluster } from '../../shared/cluster.ts';
+import { eventually, startCluster } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { contents } from '../disk/journal-helpers.ts';
 
@@ -13,13 +14,14 @@ const PUT = { op: 'put', key: '/new', value: 'by a new operation' };
 
 const MEMBERS = ['n1', 'n2', 'n3'];
 
-describe('stage 8: a mixed-version cluster', function () {
+// On real time, since the next version is another program.
+long.describe('stage 8: a mixed-version cluster', function () {
   this.timeout(120_000);
   const next = join(DIST_DIR, 'next', String(process.pid));
   let program: string;
   let cluster: Cluster;
   let data: string;
-  const request = requesterFor(() => cluster);
+  const request = (id: string, message: object) => LineClient.request(cluster.node(id).address, message);
 
   before(() => {
     const tree = makeVariant(next, ['bin', 'src', 'stages', 'client', 'cli', 'lab'], NEXT_VERSION_PATCHES);
@@ -28,7 +30,7 @@ describe('stage 8: a mixed-version cluster', function () {
   after(() => rmSync(next, { recursive: true, force: true }));
   beforeEach(async () => {
     data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    cluster = await startCluster({ stage: 8, nodes: 4, waiting: 1, data });
+    cluster = await startCluster({ stage: 8, nodes: 4, waiting: 1, data, hasFailover: true });
   });
   afterEach(async () => {
     await cluster.stop();
@@ -56,7 +58,7 @@ describe('stage 8: a mixed-version cluster', function () {
     );
   }
 
-  long.it(
+  it(
     'a new operation is accepted once every member supports it, and then works under any leader',
     async () => {
       await upgrade('n1');
@@ -80,7 +82,7 @@ describe('stage 8: a mixed-version cluster', function () {
       });
       await upgrade('n3');
       await waitForLevel('n1', MAX_FEATURE_LEVEL + 1);
-      expect((await retryUntilFinal(request, 'n1', PUT)).ok).to.equal(true);
+      await eventually('the new operation is accepted', async () => (await request('n1', PUT)).ok);
       for (const id of MEMBERS) {
         await makeLeader(id);
         expect((await request(id, { op: 'get', key: PUT.key })).value).to.equal(PUT.value);
@@ -88,7 +90,7 @@ describe('stage 8: a mixed-version cluster', function () {
     },
   );
 
-  long.it(
+  it(
     'a member or a new node whose version is too old for the feature level of the cluster is rejected',
     async () => {
       const [node, newNode] = [cluster.node('n3'), cluster.node('n4')];
@@ -96,7 +98,11 @@ describe('stage 8: a mixed-version cluster', function () {
       for (const id of MEMBERS) await upgrade(id);
       for (const id of MEMBERS) await waitForLevel(id, MAX_FEATURE_LEVEL + 1);
       const add = { op: 'add-learner', node: { id: newNode.id, address: newNode.address } };
-      const { error } = await retryUntilFinal(request, 'n1', add);
+      let error: Reply['error'];
+      await eventually('a leader has examined n4', async () => {
+({ error } = await request('n1', add));
+return error?.retry !== true;
+});
       expect(error?.code).to.equal('CLUSTER_MISMATCH');
       expect(error?.message).to.match(
         /n4.*earlier version.*start it with the version that the other nodes run/,
@@ -111,8 +117,7 @@ describe('stage 8: a mixed-version cluster', function () {
       await newNode.stop();
       newNode.program = program;
       await newNode.start();
-      const added = await retryUntilFinal(request, 'n1', add);
-      expect(added.ok, `the newcomer with the new version: ${JSON.stringify(added)}`).to.equal(true);
+      await eventually('n4 is added with the new version', async () => (await request('n1', add)).ok);
     },
   );
 });

@@ -1,117 +1,53 @@
-import { cpSync, mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { IDS, ServedCluster, type ServeOptions } from './served-cluster.ts';
+import { cpSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { formCluster } from '../../../cli/cluster/discovery.ts';
-import { joinCluster } from '../../../cli/cluster/join.ts';
 import { restore } from '../../../src/disk/restore.ts';
 import { snapshotPath } from '../../../src/disk/snapshot-files.ts';
-import { BOOTSTRAP_DELAY_MS, type RunningNode } from '../../../src/node/options.ts';
-import { type NodeAddress, parseAddress } from '../../../src/wire/address.ts';
+import { type RunningNode } from '../../../src/node/options.ts';
+import { parseAddress } from '../../../src/wire/address.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
-import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
-import { eventually, retryUntilFinal } from '../../shared/cluster.ts';
+import { type Reply } from '../../../tools/shared/line-client.ts';
+import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { startNode } from '../../shared/nodes.ts';
 import { runInProcess } from '../../shared/program.ts';
 import { allowWarnings } from '../../shared/warnings.ts';
+import { simulated } from '../../shared/simulated.ts';
 
-const IDS = ['n1', 'n2', 'n3'];
 /** Every subset of the nodes but the empty one. */
 const SUBSETS = [1, 2, 3, 4, 5, 6, 7].map(bits => IDS.filter((_, index) => bits & (1 << index)));
 
 /** The bootstrap flag that the nodes get at every start, including restarts. */
 type Flags = '--nodes' | 'none' | '--join' | '--discovery';
 
-/** Three nodes in this process, which start as `serve` starts them. */
-class Deployment {
-  readonly root = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-  readonly nodes: NodeAddress[] = [];
+/** Three nodes that get the same flags at every start. */
+class Deployment extends ServedCluster {
   flags: Flags = '--nodes';
   registry: RunningNode | undefined;
-  readonly #running = new Map<string, () => Promise<void>>();
 
-  readonly request = (id: string, request: object): Promise<Reply> =>
-    LineClient.request(this.node(id).address, request);
-
-  node(id: string): NodeAddress {
-    return this.nodes[IDS.indexOf(id)] as NodeAddress;
+  async startNodes(...ids: string[]): Promise<void> {
+    await Promise.all(ids.map(id => this.serve(id, this.#optionsOf(id))));
   }
 
-  directory(id: string): string {
-    return join(this.root, 'data', id);
-  }
-
-  status(id: string): Promise<Reply> {
-    return this.request(id, { op: 'status' });
-  }
-
-  async start(...ids: string[]): Promise<void> {
-    await Promise.all(ids.map(id => this.#start(id)));
-  }
-
-  async #start(id: string): Promise<void> {
-    const self = this.node(id);
-    const data = this.directory(id);
-    const isFounder = this.flags === '--join' && id === 'n1';
-    const nodes = this.flags === '--nodes' ? this.nodes : isFounder ? [self] : undefined;
-    const listen = parseAddress(self.address);
-    const node = await startNode(8, {
-      id,
-      listen,
-      data,
-      bootstrapDelayMs: BOOTSTRAP_DELAY_MS,
-      ...(nodes && { nodes }),
-    });
-    const stop = new AbortController();
-    const commonOptions = { self, log: () => {}, signal: stop.signal };
-    const { cluster } = await this.status(id);
-    let entering: Promise<void> | undefined;
-    if (this.flags === '--join' && !isFounder)
-      entering = joinCluster({ ...commonOptions, cluster, seeds: this.node('n1').address, wantsVote: true });
-    if (this.flags === '--discovery') {
-      const discovery = { addresses: this.registry?.address ?? '', token: 'test' };
-      entering = formCluster({ ...commonOptions, discoveryTarget: discovery, size: IDS.length, data });
-    }
-    // `serve` would exit if joining were rejected. Keeping the node running is the stricter test.
-    const entered = entering?.catch(() => {});
-    this.#running.set(id, async () => {
-      stop.abort();
-      await Promise.all([entered, node.close()]);
-    });
-  }
-
-  async stop(...ids: string[]): Promise<void> {
-    await Promise.all(ids.map(id => this.#running.get(id)?.()));
-    for (const id of ids) this.#running.delete(id);
+  #optionsOf(id: string): ServeOptions {
+    if (this.flags === '--nodes') return { nodes: this.members() };
+    if (this.flags === '--join') return id === 'n1' ? { nodes: this.members(['n1']) } : { join: 'n1' };
+    return this.flags === '--discovery' ? { discovery: this.registry?.address ?? '' } : {};
   }
 
   wipe(...ids: string[]): void {
-    for (const id of ids) rmSync(this.directory(id), { recursive: true, force: true });
+    for (const id of ids) this.node(id).wipe();
   }
 
   init(id: string): Promise<Reply> {
-    const nodes = Object.fromEntries(this.nodes.map(node => [node.id, node.address]));
+    const nodes = Object.fromEntries(this.members().map(node => [node.id, node.address]));
     return this.request(id, { op: 'init', nodes });
-  }
-
-  async waitForVoters(...ids: string[]): Promise<void> {
-    await eventually(`${ids.join(', ')} are voters with a leader`, async () => {
-      const statuses = await Promise.all(ids.map(id => this.status(id)));
-      const isVoter = ({ role }: { role: string }): boolean => role === 'voter';
-      return statuses.every(
-        ({ members, leader, origin, commit, log }) =>
-          leader !== null &&
-          origin !== undefined &&
-          commit === log.last &&
-          members.filter(isVoter).length === ids.length,
-      );
-    });
   }
 
   async startAll(flags: Flags): Promise<void> {
     this.flags = flags;
-    await this.start(...IDS);
+    await this.startNodes(...IDS);
     if (flags === 'none') expect(await this.init('n1')).to.include({ ok: true });
     await this.waitForVoters(...IDS);
   }
@@ -124,7 +60,7 @@ const BOOTSTRAP_METHODS: Readonly<Record<string, (deployment: Deployment) => Pro
   '--join': deployment => deployment.startAll('--join'),
   async discovery(deployment) {
     const registry = { id: 'registry', address: await freeAddress() };
-    const options = { id: registry.id, nodes: [registry], data: join(deployment.root, 'registry') };
+    const options = { id: registry.id, nodes: [registry], data: deployment.path('registry') };
     deployment.registry = await startNode(8, { ...options, listen: parseAddress(registry.address) });
     await deployment.startAll('--discovery');
   },
@@ -132,11 +68,11 @@ const BOOTSTRAP_METHODS: Readonly<Record<string, (deployment: Deployment) => Pro
     await deployment.startAll('--nodes');
     const { index, term } = await deployment.request('n1', { op: 'snapshot' });
     await deployment.stop(...IDS);
-    const backup = join(deployment.root, 'backup');
-    cpSync(snapshotPath(join(deployment.directory('n1'), 'snapshots'), { index, term }), backup);
+    const backup = deployment.path('backup');
+    cpSync(snapshotPath(join(deployment.node('n1').directory, 'snapshots'), { index, term }), backup);
     deployment.wipe(...IDS);
     for (const id of IDS)
-      await restore({ backup, id, data: deployment.directory(id), nodes: deployment.nodes });
+      await restore({ backup, id, data: deployment.node(id).directory, nodes: deployment.members() });
     await deployment.startAll('--nodes');
   },
   async recover(deployment) {
@@ -145,7 +81,7 @@ const BOOTSTRAP_METHODS: Readonly<Record<string, (deployment: Deployment) => Pro
     const { status, err } = await runInProcess([
       'recover',
       '--data',
-      deployment.directory('n1'),
+      deployment.node('n1').directory,
       '--survivor',
       '--yes',
     ]);
@@ -156,42 +92,37 @@ const BOOTSTRAP_METHODS: Readonly<Record<string, (deployment: Deployment) => Pro
 };
 
 for (const [method, form] of Object.entries(BOOTSTRAP_METHODS)) {
-  long.describe(`wiped disks in a cluster formed by ${method}`, function () {
-    this.timeout(120_000);
+  // Each method has 13 cases, so only one is quick.
+  (method === '--nodes' ? describe : long.describe)(`wiped disks in a cluster formed by ${method}`, simulated(() => {
     allowWarnings('refused');
     let deployment: Deployment;
     let origin: string;
     const stored = (id: string): Promise<Reply> =>
       deployment.request(id, { op: 'get', key: '/lock', read: 'stale' });
-    const waitUntilStopped = (id: string): Promise<void> =>
-      eventually(
-        `${id} knows that it lost its data`,
-        async () => (await deployment.status(id)).lost === true,
-      );
 
     before(async () => {
       deployment = new Deployment();
-      for (const id of IDS) deployment.nodes.push({ id, address: await freeAddress() });
+      await deployment.reserveAddresses();
       await form(deployment);
-      await retryUntilFinal(deployment.request, 'n1', { op: 'set', key: '/lock', value: 'A' });
-      for (const id of IDS) await retryUntilFinal(deployment.request, id, { op: 'get', key: '/lock' });
+      await deployment.request('n1', { op: 'set', key: '/lock', value: 'A' });
+      for (const id of IDS) await deployment.request(id, { op: 'get', key: '/lock' });
       ({ origin } = await deployment.status('n1'));
       await deployment.stop(...IDS);
-      cpSync(join(deployment.root, 'data'), join(deployment.root, 'formed'), { recursive: true });
+      for (const id of IDS) cpSync(deployment.node(id).directory, deployment.path(`formed-${id}`), { recursive: true });
     });
     beforeEach(() => {
       deployment.wipe(...IDS);
-      cpSync(join(deployment.root, 'formed'), join(deployment.root, 'data'), { recursive: true });
+      for (const id of IDS) cpSync(deployment.path(`formed-${id}`), deployment.node(id).directory, { recursive: true });
     });
     afterEach(() => deployment.stop(...IDS));
     after(async () => {
       await deployment.registry?.close();
-      rmSync(deployment.root, { recursive: true, force: true });
+      await deployment.close();
     });
 
     async function expectOneCluster(wiped: readonly string[], survivors: readonly string[]): Promise<void> {
       for (const id of wiped) {
-        await waitUntilStopped(id);
+        await deployment.waitUntilLost(id);
         expect((await stored(id)).error?.code).to.equal('NOT_INITIALISED');
         expect(await deployment.init(id)).to.include({ ok: false });
       }
@@ -200,8 +131,9 @@ for (const [method, form] of Object.entries(BOOTSTRAP_METHODS)) {
         expect(await deployment.status(id)).to.include({ origin });
       }
       if (survivors.length < 2) return;
+      await deployment.leader(...survivors);
       const write = { op: 'set', key: '/other', value: '1' };
-      expect(await retryUntilFinal(deployment.request, survivors[0] ?? '', write)).to.include({ ok: true });
+      expect(await deployment.request(survivors[0] ?? '', write)).to.include({ ok: true });
     }
 
     for (const wiped of SUBSETS) {
@@ -211,7 +143,7 @@ for (const [method, form] of Object.entries(BOOTSTRAP_METHODS)) {
       if (survivors.length === 0) {
         it('with all disks wiped, the nodes wait or form a single new cluster with a new origin id', async () => {
           deployment.wipe(...wiped);
-          await deployment.start(...wiped);
+          await deployment.startNodes(...wiped);
           const shouldWait = method === 'init' || method === 'discovery';
           if (!shouldWait) await deployment.waitForVoters(...IDS);
           const origins = new Set(
@@ -225,10 +157,10 @@ for (const [method, form] of Object.entries(BOOTSTRAP_METHODS)) {
 
       it(`${wiped.join(' and ')} wiped while the others run: no second cluster serves`, async () => {
         deployment.wipe(...wiped);
-        await deployment.start(...survivors);
+        await deployment.startNodes(...survivors);
         for (const id of wiped) {
-          await deployment.start(id);
-          await waitUntilStopped(id);
+          await deployment.startNodes(id);
+          await deployment.waitUntilLost(id);
         }
         await expectOneCluster(wiped, survivors);
       });
@@ -240,9 +172,9 @@ for (const [method, form] of Object.entries(BOOTSTRAP_METHODS)) {
         : 'no second cluster serves';
       it(`${wiped.join(' and ')} wiped while the others are down: ${outcome}`, async () => {
         deployment.wipe(...wiped);
-        await deployment.start(...wiped);
+        await deployment.startNodes(...wiped);
         if (hasSoleFounder && wiped.includes('n1')) await deployment.waitForVoters(...wiped);
-        await deployment.start(...survivors);
+        await deployment.startNodes(...survivors);
         if (!formsSecondCluster) return expectOneCluster(wiped, survivors);
         const [survivor = ''] = survivors;
         await eventually(`n1 names ${survivor}`, async () =>
@@ -254,5 +186,5 @@ for (const [method, form] of Object.entries(BOOTSTRAP_METHODS)) {
         expect((await stored(survivor)).value).to.equal('A');
       });
     }
-  });
+  }));
 }

@@ -1,14 +1,10 @@
-import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
-import { createConnection } from 'node:net';
-import { tmpdir } from 'node:os';
+import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import split2 from 'split2';
-import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { REAL_FILE_SYSTEM } from '../../../src/disk/file-system.ts';
 import { loadSnapshot, SnapshotSource } from '../../../src/disk/snapshot-format.ts';
-import type { Clock } from '../../../src/ports/clock.ts';
-import type { Client } from '../../../src/ports/requests.ts';
+import { type Clock } from '../../../src/ports/clock.ts';
+import { type Client } from '../../../src/ports/requests.ts';
 import { NO_CONFIGURATION } from '../../../src/raft/configuration.ts';
 import { sendBackup } from '../../../src/replica/backup.ts';
 import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
@@ -16,11 +12,13 @@ import { serializeStore } from '../../../src/state/image.ts';
 import { Store } from '../../../src/state/store.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
-import { eventually, leaderOf, requesterFor, retryUntilFinal, startCluster } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
-import { connectWithLongTimeout } from '../../shared/patient-client.ts';
-import { raftline } from '../../shared/program.ts';
 import { OK, rejection, reply, startScriptedServer } from '../../shared/scripted-server.ts';
+import { simulated } from '../../shared/simulated.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
+import { runInProcess } from '../../shared/program.ts';
+import { currentPlatform } from '../../../client/platform.ts';
+import split2 from 'split2';
 
 describe('a backup whose client does not read', () => {
   it('the node waits for a slow client, and frees the backup when the client disconnects', () => {
@@ -64,31 +62,24 @@ describe('a backup whose client does not read', () => {
   });
 });
 
-describe('backups of a real cluster', function () {
-  this.timeout(60_000);
-  let cluster: Cluster;
+long.describe('backups of a cluster', simulated(() => {
+  const cluster = TestCluster.forSuite({ stage: 7 });
   let directory: string;
   let leader: string;
-  const request = requesterFor(() => cluster);
 
   before(async () => {
-    directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    cluster = await startCluster({ stage: 7, nodes: 3, data: join(directory, 'data') });
-    leader = await leaderOf(cluster.ids, request);
-    const client = connectWithLongTimeout(cluster.addresses);
+    directory = cluster.temporaryDirectory;
+    leader = await cluster.leader();
+    const client = cluster.client();
     const value = `${'x'.repeat(900)}ü\u{1f600}"\\\n`;
     await Promise.all(
-      Array.from({ length: 3_000 }, (_, index) => client.set(`/k/${index}`, value, { timeout: 20_000 })),
+      Array.from({ length: 3_000 }, (_, index) => client.set(`/k/${index}`, value)),
     );
     await client.close();
   });
-  after(async () => {
-    await cluster.stop();
-    rmSync(directory, { recursive: true, force: true });
-  });
 
-  long.it('a backup from any node is consistent at one revision, despite concurrent writes', async () => {
-    const client = connectWithLongTimeout(cluster.addresses);
+  it('a backup from any node is consistent at one revision, despite concurrent writes', async () => {
+    const client = cluster.client();
     let isDone = false;
     const writeLoop = (async () => {
       for (let index = 0; !isDone; index += 1) await client.set('/both/a', `${index}`);
@@ -96,7 +87,7 @@ describe('backups of a real cluster', function () {
     for (const id of cluster.ids) {
       const file = join(directory, `${id}.ndjson`);
       const rev = (await client.set('/acknowledged', id)).mod;
-      const result = await raftline(['backup', file, '--address', cluster.node(id).address]);
+      const result = await runInProcess(['backup', file, '--address', cluster.address(id)]);
       expect(result, result.err).to.include({ status: 0, err: '' });
       const read = loadSnapshot(REAL_FILE_SYSTEM, file);
       if ('fault' in read) throw new Error(read.fault.reason);
@@ -114,33 +105,30 @@ describe('backups of a real cluster', function () {
     expect(readdirSync(directory).filter(name => name.endsWith('.tmp'))).to.deep.equal([]);
   });
 
-  long.it('a backup is sent as chunks, followed by a reply with the hash of the store', async () => {
-    await eventually('all nodes have the same hash', async () => {
-      const hashes = await Promise.all(cluster.ids.map(id => request(id, { op: 'hash' })));
-      return hashes.every(({ applied }) => applied === hashes[0]?.applied);
-    });
-    const client = await LineClient.connect(cluster.node(leader).address, { halfOpen: true });
+  it('a backup is sent as chunks, followed by a reply with the hash of the store', async () => {
+    await cluster.waitForEqualState(...cluster.ids);
+    const client = await LineClient.connect(cluster.address(leader), { halfOpen: true });
     client.send({ op: 'backup', id: 'b', timeout: 30_000 });
     client.end();
     const lines = (await client.readUntilClosed()).map(line => JSON.parse(line));
     const reply = lines.pop();
     expect(lines.length).to.be.greaterThan(10);
     for (const line of lines) expect(line).to.have.all.keys('chunk');
-    const { hash, applied } = await request(leader, { op: 'hash' });
+    const { hash, applied } = await cluster.request(leader, { op: 'hash' });
     expect(reply).to.include({ id: 'b', ok: true, hash });
     expect(reply.applied).to.be.at.most(applied);
     const text = lines.map(({ chunk }) => chunk).join('');
     expect(text.trimEnd().split('\n').length).to.be.greaterThan(3_000);
   });
 
-  long.it(
+  it(
     'a node serves writes while a backup client is not reading, and the backup completes afterwards',
     async () => {
-      const slowSocket = createConnection({ ...parseAddress(cluster.node(leader).address) });
+      const slowSocket = currentPlatform().network.connect({ ...parseAddress(cluster.address(leader)) });
       slowSocket.write('{"op":"backup","timeout":30000}\n'); // the reply stays unread for now
       for (let index = 0; index < 20; index += 1) {
         const write = { op: 'set', key: '/meanwhile', value: `${index}` };
-        expect(await retryUntilFinal(request, leader, write)).to.include({ ok: true });
+        expect(await cluster.request(leader, write)).to.include({ ok: true });
       }
       let last = '';
       for await (const line of slowSocket.pipe(split2()) as AsyncIterable<string>) {
@@ -151,34 +139,34 @@ describe('backups of a real cluster', function () {
     },
   );
 
-  long.it(
+  it(
     'backup tries the next address if a node is down, and leaves no file if no node responds',
     async () => {
       const file = join(directory, 'second.ndjson');
-      const result = await raftline([
+      const result = await runInProcess([
         'backup',
         file,
         '--address',
-        `127.0.0.1:1,${cluster.node('n2').address}`,
+        `127.0.0.1:1,${cluster.address('n2')}`,
       ]);
       expect(result.status, result.err).to.equal(0);
       expect(readFileSync(file, 'utf8').split('\n').length).to.be.greaterThan(3_000);
       const missingFile = join(directory, 'none.ndjson');
-      const failed = await raftline(['backup', missingFile, '--address', '127.0.0.1:1']);
+      const failed = await runInProcess(['backup', missingFile, '--address', '127.0.0.1:1']);
       expect(failed.status).to.equal(3);
       expect(failed.err).to.include('127.0.0.1:1');
       expect(readdirSync(directory).filter(name => name.startsWith('none'))).to.deep.equal([]);
     },
   );
 
-  long.it(
+  it(
     'without a majority, backup reports the last node’s error instead of calling the cluster unreachable',
     async () => {
       const node = await startScriptedServer(({ op, id }, socket) =>
         reply(socket, id, op === 'backup' ? rejection('NO_LEADER', true, true) : OK),
       );
       const addresses = `127.0.0.1:1,${node.address},127.0.0.1:1`;
-      const { status, err } = await raftline([
+      const { status, err } = await runInProcess([
         'backup',
         join(directory, 'alone.ndjson'),
         '--address',
@@ -189,4 +177,4 @@ describe('backups of a real cluster', function () {
       expect(err).to.include('NO_LEADER').and.not.include('no node is reachable');
     },
   );
-});
+}));

@@ -1,15 +1,10 @@
+import { type TransportName } from '../../../src/node/options.ts';
 import { expect } from 'chai';
-import {
-  encodeEntryBytes,
-  encodeEntryLine,
-  encodeProposal,
-  encodeRecord,
-  parseEntry,
-} from '../../../src/disk/record.ts';
+import { encodeEntryBytes, encodeEntryLine, encodeProposal, encodeRecord, parseEntry } from '../../../src/disk/record.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
-import { retryUntilFinal } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
+import { simulated } from '../../shared/simulated.ts';
 
 /** Values that take 400 KB as JSON. */
 const VALUES = {
@@ -17,9 +12,6 @@ const VALUES = {
   escaped: '\u0001'.repeat(66_000),
   multibyte: '語'.repeat(133_000),
 };
-
-/** The three nodes share one event loop, so the large messages of one delay the heartbeats of the others. */
-const TIMING = { tick: 50, heartbeatTicks: 2, electionTicks: 60 };
 
 describe('the size of a log entry', () => {
   it('the size of an entry is the byte length of its record, at the leader and at a follower', () => {
@@ -44,25 +36,15 @@ describe('the size of a log entry', () => {
   });
 });
 
-for (const transport of ['lines', 'grpc'] as const) {
-  long.describe(`large messages between nodes over ${transport}`, function () {
-    this.timeout(120_000);
-    const ids = ['n1', 'n2', 'n3'];
-    let cluster: TestCluster;
-    let leader: string;
-    let follower: string;
+/** Declares the tests in the current suite. */
+function largeMessageTests(transport: TransportName): void {
+    const [leader, follower] = ['n1', 'n2'];
+    const cluster = TestCluster.forEachTest();
     const write = async (request: object) => {
-      const reply = await retryUntilFinal((id, attempt) => cluster.request(id, attempt), leader, request);
-      expect(reply.error).to.equal(undefined);
+      expect((await cluster.request(leader, { ...request, timeout: 45_000 })).error).to.equal(undefined);
     };
 
-    beforeEach(async () => {
-      cluster = new TestCluster();
-      for (const id of ids) await cluster.start(id, { transport, timing: TIMING });
-      leader = await cluster.initialise(...ids);
-      follower = ids.find(id => id !== leader) ?? '';
-    });
-    afterEach(() => cluster.close());
+    beforeEach(() => cluster.bootstrapPinned(3, () => ({ transport })));
 
     for (const [kind, value] of Object.entries(VALUES)) {
       it(`a follower catches up on small writes with large ${kind} conditions`, async () => {
@@ -70,8 +52,8 @@ for (const transport of ['lines', 'grpc'] as const) {
         await cluster.stop(follower);
         for (let count = 0; count < 30; count += 1)
           await write({ op: 'set', key: `/k${count}`, value: '1', if: { key: '/config', value } });
-        await cluster.start(follower, { transport, timing: TIMING });
-        await cluster.waitForEqualState(...ids);
+        await cluster.node(follower).start();
+        await cluster.waitForEqualState(...cluster.ids);
       });
     }
 
@@ -87,11 +69,13 @@ for (const transport of ['lines', 'grpc'] as const) {
         ]) {
           for (let id = 0; id < 24; id += 1) client.send({ ...request, id, timeout: 60_000 });
           for (let id = 0; id < 24; id += 1)
-            expect(JSON.parse(await client.readLine(60_000)).error).to.equal(undefined);
+            expect((await client.readReply()).error).to.equal(undefined);
         }
       } finally {
         await client.close();
       }
     });
-  });
 }
+
+long.describe('large messages between nodes over lines', simulated(() => largeMessageTests('lines')));
+long.describe('large messages between nodes over grpc', () => largeMessageTests('grpc'));

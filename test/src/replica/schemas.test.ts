@@ -1,57 +1,30 @@
+import { backUpAndRestore, clientAs, logIn } from '../../shared/features.ts';
 import { readFileSync, rmSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { expect } from 'chai';
 import { Etcd3 } from 'etcd3';
-import type { Client, ClientError } from '../../../client/client.ts';
+import { type Client, type ClientError, connect } from '../../../client/client.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { FeatureFixture } from '../../shared/feature-fixture.ts';
 import { long } from '../../shared/long.ts';
-import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
 import { skip } from '../../shared/skip.ts';
-import { TestCluster } from '../../shared/test-cluster.ts';
+import { TestCluster, ANY_PORT } from '../../shared/test-cluster.ts';
+import { simulated } from '../../shared/simulated.ts';
 
 const SCHEMA = { properties: { size: { type: 'integer', minimum: 0, maximum: 500 } } };
-const ANY_PORT = { host: '127.0.0.1', port: 0 };
 const set = (key: string, value: string) => ({ op: 'set', key, value }) as const;
 
-long.describe('the enforcement of schemas in a cluster', function () {
-  this.timeout(120_000);
-  const cluster = new TestCluster();
+describe('the enforcement of schemas in a cluster', simulated(() => {
+  const cluster = TestCluster.forSuite();
   let follower = '';
   let client: Client;
 
-  before(async () => {
-    for (const id of ['n1', 'n2', 'n3']) await cluster.start(id, { etcd: ANY_PORT });
-    const leader = await cluster.initialise('n1', 'n2', 'n3');
-    follower = leader === 'n1' ? 'n2' : 'n1';
-    client = connectWithLongTimeout(cluster.address(follower));
+  beforeEach(async () => {
+    [, follower = ''] = await cluster.idsFromLeader();
+    client = cluster.client([follower]);
     await client.setPolicy('/p/', { schema: SCHEMA });
-  });
-  after(async () => {
-    await client.close();
-    await cluster.close();
-  });
-  beforeEach(() => client.set('/p/size', '499'));
-
-  it('a violating write is rejected on every protocol, and all nodes keep the same state', async () => {
-    const rejected = await cluster.request(follower, set('/p/size', '5O'));
-    expect(rejected.error).to.include({ code: 'BAD_REQUEST', key: '/p/size', rule: 'type', definite: true });
-    expect(rejected.error?.message).not.to.include('5O');
-    const etcd = new Etcd3({ hosts: cluster.etcdAddress(follower) });
-    const etcdError = await etcd
-      .put('/p/size')
-      .value('501')
-      .exec()
-      .catch(error => error);
-    etcd.close();
-    expect(etcdError.message).to.include('rule "maximum"');
-    expect((await client.get('/p/size')).value).to.equal('499');
-    await eventually('all nodes have the same hash', async () => {
-      const statuses = await Promise.all(cluster.runningIds.map(id => cluster.status(id)));
-      return new Set(statuses.map(({ hash }) => hash)).size === 1;
-    });
+    await client.set('/p/size', '499');
   });
 
   it('a transaction is rejected as a whole, but only if it executes the violating operation', async () => {
@@ -76,8 +49,8 @@ long.describe('the enforcement of schemas in a cluster', function () {
 
   it('a write that is pipelined behind a policy change meets the new policy', async () => {
     const lines = await LineClient.connect(cluster.address(await cluster.leader()));
-    const write = { ...set('/q/size', 'x'), timeout: 60_000 };
-    const policy = { prefix: '/q/', timeout: 60_000 };
+    const write = { ...set('/q/size', 'x') };
+    const policy = { prefix: '/q/' };
     lines.send(
       write,
       { op: 'set-policy', ...policy, schema: SCHEMA },
@@ -85,7 +58,7 @@ long.describe('the enforcement of schemas in a cluster', function () {
       { op: 'remove-policy', ...policy },
       write,
     );
-    const replies = await lines.readReplies(5, 60_000);
+    const replies = await lines.readReplies(5);
     await lines.close();
     expect(replies.map(({ ok }) => ok)).to.deep.equal([true, true, false, true, true]);
     // The reply lists the violations after the change, and the policy may be gone again by then.
@@ -100,23 +73,23 @@ long.describe('the enforcement of schemas in a cluster', function () {
       op: 'set-policy',
       prefix: '/r/',
       schema: SCHEMA,
-      timeout: 60_000,
     });
     expect(violations).to.deep.equal([
       { key: '/r/size', prefix: '/r/', rule: 'type', reason: 'must be integer' },
     ]);
     expect(await cluster.request(follower, write)).to.include({ ok: true, mod });
   });
-});
+}));
 
-long.describe('schemas with the other features', function () {
-  this.timeout(120_000);
-  const fixture = new FeatureFixture();
-  beforeEach(() => fixture.start());
-  after(() => fixture.close());
+describe('schemas with the other features', simulated(() => {
+  const cluster = TestCluster.forEachTest({ nodes: 1 });
+  let admin: Client;
+  beforeEach(() => {
+    admin = cluster.client();
+  });
 
   it('setting a schema reports all existing violations, also in a namespace', async () => {
-    const app = fixture.admin.namespace('/app/');
+    const app = admin.namespace('/app/');
     await Promise.all(
       Array.from({ length: 250 }, (_, index) => app.set(`limits/${index}`, index === 7 ? '1' : 'x')),
     );
@@ -128,9 +101,93 @@ long.describe('schemas with the other features', function () {
     expect(await app.validate({ key: 'limits/new', value: '1' })).to.deep.equal([]);
   });
 
+  it('a schema that cannot be enforced leaves the policy unchanged', async () => {
+    const file = cluster.write('schema.json', '\ufeff{"required":["size"]}\r\n');
+    const { status, err } = await cluster.run(
+      'policy',
+      'set',
+      '/p/',
+      '--keep-versions',
+      '5',
+      '--schema',
+      file,
+    );
+    expect([status, err.includes('"required" cannot be enforced')]).to.deep.equal([2, true]);
+    expect(await admin.policies()).to.deep.equal([]);
+  });
+
+  it('a schema survives a restore, and a user can validate only what the user may read', async () => {
+    await admin.setPolicy('/p/', { schema: SCHEMA });
+    await backUpAndRestore(cluster);
+    admin = await logIn(cluster, { write: ['/p/other'] });
+    const app = clientAs(cluster, 'app');
+    expect((await failureOf<ClientError>(app.set('/p/size', 'x'))).code).to.equal('DENIED');
+    expect((await failureOf<ClientError>(app.validate('/p/'))).code).to.equal('DENIED');
+    expect((await failureOf<ClientError>(app.setPolicy('/p/', { schema: {} }))).code).to.equal('DENIED');
+    expect(
+      (await failureOf<ClientError>(admin.set('/p/size', 'x', { ttl: 600 }))).failure,
+    ).to.include({
+      rule: 'type',
+    });
+  });
+
+  it('import and promote write nothing if any value is invalid', async () => {
+    await admin.setPolicy('/p/', { schema: SCHEMA });
+    const lines = Array.from({ length: 300 }, (_, index) => `a${index}: 1\n`);
+    const file = cluster.write('app.yaml', `${lines.join('')}size: 5O\n`);
+    expect(await cluster.run('import', file, '--prefix', '/s/')).to.include({ status: 0 });
+    for (const [name = '', ...args] of [
+      ['import', file, '--prefix', '/p/'],
+      ['promote', '/s/', '/p/', '--dry-run'],
+    ]) {
+      const { status, err } = await cluster.run(name, ...args);
+      expect([status, err.includes('/p/size must be integer')], err).to.deep.equal([2, true]);
+    }
+    expect((await admin.range('/p/', { to: '/p0' })).count).to.equal(0);
+  });
+
+  it('edit keeps the text that was rejected', async function () {
+    if (process.platform === 'win32') skip(this, 'the editor is a shell command');
+    await admin.setPolicy('/p/', { schema: SCHEMA });
+    cluster.env.VISUAL = 'echo 5O >';
+    const { status, err } = await cluster.run('edit', '/p/size');
+    const [, file = ''] = /saved in (.*)/.exec(err) ?? [];
+    expect([status, readFileSync(file, 'utf8')]).to.deep.equal([2, '5O\n']);
+    rmSync(dirname(file), { recursive: true });
+  });
+}));
+
+// On real time, because of grpc-js.
+long.describe('schemas over gRPC', () => {
+  const cluster = TestCluster.forEachTest();
+
+  it('a violating write is rejected on every protocol, and all nodes keep the same state', async () => {
+    await cluster.bootstrapPinned(3, () => ({ etcd: ANY_PORT }));
+    const follower = 'n2';
+    const client = cluster.client([follower]);
+    await client.setPolicy('/p/', { schema: SCHEMA });
+    await client.set('/p/size', '499');
+    const rejected = await cluster.request(follower, set('/p/size', '5O'));
+    expect(rejected.error).to.include({ code: 'BAD_REQUEST', key: '/p/size', rule: 'type', definite: true });
+    expect(rejected.error?.message).not.to.include('5O');
+    const etcd = new Etcd3({ hosts: cluster.etcdAddress(follower) });
+    const etcdError = await etcd
+      .put('/p/size')
+      .value('501')
+      .exec()
+      .catch(error => error);
+    etcd.close();
+    expect(etcdError.message).to.include('rule "maximum"');
+    expect((await client.get('/p/size')).value).to.equal('499');
+    await eventually('all nodes have the same hash', async () => {
+      const statuses = await Promise.all(cluster.runningIds.map(id => cluster.status(id)));
+      return new Set(statuses.map(({ hash }) => hash)).size === 1;
+    });
+  });
+
   it('a schema works over gRPC', async () => {
-    await fixture.start(undefined, { transport: 'grpc' });
-    const client = connectWithLongTimeout(`grpc://${fixture.address}`);
+    await cluster.bootstrapPinned(1, () => ({ transport: 'grpc' }));
+    const client = connect(`grpc://${cluster.address('n1')}`);
     try {
       await client.set('/p/size', '501');
       expect((await client.setPolicy('/p/', { schema: SCHEMA })).violations).to.have.length(1);
@@ -145,60 +202,5 @@ long.describe('schemas with the other features', function () {
     } finally {
       await client.close();
     }
-  });
-
-  it('a schema that cannot be enforced leaves the policy unchanged', async () => {
-    const file = fixture.write('schema.json', '\ufeff{"required":["size"]}\r\n');
-    const { status, err } = await fixture.run(
-      'policy',
-      'set',
-      '/p/',
-      '--keep-versions',
-      '5',
-      '--schema',
-      file,
-    );
-    expect([status, err.includes('"required" cannot be enforced')]).to.deep.equal([2, true]);
-    expect(await fixture.admin.policies()).to.deep.equal([]);
-  });
-
-  it('a schema survives a restore, and a user can validate only what the user may read', async () => {
-    await fixture.admin.setPolicy('/p/', { schema: SCHEMA });
-    await fixture.restore();
-    await fixture.logIn({ write: ['/p/other'] });
-    const app = fixture.connect('app');
-    expect((await failureOf<ClientError>(app.set('/p/size', 'x'))).code).to.equal('DENIED');
-    expect((await failureOf<ClientError>(app.validate('/p/'))).code).to.equal('DENIED');
-    expect((await failureOf<ClientError>(app.setPolicy('/p/', { schema: {} }))).code).to.equal('DENIED');
-    expect(
-      (await failureOf<ClientError>(fixture.admin.set('/p/size', 'x', { ttl: 600 }))).failure,
-    ).to.include({
-      rule: 'type',
-    });
-  });
-
-  it('import and promote write nothing if any value is invalid', async () => {
-    await fixture.admin.setPolicy('/p/', { schema: SCHEMA });
-    const lines = Array.from({ length: 300 }, (_, index) => `a${index}: 1\n`);
-    const file = fixture.write('app.yaml', `${lines.join('')}size: 5O\n`);
-    expect(await fixture.run('import', file, '--prefix', '/s/')).to.include({ status: 0 });
-    for (const [name = '', ...args] of [
-      ['import', file, '--prefix', '/p/'],
-      ['promote', '/s/', '/p/', '--dry-run'],
-    ]) {
-      const { status, err } = await fixture.run(name, ...args);
-      expect([status, err.includes('/p/size must be integer')], err).to.deep.equal([2, true]);
-    }
-    expect((await fixture.admin.range('/p/', { to: '/p0' })).count).to.equal(0);
-  });
-
-  it('edit keeps the text that was rejected', async function () {
-    if (process.platform === 'win32') skip(this, 'the editor is a shell command');
-    await fixture.admin.setPolicy('/p/', { schema: SCHEMA });
-    fixture.env.VISUAL = 'echo 5O >';
-    const { status, err } = await fixture.run('edit', '/p/size');
-    const [, file = ''] = /saved in (.*)/.exec(err) ?? [];
-    expect([status, readFileSync(file, 'utf8')]).to.deep.equal([2, '5O\n']);
-    rmSync(dirname(file), { recursive: true });
   });
 });
