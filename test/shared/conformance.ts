@@ -15,6 +15,7 @@ import type { Exceptions, Subject } from './conformance/subject.ts';
 import { strings } from './conformance/text.ts';
 import { transactions } from './conformance/transactions.ts';
 import { watches } from './conformance/watches.ts';
+import { simulated } from './simulated.ts';
 
 /** A node to test against PROTOCOL.md. `start` resolves when the node accepts writes. */
 export interface ConformanceTarget {
@@ -22,6 +23,8 @@ export interface ConformanceTarget {
   readonly stage: number;
   readonly start: () => Promise<Pick<RunningNode, 'address' | 'close'>>;
   readonly exceptions?: Exceptions;
+  /** Uses real time and sockets, instead of a simulation. */
+  readonly isReal?: boolean;
 }
 
 /** Gives each suite its own prefix of keys, since suites may share a cluster. */
@@ -31,12 +34,13 @@ let prefixCount = 0;
  * Tests everything that the line protocol promises about the operations of a stage, over TCP at one node. The tests do
  * not expect fixed revisions, so they can also run against a node in use.
  */
-export function conformance({ name, stage, start, exceptions = {} }: ConformanceTarget): void {
-  describe(`${name} follows the protocol`, () => {
+export function conformance({ name, stage, start, exceptions = {}, isReal }: ConformanceTarget): void {
+  const declare = (): void => {
     let node: Pick<RunningNode, 'address' | 'close'>;
     const clients: LineClient[] = [];
     const subject: Subject = {
       exceptions,
+      isOnSimulatedTime: !isReal,
       address: () => node.address,
       connect: async options => {
         const client = await LineClient.connect(node.address, options);
@@ -75,5 +79,6 @@ export function conformance({ name, stage, start, exceptions = {} }: Conformance
       sessions(subject);
     }
     if (stage >= 7) snapshots(subject);
-  });
+  };
+  describe(`${name} follows the protocol`, isReal ? declare : simulated(declare));
 }

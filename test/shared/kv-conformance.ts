@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import type { AddressInfo, Server, Socket } from 'node:net';
 import type { LineClient } from '../../tools/shared/line-client.ts';
 import type { Subject } from './conformance/subject.ts';
+import { simulation } from './simulated.ts';
 
 export interface Listening {
   readonly address: string;
@@ -22,6 +23,14 @@ export async function listenOnLoopback(server: Server, port = 0): Promise<Listen
       await once(server.close(), 'close');
     },
   };
+}
+
+/** Hands the server the connections of a simulated port. */
+export async function listenInSimulation(server: Server): Promise<Listening> {
+  const { network } = simulation().main;
+  return listenOnLoopback(
+    network.createServer({ allowHalfOpen: true }, socket => server.emit('connection', socket)),
+  );
 }
 
 /** Runs parts of the conformance suite with any server and any client, in the enclosing `describe`. */

@@ -48,7 +48,8 @@ async function check(isOwner: (file: string | undefined) => boolean): Promise<vo
   const findings = isSimulating() ? ['a simulation is still running'] : [];
   replacePlatform(realPlatform);
   for (const origin of startedInSimulation.splice(0))
-    if (origin.frames.length > 0 && !FILE_SYSTEM_FRAME.test(origin.frames.join())) findings.push(describeOrigin(origin, 'was started during a simulation'));
+    if (origin.frames.length > 0 && !FILE_SYSTEM_FRAME.test(origin.frames.join()))
+      findings.push(describeOrigin(origin, 'was started during a simulation'));
   const origins = await leftBehind(isOwner);
   tracker.forget(origins);
   findings.push(...origins.map(origin => describeOrigin(origin, 'was left behind')));

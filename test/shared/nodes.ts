@@ -2,7 +2,6 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
 import { findStage } from '../../lab/cluster/cluster.ts';
-import { PROGRAM } from '../../lab/cluster/node-process.ts';
 import { type HostedNodeOptions, startHostedNode } from '../../sim/system/node.ts';
 import type { NodeOptions, RunningNode } from '../../src/node/options.ts';
 import { systemPlatform } from '../../src/ports/platform.ts';
@@ -70,30 +69,10 @@ export class ForkedNode {
   }
 }
 
-/** Runs `raftline serve` at a stage that needs no data directory. `end` kills it abruptly. */
-export async function serveNode(stage: number): Promise<{ readonly address: string; end(): Promise<void> }> {
-  const args = ['serve', '--stage', String(stage), '--listen', '127.0.0.1:0', '--stop-with-stdin'];
-  const child = spawn(process.execPath, [PROGRAM, ...args], { stdio: ['pipe', 'pipe', 'inherit'] });
-  const exited = once(child, 'exit').then(([code]) => {
-    throw new Error(`raftline serve ended with ${code} before it listened`);
-  });
-  const [line] = (await Promise.race([once(child.stdout, 'data'), exited])) as [Buffer];
-  exited.catch(() => {});
-  const address = / listens on (\S+)/.exec(line.toString())?.[1];
-  const end = async () => {
-    if (child.exitCode !== null || child.signalCode !== null) return;
-    const terminated = once(child, 'exit');
-    child.kill('SIGKILL');
-    await terminated;
-  };
-  if (address !== undefined) return { address, end };
-  await end();
-  throw new Error(`raftline serve printed ${JSON.stringify(line.toString())}`);
-}
-
 /**
  * Starts a stage's server in its own process, which exits with this one at the latest. `descriptors` limits its open
- * files.
+ * files. Prefer the lab's `NodeProcess`. This launcher exists for what `raftline serve` cannot do: take limits that have no
+ * flag, and answer questions about its heap and its descriptors.
  */
 export async function forkNode(
   stage: number,

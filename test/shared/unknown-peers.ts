@@ -3,6 +3,7 @@ import { deriveClusterId } from '../../src/disk/data-directory.ts';
 import type { RunningNode } from '../../src/node/options.ts';
 import { LineClient } from '../../tools/shared/line-client.ts';
 import { startNode } from './nodes.ts';
+import { simulated } from './simulated.ts';
 
 const NODES = [
   { id: 'n1', address: '127.0.0.1:1' },
@@ -14,7 +15,7 @@ const NODES = [
  * line protocol gets no further than the handshake.
  */
 export function unknownPeerTests(stage: number, { takesLines }: { takesLines: boolean }): void {
-  describe('invalid messages from unknown peers', () => {
+  const declare = (): void => {
     let node: RunningNode;
 
     beforeEach(async () => {
@@ -110,5 +111,7 @@ export function unknownPeerTests(stage: number, { takesLines }: { takesLines: bo
       await client.waitForClose();
       await expectHealthy();
     });
-  });
+  };
+  // grpc-js cannot be simulated.
+  describe('invalid messages from unknown peers', takesLines ? simulated(declare) : declare);
 }

@@ -1,11 +1,9 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
-import { slowdownFactor } from '../../../sim/deadline.ts';
-import { eventually } from '../cluster.ts';
-import { expectRejection, type Subject, shortTtl, txn } from './subject.ts';
+import { advance } from '../simulated.ts';
+import { expectRejection, type Subject, txn } from './subject.ts';
 
 /** `grant`, `renew`, `revoke`, `leases`, and what a lease does to keys. */
-export function leases({ connect, uniquePrefix }: Subject): void {
+export function leases({ isOnSimulatedTime, connect, uniquePrefix }: Subject): void {
   describe('leases', () => {
     it('a lease can be granted, renewed, listed and revoked, and its keys are removed with it', async () => {
       const client = await connect();
@@ -50,32 +48,22 @@ export function leases({ connect, uniquePrefix }: Subject): void {
       expect((await client.request({ op: 'get', key })).value).to.equal('w');
     });
 
-    it('a lease expires soon after its TTL, not before, and its keys are removed with it', async () => {
-      const client = await connect();
-      const key = `${uniquePrefix()}a`;
-      // The TTL counts from when the leader received the last renewal, which is no earlier than it was sent.
-      const ttl = shortTtl();
-      let lease = 0;
-      let sentAt = 0;
-      await eventually('a new lease is renewed before it expires', async () => {
-        ({ lease } = await client.request({ op: 'grant', ttl }));
+    if (isOnSimulatedTime)
+      it('a lease expires soon after its TTL, not before, and its keys are removed with it', async () => {
+        const client = await connect();
+        const key = `${uniquePrefix()}a`;
+        const { lease } = await client.request({ op: 'grant', ttl: 3 });
         await client.request({ op: 'set', key, value: 'v', lease });
-        sentAt = performance.now();
-        return (await client.request({ op: 'renew', lease })).ok;
+        await advance(2_000);
+        expect(await client.request({ op: 'renew', lease })).to.include({ ok: true });
+        await advance(2_950);
+        expect(await client.request({ op: 'get', key }), 'too early').to.include({ value: 'v' });
+        await advance(1_000);
+        expect(await client.request({ op: 'get', key }), 'too late').to.include({ value: null });
+        expect(expectRejection(await client.request({ op: 'renew', lease }), 'LEASE_NOT_FOUND')).to.include({
+          lease,
+        });
       });
-      const repliedAt = performance.now();
-      let value: string | null = 'v';
-      while (value !== null) {
-        await sleep(20);
-        const polledAt = performance.now();
-        ({ value } = await client.request({ op: 'get', key }));
-        if (value === null) expect(performance.now() - sentAt, 'too early').to.be.at.least(1_000 * ttl);
-        else expect(polledAt - repliedAt, 'too late').to.be.lessThan(1_000 * ttl + 2_000 * slowdownFactor());
-      }
-      expect(expectRejection(await client.request({ op: 'renew', lease }), 'LEASE_NOT_FOUND')).to.include({
-        lease,
-      });
-    });
 
     it('a request with an unknown lease is rejected', async () => {
       const client = await connect();

@@ -1,11 +1,9 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
-import { eventually } from '../cluster.ts';
-import { long } from '../long.ts';
-import { expectRejection, type Subject, shortTtl } from './subject.ts';
+import { advance } from '../simulated.ts';
+import { expectRejection, type Subject } from './subject.ts';
 
 /** `session`, and writes that carry `session` and `seq`. */
-export function sessions({ connect, uniquePrefix }: Subject): void {
+export function sessions({ isOnSimulatedTime, connect, uniquePrefix }: Subject): void {
   describe('sessions', () => {
     it('a session lasts an hour after its last use by default', async () => {
       const client = await connect();
@@ -76,25 +74,17 @@ export function sessions({ connect, uniquePrefix }: Subject): void {
       expect((await client.request({ op: 'get', key })).value).to.equal(null);
     });
 
-    long.it('an idle session expires', async () => {
-      const client = await connect();
-      const key = `${uniquePrefix()}a`;
-      const ttl = shortTtl();
-      let write: object = {};
-      await eventually('a new session is used before it expires', async () => {
-        const { session } = await client.request({ op: 'session', ttl });
-        write = { op: 'set', key, value: 'v', session, seq: 1 };
-        return (await client.request(write)).ok;
+    if (isOnSimulatedTime)
+      it('an idle session expires', async () => {
+        const client = await connect();
+        const key = `${uniquePrefix()}a`;
+        const { session } = await client.request({ op: 'session', ttl: 3 });
+        const write = { op: 'set', key, value: 'v', session, seq: 1 };
+        expect(await client.request(write)).to.include({ ok: true });
+        await advance(4_000);
+        expectRejection(await client.request(write), 'SESSION_EXPIRED');
+        expect((await client.request({ op: 'get', key })).version).to.equal(1);
       });
-      // A lease with the same TTL that is granted later expires no earlier, and can be polled without renewing it.
-      const { lease } = await client.request({ op: 'grant', ttl });
-      for (let remaining = [lease]; remaining.length > 0; await sleep(20)) {
-        const { leases } = await client.request({ op: 'leases', from: lease });
-        remaining = leases.filter((status: { lease: number }) => status.lease === lease);
-      }
-      expectRejection(await client.request(write), 'SESSION_EXPIRED');
-      expect((await client.request({ op: 'get', key })).version).to.equal(1);
-    });
 
     it('session and seq must be given together', async () => {
       const client = await connect();

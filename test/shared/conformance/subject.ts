@@ -1,6 +1,5 @@
 import { expect } from 'chai';
 import type { LineClient, Reply } from '../../../tools/shared/line-client.ts';
-import { timeoutFactor } from '../cluster.ts';
 
 /** Intentional differences between a stage's replies and PROTOCOL.md. */
 export interface Exceptions {
@@ -13,6 +12,8 @@ export interface Exceptions {
 /** The node under test, as the parts of the conformance suite see it. */
 export interface Subject {
   readonly exceptions: Exceptions;
+  /** Whether a test can let time pass. Expiry is tested only then. */
+  readonly isOnSimulatedTime?: boolean;
   readonly address: () => string;
   /** A connection that is closed when the test is over. */
   readonly connect: (options?: { readonly halfOpen?: boolean }) => Promise<LineClient>;
@@ -54,9 +55,4 @@ export async function setAll(client: LineClient, keys: readonly string[], value 
 export function txn(ops: unknown, extraFields: object = {}): object {
   // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
   return { op: 'txn', then: ops, ...extraFields };
-}
-
-/** A TTL in seconds that is short, but outlasts a few requests at the machine's current load. */
-export function shortTtl(): number {
-  return Math.round(timeoutFactor());
 }

@@ -9,7 +9,7 @@ import { eventually } from '../../shared/cluster.ts';
 import { GrpcClient } from '../../shared/grpc-client.ts';
 import { long, RUNS_LONG_TESTS } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
-import { TestCluster, ANY_PORT } from '../../shared/test-cluster.ts';
+import { ANY_PORT, TestCluster } from '../../shared/test-cluster.ts';
 
 /** One role for each permission. */
 const ROLES = {
@@ -133,7 +133,11 @@ describe('access control on every interface', () => {
   before(async () => {
     certificates = await TestCertificates.make();
     cluster = new TestCluster();
-    await cluster.bootstrapPinned(2, id => ({ transport: 'grpc', security: certificates.security(id, { isOptional: true }), http: ANY_PORT }));
+    await cluster.bootstrapPinned(2, id => ({
+      transport: 'grpc',
+      security: certificates.security(id, { isOptional: true }),
+      http: ANY_PORT,
+    }));
     const setUp = await overLines(connect(leader));
     const expectOk = async (request: AnyRequest) =>
       expect((await setUp.send(request)).ok, JSON.stringify(request)).to.equal(true);

@@ -1,62 +1,67 @@
-import { IDS, ServedCluster } from './served-cluster.ts';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { type Cluster } from '../../../lab/cluster/cluster.ts';
+import { connect } from '../../../client/client.ts';
+import type { Cluster } from '../../../lab/cluster/cluster.ts';
+import { BOOTSTRAP_DELAY_MS } from '../../../src/node/options.ts';
+import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually, startCluster } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
-import { simulated, advance } from '../../shared/simulated.ts';
-import { TestCluster } from '../../shared/test-cluster.ts';
 import { runInProcess } from '../../shared/program.ts';
+import { advance, simulated } from '../../shared/simulated.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
 import { allowWarnings } from '../../shared/warnings.ts';
-import { connect } from '../../../client/client.ts';
-import { LineClient } from '../../../tools/shared/line-client.ts';
-import { BOOTSTRAP_DELAY_MS } from '../../../src/node/options.ts';
+import { IDS, ServedCluster } from './served-cluster.ts';
 
-describe('nodes with empty data directories', simulated(() => {
-  allowWarnings('refused');
-  const cluster = new ServedCluster();
-  const runStatusCommand = (id: string) => runInProcess(['status', '--address', cluster.address(id)]);
-  const start = (...ids: string[]) => Promise.all(ids.map(id => cluster.serve(id, { nodes: cluster.members() })));
+describe(
+  'nodes with empty data directories',
+  simulated(() => {
+    allowWarnings('refused');
+    const cluster = new ServedCluster();
+    const runStatusCommand = (id: string) => runInProcess(['status', '--address', cluster.address(id)]);
+    const start = (...ids: string[]) =>
+      Promise.all(ids.map(id => cluster.serve(id, { nodes: cluster.members() })));
 
-  beforeEach(async () => {
-    await cluster.reserveAddresses();
-    await start(...IDS);
-    await cluster.set(await cluster.leader(), '/app/db', 'pg');
-    await advance(1_000); // every node has the value, and has recorded that it is committed
-  });
-  afterEach(() => cluster.close());
+    beforeEach(async () => {
+      await cluster.reserveAddresses();
+      await start(...IDS);
+      await cluster.set(await cluster.leader(), '/app/db', 'pg');
+      await advance(1_000); // every node has the value, and has recorded that it is committed
+    });
+    afterEach(() => cluster.close());
 
-  async function restart(...ids: string[]): Promise<void> {
-    await cluster.stop(...ids);
-    await start(...ids);
-  }
+    async function restart(...ids: string[]): Promise<void> {
+      await cluster.stop(...ids);
+      await start(...ids);
+    }
 
-  /** Kills a node, and gives it an empty data directory. */
-  async function wipe(id: string): Promise<void> {
-    await cluster.kill(id);
-    cluster.node(id).wipe();
-  }
+    /** Kills a node, and gives it an empty data directory. */
+    async function wipe(id: string): Promise<void> {
+      await cluster.kill(id);
+      cluster.node(id).wipe();
+    }
 
-  const waitUntilDataLossReported = (id: string) => cluster.waitUntilLost(id);
+    const waitUntilDataLossReported = (id: string) => cluster.waitUntilLost(id);
 
-  it('nodes that have lost their data cannot outvote the only node that still has data', async () => {
-    await Promise.all(['n2', 'n3'].map(wipe));
-    await start('n2', 'n3');
-    await Promise.all(['n2', 'n3'].map(waitUntilDataLossReported));
-    await cluster.kill('n1');
-    await restart('n2', 'n3');
-    expect(await cluster.status('n2')).to.include({ role: 'uninitialised', lost: true, cluster: null });
-    expect((await cluster.request('n2', { op: 'get', key: '/app/db' })).error?.code).to.equal('NOT_INITIALISED');
-    expect((await runStatusCommand('n2')).status).to.equal(1);
-    await start('n1');
-    expect((await cluster.request('n1', { op: 'get', key: '/app/db', read: 'stale' })).value).to.equal('pg');
-  });
+    it('nodes that have lost their data cannot outvote the only node that still has data', async () => {
+      await Promise.all(['n2', 'n3'].map(wipe));
+      await start('n2', 'n3');
+      await Promise.all(['n2', 'n3'].map(waitUntilDataLossReported));
+      await cluster.kill('n1');
+      await restart('n2', 'n3');
+      expect(await cluster.status('n2')).to.include({ role: 'uninitialised', lost: true, cluster: null });
+      expect((await cluster.request('n2', { op: 'get', key: '/app/db' })).error?.code).to.equal(
+        'NOT_INITIALISED',
+      );
+      expect((await runStatusCommand('n2')).status).to.equal(1);
+      await start('n1');
+      expect((await cluster.request('n1', { op: 'get', key: '/app/db', read: 'stale' })).value).to.equal(
+        'pg',
+      );
+    });
 
-  it(
-    'wiped nodes do not bootstrap while a member is down, and rejoin after that member is recovered',
-    async () => {
+    it('wiped nodes do not bootstrap while a member is down, and rejoin after that member is recovered', async () => {
       await cluster.kill('n1');
       await Promise.all(['n2', 'n3'].map(wipe));
       await start('n2', 'n3');
@@ -71,7 +76,13 @@ describe('nodes with empty data directories', simulated(() => {
       expect(out).to.match(/recover --data DIR --survivor/);
 
       await cluster.stop('n1');
-      const recovered = await runInProcess(['recover', '--data', cluster.node('n1').directory, '--survivor', '--yes']);
+      const recovered = await runInProcess([
+        'recover',
+        '--data',
+        cluster.node('n1').directory,
+        '--survivor',
+        '--yes',
+      ]);
       expect(recovered.status, recovered.err).to.equal(0);
       await start('n1');
       await eventually('all vote again, and have the data', async () => {
@@ -82,24 +93,24 @@ describe('nodes with empty data directories', simulated(() => {
       await eventually('the value is readable', async () => {
         return (await cluster.request('n2', { op: 'get', key: '/app/db' })).value === 'pg';
       });
-    },
-  );
-
-  it('a node that has lost its data joins again after remove-node, without a restart', async () => {
-    await wipe('n3');
-    await start('n3');
-    await waitUntilDataLossReported('n3');
-    await cluster.leader('n1', 'n2'); // n3 may have been the leader
-    const { status, err } = await runInProcess(['remove-node', 'n3', '--address', cluster.address('n1')]);
-    expect(status, err).to.equal(0);
-    await eventually('n3 votes again', async () => {
-      const { members, keys } = await cluster.status('n3');
-      return keys === 1 && members.every(({ role }: { role: string }) => role === 'voter');
     });
-    await restart('n3');
-    await eventually('n3 is a member', async () => (await cluster.status('n3')).leader !== null);
-  });
-}));
+
+    it('a node that has lost its data joins again after remove-node, without a restart', async () => {
+      await wipe('n3');
+      await start('n3');
+      await waitUntilDataLossReported('n3');
+      await cluster.leader('n1', 'n2'); // n3 may have been the leader
+      const { status, err } = await runInProcess(['remove-node', 'n3', '--address', cluster.address('n1')]);
+      expect(status, err).to.equal(0);
+      await eventually('n3 votes again', async () => {
+        const { members, keys } = await cluster.status('n3');
+        return keys === 1 && members.every(({ role }: { role: string }) => role === 'voter');
+      });
+      await restart('n3');
+      await eventually('n3 is a member', async () => (await cluster.status('n3')).leader !== null);
+    });
+  }),
+);
 
 // The end-to-end path of a rejoin, which `serve` starts.
 long.describe('a node process with an empty data directory', () => {
@@ -134,24 +145,24 @@ long.describe('a node process with an empty data directory', () => {
   });
 });
 
-describe('a node of stage 6 with an empty data directory', simulated(() => {
-  allowWarnings('refused');
-  const cluster = TestCluster.forEachTest({ stage: 6, bootstrapDelayMs: BOOTSTRAP_DELAY_MS });
+describe(
+  'a node of stage 6 with an empty data directory',
+  simulated(() => {
+    allowWarnings('refused');
+    const cluster = TestCluster.forEachTest({ stage: 6, bootstrapDelayMs: BOOTSTRAP_DELAY_MS });
 
-  beforeEach(async () => {
-    await cluster.set('n1', '/a', '1');
-    await cluster.waitForEqualState(await cluster.leader(), ...cluster.ids);
-  });
+    beforeEach(async () => {
+      await cluster.set('n1', '/a', '1');
+      await cluster.waitForEqualState(await cluster.leader(), ...cluster.ids);
+    });
 
-  async function wipe(...ids: string[]): Promise<void> {
-    for (const id of ids) cluster.node(id).kill();
-    for (const id of ids) cluster.node(id).wipe();
-    await Promise.all(ids.map(name => cluster.node(name).start()));
-  }
+    async function wipe(...ids: string[]): Promise<void> {
+      for (const id of ids) cluster.node(id).kill();
+      for (const id of ids) cluster.node(id).wipe();
+      await Promise.all(ids.map(name => cluster.node(name).start()));
+    }
 
-  it(
-    'a wiped former leader recovers its data from a majority, and wiped nodes wait if no majority has data',
-    async () => {
+    it('a wiped former leader recovers its data from a majority, and wiped nodes wait if no majority has data', async () => {
       const leader = await cluster.leader();
       await wipe(leader);
       await eventually('the node has the data again', async () => (await cluster.status(leader)).keys === 1);
@@ -163,6 +174,6 @@ describe('a node of stage 6 with an empty data directory', simulated(() => {
       );
       expect(await cluster.status(lost)).to.include({ role: 'uninitialised' });
       expect((await cluster.status(last)).log.last).to.be.above(1);
-    },
-  );
-}));
+    });
+  }),
+);

@@ -1,14 +1,14 @@
-import { startFromBackup, waitForLatestLevel } from '../../shared/features.ts';
 import { cpSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { startFromBackup, waitForLatestLevel } from '../../shared/features.ts';
 import { long } from '../../shared/long.ts';
+import { runInProcess } from '../../shared/program.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
-import { runInProcess } from '../../shared/program.ts';
 
 const WRITES = 5_000;
 const RELEASES = fileURLToPath(new URL('../../../../test/released/', import.meta.url));
@@ -49,40 +49,45 @@ async function expectWholeHistory(address: string): Promise<void> {
   expect(values).to.deep.equal(values.map((_, index) => [index, index < 100 ? undefined : index - 100]));
 }
 
-describe('the history after a restart', simulated(() => {
+describe(
+  'the history after a restart',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest();
 
-  const cluster = TestCluster.forEachTest();
+    for (const release of ['0.2.0', '0.3.0']) {
+      long.it(`a snapshot and a restart keep the history in a data directory from ${release}`, async () => {
+        const node = cluster.node('n1');
+        cpSync(join(RELEASES, release, 'data'), node.directory, { recursive: true });
+        const oldest = async () => (await send(node.address, { op: 'changes', prefix: '' })).oldest.rev;
+        await node.start();
+        await waitForLatestLevel(cluster.client());
+        const before = await oldest();
+        await write(node.address);
+        await send(node.address, { op: 'snapshot' });
+        await node.restart();
+        expect(await oldest()).to.equal(before);
+        await expectWholeHistory(node.address);
+      });
+    }
 
-  for (const release of ['0.2.0', '0.3.0']) {
-    long.it(`a snapshot and a restart keep the history in a data directory from ${release}`, async () => {
-      const node = cluster.node('n1');
-      cpSync(join(RELEASES, release, 'data'), node.directory, { recursive: true });
-      const oldest = async () => (await send(node.address, { op: 'changes', prefix: '' })).oldest.rev;
-      await node.start();
-      await waitForLatestLevel(cluster.client());
-      const before = await oldest();
-      await write(node.address);
-      await send(node.address, { op: 'snapshot' });
-      await node.restart();
-      expect(await oldest()).to.equal(before);
-      await expectWholeHistory(node.address);
+    long.it('an installed snapshot and a restored backup include the full history', async () => {
+      await cluster.bootstrap();
+      const [leader = '', other = '', follower = ''] = await cluster.idsFromLeader();
+      await cluster.stop(follower);
+      await write(cluster.address(leader));
+      for (const id of [leader, other]) await send(cluster.address(id), { op: 'snapshot' });
+      await cluster.node(follower).start();
+      await eventually(
+        'the follower has installed a snapshot',
+        async () => (await cluster.status(follower)).snapshot.index > 0,
+      );
+      await expectWholeHistory(cluster.address(follower));
+      const backup = cluster.path('backup.ndjson');
+      const result = await runInProcess(['backup', backup, '--address', cluster.address(follower)]);
+      expect(result, result.err).to.include({ status: 0 });
+      for (const id of cluster.ids) await cluster.stop(id);
+      await startFromBackup(cluster, backup);
+      await expectWholeHistory(cluster.address('n1'));
     });
-  }
-
-  long.it('an installed snapshot and a restored backup include the full history', async () => {
-    await cluster.bootstrap();
-    const [leader = '', other = '', follower = ''] = await cluster.idsFromLeader();
-    await cluster.stop(follower);
-    await write(cluster.address(leader));
-    for (const id of [leader, other]) await send(cluster.address(id), { op: 'snapshot' });
-    await cluster.node(follower).start();
-    await eventually('the follower has installed a snapshot', async () => (await cluster.status(follower)).snapshot.index > 0);
-    await expectWholeHistory(cluster.address(follower));
-    const backup = cluster.path('backup.ndjson');
-    const result = await runInProcess(['backup', backup, '--address', cluster.address(follower)]);
-    expect(result, result.err).to.include({ status: 0 });
-    for (const id of cluster.ids) await cluster.stop(id);
-    await startFromBackup(cluster, backup);
-    await expectWholeHistory(cluster.address('n1'));
-  });
-}));
+  }),
+);

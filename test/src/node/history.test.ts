@@ -1,8 +1,8 @@
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import { expect } from 'chai';
-import { type Client } from '../../../client/client.ts';
-import { type Clock } from '../../../src/ports/clock.ts';
+import type { Client } from '../../../client/client.ts';
+import type { Clock } from '../../../src/ports/clock.ts';
 import { FailedLoginReports } from '../../../src/replica/failed-logins.ts';
 import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { Store } from '../../../src/state/store.ts';
@@ -12,66 +12,66 @@ import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { PROGRAM, runInProcess } from '../../shared/program.ts';
+import { advance, date, simulated } from '../../shared/simulated.ts';
 import { skip } from '../../shared/skip.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
-import { advance, date, simulated } from '../../shared/simulated.ts';
 
-describe('point-in-time reads and the audit log', simulated(() => {
-  const cluster = TestCluster.forSuite({ nodes: 2, history: { revisions: 500, characters: 100_000_000 } });
-  let follower: string;
-  let client: Client;
+describe(
+  'point-in-time reads and the audit log',
+  simulated(() => {
+    const cluster = TestCluster.forSuite({ nodes: 2, history: { revisions: 500, characters: 100_000_000 } });
+    let follower: string;
+    let client: Client;
 
-  beforeEach(async () => {
-    [, follower = ''] = await cluster.idsFromLeader();
-    client = cluster.client([follower], { user: '' });
-  });
+    beforeEach(async () => {
+      [, follower = ''] = await cluster.idsFromLeader();
+      client = cluster.client([follower], { user: '' });
+    });
 
-  async function keysNow(prefix: string): Promise<object[]> {
-    const entries: object[] = [];
-    for await (const entry of client.list(prefix, { values: true })) entries.push(entry);
-    return entries;
-  }
+    async function keysNow(prefix: string): Promise<object[]> {
+      const entries: object[] = [];
+      for await (const entry of client.list(prefix, { values: true })) entries.push(entry);
+      return entries;
+    }
 
-  async function keysAt(prefix: string, when: number | Date): Promise<object[]> {
-    const entries: object[] = [];
-    for await (const entry of client.listAt(prefix, when)) entries.push(entry);
-    return entries;
-  }
+    async function keysAt(prefix: string, when: number | Date): Promise<object[]> {
+      const entries: object[] = [];
+      for await (const entry of client.listAt(prefix, when)) entries.push(entry);
+      return entries;
+    }
 
-  it('a read at an earlier revision or time returns exactly the keys that existed then', () =>
-    withSeed(async random => {
-      const states: { rev: number; time: Date; entries: object[] }[] = [];
-      for (let step = 0; step < 5; step += 1) {
-        for (let change = 0; change < 8; change += 1) {
-          const key = `/past/${random.pick(['a', 'b', 'ä', '\uff5e', '\u{1f600}'])}${random.below(4)}`;
-          if (random.chance(0.3)) await client.remove(random.chance(0.2) ? { prefix: '/past/a' } : key);
-          else await client.set(key, `${step}`);
+    it('a read at an earlier revision or time returns exactly the keys that existed then', () =>
+      withSeed(async random => {
+        const states: { rev: number; time: Date; entries: object[] }[] = [];
+        for (let step = 0; step < 5; step += 1) {
+          for (let change = 0; change < 8; change += 1) {
+            const key = `/past/${random.pick(['a', 'b', 'ä', '\uff5e', '\u{1f600}'])}${random.below(4)}`;
+            if (random.chance(0.3)) await client.remove(random.chance(0.2) ? { prefix: '/past/a' } : key);
+            else await client.set(key, `${step}`);
+          }
+          const { rev } = await client.get('/past/');
+          // Timestamps are accurate to 100 ms, so leave a gap on either side of `time`.
+          await advance(150);
+          const time = new Date(date());
+          await advance(150);
+          states.push({ rev, time, entries: await keysNow('/past/') });
         }
-        const { rev } = await client.get('/past/');
-        // Timestamps are accurate to 100 ms, so leave a gap on either side of `time`.
-        await advance(150);
-        const time = new Date(date());
-        await advance(150);
-        states.push({ rev, time, entries: await keysNow('/past/') });
-      }
-      for (const { rev, time, entries } of states) {
-        expect(await keysAt('/past/', rev), `revision ${rev}`).to.deep.equal(entries);
-        expect(await keysAt('/past/', time), time.toISOString()).to.deep.equal(entries);
-      }
-    }));
+        for (const { rev, time, entries } of states) {
+          expect(await keysAt('/past/', rev), `revision ${rev}`).to.deep.equal(entries);
+          expect(await keysAt('/past/', time), time.toISOString()).to.deep.equal(entries);
+        }
+      }));
 
-  it('keys that fill several pages can be read at a past revision after a bulk removal', async () => {
-    const value = 'x'.repeat(400_000);
-    await Promise.all(Array.from({ length: 5 }, (_, index) => client.set(`/large/${index}`, value)));
-    const before = await keysNow('/large/');
-    const { rev } = await client.remove({ prefix: '/large/' });
-    expect(await keysAt('/large/', rev - 1)).to.deep.equal(before);
-    expect(await keysAt('/large/', rev)).to.deep.equal([]);
-  });
+    it('keys that fill several pages can be read at a past revision after a bulk removal', async () => {
+      const value = 'x'.repeat(400_000);
+      await Promise.all(Array.from({ length: 5 }, (_, index) => client.set(`/large/${index}`, value)));
+      const before = await keysNow('/large/');
+      const { rev } = await client.remove({ prefix: '/large/' });
+      expect(await keysAt('/large/', rev - 1)).to.deep.equal(before);
+      expect(await keysAt('/large/', rev)).to.deep.equal([]);
+    });
 
-  it(
-    'raftline export --rev and --at print the keys as they were, and raftline changes lists their history',
-    async () => {
+    it('raftline export --rev and --at print the keys as they were, and raftline changes lists their history', async () => {
       const address = ['--address', cluster.address(follower)];
       const { mod } = await client.set('/told/a', 'before');
       await advance(150);
@@ -89,12 +89,9 @@ describe('point-in-time reads and the audit log', simulated(() => {
         ['', `${mod}`, 'set', '/told/a', 'before', ''],
         ['', `${mod + 1}`, 'remove', '/told/a', '', 'before'],
       ]);
-    },
-  );
+    });
 
-  it(
-    'a read of a compacted revision is rejected, and the error names the oldest retained revision and the retention flag',
-    async () => {
+    it('a read of a compacted revision is rejected, and the error names the oldest retained revision and the retention flag', async () => {
       const { mod } = await client.set('/first', '1');
       for (let count = 0; count < 11; count += 1)
         await Promise.all(Array.from({ length: 50 }, () => client.set('/next', '1')));
@@ -111,12 +108,9 @@ describe('point-in-time reads and the audit log', simulated(() => {
       }
       const { err } = await runInProcess(['changes', '/', '--since', 'yesterday', ...address]);
       expect(err).to.match(/up to revision \d+, of .* has been compacted .*--history-time/);
-    },
-  );
+    });
 
-  it(
-    'a login rejected by any node appears in the audit log, with the user name omitted if unknown',
-    async () => {
+    it('a login rejected by any node appears in the audit log, with the user name omitted if unknown', async () => {
       await client.request('set-user', { user: 'ann', hash: cheapHash('ann') });
       const anonymous = await LineClient.connect(cluster.address(follower));
       const guess = { op: 'auth', user: 'ann', password: 'a guess' };
@@ -142,31 +136,28 @@ describe('point-in-time reads and the audit log', simulated(() => {
           return logins === '[["ann",3],[null,1]]' || logins === '[[null,1],["ann",3]]';
         },
       );
-    },
-  );
-}));
+    });
+  }),
+);
 
 long.describe('the audit log on a terminal', () => {
   const cluster = TestCluster.forSuite({ nodes: 1 });
 
-  it(
-    'on a terminal, raftline changes also truncates values that contain escaped characters',
-    async function () {
-      const run = promisify(execFile);
-      const hasTerminals = await run('script', ['-qec', 'true', '/dev/null']).then(
-        () => true,
-        () => false,
-      );
-      if (!hasTerminals) skip(this, 'needs script, from util-linux');
-      const client = cluster.client();
-      await client.set('/wide/zeros', '\0'.repeat(100));
-      await client.set('/wide/words', 'a b '.repeat(100));
-      const line = `"${process.execPath}" "${PROGRAM}" changes /wide/ --address ${cluster.address('n1')}`;
-      const { stdout } = await run('script', ['-qec', line, '/dev/null']);
-      const values = stdout.split('\r\n').flatMap(row => row.match(/\/wide\/\w+ +(.*…)/)?.[1] ?? []);
-      expect(values).to.deep.equal([`"${'\\u0000'.repeat(7)}…`, `${'a b '.repeat(10)}…`]);
-    },
-  );
+  it('on a terminal, raftline changes also truncates values that contain escaped characters', async function () {
+    const run = promisify(execFile);
+    const hasTerminals = await run('script', ['-qec', 'true', '/dev/null']).then(
+      () => true,
+      () => false,
+    );
+    if (!hasTerminals) skip(this, 'needs script, from util-linux');
+    const client = cluster.client();
+    await client.set('/wide/zeros', '\0'.repeat(100));
+    await client.set('/wide/words', 'a b '.repeat(100));
+    const line = `"${process.execPath}" "${PROGRAM}" changes /wide/ --address ${cluster.address('n1')}`;
+    const { stdout } = await run('script', ['-qec', line, '/dev/null']);
+    const values = stdout.split('\r\n').flatMap(row => row.match(/\/wide\/\w+ +(.*…)/)?.[1] ?? []);
+    expect(values).to.deep.equal([`"${'\\u0000'.repeat(7)}…`, `${'a b '.repeat(10)}…`]);
+  });
 });
 
 describe('reports of rejected logins', () => {

@@ -5,36 +5,36 @@ import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 import { allowWarnings } from '../../shared/warnings.ts';
-import { simulated } from '../../shared/simulated.ts';
 
-describe('init distributes the data directory ids of the initial members', simulated(() => {
-  allowWarnings('refused');
-  const cluster = TestCluster.forEachTest();
-  let nodes: Record<string, string>;
+describe(
+  'init distributes the data directory ids of the initial members',
+  simulated(() => {
+    allowWarnings('refused');
+    const cluster = TestCluster.forEachTest();
+    let nodes: Record<string, string>;
 
-  beforeEach(async () => {
-    nodes = { n1: await freeAddress(), n2: await freeAddress(), n3: await freeAddress() };
-  });
+    beforeEach(async () => {
+      nodes = { n1: await freeAddress(), n2: await freeAddress(), n3: await freeAddress() };
+    });
 
-  const start = (id: string, options: object = {}): Promise<void> =>
-    cluster.start(id, { listen: parseAddress(nodes[id] ?? ''), ...options });
-  const handshakeOfN3 = (id: string, to: string, fields: object): object => ({
-    op: 'peer',
-    protocol: 1,
-    cluster: id,
-    from: 'n3',
-    to,
-    address: nodes.n3,
-    member: 1,
-    level: MAX_FEATURE_LEVEL,
-    ...fields,
-  });
+    const start = (id: string, options: object = {}): Promise<void> =>
+      cluster.start(id, { listen: parseAddress(nodes[id] ?? ''), ...options });
+    const handshakeOfN3 = (id: string, to: string, fields: object): object => ({
+      op: 'peer',
+      protocol: 1,
+      cluster: id,
+      from: 'n3',
+      to,
+      address: nodes.n3,
+      member: 1,
+      level: MAX_FEATURE_LEVEL,
+      ...fields,
+    });
 
-  it(
-    'initial members know each other’s data directory ids before they connect, so none can vote twice',
-    async () => {
+    it('initial members know each other’s data directory ids before they connect, so none can vote twice', async () => {
       // Nothing listens at this proxy, so n2 and n3 cannot start a handshake. n1, which sends `init`, has no proxy.
       const peerProxy = `http://x@${await freeAddress()}`;
       await Promise.all([start('n1'), start('n2', { peerProxy }), start('n3', { peerProxy })]);
@@ -50,32 +50,29 @@ describe('init distributes the data directory ids of the initial members', simul
       await start('n2');
       const reply = await cluster.request('n2', handshakeOfN3(id, 'n2', { instance: 'wiped' }));
       expect(reply.error?.message).to.match(/^n3 has lost its data/);
-    },
-  );
-
-  it('a node rejects an init that was prepared for its previous data directory', async () => {
-    await start('n2');
-    const reply = await cluster.request('n2', {
-      op: 'init',
-      nodes,
-      instances: { n2: 'previous' },
-      forward: false,
     });
-    expect(reply.error).to.include({ code: 'CLUSTER_MISMATCH' });
-    expect(await cluster.status('n2')).to.include({ role: 'uninitialised' });
-  });
 
-  it('init rejects malformed instance ids', async () => {
-    await start('n1');
-    for (const instances of [[], { n1: 1 }, { n1: '' }, { 'not an id': 'a' }])
-      expect((await cluster.request('n1', { op: 'init', nodes, instances })).error?.code).to.equal(
-        'BAD_REQUEST',
-      );
-  });
+    it('a node rejects an init that was prepared for its previous data directory', async () => {
+      await start('n2');
+      const reply = await cluster.request('n2', {
+        op: 'init',
+        nodes,
+        instances: { n2: 'previous' },
+        forward: false,
+      });
+      expect(reply.error).to.include({ code: 'CLUSTER_MISMATCH' });
+      expect(await cluster.status('n2')).to.include({ role: 'uninitialised' });
+    });
 
-  it(
-    'after init --force with one node missing, the cluster has the highest feature level and rejects older versions',
-    async () => {
+    it('init rejects malformed instance ids', async () => {
+      await start('n1');
+      for (const instances of [[], { n1: 1 }, { n1: '' }, { 'not an id': 'a' }])
+        expect((await cluster.request('n1', { op: 'init', nodes, instances })).error?.code).to.equal(
+          'BAD_REQUEST',
+        );
+    });
+
+    it('after init --force with one node missing, the cluster has the highest feature level and rejects older versions', async () => {
       await Promise.all([start('n1'), start('n2')]);
       const { cluster: id } = await cluster.request('n1', { op: 'init', nodes, force: true });
       // Restart both, so that the next leader knows only from its disk that n3 was missing.
@@ -87,11 +84,9 @@ describe('init distributes the data directory ids of the initial members', simul
         ),
       );
       const user = { op: 'set-user', user: 'app', password: 'a long enough password' };
-      expect(await cluster.request('n1', user)).to.include(
-        {
-          ok: true,
-        },
-      );
+      expect(await cluster.request('n1', user)).to.include({
+        ok: true,
+      });
 
       const older = await cluster.request(
         'n1',
@@ -100,6 +95,6 @@ describe('init distributes the data directory ids of the initial members', simul
       expect(older.error?.message).to.match(/n3" runs an earlier version/);
       await start('n3', { nodes: Object.entries(nodes).map(([node, address]) => ({ id: node, address })) });
       await cluster.waitForEqualState('n1', 'n2', 'n3');
-    },
-  );
-}));
+    });
+  }),
+);

@@ -3,11 +3,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { expect } from 'chai';
-import { type Cluster } from '../../../lab/cluster/cluster.ts';
+import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { DIST_DIR, makeVariant, NEXT_VERSION_PATCHES } from '../../../sim/variants.ts';
 import { ClusterFeatureLevel } from '../../../src/replica/cluster-level.ts';
 import { type LevelHold, MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
-import { type Reply, LineClient } from '../../../tools/shared/line-client.ts';
+import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { eventually, startCluster } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { PROGRAM, runInProcess } from '../../shared/program.ts';
@@ -106,7 +106,13 @@ long.describe('stage 8: an upgrade with a held feature level', function () {
   beforeEach(async () => {
     data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     written.length = 0;
-    cluster = await startCluster({ stage: 8, nodes: 3, data, hasFailover: true, program: PREVIOUS_RELEASE ?? PROGRAM });
+    cluster = await startCluster({
+      stage: 8,
+      nodes: 3,
+      data,
+      hasFailover: true,
+      program: PREVIOUS_RELEASE ?? PROGRAM,
+    });
     // Access control needs the highest feature level of every released version.
     await sendUntilOk('n1', { op: 'set-user', user: 'ann' });
     await sendUntilOk('n1', { op: 'get', key: '/new' }); // so that n1 has applied the feature level

@@ -8,8 +8,8 @@ import { encodeRecord, parseEntry } from '../../../src/disk/record.ts';
 import { Heap } from '../../../src/net/heap.ts';
 import { freePort } from '../../../tools/shared/free-ports.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
-import { long } from '../../shared/long.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 
 /** The node's heap size in megabytes. */
 const HEAP_MEGABYTES = 80;
@@ -106,22 +106,19 @@ long.describe('a node with little memory', function () {
   // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
   const txnOf = (op: object, session: number) => ({ op: 'txn', then: [op], session, seq: 1 });
 
-  it(
-    'a node loads a snapshot larger than its heap, in which many sessions retain the same value',
-    async () => {
-      const get = { op: 'get', key: '/big' };
-      await send({ op: 'set', key: '/big', value: VALUE });
-      for (let count = 0; count < 300; count += 1) {
-        const { session } = await send({ op: 'session' });
-        expect(await send(txnOf(get, session))).to.include({ ok: true });
-      }
-      await send({ op: 'set', key: '/big', value: 'changed' });
-      expect(await send({ op: 'snapshot' })).to.include({ ok: true });
-      await restart();
-      for (const session of [1, 300])
-        expect((await send(txnOf(get, session))).results[0].value === VALUE).to.equal(true);
-    },
-  );
+  it('a node loads a snapshot larger than its heap, in which many sessions retain the same value', async () => {
+    const get = { op: 'get', key: '/big' };
+    await send({ op: 'set', key: '/big', value: VALUE });
+    for (let count = 0; count < 300; count += 1) {
+      const { session } = await send({ op: 'session' });
+      expect(await send(txnOf(get, session))).to.include({ ok: true });
+    }
+    await send({ op: 'set', key: '/big', value: 'changed' });
+    expect(await send({ op: 'snapshot' })).to.include({ ok: true });
+    await restart();
+    for (const session of [1, 300])
+      expect((await send(txnOf(get, session))).results[0].value === VALUE).to.equal(true);
+  });
 
   it('read-only transactions are rejected before their retained results exhaust the heap', async () => {
     for (let batch = 0; batch < 80; batch += 1) {
@@ -164,37 +161,34 @@ long.describe('a node with little memory', function () {
     expect((await send({ op: 'get', key: '/count' })).value).to.equal('300');
   });
 
-  it(
-    'a node with little memory rejects new data before its heap is full, and restarts with all its data',
-    async () => {
-      const { count, refusal } = await withConnection(async request => {
-        for (let number = 0; ; number += 1) {
-          const reply = await request({ op: 'set', key: `/k/${number}`, value: `${number}${VALUE}` });
-          if (!reply.ok) return { count: number, refusal: reply.error };
-        }
-      });
-      expect(refusal).to.include({ code: 'NO_SPACE', definite: true, retry: true });
-      expect(count * VALUE.length).to.be.greaterThan((HEAP_MEGABYTES / 4) * 1_000_000);
-      for (let start = 0; start < 2; start += 1) {
-        await node.kill();
-        await node.start();
+  it('a node with little memory rejects new data before its heap is full, and restarts with all its data', async () => {
+    const { count, refusal } = await withConnection(async request => {
+      for (let number = 0; ; number += 1) {
+        const reply = await request({ op: 'set', key: `/k/${number}`, value: `${number}${VALUE}` });
+        if (!reply.ok) return { count: number, refusal: reply.error };
       }
-      await withConnection(async request => {
-        let reply: Reply;
-        // Retry until the restarted node is re-elected and has applied all acknowledged writes.
-        do reply = await request({ op: 'get', key: `/k/${count - 1}` });
-        while (reply.error?.retry === true);
-        expect(reply.value).to.have.length.greaterThan(VALUE.length);
-        let status = await request({ op: 'status' });
-        expect(status.keys).to.equal(count);
-        expect(await request({ op: 'remove', prefix: '/k/' })).to.include({ ok: true });
-        // The node notices the freed memory at its next check.
-        do reply = await request({ op: 'set', key: '/new', value: VALUE });
-        while (reply.error?.code === 'NO_SPACE');
-        expect(reply).to.include({ ok: true });
-        do status = await request({ op: 'status' });
-        while (status.notice !== undefined);
-      });
-    },
-  );
+    });
+    expect(refusal).to.include({ code: 'NO_SPACE', definite: true, retry: true });
+    expect(count * VALUE.length).to.be.greaterThan((HEAP_MEGABYTES / 4) * 1_000_000);
+    for (let start = 0; start < 2; start += 1) {
+      await node.kill();
+      await node.start();
+    }
+    await withConnection(async request => {
+      let reply: Reply;
+      // Retry until the restarted node is re-elected and has applied all acknowledged writes.
+      do reply = await request({ op: 'get', key: `/k/${count - 1}` });
+      while (reply.error?.retry === true);
+      expect(reply.value).to.have.length.greaterThan(VALUE.length);
+      let status = await request({ op: 'status' });
+      expect(status.keys).to.equal(count);
+      expect(await request({ op: 'remove', prefix: '/k/' })).to.include({ ok: true });
+      // The node notices the freed memory at its next check.
+      do reply = await request({ op: 'set', key: '/new', value: VALUE });
+      while (reply.error?.code === 'NO_SPACE');
+      expect(reply).to.include({ ok: true });
+      do status = await request({ op: 'status' });
+      while (status.notice !== undefined);
+    });
+  });
 });

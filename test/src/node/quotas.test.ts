@@ -1,5 +1,4 @@
-import { type TestNodeOptions } from '../../shared/test-node.ts';
-import { type AddressInfo } from 'node:net';
+import type { AddressInfo } from 'node:net';
 import { Metadata } from '@grpc/grpc-js';
 import { expect } from 'chai';
 import { type Client, connect } from '../../../client/client.ts';
@@ -9,14 +8,14 @@ import { GrpcClient } from '../../shared/grpc-client.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { runInProcess } from '../../shared/program.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
-import { TestCluster, ANY_PORT } from '../../shared/test-cluster.ts';
 import { now, simulated } from '../../shared/simulated.ts';
+import { ANY_PORT, TestCluster } from '../../shared/test-cluster.ts';
+import type { TestNodeOptions } from '../../shared/test-node.ts';
 
 const [leader, follower] = ['n1', 'n2'];
 let cluster: TestCluster;
-  let root: LineClient;
-  const clients: (LineClient | Client)[] = [];
-
+let root: LineClient;
+const clients: (LineClient | Client)[] = [];
 
 /** Gives the current suite two nodes with access control, and users with and without limits. */
 function useCluster(options: TestNodeOptions): void {
@@ -41,23 +40,23 @@ function useCluster(options: TestNodeOptions): void {
   });
 }
 
-  async function expectOk(request: object): Promise<void> {
-    expect(await root.request(request), JSON.stringify(request)).to.include({ ok: true });
-  }
+async function expectOk(request: object): Promise<void> {
+  expect(await root.request(request), JSON.stringify(request)).to.include({ ok: true });
+}
 
-  async function connectAs(user: string, node = leader): Promise<LineClient> {
-    const client = await LineClient.connect(cluster.address(node));
-    clients.push(client);
-    expect(await client.request({ op: 'auth', user, password: user })).to.include({ ok: true });
-    return client;
-  }
+async function connectAs(user: string, node = leader): Promise<LineClient> {
+  const client = await LineClient.connect(cluster.address(node));
+  clients.push(client);
+  expect(await client.request({ op: 'auth', user, password: user })).to.include({ ok: true });
+  return client;
+}
 
-  /** The count of each error code, and of `ok` for successes. */
-  function codesIn(replies: readonly Reply[]): Record<string, number> {
-    const codes: Record<string, number> = {};
-    for (const { error } of replies) codes[error?.code ?? 'ok'] = (codes[error?.code ?? 'ok'] ?? 0) + 1;
-    return codes;
-  }
+/** The count of each error code, and of `ok` for successes. */
+function codesIn(replies: readonly Reply[]): Record<string, number> {
+  const codes: Record<string, number> = {};
+  for (const { error } of replies) codes[error?.code ?? 'ok'] = (codes[error?.code ?? 'ok'] ?? 0) + 1;
+  return codes;
+}
 
 async function metricsOf(address: string): Promise<string> {
   const client = await LineClient.connect(address);
@@ -65,109 +64,116 @@ async function metricsOf(address: string): Promise<string> {
   return (await client.readUntilClosed()).join('\n');
 }
 
-describe('per-user quotas', simulated(() => {
-  useCluster({});
+describe(
+  'per-user quotas',
+  simulated(() => {
+    useCluster({});
 
-  it('a user’s watches share one quota per node, and closed watches stop counting', async () => {
-    await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 0, watches: 3 } });
-    const watch = { op: 'watch', key: '/never' };
-    const [first, second, quietClient] = [
-      await connectAs('noisy'),
-      await connectAs('noisy'),
-      await connectAs('calm'),
-    ];
-    first.send(...Array.from({ length: 3 }, () => watch));
-    expect(codesIn(await first.readReplies(3))).to.deep.equal({ ok: 3 });
-    const rejected = await second.request(watch);
-    expect(rejected.error).to.include({ code: 'LIMIT_REACHED', resource: 'watches', limit: 3, retry: false });
-    quietClient.send(...Array.from({ length: 9 }, () => watch));
-    expect(codesIn(await quietClient.readReplies(9))).to.deep.equal({ ok: 9 });
-    expect(await first.request({ op: 'unwatch', watch: 1 })).to.include({ ok: true });
-    second.send(watch, { op: 'watch', cluster: true });
-    expect(codesIn(await second.readReplies(2))).to.deep.equal({ ok: 1, LIMIT_REACHED: 1 });
-    await first.close();
-    await eventually('the watch quota of a closed connection is released', async () => {
-      const { ok } = await second.request(watch);
-      return ok;
+    it('a user’s watches share one quota per node, and closed watches stop counting', async () => {
+      await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 0, watches: 3 } });
+      const watch = { op: 'watch', key: '/never' };
+      const [first, second, quietClient] = [
+        await connectAs('noisy'),
+        await connectAs('noisy'),
+        await connectAs('calm'),
+      ];
+      first.send(...Array.from({ length: 3 }, () => watch));
+      expect(codesIn(await first.readReplies(3))).to.deep.equal({ ok: 3 });
+      const rejected = await second.request(watch);
+      expect(rejected.error).to.include({
+        code: 'LIMIT_REACHED',
+        resource: 'watches',
+        limit: 3,
+        retry: false,
+      });
+      quietClient.send(...Array.from({ length: 9 }, () => watch));
+      expect(codesIn(await quietClient.readReplies(9))).to.deep.equal({ ok: 9 });
+      expect(await first.request({ op: 'unwatch', watch: 1 })).to.include({ ok: true });
+      second.send(watch, { op: 'watch', cluster: true });
+      expect(codesIn(await second.readReplies(2))).to.deep.equal({ ok: 1, LIMIT_REACHED: 1 });
+      await first.close();
+      await eventually('the watch quota of a closed connection is released', async () => {
+        const { ok } = await second.request(watch);
+        return ok;
+      });
     });
-  });
 
-  it('a rate-limited user gets an error that says when to retry, and other users are unaffected', async () => {
-    await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 5, watches: 0 } });
-    const [noisy, quietClient] = [await connectAs('noisy'), await connectAs('calm')];
-    const requests = (user: string) =>
-      Array.from({ length: 200 }, (_, id) => ({ op: 'set', key: `/${user}/${id}`, value: 'x' }));
-    noisy.send(...requests('noisy'));
-    quietClient.send(...requests('calm'));
-    const [rejected, served] = await Promise.all([noisy.readReplies(200), quietClient.readReplies(200)]);
-    expect(codesIn(served)).to.deep.equal({ ok: 200 });
-    expect(codesIn(rejected)).to.have.all.keys('ok', 'LIMIT_REACHED');
-    const errors = rejected.flatMap(({ error }) => error ?? []);
-    expect(errors[0]).to.include({
-      resource: 'rate',
-      role: 'limited',
-      limit: 5,
-      definite: true,
-      retry: true,
+    it('a rate-limited user gets an error that says when to retry, and other users are unaffected', async () => {
+      await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 5, watches: 0 } });
+      const [noisy, quietClient] = [await connectAs('noisy'), await connectAs('calm')];
+      const requests = (user: string) =>
+        Array.from({ length: 200 }, (_, id) => ({ op: 'set', key: `/${user}/${id}`, value: 'x' }));
+      noisy.send(...requests('noisy'));
+      quietClient.send(...requests('calm'));
+      const [rejected, served] = await Promise.all([noisy.readReplies(200), quietClient.readReplies(200)]);
+      expect(codesIn(served)).to.deep.equal({ ok: 200 });
+      expect(codesIn(rejected)).to.have.all.keys('ok', 'LIMIT_REACHED');
+      const errors = rejected.flatMap(({ error }) => error ?? []);
+      expect(errors[0]).to.include({
+        resource: 'rate',
+        role: 'limited',
+        limit: 5,
+        definite: true,
+        retry: true,
+      });
+      const waitTimes = errors.map(({ wait }) => Number(wait));
+      expect(Math.min(...waitTimes)).to.be.above(0);
+      expect(Math.max(...waitTimes)).to.be.within(201, 1_000);
+      const startedAt = now();
+      noisy.send(...requests('noisy').slice(0, 20));
+      expect(codesIn(await noisy.readReplies(20))).to.include.keys('LIMIT_REACHED');
+      expect(now() - startedAt, 'a rejection is delayed').to.be.at.least(100);
+      expect(await noisy.request('status'), 'questions about the node do not count').to.include({ ok: true });
     });
-    const waitTimes = errors.map(({ wait }) => Number(wait));
-    expect(Math.min(...waitTimes)).to.be.above(0);
-    expect(Math.max(...waitTimes)).to.be.within(201, 1_000);
-    const startedAt = now();
-    noisy.send(...requests('noisy').slice(0, 20));
-    expect(codesIn(await noisy.readReplies(20))).to.include.keys('LIMIT_REACHED');
-    expect(now() - startedAt, 'a rejection is delayed').to.be.at.least(100);
-    expect(await noisy.request('status'), 'questions about the node do not count').to.include({ ok: true });
-  });
 
-  it('a forwarded request counts towards the rate limit only at the node that the client contacted', async () => {
-    await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 8, watches: 0 } });
-    await expectOk({ op: 'set-user', user: 'other', hash: cheapHash('other'), roles: ['writer', 'limited'] });
-    const [atFollower, atLeader] = [await connectAs('other', follower), await connectAs('other', leader)];
-    const send = async (client: LineClient, count: number) => {
-      client.send(...Array.from({ length: count }, () => ({ op: 'set', key: '/a', value: 'x' })));
-      return codesIn(await client.readReplies(count));
-    };
-    await eventually('the follower enforces the rate limit', async () => {
-      const { LIMIT_REACHED = 0 } = await send(atFollower, 50);
-      return LIMIT_REACHED > 0;
+    it('a forwarded request counts towards the rate limit only at the node that the client contacted', async () => {
+      await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 8, watches: 0 } });
+      await expectOk({
+        op: 'set-user',
+        user: 'other',
+        hash: cheapHash('other'),
+        roles: ['writer', 'limited'],
+      });
+      const [atFollower, atLeader] = [await connectAs('other', follower), await connectAs('other', leader)];
+      const send = async (client: LineClient, count: number) => {
+        client.send(...Array.from({ length: count }, () => ({ op: 'set', key: '/a', value: 'x' })));
+        return codesIn(await client.readReplies(count));
+      };
+      await eventually('the follower enforces the rate limit', async () => {
+        const { LIMIT_REACHED = 0 } = await send(atFollower, 50);
+        return LIMIT_REACHED > 0;
+      });
+      expect(await send(atLeader, 8), 'at the leader').to.deep.equal({ ok: 8 });
     });
-    expect(await send(atLeader, 8), 'at the leader').to.deep.equal({ ok: 8 });
-  });
 
-  it('the client library backs off when rate-limited, but reports other quota errors at once', async () => {
-    await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 100, keys: 300 } });
-    const client = connect(cluster.address(follower), { user: 'noisy', password: 'noisy' });
-    clients.push(client);
-    await client.remove({ prefix: '/' });
-    await Promise.all(Array.from({ length: 130 }, (_, id) => client.set(`/kept/${id}`, 'x')));
-    await expectOk({ op: 'set-role', role: 'limited', limits: { keys: 130 } });
-    const error = await failureOf(client.set('/more', 'x'));
-    expect(error).to.include({ code: 'LIMIT_REACHED', definite: true, retry: false });
-    const env = { RAFTLINE_USER: 'root', RAFTLINE_PASSWORD: 'root' };
-    const { out } = await runInProcess(
-      ['users', '--usage', '--address', cluster.address(leader)],
-      env,
-    );
-    expect(out).to.match(/^noisy\twriter,limited\t130 keys\t[\d,]+ bytes\t0 leases\t\d+ sessions?$/m);
-  });
-
-  it('a client whose user has reached the session quota falls back to sessionless writes', async () => {
-    await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 0, keys: 0, sessions: 1 } });
-    await expectOk({ op: 'set-user', user: 'busy', hash: cheapHash('busy'), roles: ['writer', 'limited'] });
-    for (const key of ['/one', '/two']) {
-      const client = connect(cluster.address(leader), { user: 'busy', password: 'busy' });
+    it('the client library backs off when rate-limited, but reports other quota errors at once', async () => {
+      await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 100, keys: 300 } });
+      const client = connect(cluster.address(follower), { user: 'noisy', password: 'noisy' });
       clients.push(client);
-      expect((await client.set(key, 'x')).mod).to.be.above(0);
-    }
-    const { users } = await root.request({ op: 'users', usage: true });
-    const busyUser = users.find(({ user }: { readonly user: string }) => user === 'busy');
-    expect(busyUser).to.include({ keys: 2, sessions: 1 });
-  });
+      await client.remove({ prefix: '/' });
+      await Promise.all(Array.from({ length: 130 }, (_, id) => client.set(`/kept/${id}`, 'x')));
+      await expectOk({ op: 'set-role', role: 'limited', limits: { keys: 130 } });
+      const error = await failureOf(client.set('/more', 'x'));
+      expect(error).to.include({ code: 'LIMIT_REACHED', definite: true, retry: false });
+      const env = { RAFTLINE_USER: 'root', RAFTLINE_PASSWORD: 'root' };
+      const { out } = await runInProcess(['users', '--usage', '--address', cluster.address(leader)], env);
+      expect(out).to.match(/^noisy\twriter,limited\t130 keys\t[\d,]+ bytes\t0 leases\t\d+ sessions?$/m);
+    });
 
-  it(
-    'after losing their leases, `lead` and `register` retry until the user’s lease quota allows new ones',
-    async () => {
+    it('a client whose user has reached the session quota falls back to sessionless writes', async () => {
+      await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 0, keys: 0, sessions: 1 } });
+      await expectOk({ op: 'set-user', user: 'busy', hash: cheapHash('busy'), roles: ['writer', 'limited'] });
+      for (const key of ['/one', '/two']) {
+        const client = connect(cluster.address(leader), { user: 'busy', password: 'busy' });
+        clients.push(client);
+        expect((await client.set(key, 'x')).mod).to.be.above(0);
+      }
+      const { users } = await root.request({ op: 'users', usage: true });
+      const busyUser = users.find(({ user }: { readonly user: string }) => user === 'busy');
+      expect(busyUser).to.include({ keys: 2, sessions: 1 });
+    });
+
+    it('after losing their leases, `lead` and `register` retry until the user’s lease quota allows new ones', async () => {
       await expectOk({ op: 'set-role', role: 'limited', limits: { sessions: 0, leases: 4 } });
       await expectOk({
         op: 'set-user',
@@ -221,9 +227,9 @@ describe('per-user quotas', simulated(() => {
       expect(registration.failure).to.equal(undefined);
       stop.abort();
       await outcome;
-    },
-  );
-}));
+    });
+  }),
+);
 
 // On real time, because of grpc-js.
 describe('the clients of a node', () => {

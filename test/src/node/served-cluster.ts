@@ -18,7 +18,10 @@ export interface ServeOptions extends TestNodeOptions {
 
 /** A `TestCluster` whose three nodes also do what `serve` adds to a node: they join, discover and rejoin a cluster. */
 export class ServedCluster extends TestCluster {
-  readonly #procedures = new Map<string, { readonly stop: AbortController; readonly runs: Promise<void>[] }>();
+  readonly #procedures = new Map<
+    string,
+    { readonly stop: AbortController; readonly runs: Promise<void>[] }
+  >();
 
   /** Gives the nodes their addresses. */
   async reserveAddresses(): Promise<void> {
@@ -47,7 +50,14 @@ export class ServedCluster extends TestCluster {
     const { cluster } = await this.status(id);
     if (join !== undefined) run(joinCluster({ ...common, cluster, seeds: this.address(join) }));
     if (discovery !== undefined)
-      run(formCluster({ ...common, discoveryTarget: { addresses: discovery, token: 'test' }, size: IDS.length, data }));
+      run(
+        formCluster({
+          ...common,
+          discoveryTarget: { addresses: discovery, token: 'test' },
+          size: IDS.length,
+          data,
+        }),
+      );
   }
 
   override async stop(...ids: string[]): Promise<void> {
@@ -77,12 +87,18 @@ export class ServedCluster extends TestCluster {
       const isVoter = ({ role }: { role: string }): boolean => role === 'voter';
       return statuses.every(
         ({ members, leader, origin, commit, log }) =>
-          leader !== null && origin !== undefined && commit === log.last && members.filter(isVoter).length === ids.length,
+          leader !== null &&
+          origin !== undefined &&
+          commit === log.last &&
+          members.filter(isVoter).length === ids.length,
       );
     });
   }
 
   waitUntilLost(id: string): Promise<void> {
-    return eventually(`${id} knows that it has lost its data`, async () => (await this.status(id)).lost === true);
+    return eventually(
+      `${id} knows that it has lost its data`,
+      async () => (await this.status(id)).lost === true,
+    );
   }
 }

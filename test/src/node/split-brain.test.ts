@@ -1,17 +1,17 @@
-import { renameSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
-import { NodeProcess } from '../../../lab/cluster/node-process.ts';
-import { Security } from '../../../src/net/security.ts';
-import { IDS, ServedCluster, type ServeOptions } from './served-cluster.ts';
+import { readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
+import { NodeProcess } from '../../../lab/cluster/node-process.ts';
+import { Security } from '../../../src/net/security.ts';
+import { addEventsListener } from '../../../src/ports/events.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
-import { simulated } from '../../shared/simulated.ts';
 import { runInProcess } from '../../shared/program.ts';
+import { simulated } from '../../shared/simulated.ts';
 import { allowWarnings } from '../../shared/warnings.ts';
-import { addEventsListener } from '../../../src/ports/events.ts';
+import { IDS, ServedCluster, type ServeOptions } from './served-cluster.ts';
 
 /** A cluster that n1 has founded, and that n2 and n3 have joined. The key /lock says which cluster a node serves. */
 class FoundedCluster extends ServedCluster {
@@ -19,7 +19,10 @@ class FoundedCluster extends ServedCluster {
   optionsOf: (id: string) => ServeOptions = () => ({});
 
   /** Starts a node, by default with the flags of its first start. */
-  startNode(id: string, flags: ServeOptions = id === 'n1' ? { nodes: this.members(['n1']) } : { join: 'n1' }): Promise<void> {
+  startNode(
+    id: string,
+    flags: ServeOptions = id === 'n1' ? { nodes: this.members(['n1']) } : { join: 'n1' },
+  ): Promise<void> {
     return this.serve(id, { ...flags, ...this.optionsOf(id) });
   }
 
@@ -55,7 +58,9 @@ async function expectFencingAndRejoin(cluster: FoundedCluster): Promise<void> {
   expect((await cluster.set('n1', '/lock', 'B')).error?.code).to.equal('NOT_INITIALISED');
   const { status, out } = await runInProcess(['status', '--address', cluster.address('n1')]);
   expect(status).to.equal(1);
-  expect(out).to.match(/remove-node n1/).and.to.match(/--join/);
+  expect(out)
+    .to.match(/remove-node n1/)
+    .and.to.match(/--join/);
 
   await cluster.client(['n2']).request('remove-node', { node: 'n1' });
   await cluster.stop('n1');
@@ -72,7 +77,10 @@ describe('an initial member on real time', () => {
 
   it('an initial member has a cluster id as soon as it logs that it is listening', async () => {
     const address = await freeAddress();
-    const node = new NodeProcess({ id: 'n1', address }, { flags: ['--data', cluster.path('n1'), '--nodes', `n1=${address}`] });
+    const node = new NodeProcess(
+      { id: 'n1', address },
+      { flags: ['--data', cluster.path('n1'), '--nodes', `n1=${address}`] },
+    );
     await node.start();
     const status = await LineClient.request(address, 'status').finally(() => node.kill());
     expect(status.cluster).to.be.a('string');
@@ -85,20 +93,20 @@ describe('an initial member on real time', () => {
   });
 });
 
-describe('an initial member that loses its disk', simulated(() => {
-  allowWarnings('refused', 'fenced');
-  const cluster = new FoundedCluster();
-  afterEach(() => cluster.close());
+describe(
+  'an initial member that loses its disk',
+  simulated(() => {
+    allowWarnings('refused', 'fenced');
+    const cluster = new FoundedCluster();
+    afterEach(() => cluster.close());
 
-  it(FENCING_RULE, async () => {
-    await cluster.form();
-    await cluster.kill('n1');
-    await expectFencingAndRejoin(cluster);
-  });
+    it(FENCING_RULE, async () => {
+      await cluster.form();
+      await cluster.kill('n1');
+      await expectFencingAndRejoin(cluster);
+    });
 
-  it(
-    'a second cluster stops permanently at first contact with the original, and keeps its files',
-    async () => {
+    it('a second cluster stops permanently at first contact with the original, and keeps its files', async () => {
       await cluster.form();
       await cluster.splitBrain();
       const messages: string[] = [];
@@ -130,7 +138,13 @@ describe('an initial member that loses its disk', simulated(() => {
 
       // The operator keeps the second cluster with `recover`. After that, the first cluster cannot fence n1 again.
       await cluster.kill('n1');
-      const recovered = await runInProcess(['recover', '--data', cluster.node('n1').directory, '--survivor', '--yes']);
+      const recovered = await runInProcess([
+        'recover',
+        '--data',
+        cluster.node('n1').directory,
+        '--survivor',
+        '--yes',
+      ]);
       expect(recovered.status, recovered.err).to.equal(0);
       await cluster.startNode('n1');
       await Promise.all([cluster.startNode('n2', {}), cluster.startNode('n3', {})]);
@@ -139,32 +153,33 @@ describe('an initial member that loses its disk', simulated(() => {
         /n2 at \S+ runs another cluster/.test((await cluster.status('n1')).notice),
       );
       expect(await cluster.holderAt('n1')).to.equal('B');
-    },
-  );
+    });
 
-  it('only a peer that knows the secret can fence a node', async () => {
-    const withSecret = (letter: string) => (id: string): ServeOptions => {
-      const secretFile = cluster.path(`secret-${letter}`);
-      writeFileSync(secretFile, letter.repeat(32), { mode: 0o600 });
-      return { security: new Security(id, { secretFile }) };
-    };
-    await cluster.form(withSecret('a'));
-    cluster.optionsOf = withSecret('b');
-    await cluster.splitBrain();
-    cluster.optionsOf = withSecret('a');
-    await Promise.all([cluster.startNode('n2', {}), cluster.startNode('n3', {})]);
-    expect(await cluster.holderAt('n2')).to.equal('A');
-    await eventually('n1 rejects n2', async () => /different secrets/.test((await cluster.status('n2')).notice));
-    expect(await cluster.holderAt('n1')).to.equal('B');
+    it('only a peer that knows the secret can fence a node', async () => {
+      const withSecret =
+        (letter: string) =>
+        (id: string): ServeOptions => {
+          const secretFile = cluster.path(`secret-${letter}`);
+          writeFileSync(secretFile, letter.repeat(32), { mode: 0o600 });
+          return { security: new Security(id, { secretFile }) };
+        };
+      await cluster.form(withSecret('a'));
+      cluster.optionsOf = withSecret('b');
+      await cluster.splitBrain();
+      cluster.optionsOf = withSecret('a');
+      await Promise.all([cluster.startNode('n2', {}), cluster.startNode('n3', {})]);
+      expect(await cluster.holderAt('n2')).to.equal('A');
+      await eventually('n1 rejects n2', async () =>
+        /different secrets/.test((await cluster.status('n2')).notice),
+      );
+      expect(await cluster.holderAt('n1')).to.equal('B');
 
-    await cluster.kill('n1');
-    await cluster.startNode('n1');
-    await cluster.waitUntilLost('n1');
-  });
+      await cluster.kill('n1');
+      await cluster.startNode('n1');
+      await cluster.waitUntilLost('n1');
+    });
 
-  it(
-    'an initial member that started a second cluster recovers when its original disk is restored',
-    async () => {
+    it('an initial member that started a second cluster recovers when its original disk is restored', async () => {
       await cluster.form();
       await cluster.kill(...IDS);
       const { directory } = cluster.node('n1');
@@ -178,6 +193,6 @@ describe('an initial member that loses its disk', simulated(() => {
       renameSync(`${directory}.not-mounted`, directory);
       await cluster.startNode('n1');
       expect(await cluster.holderAt('n1')).to.equal('A');
-    },
-  );
-}));
+    });
+  }),
+);

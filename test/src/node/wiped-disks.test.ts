@@ -1,19 +1,19 @@
-import { IDS, ServedCluster, type ServeOptions } from './served-cluster.ts';
 import { cpSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { restore } from '../../../src/disk/restore.ts';
 import { snapshotPath } from '../../../src/disk/snapshot-files.ts';
-import { type RunningNode } from '../../../src/node/options.ts';
+import type { RunningNode } from '../../../src/node/options.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
-import { type Reply } from '../../../tools/shared/line-client.ts';
+import type { Reply } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { startNode } from '../../shared/nodes.ts';
 import { runInProcess } from '../../shared/program.ts';
-import { allowWarnings } from '../../shared/warnings.ts';
 import { simulated } from '../../shared/simulated.ts';
+import { allowWarnings } from '../../shared/warnings.ts';
+import { IDS, ServedCluster, type ServeOptions } from './served-cluster.ts';
 
 /** Every subset of the nodes but the empty one. */
 const SUBSETS = [1, 2, 3, 4, 5, 6, 7].map(bits => IDS.filter((_, index) => bits & (1 << index)));
@@ -93,98 +93,103 @@ const BOOTSTRAP_METHODS: Readonly<Record<string, (deployment: Deployment) => Pro
 
 for (const [method, form] of Object.entries(BOOTSTRAP_METHODS)) {
   // Each method has 13 cases, so only one is quick.
-  (method === '--nodes' ? describe : long.describe)(`wiped disks in a cluster formed by ${method}`, simulated(() => {
-    allowWarnings('refused');
-    let deployment: Deployment;
-    let origin: string;
-    const stored = (id: string): Promise<Reply> =>
-      deployment.request(id, { op: 'get', key: '/lock', read: 'stale' });
+  (method === '--nodes' ? describe : long.describe)(
+    `wiped disks in a cluster formed by ${method}`,
+    simulated(() => {
+      allowWarnings('refused');
+      let deployment: Deployment;
+      let origin: string;
+      const stored = (id: string): Promise<Reply> =>
+        deployment.request(id, { op: 'get', key: '/lock', read: 'stale' });
 
-    before(async () => {
-      deployment = new Deployment();
-      await deployment.reserveAddresses();
-      await form(deployment);
-      await deployment.request('n1', { op: 'set', key: '/lock', value: 'A' });
-      for (const id of IDS) await deployment.request(id, { op: 'get', key: '/lock' });
-      ({ origin } = await deployment.status('n1'));
-      await deployment.stop(...IDS);
-      for (const id of IDS) cpSync(deployment.node(id).directory, deployment.path(`formed-${id}`), { recursive: true });
-    });
-    beforeEach(() => {
-      deployment.wipe(...IDS);
-      for (const id of IDS) cpSync(deployment.path(`formed-${id}`), deployment.node(id).directory, { recursive: true });
-    });
-    afterEach(() => deployment.stop(...IDS));
-    after(async () => {
-      await deployment.registry?.close();
-      await deployment.close();
-    });
+      before(async () => {
+        deployment = new Deployment();
+        await deployment.reserveAddresses();
+        await form(deployment);
+        await deployment.request('n1', { op: 'set', key: '/lock', value: 'A' });
+        for (const id of IDS) await deployment.request(id, { op: 'get', key: '/lock' });
+        ({ origin } = await deployment.status('n1'));
+        await deployment.stop(...IDS);
+        for (const id of IDS)
+          cpSync(deployment.node(id).directory, deployment.path(`formed-${id}`), { recursive: true });
+      });
+      beforeEach(() => {
+        deployment.wipe(...IDS);
+        for (const id of IDS)
+          cpSync(deployment.path(`formed-${id}`), deployment.node(id).directory, { recursive: true });
+      });
+      afterEach(() => deployment.stop(...IDS));
+      after(async () => {
+        await deployment.registry?.close();
+        await deployment.close();
+      });
 
-    async function expectOneCluster(wiped: readonly string[], survivors: readonly string[]): Promise<void> {
-      for (const id of wiped) {
-        await deployment.waitUntilLost(id);
-        expect((await stored(id)).error?.code).to.equal('NOT_INITIALISED');
-        expect(await deployment.init(id)).to.include({ ok: false });
+      async function expectOneCluster(wiped: readonly string[], survivors: readonly string[]): Promise<void> {
+        for (const id of wiped) {
+          await deployment.waitUntilLost(id);
+          expect((await stored(id)).error?.code).to.equal('NOT_INITIALISED');
+          expect(await deployment.init(id)).to.include({ ok: false });
+        }
+        for (const id of survivors) {
+          await eventually(`${id} has the data`, async () => (await stored(id)).value === 'A');
+          expect(await deployment.status(id)).to.include({ origin });
+        }
+        if (survivors.length < 2) return;
+        await deployment.leader(...survivors);
+        const write = { op: 'set', key: '/other', value: '1' };
+        expect(await deployment.request(survivors[0] ?? '', write)).to.include({ ok: true });
       }
-      for (const id of survivors) {
-        await eventually(`${id} has the data`, async () => (await stored(id)).value === 'A');
-        expect(await deployment.status(id)).to.include({ origin });
-      }
-      if (survivors.length < 2) return;
-      await deployment.leader(...survivors);
-      const write = { op: 'set', key: '/other', value: '1' };
-      expect(await deployment.request(survivors[0] ?? '', write)).to.include({ ok: true });
-    }
 
-    for (const wiped of SUBSETS) {
-      const survivors = IDS.filter(id => !wiped.includes(id));
-      const hasSoleFounder = method === '--join' || method === 'recover';
+      for (const wiped of SUBSETS) {
+        const survivors = IDS.filter(id => !wiped.includes(id));
+        const hasSoleFounder = method === '--join' || method === 'recover';
 
-      if (survivors.length === 0) {
-        it('with all disks wiped, the nodes wait or form a single new cluster with a new origin id', async () => {
+        if (survivors.length === 0) {
+          it('with all disks wiped, the nodes wait or form a single new cluster with a new origin id', async () => {
+            deployment.wipe(...wiped);
+            await deployment.startNodes(...wiped);
+            const shouldWait = method === 'init' || method === 'discovery';
+            if (!shouldWait) await deployment.waitForVoters(...IDS);
+            const origins = new Set(
+              await Promise.all(IDS.map(async id => (await deployment.status(id)).origin)),
+            );
+            expect(origins).to.have.lengthOf(1).and.not.to.include(origin);
+            expect(origins.has(undefined)).to.equal(shouldWait);
+          });
+          continue;
+        }
+
+        it(`${wiped.join(' and ')} wiped while the others run: no second cluster serves`, async () => {
+          deployment.wipe(...wiped);
+          await deployment.startNodes(...survivors);
+          for (const id of wiped) {
+            await deployment.startNodes(id);
+            await deployment.waitUntilLost(id);
+          }
+          await expectOneCluster(wiped, survivors);
+        });
+
+        // This case looks exactly like a deliberate new start, with one node left over from the earlier cluster.
+        const formsSecondCluster = hasSoleFounder && wiped.includes('n1') && wiped.length === 2;
+        const outcome = formsSecondCluster
+          ? 'the second cluster reports the first'
+          : 'no second cluster serves';
+        it(`${wiped.join(' and ')} wiped while the others are down: ${outcome}`, async () => {
           deployment.wipe(...wiped);
           await deployment.startNodes(...wiped);
-          const shouldWait = method === 'init' || method === 'discovery';
-          if (!shouldWait) await deployment.waitForVoters(...IDS);
-          const origins = new Set(
-            await Promise.all(IDS.map(async id => (await deployment.status(id)).origin)),
+          if (hasSoleFounder && wiped.includes('n1')) await deployment.waitForVoters(...wiped);
+          await deployment.startNodes(...survivors);
+          if (!formsSecondCluster) return expectOneCluster(wiped, survivors);
+          const [survivor = ''] = survivors;
+          await eventually(`n1 names ${survivor}`, async () =>
+            (await deployment.status('n1')).notice?.includes(
+              `${survivor} at ${deployment.node(survivor).address} runs another cluster`,
+            ),
           );
-          expect(origins).to.have.lengthOf(1).and.not.to.include(origin);
-          expect(origins.has(undefined)).to.equal(shouldWait);
+          expect(await deployment.status(survivor)).to.include({ origin, leader: null });
+          expect((await stored(survivor)).value).to.equal('A');
         });
-        continue;
       }
-
-      it(`${wiped.join(' and ')} wiped while the others run: no second cluster serves`, async () => {
-        deployment.wipe(...wiped);
-        await deployment.startNodes(...survivors);
-        for (const id of wiped) {
-          await deployment.startNodes(id);
-          await deployment.waitUntilLost(id);
-        }
-        await expectOneCluster(wiped, survivors);
-      });
-
-      // This case looks exactly like a deliberate new start, with one node left over from the earlier cluster.
-      const formsSecondCluster = hasSoleFounder && wiped.includes('n1') && wiped.length === 2;
-      const outcome = formsSecondCluster
-        ? 'the second cluster reports the first'
-        : 'no second cluster serves';
-      it(`${wiped.join(' and ')} wiped while the others are down: ${outcome}`, async () => {
-        deployment.wipe(...wiped);
-        await deployment.startNodes(...wiped);
-        if (hasSoleFounder && wiped.includes('n1')) await deployment.waitForVoters(...wiped);
-        await deployment.startNodes(...survivors);
-        if (!formsSecondCluster) return expectOneCluster(wiped, survivors);
-        const [survivor = ''] = survivors;
-        await eventually(`n1 names ${survivor}`, async () =>
-          (await deployment.status('n1')).notice?.includes(
-            `${survivor} at ${deployment.node(survivor).address} runs another cluster`,
-          ),
-        );
-        expect(await deployment.status(survivor)).to.include({ origin, leader: null });
-        expect((await stored(survivor)).value).to.equal('A');
-      });
-    }
-  }));
+    }),
+  );
 }

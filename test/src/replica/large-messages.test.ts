@@ -1,10 +1,16 @@
-import { type TransportName } from '../../../src/node/options.ts';
 import { expect } from 'chai';
-import { encodeEntryBytes, encodeEntryLine, encodeProposal, encodeRecord, parseEntry } from '../../../src/disk/record.ts';
+import {
+  encodeEntryBytes,
+  encodeEntryLine,
+  encodeProposal,
+  encodeRecord,
+  parseEntry,
+} from '../../../src/disk/record.ts';
+import type { TransportName } from '../../../src/node/options.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { long } from '../../shared/long.ts';
-import { TestCluster } from '../../shared/test-cluster.ts';
 import { simulated } from '../../shared/simulated.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
 
 /** Values that take 400 KB as JSON. */
 const VALUES = {
@@ -38,44 +44,46 @@ describe('the size of a log entry', () => {
 
 /** Declares the tests in the current suite. */
 function largeMessageTests(transport: TransportName): void {
-    const [leader, follower] = ['n1', 'n2'];
-    const cluster = TestCluster.forEachTest();
-    const write = async (request: object) => {
-      expect((await cluster.request(leader, { ...request, timeout: 45_000 })).error).to.equal(undefined);
-    };
+  const [leader, follower] = ['n1', 'n2'];
+  const cluster = TestCluster.forEachTest();
+  const write = async (request: object) => {
+    expect((await cluster.request(leader, { ...request, timeout: 45_000 })).error).to.equal(undefined);
+  };
 
-    beforeEach(() => cluster.bootstrapPinned(3, () => ({ transport })));
+  beforeEach(() => cluster.bootstrapPinned(3, () => ({ transport })));
 
-    for (const [kind, value] of Object.entries(VALUES)) {
-      it(`a follower catches up on small writes with large ${kind} conditions`, async () => {
-        await write({ op: 'set', key: '/config', value });
-        await cluster.stop(follower);
-        for (let count = 0; count < 30; count += 1)
-          await write({ op: 'set', key: `/k${count}`, value: '1', if: { key: '/config', value } });
-        await cluster.node(follower).start();
-        await cluster.waitForEqualState(...cluster.ids);
-      });
-    }
-
-    it('a follower forwards many large requests and replies at once', async () => {
-      const value = VALUES.multibyte.repeat(2);
-      await write({ op: 'set', key: '/big', value });
-      const client = await LineClient.connect(cluster.address(follower));
-      try {
-        for (const request of [
-          { op: 'set', key: '/copy', value },
-          // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-          { op: 'txn', then: [{ op: 'get', key: '/big' }] },
-        ]) {
-          for (let id = 0; id < 24; id += 1) client.send({ ...request, id, timeout: 60_000 });
-          for (let id = 0; id < 24; id += 1)
-            expect((await client.readReply()).error).to.equal(undefined);
-        }
-      } finally {
-        await client.close();
-      }
+  for (const [kind, value] of Object.entries(VALUES)) {
+    it(`a follower catches up on small writes with large ${kind} conditions`, async () => {
+      await write({ op: 'set', key: '/config', value });
+      await cluster.stop(follower);
+      for (let count = 0; count < 30; count += 1)
+        await write({ op: 'set', key: `/k${count}`, value: '1', if: { key: '/config', value } });
+      await cluster.node(follower).start();
+      await cluster.waitForEqualState(...cluster.ids);
     });
+  }
+
+  it('a follower forwards many large requests and replies at once', async () => {
+    const value = VALUES.multibyte.repeat(2);
+    await write({ op: 'set', key: '/big', value });
+    const client = await LineClient.connect(cluster.address(follower));
+    try {
+      for (const request of [
+        { op: 'set', key: '/copy', value },
+        // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+        { op: 'txn', then: [{ op: 'get', key: '/big' }] },
+      ]) {
+        for (let id = 0; id < 24; id += 1) client.send({ ...request, id, timeout: 60_000 });
+        for (let id = 0; id < 24; id += 1) expect((await client.readReply()).error).to.equal(undefined);
+      }
+    } finally {
+      await client.close();
+    }
+  });
 }
 
-long.describe('large messages between nodes over lines', simulated(() => largeMessageTests('lines')));
+long.describe(
+  'large messages between nodes over lines',
+  simulated(() => largeMessageTests('lines')),
+);
 long.describe('large messages between nodes over grpc', () => largeMessageTests('grpc'));

@@ -1,4 +1,3 @@
-import { backUpAndRestore, clientAs, logIn } from '../../shared/features.ts';
 import { readFileSync, rmSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { expect } from 'chai';
@@ -6,156 +5,161 @@ import { Etcd3 } from 'etcd3';
 import { type Client, type ClientError, connect } from '../../../client/client.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { backUpAndRestore, clientAs, logIn } from '../../shared/features.ts';
 import { long } from '../../shared/long.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
-import { skip } from '../../shared/skip.ts';
-import { TestCluster, ANY_PORT } from '../../shared/test-cluster.ts';
 import { simulated } from '../../shared/simulated.ts';
+import { skip } from '../../shared/skip.ts';
+import { ANY_PORT, TestCluster } from '../../shared/test-cluster.ts';
 
 const SCHEMA = { properties: { size: { type: 'integer', minimum: 0, maximum: 500 } } };
 const set = (key: string, value: string) => ({ op: 'set', key, value }) as const;
 
-describe('the enforcement of schemas in a cluster', simulated(() => {
-  const cluster = TestCluster.forSuite();
-  let follower = '';
-  let client: Client;
+describe(
+  'the enforcement of schemas in a cluster',
+  simulated(() => {
+    const cluster = TestCluster.forSuite();
+    let follower = '';
+    let client: Client;
 
-  beforeEach(async () => {
-    [, follower = ''] = await cluster.idsFromLeader();
-    client = cluster.client([follower]);
-    await client.setPolicy('/p/', { schema: SCHEMA });
-    await client.set('/p/size', '499');
-  });
-
-  it('a transaction is rejected as a whole, but only if it executes the violating operation', async () => {
-    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-    const branches = { then: [set('/p/other', '1')], else: [set('/p/other', '2'), set('/p/size', '501')] };
-    expect(await client.txn({ if: { key: '/p/size', exists: true }, ...branches })).to.include({
-      succeeded: true,
+    beforeEach(async () => {
+      [, follower = ''] = await cluster.idsFromLeader();
+      client = cluster.client([follower]);
+      await client.setPolicy('/p/', { schema: SCHEMA });
+      await client.set('/p/size', '499');
     });
-    const error = await failureOf<ClientError>(
-      client.txn({ if: { key: '/p/size', absent: true }, ...branches }),
-    );
-    expect(error.failure).to.include({ rule: 'maximum', index: 1 });
-    expect((await client.get('/p/other')).value).to.equal('1');
-  });
 
-  it('concurrent increments stop exactly at the maximum', async () => {
-    await client.set('/p/size', '490');
-    const outcomes = await Promise.allSettled(Array.from({ length: 30 }, () => client.add('/p/size')));
-    expect(outcomes.filter(({ status }) => status === 'fulfilled')).to.have.length(10);
-    expect((await client.get('/p/size')).value).to.equal('500');
-  });
-
-  it('a write that is pipelined behind a policy change meets the new policy', async () => {
-    const lines = await LineClient.connect(cluster.address(await cluster.leader()));
-    const write = { ...set('/q/size', 'x') };
-    const policy = { prefix: '/q/' };
-    lines.send(
-      write,
-      { op: 'set-policy', ...policy, schema: SCHEMA },
-      write,
-      { op: 'remove-policy', ...policy },
-      write,
-    );
-    const replies = await lines.readReplies(5);
-    await lines.close();
-    expect(replies.map(({ ok }) => ok)).to.deep.equal([true, true, false, true, true]);
-    // The reply lists the violations after the change, and the policy may be gone again by then.
-    expect(replies[1]).to.have.property('violations');
-  });
-
-  it('the retry of an applied write gets its result, even if a new schema would reject it', async () => {
-    const { session } = await client.request('session', {});
-    const write = { ...set('/r/size', 'x'), session, seq: 1 };
-    const { mod } = await cluster.request(follower, write);
-    const { violations } = await cluster.request(follower, {
-      op: 'set-policy',
-      prefix: '/r/',
-      schema: SCHEMA,
+    it('a transaction is rejected as a whole, but only if it executes the violating operation', async () => {
+      // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+      const branches = { then: [set('/p/other', '1')], else: [set('/p/other', '2'), set('/p/size', '501')] };
+      expect(await client.txn({ if: { key: '/p/size', exists: true }, ...branches })).to.include({
+        succeeded: true,
+      });
+      const error = await failureOf<ClientError>(
+        client.txn({ if: { key: '/p/size', absent: true }, ...branches }),
+      );
+      expect(error.failure).to.include({ rule: 'maximum', index: 1 });
+      expect((await client.get('/p/other')).value).to.equal('1');
     });
-    expect(violations).to.deep.equal([
-      { key: '/r/size', prefix: '/r/', rule: 'type', reason: 'must be integer' },
-    ]);
-    expect(await cluster.request(follower, write)).to.include({ ok: true, mod });
-  });
-}));
 
-describe('schemas with the other features', simulated(() => {
-  const cluster = TestCluster.forEachTest({ nodes: 1 });
-  let admin: Client;
-  beforeEach(() => {
-    admin = cluster.client();
-  });
-
-  it('setting a schema reports all existing violations, also in a namespace', async () => {
-    const app = admin.namespace('/app/');
-    await Promise.all(
-      Array.from({ length: 250 }, (_, index) => app.set(`limits/${index}`, index === 7 ? '1' : 'x')),
-    );
-    const schema = { additionalProperties: { type: 'integer' } };
-    const { violations = [] } = await app.setPolicy('limits/', { schema });
-    expect(violations).to.have.length(249);
-    expect(violations[0]).to.include({ key: '/limits/0', prefix: '/limits/' });
-    expect(await app.validate('limits/')).to.deep.equal(violations);
-    expect(await app.validate({ key: 'limits/new', value: '1' })).to.deep.equal([]);
-  });
-
-  it('a schema that cannot be enforced leaves the policy unchanged', async () => {
-    const file = cluster.write('schema.json', '\ufeff{"required":["size"]}\r\n');
-    const { status, err } = await cluster.run(
-      'policy',
-      'set',
-      '/p/',
-      '--keep-versions',
-      '5',
-      '--schema',
-      file,
-    );
-    expect([status, err.includes('"required" cannot be enforced')]).to.deep.equal([2, true]);
-    expect(await admin.policies()).to.deep.equal([]);
-  });
-
-  it('a schema survives a restore, and a user can validate only what the user may read', async () => {
-    await admin.setPolicy('/p/', { schema: SCHEMA });
-    await backUpAndRestore(cluster);
-    admin = await logIn(cluster, { write: ['/p/other'] });
-    const app = clientAs(cluster, 'app');
-    expect((await failureOf<ClientError>(app.set('/p/size', 'x'))).code).to.equal('DENIED');
-    expect((await failureOf<ClientError>(app.validate('/p/'))).code).to.equal('DENIED');
-    expect((await failureOf<ClientError>(app.setPolicy('/p/', { schema: {} }))).code).to.equal('DENIED');
-    expect(
-      (await failureOf<ClientError>(admin.set('/p/size', 'x', { ttl: 600 }))).failure,
-    ).to.include({
-      rule: 'type',
+    it('concurrent increments stop exactly at the maximum', async () => {
+      await client.set('/p/size', '490');
+      const outcomes = await Promise.allSettled(Array.from({ length: 30 }, () => client.add('/p/size')));
+      expect(outcomes.filter(({ status }) => status === 'fulfilled')).to.have.length(10);
+      expect((await client.get('/p/size')).value).to.equal('500');
     });
-  });
 
-  it('import and promote write nothing if any value is invalid', async () => {
-    await admin.setPolicy('/p/', { schema: SCHEMA });
-    const lines = Array.from({ length: 300 }, (_, index) => `a${index}: 1\n`);
-    const file = cluster.write('app.yaml', `${lines.join('')}size: 5O\n`);
-    expect(await cluster.run('import', file, '--prefix', '/s/')).to.include({ status: 0 });
-    for (const [name = '', ...args] of [
-      ['import', file, '--prefix', '/p/'],
-      ['promote', '/s/', '/p/', '--dry-run'],
-    ]) {
-      const { status, err } = await cluster.run(name, ...args);
-      expect([status, err.includes('/p/size must be integer')], err).to.deep.equal([2, true]);
-    }
-    expect((await admin.range('/p/', { to: '/p0' })).count).to.equal(0);
-  });
+    it('a write that is pipelined behind a policy change meets the new policy', async () => {
+      const lines = await LineClient.connect(cluster.address(await cluster.leader()));
+      const write = { ...set('/q/size', 'x') };
+      const policy = { prefix: '/q/' };
+      lines.send(
+        write,
+        { op: 'set-policy', ...policy, schema: SCHEMA },
+        write,
+        { op: 'remove-policy', ...policy },
+        write,
+      );
+      const replies = await lines.readReplies(5);
+      await lines.close();
+      expect(replies.map(({ ok }) => ok)).to.deep.equal([true, true, false, true, true]);
+      // The reply lists the violations after the change, and the policy may be gone again by then.
+      expect(replies[1]).to.have.property('violations');
+    });
 
-  it('edit keeps the text that was rejected', async function () {
-    if (process.platform === 'win32') skip(this, 'the editor is a shell command');
-    await admin.setPolicy('/p/', { schema: SCHEMA });
-    cluster.env.VISUAL = 'echo 5O >';
-    const { status, err } = await cluster.run('edit', '/p/size');
-    const [, file = ''] = /saved in (.*)/.exec(err) ?? [];
-    expect([status, readFileSync(file, 'utf8')]).to.deep.equal([2, '5O\n']);
-    rmSync(dirname(file), { recursive: true });
-  });
-}));
+    it('the retry of an applied write gets its result, even if a new schema would reject it', async () => {
+      const { session } = await client.request('session', {});
+      const write = { ...set('/r/size', 'x'), session, seq: 1 };
+      const { mod } = await cluster.request(follower, write);
+      const { violations } = await cluster.request(follower, {
+        op: 'set-policy',
+        prefix: '/r/',
+        schema: SCHEMA,
+      });
+      expect(violations).to.deep.equal([
+        { key: '/r/size', prefix: '/r/', rule: 'type', reason: 'must be integer' },
+      ]);
+      expect(await cluster.request(follower, write)).to.include({ ok: true, mod });
+    });
+  }),
+);
+
+describe(
+  'schemas with the other features',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest({ nodes: 1 });
+    let admin: Client;
+    beforeEach(() => {
+      admin = cluster.client();
+    });
+
+    it('setting a schema reports all existing violations, also in a namespace', async () => {
+      const app = admin.namespace('/app/');
+      await Promise.all(
+        Array.from({ length: 250 }, (_, index) => app.set(`limits/${index}`, index === 7 ? '1' : 'x')),
+      );
+      const schema = { additionalProperties: { type: 'integer' } };
+      const { violations = [] } = await app.setPolicy('limits/', { schema });
+      expect(violations).to.have.length(249);
+      expect(violations[0]).to.include({ key: '/limits/0', prefix: '/limits/' });
+      expect(await app.validate('limits/')).to.deep.equal(violations);
+      expect(await app.validate({ key: 'limits/new', value: '1' })).to.deep.equal([]);
+    });
+
+    it('a schema that cannot be enforced leaves the policy unchanged', async () => {
+      const file = cluster.write('schema.json', '\ufeff{"required":["size"]}\r\n');
+      const { status, err } = await cluster.run(
+        'policy',
+        'set',
+        '/p/',
+        '--keep-versions',
+        '5',
+        '--schema',
+        file,
+      );
+      expect([status, err.includes('"required" cannot be enforced')]).to.deep.equal([2, true]);
+      expect(await admin.policies()).to.deep.equal([]);
+    });
+
+    it('a schema survives a restore, and a user can validate only what the user may read', async () => {
+      await admin.setPolicy('/p/', { schema: SCHEMA });
+      await backUpAndRestore(cluster);
+      admin = await logIn(cluster, { write: ['/p/other'] });
+      const app = clientAs(cluster, 'app');
+      expect((await failureOf<ClientError>(app.set('/p/size', 'x'))).code).to.equal('DENIED');
+      expect((await failureOf<ClientError>(app.validate('/p/'))).code).to.equal('DENIED');
+      expect((await failureOf<ClientError>(app.setPolicy('/p/', { schema: {} }))).code).to.equal('DENIED');
+      expect((await failureOf<ClientError>(admin.set('/p/size', 'x', { ttl: 600 }))).failure).to.include({
+        rule: 'type',
+      });
+    });
+
+    it('import and promote write nothing if any value is invalid', async () => {
+      await admin.setPolicy('/p/', { schema: SCHEMA });
+      const lines = Array.from({ length: 300 }, (_, index) => `a${index}: 1\n`);
+      const file = cluster.write('app.yaml', `${lines.join('')}size: 5O\n`);
+      expect(await cluster.run('import', file, '--prefix', '/s/')).to.include({ status: 0 });
+      for (const [name = '', ...args] of [
+        ['import', file, '--prefix', '/p/'],
+        ['promote', '/s/', '/p/', '--dry-run'],
+      ]) {
+        const { status, err } = await cluster.run(name, ...args);
+        expect([status, err.includes('/p/size must be integer')], err).to.deep.equal([2, true]);
+      }
+      expect((await admin.range('/p/', { to: '/p0' })).count).to.equal(0);
+    });
+
+    it('edit keeps the text that was rejected', async function () {
+      if (process.platform === 'win32') skip(this, 'the editor is a shell command');
+      await admin.setPolicy('/p/', { schema: SCHEMA });
+      cluster.env.VISUAL = 'echo 5O >';
+      const { status, err } = await cluster.run('edit', '/p/size');
+      const [, file = ''] = /saved in (.*)/.exec(err) ?? [];
+      expect([status, readFileSync(file, 'utf8')]).to.deep.equal([2, '5O\n']);
+      rmSync(dirname(file), { recursive: true });
+    });
+  }),
+);
 
 // On real time, because of grpc-js.
 long.describe('schemas over gRPC', () => {

@@ -1,7 +1,6 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
-import { connect as connectSocket } from 'node:net';
 import { fileURLToPath } from 'node:url';
 import { Worker } from 'node:worker_threads';
 import { expect } from 'chai';
@@ -14,85 +13,94 @@ import { keys } from '../../shared/conformance/keys.ts';
 import { lists } from '../../shared/conformance/lists.ts';
 import { expectRejection } from '../../shared/conformance/subject.ts';
 import { strings } from '../../shared/conformance/text.ts';
-import { kvConformance, type Listening, listenOnLoopback, portOf } from '../../shared/kv-conformance.ts';
+import { kvConformance, type Listening, listenInSimulation, portOf } from '../../shared/kv-conformance.ts';
+import { simulated } from '../../shared/simulated.ts';
 
 const DIST = new URL('../../../', import.meta.url);
 
-describe('the small server follows the protocol', () => {
-  kvConformance(
-    () => listenOnLoopback(createKvServer()),
-    address => LineClient.connect(address),
-    [keys, conditions, lists, strings],
-  );
-});
+describe(
+  'the small server follows the protocol',
+  simulated(() => {
+    kvConformance(
+      () => listenInSimulation(createKvServer()),
+      address => LineClient.connect(address),
+      [keys, conditions, lists, strings],
+    );
+  }),
+);
 
-describe('the small server', () => {
-  let server: Listening;
-  let client: LineClient;
-  beforeEach(async () => {
-    server = await listenOnLoopback(createKvServer());
-    client = await LineClient.connect(server.address);
-  });
-  afterEach(async () => {
-    await client.close();
-    await server.close();
-  });
+describe(
+  'the small server',
+  simulated(() => {
+    let server: Listening;
+    let client: LineClient;
+    beforeEach(async () => {
+      server = await listenInSimulation(createKvServer());
+      client = await LineClient.connect(server.address);
+    });
+    afterEach(async () => {
+      await client.close();
+      await server.close();
+    });
 
-  it('serves the production client', async () => {
-    const production = await connect(server.address);
-    try {
-      const { mod } = await production.set('/app/db', 'pg');
-      expect(await production.get('/app/db')).to.include({ value: 'pg', mod });
-      const conflict = await production.set('/app/db', 'x', { if: { mod: mod + 1 } }).catch(error => error);
-      expect(conflict).to.include({ code: 'CONFLICT' });
-      expect(await production.request('list', { prefix: '/app/' })).to.deep.include({ keys: ['/app/db'] });
-      expect(await production.remove('/app/db')).to.include({ removed: 1 });
-    } finally {
-      await production.close();
-    }
-  });
+    it('serves the production client', async () => {
+      const production = await connect(server.address);
+      try {
+        const { mod } = await production.set('/app/db', 'pg');
+        expect(await production.get('/app/db')).to.include({ value: 'pg', mod });
+        const conflict = await production.set('/app/db', 'x', { if: { mod: mod + 1 } }).catch(error => error);
+        expect(conflict).to.include({ code: 'CONFLICT' });
+        expect(await production.request('list', { prefix: '/app/' })).to.deep.include({ keys: ['/app/db'] });
+        expect(await production.remove('/app/db')).to.include({ removed: 1 });
+      } finally {
+        await production.close();
+      }
+    });
 
-  it('replies to every request of a client that half-closes, with or without a final newline', async () => {
-    client.sendBytes(`\r\n${'{"op":"ping"}\r\n'.repeat(500)}{"op":"ping","id":"last"}`);
-    client.end();
-    const replies = await client.readUntilClosed();
-    expect(replies).to.have.length(501);
-    expect(replies.at(-1)).to.contain('"id":"last"');
-  });
+    it('replies to every request of a client that half-closes, with or without a final newline', async () => {
+      client.sendBytes(`\r\n${'{"op":"ping"}\r\n'.repeat(500)}{"op":"ping","id":"last"}`);
+      client.end();
+      const replies = await client.readUntilClosed();
+      expect(replies).to.have.length(501);
+      expect(replies.at(-1)).to.contain('"id":"last"');
+    });
 
-  it('rejects a malformed line, and keeps the connection open', async () => {
-    const deeplyNested = `${'['.repeat(20_000)}${']'.repeat(20_000)}`;
-    for (const [line, code] of [
-      ['{', 'BAD_JSON'],
-      ['null', 'BAD_REQUEST'],
-      ['{"op":"constructor"}', 'UNKNOWN_OP'],
-      ['{"op":"ping","__proto__":{}}', 'BAD_REQUEST'],
-      ['{"op":"list","limit":1e999}', 'BAD_REQUEST'],
-      ['{"op":"set","key":"a"}', 'BAD_REQUEST'],
-      ['{"op":"set","key":"a","value":"","iff":{"mod":1}}', 'BAD_REQUEST'],
-      [`{"op":"ping","id":${deeplyNested}}`, 'BAD_REQUEST'],
-      [`{"op":"remove","key":"a","if":${deeplyNested}}`, 'BAD_REQUEST'],
-    ] as const)
-      expectRejection(await client.request(line), code);
-    client.sendBytes(Buffer.from('{"op":"set","key":"a","value":"\xff"}\n', 'latin1'));
-    expectRejection(await client.readReply(), 'BAD_ENCODING');
-    expect(await client.request({ op: 'ping' })).to.include({ pong: true, rev: 0 });
-  });
+    it('rejects a malformed line, and keeps the connection open', async () => {
+      const deeplyNested = `${'['.repeat(20_000)}${']'.repeat(20_000)}`;
+      for (const [line, code] of [
+        ['{', 'BAD_JSON'],
+        ['null', 'BAD_REQUEST'],
+        ['{"op":"constructor"}', 'UNKNOWN_OP'],
+        ['{"op":"ping","__proto__":{}}', 'BAD_REQUEST'],
+        ['{"op":"list","limit":1e999}', 'BAD_REQUEST'],
+        ['{"op":"set","key":"a"}', 'BAD_REQUEST'],
+        ['{"op":"set","key":"a","value":"","iff":{"mod":1}}', 'BAD_REQUEST'],
+        [`{"op":"ping","id":${deeplyNested}}`, 'BAD_REQUEST'],
+        [`{"op":"remove","key":"a","if":${deeplyNested}}`, 'BAD_REQUEST'],
+      ] as const)
+        expectRejection(await client.request(line), code);
+      client.sendBytes(Buffer.from('{"op":"set","key":"a","value":"\xff"}\n', 'latin1'));
+      expectRejection(await client.readReply(), 'BAD_ENCODING');
+      expect(await client.request({ op: 'ping' })).to.include({ pong: true, rev: 0 });
+    });
 
-  it('closes the connection when a line exceeds the length limit', async () => {
-    client.sendBytes('x'.repeat(2 * LIMITS.line));
-    const replies = await client.readUntilClosed();
-    expect(replies.map(line => JSON.parse(line).error.code)).to.deep.equal(['LINE_TOO_LONG']);
-  });
+    it('closes the connection when a line exceeds the length limit', async () => {
+      client.sendBytes('x'.repeat(2 * LIMITS.line));
+      const replies = await client.readUntilClosed();
+      expect(replies.map(line => JSON.parse(line).error.code)).to.deep.equal(['LINE_TOO_LONG']);
+    });
 
-  it('survives a client that resets its connection', async () => {
-    const socket = connectSocket(portOf(server), '127.0.0.1');
-    socket.write('{"op":"ping"}\n'.repeat(1_000));
-    await once(socket, 'data');
-    await once(socket.resetAndDestroy(), 'close');
-    expect(await client.request({ op: 'ping' })).to.include({ pong: true });
-  });
+    it('survives a client that resets its connection', async () => {
+      const socket = (await LineClient.connect(server.address)).socket;
+      socket.write('{"op":"ping"}\n'.repeat(1_000));
+      await once(socket, 'data');
+      await once(socket.resetAndDestroy(), 'close');
+      expect(await client.request({ op: 'ping' })).to.include({ pong: true });
+    });
+  }),
+);
 
+describe('the small server on real sockets', () => {
   it('serving a get executes code from at most six source files, which total at most 800 lines', async () => {
     // A worker thread has its own coverage, which the code of other tests cannot enter.
     const [urls] = (await once(new Worker(new URL('coverage-worker.js', import.meta.url)), 'message')) as [

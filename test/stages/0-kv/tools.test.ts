@@ -1,7 +1,6 @@
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { expect } from 'chai';
-import { slowdownFactor } from '../../../sim/deadline.ts';
 import type { RunningNode } from '../../../src/node/options.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { startNode } from '../../shared/nodes.ts';
@@ -13,7 +12,7 @@ const isInstalled = (tool: string) => spawnSync('sh', ['-c', `command -v ${tool}
 async function run(tool: string, args: readonly string[], input: string): Promise<string> {
   const child = spawn(tool, args, {
     stdio: ['pipe', 'pipe', 'ignore'],
-    timeout: Math.ceil(10_000 * slowdownFactor()),
+    timeout: 45_000, // ends a tool that hangs
   });
   child.stdin.on('error', () => {}); // the tool may exit before reading all input
   child.stdin.write(input);

@@ -2,9 +2,8 @@ import { setImmediate } from 'node:timers/promises';
 import { type Client, type ClientError, connect } from '../../../client/client.ts';
 import { itReacts } from '../../shared/reactions.ts';
 import { OK, reply, startScriptedServer } from '../../shared/scripted-server.ts';
+import { simulated } from '../../shared/simulated.ts';
 
-/** No case waits for this timeout. */
-const OPTIONS = { timeout: 20_000 };
 const RETRIED = 'sends the request again, and the call succeeds';
 const GIVEN_UP = 'does not send the request again, and the call fails with LEADER_LOST, "definite": false';
 
@@ -40,7 +39,7 @@ async function loseReply(
     else {
       // A later request ends only after the client has handled the lost connection.
       await server.waitForRequests(1);
-      await client.get('/later', OPTIONS).catch(() => {});
+      await client.get('/later').catch(() => {});
       await setImmediate();
     }
     return `${attempts() > 1 ? 'sends' : 'does not send'} the request again, and the call ${outcome}`;
@@ -50,25 +49,28 @@ async function loseReply(
   }
 }
 
-describe('stage 1: requests on a lost connection (exercise 1/send-again)', () => {
-  const set: Send = client => client.set('/k', 'v', OPTIONS);
-  const cases: readonly (readonly [string, string, Send, boolean, string])[] = [
-    ['a get is retried', 'get', client => client.get('/k', OPTIONS), false, RETRIED],
-    [
-      'every other read is retried too',
-      'list',
-      client => client.request('list', { prefix: '/' }, OPTIONS),
-      false,
-      RETRIED,
-    ],
-    ['a write that could be applied twice is not retried', 'set', set, false, GIVEN_UP],
-    ['a write that the cluster deduplicates is retried', 'set', set, true, RETRIED],
-  ];
-  for (const [title, op, send, hasSessions, expected] of cases) {
-    const session = hasSessions ? 'with a session and a sequence number' : 'without a session';
-    const state = `the client has sent a ${op} request ${session}, and has no reply yet`;
-    itReacts(title, { state, message: 'the connection closes', expected }, () =>
-      loseReply(op, send, hasSessions, expected === RETRIED),
-    );
-  }
-});
+describe(
+  'stage 1: requests on a lost connection (exercise 1/send-again)',
+  simulated(() => {
+    const set: Send = client => client.set('/k', 'v');
+    const cases: readonly (readonly [string, string, Send, boolean, string])[] = [
+      ['a get is retried', 'get', client => client.get('/k'), false, RETRIED],
+      [
+        'every other read is retried too',
+        'list',
+        client => client.request('list', { prefix: '/' }),
+        false,
+        RETRIED,
+      ],
+      ['a write that could be applied twice is not retried', 'set', set, false, GIVEN_UP],
+      ['a write that the cluster deduplicates is retried', 'set', set, true, RETRIED],
+    ];
+    for (const [title, op, send, hasSessions, expected] of cases) {
+      const session = hasSessions ? 'with a session and a sequence number' : 'without a session';
+      const state = `the client has sent a ${op} request ${session}, and has no reply yet`;
+      itReacts(title, { state, message: 'the connection closes', expected }, () =>
+        loseReply(op, send, hasSessions, expected === RETRIED),
+      );
+    }
+  }),
+);

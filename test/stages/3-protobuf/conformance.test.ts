@@ -2,10 +2,12 @@ import { clusterConformance } from '../../shared/cluster-conformance.ts';
 import { long } from '../../shared/long.ts';
 
 // `npm test` runs these cases against stages 0 and 8.
-long.describe('the line protocol:', () =>
+long.describe('the line protocol:', () => {
+  // On real time, because of grpc-js.
   clusterConformance({
     stage: 3,
-    roles: ['the leader'],
+    role: 'the leader',
     exceptions: { reads: { local: true }, linearizable: false },
-  }),
-);
+    isReal: true,
+  });
+});

@@ -1,4 +1,10 @@
+import { Cluster } from '../../../lab/cluster/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { naiveReplication } from '../../shared/naive-replication.ts';
 
-long.describe('naive replication over gRPC:', () => naiveReplication(3));
+long.describe('naive replication over gRPC', () =>
+  naiveReplication(async () => {
+    const cluster = await Cluster.start({ stage: 3, nodes: 5 });
+    return Object.assign(cluster, { resetConnections: cluster.reset, close: cluster.stop });
+  }),
+);

@@ -2,10 +2,10 @@ import { clusterConformance } from '../../shared/cluster-conformance.ts';
 import { long } from '../../shared/long.ts';
 
 // `npm test` runs these cases against stages 0 and 8.
-long.describe('the line protocol:', () =>
+long.describe('the line protocol:', () => {
   clusterConformance({
     stage: 4,
-    roles: ['the leader'],
+    role: 'the leader',
     exceptions: { reads: { local: true }, linearizable: false },
-  }),
-);
+  });
+});

@@ -1,3 +1,4 @@
+import { startCluster, waitUntilReady } from '../../shared/cluster.ts';
 import { clusterConformance } from '../../shared/cluster-conformance.ts';
 import { conformance } from '../../shared/conformance.ts';
 import { long } from '../../shared/long.ts';
@@ -13,6 +14,17 @@ conformance({
 });
 
 long.describe('the line protocol:', () => {
-  clusterConformance({ stage: 8, roles: ['the leader', 'a follower'] });
-  clusterConformance({ stage: 8, roles: ['a follower'], flags: ['--transport', 'grpc'] });
+  for (const role of ['the leader', 'a follower'] as const) clusterConformance({ stage: 8, role });
+
+  // The end-to-end path: processes, TCP and gRPC.
+  conformance({
+    name: 'a follower process whose peers use gRPC',
+    stage: 8,
+    isReal: true,
+    start: async () => {
+      const cluster = await startCluster({ nodes: 3, flags: ['--transport', 'grpc'] });
+      await waitUntilReady(cluster);
+      return { address: cluster.node('n2').address, close: () => cluster.stop() };
+    },
+  });
 });

@@ -1,81 +1,77 @@
 import { expect } from 'chai';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
+import { simulated } from '../../shared/simulated.ts';
 import { TestCluster, UNREACHABLE_ADDRESS } from '../../shared/test-cluster.ts';
 import { allowWarnings } from '../../shared/warnings.ts';
 
-describe('stage 8: adding a node', function () {
-  this.timeout(60_000);
-  allowWarnings('refused');
-  let cluster: TestCluster;
+describe(
+  'stage 8: adding a node',
+  simulated(() => {
+    allowWarnings('refused');
+    let cluster: TestCluster;
 
-  beforeEach(async () => {
-    cluster = await TestCluster.of('n1', 'n2');
-  });
-  afterEach(() => cluster.close());
-
-  const rolesAt = async (id: string) => {
-    const { members } = await cluster.request(id, { op: 'members' });
-    return Object.fromEntries(
-      members.map(({ id: node, role }: { id: string; role: string }) => [node, role]),
-    );
-  };
-
-  it('a new node is a learner: it gets all data and serves reads, but does not vote', async () => {
-    await cluster.set('n1', '/a', '1');
-    await cluster.start('n3');
-    expect(await cluster.status('n3')).to.include({ role: 'uninitialised' });
-    const reply = await cluster.addLearner('n3', 'n2');
-    expect(reply.ok, JSON.stringify(reply)).to.equal(true);
-    expect(reply.members).to.have.length(3);
-    await eventually('n3 is a learner', async () => (await cluster.status('n3')).role === 'learner');
-    await eventually('n3 has the value', async () => {
-      const { value } = await cluster.request('n3', { op: 'get', key: '/a', read: 'stale' });
-      return value === '1';
+    beforeEach(async () => {
+      cluster = await TestCluster.of('n1', 'n2');
     });
-    expect((await cluster.request('n3', { op: 'get', key: '/a' })).value).to.equal('1');
-    expect(await rolesAt('n3')).to.deep.equal({ n1: 'voter', n2: 'voter', n3: 'learner' });
-    expect(await cluster.set('n3', '/b', '2')).to.include({ ok: true });
-    await cluster.waitForEqualState('n1', 'n2', 'n3');
-    const leader = await cluster.leader();
-    const { members } = await cluster.status(leader);
-    expect(members.find(({ id }: { id: string }) => id === 'n3')).to.include({
-      role: 'learner',
-      active: true,
+    afterEach(() => cluster.close());
+
+    const rolesAt = async (id: string) => {
+      const { members } = await cluster.request(id, { op: 'members' });
+      return Object.fromEntries(
+        members.map(({ id: node, role }: { id: string; role: string }) => [node, role]),
+      );
+    };
+
+    it('a new node is a learner: it gets all data and serves reads, but does not vote', async () => {
+      await cluster.set('n1', '/a', '1');
+      await cluster.start('n3');
+      expect(await cluster.status('n3')).to.include({ role: 'uninitialised' });
+      const reply = await cluster.addLearner('n3', 'n2');
+      expect(reply.ok, JSON.stringify(reply)).to.equal(true);
+      expect(reply.members).to.have.length(3);
+      await eventually('n3 is a learner', async () => (await cluster.status('n3')).role === 'learner');
+      await eventually('n3 has the value', async () => {
+        const { value } = await cluster.request('n3', { op: 'get', key: '/a', read: 'stale' });
+        return value === '1';
+      });
+      expect((await cluster.request('n3', { op: 'get', key: '/a' })).value).to.equal('1');
+      expect(await rolesAt('n3')).to.deep.equal({ n1: 'voter', n2: 'voter', n3: 'learner' });
+      expect(await cluster.set('n3', '/b', '2')).to.include({ ok: true });
+      await cluster.waitForEqualState('n1', 'n2', 'n3');
+      const leader = await cluster.leader();
+      const { members } = await cluster.status(leader);
+      expect(members.find(({ id }: { id: string }) => id === 'n3')).to.include({
+        role: 'learner',
+        active: true,
+      });
     });
-  });
 
-  long.it('a node that joined later can add further nodes once it is the leader', async () => {
-    await cluster.start('n3');
-    await cluster.addLearner('n3');
-    await cluster.setVoters(['n1', 'n2', 'n3']);
-    await eventually(
-      'n3 leads',
-      async () => (await cluster.request('n1', { op: 'transfer-leader', to: 'n3' })).ok,
-    );
-    await cluster.start('n4');
-    expect((await cluster.addLearner('n4', 'n3')).ok).to.equal(true);
-    const reply = await cluster.setVoters(['n1', 'n2', 'n3', 'n4'], 'n3');
-    expect(reply.ok, JSON.stringify(reply)).to.equal(true);
-    await cluster.waitForEqualState('n1', 'n2', 'n3', 'n4');
-  });
+    it('a node that joined later can add further nodes once it is the leader', async () => {
+      await cluster.start('n3');
+      await cluster.addLearner('n3');
+      await cluster.setVoters(['n1', 'n2', 'n3']);
+      await cluster.elect('n3');
+      await cluster.start('n4');
+      expect((await cluster.addLearner('n4', 'n3')).ok).to.equal(true);
+      const reply = await cluster.setVoters(['n1', 'n2', 'n3', 'n4'], 'n3');
+      expect(reply.ok, JSON.stringify(reply)).to.equal(true);
+      await cluster.waitForEqualState('n1', 'n2', 'n3', 'n4');
+    });
 
-  it('a learner becomes a voter with change-membership, and then counts towards the majority', async () => {
-    await cluster.start('n3');
-    await cluster.addLearner('n3');
-    const reply = await cluster.setVoters(['n1', 'n2', 'n3'], 'n1');
-    expect(reply.ok, JSON.stringify(reply)).to.equal(true);
-    expect(await rolesAt('n1')).to.deep.equal({ n1: 'voter', n2: 'voter', n3: 'voter' });
-    const leader = await cluster.leader();
-    await cluster.stop(leader === 'n1' ? 'n2' : 'n1');
-    await eventually('two of three are enough', async () => (await cluster.set('n3', '/a', '1')).ok);
-  });
+    it('a learner becomes a voter with change-membership, and then counts towards the majority', async () => {
+      await cluster.start('n3');
+      await cluster.addLearner('n3');
+      const reply = await cluster.setVoters(['n1', 'n2', 'n3'], 'n1');
+      expect(reply.ok, JSON.stringify(reply)).to.equal(true);
+      expect(await rolesAt('n1')).to.deep.equal({ n1: 'voter', n2: 'voter', n3: 'voter' });
+      const leader = await cluster.leader();
+      await cluster.stop(leader === 'n1' ? 'n2' : 'n1');
+      await eventually('two of three are enough', async () => (await cluster.set('n3', '/a', '1')).ok);
+    });
 
-  long.it(
-    'add-learner rejects a node with a wrong address, id or cluster, and appends no entry',
-    async () => {
+    it('add-learner rejects a node with a wrong address, id or cluster, and appends no entry', async () => {
       await cluster.start('n3');
       const other = await TestCluster.of('n9');
       try {
@@ -95,49 +91,46 @@ describe('stage 8: adding a node', function () {
       } finally {
         await other.close();
       }
-    },
-  );
+    });
 
-  long.it('adding a node is idempotent', async () => {
-    await cluster.start('n3');
-    await cluster.addLearner('n3');
-    const readded = await cluster.addLearner('n3');
-    expect(readded.ok, JSON.stringify(readded)).to.equal(true);
-    expect(readded.members).to.have.length(3);
-  });
+    it('adding a node is idempotent', async () => {
+      await cluster.start('n3');
+      await cluster.addLearner('n3');
+      const readded = await cluster.addLearner('n3');
+      expect(readded.ok, JSON.stringify(readded)).to.equal(true);
+      expect(readded.members).to.have.length(3);
+    });
 
-  long.it('a learner that restarts with an empty log is still a learner', async () => {
-    await cluster.start('n3');
-    await cluster.addLearner('n3');
-    await cluster.stop('n3');
-    await cluster.start('n3');
-    await eventually('n3 is a learner again', async () => (await cluster.status('n3')).role === 'learner');
-    await cluster.waitForEqualState('n1', 'n2', 'n3');
-  });
+    it('a learner that restarts with an empty log is still a learner', async () => {
+      await cluster.start('n3');
+      await cluster.addLearner('n3');
+      await cluster.stop('n3');
+      await cluster.start('n3');
+      await eventually('n3 is a learner again', async () => (await cluster.status('n3')).role === 'learner');
+      await cluster.waitForEqualState('n1', 'n2', 'n3');
+    });
 
-  it('a member that has lost its data cannot be added again under the same id until it is removed', async () => {
-    await cluster.start('n3');
-    await cluster.addLearner('n3');
-    await cluster.setVoters(['n1', 'n2', 'n3']);
-    await cluster.stop('n3');
-    cluster.node('n3').wipe();
-    await cluster.start('n3');
-    const { error } = await cluster.addLearner('n3', 'n1');
-    expect(error).to.include({ code: 'CLUSTER_MISMATCH', definite: true });
-    expect(error?.message).to.contain('remove-node').and.to.contain('join again');
-    expect(await cluster.status('n3')).to.include({ role: 'uninitialised' });
-    await eventually('n3 reports that it lost its data', async () =>
-      /lost its data/.test((await cluster.status('n3')).notice),
-    );
-    expect((await cluster.remove('n3', 'n1')).ok).to.equal(true);
-    await cluster.start('n4');
-    expect((await cluster.addLearner('n4', 'n1')).ok).to.equal(true);
-    expect((await cluster.setVoters(['n1', 'n2', 'n4'], 'n1')).ok).to.equal(true);
-  });
+    it('a member that has lost its data cannot be added again under the same id until it is removed', async () => {
+      await cluster.start('n3');
+      await cluster.addLearner('n3');
+      await cluster.setVoters(['n1', 'n2', 'n3']);
+      await cluster.stop('n3');
+      cluster.node('n3').wipe();
+      await cluster.start('n3');
+      const { error } = await cluster.addLearner('n3', 'n1');
+      expect(error).to.include({ code: 'CLUSTER_MISMATCH', definite: true });
+      expect(error?.message).to.contain('remove-node').and.to.contain('join again');
+      expect(await cluster.status('n3')).to.include({ role: 'uninitialised' });
+      await eventually('n3 reports that it lost its data', async () =>
+        /lost its data/.test((await cluster.status('n3')).notice),
+      );
+      expect((await cluster.remove('n3', 'n1')).ok).to.equal(true);
+      await cluster.start('n4');
+      expect((await cluster.addLearner('n4', 'n1')).ok).to.equal(true);
+      expect((await cluster.setVoters(['n1', 'n2', 'n4'], 'n1')).ok).to.equal(true);
+    });
 
-  long.it(
-    'a node with data from an earlier cluster is rejected, even if both clusters had the same initial members',
-    async () => {
+    it('a node with data from an earlier cluster is rejected, even if both clusters had the same initial members', async () => {
       await cluster.start('n3');
       await cluster.addLearner('n3');
       await cluster.set('n1', '/a', 'of the earlier');
@@ -162,29 +155,26 @@ describe('stage 8: adding a node', function () {
       await cluster.start('n3');
       expect((await cluster.addLearner('n3', 'n1')).ok).to.equal(true);
       await cluster.waitForEqualState('n1', 'n2', 'n3');
-    },
-  );
+    });
 
-  long.it('add-learner updates the address of an existing member', async () => {
-    await cluster.start('n3');
-    await cluster.addLearner('n3');
-    await cluster.setVoters(['n1', 'n2', 'n3']);
-    await cluster.stop('n3');
-    cluster.node('n3').address = '';
-    await cluster.start('n3');
-    const reply = await cluster.addLearner('n3', 'n1');
-    expect(reply.ok, JSON.stringify(reply)).to.equal(true);
-    expect(reply.members).to.deep.include.members([
-      { ...reply.members.find(({ id }: { id: string }) => id === 'n3'), address: cluster.address('n3') },
-    ]);
-    expect(await rolesAt('n1')).to.deep.equal({ n1: 'voter', n2: 'voter', n3: 'voter' });
-    await cluster.set('n1', '/a', '1');
-    await cluster.waitForEqualState('n1', 'n2', 'n3');
-  });
+    it('add-learner updates the address of an existing member', async () => {
+      await cluster.start('n3');
+      await cluster.addLearner('n3');
+      await cluster.setVoters(['n1', 'n2', 'n3']);
+      await cluster.stop('n3');
+      cluster.node('n3').address = '';
+      await cluster.start('n3');
+      const reply = await cluster.addLearner('n3', 'n1');
+      expect(reply.ok, JSON.stringify(reply)).to.equal(true);
+      expect(reply.members).to.deep.include.members([
+        { ...reply.members.find(({ id }: { id: string }) => id === 'n3'), address: cluster.address('n3') },
+      ]);
+      expect(await rolesAt('n1')).to.deep.equal({ n1: 'voter', n2: 'voter', n3: 'voter' });
+      await cluster.set('n1', '/a', '1');
+      await cluster.waitForEqualState('n1', 'n2', 'n3');
+    });
 
-  long.it(
-    'an initial member that has lost its data does not vote, even after the others have restarted',
-    async () => {
+    it('an initial member that has lost its data does not vote, even after the others have restarted', async () => {
       const nodes = ['n1', 'n2'].map(id => ({ id, address: cluster.address(id) }));
       expect((await cluster.set('n1', '/a', '1')).ok).to.equal(true);
       await cluster.stop('n2');
@@ -200,23 +190,23 @@ describe('stage 8: adding a node', function () {
       expect(error?.code).to.be.oneOf(['NO_LEADER', 'TIMEOUT']);
       expect((await cluster.request('n1', { op: 'get', key: '/a', read: 'stale' })).value).to.equal('1');
       expect(await cluster.status('n2')).to.include({ role: 'uninitialised', lost: true });
-    },
-  );
+    });
 
-  long.it('with access control on, a node that cannot authenticate cannot be added', async () => {
-    const leader = await cluster.leader();
-    const id = leader === 'n1' ? 'n2' : 'n1';
-    const client = await LineClient.connect(cluster.address(leader));
-    client.send(
-      { op: 'set-user', user: 'root', hash: cheapHash('root'), all: true },
-      { op: 'access', on: true },
-      { op: 'auth', user: 'root', password: 'root' },
-      // Adding an existing member again is how its address is updated after a move.
-      { op: 'add-learner', node: { id, address: cluster.address(id) } },
-    );
-    const [, , , { error } = {}] = await client.readReplies(4);
-    expect(error?.code).to.equal('UNAUTHENTICATED');
-    expect(error?.message).to.contain(`${id} at ${cluster.address(id)} requires peer authentication`);
-    await client.close();
-  });
-});
+    it('with access control on, a node that cannot authenticate cannot be added', async () => {
+      const leader = await cluster.leader();
+      const id = leader === 'n1' ? 'n2' : 'n1';
+      const client = await LineClient.connect(cluster.address(leader));
+      client.send(
+        { op: 'set-user', user: 'root', hash: cheapHash('root'), all: true },
+        { op: 'access', on: true },
+        { op: 'auth', user: 'root', password: 'root' },
+        // Adding an existing member again is how its address is updated after a move.
+        { op: 'add-learner', node: { id, address: cluster.address(id) } },
+      );
+      const [, , , { error } = {}] = await client.readReplies(4);
+      expect(error?.code).to.equal('UNAUTHENTICATED');
+      expect(error?.message).to.contain(`${id} at ${cluster.address(id)} requires peer authentication`);
+      await client.close();
+    });
+  }),
+);
