@@ -1,6 +1,6 @@
-import type { Server, ServerResponse } from 'node:http';
-import type { Duplex } from 'node:stream';
+import type { Server } from 'node:http';
 import type { Frontend } from '../net/frontend.ts';
+import type { Http1Stream } from '../net/http1-stream.ts';
 import { failure } from '../wire/errors.ts';
 import { encodeReply, failed } from '../wire/reply.ts';
 
@@ -25,19 +25,16 @@ export function rejectOtherProtocols(
   protocolName: string,
   frontend: Pick<Frontend, 'port' | 'clock'>,
 ): void {
-  const lastResponses = new WeakMap<Duplex, ServerResponse>();
-  http.on('request', ({ socket }, response) => lastResponses.set(socket, response));
-  http.on('clientError', (error: ClientError, socket: Duplex) => {
+  http.on('clientError', (error: ClientError, socket: Http1Stream) => {
     // Ignore further input after a rejection.
     if (socket.writableEnded) return;
-    const response = lastResponses.get(socket);
     // The rejection must not end up in the middle of another response.
-    if (!socket.writable || response?.writableFinished === false) {
+    if (!socket.writable || socket.response?.writableFinished === false) {
       socket.destroy(error);
       return;
     }
     const message = `this port speaks ${protocolName}, not the line protocol: send JSON lines to port ${frontend.port} (serve --listen)`;
-    const isNotHttp = response === undefined && error.code === 'HPE_INVALID_METHOD';
+    const isNotHttp = socket.isFirstRequest && error.code === 'HPE_INVALID_METHOD';
     if (isNotHttp && isLineProtocol(error.rawPacket))
       socket.end(`${encodeReply(null, failed(failure('BAD_REQUEST', message)))}\n`);
     else {
@@ -45,8 +42,6 @@ export function rejectOtherProtocols(
       const head = `HTTP/1.1 ${STATUS_LINES[error.code ?? ''] ?? '400 Bad Request'}\r\nConnection: close\r\n${type}`;
       socket.end(`${head}\r\n${isNotHttp ? `${message}\n` : ''}`);
     }
-    // Closing a socket with unread input resets the connection, and the client could lose the response.
-    socket.resume();
     frontend.clock.after(LINGER_MS, () => socket.destroy());
   });
 }

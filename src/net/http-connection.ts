@@ -1,4 +1,4 @@
-import type { IncomingHttpHeaders, ServerResponse } from 'node:http';
+import type { IncomingHttpHeaders } from 'node:http';
 import type { Socket } from 'node:net';
 import type { Readable, Writable } from 'node:stream';
 import type { Clock } from '../ports/clock.ts';
@@ -15,8 +15,6 @@ import type { Security } from './security.ts';
 /** The bytes charged to an anonymous client for its connection, and for each open call. */
 const ANONYMOUS_CONNECTION_COST_BYTES = 16_384;
 const ANONYMOUS_CALL_COST_BYTES = 16_384;
-/** A client with more pipelined requests is disconnected, since Node.js keeps reading them despite backpressure. */
-const MAX_PIPELINED_REQUESTS = 4_096;
 /** Longer credentials cannot be valid, and must not occupy the queue of password checks. */
 const MAX_AUTHORIZATION_LENGTH = 4_096;
 const OVERSIZED_CREDENTIALS = failure('UNAUTHENTICATED', 'the user name, password or token is too long');
@@ -32,7 +30,6 @@ export type ResponseHeaders = Readonly<Record<string, string | number>>;
 
 /** What a `ServerResponse` and an HTTP/2 response have in common. */
 export interface HttpResponse extends Writable {
-  readonly socket: Socket | null;
   readonly headersSent: boolean;
   writeHead(status: number, headers: ResponseHeaders): void;
 }
@@ -61,11 +58,11 @@ export class HttpConnection implements Recipient, ConnectedClient, MemoryHolder 
   /** The calls that have a watch. */
   readonly receivers = new Set<Client>();
   readonly account: Account;
+  /** HTTP/1.1 input that waits for the parser. */
+  queuedInputBytes = 0;
   readonly #server: Host;
   /** Created for the first large reply. */
   #replyReservations: ReplyQueue | undefined;
-  /** The close handlers of the open HTTP/1.1 responses. */
-  readonly #responseCloseHandlers = new Set<() => void>();
   #openCalls = 0;
   /** For an anonymous client: `bytesRead` when its last open call ended, and the message bytes charged since. */
   #bytesReadWhenIdle: number | undefined;
@@ -87,17 +84,15 @@ export class HttpConnection implements Recipient, ConnectedClient, MemoryHolder 
     this.#server = server;
     account.holder = this;
     if (account.isAnonymous) this.#bytesReadWhenIdle = 0;
-    socket.on('close', () => {
-      server.backlog.setUnread(this, 0);
-      for (const close of this.#responseCloseHandlers) close();
-    });
+    socket.on('close', () => server.backlog.setUnread(this, 0));
   }
 
   /** The HTTP and gRPC libraries hide their buffers, so all input since the connection was last idle is counted. */
   get heldBytes(): number {
-    const { bytesRead, writableLength } = this.socket;
+    const { bytesRead, readableLength, writableLength } = this.socket;
     this.#bytesReadWhenIdle ??= bytesRead;
-    const input = bytesRead - this.#bytesReadWhenIdle + this.#chargedMessageBytes;
+    const unparsed = this.queuedInputBytes + readableLength;
+    const input = Math.max(bytesRead - this.#bytesReadWhenIdle, unparsed) + this.#chargedMessageBytes;
     return (
       ANONYMOUS_CONNECTION_COST_BYTES +
       this.#openCalls * ANONYMOUS_CALL_COST_BYTES +
@@ -125,22 +120,6 @@ export class HttpConnection implements Recipient, ConnectedClient, MemoryHolder 
     this.account.check();
   }
 
-  /**
-   * Counts an HTTP/1.1 request as a call until its response closes. `onClosed` also runs for a pipelined response whose
-   * connection closes before it is sent, for which Node.js emits no event.
-   */
-  trackResponse(response: ServerResponse, onClosed?: () => void): void {
-    const close = () => {
-      if (!this.#responseCloseHandlers.delete(close)) return;
-      this.endCall();
-      onClosed?.();
-    };
-    this.#responseCloseHandlers.add(close);
-    response.once('close', close);
-    this.beginCall();
-    if (this.#responseCloseHandlers.size > MAX_PIPELINED_REQUESTS) this.disconnectSlowClient();
-  }
-
   /** The estimated size of the reply to these requests, capped at `maxBytes`; 0 if it needs no reservation. */
   bytesToReserve(requests: readonly Request[], maxBytes?: number): number {
     if (this.account.isAnonymous) return 0;
@@ -158,11 +137,9 @@ export class HttpConnection implements Recipient, ConnectedClient, MemoryHolder 
     return this.#replyReservations.reserve(bytes, start);
   }
 
-  /** Like `reserveReply`, for HTTP. A pipelined response reserves memory only after earlier ones are sent. */
+  /** Like `reserveReply`, for HTTP. The memory is released when the response closes. */
   reserveResponse(response: HttpResponse, bytes: number, start: () => void): void {
-    const reserve = () => response.once('close', this.reserveReply(bytes, start));
-    if (response.socket === null) response.once('socket', reserve);
-    else reserve();
+    response.once('close', this.reserveReply(bytes, start));
   }
 
   /** Authenticates a call by its `authorization` header. */

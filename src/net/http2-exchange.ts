@@ -2,25 +2,22 @@
  * Presents an HTTP/2 stream as the request and response objects of `node:http`, so that one handler serves HTTP/1.1
  * and HTTP/2. gRPC calls use their streams directly, since these objects would cost as much as the call.
  */
-import type { Socket } from 'node:net';
 import { Readable, Writable } from 'node:stream';
 import type { HttpConnection, HttpRequest, HttpResponse, ResponseHeaders } from './http-connection.ts';
 import type { Headers } from './http2-fields.ts';
 import type { Stream, StreamHandler } from './http2-stream.ts';
 
 class Http2Response extends Writable implements HttpResponse {
-  readonly socket: Socket;
   readonly #stream: Stream;
   readonly #hasBody: boolean;
   /** Completes the write that filled the stream. */
   #completeWrite: (() => void) | undefined;
   headersSent = false;
 
-  constructor(stream: Stream, socket: Socket, hasBody: boolean) {
+  constructor(stream: Stream, hasBody: boolean) {
     // The response closes with its stream, which may still hold data after `end`.
     super({ autoDestroy: false });
     this.#stream = stream;
-    this.socket = socket;
     this.#hasBody = hasBody;
   }
 
@@ -68,7 +65,7 @@ export class Http2Exchange implements StreamHandler {
     const head = { method, url: headers.get(':path'), headers: Object.fromEntries(headers) };
     this.request = Object.assign(new Readable({ read: () => {} }), head);
     this.request.once('resume', () => this.#releaseBody());
-    this.response = new Http2Response(stream, connection.socket, method !== 'HEAD');
+    this.response = new Http2Response(stream, method !== 'HEAD');
     stream.onClosed = () => {
       this.#releaseBody();
       connection.endCall();

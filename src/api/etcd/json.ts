@@ -59,23 +59,19 @@ export class JsonServer {
     this.#endpoints = endpoints;
     this.#dispatcher = dispatcher;
     const protocolName = 'gRPC, and JSON over HTTP, for clients of etcd';
-    // No request timeout, since a watch can keep its request body open indefinitely.
-    this.http1 = new Http1Server(requests.server, protocolName, 0, (request, response, connection) => {
-      const call = this.#route(request, response, connection);
-      return () => call?.closed();
-    });
+    this.http1 = new Http1Server(requests.server, protocolName, (request, response, connection) =>
+      this.#route(request, response, connection),
+    );
   }
 
   serveHttp2(stream: Stream, headers: Headers, connection: HttpConnection): StreamHandler {
     connection.protocol = 'http';
     const exchange = new Http2Exchange(stream, headers, connection);
-    const call = this.#route(exchange.request, exchange.response, connection);
-    exchange.response.once('close', () => call?.closed());
+    this.#route(exchange.request, exchange.response, connection);
     return exchange;
   }
 
-  /** Returns the call, unless the response is already complete. */
-  #route(request: HttpRequest, response: HttpResponse, connection: HttpConnection): JsonCall | undefined {
+  #route(request: HttpRequest, response: HttpResponse, connection: HttpConnection): void {
     const [path = ''] = (request.url ?? '').split('?');
     const endpoint = this.#endpoints.get(path.replace(/^\/v3(?:alpha|beta)\//, '/v3/'));
     if (request.headers.origin !== undefined) sendError(request, response, crossOriginError());
@@ -94,9 +90,7 @@ export class JsonServer {
     } else {
       const call = new JsonCall(request, response, connection);
       this.#dispatcher.dispatch(call, endpoint, request.headers.authorization);
-      return call;
     }
-    return undefined;
   }
 
   #unreadyReason(): string | undefined {
@@ -144,6 +138,7 @@ class JsonCall extends ServerCall {
     super(connection, Number.POSITIVE_INFINITY);
     this.#request = request;
     this.#response = response;
+    response.once('close', () => this.#onClosed());
   }
 
   protected override reserveOutput(bytes: number, start: () => void): void {
@@ -199,7 +194,7 @@ class JsonCall extends ServerCall {
   }
 
   /** Called when the response is complete, or its connection has closed. */
-  closed(): void {
+  #onClosed(): void {
     this.#addUnread(-this.#unreadBytes);
     this.handleCancel();
   }

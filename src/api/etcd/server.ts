@@ -56,7 +56,7 @@ export class EtcdListener implements ProtocolListener {
     this.#requests.sweep(now);
     this.#dispatcher.sweep(now);
     this.#grpc.sweep(now);
-    this.#json.http1.sweep();
+    this.#json.http1.sweep(now);
   }
 
   shutDown(): void {

@@ -1,4 +1,3 @@
-import { once } from 'node:events';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { isIP, type Server } from 'node:net';
 import type { Frontend, ProtocolListener } from '../../net/frontend.ts';
@@ -10,8 +9,6 @@ import { Http1Server } from '../http1-server.ts';
 import { localStatus, unreadyReason } from '../readiness.ts';
 import { type KeyPath, KeyRoutes } from './keys.ts';
 import { Metrics } from './metrics.ts';
-
-const REQUEST_TIMEOUT_MS = 30_000;
 
 const INDEX_PAGE = `/livez           200 while this process works
 /readyz          200 while this node can serve requests; otherwise 503 and the reason
@@ -41,7 +38,7 @@ export class HttpListener implements ProtocolListener {
     this.#keyRoutes = new KeyRoutes(server);
     this.#metrics = new Metrics(server.clock, node, dataDir);
     server.meter = this.#metrics;
-    this.#http = new Http1Server(server, 'HTTP', REQUEST_TIMEOUT_MS, (request, response, connection) => {
+    this.#http = new Http1Server(server, 'HTTP', (request, response, connection) => {
       this.#route(request, response, connection).catch(error => {
         server.log('%s failed: %O', request.url, error);
         response.destroy();
@@ -83,8 +80,6 @@ export class HttpListener implements ProtocolListener {
       const keyUrl = { basePath, path: path.slice(basePath.length), query };
       return this.#keyRoutes.respond(keyUrl, request, response, connection);
     }
-    // A pipelined response is built only when those before it have been sent.
-    if (response.socket === null) await once(response, 'socket');
     switch (path) {
       case '/':
         return sendText(response, 200, INDEX_PAGE);
@@ -116,8 +111,8 @@ export class HttpListener implements ProtocolListener {
     return !isLoopback(host) && isIP(host) === 0;
   }
 
-  sweep(): void {
-    this.#http.sweep();
+  sweep(now: number): void {
+    this.#http.sweep(now);
   }
 
   shutDown(): void {

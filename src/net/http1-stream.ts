@@ -1,0 +1,150 @@
+import type { ServerResponse } from 'node:http';
+import type { Socket } from 'node:net';
+import { Duplex } from 'node:stream';
+import type { HttpConnection } from './http-connection.ts';
+
+/** Reading stops when this much input waits. Below that it goes on, so that a disconnect is noticed. */
+const MAX_QUEUED_BYTES = 16_384;
+/** The parser gets at most this many lines in a row, so that a body of line feeds cannot block the node. */
+const LINES_PER_YIELD = 256;
+/** How long a connection may be without a request to answer. */
+const REQUEST_TIMEOUT_MS = 30_000;
+/** One second more than `node:http` announces, so that a client does not reuse a connection that is being closed. */
+const KEEP_ALIVE_TIMEOUT_MS = 6_000;
+/** A client that has closed its side may be gone, so its pipelined requests wait only this long for a response. */
+const HALF_CLOSED_TIMEOUT_MS = 1_000;
+const LINE_FEED = 0x0a;
+const NO_INPUT: Buffer = Buffer.alloc(0);
+
+type WriteCallback = (error?: Error | null) => void;
+
+/**
+ * A connection as `node:http` sees it: one request at a time, and with timeouts on the node's clock.
+ *
+ * The parser creates kilobytes of objects for every request in the bytes that it is given, and one read can hold
+ * thousands of requests. So it gets a line at a time, and nothing while a complete request awaits its response.
+ * Pipelined requests wait as bytes, most of them in the kernel.
+ */
+export class Http1Stream extends Duplex {
+  readonly connection: HttpConnection;
+  readonly #socket: Socket;
+  #input = NO_INPUT;
+  #response: ServerResponse | undefined;
+  /** When the connection was accepted, or a response last began or closed. */
+  #changedAt: number;
+  /** Whether a response has closed, and no input has been parsed since. */
+  #isIdle = false;
+  #isFeedScheduled = false;
+  /** True until the head of a request has been parsed. */
+  isFirstRequest = true;
+
+  constructor(connection: HttpConnection) {
+    super({ decodeStrings: false });
+    this.connection = connection;
+    this.#socket = connection.socket;
+    this.#changedAt = connection.clock.now();
+    this.#socket
+      .on('data', (chunk: Buffer) => {
+        this.#input = this.#input.length === 0 ? chunk : Buffer.concat([this.#input, chunk]);
+        this.#feed();
+      })
+      .on('end', () => this.#feed())
+      .on('error', () => this.destroy())
+      .on('close', () => this.destroy());
+    this.on('resume', () => this.#feed());
+  }
+
+  /** The response that is in progress. */
+  get response(): ServerResponse | undefined {
+    return this.#response;
+  }
+
+  /** Whether the connection is between two requests. */
+  get isIdle(): boolean {
+    return this.#isIdle && this.#input.length === 0;
+  }
+
+  /** Counts a request as a call until its response closes. */
+  beginResponse(response: ServerResponse): void {
+    this.#response = response;
+    this.isFirstRequest = false;
+    this.#changedAt = this.connection.clock.now();
+    response.once('close', () => {
+      this.#response = undefined;
+      this.#changedAt = this.connection.clock.now();
+      this.#isIdle = response.req.complete;
+      this.connection.endCall();
+      if (this.#input.length > 0) this.#feedSoon();
+    });
+    this.connection.beginCall();
+  }
+
+  /** A late request is reported like a malformed one, through the `clientError` event of the server. */
+  sweep(now: number): void {
+    const waitedMs = now - this.#changedAt;
+    if (this.isIdle && waitedMs >= KEEP_ALIVE_TIMEOUT_MS) this.destroy();
+    else if (this.#response === undefined && waitedMs >= REQUEST_TIMEOUT_MS && this.writable)
+      this.emit('error', Object.assign(new Error('request timeout'), { code: 'ERR_HTTP_REQUEST_TIMEOUT' }));
+    else if (this.#socket.readableEnded && this.#input.length > 0 && waitedMs >= HALF_CLOSED_TIMEOUT_MS)
+      this.end();
+  }
+
+  /** Waits for the next event-loop iteration, so that pipelining gives a client no larger share of the node. */
+  #feedSoon(): void {
+    if (this.#isFeedScheduled) return;
+    this.#isFeedScheduled = true;
+    this.connection.clock.soon(() => {
+      this.#isFeedScheduled = false;
+      this.#feed();
+    });
+  }
+
+  #feed(): void {
+    // What follows the last response is read and dropped, since closing with unread input resets the connection.
+    if (this.writableEnded) this.#input = NO_INPUT;
+    for (let lines = 1; this.#input.length > 0 && this.#mayParse; lines += 1) {
+      const line = this.#input.subarray(0, this.#input.indexOf(LINE_FEED) + 1 || undefined);
+      this.#input = line.length === this.#input.length ? NO_INPUT : this.#input.subarray(line.length);
+      this.#isIdle = false;
+      // `push` may buffer the line, but its effect must be known before the next one.
+      this.emit('data', line);
+      if (lines === LINES_PER_YIELD) this.#feedSoon();
+    }
+    this.connection.queuedInputBytes = this.#input.length;
+    if (this.#input.length >= MAX_QUEUED_BYTES) this.#socket.pause();
+    else this.#socket.resume();
+    if (this.#input.length === 0 && this.#socket.readableEnded) this.push(null);
+  }
+
+  get #mayParse(): boolean {
+    if (this.#isFeedScheduled || this.isPaused() || !this.writable || this.#socket.destroyed) return false;
+    return this.#response?.req.complete !== true;
+  }
+
+  override _read(): void {}
+
+  override _writev(
+    chunks: { chunk: Buffer | string; encoding: BufferEncoding }[],
+    done: WriteCallback,
+  ): void {
+    this.#socket.cork();
+    for (const [index, { chunk, encoding }] of chunks.entries())
+      this.#socket.write(chunk, encoding, index === chunks.length - 1 ? done : undefined);
+    this.#socket.uncork();
+  }
+
+  override _final(done: WriteCallback): void {
+    this.#socket.end(done);
+    this.#feed();
+  }
+
+  override _destroy(error: Error | null, done: WriteCallback): void {
+    this.#socket.destroy();
+    done(error);
+  }
+
+  /** `node:http` calls this after the last response of a connection. */
+  destroySoon(): void {
+    this.end(() => this.destroy());
+  }
+}
