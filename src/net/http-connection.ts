@@ -60,6 +60,7 @@ export class HttpConnection implements Recipient, ConnectedClient, MemoryHolder 
   readonly account: Account;
   /** HTTP/1.1 input that waits for the parser. */
   queuedInputBytes = 0;
+  onEvicted: (() => void) | undefined;
   readonly #server: Host;
   /** Created for the first large reply. */
   #replyReservations: ReplyQueue | undefined;
@@ -201,5 +202,6 @@ export class HttpConnection implements Recipient, ConnectedClient, MemoryHolder 
 
   evict(): void {
     this.socket.destroy();
+    this.onEvicted?.();
   }
 }

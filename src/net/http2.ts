@@ -53,9 +53,16 @@ const WRITE_BUFFER_BYTES = 16_384;
 const MAX_UNREAD_BYTES = 1_048_576;
 /** Mitigates the Rapid Reset attack: the requests of a reset stream still consume resources. */
 const MAX_RESETS_PER_SECOND = 10_000;
-/** After this many new streams, reading pauses for one event-loop iteration, so that a burst cannot block the node. */
-const STREAMS_PER_YIELD = 1_024;
+/** After this many new streams, parsing pauses for one event-loop iteration, since one read can hold thousands. */
+const STREAMS_PER_YIELD = 128;
+/** A connection can open this many streams even if others have used up the `StreamQuota`. */
+const GUARANTEED_STREAMS = 16;
 const MAX_RETAINED_RESET_IDS = 64;
+
+/** How many more streams the connections of a port may open. A stream costs its client 12 bytes, and the node kilobytes. */
+export interface StreamQuota {
+  free: number;
+}
 
 /**
  * An HTTP/2 server (RFC 9113), without server push or priorities. With `node:http2`, the transport costs more than the
@@ -64,6 +71,7 @@ const MAX_RETAINED_RESET_IDS = 64;
 export class Http2Session implements StreamOwner {
   readonly clock: Clock;
   readonly #socket: Socket;
+  readonly #quota: StreamQuota;
   readonly #onStream: (stream: Stream, headers: Headers) => StreamHandler;
   readonly #onUnread: (bytes: number) => void;
   readonly #decoder = new HeaderDecoder();
@@ -111,11 +119,13 @@ export class Http2Session implements StreamOwner {
   constructor(
     socket: Socket,
     clock: Clock,
+    quota: StreamQuota,
     onStream: (stream: Stream, headers: Headers) => StreamHandler,
     onUnread: (bytes: number) => void,
   ) {
     this.#socket = socket;
     this.clock = clock;
+    this.#quota = quota;
     this.lastReceivedAt = clock.now();
     this.#bdpPings = new BdpPings(clock, payload => this.#sendFrame(PING, ACK, 0, payload));
     this.#onStream = onStream;
@@ -129,7 +139,7 @@ export class Http2Session implements StreamOwner {
     this.#sendUint32Frame(WINDOW_UPDATE, 0, RECEIVE_WINDOW_BYTES - DEFAULT_WINDOW_BYTES);
     socket.on('data', this.#onSocketData);
     socket.once('end', () => socket.end());
-    socket.once('close', () => this.#onClose());
+    socket.once('close', () => this.cancelStreams());
   }
 
   get streamCount(): number {
@@ -158,8 +168,9 @@ export class Http2Session implements StreamOwner {
     this.#sendFrame(GOAWAY, 0, 0, payload);
   }
 
-  #onClose(): void {
+  cancelStreams(): void {
     for (const stream of this.#streams.values()) stream.cancel();
+    this.#quota.free += this.#streams.size;
     this.#streams.clear();
     this.#blockedStreams.clear();
     this.#awaitingDrain.clear();
@@ -184,6 +195,11 @@ export class Http2Session implements StreamOwner {
       }
       let offset = 0;
       while (bytes.length - offset >= FRAME_HEADER_BYTES && !this.#socket.destroyed) {
+        if (this.#streamsSinceYield >= STREAMS_PER_YIELD) {
+          this.#yield(bytes.subarray(offset));
+          offset = bytes.length;
+          break;
+        }
         const size = bytes.readUIntBE(offset, 3);
         if (size > MAX_FRAME_BYTES) throw new ConnectionError('FRAME_SIZE', `frame too large: ${size} bytes`);
         const end = offset + FRAME_HEADER_BYTES + size;
@@ -204,13 +220,12 @@ export class Http2Session implements StreamOwner {
       return;
     }
     if (this.#socket.writableLength >= MAX_UNREAD_BYTES) this.#socket.pause();
-    if (this.#streamsSinceYield >= STREAMS_PER_YIELD) this.#yield();
   };
 
-  #yield(): void {
+  #yield(unparsed: Buffer): void {
     this.#streamsSinceYield = 0;
     this.#isYielding = true;
-    this.#socket.pause();
+    this.#socket.pause().unshift(unparsed);
     this.clock.soon(() => {
       this.#isYielding = false;
       this.#onDrain();
@@ -344,7 +359,7 @@ export class Http2Session implements StreamOwner {
     if (id > this.#lastStreamId + 2) this.#skippedIds = [this.#lastStreamId, id];
     this.#lastStreamId = id;
     this.#streamsSinceYield += 1;
-    if (this.#isGoingAway || this.#streams.size >= MAX_STREAMS) {
+    if (this.#isGoingAway || this.#streams.size >= (this.#quota.free > 0 ? MAX_STREAMS : GUARANTEED_STREAMS)) {
       this.#sendReset(id, 'REFUSED_STREAM');
       return;
     }
@@ -354,6 +369,7 @@ export class Http2Session implements StreamOwner {
       return;
     }
     this.#streams.set(id, stream);
+    this.#quota.free -= 1;
     stream.handler = this.#onStream(stream, headers);
     if (isLast) stream.onRemoteEnd();
   }
@@ -542,6 +558,7 @@ export class Http2Session implements StreamOwner {
   }
 
   removeStream(stream: Stream): void {
+    if (this.#streams.get(stream.id) !== undefined) this.#quota.free += 1;
     this.#streams.delete(stream.id);
     this.#awaitingDrain.delete(stream);
     if (stream.isBlocked) this.#blockedStreams.delete(stream);

@@ -57,6 +57,7 @@ describe('HTTP/2 for gRPC', () => {
       new Http2Session(
         socket,
         currentPlatform().clock,
+{ free: Number.POSITIVE_INFINITY },
         (stream, headers) => {
           const call = { headers, stream, bytes: 0, isCancelled: false };
           calls.push(call);
