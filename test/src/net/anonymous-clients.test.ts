@@ -8,11 +8,15 @@ import type { Identity } from '../../../src/ports/requests.ts';
 import type { LineClient } from '../../../tools/shared/line-client.ts';
 import { TestCertificates } from '../../shared/certificates.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { logIn as enableAccessControl } from '../../shared/features.ts';
 import { methodOf } from '../../shared/grpc-client.ts';
 import { long } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
+import { simulated } from '../../shared/simulated.ts';
 import { framed, openCall, replySize, SmallHeapNode, stringFields } from '../../shared/small-heap-node.ts';
-import { TestCluster } from '../../shared/test-cluster.ts';
+import { ANY_PORT, TestCluster } from '../../shared/test-cluster.ts';
+import { sendHttp } from '../api/http/http-client.ts';
+import { type Field, headers } from './http2-frames.ts';
 
 const VALUE = 'v'.repeat(900_000);
 const PUT = '/etcdserverpb.KV/Put';
@@ -21,7 +25,7 @@ const DEADLINE_MS = 30_000;
 const basic = (user: string, password = user): string =>
   `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}`;
 
-describe('unauthenticated clients', function () {
+long.describe('unauthenticated clients', function () {
   this.timeout(180_000);
   let node: SmallHeapNode;
 
@@ -87,40 +91,66 @@ describe('unauthenticated clients', function () {
       openCall(session, '/etcdserverpb.Lease/LeaseKeepAlive').write(renewals);
       return session;
     },
-    'pipelined HTTP requests': () =>
-      node.send('http', 'GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n'.repeat(1_500)).resume(),
   };
 
   for (const [description, open] of Object.entries(FLOODS)) {
-    long.it(
-      `${description} are limited by a separate budget, so authenticated users are still served`,
-      async () => {
-        const user = await logIn('root');
-        let closed = 0;
-        for (let n = 0; n < 40; n += 1) {
-          open().once('close', () => {
-            closed += 1;
-          });
-        }
-        await eventually('those beyond the budget are closed', () => closed >= 20, 10_000);
-        for (const client of [user, await logIn('root')]) {
-          const reply = await client.request({ op: 'set', key: '/a', value: VALUE }, DEADLINE_MS);
-          expect(reply.ok, JSON.stringify(reply)).to.equal(true);
-        }
-        await eventually(
-          'the budget of users is untouched',
-          async () => (await node.metric('raftline_received_bytes')) === 0,
-        );
-      },
-    );
+    it(`${description} are limited by a separate budget, so authenticated users are still served`, async () => {
+      const user = await logIn('root');
+      let closed = 0;
+      for (let n = 0; n < 40; n += 1) {
+        open().once('close', () => {
+          closed += 1;
+        });
+      }
+      await eventually('those beyond the budget are closed', () => closed >= 20);
+      for (const client of [user, await logIn('root')]) {
+        const reply = await client.request({ op: 'set', key: '/a', value: VALUE }, DEADLINE_MS);
+        expect(reply.ok, JSON.stringify(reply)).to.equal(true);
+      }
+      await eventually(
+        'the budget of users is untouched',
+        async () => (await node.metric('raftline_received_bytes')) === 0,
+      );
+    });
   }
 
-  it('a password that is too long is rejected without being verified', async () => {
-    const response = await node.get('/keys/a', { authorization: basic('root', 'p'.repeat(10_000)) });
-    expect(await response.text()).to.include('too long');
-  });
+  const pipelined = (port: 'http' | 'etcd', path: string) =>
+    [port, `GET ${path} HTTP/1.1\r\nHost: localhost\r\n\r\n`.repeat(1_500)] as const;
+  const multiplexed = (path: string, flags: number) => {
+    const fields: Field[] = [
+      [':method', 'POST'],
+      [':scheme', 'http'],
+      [':path', path],
+    ];
+    const streams = Array.from({ length: 1_000 }, (_, index) => headers(2 * index + 1, fields, flags));
+    return ['etcd', Buffer.concat([Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n'), ...streams])] as const;
+  };
+  /** What each connection sends. It fits into one read, and asks for a thousand responses or more. */
+  const BURSTS = {
+    'pipelined requests to the HTTP port': pipelined('http', '/metrics'),
+    'pipelined requests to the etcd port': pipelined('etcd', '/version'),
+    'open HTTP/2 requests': multiplexed('/v3/watch', 0),
+  };
 
-  long.it('many clients can each send a large request right after their login', async () => {
+  for (const [description, [port, burst]] of Object.entries(BURSTS)) {
+    it(`${description} on 150 connections at once do not fill the heap`, async () => {
+      const user = await logIn('root');
+      const sockets = Array.from({ length: 150 }, () => node.send(port, '').resume());
+      await eventually('all are accepted', async () => (await user.request('status')).connections > 150);
+      for (const socket of sockets) socket.write(burst);
+      await eventually('all are served or closed', () =>
+        sockets.every(socket => socket.bytesRead > 0 || socket.destroyed),
+      );
+      const reply = await user.request(
+        { op: 'set', key: '/a', value: VALUE, timeout: DEADLINE_MS },
+        DEADLINE_MS,
+      );
+      expect(reply.ok, JSON.stringify(reply)).to.equal(true);
+      expect(await node.metric('nodejs_heap_size_used_bytes')).to.be.below(128 * 1_048_576);
+    });
+  }
+
+  it('many clients can each send a large request right after their login', async () => {
     await addUser('lines');
     const write = async () => {
       const client = await node.lines();
@@ -134,7 +164,7 @@ describe('unauthenticated clients', function () {
       expect(reply.ok, JSON.stringify(reply)).to.equal(true);
   });
 
-  long.it('the first calls on a gRPC connection may carry large requests', async () => {
+  it('the first calls on a gRPC connection may carry large requests', async () => {
     await addUser('grpc');
     const { path, requestSerialize } = methodOf('Set').definition;
     const request = framed(requestSerialize({ key: '/a', value: VALUE, timeout: DEADLINE_MS }));
@@ -143,7 +173,7 @@ describe('unauthenticated clients', function () {
     expect(await Promise.all(Array.from({ length: 24 }, write))).to.not.include(-1);
   });
 
-  long.it('an etcd connection with a token can have thousands of streams', async () => {
+  it('an etcd connection with a token can have thousands of streams', async () => {
     const { token } = (await (await authenticate('root', 'root')).json()) as { token: string };
     const session = node.http2('etcd');
     for (let n = 0; n < 2_000; n += 1) openCall(session, '/etcdserverpb.Watch/Watch', { token });
@@ -151,66 +181,74 @@ describe('unauthenticated clients', function () {
     expect(await replySize(openCall(session, PUT, { token }).end(request))).to.be.above(0);
   });
 
-  long.it(
-    'password guesses are throttled on every port, while tokens and open connections keep working',
-    async () => {
-      await addUser('victim');
-      const { token } = (await (await authenticate('victim', 'victim')).json()) as { token: string };
-      const { path, requestSerialize } = methodOf('Get').definition;
-      const get = (session: ReturnType<SmallHeapNode['http2']>) =>
-        replySize(
-          openCall(session, path, { authorization: basic('victim') }).end(
-            framed(requestSerialize({ key: '/b' })),
-          ),
-        );
-      const session = node.http2('grpc');
-      expect(await get(session)).to.be.above(0);
+  it('password guesses are throttled on every port, while tokens and open connections keep working', async () => {
+    await addUser('victim');
+    const { token } = (await (await authenticate('victim', 'victim')).json()) as { token: string };
+    const { path, requestSerialize } = methodOf('Get').definition;
+    const get = (session: ReturnType<SmallHeapNode['http2']>) =>
+      replySize(
+        openCall(session, path, { authorization: basic('victim') }).end(
+          framed(requestSerialize({ key: '/b' })),
+        ),
+      );
+    const session = node.http2('grpc');
+    expect(await get(session)).to.be.above(0);
 
-      let guesses = 0;
-      const guess = (guessingSession: ReturnType<SmallHeapNode['http2']>) => {
-        guesses += 1;
-        const call = openCall(guessingSession, path, { authorization: basic('victim', `guess ${guesses}`) });
-        return replySize(call.end(framed(requestSerialize({ key: '/b' }))));
-      };
-      /** Sends 50 guesses, and resolves when the first is rejected, which means that the login queue is full. */
-      const fillQueue = () => {
-        // A new connection each time, because the node evicts an anonymous one that holds many calls.
-        const guessingSession = node.http2('grpc');
-        return Promise.race(Array.from({ length: 50 }, () => guess(guessingSession)));
-      };
-      const attempts: Readonly<Record<string, () => Promise<boolean>>> = {
-        lines: async () =>
-          (
-            await (
-              await node.lines()
-            ).request({ op: 'auth', user: 'victim', password: 'victim' }, DEADLINE_MS)
-          ).ok,
-        gRPC: async () => (await get(node.http2('grpc'))) > 0,
-        HTTP: () =>
-          succeedsOnNewConnection(`http://${node.address('http')}/keys/`, {
-            headers: { authorization: basic('victim') },
-          }),
-        etcd: () =>
-          succeedsOnNewConnection(
-            `http://${node.address('etcd')}/v3/auth/authenticate`,
-            { method: 'POST' },
-            JSON.stringify({ name: 'victim', password: 'victim' }),
-          ),
-      };
-      for (const [port, attempt] of Object.entries(attempts)) expect(await attempt(), port).to.equal(true);
-      for (const [port, attempt] of Object.entries(attempts)) {
-        // Retry, because the rate limit occasionally admits an attempt. Unthrottled, every attempt would succeed.
-        await eventually(`the right password is throttled among guesses over ${port}`, async () => {
-          await fillQueue();
-          return !(await Promise.race([attempt().catch(() => false), fillQueue().then(() => false)]));
-        });
-      }
-      expect(await get(session)).to.be.above(0);
-      expect((await node.get('/keys/', { authorization: `Bearer ${token}` })).status).to.equal(200);
-      await logIn('root');
-    },
-  );
+    let guesses = 0;
+    const guess = (guessingSession: ReturnType<SmallHeapNode['http2']>) => {
+      guesses += 1;
+      const call = openCall(guessingSession, path, { authorization: basic('victim', `guess ${guesses}`) });
+      return replySize(call.end(framed(requestSerialize({ key: '/b' }))));
+    };
+    /** Sends 50 guesses, and resolves when the first is rejected, which means that the login queue is full. */
+    const fillQueue = () => {
+      // A new connection each time, because the node evicts an anonymous one that holds many calls.
+      const guessingSession = node.http2('grpc');
+      return Promise.race(Array.from({ length: 50 }, () => guess(guessingSession)));
+    };
+    const attempts: Readonly<Record<string, () => Promise<boolean>>> = {
+      lines: async () =>
+        (await (await node.lines()).request({ op: 'auth', user: 'victim', password: 'victim' }, DEADLINE_MS))
+          .ok,
+      gRPC: async () => (await get(node.http2('grpc'))) > 0,
+      HTTP: () =>
+        succeedsOnNewConnection(`http://${node.address('http')}/keys/`, {
+          headers: { authorization: basic('victim') },
+        }),
+      etcd: () =>
+        succeedsOnNewConnection(
+          `http://${node.address('etcd')}/v3/auth/authenticate`,
+          { method: 'POST' },
+          JSON.stringify({ name: 'victim', password: 'victim' }),
+        ),
+    };
+    for (const [port, attempt] of Object.entries(attempts)) expect(await attempt(), port).to.equal(true);
+    for (const [port, attempt] of Object.entries(attempts)) {
+      // Retry, because the rate limit occasionally admits an attempt. Unthrottled, every attempt would succeed.
+      await eventually(`the right password is throttled among guesses over ${port}`, async () => {
+        await fillQueue();
+        return !(await Promise.race([attempt().catch(() => false), fillQueue().then(() => false)]));
+      });
+    }
+    expect(await get(session)).to.be.above(0);
+    expect((await node.get('/keys/', { authorization: `Bearer ${token}` })).status).to.equal(200);
+    await logIn('root');
+  });
 });
+
+describe(
+  'a login over HTTP',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest({ nodes: 1, http: ANY_PORT });
+
+    it('a password that is too long is rejected without being verified', async () => {
+      await enableAccessControl(cluster, {});
+      const authorization = basic('root', 'p'.repeat(10_000));
+      const { text } = await sendHttp(cluster.httpAddress('n1'), '/keys/a', { headers: { authorization } });
+      expect(text).to.include('too long');
+    });
+  }),
+);
 
 describe('a client certificate', () => {
   it('a client certificate authenticates a connection once the node knows the certificate’s user', () => {

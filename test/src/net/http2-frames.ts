@@ -1,10 +1,10 @@
 import type { Socket } from 'node:net';
 import { Duplex } from 'node:stream';
-import { setImmediate as nextIteration } from 'node:timers/promises';
 import { currentPlatform } from '../../../client/platform.ts';
 import { Http2Session } from '../../../src/net/http2.ts';
 import type { Headers } from '../../../src/net/http2-fields.ts';
 import type { Stream } from '../../../src/net/http2-stream.ts';
+import { yieldToEventLoop } from '../../../src/ports/clock.ts';
 import { Random } from '../../../tools/shared/random.ts';
 
 export const TYPE = {
@@ -159,9 +159,9 @@ export class FrameClient {
 
   /** Delivers each chunk in a read of its own, and resolves with the frames sent since the previous call. */
   async send(...chunks: readonly Buffer[]): Promise<Frame[]> {
-    await nextIteration();
+    await yieldToEventLoop(currentPlatform().clock);
     for (const chunk of chunks) this.socket.push(chunk);
-    await nextIteration();
+    await yieldToEventLoop(currentPlatform().clock);
     const frames: Frame[] = [];
     for (let bytes = this.#output; bytes.length > 0; ) {
       const end = 9 + bytes.readUIntBE(0, 3);

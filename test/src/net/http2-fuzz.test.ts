@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import { HeaderDecoder } from '../../../src/net/hpack.ts';
 import type { Random } from '../../../tools/shared/random.ts';
+import { simulated } from '../../shared/simulated.ts';
 import {
   bodyOf,
   type Call,
@@ -91,73 +92,76 @@ function randomFrame(random: Random): Buffer {
   return frame(random.below(10), random.pick([0, 1, 4, 5, random.below(256)]), random.below(8), payload);
 }
 
-describe('fuzzing HTTP/2', function () {
-  this.timeout(60_000 * SCALE);
+describe(
+  'fuzzing HTTP/2',
+  simulated(function () {
+    this.timeout(60_000 * SCALE);
 
-  it('valid requests are echoed intact, however they are framed, padded, interleaved and split', () =>
-    fuzz(async random => {
-      for (let run = 0; run < 20 * SCALE; run += 1) {
-        const { frames, bodies } = conversation(random);
-        const client = new FrameClient(echo);
-        const replies = await client.send(
-          ...split(random, Buffer.concat(frames), random.pick([9, 100, 5_000])),
-        );
-        expect(errorsOf(replies)).to.deep.equal([]);
-        expect(bodies.map((_, index) => bodyOf(replies, 2 * index + 1))).to.deep.equal(bodies);
-        expect([client.session.streamCount, client.session.unread]).to.deep.equal([0, 0]);
-      }
-    }));
-
-  it('corrupt frames cause no internal error, and every stream closes exactly once', () =>
-    fuzz(async random => {
-      for (let run = 0; run < 60 * SCALE; run += 1) {
-        const { frames } = conversation(random);
-        const index = random.below(frames.length);
-        if (random.chance(0.5)) frames[index] = mutate(random, frames[index] as Buffer);
-        else
-          frames.splice(
-            index,
-            random.below(2),
-            random.chance(0.5) ? randomFrame(random) : random.pick(frames),
+    it('valid requests are echoed intact, however they are framed, padded, interleaved and split', () =>
+      fuzz(async random => {
+        for (let run = 0; run < 20 * SCALE; run += 1) {
+          const { frames, bodies } = conversation(random);
+          const client = new FrameClient(echo);
+          const replies = await client.send(
+            ...split(random, Buffer.concat(frames), random.pick([9, 100, 5_000])),
           );
-        const client = new FrameClient(echo);
-        const errors = errorsOf(await client.send(...split(random, Buffer.concat(frames), 500)));
-        expect(errors).not.to.include('connection INTERNAL');
-        expect(client.socket.destroyed).to.equal(errors.some(error => error.startsWith('connection')));
-        client.socket.destroy();
-        await client.send();
-        expect([client.session.streamCount, client.session.unread]).to.deep.equal([0, 0]);
-        for (const { events } of client.calls)
-          expect(events.join()).to.match(/^(end,|cancel,|end,cancel,)closed$/);
-      }
-    }));
+          expect(errorsOf(replies)).to.deep.equal([]);
+          expect(bodies.map((_, index) => bodyOf(replies, 2 * index + 1))).to.deep.equal(bodies);
+          expect([client.session.streamCount, client.session.unread]).to.deep.equal([0, 0]);
+        }
+      }));
 
-  it('the HPACK decoder agrees with a model of the dynamic table', () =>
-    fuzz(random => {
-      const decoder = new HeaderDecoder();
-      const encoder = new RandomEncoder(random);
-      for (let run = 0; run < 500 * SCALE; run += 1) {
-        const { block, fields } = encoder.nextBlock();
-        expect([...(decoder.decode(block) ?? [['malformed']])]).to.deep.equal([...new Map(fields)]);
-      }
-    }));
+    it('corrupt frames cause no internal error, and every stream closes exactly once', () =>
+      fuzz(async random => {
+        for (let run = 0; run < 60 * SCALE; run += 1) {
+          const { frames } = conversation(random);
+          const index = random.below(frames.length);
+          if (random.chance(0.5)) frames[index] = mutate(random, frames[index] as Buffer);
+          else
+            frames.splice(
+              index,
+              random.below(2),
+              random.chance(0.5) ? randomFrame(random) : random.pick(frames),
+            );
+          const client = new FrameClient(echo);
+          const errors = errorsOf(await client.send(...split(random, Buffer.concat(frames), 500)));
+          expect(errors).not.to.include('connection INTERNAL');
+          expect(client.socket.destroyed).to.equal(errors.some(error => error.startsWith('connection')));
+          client.socket.destroy();
+          await client.send();
+          expect([client.session.streamCount, client.session.unread]).to.deep.equal([0, 0]);
+          for (const { events } of client.calls)
+            expect(events.join()).to.match(/^(end,|cancel,|end,cancel,)closed$/);
+        }
+      }));
 
-  it('a corrupt header block is decoded or rejected with a reason', () =>
-    fuzz(random => {
-      for (let run = 0; run < 500 * SCALE; run += 1) {
+    it('the HPACK decoder agrees with a model of the dynamic table', () =>
+      fuzz(random => {
         const decoder = new HeaderDecoder();
         const encoder = new RandomEncoder(random);
-        decoder.decode(encoder.nextBlock().block);
-        const size = random.below(8);
-        const huffman = Buffer.concat([Buffer.from([0x04, 0x80 | size]), randomBytes(random, size)]);
-        try {
-          decoder.decode(random.chance(0.3) ? huffman : mutate(random, encoder.nextBlock().block));
-        } catch (error) {
-          expect(String(error)).to.match(/^RangeError: .*(header|Huffman|dynamic table)/);
+        for (let run = 0; run < 500 * SCALE; run += 1) {
+          const { block, fields } = encoder.nextBlock();
+          expect([...(decoder.decode(block) ?? [['malformed']])]).to.deep.equal([...new Map(fields)]);
         }
-      }
-    }));
-});
+      }));
+
+    it('a corrupt header block is decoded or rejected with a reason', () =>
+      fuzz(random => {
+        for (let run = 0; run < 500 * SCALE; run += 1) {
+          const decoder = new HeaderDecoder();
+          const encoder = new RandomEncoder(random);
+          decoder.decode(encoder.nextBlock().block);
+          const size = random.below(8);
+          const huffman = Buffer.concat([Buffer.from([0x04, 0x80 | size]), randomBytes(random, size)]);
+          try {
+            decoder.decode(random.chance(0.3) ? huffman : mutate(random, encoder.nextBlock().block));
+          } catch (error) {
+            expect(String(error)).to.match(/^RangeError: .*(header|Huffman|dynamic table)/);
+          }
+        }
+      }));
+  }),
+);
 
 const FIRST_DYNAMIC_INDEX = 62;
 

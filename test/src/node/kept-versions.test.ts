@@ -3,11 +3,8 @@ import type { Client, ClientError } from '../../../client/client.ts';
 import { LIMITS, NEW_CLUSTER_OFFSET } from '../../../src/wire/limits.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { backUpAndRestore, logIn } from '../../shared/features.ts';
-import { long } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
-import { EtcdNode } from '../api/etcd/etcd-node.ts';
-import { KeyClient } from '../api/etcd/key-client.ts';
 
 const HISTORY = { revisions: 10, characters: 1_000_000 };
 
@@ -97,33 +94,6 @@ describe(
     });
   }),
 );
-
-describe('kept versions and the etcd API', function () {
-  this.timeout(60_000);
-
-  long.it('after Compact, etcd clients get an error and native clients read the kept versions', async () => {
-    const node = await EtcdNode.start();
-    const etcd = new KeyClient(node.address);
-    try {
-      await node.request({ op: 'set-policy', prefix: '/p/', keepVersions: 5 });
-      const { rev } = await node.request({ op: 'set', key: '/p/a', value: '1' });
-      for (const value of ['2', '3']) await etcd.call('Put', { key: '/p/a', value });
-      await etcd.call('Compact', { revision: Number(rev) + 2 });
-      const range = { key: '/p/a', revision: rev };
-      const compacted = { code: 11, error: 'etcdserver: mvcc: required revision has been compacted' };
-      expect(await etcd.call('Range', range)).to.deep.equal(compacted);
-      for (const writes of [[], [{ requestPut: { key: 'k', value: 'v' } }]])
-        expect(await etcd.call('Txn', { success: [{ requestRange: range }, ...writes] })).to.deep.equal(
-          compacted,
-        );
-      const reply = await node.request({ op: 'range', key: '/p/a', rev });
-      expect(reply).to.nested.include({ 'entries[0].value': '1' });
-    } finally {
-      etcd.close();
-      await node.close();
-    }
-  });
-});
 
 describe(
   'kept versions in a cluster',

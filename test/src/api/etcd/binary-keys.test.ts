@@ -1,124 +1,165 @@
-import { join } from 'node:path';
 import { expect } from 'chai';
 import { parseAddress } from '../../../../src/wire/address.ts';
 import { GRPC_STATUS } from '../../../../src/wire/grpc-status.ts';
-import { PACKAGE } from '../../../../src/wire/version.ts';
 import { freeAddress } from '../../../../tools/shared/free-ports.ts';
-import { FeatureFixture } from '../../../shared/feature-fixture.ts';
+import { backUpAndRestore, clientAs, logIn, startHeldAt } from '../../../shared/features.ts';
 import { GrpcClient } from '../../../shared/grpc-client.ts';
 import { long } from '../../../shared/long.ts';
+import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
-import { EtcdNode } from './etcd-node.ts';
-import { KeyClient } from './key-client.ts';
+import { EtcdClient } from './etcd-client.ts';
+import { JsonGateway, ONE_NODE, WITH_ETCD } from './etcd-cluster.ts';
+import { simulatedEtcd3 } from './etcd3-client.ts';
 
 /** As `latin1` strings, in byte order. The third is п. */
 const KEYS = ['\0', '\xd0', '\xd0\xbf', '\xd0\xc0', '\xff\n'];
 /** The same keys in the line protocol. */
 const SPELLINGS = ['\0', '\udcd0', 'п', '\udcd0\udcc0', '\udcff\n'];
 
-async function keysOf(client: KeyClient): Promise<string[]> {
-  const reply = await client.call('Range', { key: '\0', rangeEnd: '\0' });
+async function keysOf(client: EtcdClient): Promise<string[]> {
+  const reply = await client.outcome('Range', { key: '\0', rangeEnd: '\0' });
   return (reply as { kvs: { key: string }[] }).kvs.map(({ key }) => key);
 }
 
-describe('binary keys in etcd watches and locks', () => {
-  let node: EtcdNode;
+describe(
+  'binary keys in etcd watches and locks',
+  simulated(() => {
+    const cluster = TestCluster.forSuite(ONE_NODE);
 
-  before(async () => {
-    node = await EtcdNode.start();
-  });
+    for (const [from, to, expected] of [
+      ['\xd0', '\xd1', KEYS.slice(1, 4)],
+      ['\xd0\xbf', '\xd0\xc1', KEYS.slice(2, 4)],
+      ['\xd0\xc0', '\0', KEYS.slice(3)],
+      ['\xff', '\0', KEYS.slice(4)],
+    ] as const) {
+      const [start, end] = [Buffer.from(from, 'latin1'), Buffer.from(to, 'latin1')];
+      it(`a watch from ${start.toString('hex')} to ${end.toString('hex')} gets the keys between those bytes`, async () => {
+        const watcher = await simulatedEtcd3(cluster.etcdAddress('n1'))
+          .watch()
+          .inRange({ start, end })
+          .create();
+        const response = new Promise<{ events: { kv: { key: Buffer } }[] }>(resolve =>
+          watcher.once('data', resolve),
+        );
+        await cluster.request('n1', {
+          op: 'txn',
+          // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+          then: SPELLINGS.map(key => ({ op: 'set', key, value: '' })),
+        });
+        expect((await response).events.map(({ kv }) => kv.key.toString('latin1'))).to.deep.equal(expected);
+        await watcher.cancel();
+      });
+    }
 
-  after(() => node.close());
-
-  for (const [from, to, expected] of [
-    ['\xd0', '\xd1', KEYS.slice(1, 4)],
-    ['\xd0\xbf', '\xd0\xc1', KEYS.slice(2, 4)],
-    ['\xd0\xc0', '\0', KEYS.slice(3)],
-    ['\xff', '\0', KEYS.slice(4)],
-  ] as const) {
-    const [start, end] = [Buffer.from(from, 'latin1'), Buffer.from(to, 'latin1')];
-    it(`a watch from ${start.toString('hex')} to ${end.toString('hex')} gets the keys between those bytes`, async () => {
-      const watcher = await node.client().watch().inRange({ start, end }).create();
-      const response = new Promise<{ events: { kv: { key: Buffer } }[] }>(resolve =>
-        watcher.once('data', resolve),
-      );
-      // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-      await node.request({ op: 'txn', then: SPELLINGS.map(key => ({ op: 'set', key, value: '' })) });
-      expect((await response).events.map(({ kv }) => kv.key.toString('latin1'))).to.deep.equal(expected);
-      await watcher.cancel();
+    it('a lock can have a binary name, also over JSON', async () => {
+      const gateway = new JsonGateway(cluster);
+      const { key } = await gateway.call('lock/lock', { name: btoa('\xfe') });
+      expect(atob(key)).to.match(/^\xfe\/[\da-f]+$/);
+      await gateway.call('lock/unlock', { key });
+      expect((await cluster.request('n1', { op: 'list', prefix: '\udcfe' })).keys).to.deep.equal([]);
     });
-  }
+  }),
+);
 
-  it('a lock can have a binary name, also over JSON', async () => {
-    const post = async (path: string, request: object) => {
-      const options = { method: 'POST', headers: { connection: 'close' }, body: JSON.stringify(request) };
-      return (await (await fetch(`http://${node.address}/v3/${path}`, options)).json()) as { key: string };
-    };
-    const { key } = await post('lock/lock', { name: btoa('\xfe') });
-    expect(atob(key)).to.match(/^\xfe\/[\da-f]+$/);
-    await post('lock/unlock', { key });
-    expect((await node.request({ op: 'list', prefix: '\udcfe' })).keys).to.deep.equal([]);
-  });
-});
+describe(
+  'binary keys with other features',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest();
+    let client: EtcdClient;
 
-long.describe('binary keys with other features', function () {
+    async function start(): Promise<void> {
+      await cluster.close();
+      await cluster.bootstrap(ONE_NODE);
+      client = new EtcdClient(cluster.etcdAddress('n1'));
+    }
+
+    async function startWithKeys(): Promise<void> {
+      await start();
+      for (const key of KEYS) await client.outcome('Put', { key, value: key });
+    }
+
+    const list = async () => (await cluster.client().request('list', {})).keys;
+
+    it('they survive a restart, a backup, and an export', async () => {
+      await startWithKeys();
+      await cluster.node('n1').restart();
+      expect(await list()).to.deep.equal(SPELLINGS);
+      await backUpAndRestore(cluster);
+      expect(await list()).to.deep.equal(SPELLINGS);
+      const { out } = await cluster.run('export');
+      await start();
+      const exported = cluster.write('keys.ndjson', out);
+      expect(await cluster.run('import', exported)).to.include({ status: 0 });
+      expect(await keysOf(client)).to.deep.equal(KEYS);
+    });
+
+    it('import reads them from etcd, export --base64 prints their bytes, and export --to rejects them', async () => {
+      await start();
+      const kvs = [{ key: btoa('/\xff'), value: btoa('v') }];
+      const response = cluster.write('etcd.json', JSON.stringify({ header: { revision: 2 }, kvs, count: 1 }));
+      expect(await cluster.run('import', response)).to.include({ status: 0 });
+      const { out, err } = await cluster.run('export', '--base64');
+      expect(JSON.parse(out)).to.deep.equal({ key: '/\udcff', base64: btoa('v'), keyBase64: btoa('/\xff') });
+      expect(err).to.include('keyBase64');
+      expect((await cluster.run('list', '/')).out).to.equal('"/\\udcff"\n');
+      const toFiles = await cluster.run('export', '--to', cluster.path('files'));
+      expect(toFiles.err).to.include('"/\\udcff" cannot be a file');
+    });
+
+    it('a permission covers the keys that start with its bytes, and no others', async () => {
+      await startWithKeys();
+      await logIn(cluster, { read: ['\udcd0'], write: ['п'] });
+      const app = clientAs(cluster, 'app');
+      const codeOf = (op: 'get' | 'remove', fields: Record<string, string>) =>
+        app.request(op, fields).then(
+          () => 'ok',
+          ({ code }) => code,
+        );
+      expect(await codeOf('get', { key: 'Ж' })).to.equal('ok');
+      expect(await codeOf('get', { key: 'р' })).to.equal('DENIED');
+      expect(await codeOf('remove', { key: 'п', to: 'р' }), 'which includes D0 C0').to.equal('DENIED');
+      expect(await codeOf('remove', { key: 'п', to: '\udcd0\udcc0' })).to.equal('ok');
+    });
+
+    it('below their feature level they are rejected, but ranges that end inside a character work', async () => {
+      await startHeldAt(cluster, '0.3.0', WITH_ETCD);
+      client = new EtcdClient(cluster.etcdAddress('n1'));
+      const rejected = (await client.outcome('Put', { key: '\xff' })) as { code: number; error: string };
+      expect(rejected.code).to.equal(GRPC_STATUS.FAILED_PRECONDITION);
+      expect(rejected.error).to.include('requires feature level 8');
+      const range = { key: '\xd0\xbf', rangeEnd: '\xd0\xc0' };
+      await client.outcome('Put', { key: range.key, value: 'b' });
+      const isGreater = (value: string) =>
+        client.outcome('Txn', { compare: [{ ...range, target: 3, result: 1, value }] });
+      expect(await isGreater('a')).to.include({ succeeded: true });
+      expect(await isGreater('\xff')).to.include({ code: GRPC_STATUS.FAILED_PRECONDITION });
+      const comparesWithNegativeLease = async (result: number) => {
+        const reply = await client.outcome('Txn', { compare: [{ ...range, target: 4, result, lease: -1 }] });
+        expect(reply).not.to.have.property('error');
+        return (reply as { succeeded?: boolean }).succeeded === true;
+      };
+      expect(await Promise.all([0, 1, 2, 3].map(comparesWithNegativeLease))).to.deep.equal([
+        false,
+        true,
+        false,
+        true,
+      ]);
+      const root = await logIn(cluster, { write: ['п'] });
+      expect(await clientAs(cluster, 'app').request('range', { key: 'п', to: 'р' })).to.include({ count: 1 });
+      await root.request('access', { on: false });
+      expect(await client.outcome('DeleteRange', range)).to.include({ deleted: 1 });
+    });
+  }),
+);
+
+long.describe('binary keys with grpc-js', function () {
   this.timeout(60_000);
-  let fixture: FeatureFixture;
-  let client: KeyClient;
-
-  async function start(backup?: string, holdsLevel = false): Promise<void> {
-    const address = await freeAddress();
-    await fixture.start(backup, { holdsLevel, etcd: parseAddress(address) });
-    client = new KeyClient(address);
-  }
-
-  async function startWithKeys(): Promise<void> {
-    await start();
-    for (const key of KEYS) await client.call('Put', { key, value: key });
-  }
-
-  const list = async () => (await fixture.connect().request('list', {})).keys;
-
-  beforeEach(() => {
-    fixture = new FeatureFixture();
-  });
-
-  afterEach(async () => {
-    client?.close();
-    await fixture.close();
-  });
-
-  it('they survive a restart, a backup, and an export', async () => {
-    await startWithKeys();
-    await fixture.stop();
-    await fixture.resume();
-    expect(await list()).to.deep.equal(SPELLINGS);
-    await fixture.restore();
-    expect(await list()).to.deep.equal(SPELLINGS);
-    const exported = fixture.write('keys.ndjson', (await fixture.run('export')).out);
-    client.close();
-    await start();
-    expect(await fixture.run('import', exported)).to.include({ status: 0 });
-    expect(await keysOf(client)).to.deep.equal(KEYS);
-  });
-
-  it('import reads them from etcd, export --base64 prints their bytes, and export --to rejects them', async () => {
-    await start();
-    const kvs = [{ key: btoa('/\xff'), value: btoa('v') }];
-    const response = fixture.write('etcd.json', JSON.stringify({ header: { revision: 2 }, kvs, count: 1 }));
-    expect(await fixture.run('import', response)).to.include({ status: 0 });
-    const { out, err } = await fixture.run('export', '--base64');
-    expect(JSON.parse(out)).to.deep.equal({ key: '/\udcff', base64: btoa('v'), keyBase64: btoa('/\xff') });
-    expect(err).to.include('keyBase64');
-    expect((await fixture.run('list', '/')).out).to.equal('"/\\udcff"\n');
-    const toFiles = await fixture.run('export', '--to', join(fixture.directory, 'files'));
-    expect(toFiles.err).to.include('"/\\udcff" cannot be a file');
-  });
+  const cluster = TestCluster.forEachTest();
 
   it('the native gRPC API fails instead of replacing their bytes', async () => {
     const address = await freeAddress();
-    await fixture.start(undefined, { grpcListen: parseAddress(address) });
-    await fixture.admin.set('\udcff', 'x');
+    await cluster.bootstrap({ nodes: 1, grpcListen: parseAddress(address) });
+    await cluster.set('n1', '\udcff', 'x');
     const grpc = new GrpcClient(address);
     try {
       const { error } = (await grpc.call('List', {})).reply;
@@ -129,57 +170,7 @@ long.describe('binary keys with other features', function () {
     }
   });
 
-  it('a permission covers the keys that start with its bytes, and no others', async () => {
-    await startWithKeys();
-    await fixture.logIn({ read: ['\udcd0'], write: ['п'] });
-    const app = fixture.connect('app');
-    const codeOf = (op: 'get' | 'remove', fields: Record<string, string>) =>
-      app.request(op, fields).then(
-        () => 'ok',
-        ({ code }) => code,
-      );
-    expect(await codeOf('get', { key: 'Ж' })).to.equal('ok');
-    expect(await codeOf('get', { key: 'р' })).to.equal('DENIED');
-    expect(await codeOf('remove', { key: 'п', to: 'р' }), 'which includes D0 C0').to.equal('DENIED');
-    expect(await codeOf('remove', { key: 'п', to: '\udcd0\udcc0' })).to.equal('ok');
-  });
-
-  it('below their feature level they are rejected, but ranges that end inside a character work', async () => {
-    await start(join(PACKAGE.directory, 'test', 'released', '0.3.0', 'backup.ndjson'), true);
-    const rejected = (await client.call('Put', { key: '\xff' })) as { code: number; error: string };
-    expect(rejected.code).to.equal(GRPC_STATUS.FAILED_PRECONDITION);
-    expect(rejected.error).to.include('requires feature level 8');
-    const range = { key: '\xd0\xbf', rangeEnd: '\xd0\xc0' };
-    await client.call('Put', { key: range.key, value: 'b' });
-    const isGreater = (value: string) =>
-      client.call('Txn', { compare: [{ ...range, target: 3, result: 1, value }] });
-    expect(await isGreater('a')).to.include({ succeeded: true });
-    expect(await isGreater('\xff')).to.include({ code: GRPC_STATUS.FAILED_PRECONDITION });
-    const comparesWithNegativeLease = async (result: number) => {
-      const reply = await client.call('Txn', { compare: [{ ...range, target: 4, result, lease: -1 }] });
-      expect(reply).not.to.have.property('error');
-      return (reply as { succeeded?: boolean }).succeeded === true;
-    };
-    expect(await Promise.all([0, 1, 2, 3].map(comparesWithNegativeLease))).to.deep.equal([
-      false,
-      true,
-      false,
-      true,
-    ]);
-    await fixture.logIn({ write: ['п'] });
-    expect(await fixture.connect('app').request('range', { key: 'п', to: 'р' })).to.include({ count: 1 });
-    await fixture.admin.request('access', { on: false });
-    expect(await client.call('DeleteRange', range)).to.include({ deleted: 1 });
-  });
-});
-
-long.describe('binary keys with the gRPC transport between nodes', function () {
-  this.timeout(60_000);
-  const cluster = new TestCluster();
-
-  after(() => cluster.close());
-
-  it('followers forward them, and their replies, unchanged', async () => {
+  it('followers forward them, and their replies, unchanged over the gRPC transport', async () => {
     const ids = ['n1', 'n2'];
     for (const id of ids) await cluster.start(id, { transport: 'grpc' });
     await cluster.initialise(...ids);

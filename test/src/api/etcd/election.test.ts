@@ -1,7 +1,9 @@
 import { expect } from 'chai';
 import { eventually } from '../../../shared/cluster.ts';
-import { EtcdNode } from './etcd-node.ts';
-import { RawClient } from './raw-client.ts';
+import { simulated } from '../../../shared/simulated.ts';
+import { TestCluster } from '../../../shared/test-cluster.ts';
+import { EtcdClient } from './etcd-client.ts';
+import { ONE_NODE } from './etcd-cluster.ts';
 
 interface Leader {
   readonly key: Buffer;
@@ -9,102 +11,92 @@ interface Leader {
   readonly lease: number;
 }
 
-describe('the election service of etcd', () => {
-  let node: EtcdNode;
-  let elections: RawClient;
+describe(
+  'the election service of etcd',
+  simulated(() => {
+    const cluster = TestCluster.forSuite(ONE_NODE);
+    let elections: EtcdClient;
 
-  before(async () => {
-    node = await EtcdNode.start();
-    elections = new RawClient(node.address, 'v3electionpb.Election');
-  });
+    before(async () => {
+      elections = new EtcdClient(cluster.etcdAddress('n1'));
+    });
 
-  after(async () => {
-    elections.close();
-    await node.close();
-  });
+    const campaign = async (name: string, value: string) => {
+      const { lease } = await cluster.request('n1', { op: 'grant', ttl: 60 });
+      const call = elections.call('Campaign', { name, value, lease });
+      return { call, lease, won: call.then(({ leader }) => leader as Leader) };
+    };
+    const leaderOf = async (name: string) => {
+      const { kv } = await elections.call('Leader', { name });
+      return String((kv as { value: Buffer }).value);
+    };
+    const errorDetailsOf = (call: Promise<unknown>) =>
+      call.then(
+        () => 'no error',
+        ({ details }) => details,
+      );
+    const countCandidates = async (name: string) =>
+      (await cluster.request('n1', { op: 'list', prefix: `${name}/` })).keys.length;
 
-  const campaign = async (name: string, value: string) => {
-    const { lease } = await node.request({ op: 'grant', ttl: 60 });
-    const call = elections.call('Campaign', { name, value, lease });
-    return { call, lease, won: call.then(({ leader }) => leader as Leader) };
-  };
-  const leaderOf = async (name: string) => {
-    const { kv } = await elections.call('Leader', { name });
-    return String((kv as { value: Buffer }).value);
-  };
-  const errorDetailsOf = (call: Promise<unknown>) =>
-    call.then(
-      () => 'no error',
-      ({ details }) => details,
-    );
-  const countCandidates = async (name: string) =>
-    (await node.request({ op: 'list', prefix: `${name}/` })).keys.length;
+    it('candidates are elected in turn, each when its predecessor resigns', async () => {
+      const first = await campaign('boss', 'one');
+      const leader = await first.won;
+      expect(String(leader.key)).to.equal(`boss/${first.lease.toString(16)}`);
+      const second = await campaign('boss', 'two');
+      await eventually('the client is queued', async () => (await countCandidates('boss')) === 2);
+      expect(await leaderOf('boss')).to.equal('one');
+      await elections.call('Resign', { leader });
+      await elections.call('Resign', { leader: await second.won });
+      expect(await errorDetailsOf(leaderOf('boss'))).to.equal('election: no leader');
+    });
 
-  it('an election implemented in the client library can be won on an empty store', async () => {
-    expect((await node.request({ op: 'ping' })).rev).to.equal(0);
-    const first = node.client().election('first', 10).campaign('one');
-    await first.wait();
-    await first.resign();
-  });
+    it('only the leader can change the proclaimed value', async () => {
+      const { won } = await campaign('word', 'old');
+      const leader = await won;
+      await elections.call('Proclaim', { leader, value: 'new' });
+      expect(await leaderOf('word')).to.equal('new');
+      const { lease } = await cluster.request('n1', { op: 'get', key: String(leader.key) });
+      expect(lease).to.equal(leader.lease);
+      await elections.call('Resign', { leader });
+      const lateProclaim = elections.call('Proclaim', { leader, value: 'late' });
+      expect(await errorDetailsOf(lateProclaim)).to.equal('election: not leader');
+      expect(await errorDetailsOf(elections.call('Proclaim', { value: 'x' }))).to.include('"leader" field');
+    });
 
-  it('candidates are elected in turn, each when its predecessor resigns', async () => {
-    const first = await campaign('boss', 'one');
-    const leader = await first.won;
-    expect(String(leader.key)).to.equal(`boss/${first.lease.toString(16)}`);
-    const second = await campaign('boss', 'two');
-    await eventually('the client is queued', async () => (await countCandidates('boss')) === 2);
-    expect(await leaderOf('boss')).to.equal('one');
-    await elections.call('Resign', { leader });
-    await elections.call('Resign', { leader: await second.won });
-    expect(await errorDetailsOf(leaderOf('boss'))).to.equal('election: no leader');
-  });
+    it('a cancelled campaign leaves no key behind, and a candidate whose key was removed does not win', async () => {
+      const leader = await (await campaign('gone', 'one')).won;
+      const [cancelled, removed] = [await campaign('gone', 'two'), await campaign('gone', 'three')];
+      await eventually('both candidates are queued', async () => (await countCandidates('gone')) === 3);
+      cancelled.call.cancel();
+      expect(await errorDetailsOf(cancelled.won)).to.include('ancelled');
+      await eventually(
+        'the key of the candidate is removed',
+        async () => (await countCandidates('gone')) === 2,
+      );
+      await cluster.request('n1', { op: 'revoke', lease: removed.lease });
+      expect(await errorDetailsOf(removed.won)).to.equal('election: not leader');
+      await elections.call('Resign', { leader });
+    });
 
-  it('only the leader can change the proclaimed value', async () => {
-    const { won } = await campaign('word', 'old');
-    const leader = await won;
-    await elections.call('Proclaim', { leader, value: 'new' });
-    expect(await leaderOf('word')).to.equal('new');
-    const { lease } = await node.request({ op: 'get', key: String(leader.key) });
-    expect(lease).to.equal(leader.lease);
-    await elections.call('Resign', { leader });
-    const lateProclaim = elections.call('Proclaim', { leader, value: 'late' });
-    expect(await errorDetailsOf(lateProclaim)).to.equal('election: not leader');
-    expect(await errorDetailsOf(elections.call('Proclaim', { value: 'x' }))).to.include('"leader" field');
-  });
-
-  it('a cancelled campaign leaves no key behind, and a candidate whose key was removed does not win', async () => {
-    const leader = await (await campaign('gone', 'one')).won;
-    const [cancelled, removed] = [await campaign('gone', 'two'), await campaign('gone', 'three')];
-    await eventually('both candidates are queued', async () => (await countCandidates('gone')) === 3);
-    cancelled.call.cancel();
-    expect(await errorDetailsOf(cancelled.won)).to.include('ancelled');
-    await eventually(
-      'the key of the candidate is removed',
-      async () => (await countCandidates('gone')) === 2,
-    );
-    await node.request({ op: 'revoke', lease: removed.lease });
-    expect(await errorDetailsOf(removed.won)).to.equal('election: not leader');
-    await elections.call('Resign', { leader });
-  });
-
-  it('an observer sees each leader and each proclaimed value', async () => {
-    const observed: string[] = [];
-    const observer = elections.stream('Observe', { name: 'seen' });
-    observer.on('data', ({ kv }) => observed.push(String(kv.value))).on('error', () => {});
-    const waitForValues = (...values: string[]) =>
-      eventually(`the observer sees ${values}`, () => String(observed) === String(values));
-    const leader = await (await campaign('seen', 'one')).won;
-    await waitForValues('one');
-    await elections.call('Proclaim', { leader, value: 'more' });
-    await waitForValues('one', 'more');
-    const next = await campaign('seen', 'two');
-    await elections.call('Resign', { leader });
-    await waitForValues('one', 'more', 'two');
-    await elections.call('Resign', { leader: await next.won });
-    observer.cancel();
-    await eventually(
-      'the watches are cancelled',
-      async () => (await node.request({ op: 'status' })).watches === 0,
-    );
-  });
-});
+    it('an observer sees each leader and each proclaimed value', async () => {
+      const observed: string[] = [];
+      const observer = elections.stream('Observe', { name: 'seen' });
+      observer.on('data', ({ kv }) => observed.push(String(kv.value))).on('error', () => {});
+      const waitForValues = (...values: string[]) =>
+        eventually(`the observer sees ${values}`, () => String(observed) === String(values));
+      const leader = await (await campaign('seen', 'one')).won;
+      await waitForValues('one');
+      await elections.call('Proclaim', { leader, value: 'more' });
+      await waitForValues('one', 'more');
+      const next = await campaign('seen', 'two');
+      await elections.call('Resign', { leader });
+      await waitForValues('one', 'more', 'two');
+      await elections.call('Resign', { leader: await next.won });
+      observer.cancel();
+      await eventually(
+        'the watches are cancelled',
+        async () => (await cluster.request('n1', { op: 'status' })).watches === 0,
+      );
+    });
+  }),
+);

@@ -1,40 +1,27 @@
 import { expect } from 'chai';
-import { eventually } from '../../../shared/cluster.ts';
-import { long } from '../../../shared/long.ts';
+import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
-import { KeyClient } from './key-client.ts';
+import { EtcdClient } from './etcd-client.ts';
+import { JsonGateway, WITH_ETCD } from './etcd-cluster.ts';
 
-const IDS = ['n1', 'n2', 'n3'];
+describe(
+  'the first revision for etcd clients',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest();
 
-describe('the first revision for etcd clients', () => {
-  it('a node that lacks it reports a size above 0, by which etcdctl divides', async () => {
-    const cluster = new TestCluster();
-    try {
-      await cluster.start('n1', { etcd: { host: '127.0.0.1', port: 0 } });
-      const url = `http://${cluster.etcdAddress('n1')}/v3/maintenance/status`;
-      const status = await (await fetch(url, { method: 'POST', body: '{}' })).json();
+    it('a node that lacks it reports a size above 0, by which etcdctl divides', async () => {
+      await cluster.start('n1', WITH_ETCD);
+      const status = await new JsonGateway(cluster).call('maintenance/status', {});
       expect(status).to.include({ dbSize: '1', dbSizeInUse: '1' });
-    } finally {
-      await cluster.close();
-    }
-  });
+    });
 
-  long.it('is created once when all nodes get their first request at the same time', async () => {
-    const cluster = new TestCluster();
-    const clients: KeyClient[] = [];
-    try {
-      for (const id of IDS) await cluster.start(id, { etcd: { host: '127.0.0.1', port: 0 } });
-      await cluster.initialise(...IDS);
-      clients.push(...IDS.map(id => new KeyClient(cluster.etcdAddress(id))));
-      const readAtAll = () => Promise.all(clients.map(client => client.call('Range', { key: 'a' })));
-      await eventually('all nodes reply', async () =>
-        (await readAtAll()).every(reply => 'revision' in reply),
-      );
-      await cluster.waitForEqualState(...IDS);
+    it('is created once when all nodes get their first request at the same time', async () => {
+      await cluster.bootstrap(WITH_ETCD);
+      const clients = cluster.ids.map(id => new EtcdClient(cluster.etcdAddress(id)));
+      const replies = await Promise.all(clients.map(client => client.outcome('Range', { key: 'a' })));
+      for (const reply of replies) expect(reply).to.include({ revision: 1 });
+      await cluster.waitForEqualState(...cluster.ids);
       expect((await cluster.request('n1', { op: 'ping' })).rev).to.equal(1);
-    } finally {
-      for (const client of clients) client.close();
-      await cluster.close();
-    }
-  });
-});
+    });
+  }),
+);

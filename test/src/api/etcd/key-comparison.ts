@@ -1,21 +1,21 @@
 import { expect } from 'chai';
 import type { Random } from '../../../../tools/shared/random.ts';
-import type { KeyClient, KeyMethod } from './key-client.ts';
+import type { EtcdClient } from './etcd-client.ts';
 import { KeyModel, type RequestOp, randomOp } from './key-model.ts';
 
 /** Sends random requests to a server without keys, and compares each reply with that of the model. */
-export async function compareWithModel(client: KeyClient, random: Random, requests: number): Promise<void> {
-  const { revision } = (await client.call('Range', { key: 'a' })) as { revision: number };
+export async function compareWithModel(client: EtcdClient, random: Random, requests: number): Promise<void> {
+  const { revision } = (await client.outcome('Range', { key: 'a' })) as { revision: number };
   const model = new KeyModel(revision);
   for (let number = 0; number < requests; number += 1) {
     const op = randomOp(random, model.revision);
     const [method, request, expected] = replyOf(model, op);
-    const reply = withoutDetails(await client.call(method, request));
+    const reply = withoutDetails(await client.outcome(method, request));
     expect(reply, `request ${number}: ${JSON.stringify(op)}`).to.deep.equal(expected);
   }
 }
 
-function replyOf(model: KeyModel, op: RequestOp): readonly [KeyMethod, object, unknown] {
+function replyOf(model: KeyModel, op: RequestOp): readonly [string, object, unknown] {
   const { requestRange, requestPut, requestDeleteRange, requestTxn } = op;
   if (requestRange !== undefined) return ['Range', requestRange, outcomeOf(() => model.range(requestRange))];
   if (requestPut !== undefined) return ['Put', requestPut, outcomeOf(() => model.put(requestPut))];

@@ -1,6 +1,5 @@
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
-import { connect as connectPlain } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { connect } from 'node:tls';
 import { expect } from 'chai';
@@ -8,67 +7,68 @@ import { Etcd3 } from 'etcd3';
 import { parseAddress } from '../../../../src/wire/address.ts';
 import { TestCertificates } from '../../../shared/certificates.ts';
 import { long } from '../../../shared/long.ts';
+import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
-import { EtcdNode } from './etcd-node.ts';
+import { dial, openResponse } from '../http/http-client.ts';
+import { ONE_NODE } from './etcd-cluster.ts';
+import { simulatedEtcd3 } from './etcd3-client.ts';
+import { WatchStream } from './watch-stream.ts';
 
-describe('the etcd port', () => {
-  let node: EtcdNode;
+describe(
+  'the etcd port',
+  simulated(() => {
+    const cluster = TestCluster.forSuite(ONE_NODE);
 
-  before(async () => {
-    node = await EtcdNode.start();
-  });
-
-  after(() => node.close());
-
-  it('Maintenance.Status returns a header with the revision and the term', async () => {
-    await node.request({ op: 'set', key: '/app/db', value: 'pg' });
-    const { header, version, leader, raftTerm } = await node.client().maintenance.status();
-    const { term } = await node.request({ op: 'status' });
-    expect(version).to.match(/^3\.6\./);
-    expect([header.revision, header.raft_term, raftTerm]).to.deep.equal(['1', String(term), String(term)]);
-    expect(leader).to.equal(header.member_id);
-  });
-
-  it('an unsupported method fails with UNIMPLEMENTED', async () => {
-    const failure = await node
-      .client()
-      .cluster.memberRemove({ ID: '1' })
-      .catch(error => error);
-    expect(failure.message).to.include('12 UNIMPLEMENTED');
-  });
-
-  it('a line-protocol client is pointed to the right port', async () => {
-    for (const line of ['{"op":"get","key":"/app/db"}', 'ping']) {
-      const socket = connectPlain(parseAddress(node.address)).setEncoding('utf8');
-      socket.write(`${line}\n`);
-      const { ok, error } = JSON.parse(await text(socket));
-      expect([ok, error.code]).to.deep.equal([false, 'BAD_REQUEST']);
-      expect(error.message).to.match(
-        /speaks gRPC, and JSON over HTTP, .*: send JSON lines to port \d+ \(serve --listen\)/,
-      );
-    }
-  });
-
-  it('a shutdown closes streams, so that clients fail over', async () => {
-    const stopped = await EtcdNode.start();
-    const response = await fetch(`http://${stopped.address}/v3/watch`, {
-      method: 'POST',
-      body: '{"create_request":{"key":"L2E="}}',
+    it('Maintenance.Status returns a header with the revision and the term', async () => {
+      await cluster.request('n1', { op: 'set', key: '/app/db', value: 'pg' });
+      const { header, version, leader, raftTerm } = await simulatedEtcd3(
+        cluster.etcdAddress('n1'),
+      ).maintenance.status();
+      const { term } = await cluster.request('n1', { op: 'status' });
+      expect(version).to.match(/^3\.6\./);
+      expect([header.revision, header.raft_term, raftTerm]).to.deep.equal(['1', String(term), String(term)]);
+      expect(leader).to.equal(header.member_id);
     });
-    const client = stopped.client();
-    const watcher = await client.watch().key('/a').create();
-    const disconnected = new Promise<Error>(resolve => watcher.on('disconnected', resolve));
-    const [, lines] = await Promise.all([stopped.close(), response.text()]);
-    const [created, end] = lines
-      .trim()
-      .split('\n')
-      .map(line => JSON.parse(line));
-    expect(created.result.created).to.equal(true);
-    expect(end.error).to.include({ grpc_code: 14, http_code: 503, message: 'etcdserver: server stopped' });
-    expect((await disconnected).message).to.include('etcdserver: server stopped');
-    await watcher.cancel(); // otherwise it would retry forever
-  });
 
+    it('an unsupported method fails with UNIMPLEMENTED', async () => {
+      const failure = await simulatedEtcd3(cluster.etcdAddress('n1'))
+        .cluster.memberRemove({ ID: '1' })
+        .catch(error => error);
+      expect(failure.message).to.include('12 UNIMPLEMENTED');
+    });
+
+    it('a line-protocol client is pointed to the right port', async () => {
+      for (const line of ['{"op":"get","key":"/app/db"}', 'ping']) {
+        const socket = dial(cluster.etcdAddress('n1')).setEncoding('utf8');
+        socket.write(`${line}\n`);
+        const { ok, error } = JSON.parse(await text(socket));
+        expect([ok, error.code]).to.deep.equal([false, 'BAD_REQUEST']);
+        expect(error.message).to.match(
+          /speaks gRPC, and JSON over HTTP, .*: send JSON lines to port \d+ \(serve --listen\)/,
+        );
+      }
+    });
+
+    it('a shutdown closes streams, so that clients fail over', async () => {
+      const response = await openResponse(cluster.etcdAddress('n1'), '/v3/watch', {
+        body: '{"create_request":{"key":"L2E="}}',
+      });
+      const stream = new WatchStream(cluster.etcdAddress('n1'));
+      stream.create({ key: '/a' });
+      await stream.next();
+      const [, lines] = await Promise.all([cluster.stop('n1'), text(response)]);
+      const [created, end] = lines
+        .trim()
+        .split('\n')
+        .map(line => JSON.parse(line));
+      expect(created.result.created).to.equal(true);
+      expect(end.error).to.include({ grpc_code: 14, http_code: 503, message: 'etcdserver: server stopped' });
+      expect(await stream.ending()).to.include({ code: 14, details: 'etcdserver: server stopped' });
+    });
+  }),
+);
+
+describe('the etcd port with TLS', () => {
   long.it('gRPC and JSON use TLS when the node does', async () => {
     const certificates = await TestCertificates.make();
     const cluster = new TestCluster();

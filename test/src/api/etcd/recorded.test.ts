@@ -1,12 +1,11 @@
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { runScript } from '../../../../tools/compat/scripts.ts';
 import { skip } from '../../../shared/skip.ts';
-import { EtcdNode } from './etcd-node.ts';
+import { TestCluster } from '../../../shared/test-cluster.ts';
+import { ONE_NODE } from './etcd-cluster.ts';
 
 /**
  * etcd's recorded replies to the script. After changing the script, record them with:
@@ -15,20 +14,13 @@ import { EtcdNode } from './etcd-node.ts';
 const RECORDED = fileURLToPath(new URL('../../../../../test/src/api/etcd/apisix.txt', import.meta.url));
 
 describe('requests recorded against etcd', () => {
-  let node: EtcdNode;
-  let directory: string;
-  before(async () => {
-    node = await EtcdNode.start();
-    directory = mkdtempSync(join(tmpdir(), 'raftline-recorded-'));
-  });
-  after(async () => {
-    await node.close();
-    rmSync(directory, { recursive: true, force: true });
-  });
-
+  const cluster = TestCluster.forSuite(ONE_NODE);
   it('JSON requests as APISIX sends them get the replies recorded from etcd', async function () {
     if (spawnSync('curl', ['--version']).error) skip(this, 'needs curl');
-    const output = await runScript('apisix.sh', { ENDPOINT: node.address, DIR: directory });
+    const output = await runScript('apisix.sh', {
+      ENDPOINT: cluster.etcdAddress('n1'),
+      DIR: cluster.temporaryDirectory,
+    });
     expect(output).to.deep.equal(readFileSync(RECORDED, 'utf8').trimEnd().split('\n'));
   });
 });

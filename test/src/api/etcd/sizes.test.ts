@@ -1,16 +1,14 @@
-import { join } from 'node:path';
 import { expect } from 'chai';
 import { MAX_WRITE_BYTES } from '../../../../src/api/etcd/request-size.ts';
 import { TRANSPORTS } from '../../../../src/node/options.ts';
 import { DEFAULT_HISTORY } from '../../../../src/state/history.ts';
-import { parseAddress } from '../../../../src/wire/address.ts';
 import { encodeBinaryValue } from '../../../../src/wire/binary-value.ts';
-import { PACKAGE } from '../../../../src/wire/version.ts';
-import { freeAddress } from '../../../../tools/shared/free-ports.ts';
-import { FeatureFixture } from '../../../shared/feature-fixture.ts';
+import { backUpAndRestore, startHeldAt } from '../../../shared/features.ts';
 import { long } from '../../../shared/long.ts';
+import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
-import { KeyClient, type KeyMethod } from './key-client.ts';
+import { EtcdClient } from './etcd-client.ts';
+import { ONE_NODE, WITH_ETCD } from './etcd-cluster.ts';
 
 /** The longest value of a Put with a key of two bytes. */
 const MAX_VALUE_BYTES = MAX_WRITE_BYTES - 8;
@@ -34,27 +32,25 @@ interface Reply {
   readonly responses: readonly Readonly<Record<string, Reply>>[];
 }
 
-/** Retries while the cluster is unavailable: on a busy machine, large writes can cause an election. */
-async function call(client: KeyClient, method: KeyMethod, request: object): Promise<Reply> {
-  for (;;) {
-    const reply = (await client.call(method, request)) as Reply;
-    if (reply.code !== 14) return reply;
-  }
+async function call(client: EtcdClient, method: string, request: object): Promise<Reply> {
+  return (await client.outcome(method, request)) as Reply;
 }
 
 for (const transport of TRANSPORTS) {
+  // grpc-js cannot run in a simulation.
+  const onPlatform: typeof simulated = transport === 'grpc' ? declare => declare : simulated;
   long.describe(
     `large etcd requests and replies at a follower, over the ${transport} transport`,
-    function () {
+    onPlatform(function () {
       this.timeout(TIMEOUT_MS);
       const cluster = new TestCluster();
       const options = { transport, etcd: { host: '127.0.0.1', port: 0 } };
-      let client: KeyClient;
+      let client: EtcdClient;
 
       before(async () => {
         for (const id of ['n1', 'n2', 'n3']) await cluster.start(id, options);
         const leader = await cluster.initialise('n1', 'n2');
-        client = new KeyClient(cluster.etcdAddress(leader === 'n1' ? 'n2' : 'n1'));
+        client = new EtcdClient(cluster.etcdAddress(leader === 'n1' ? 'n2' : 'n1'));
       });
 
       after(async () => {
@@ -94,13 +90,9 @@ for (const transport of TRANSPORTS) {
 
       it('a DeleteRange returns several megabytes of previous values', async () => {
         const value = largest('\xff');
-        // An attempt that timed out may have deleted the keys.
-        for (let reply: Reply | undefined; reply === undefined || reply.code === 14; ) {
-          for (const key of ['d1', 'd2']) await call(client, 'Put', { key, value });
-          reply = (await client.call('DeleteRange', { key: 'd', rangeEnd: 'e', prevKv: true })) as Reply;
-          if (reply.code !== 14)
-            expect(reply.prevKvs.map(kv => kv.value === value)).to.deep.equal([true, true]);
-        }
+        for (const key of ['d1', 'd2']) await call(client, 'Put', { key, value });
+        const { prevKvs } = await call(client, 'DeleteRange', { key: 'd', rangeEnd: 'e', prevKv: true });
+        expect(prevKvs.map(kv => kv.value === value)).to.deep.equal([true, true]);
       });
 
       it('transactions nest as deep as in etcd', async () => {
@@ -122,100 +114,98 @@ for (const transport of TRANSPORTS) {
         await cluster.start('n3', options);
         await cluster.waitForEqualState('n1', 'n3');
       });
-    },
+    }),
   );
 }
 
-long.describe('values of the size that etcd accepts', function () {
-  this.timeout(TIMEOUT_MS);
-  const [first, second] = [largest('\xff').slice(2), largest('line\n')];
-  let fixture: FeatureFixture;
-  let client: KeyClient;
+long.describe(
+  'values of the size that etcd accepts',
+  simulated(function () {
+    this.timeout(TIMEOUT_MS);
+    const [first, second] = [largest('\xff').slice(2), largest('line\n')];
+    const cluster = TestCluster.forEachTest();
+    let client: EtcdClient;
 
-  async function start(backup?: string): Promise<void> {
-    const address = await freeAddress();
-    await fixture.start(backup, { etcd: parseAddress(address), holdsLevel: backup !== undefined });
-    client = new KeyClient(address);
-  }
-
-  beforeEach(() => {
-    fixture = new FeatureFixture();
-  });
-
-  afterEach(async () => {
-    client.close();
-    await fixture.close();
-  });
-
-  it('native clients read and watch them, but write them only with `large`', async () => {
-    await start();
-    const { admin } = fixture;
-    await call(client, 'Put', { key: '/a', value: first });
-    const { prevKv } = await call(client, 'Put', { key: '/a', value: first, prevKv: true });
-    expect(prevKv.value === first).to.equal(true);
-    const value = stored(first);
-    const { rev, mod } = await admin.get('/a');
-    const holdsValue = (reply: unknown) => JSON.stringify(reply).split(value).length - 1;
-    expect(holdsValue(await admin.request('list', { prefix: '/', values: true }))).to.equal(1);
-    expect(holdsValue(await admin.request('txn', { else: [], ...thenGet('/a') }))).to.equal(1);
-    expect(holdsValue(await admin.request('changes', { from: rev }))).to.equal(2);
-    for await (const update of admin.watch({ key: '/a' }, { from: mod, prev: true })) {
-      if (update.type !== 'events') continue;
-      expect(holdsValue(update)).to.equal(2);
-      break;
+    async function start(release?: string): Promise<void> {
+      await (release === undefined ? cluster.bootstrap(ONE_NODE) : startHeldAt(cluster, release, WITH_ETCD));
+      client = new EtcdClient(cluster.etcdAddress('n1'));
     }
-    const codeOf = (fields: object) =>
-      admin.request('set', { key: '/b', value, ...fields }).catch(e => e.code);
-    expect(await codeOf({})).to.equal('LINE_TOO_LONG');
-    expect(await codeOf({ large: true })).to.include({ ok: true });
-    expect(await codeOf({ large: true, value: `${value}${'x'.repeat(100)}` })).to.equal('TOO_LARGE');
-  });
 
-  it('backup and restore, export and import, and move keep them', async () => {
-    await start();
-    await call(client, 'Put', { key: '/a', value: first });
-    await call(client, 'Put', { key: '/b', value: second });
-    await fixture.restore({ holdsLevel: true });
-    expect((await fixture.admin.status()).level).to.be.at.least(8);
-    const file = fixture.write('keys.ndjson', (await fixture.run('export', '/')).out);
-    expect((await fixture.run('import', file, '--prefix', '/copy')).err).to.equal('');
-    expect((await fixture.run('move', '/copy/a', '/moved')).err).to.equal('');
-    expect((await fixture.admin.get('/moved')).value === stored(first)).to.equal(true);
-    expect((await fixture.admin.get('/copy/b')).value === second).to.equal(true);
-  });
-
-  it('below their feature level they are rejected with the reason, and smaller ones are accepted', async () => {
-    await start(join(PACKAGE.directory, 'test', 'released', '0.3.0', 'backup.ndjson'));
-    expect((await call(client, 'Put', { key: '/a', value: first })).error).to.include(
-      'requires feature level 8',
-    );
-    const success = [{ requestPut: { key: '/a', value: 'x'.repeat(900_000), prevKv: true } }];
-    expect(await call(client, 'Txn', { success })).to.include({ succeeded: true });
-  });
-});
-
-long.describe('the history of a node with an etcd port', function () {
-  this.timeout(TIMEOUT_MS);
-
-  it('it exceeds 10,000 revisions, unless a flag limits it', async () => {
-    const fixture = new FeatureFixture();
-    const etcd = { host: '127.0.0.1', port: 0 };
-    try {
-      for (const [options, isRetained] of [
-        [{ etcd }, true],
-        [{ etcd, history: DEFAULT_HISTORY }, false],
-      ] as const) {
-        await fixture.start(undefined, options);
-        for (let batch = 0; batch < 11; batch += 1)
-          await Promise.all(Array.from({ length: 920 }, () => fixture.admin.set('/k', '')));
-        const { oldest } = await fixture.admin.request('changes', { limit: 1 });
-        expect((oldest as { rev: number }).rev === 0).to.equal(isRetained);
+    it('native clients read and watch them, but write them only with `large`', async () => {
+      await start();
+      const admin = cluster.client();
+      await call(client, 'Put', { key: '/a', value: first });
+      const { prevKv } = await call(client, 'Put', { key: '/a', value: first, prevKv: true });
+      expect(prevKv.value === first).to.equal(true);
+      const value = stored(first);
+      const { rev, mod } = await admin.get('/a');
+      const holdsValue = (reply: unknown) => JSON.stringify(reply).split(value).length - 1;
+      expect(holdsValue(await admin.request('list', { prefix: '/', values: true }))).to.equal(1);
+      expect(holdsValue(await admin.request('txn', { else: [], ...thenGet('/a') }))).to.equal(1);
+      expect(holdsValue(await admin.request('changes', { from: rev }))).to.equal(2);
+      for await (const update of admin.watch({ key: '/a' }, { from: mod, prev: true })) {
+        if (update.type !== 'events') continue;
+        expect(holdsValue(update)).to.equal(2);
+        break;
       }
-    } finally {
-      await fixture.close();
-    }
-  });
-});
+      const codeOf = (fields: object) =>
+        admin.request('set', { key: '/b', value, ...fields }).catch(e => e.code);
+      expect(await codeOf({})).to.equal('LINE_TOO_LONG');
+      expect(await codeOf({ large: true })).to.include({ ok: true });
+      expect(await codeOf({ large: true, value: `${value}${'x'.repeat(100)}` })).to.equal('TOO_LARGE');
+    });
+
+    it('backup and restore, export and import, and move keep them', async () => {
+      await start();
+      await call(client, 'Put', { key: '/a', value: first });
+      await call(client, 'Put', { key: '/b', value: second });
+      const admin = await backUpAndRestore(cluster, { holdsLevel: true });
+      expect((await admin.status()).level).to.be.at.least(8);
+      const file = cluster.write('keys.ndjson', (await cluster.run('export', '/')).out);
+      expect((await cluster.run('import', file, '--prefix', '/copy')).err).to.equal('');
+      expect((await cluster.run('move', '/copy/a', '/moved')).err).to.equal('');
+      expect((await admin.get('/moved')).value === stored(first)).to.equal(true);
+      expect((await admin.get('/copy/b')).value === second).to.equal(true);
+    });
+
+    it('below their feature level they are rejected with the reason, and smaller ones are accepted', async () => {
+      await start('0.3.0');
+      expect((await call(client, 'Put', { key: '/a', value: first })).error).to.include(
+        'requires feature level 8',
+      );
+      const success = [{ requestPut: { key: '/a', value: 'x'.repeat(900_000), prevKv: true } }];
+      expect(await call(client, 'Txn', { success })).to.include({ succeeded: true });
+    });
+  }),
+);
+
+long.describe(
+  'the history of a node with an etcd port',
+  simulated(function () {
+    this.timeout(TIMEOUT_MS);
+
+    it('it exceeds 10,000 revisions, unless a flag limits it', async () => {
+      const cluster = new TestCluster();
+      const etcd = { host: '127.0.0.1', port: 0 };
+      try {
+        for (const [options, isRetained] of [
+          [{ etcd }, true],
+          [{ etcd, history: DEFAULT_HISTORY }, false],
+        ] as const) {
+          await cluster.close();
+          await cluster.bootstrap({ nodes: 1, ...options });
+          const admin = cluster.client();
+          for (let batch = 0; batch < 11; batch += 1)
+            await Promise.all(Array.from({ length: 920 }, () => admin.set('/k', '')));
+          const { oldest } = await admin.request('changes', { limit: 1 });
+          expect((oldest as { rev: number }).rev === 0).to.equal(isRetained);
+        }
+      } finally {
+        await cluster.close();
+      }
+    });
+  }),
+);
 
 function thenGet(key: string): object {
   // biome-ignore lint/suspicious/noThenProperty: a field of the protocol

@@ -1,91 +1,73 @@
-import { Client, credentials, Metadata } from '@grpc/grpc-js';
 import { expect } from 'chai';
-import { Etcd3 } from 'etcd3';
-import { eventually } from '../../../shared/cluster.ts';
-import { long } from '../../../shared/long.ts';
-import { connectWithLongTimeout } from '../../../shared/patient-client.ts';
-import { ProcessCluster } from '../../../shared/process-cluster.ts';
+import { simulated } from '../../../shared/simulated.ts';
+import { TestCluster } from '../../../shared/test-cluster.ts';
+import { type Any, EtcdClient } from './etcd-client.ts';
+import { WITH_ETCD } from './etcd-cluster.ts';
+import { prefixRange, WatchStream } from './watch-stream.ts';
 
-const IDS = ['n1', 'n2', 'n3'];
+const NEEDS_LEADER = { hasleader: 'true' };
+const NO_LEADER = { code: 14, details: 'etcdserver: no leader' };
 
-describe('watches of etcd clients when nodes fail', function () {
-  this.timeout(120_000);
-  const fixture = ProcessCluster.withoutReset({ hasEtcd: true, hasFailover: true });
+describe(
+  'watches of etcd clients when nodes fail',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest(WITH_ETCD);
 
-  long.it('a watch continues at another node, and gets each change once', async () => {
-    const etcd = new Etcd3({ hosts: IDS.map(id => fixture.etcdAddress(id)) });
-    const writer = connectWithLongTimeout(fixture.cluster.addresses);
-    try {
+    it('a watch continues at another node, and gets each change once', async () => {
+      const writer = cluster.client();
       const events: string[] = [];
-      const watcher = await etcd.watch().prefix('/w/').create();
-      watcher.on('put', ({ key, mod_revision }) => events.push(`${mod_revision} ${key}`));
-      for (const id of IDS) {
-        let lastRev = 0;
-        for (let count = 0; count < 20; count += 1) lastRev = (await writer.set(`/w/${count}`, id)).mod;
-        // `etcd3` skips the revisions that it has missed if it is disconnected again before they are replayed.
-        await eventually('the watch has caught up', () => events.includes(`${lastRev} /w/19`));
-        await fixture.cluster.node(id).kill();
-        for (let count = 0; count < 20; count += 1) await writer.set(`/w/${count}`, `without ${id}`);
-        await fixture.cluster.node(id).start();
-        await fixture.leader();
-      }
-      const { changes } = await fixture.request('n1', { op: 'changes', prefix: '/w/' });
-      const summaries = changes.map(({ rev, key }: { rev: number; key: string }) => `${rev} ${key}`);
-      await eventually('the last change arrives', () => events.includes(summaries.at(-1)));
-      expect(events).to.deep.equal(summaries);
-      await watcher.cancel(); // otherwise it would retry forever
-    } finally {
-      etcd.close();
-      await writer.close();
-    }
-  });
-
-  long.it(
-    'without a leader, a require-leader stream is closed, and other streams can still create watches',
-    async () => {
-      const client = new Client(fixture.etcdAddress('n1'), credentials.createInsecure());
-      const bytes = (buffer: Buffer) => buffer;
-      const open = (metadata: Metadata) =>
-        client.makeBidiStreamRequest('/etcdserverpb.Watch/Watch', bytes, bytes, metadata);
-      const needsLeader = new Metadata();
-      needsLeader.set('hasleader', 'true');
-      const [strict, lenient] = [open(needsLeader), open(new Metadata())];
-      const streamError = new Promise(resolve => strict.on('error', resolve));
-      lenient.on('error', () => {});
-      /** Creates a watch of the key "a", and resolves with the reply. */
-      const watch = (stream: typeof strict) => {
-        const reply = new Promise<Buffer>(resolve => stream.once('data', resolve));
-        stream.write(Buffer.of(0x0a, 3, 0x0a, 1, 0x61));
-        return reply;
+      let seenRev = 0;
+      const watchAt = async (id: string, lastRev: () => Promise<number>) => {
+        const stream = new WatchStream(cluster.etcdAddress(id));
+        stream.create({ ...prefixRange('/w/'), startRevision: seenRev && seenRev + 1 });
+        await stream.next();
+        for (const rev = await lastRev(); seenRev < rev; ) {
+          const message = await stream.next();
+          events.push(...message.events.map(({ kv }: Any) => `${kv.modRevision} ${kv.key}`));
+          seenRev = message.rev;
+        }
+        return stream;
       };
-      await Promise.all([watch(strict), watch(lenient)]);
-      await Promise.all(['n2', 'n3'].map(id => fixture.cluster.node(id).kill()));
-      expect(await streamError).to.include({ code: 14, details: 'etcdserver: no leader' });
-      const created = Buffer.of(0x10, 1, 0x18, 1); // the watch 1 is created
-      expect((await watch(lenient)).includes(created)).to.equal(true);
-      lenient.cancel();
+      const write = async () => {
+        for (let count = 0; count < 4; count += 1) await writer.set(`/w/${count}`, '');
+        return (await writer.set('/w/last', '')).mod;
+      };
+      for (const id of cluster.ids) {
+        const stream = await watchAt(id, write);
+        cluster.node(id).kill();
+        expect(await stream.ending()).to.include({ code: 14 });
+        await write();
+        await cluster.node(id).start();
+        await cluster.waitForEqualState(await cluster.leader(), id);
+      }
+      await watchAt('n1', write);
+      const { changes } = await cluster.request('n1', { op: 'changes', prefix: '/w/' });
+      expect(events).to.deep.equal(changes.map(({ rev, key }: Any) => `${rev} ${key}`));
+    });
+
+    it('without a leader, a require-leader stream is closed, and other streams can still create watches', async () => {
+      const address = cluster.etcdAddress('n1');
+      const [strict, lenient] = [new WatchStream(address, undefined, NEEDS_LEADER), new WatchStream(address)];
+      for (const stream of [strict, lenient]) {
+        stream.create({ key: 'a' });
+        await stream.next();
+      }
+      for (const id of ['n2', 'n3']) cluster.node(id).kill();
+      expect(await strict.ending()).to.include(NO_LEADER);
+      lenient.create({ key: 'a' });
+      expect(await lenient.next()).to.deep.equal({ rev: 1, watchId: 1, created: true });
 
       // Further calls that require a leader are rejected at once, while others wait for an election.
       const rejected: string[] = [];
-      const read = (name: string, metadata: Metadata) =>
-        new Promise<void>(resolve => {
-          const done = (error: unknown) => {
-            expect(error).to.include({ code: 14, details: 'etcdserver: no leader' });
-            rejected.push(name);
-            resolve();
-          };
-          client.makeUnaryRequest(
-            '/etcdserverpb.KV/Range',
-            bytes,
-            bytes,
-            Buffer.of(0x0a, 1, 0x61),
-            metadata,
-            done,
-          );
-        });
-      await Promise.all([read('lenient', new Metadata()), read('strict', needsLeader)]);
+      const read = async (name: string, headers = {}) => {
+        const error = await new EtcdClient(address)
+          .call('Range', { key: 'a' }, headers)
+          .catch(error => error);
+        expect(error).to.include(NO_LEADER);
+        rejected.push(name);
+      };
+      await Promise.all([read('lenient'), read('strict', NEEDS_LEADER)]);
       expect(rejected).to.deep.equal(['strict', 'lenient']);
-      client.close();
-    },
-  );
-});
+    });
+  }),
+);

@@ -1,28 +1,13 @@
-import { fileURLToPath } from 'node:url';
-import { type ClientDuplexStream, credentials, loadPackageDefinition, Metadata } from '@grpc/grpc-js';
-import { loadSync } from '@grpc/proto-loader';
-
-// biome-ignore lint/suspicious/noExplicitAny: the schema makes these types
-export type Any = any;
-
-const directory = fileURLToPath(new URL('../../../../../proto/etcd', import.meta.url));
-const definition = loadSync('rpc.proto', { includeDirs: [directory], longs: Number, enums: String });
-const { Watch } = loadPackageDefinition(definition).etcdserverpb as Any;
+import type { ClientDuplexStream } from '@grpc/grpc-js';
+import { type Any, EtcdClient } from './etcd-client.ts';
 
 /** A client's watch stream, read one message at a time. */
-export class Stream {
-  readonly #client: Any;
+export class WatchStream {
   readonly call: ClientDuplexStream<object, Any>;
   readonly #messages: AsyncIterator<Any>;
 
-  constructor(address: string, token?: string) {
-    // Like etcd's own client, this one accepts messages of any size.
-    this.#client = new Watch(address, credentials.createInsecure(), {
-      'grpc.max_receive_message_length': -1,
-    });
-    const metadata = new Metadata();
-    if (token !== undefined) metadata.set('token', token);
-    this.call = this.#client.Watch(metadata);
+  constructor(address: string, token?: string, headers: Record<string, string> = {}) {
+    this.call = new EtcdClient(address, token).stream('Watch', undefined, headers);
     this.#messages = this.call[Symbol.asyncIterator]();
   }
 
@@ -50,9 +35,7 @@ export class Stream {
   }
 
   close(): void {
-    this.call.on('error', () => {});
     this.call.cancel();
-    this.#client.close();
   }
 }
 
@@ -63,7 +46,7 @@ function readable(value: Any): Any {
   return Object.fromEntries(
     Object.entries(value)
       .map(([name, field]) => [name, readable(field)])
-      .filter(([, field]) => field !== 0 && field !== false && field !== ''),
+      .filter(([, field]) => ![0, false, null, 'PUT'].includes(field) && field.length !== 0),
   );
 }
 
