@@ -42,7 +42,8 @@ export function rejectOtherProtocols(
       const head = `HTTP/1.1 ${STATUS_LINES[error.code ?? ''] ?? '400 Bad Request'}\r\nConnection: close\r\n${type}`;
       socket.end(`${head}\r\n${isNotHttp ? `${message}\n` : ''}`);
     }
-    frontend.clock.after(LINGER_MS, () => socket.destroy());
+    const timer = frontend.clock.after(LINGER_MS, () => socket.destroy());
+    socket.once('close', () => timer.stop());
   });
 }
 

@@ -2,7 +2,7 @@ import type { StatsFs } from 'node:fs';
 import { statfs } from 'node:fs/promises';
 import { Counter, collectDefaultMetrics, Gauge, Histogram, Registry } from 'prom-client';
 import type { Frontend } from '../../net/frontend.ts';
-import { type Clock, sleep } from '../../ports/clock.ts';
+import type { Clock } from '../../ports/clock.ts';
 import { addEventsListener } from '../../ports/events.ts';
 import type { HealthMetrics, MetricsRecorder } from '../../ports/requests.ts';
 import type { Outcome } from '../../wire/reply.ts';
@@ -238,7 +238,10 @@ export class Metrics implements MetricsRecorder {
       .finally(() => {
         this.#statfs = undefined;
       });
-    return Promise.race([this.#statfs, sleep(this.#clock, STATFS_TIMEOUT_MS).then(() => undefined)]);
+    return new Promise(resolve => {
+      const timer = this.#clock.after(STATFS_TIMEOUT_MS, () => resolve(undefined));
+      void this.#statfs?.then(resolve).finally(() => timer.stop());
+    });
   }
 
   close(): void {
