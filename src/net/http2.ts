@@ -359,7 +359,10 @@ export class Http2Session implements StreamOwner {
     if (id > this.#lastStreamId + 2) this.#skippedIds = [this.#lastStreamId, id];
     this.#lastStreamId = id;
     this.#streamsSinceYield += 1;
-    if (this.#isGoingAway || this.#streams.size >= (this.#quota.free > 0 ? MAX_STREAMS : GUARANTEED_STREAMS)) {
+    if (
+      this.#isGoingAway ||
+      this.#streams.size >= (this.#quota.free > 0 ? MAX_STREAMS : GUARANTEED_STREAMS)
+    ) {
       this.#sendReset(id, 'REFUSED_STREAM');
       return;
     }

@@ -201,10 +201,10 @@ describe(
       const client = new FrameClient(({ stream }) => stream.end(0));
       await client.send();
       client.socket.push(Buffer.concat(Array.from({ length: 300 }, (_, index) => complete(2 * index + 1))));
-client.socket.push(complete(601));
-expect(client.calls).to.have.length(128);
-await advance(10);
-expect(client.calls).to.have.length(301);
+      client.socket.push(complete(601));
+      expect(client.calls).to.have.length(128);
+      await advance(10);
+      expect(client.calls).to.have.length(301);
     });
 
     it('a stream that its client does not read exerts no backpressure on the others', async () => {
