@@ -10,8 +10,7 @@
 import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
-import { freePort } from '../../tools/shared/free-ports.ts';
-import { contentOf, fill, ReleasedNode, run, withClient, withTempDirectory } from './release.ts';
+import { contentOf, fill, run, startNewCluster, withClient, withTempDirectory } from './release.ts';
 
 const [directory, name, ...added] = process.argv.slice(2);
 if (directory === undefined || name === undefined) {
@@ -23,17 +22,12 @@ const release = fileURLToPath(new URL(`../../../test/released/${name}/`, import.
 const { bin } = JSON.parse(readFileSync(join(clone, 'package.json'), 'utf8'));
 const program = join(clone, bin.raftline);
 
-const startNode = async (data: string) => {
-  const address = `127.0.0.1:${await freePort()}`;
-  return ReleasedNode.start(program, data, '--listen', address, '--nodes', `n1=${address}`);
-};
-
 /** Records what the programs print. If the output differs between runs, only the exit status is recorded. */
 async function recordPrograms(data: string): Promise<void> {
   // In the clone, the import of `raftline` finds the library of the release.
   const programs = join(clone, 'recorded');
   cpSync(join(release, 'programs'), programs, { recursive: true });
-  const node = await startNode(data);
+  const node = await startNewCluster(program, data);
   try {
     const files = added.length > 0 ? added : readdirSync(programs).filter(file => /\.(js|sh)$/.test(file));
     for (const file of files) {
@@ -51,7 +45,7 @@ async function recordPrograms(data: string): Promise<void> {
 }
 
 async function recordData(data: string): Promise<void> {
-  const node = await startNode(data);
+  const node = await startNewCluster(program, data);
   await withClient(node.address, async client => {
     const sessionWrites = await fill(client);
     const content = await contentOf(client);

@@ -1,9 +1,11 @@
-import { type ChildProcess, spawn } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type Client, connect } from '../../client/client.ts';
+import { NodeProcess } from '../../lab/cluster/node-process.ts';
+import { freeAddress } from '../../tools/shared/free-ports.ts';
 
 /** What a program or script printed on standard output, and its exit status. */
 export interface Output {
@@ -23,58 +25,27 @@ export async function withTempDirectory<T>(work: (directory: string) => Promise<
   }
 }
 
-/** A node of any release, in a process of its own. */
-export class ReleasedNode {
-  readonly address: string;
-  readonly #child: ChildProcess;
-
-  private constructor(child: ChildProcess, address: string) {
-    this.#child = child;
-    this.address = address;
-  }
-
-  /** Starts `raftline serve`. `program` is the file that Node.js runs. */
-  static async start(program: string, data: string, ...flags: readonly string[]): Promise<ReleasedNode> {
-    const args = ['serve', '--id', 'n1', '--data', data, ...flags];
-    const child = spawn(process.execPath, [program, ...args], { stdio: ['ignore', 'pipe', 'pipe'] });
-    let output = '';
-    const address = await new Promise<string>((resolve, reject) => {
-      const read = (chunk: Buffer) => {
-        output += chunk;
-        const listening = /^raftline n1 listens on (\S+)/m.exec(output);
-        if (listening?.[1] !== undefined) resolve(listening[1]);
-      };
-      child.stdout.on('data', read);
-      child.stderr.on('data', read);
-      child.once('close', status => reject(new Error(`raftline serve ended with ${status}: ${output}`)));
-    });
-    return new ReleasedNode(child, address);
-  }
-
-  /** Shuts the node down, and resolves with its exit status. */
-  async stop(): Promise<number | null> {
-    const exited = once(this.#child, 'close');
-    this.#child.kill('SIGTERM');
-    const [status] = await exited;
-    return status;
-  }
+/** Starts the only node of a new cluster. `program` is the `raftline` of any release. */
+export async function startNewCluster(program: string, data: string): Promise<NodeProcess> {
+  const address = await freeAddress();
+  const node = new NodeProcess(
+    { id: 'n1', address },
+    { program, flags: ['--data', data, '--nodes', `n1=${address}`] },
+  );
+  await node.start();
+  return node;
 }
 
-/** Calls `work` with a new node, and stops the node even if that fails. Resolves with the node's exit status. */
+/** Calls `work` with a node on existing data, and stops the node even if that fails. Resolves with its exit status. */
 export async function withNode(
-  program: string,
   data: string,
-  flags: readonly string[],
-  work: (node: ReleasedNode) => Promise<void>,
-): Promise<number | null> {
-  const node = await ReleasedNode.start(program, data, ...flags);
-  let status: number | null;
-  try {
-    await work(node);
-  } finally {
-    status = await node.stop();
-  }
-  return status;
+  address: string,
+  work: (node: NodeProcess) => Promise<void>,
+): Promise<number | null | undefined> {
+  const node = new NodeProcess({ id: 'n1', address }, { flags: ['--data', data] });
+  await node.start();
+  await work(node).finally(() => node.stop());
+  return node.exit?.status;
 }
 
 /** Runs a program (`.js`) or a shell script (`.sh`) in which `raftline` is `program`. */

@@ -3,14 +3,15 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
+import type { NodeProcess } from '../../lab/cluster/node-process.ts';
 import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
-import { freePort } from '../../tools/shared/free-ports.ts';
+import { freeAddress } from '../../tools/shared/free-ports.ts';
 import { LineClient } from '../../tools/shared/line-client.ts';
 import { eventually } from '../shared/cluster.ts';
 import { long } from '../shared/long.ts';
 import { PROGRAM, raftline } from '../shared/program.ts';
 import { protocolExamples } from '../shared/protocol-examples.ts';
-import { contentOf, ReleasedNode, run, withClient, withNode, withTempDirectory } from './release.ts';
+import { contentOf, run, startNewCluster, withClient, withNode, withTempDirectory } from './release.ts';
 
 const releases = fileURLToPath(new URL('../../../test/released/', import.meta.url));
 const directoriesIn = (path: string) =>
@@ -31,6 +32,15 @@ function expectMatchesDocumented(found: string, expected: string): void {
   check(JSON.parse(found), JSON.parse(expected));
 }
 
+async function startReadyCluster(data: string): Promise<NodeProcess> {
+  const node = await startNewCluster(PROGRAM, data);
+  await eventually(
+    'the cluster is at the highest feature level',
+    async () => (await LineClient.request(node.address, 'status')).level === MAX_FEATURE_LEVEL,
+  );
+  return node;
+}
+
 for (const release of directoriesIn(releases))
   long.describe(`data and programs of raftline ${release}`, function () {
     this.timeout(180_000).slow(30_000);
@@ -41,7 +51,7 @@ for (const release of directoriesIn(releases))
       withTempDirectory(async directory => {
         const data = join(directory, 'n1');
         cpSync(releasePath('data'), data, { recursive: true });
-        const status = await withNode(PROGRAM, data, ['--listen', '127.0.0.1:0'], ({ address }) =>
+        const status = await withNode(data, await freeAddress(), ({ address }) =>
           withClient(address, async client => {
             for (const { op, fields, reply } of numbered)
               expect(await client.request(op, fields)).to.deep.include(reply);
@@ -54,11 +64,11 @@ for (const release of directoriesIn(releases))
     it('a backup is restored with every key', () =>
       withTempDirectory(async directory => {
         const data = join(directory, 'n1');
-        const address = `127.0.0.1:${await freePort()}`;
+        const address = await freeAddress();
         const restore = ['restore', releasePath('backup.ndjson'), '--data', data, '--id', 'n1'];
         const restored = await raftline([...restore, '--nodes', `n1=${address}`]);
         expect(restored, restored.err).to.include({ status: 0 });
-        await withNode(PROGRAM, data, ['--listen', address], async node => {
+        await withNode(data, address, async node => {
           const { entries } = await withClient(node.address, contentOf);
           expect(entries).to.deep.equal(content.entries);
         });
@@ -66,34 +76,25 @@ for (const release of directoriesIn(releases))
 
     it('a node replies to the example requests as the PROTOCOL.md of that release specifies', () =>
       withTempDirectory(async directory => {
-        const address = `127.0.0.1:${await freePort()}`;
-        const data = join(directory, 'n1');
-        await withNode(PROGRAM, data, ['--listen', address, '--nodes', `n1=${address}`], async node => {
+        const node = await startReadyCluster(join(directory, 'n1'));
+        try {
           const client = await LineClient.connect(node.address);
-          await eventually(
-            'the cluster is at the highest feature level',
-            async () => (await client.request('status')).level === MAX_FEATURE_LEVEL,
-          );
           for (const line of protocolExamples(releasePath('PROTOCOL.md'))) {
             if (line.startsWith('> ')) client.send(line.slice(2));
             else expectMatchesDocumented(await client.readLine(), line);
           }
           await client.close();
-        });
+        } finally {
+          await node.stop();
+        }
       }));
 
     describe('programs', () => {
       const directory = mkdtempSync(join(tmpdir(), 'raftline-released-'));
-      let node: ReleasedNode;
+      let node: NodeProcess;
 
       before(async () => {
-        const address = `127.0.0.1:${await freePort()}`;
-        const flags = ['--listen', address, '--nodes', `n1=${address}`];
-        node = await ReleasedNode.start(PROGRAM, join(directory, 'n1'), ...flags);
-        await eventually(
-          'the cluster is at the highest feature level',
-          async () => (await LineClient.request(address, 'status')).level === MAX_FEATURE_LEVEL,
-        );
+        node = await startReadyCluster(join(directory, 'n1'));
       });
 
       after(async () => {
