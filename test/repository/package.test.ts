@@ -528,7 +528,7 @@ describe('the client-only package', function () {
     'a bundler can bundle an application and the client into one file, with or without gRPC',
     async () => {
       installAlone();
-      const { build } = await import('esbuild');
+      const { build, stop } = await import('esbuild');
       const store = await startStore();
       try {
         for (const [library, format] of [
@@ -550,6 +550,7 @@ describe('the client-only package', function () {
         }
       } finally {
         await store.close();
+        await stop();
       }
     },
   );

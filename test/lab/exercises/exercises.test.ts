@@ -3,6 +3,7 @@ import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { basename, join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { expect } from 'chai';
+import { stop as stopEsbuild } from 'esbuild';
 import { EXERCISES } from '../../../lab/exercises/catalog.ts';
 import {
   brokenSourceOf,
@@ -68,7 +69,10 @@ const OTHER_SOLUTIONS: readonly (readonly [name: string, code: string])[] = [
 ];
 
 describe('the exercises', () => {
-  after(() => rmSync(BUILD_COPIES_DIR, { recursive: true, force: true }));
+  after(async () => {
+    rmSync(BUILD_COPIES_DIR, { recursive: true, force: true });
+    await stopEsbuild();
+  });
 
   it('every exercise matches a location in the source, and its tests exist', () => {
     for (const exercise of EXERCISES) {

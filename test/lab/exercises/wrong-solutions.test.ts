@@ -1,5 +1,6 @@
 import { rmSync } from 'node:fs';
 import { expect } from 'chai';
+import { stop as stopEsbuild } from 'esbuild';
 import { EXERCISES } from '../../../lab/exercises/catalog.ts';
 import { brokenSourceOf, type Exercise, fileOf, sourceOf } from '../../../lab/exercises/exercise.ts';
 import { BUILD_COPIES_DIR } from '../../../lab/exercises/judge.ts';
@@ -30,7 +31,10 @@ async function expectExplainedRejection(exercise: Exercise, text: string): Promi
 }
 
 describe('wrong solutions of the exercises', () => {
-  after(() => rmSync(BUILD_COPIES_DIR, { recursive: true, force: true }));
+  after(async () => {
+    rmSync(BUILD_COPIES_DIR, { recursive: true, force: true });
+    await stopEsbuild();
+  });
 
   it('every exercise has several wrong solutions, which fit its source', () => {
     expect(Object.keys(WRONG_SOLUTIONS)).to.deep.equal(EXERCISES.map(({ name }) => name));

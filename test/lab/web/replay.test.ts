@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { expect } from 'chai';
+import { stop as stopEsbuild } from 'esbuild';
 import { Replay } from '../../../sim/replay.ts';
 import { long } from '../../shared/long.ts';
 
@@ -17,6 +18,8 @@ function transcriptOf(replay: Replay): string[] {
 }
 
 describe('the replay of a simulated cluster', () => {
+  after(() => stopEsbuild());
+
   long.it('a replay shows the election of a leader, and can be played backwards', () => {
     const replay = new Replay(3, SHORT_RUN);
     replay.goTo(replay.end);
