@@ -264,30 +264,30 @@ describe(
       await compact(reopened, { index: 30, term: 1 });
       expect(snapshotsIn(path)).to.deep.equal(['30-1.ndjson']);
     });
-
-    long.it('a large snapshot is written incrementally, yielding to other work', async () => {
-      const journal = await journals.open(journals.directory());
-      let iterations = 0;
-      const count = () => {
-        iterations += 1;
-        immediate = setImmediate(count);
-      };
-      let immediate = setImmediate(count);
-      const store = stateAt(40);
-      for (let key = 0; key < 60_000; key += 1) store.put(`/many/${key}`, 'x'.repeat(50));
-      store.commit();
-      const head = { index: 40, term: 1, configuration: MEMBERS, base: { index: 40, term: 1 } };
-      const snapshotInfo = await new Promise(resolve =>
-        journal.storage.snapshots.write(head, serializeStore(store), resolve),
-      );
-      clearImmediate(immediate);
-      expect(snapshotInfo).to.include({ index: 40 });
-      expect(iterations, 'others had their turns').to.be.greaterThan(5);
-    });
   }),
 );
 
 describe('a snapshot that is written while requests are served', () => {
+  long.it('a large snapshot is written incrementally, yielding to other work', async () => {
+    const journal = await journals.open(journals.directory());
+    let iterations = 0;
+    const count = () => {
+      iterations += 1;
+      immediate = setImmediate(count);
+    };
+    let immediate = setImmediate(count);
+    const store = stateAt(40);
+    for (let key = 0; key < 60_000; key += 1) store.put(`/many/${key}`, 'x'.repeat(50));
+    store.commit();
+    const head = { index: 40, term: 1, configuration: MEMBERS, base: { index: 40, term: 1 } };
+    const snapshotInfo = await new Promise(resolve =>
+      journal.storage.snapshots.write(head, serializeStore(store), resolve),
+    );
+    clearImmediate(immediate);
+    expect(snapshotInfo).to.include({ index: 40 });
+    expect(iterations, 'others had their turns').to.be.greaterThan(5);
+  });
+
   it('requests get most of the event loop’s time, even if a few records hold large values', async () => {
     let now = 0;
     const pauses: number[] = [];
