@@ -31,12 +31,14 @@ const KEYED_OPS = new Set([
 export class Namespace implements ClientContext {
   readonly clock: Clock;
   readonly random: () => number;
+  readonly processName: () => string;
   readonly #parent: ClientContext;
   readonly #prefix: string;
 
   constructor(parent: ClientContext, prefix: string) {
     this.clock = parent.clock;
     this.random = parent.random;
+    this.processName = parent.processName;
     this.#parent = parent;
     this.#prefix = prefix.endsWith('/') ? prefix : `${prefix}/`;
   }

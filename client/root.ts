@@ -22,6 +22,7 @@ const CLOSE_TIMEOUT_MS = 1_000;
 export class RootContext implements ClientContext {
   readonly clock: Clock;
   readonly random: () => number;
+  readonly processName: () => string;
   readonly timeout: number;
   readonly #explicitTimeout: number | undefined;
   readonly failFast: boolean;
@@ -39,6 +40,7 @@ export class RootContext implements ClientContext {
     const platform = currentPlatform();
     this.clock = platform.clock;
     this.random = platform.random;
+    this.processName = platform.processName;
     this.#monitor = new ConnectionMonitor(this.clock);
     this.timeout = timeout ?? DEFAULT_REQUEST_TIMEOUT_MS;
     this.#explicitTimeout = timeout;

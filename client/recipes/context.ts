@@ -18,9 +18,10 @@ declare global {
 
 /** The parts of a client that the recipes use. */
 export interface ClientContext {
-  /** The clock and `random` of the client's platform. The type `Platform` would make applications need Node.js's types. */
+  /** Parts of the client's platform. The type `Platform` would make applications need Node.js's types. */
   readonly clock: Clock;
   readonly random: () => number;
+  readonly processName: () => string;
   /** The default request timeout in milliseconds. */
   readonly timeout: number;
   /** Whether long-lived calls also fail at once when no node is reachable. */

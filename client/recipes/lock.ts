@@ -1,4 +1,3 @@
-import { hostname } from 'node:os';
 import type { Clock } from '../../src/ports/clock.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import type { Condition } from '../../src/wire/key-ops.ts';
@@ -70,7 +69,7 @@ export interface Leader {
 }
 
 export async function lock(context: ClientContext, name: string, options: LockOptions = {}): Promise<Lock> {
-  const { value = `${hostname()} ${process.pid}`, ...rest } = options;
+  const { value = context.processName(), ...rest } = options;
   const queue = new LockQueue(context, queuePrefix(LOCKS_PREFIX, name));
   const queueEntry = await waitForTurn(context.clock, queue, `the lock ${excerpt(name)}`, value, rest);
   return Object.assign(toHandle(context, queueEntry), { name, release: () => queueEntry.release() });
@@ -233,9 +232,10 @@ export class LockQueue {
   ): Promise<QueueEntry | undefined> {
     const lease = await Lease.grant(this.#context, ttl, signal && { signal });
     // The random key is unique even across clusters, so a guard that names it is valid only for this entry.
+    // It always has 15 digits, so that a simulation writes the same number of bytes in each replay.
     // `node:crypto` is loaded lazily, to keep CLI start-up fast.
     const { randomInt } = process.getBuiltinModule('node:crypto');
-    const key = `${this.#directory}${randomInt(2 ** 47)}`;
+    const key = `${this.#directory}${randomInt(2 ** 47, 2 ** 48)}`;
     const fields = { key, value, lease: lease.id, if: { absent: true } };
     try {
       const options = { signal: anySignal(signal, lease.lost) };

@@ -1,4 +1,3 @@
-import { hostname } from 'node:os';
 import { excerpt } from '../../src/wire/text.ts';
 import { ClientError, localError } from '../errors.ts';
 import type { OnceOptions } from '../options.ts';
@@ -32,7 +31,7 @@ export async function once(
   for (const [option, value] of Object.entries({ keep, attempts }))
     if (!(Number.isSafeInteger(value) && value > 0)) rejectOption(`"${option}" must be a positive integer`);
   const path = `once/${name}/${id}`;
-  const processName = `${hostname()} ${process.pid}`;
+  const processName = context.processName();
   const record = new WorkRecord(context, `/${path}`, keep);
   const withStartRetry = <T>(step: () => Promise<T>) =>
     startWithRetry(context, `the work ${excerpt(path)}`, signal, step);

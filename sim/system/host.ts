@@ -41,6 +41,8 @@ export class SimHost implements Platform, Endpoint {
     };
   }
 
+  readonly processName = (): string => this.name;
+
   readonly scrypt: Platform['scrypt'] = async (password, salt, length, { N = 1, r = 1, p = 1 }) => {
     await sleep(this.clock, N * r * p * SCRYPT_MS_PER_UNIT);
     return scryptSync(password, salt, length, { N: Math.min(N, MAX_SCRYPT_N), r, p: 1 });

@@ -8,6 +8,7 @@ import {
   type Socket,
   type TcpNetConnectOpts,
 } from 'node:net';
+import { hostname } from 'node:os';
 import type { Clock } from './clock.ts';
 import { systemClock } from './system-clock.ts';
 
@@ -25,6 +26,8 @@ export interface Network {
 export interface Platform {
   readonly clock: Clock;
   readonly network: Network;
+  /** Identifies this process to people, for example as the holder of a lock. */
+  processName(): string;
   /** A number in [0, 1), for jitter and for choosing among equals. Never use it for secrets. */
   readonly random: () => number;
   /** Derives a key from a password. The real one takes long on purpose, and runs on the thread pool. */
@@ -41,6 +44,7 @@ export const systemPlatform: Platform = {
       return process.getBuiltinModule('node:dns').lookup;
     },
   },
+  processName: () => `${hostname()} ${process.pid}`,
   random: () => Math.random(),
   scrypt: (password, salt, length, options) =>
     new Promise((resolve, reject) => {
