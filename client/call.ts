@@ -203,39 +203,3 @@ export class Call {
     this.#onSettled?.();
   }
 }
-
-/**
- * Cancels calls when their signal is aborted. Each signal has only one listener, however many calls share it, since
- * Node warns of a leak when there are more than ten.
- */
-export class AbortSignalRegistry {
-  readonly #onAborted: (call: Call, signal: AbortSignal) => void;
-  readonly #calls = new Map<AbortSignal, Set<Call>>();
-
-  constructor(onAborted: (call: Call, signal: AbortSignal) => void) {
-    this.#onAborted = onAborted;
-  }
-
-  /** Watches the signal for this call, until the call is settled. */
-  watch(signal: AbortSignal, call: Call): void {
-    const calls = this.#calls.get(signal) ?? new Set();
-    if (calls.size === 0) {
-      this.#calls.set(signal, calls);
-      signal.addEventListener('abort', this.#handleAbort, { once: true });
-    }
-    calls.add(call);
-    call.onSettled(() => this.#unwatch(signal, calls, call));
-  }
-
-  readonly #handleAbort = (event: Event): void => {
-    const signal = event.target as AbortSignal;
-    for (const call of this.#calls.get(signal) ?? []) this.#onAborted(call, signal);
-  };
-
-  #unwatch(signal: AbortSignal, calls: Set<Call>, call: Call): void {
-    calls.delete(call);
-    if (calls.size > 0) return;
-    this.#calls.delete(signal);
-    signal.removeEventListener('abort', this.#handleAbort);
-  }
-}

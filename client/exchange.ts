@@ -4,7 +4,7 @@ import type { Address } from '../src/wire/address.ts';
 import type { Success } from '../src/wire/reply.ts';
 import { AddressList, type Lookup } from './addresses.ts';
 import { backoffMs } from './backoff.ts';
-import { AbortSignalRegistry, Call, type Fields } from './call.ts';
+import { Call, type Fields } from './call.ts';
 import { ClusterCheck, type ClusterConflict } from './cluster-check.ts';
 import { ClusterIdentity } from './cluster-identity.ts';
 import {
@@ -29,6 +29,7 @@ import type { Dial, Link, LinkOwner, Reply, Stream, StreamListener } from './lin
 import { ConnectionMonitor } from './monitor.ts';
 import { isDiscardable, Outbox } from './outbox.ts';
 import { Session, type SessionOwner } from './session.ts';
+import { onAbort } from './signals.ts';
 import { Streams, type StreamsOwner } from './streams.ts';
 
 /** The interval of the single timer that checks all request deadlines, connect timeouts and backoffs. */
@@ -101,7 +102,6 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   /** The current connection, and earlier ones, which stay open until their last reply has arrived. */
   readonly #links = new Set<Link>();
   readonly #outbox = new Outbox();
-  readonly #abortSignals = new AbortSignalRegistry((call, signal) => this.#abortCall(call, signal));
   #nextLevelPollAt = 0;
   #levelPollIntervalMs = LEVEL_POLL_INTERVAL_MS;
   #nextDialAt = 0;
@@ -144,7 +144,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     } else if (signal?.aborted) {
       call.fail(abortError(call, signal, false, undefined));
     } else {
-      if (signal) this.#abortSignals.watch(signal, call);
+      if (signal) call.onSettled(onAbort(signal, () => this.#abortCall(call, signal)));
       this.#sweepTimer ??= this.#clock.every(SWEEP_INTERVAL_MS, () => this.#sweep());
       this.#enqueue(call);
     }

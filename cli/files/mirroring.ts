@@ -15,6 +15,7 @@ import {
 } from '../../client/client.ts';
 import { clusterIdOf } from '../../client/cluster-identity.ts';
 import { currentPlatform } from '../../client/platform.ts';
+import { onAbort } from '../../client/signals.ts';
 import { yieldToEventLoop } from '../../src/ports/clock.ts';
 import { LIMITS, NEW_CLUSTER_OFFSET } from '../../src/wire/limits.ts';
 import { keyBytes } from '../../src/wire/text.ts';
@@ -151,8 +152,10 @@ export class Mirror {
       ...(start === undefined ? { initial: true } : { from: start.rev + 1 }),
       prev: true,
       progress: true,
-      signal: AbortSignal.any([signal, stopController.signal]),
+      signal: stopController.signal,
     });
+    const stopListening = onAbort(signal, () => stopController.abort());
+    if (signal.aborted) stopController.abort();
     try {
       let snapshot: SourceSnapshot | undefined;
       for await (const updates of batchUpdates(this.#withMinRev(watch))) {
@@ -171,6 +174,7 @@ export class Mirror {
         await writer.writeRevisions(revisions, start).catch(error => this.#resyncIfRejected(error));
       }
     } finally {
+      stopListening();
       stopController.abort();
     }
   }

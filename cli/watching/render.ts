@@ -4,6 +4,7 @@ import { dirname } from 'node:path';
 // run arbitrary code here. LiquidJS is well maintained, and only its CLI uses its single dependency.
 import { defaultOptions, type ForTag, Liquid, type Template, tags, toValue } from 'liquidjs';
 import type { Cached, Client, Services } from '../../client/client.ts';
+import { withAnySignal } from '../../client/signals.ts';
 import { decodeBinaryValue, isDataUrl } from '../../src/wire/binary-value.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { describeJsonFault } from '../../src/wire/json-fault.ts';
@@ -106,7 +107,10 @@ async function renderOnChanges(
 ): Promise<number> {
   while (!stopSignal.aborted) {
     try {
-      const content = await Promise.race([renderer.render(), whenAborted(stopSignal)]);
+      // With a signal for each rendering, neither a listener nor the content stays attached to `stopSignal`.
+      const content = await withAnySignal([stopSignal], signal =>
+        Promise.race([renderer.render(), whenAborted(signal)]),
+      );
       if (content !== undefined) await writeOutput(content, invocation);
     } catch (error) {
       reportRenderError(error, invocation);

@@ -2,7 +2,8 @@ import type { Condition } from '../../src/wire/key-ops.ts';
 import { ClientError, isQuotaExceeded, localError } from '../errors.ts';
 import type { KeepOptions } from '../options.ts';
 import type { GetReply } from '../results.ts';
-import { anySignal, type ClientContext, retryUntilAborted } from './context.ts';
+import { withAnySignal } from '../signals.ts';
+import { type ClientContext, retryUntilAborted } from './context.ts';
 import { elect, type Leadership, type Lock } from './lock.ts';
 
 /** The context of work that must run on only one instance at a time. */
@@ -53,8 +54,7 @@ export async function runWhileHolding<T>(
       localError('SHUTTING_DOWN', 'this client is closed', { op: 'lock' }, { retry: false }),
     );
   });
-  const stopSignal = anySignal(signal, closeController.signal);
-  try {
+  return withAnySignal([signal, closeController.signal], async stopSignal => {
     // Also retry if the lease quota is exceeded, since the lost lease may count towards the quota until it expires.
     const isRetryable = (error: ClientError) => error.retry || isQuotaExceeded(error);
     for (
@@ -64,7 +64,9 @@ export async function runWhileHolding<T>(
     ) {
       const { lost, fence, guard } = handle;
       try {
-        const result = await work({ signal: anySignal(lost, stopSignal), fence, guard });
+        const result = await withAnySignal([lost, stopSignal], turnSignal =>
+          work({ signal: turnSignal, fence, guard }),
+        );
         if (!lost.aborted || stopSignal.aborted) return result;
       } catch (error) {
         if (stopSignal.aborted || !(lost.aborted || (await isGuardFailure(context, guard, error))))
@@ -73,9 +75,7 @@ export async function runWhileHolding<T>(
         await handle[Symbol.asyncDispose]();
       }
     }
-  } finally {
-    unregister();
-  }
+  }).finally(unregister);
 }
 
 /** Whether `error` means that the guard failed. A write can discover the loss before `lost` is aborted. */

@@ -6,13 +6,8 @@ import { localError } from '../errors.ts';
 import { anchor } from '../guards.ts';
 import type { CallOptions, KeepOptions, LockOptions } from '../options.ts';
 import type { Entry, PageReply, SetReply } from '../results.ts';
-import {
-  anySignal,
-  type ClientContext,
-  interruptedError,
-  retryUntilAborted,
-  startWithRetry,
-} from './context.ts';
+import { withAnySignal } from '../signals.ts';
+import { type ClientContext, interruptedError, retryUntilAborted, startWithRetry } from './context.ts';
 import { Lease } from './lease.ts';
 import { watch } from './watch.ts';
 
@@ -130,11 +125,9 @@ async function waitForTurn(
   };
   const { signal } = options;
   try {
-    return await queue.acquire(value, {
-      ...options,
-      onWait,
-      signal: anySignal(signal, waitController.signal),
-    });
+    return await withAnySignal([signal, waitController.signal], stopSignal =>
+      queue.acquire(value, { ...options, onWait, signal: stopSignal }),
+    );
   } catch (error) {
     const holderNote = holder === undefined ? '' : `: ${excerpt(holder)} has it`;
     if (signal?.aborted)
@@ -238,8 +231,9 @@ export class LockQueue {
     const key = `${this.#directory}${randomInt(2 ** 47, 2 ** 48)}`;
     const fields = { key, value, lease: lease.id, if: { absent: true } };
     try {
-      const options = { signal: anySignal(signal, lease.lost) };
-      const { mod } = (await this.#context.request('set', fields, options)) as SetReply;
+      const { mod } = (await withAnySignal([signal, lease.lost], stopSignal =>
+        this.#context.request('set', fields, { signal: stopSignal }),
+      )) as SetReply;
       return new QueueEntry(this.#context, lease, key, mod);
     } catch (error) {
       revokeInBackground(lease);
@@ -256,7 +250,9 @@ export class LockQueue {
     onWait: LockOptions['onWait'],
   ): Promise<boolean> {
     try {
-      return await this.#waitUntilFirst(queueEntry, anySignal(signal, queueEntry.lost), onWait);
+      return await withAnySignal([signal, queueEntry.lost], stopSignal =>
+        this.#waitUntilFirst(queueEntry, stopSignal, onWait),
+      );
     } catch (error) {
       if (!signal?.aborted && queueEntry.lost.aborted) return false;
       void queueEntry.release();

@@ -2,8 +2,9 @@ import { excerpt } from '../../src/wire/text.ts';
 import { ClientError, isQuotaExceeded, localError } from '../errors.ts';
 import type { CallOptions, KeepOptions } from '../options.ts';
 import type { Entry, PageReply, SetReply, WatchUpdate } from '../results.ts';
+import { withAnySignal } from '../signals.ts';
 import { Cached } from './cached.ts';
-import { anySignal, backOff, type ClientContext, startWithRetry } from './context.ts';
+import { backOff, type ClientContext, startWithRetry } from './context.ts';
 import { Lease } from './lease.ts';
 import { DEFAULT_TTL_SECONDS } from './lock.ts';
 import { watch } from './watch.ts';
@@ -178,10 +179,11 @@ export class Registration {
     try {
       // A new registration replaces an existing one: it may be the same program after a restart, whose old lease is
       // still valid.
-      const stopSignal = anySignal(signal, registration.#stopController.signal);
       const subject = `the registration of ${excerpt(`${service}/${id}`)}`;
-      const writeKey = () => registration.#writeKey({}, stopSignal);
-      await startWithRetry(context, subject, stopSignal, writeKey, () => failsOnTimeout);
+      await withAnySignal([signal, registration.#stopController.signal], stopSignal => {
+        const writeKey = () => registration.#writeKey({}, stopSignal);
+        return startWithRetry(context, subject, stopSignal, writeKey, () => failsOnTimeout);
+      });
     } catch (error) {
       const isClosed = registration.#stopController.signal.aborted && signal?.aborted !== true;
       void registration.withdraw();

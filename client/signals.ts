@@ -1,0 +1,41 @@
+/*
+ * An application may pass one signal, such as that of its shutdown, to millions of calls. So a call must leave nothing on
+ * it. `AbortSignal.any` does: Node.js keeps an entry for each result for as long as the source lives.
+ */
+
+/** Each signal has one listener for all its callbacks, since Node.js warns of a leak when there are more than ten. */
+const callbacksBySignal = new WeakMap<AbortSignal, Set<() => void>>();
+
+function runCallbacks({ target }: Event): void {
+  for (const callback of callbacksBySignal.get(target as AbortSignal) ?? []) callback();
+}
+
+/** Calls back when the signal is aborted from now on. Returns a function that cancels this. */
+export function onAbort(signal: AbortSignal, callback: () => void): () => void {
+  const callbacks = callbacksBySignal.get(signal) ?? new Set();
+  if (callbacks.size === 0) {
+    callbacksBySignal.set(signal, callbacks);
+    signal.addEventListener('abort', runCallbacks);
+  }
+  callbacks.add(callback);
+  return () => {
+    if (callbacks.delete(callback) && callbacks.size === 0) signal.removeEventListener('abort', runCallbacks);
+  };
+}
+
+/** Runs `work` with a signal that is aborted as soon as one of the sources is, until `work` has ended. */
+export async function withAnySignal<T>(
+  sources: readonly (AbortSignal | undefined)[],
+  work: (signal: AbortSignal) => Promise<T>,
+): Promise<T> {
+  const controller = new AbortController();
+  const cancellers = sources.map(source => {
+    if (source?.aborted) controller.abort(source.reason);
+    return source && onAbort(source, () => controller.abort(source.reason));
+  });
+  try {
+    return await work(controller.signal);
+  } finally {
+    for (const cancel of cancellers) cancel?.();
+  }
+}
