@@ -480,12 +480,12 @@ export class Client implements StoreMethods {
   async *#iterateUntilClosed<Update>(
     updates: AsyncGenerator<Update, void, void>,
   ): AsyncGenerator<Update, void, void> {
-    const wasOpen = !this.#root.isClosing;
+    const wasOpen = !this.#root.closing.aborted;
     try {
       yield* updates;
     } catch (error) {
       const isClosed = error instanceof ClientError && error.code === 'SHUTTING_DOWN';
-      if (!isClosed || !wasOpen || !this.#root.isClosing) throw error;
+      if (!isClosed || !wasOpen || !this.#root.closing.aborted) throw error;
     }
   }
 
@@ -686,7 +686,8 @@ export class Client implements StoreMethods {
 
   /**
    * Releases locks, leaderships, registrations and leases, and closes the connection. Pending requests are rejected; a
-   * write that was already sent has `definite: false`.
+   * write that was already sent has `definite: false`. Running callbacks of `withLock`, `lead` and `once` are told
+   * first, through `lost` or `signal`, but are not awaited.
    *
    * Never rejects. If the release is not confirmed within a second, `unreleased` is set.
    */

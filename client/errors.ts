@@ -202,12 +202,14 @@ export function noClusterError(call: PendingRequest, address: string, isUninitia
   return localError('NO_LEADER', `${address} has not heard from its cluster yet; try again`, errorContext);
 }
 
+export function closedError(op: string, address?: string): ClientError {
+  return localError('SHUTTING_DOWN', 'this client is closed', { op, address }, { retry: false });
+}
+
 /** The client was closed. `sentTo` is the node that got the request, if it was sent. */
 export function clientClosedError(call: PendingRequest, sentTo: string | undefined): ClientError {
   const errorContext = { op: call.op, address: sentTo };
-  if (sentTo === undefined || call.isSafe) {
-    return localError('SHUTTING_DOWN', 'this client is closed', errorContext, { retry: false });
-  }
+  if (sentTo === undefined || call.isSafe) return closedError(call.op, sentTo);
   return localError(
     'LEADER_LOST',
     `this client was closed before the reply arrived; ${UNKNOWN_OUTCOME}`,

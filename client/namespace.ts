@@ -59,6 +59,10 @@ export class Namespace implements ClientContext {
     return this.#parent.clusterReplaced;
   }
 
+  get closing(): AbortSignal {
+    return this.#parent.closing;
+  }
+
   request(op: string, fields: Fields, options?: CallOptions): Promise<Success> {
     if (!KEYED_OPS.has(op)) return this.#parent.request(op, fields, options);
     const reply = this.#parent.request(op, this.#prefixFields(op, fields), options);

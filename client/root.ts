@@ -4,7 +4,7 @@ import type { Success } from '../src/wire/reply.ts';
 import { excerpt } from '../src/wire/text.ts';
 import { parseTargets } from './addresses.ts';
 import { Call, type Fields } from './call.ts';
-import { type ClientError, localError, rethrowWithCallerStack } from './errors.ts';
+import { type ClientError, closedError, localError, rethrowWithCallerStack } from './errors.ts';
 import { Exchange } from './exchange.ts';
 import { resolveAnchors } from './guards.ts';
 import type { Stream, StreamListener } from './link.ts';
@@ -31,7 +31,8 @@ export class RootContext implements ClientContext {
   readonly #scheme: string;
   /** Maps the release function of each open handle to a function that returns its expiry time, if it has one. */
   readonly #handles = new Map<() => Promise<void>, (() => number) | undefined>();
-  #closing: Promise<void> | undefined;
+  readonly #closeController = new AbortController();
+  #closed: Promise<void> | undefined;
   #unreleased: ClientError | undefined;
 
   constructor(addresses: string | readonly string[], options: ClientOptions) {
@@ -76,8 +77,8 @@ export class RootContext implements ClientContext {
     return this.#exchange.clusterReplaced;
   }
 
-  get isClosing(): boolean {
-    return this.#closing !== undefined;
+  get closing(): AbortSignal {
+    return this.#closeController.signal;
   }
 
   get unreleased(): ClientError | undefined {
@@ -158,8 +159,9 @@ export class RootContext implements ClientContext {
   }
 
   close(): Promise<void> {
-    this.#closing ??= this.#close();
-    return this.#closing;
+    this.#closeController.abort(closedError('lock'));
+    this.#closed ??= this.#close();
+    return this.#closed;
   }
 
   async #close(): Promise<void> {

@@ -1,7 +1,7 @@
 import type { Clock, Timer } from '../src/ports/clock.ts';
 import type { Success } from '../src/wire/reply.ts';
 import { Call, type Fields } from './call.ts';
-import { localError } from './errors.ts';
+import { closedError, localError } from './errors.ts';
 import { type Link, LinkStream, type Stream, type StreamListener } from './link.ts';
 
 const LEADER_CHECK_INTERVAL_MS = 2_000;
@@ -82,7 +82,7 @@ export class Streams {
 
   shutDown(): void {
     for (const stream of [...this.#attachments.keys()]) {
-      stream.end(localError('SHUTTING_DOWN', 'this client is closed', { op: stream.op }, { retry: false }));
+      stream.end(closedError(stream.op));
     }
   }
 

@@ -39,6 +39,8 @@ export interface ClientContext {
    * property return a new signal.
    */
   readonly clusterReplaced: AbortSignal;
+  /** Aborted when the client starts to close, before it releases anything. */
+  readonly closing: AbortSignal;
   /** Fails over to another node, if there is one. */
   switchNode(reason: string): void;
   /**

@@ -1,5 +1,5 @@
 import type { Condition } from '../../src/wire/key-ops.ts';
-import { ClientError, isQuotaExceeded, localError } from '../errors.ts';
+import { ClientError, isQuotaExceeded } from '../errors.ts';
 import type { KeepOptions } from '../options.ts';
 import type { GetReply } from '../results.ts';
 import { withAnySignal } from '../signals.ts';
@@ -42,19 +42,13 @@ export async function lead<T>(
  * of `work`, reacquires, and runs `work` again. Reacquiring is retried until `signal` is aborted or the client is
  * closed.
  */
-export async function runWhileHolding<T>(
+export function runWhileHolding<T>(
   context: ClientContext,
   signal: AbortSignal | undefined,
   acquire: () => Promise<Lock | Leadership>,
   work: (turn: Turn) => Promise<T>,
 ): Promise<T> {
-  const closeController = new AbortController();
-  const unregister = context.endOnClose(async () => {
-    closeController.abort(
-      localError('SHUTTING_DOWN', 'this client is closed', { op: 'lock' }, { retry: false }),
-    );
-  });
-  return withAnySignal([signal, closeController.signal], async stopSignal => {
+  return withAnySignal([signal, context.closing], async stopSignal => {
     // Also retry if the lease quota is exceeded, since the lost lease may count towards the quota until it expires.
     const isRetryable = (error: ClientError) => error.retry || isQuotaExceeded(error);
     for (
@@ -75,7 +69,7 @@ export async function runWhileHolding<T>(
         await handle[Symbol.asyncDispose]();
       }
     }
-  }).finally(unregister);
+  });
 }
 
 /** Whether `error` means that the guard failed. A write can discover the loss before `lost` is aborted. */

@@ -2,7 +2,7 @@ import type { Clock, Timer } from '../../src/ports/clock.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { backoffMs } from '../backoff.ts';
 import type { Fields } from '../call.ts';
-import { ClientError, localError } from '../errors.ts';
+import { ClientError, closedError, localError } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
 import type { LeaseReply, SetReply } from '../results.ts';
 import { backOff, type ClientContext, ignoreUnhandled } from './context.ts';
@@ -61,7 +61,11 @@ export class Lease {
 
   static async grant(context: ClientContext, ttl: number, options?: CallOptions): Promise<Lease> {
     const sentAt = context.clock.now();
-    return new Lease(context, (await context.request('grant', { ttl }, options)) as LeaseReply, sentAt);
+    const reply = (await context.request('grant', { ttl }, options)) as LeaseReply;
+    if (!context.closing.aborted) return new Lease(context, reply, sentAt);
+    // `close` does not wait for this lease. It has no keys, so it does no harm if it is left to expire.
+    context.request('revoke', { lease: reply.lease }).catch(() => {});
+    throw closedError('grant');
   }
 
   /** Aborted when the lease is lost, with the reason. Not aborted by `revoke`. */

@@ -2,11 +2,11 @@ import type { Clock } from '../../src/ports/clock.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import type { Condition } from '../../src/wire/key-ops.ts';
 import { excerpt } from '../../src/wire/text.ts';
-import { localError } from '../errors.ts';
+import { closedError, localError } from '../errors.ts';
 import { anchor } from '../guards.ts';
 import type { CallOptions, KeepOptions, LockOptions } from '../options.ts';
 import type { Entry, PageReply, SetReply } from '../results.ts';
-import { withAnySignal } from '../signals.ts';
+import { onAbort, withAnySignal } from '../signals.ts';
 import { type ClientContext, interruptedError, retryUntilAborted, startWithRetry } from './context.ts';
 import { Lease } from './lease.ts';
 import { watch } from './watch.ts';
@@ -24,7 +24,10 @@ interface HeldEntry {
    * A condition for writes (`if: lock.guard`), which then fail with CONFLICT once this client is no longer the holder.
    */
   readonly guard: Condition & { readonly key: string; readonly create: number };
-  /** Aborted, with the reason, when the lock or leadership is lost. Not aborted by `release` or `resign`. */
+  /**
+   * Aborted, with the reason, when the lock or leadership is lost. Not aborted by `release` or `resign`. Closing the
+   * client aborts it only while a callback of `withLock` runs.
+   */
   readonly lost: AbortSignal;
   /** Whether the lock or leadership is still held, according to this process's clock. */
   readonly isHeld: boolean;
@@ -64,9 +67,16 @@ export interface Leader {
 }
 
 export async function lock(context: ClientContext, name: string, options: LockOptions = {}): Promise<Lock> {
+  return toLock(context, name, await waitForLock(context, name, options));
+}
+
+function waitForLock(context: ClientContext, name: string, options: LockOptions): Promise<QueueEntry> {
   const { value = context.processName(), ...rest } = options;
   const queue = new LockQueue(context, queuePrefix(LOCKS_PREFIX, name));
-  const queueEntry = await waitForTurn(context.clock, queue, `the lock ${excerpt(name)}`, value, rest);
+  return waitForTurn(context.clock, queue, `the lock ${excerpt(name)}`, value, rest);
+}
+
+function toLock(context: ClientContext, name: string, queueEntry: QueueEntry): Lock {
   return Object.assign(toHandle(context, queueEntry), { name, release: () => queueEntry.release() });
 }
 
@@ -77,10 +87,15 @@ export async function withLock<T>(
   work: (lock: Lock) => T | Promise<T>,
   options: LockOptions,
 ): Promise<T> {
-  const acquired = await lock(context, name, options);
+  const queueEntry = await waitForLock(context, name, options);
+  const acquired = toLock(context, name, queueEntry);
+  // Whoever closes the client cannot stop `work`, so for `work` the release is a loss.
+  const stopListening = onAbort(context.closing, () => queueEntry.markLost(context.closing.reason));
   try {
+    context.closing.throwIfAborted();
     return await work(acquired);
   } finally {
+    stopListening();
     await acquired[Symbol.asyncDispose]();
   }
 }
@@ -206,9 +221,11 @@ export class LockQueue {
       const queueEntry = await this.#enqueue(value, ttl, signal);
       if (queueEntry === undefined) continue;
       this.#hasEnqueued = true;
-      if (await this.#waitOrRelease(queueEntry, signal, onWait)) return queueEntry;
-      if (queueEntry.isReleased) throw localError('SHUTTING_DOWN', 'this client is closed', { op: 'lock' });
+      const isFirst = await this.#waitOrRelease(queueEntry, signal, onWait);
+      // The entry may have been released or lost while the reply was on its way.
+      if (isFirst && queueEntry.isHeld) return queueEntry;
       void queueEntry.release();
+      if (this.#context.closing.aborted) throw closedError('lock');
     }
   }
 
@@ -383,8 +400,8 @@ export class QueueEntry {
     this.#lease = lease;
     // Release the entry before its lease on close. Otherwise the revocation would count as a loss.
     this.#unregister = context.endOnClose(() => this.release());
-    lease.lost.addEventListener('abort', () => this.#markLost(lease.lost.reason));
-    if (lease.lost.aborted) this.#markLost(lease.lost.reason);
+    lease.lost.addEventListener('abort', () => this.markLost(lease.lost.reason));
+    if (lease.lost.aborted) this.markLost(lease.lost.reason);
     else void this.#watchOwnKey(context);
   }
 
@@ -400,10 +417,10 @@ export class QueueEntry {
       return;
     }
     revokeInBackground(this.#lease);
-    this.#markLost(new Error(`${key} was removed, or detached from its lease`));
+    this.markLost(new Error(`${key} was removed, or detached from its lease`));
   }
 
-  #markLost(reason: unknown): void {
+  markLost(reason: unknown): void {
     if (this.#isReleased || this.#lostController.signal.aborted) return;
     this.#stopController.abort();
     this.#unregister();
@@ -412,10 +429,6 @@ export class QueueEntry {
 
   get lost(): AbortSignal {
     return this.#lostController.signal;
-  }
-
-  get isReleased(): boolean {
-    return this.#isReleased;
   }
 
   get isHeld(): boolean {

@@ -1,5 +1,5 @@
 import { excerpt } from '../../src/wire/text.ts';
-import { ClientError, isQuotaExceeded, localError } from '../errors.ts';
+import { ClientError, closedError, isQuotaExceeded, localError } from '../errors.ts';
 import type { CallOptions, KeepOptions } from '../options.ts';
 import type { Entry, PageReply, SetReply, WatchUpdate } from '../results.ts';
 import { withAnySignal } from '../signals.ts';
@@ -188,7 +188,7 @@ export class Registration {
       const isClosed = registration.#stopController.signal.aborted && signal?.aborted !== true;
       void registration.withdraw();
       if (!isClosed) throw error;
-      throw localError('SHUTTING_DOWN', 'this client is closed', { op: 'set' }, { retry: false });
+      throw closedError('set');
     }
     void registration.#watchKey();
     return registration;
