@@ -105,6 +105,8 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   #nextLevelPollAt = 0;
   #levelPollIntervalMs = LEVEL_POLL_INTERVAL_MS;
   #nextDialAt = 0;
+  /** A wall-clock time, since a firewall also drops an idle connection while this process is paused. */
+  #lastReplyDate = 0;
   #isResolvingHosts = false;
   #isFlushScheduled = false;
   #sweepTimer: Timer | undefined;
@@ -221,7 +223,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   #ensureVerified(link: Link): boolean {
     if (this.#clusterCheck.isSurveying) return false;
     const mayBeDead =
-      link.lastReceivedAt === 0 || this.#clock.now() - link.lastReceivedAt > IDLE_PROBE_AFTER_MS;
+      link.lastReceivedAt === 0 || this.#clock.date() - this.#lastReplyDate > IDLE_PROBE_AFTER_MS;
     if (this.#isClusterVerified && (!mayBeDead || this.#outbox.isRepeatable)) return true;
     this.#isClusterVerified = false;
     if (this.#statusProbe === undefined) this.#sendStatusProbe(link);
@@ -367,6 +369,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
 
   onReply(link: Link, call: Call, reply: Reply, line: string): void {
     this.#addresses.recordReply();
+    if (link === this.#link) this.#lastReplyDate = this.#clock.date();
     if (call === this.#statusProbe) this.#checkCluster(link, reply);
     else if (reply.ok && link === this.#link && this.#clusterCheck.isPending && isDiscardable(call))
       this.#clusterCheck.heldReplies.push({ call, reply, line });

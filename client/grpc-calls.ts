@@ -102,19 +102,22 @@ export class GrpcCalls {
       if (error === undefined) owner.opened();
     });
     // A gRPC channel does not report why it cannot connect, so make a call, whose error gives the reason.
-    this.#callUnary(methodOf({ op: 'ping' }), {}, Number.POSITIVE_INFINITY, error => {
+    this.#callUnary(methodOf({ op: 'ping' }), {}, error => {
       if (error !== null && failureOf(error) === undefined) owner.lost(withSystemCode(error));
     });
   }
 
-  /** Sends one request. `onReply` is not called if the connection is lost or the gRPC deadline passes. */
+  /**
+   * Sends one request. `onReply` is not called if the connection is lost. The message has the timeout; a gRPC deadline
+   * would discard a reply that arrived while this process was paused.
+   */
   sendUnary(request: Request, onReply: (outcome: Outcome) => void): void {
     const call = prepareCall(request);
     if ('failure' in call) {
       onReply(failed(call.failure));
       return;
     }
-    this.#callUnary(call.method, call.message, deadlineOf(request), (error, message) => {
+    this.#callUnary(call.method, call.message, (error, message) => {
       if (error === null)
         onReply({ ok: true, ...decodeReply(call.method, message ?? {}, request) } as Outcome);
       else this.#handleCallError(error, reason => onReply(failed(reason)));
@@ -198,7 +201,6 @@ export class GrpcCalls {
   #callUnary(
     { definition }: Method,
     message: Message,
-    deadline: number,
     done: (error: ServiceError | null, message?: Message) => void,
   ): void {
     const { path, requestSerialize, responseDeserialize } = definition;
@@ -208,7 +210,6 @@ export class GrpcCalls {
       responseDeserialize as (bytes: Buffer) => Message,
       message,
       this.#buildMetadata(),
-      { deadline },
       done,
     );
   }
@@ -217,7 +218,7 @@ export class GrpcCalls {
   #handleCallError(error: ServiceError, onFailure: (reason: Failure) => void): void {
     const reason = failureOf(error);
     if (reason !== undefined) onFailure(reason);
-    // Ignore an exceeded gRPC deadline: the request's own, shorter timeout has already failed the call.
+    // A proxy may have a deadline of its own. The request is then resent, or times out.
     else if (error.code !== status.DEADLINE_EXCEEDED) this.#owner.lost(withSystemCode(error));
   }
 }

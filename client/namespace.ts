@@ -30,6 +30,7 @@ const KEYED_OPS = new Set([
  */
 export class Namespace implements ClientContext {
   readonly clock: Clock;
+  readonly awakeClock: Clock;
   readonly random: () => number;
   readonly processName: () => string;
   readonly #parent: ClientContext;
@@ -37,6 +38,7 @@ export class Namespace implements ClientContext {
 
   constructor(parent: ClientContext, prefix: string) {
     this.clock = parent.clock;
+    this.awakeClock = parent.awakeClock;
     this.random = parent.random;
     this.processName = parent.processName;
     this.#parent = parent;

@@ -41,8 +41,9 @@ export interface ClientOptions {
    */
   readonly tls?: TlsOptions | NoTls;
   /**
-   * The request timeout in milliseconds, including retries. Each request can override it. Default: 5,000, and 60,000
-   * for `set-user`. If set, it also limits how long `watch`, `watchCluster`, `register`, `elect` and the `ready` of a
+   * The request timeout in milliseconds, including retries. Each request can override it. Time in which
+   * this process is paused or its event loop is blocked does not count. Default: 5,000, and 60,000 for `set-user`.
+   * If set, it also limits how long `watch`, `watchCluster`, `register`, `elect` and the `ready` of a
    * cache or service list wait for a node when they start. Otherwise they retry until the cluster is reachable.
    */
   readonly timeout?: number;

@@ -3,6 +3,7 @@ import { DEFAULT_REQUEST_TIMEOUT_MS, defaultTimeoutMs } from '../src/wire/limits
 import type { Success } from '../src/wire/reply.ts';
 import { excerpt } from '../src/wire/text.ts';
 import { parseTargets } from './addresses.ts';
+import { AwakeClock } from './awake-clock.ts';
 import { Call, type Fields } from './call.ts';
 import { type ClientError, closedError, localError, rethrowWithCallerStack } from './errors.ts';
 import { Exchange } from './exchange.ts';
@@ -21,6 +22,7 @@ const CLOSE_TIMEOUT_MS = 1_000;
 /** The state that a client and its recipes share: the request exchange, and the handles to release on close. */
 export class RootContext implements ClientContext {
   readonly clock: Clock;
+  readonly awakeClock: Clock;
   readonly random: () => number;
   readonly processName: () => string;
   readonly timeout: number;
@@ -38,8 +40,9 @@ export class RootContext implements ClientContext {
   constructor(addresses: string | readonly string[], options: ClientOptions) {
     checkOptions('connect', options);
     const { failFast = false, session = true, shuffle = true, lookup, timeout } = options;
-    const platform = currentPlatform();
-    this.clock = platform.clock;
+    this.clock = currentPlatform().clock;
+    this.awakeClock = new AwakeClock(this.clock);
+    const platform = { ...currentPlatform(), clock: this.awakeClock };
     this.random = platform.random;
     this.processName = platform.processName;
     this.#monitor = new ConnectionMonitor(this.clock);
@@ -122,7 +125,7 @@ export class RootContext implements ClientContext {
       const sentTimeout =
         timeout === undefined && defaultTimeout > DEFAULT_REQUEST_TIMEOUT_MS ? defaultTimeout : undefined;
       const call = new Call(
-        this.clock,
+        this.awakeClock,
         {
           op,
           fields: resolveAnchors(fields),
@@ -175,7 +178,7 @@ export class RootContext implements ClientContext {
     if (this.#handles.size === 0) return undefined;
     const allClosed = Promise.allSettled([...this.#handles.keys()].map(end => end()));
     const timerController = new AbortController();
-    await Promise.race([allClosed, sleep(this.clock, CLOSE_TIMEOUT_MS, timerController.signal)]);
+    await Promise.race([allClosed, sleep(this.awakeClock, CLOSE_TIMEOUT_MS, timerController.signal)]);
     timerController.abort();
     const expiryTimes = [...this.#handles.values()].flatMap(expiresBy => expiresBy?.() ?? []);
     return expiryTimes.length === 0

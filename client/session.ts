@@ -52,6 +52,7 @@ export class Session {
   /** The client has acknowledged all replies up to this sequence number. */
   #lastAcked = 0;
   #reopenAfterIdleMs = 0;
+  /** A wall-clock time, since a session also expires while this process is paused. */
   #lastUsedAt = 0;
   /** Until when writes are sent without a session: while the node does not support sessions, or the limit is reached. */
   #disabledUntil = 0;
@@ -108,7 +109,7 @@ export class Session {
     while (this.#writesBySeq.first?.isSettled) this.#writesBySeq.shift();
     const lowestSeq = this.#writesBySeq.first?.sessionStamp?.seq;
     // An idle session may have expired. Opening a new one avoids a rejection.
-    if (lowestSeq === undefined && this.#clock.now() - this.#lastUsedAt > this.#reopenAfterIdleMs)
+    if (lowestSeq === undefined && this.#clock.date() - this.#lastUsedAt > this.#reopenAfterIdleMs)
       this.#id = undefined;
     if (this.#id === undefined) {
       this.#requestSession(call.timeout);
@@ -119,7 +120,7 @@ export class Session {
 
   #assignSeq(call: Call, session: number): void {
     this.#seq += 1;
-    this.#lastUsedAt = this.#clock.now();
+    this.#lastUsedAt = this.#clock.date();
     const ackedSeq = (this.#writesBySeq.size > 0 ? this.#writesBySeq.firstIndex : this.#seq) - 1;
     const shouldAck =
       this.#cluster.level >= FEATURE_LEVEL.sessionAck && ackedSeq - this.#lastAcked >= ACK_BATCH_SIZE;
@@ -130,7 +131,7 @@ export class Session {
 
   #requestSession(timeout: number): void {
     if (this.#openRequest !== undefined) return;
-    const sentAt = this.#clock.now();
+    const sentAt = this.#clock.date();
     const finishOpen = (handleResult: () => void) => {
       this.#openRequest = undefined;
       handleResult();

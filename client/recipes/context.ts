@@ -22,6 +22,8 @@ export interface ClientContext {
   readonly clock: Clock;
   readonly random: () => number;
   readonly processName: () => string;
+  /** The clock for timeouts that a node is blamed for. It does not count the pauses of this process. */
+  readonly awakeClock: Clock;
   /** The default request timeout in milliseconds. */
   readonly timeout: number;
   /** Whether long-lived calls also fail at once when no node is reachable. */

@@ -220,10 +220,10 @@ export async function setWithTtl(
     throw localError('BAD_REQUEST', message, { op: 'set' }, { field: 'ttl' });
   }
   const { timeout = context.timeout } = options;
-  const deadline = context.clock.now() + timeout;
+  const deadline = context.awakeClock.now() + timeout;
   const optionsWithRemainingTimeout = () => ({
     ...options,
-    timeout: Math.max(1, Math.ceil(deadline - context.clock.now())),
+    timeout: Math.max(1, Math.ceil(deadline - context.awakeClock.now())),
   });
   const level = context.clusterLevel || Number((await context.request('status', {}, options)).level);
   if (level >= FEATURE_LEVEL.implicitLeases)

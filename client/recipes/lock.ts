@@ -73,7 +73,7 @@ export async function lock(context: ClientContext, name: string, options: LockOp
 function waitForLock(context: ClientContext, name: string, options: LockOptions): Promise<QueueEntry> {
   const { value = context.processName(), ...rest } = options;
   const queue = new LockQueue(context, queuePrefix(LOCKS_PREFIX, name));
-  return waitForTurn(context.clock, queue, `the lock ${excerpt(name)}`, value, rest);
+  return waitForTurn(context.awakeClock, queue, `the lock ${excerpt(name)}`, value, rest);
 }
 
 function toLock(context: ClientContext, name: string, queueEntry: QueueEntry): Lock {
@@ -111,7 +111,7 @@ export async function elect(
   const subject = `the election ${excerpt(name)}`;
   // A candidate waits indefinitely, so ignore `wait` in options that are shared with a lock.
   const { wait: _, ...rest }: LockOptions = options;
-  const campaign = () => waitForTurn(context.clock, queue, subject, value, rest);
+  const campaign = () => waitForTurn(context.awakeClock, queue, subject, value, rest);
   // Once a candidate has reached the cluster, it keeps retrying through later outages.
   const mayTimeOut = (): boolean => failsOnTimeout && !queue.hasEnqueued;
   const candidate = `a candidate in ${subject}`;
