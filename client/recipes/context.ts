@@ -5,9 +5,7 @@ import type { Fields } from '../call.ts';
 import { ClientError, localError } from '../errors.ts';
 import type { Stream, StreamListener } from '../link.ts';
 import type { CallOptions } from '../options.ts';
-
-// An application's tests may fake the global one later.
-const { queueMicrotask } = globalThis;
+import { currentPlatform } from '../platform.ts';
 
 declare global {
   // For `await using`. Projects whose `lib` has no esnext.disposable need it to compile the types of the client.
@@ -128,7 +126,8 @@ export function notifyListeners<Payload>(
     try {
       listener(event);
     } catch (error) {
-      queueMicrotask(() => {
+      // Fake timers may replace `queueMicrotask` and `process.nextTick`, which would swallow the error.
+      currentPlatform().clock.soon(() => {
         throw error;
       });
     }
