@@ -1,4 +1,5 @@
 import { parseArgs } from 'node:util';
+import { simulateApplications } from './applications/simulate.ts';
 import { MUTANTS } from './mutants.ts';
 import { testMutants } from './mutation-testing.ts';
 import { CORES, runSeeds } from './pool.ts';
@@ -10,9 +11,10 @@ import type { Violation } from './violation.ts';
 const USAGE = `usage: npm run sim -- [FLAGS]
 
 Runs whole clusters in one process, with simulated time, network and disks. A seed decides every fault and every delay,
-so a seed that fails can be repeated exactly.
+so a seed that fails can be repeated exactly. Each seed has two runs: one checks Raft and the state machine, and the
+other checks what applications on the client library observe.
 
-  (no flags)                 300 seeds of a simulated minute each, on all cores
+  (no flags)                 300 seeds, on all cores
   --seeds N [--from SEED]    N seeds, from SEED on (default 1)
   --seed N [--trace]         one seed; --trace prints everything that happens
   --scenarios                all scenarios (scripted fault schedules)
@@ -76,7 +78,7 @@ function parseSeed(text: string | undefined): number | undefined {
   throw new Error(`invalid seed "${text}": expected an integer`);
 }
 
-function main(): Promise<number> | number {
+async function main(): Promise<number> {
   const { values: flags } = parseArgs({
     options: {
       seed: { type: 'string' },
@@ -107,7 +109,9 @@ function main(): Promise<number> | number {
   const run = simulate(seed, trace === undefined ? {} : { trace });
   const status = report(`seed ${seed}`, run.violation);
   print(`see it: npm run site -- --serve, then ${replayUrl(seed, status === 0 ? 0 : run.seconds)}`);
-  return status;
+  if (status !== 0) return status;
+  const { violation } = await simulateApplications(seed, { trace });
+  return report(`the applications of seed ${seed}`, violation);
 }
 
 try {

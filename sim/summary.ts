@@ -1,6 +1,6 @@
-import { ALL_FAULTS, type Fault } from './fault-schedule.ts';
+import { ALL_FAULTS } from './fault-schedule.ts';
 import type { OutcomeCounts } from './history.ts';
-import { ALL_OPERATOR_ACTIONS, type OperatorAction } from './operator.ts';
+import { ALL_OPERATOR_ACTIONS } from './operator.ts';
 import type { Task, TaskResult } from './worker.ts';
 
 /** The replay starts this long before the violation. */
@@ -25,9 +25,10 @@ export class Summary {
   seeds = 0;
   #elapsedMs = 0;
   readonly #totals = new Map<string, number>();
+  readonly #applicationTotals = new Map<string, number>();
 
   add(result: TaskResult): void {
-    const { run, finding, elapsedMs } = result;
+    const { run, finding, elapsedMs, applications = [] } = result;
     if (finding !== undefined) this.findings.push(result);
     if (run === undefined) return;
     this.seeds += 1;
@@ -40,25 +41,27 @@ export class Summary {
       ...run.operatorActions,
     ])
       this.#totals.set(name, (this.#totals.get(name) ?? 0) + count);
+    for (const [name, count] of applications)
+      this.#applicationTotals.set(name, (this.#applicationTotals.get(name) ?? 0) + count);
   }
 
   get text(): string {
-    const total = (name: (typeof COUNTERS)[number] | keyof OutcomeCounts | Fault | OperatorAction) =>
+    const total = (name: (typeof COUNTERS)[number] | keyof OutcomeCounts) =>
       (this.#totals.get(name) ?? 0).toLocaleString('en');
-    const faults = [...ALL_FAULTS, ...ALL_OPERATOR_ACTIONS].map(
-      fault => `  ${fault.padEnd(16)}${total(fault).padStart(9)}`,
-    );
+    const row = (name: string, count = 0) => `  ${name.padEnd(16)}${count.toLocaleString('en').padStart(9)}`;
     const seconds = this.#totals.get('seconds') ?? 0;
-    const secondsPerSimulatedMinute = this.#elapsedMs / 1_000 / Math.max(seconds / 60, 1e-9);
+    const secondsPerSeed = this.#elapsedMs / 1_000 / Math.max(this.seeds, 1);
     return [
-      `${this.seeds.toLocaleString('en')} seeds, ${(seconds / 3_600).toFixed(1)} simulated hours (a simulated minute took ${secondsPerSimulatedMinute.toFixed(2)} s of a core)`,
+      `${this.seeds.toLocaleString('en')} seeds, ${(seconds / 3_600).toFixed(1)} simulated hours (a seed took ${secondsPerSeed.toFixed(2)} s of a core)`,
       `${total('elections')} elections, ${total('restarts')} restarts after crashes, ${total('entries')} entries committed, ${total('callbacks')} callbacks checked`,
       `${total('configurations')} membership changes committed, ${total('restores')} logs replaced by snapshots`,
       `operations: ${total('done')} done, ${total('conflict')} conflicts, ${total('stale')} stale reads, ${total('rejected')} rejected, ${total('unknown')} with unknown outcome`,
       `watches: ${total('watchedRevisions')} revisions received, resumed ${total('resumed')} times`,
       `linearizability: checked in ${total('searchSteps')} steps`,
       'faults, and actions of an operator:',
-      ...faults,
+      ...[...ALL_FAULTS, ...ALL_OPERATOR_ACTIONS].map(name => row(name, this.#totals.get(name))),
+      'workloads and faults of the applications:',
+      ...[...this.#applicationTotals.keys()].sort().map(name => row(name, this.#applicationTotals.get(name))),
       this.findings.length === 0 ? 'nothing was violated' : `${this.findings.length} seeds FAILED`,
     ].join('\n');
   }
@@ -79,13 +82,14 @@ export function replayUrl(seedOrScenario: number | string, seconds = 0): string 
 }
 
 /** Describes a violation, and how to reproduce it. */
-export function describeFinding({ task, finding, run }: TaskResult): string {
+export function describeFinding({ task, finding, run, applications }: TaskResult): string {
   const flags = task.kind === 'seed' ? `--seed ${task.seed}` : `--scenario "${taskName(task)}"`;
   const lines = [
     `FAILED ${taskName(task)}: ${finding?.message}`,
     `  replay: npm run sim -- ${flags} --trace`,
   ];
-  if (task.kind === 'seed')
+  // The browser replays only the `World` of a seed.
+  if (task.kind === 'seed' && applications === undefined)
     lines.push(`  see it: npm run site -- --serve, then ${replayUrl(task.seed, run?.seconds)}`);
   return lines.join('\n');
 }

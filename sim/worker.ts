@@ -1,5 +1,6 @@
 import { setPriority } from 'node:os';
 import { parentPort } from 'node:worker_threads';
+import { simulateApplications } from './applications/simulate.ts';
 import { playScenario } from './scenarios.ts';
 import { type SeedResult, simulate } from './simulate.ts';
 import { runUnitTest, type UnitTest } from './unit-test.ts';
@@ -20,6 +21,8 @@ export interface TaskResult {
   readonly finding: Finding | undefined;
   readonly elapsedMs: number;
   readonly run: Omit<SeedResult, 'violation'> | undefined;
+  /** The faults and workloads of the applications, which run only if the `World` of the seed has no violation. */
+  readonly applications?: ReadonlyMap<string, number>;
 }
 
 async function runTask(task: Task): Promise<Omit<TaskResult, 'elapsedMs'>> {
@@ -36,7 +39,9 @@ async function runTask(task: Task): Promise<Omit<TaskResult, 'elapsedMs'>> {
     case 'seed': {
       const { seed, duration } = task;
       const { violation, ...run } = simulate(seed, duration === undefined ? {} : { duration });
-      return { task, finding: violation && findingOf(violation), run };
+      if (violation !== undefined) return { task, finding: findingOf(violation), run };
+      const { violation: brokenPromise, counts } = await simulateApplications(seed);
+      return { task, finding: brokenPromise && findingOf(brokenPromise), run, applications: counts };
     }
   }
 }

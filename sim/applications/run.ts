@@ -1,0 +1,68 @@
+import type { Rng } from '../core/rng.ts';
+import { MS } from '../event-loop.ts';
+import type { Operation } from '../register.ts';
+import { Simulation } from '../system/simulation.ts';
+import { Violation, violationFromError } from '../violation.ts';
+
+/** Every clock is at most this much fast or slow. Two of them then differ by less than the margin of a lease. */
+export const MAX_DRIFT = 0.04;
+
+/** What the nodes, the applications and the checks of one run share. No application learns anything through it. */
+export class Run {
+  readonly simulation: Simulation;
+  readonly rng: Rng;
+  /** The native and etcd calls that must be linearizable together. */
+  readonly history: Operation[] = [];
+  /** How often each fault was injected, and each workload was completed. */
+  readonly counts = new Map<string, number>();
+  violation: Violation | undefined;
+  /** True until a node or a connection has a fault. Until then, no call has a reason to time out. */
+  isHealthy = true;
+  readonly #trace: ((line: string) => void) | undefined;
+
+  constructor(seed: number, trace: ((line: string) => void) | undefined) {
+    this.simulation = new Simulation(seed);
+    this.rng = this.simulation.rng.fork();
+    this.#trace = trace;
+  }
+
+  /** The true time in milliseconds. */
+  get now(): number {
+    return this.simulation.timeline.now / MS;
+  }
+
+  sleep(milliseconds: number): Promise<void> {
+    return new Promise(resolve => this.simulation.timeline.after(milliseconds * MS, resolve));
+  }
+
+  randomClockRate(): number {
+    return 1 + this.rng.pick([-MAX_DRIFT, 0, MAX_DRIFT]);
+  }
+
+  trace(text: string): void {
+    this.#trace?.(`${(this.now / 1_000).toFixed(6).padStart(10)} ${text}`);
+  }
+
+  count(event: string, subject: string): void {
+    this.counts.set(event, (this.counts.get(event) ?? 0) + 1);
+    this.trace(`${subject}: ${event}`);
+  }
+
+  /** Records a broken promise. It does not throw, since the library would catch the exception of a callback. */
+  check(promise: string, isKept: boolean, details: string): void {
+    if (!isKept) this.fail(details, new Violation(promise, details));
+  }
+
+  fail(source: string, error: unknown): void {
+    if (this.violation !== undefined) return;
+    this.violation = error instanceof Violation ? error : violationFromError(source, error);
+    this.trace(`VIOLATED: ${this.violation.message}`);
+  }
+
+  /** Waits until `unmet` returns nothing. If that takes too long, what it returns has broken the promise. */
+  async expectWithin(timeoutMs: number, promise: string, unmet: () => string[]): Promise<void> {
+    const deadline = this.now + timeoutMs;
+    while (this.violation === undefined && this.now < deadline && unmet().length > 0) await this.sleep(50);
+    this.check(promise, unmet().length === 0, `after ${timeoutMs} ms: ${unmet().join(', ')}`);
+  }
+}

@@ -1,0 +1,184 @@
+/*
+ * A seeded run of the whole system. Applications on the real client library, and clients of the etcd port, use three
+ * nodes while all of them have faults. Each violation is named after the promise in the documentation that it breaks.
+ * The checks use only what an application can observe; `World` checks the inside of the nodes.
+ */
+import { type Client, connect } from '../../client/client.ts';
+import { addEventsListener } from '../../src/ports/events.ts';
+import { checkLinearizable } from '../linearizability.ts';
+import type { Violation } from '../violation.ts';
+import {
+  Application,
+  CLIENT_FAULTS,
+  type ClientFault,
+  countReferences,
+  type Workload,
+} from './application.ts';
+import { coordinationWorkloads, LEASED_PREFIXES, TTL_SECONDS } from './coordination.ts';
+import { etcdWorkloads } from './etcd.ts';
+import { keyWorkloads, valuesAt } from './keys.ts';
+import { createMachines, type Machine, NODE_FAULTS } from './machine.ts';
+import { observePair } from './observers.ts';
+import { Run } from './run.ts';
+
+const DEFAULT_FAULT_DURATION_MS = 8_000;
+/** Covers a timeout that began during a fault, and the leases of dead holders, which each new leader extends. */
+const RECOVERY_TIMEOUT_MS = 20_000;
+/** A lease expires within about two seconds after its TTL. */
+const EXPIRY_TIMEOUT_MS = TTL_SECONDS * 1_000 + 3_000;
+/** The long ones outlast a TTL, and the timeout of a request. */
+const FAULT_DURATIONS_MS = [50, 700, 2_500, 5_500];
+const APPLICATIONS = 3;
+const CONCURRENT_WORKLOADS = 3;
+
+export interface ApplicationsOptions {
+  /** The length of the fault phase in milliseconds. */
+  readonly duration?: number;
+  readonly trace?: ((line: string) => void) | undefined;
+}
+
+export interface ApplicationsResult {
+  readonly violation: Violation | undefined;
+  /** How often each fault was injected, and each workload was completed. */
+  readonly counts: ReadonlyMap<string, number>;
+}
+
+/** Runs a seed. It takes over the platform of this thread, so runs cannot overlap. */
+export async function simulateApplications(
+  seed: number,
+  { duration = DEFAULT_FAULT_DURATION_MS, trace }: ApplicationsOptions = {},
+): Promise<ApplicationsResult> {
+  const run = new Run(seed, trace);
+  const { emitWarning } = process;
+  // The library rightly warns of long outages.
+  process.emitWarning = warning => run.trace(`warning: ${warning}`);
+  const stopListening = addEventsListener(({ message }) => run.trace(message));
+  run.simulation.start();
+  try {
+    await new Deployment(run).play(duration);
+  } catch (error) {
+    run.fail('the simulator', error);
+  } finally {
+    run.simulation.stop();
+    stopListening();
+    process.emitWarning = emitWarning;
+  }
+  return { violation: run.violation, counts: run.counts };
+}
+
+/** The machines and applications of a run, and the schedule of their faults. */
+class Deployment {
+  readonly #run: Run;
+  readonly #machines: readonly Machine[];
+  readonly #addresses: readonly string[];
+  /** All that were ever started, each with the number of transactions that its observers have seen. */
+  readonly #applications = new Map<Application, () => number[]>();
+  readonly #workloads: readonly [string, Workload][];
+  readonly #clientFaults: readonly ClientFault[];
+  readonly #faults: Promise<void>[] = [];
+  #isActive = true;
+
+  /** Each seed has only some of the workloads and faults, so that these meet more often (swarm testing). */
+  constructor(run: Run) {
+    const { rng } = run;
+    this.#run = run;
+    this.#machines = createMachines(run);
+    this.#addresses = this.#machines[0]?.options.nodes?.map(({ address }) => address) ?? [];
+    const workloads = { ...coordinationWorkloads(), ...keyWorkloads(), ...etcdWorkloads() };
+    this.#workloads = rng.shuffled(Object.entries(workloads)).slice(0, rng.between(3, 8));
+    this.#clientFaults = rng.shuffled(CLIENT_FAULTS).slice(0, rng.between(1, 3));
+  }
+
+  async play(durationMs: number): Promise<void> {
+    const run = this.#run;
+    for (const machine of this.#machines) await machine.start();
+    const auditor = connect(this.#addresses, { user: '', tls: false, timeout: RECOVERY_TIMEOUT_MS });
+    await auditor.set('/started', '');
+    const hasNodeFaults = run.rng.chance(0.7);
+    for (
+      const end = run.now + durationMs;
+      run.now < end && run.violation === undefined;
+      await run.sleep(250)
+    ) {
+      while (this.#living.length < APPLICATIONS) this.#startApplication();
+      if (hasNodeFaults && run.rng.chance(0.15)) this.#injectNodeFault();
+    }
+    this.#isActive = false;
+    await Promise.all(this.#faults);
+    if (run.violation === undefined) await this.#checkRecovery(auditor);
+    await auditor.close();
+    for (const machine of this.#machines) await machine.stop();
+  }
+
+  get #living(): Application[] {
+    return [...this.#applications.keys()].filter(({ state }) => state === 'running');
+  }
+
+  #startApplication(): void {
+    const etcdAddresses = this.#machines.flatMap(({ options }) => options.etcd ?? []);
+    const application = new Application(
+      this.#run,
+      `a${this.#applications.size + 1}`,
+      this.#addresses,
+      etcdAddresses,
+    );
+    this.#applications.set(application, observePair(application));
+    for (let count = 0; count < CONCURRENT_WORKLOADS; count += 1) void this.#work(application);
+  }
+
+  async #work(application: Application): Promise<void> {
+    const { rng } = this.#run;
+    while (this.#isActive && application.state === 'running') {
+      if (rng.chance(0.12)) this.#faults.push(this.#injectClientFault(application));
+      await application.perform(...rng.pick(this.#workloads));
+      await application.idle(400);
+    }
+  }
+
+  /** Strikes soon after a workload has started, since most races are among its first round trips. */
+  async #injectClientFault(application: Application): Promise<void> {
+    const { rng } = this.#run;
+    await this.#run.sleep(rng.next() * rng.pick([0.1, 10, 30, 500]));
+    await application.suffer(rng.pick(this.#clientFaults), rng.pick(FAULT_DURATIONS_MS));
+  }
+
+  #injectNodeFault(): void {
+    const { rng } = this.#run;
+    const leader = this.#machines.find(({ isLeader }) => isLeader);
+    const machine = leader !== undefined && rng.chance(0.6) ? leader : rng.pick(this.#machines);
+    // A partition separates a node from its peers, and from some of the applications.
+    const peers = this.#machines.filter(other => other !== machine).map(({ options }) => options.id);
+    const others = [...peers, ...this.#living.filter(() => rng.chance(0.3)).map(({ name }) => name)];
+    const fault = machine.suffer(rng.pick(NODE_FAULTS), rng.pick(FAULT_DURATIONS_MS), others);
+    this.#faults.push(fault.catch(error => this.#run.fail(machine.options.id, error)));
+  }
+
+  async #checkRecovery(auditor: Client): Promise<void> {
+    const run = this.#run;
+    const survivors = [...this.#applications.keys()].filter(({ state }) => state !== 'killed');
+    const pendingCalls = (): string[] =>
+      survivors.flatMap(({ name, pending, state }) =>
+        pending.filter(call => call !== 'watch' || state === 'closed').map(call => `${call} of ${name}`),
+      );
+    await run.expectWithin(RECOVERY_TIMEOUT_MS, 'every call ends once the faults are repaired', pendingCalls);
+    const [, commits = 0] = await valuesAt(auditor, '/pair/');
+    const isBehind = (application: Application) =>
+      this.#applications
+        .get(application)?.()
+        .some(seen => seen < Number(commits));
+    await run.expectWithin(RECOVERY_TIMEOUT_MS, 'watches, caches and settings catch up', () =>
+      this.#living.filter(isBehind).map(({ name }) => name),
+    );
+    await Promise.all(survivors.map(application => application.close()));
+    await run.expectWithin(1_000, 'closing a client ends its calls', pendingCalls);
+    for (const { name, signal } of survivors)
+      run.check('a call that has ended leaves nothing on its signal', countReferences(signal) === 0, name);
+    const caches = LEASED_PREFIXES.map(prefix => auditor.cached(prefix));
+    await Promise.all(caches.map(({ ready }) => ready));
+    await run.expectWithin(EXPIRY_TIMEOUT_MS, 'the leases of a process that has ended expire', () =>
+      caches.flatMap(cache => cache.entries().map(({ key }) => key)),
+    );
+    const verdict = checkLinearizable(run.history);
+    if (!verdict.ok) run.check('native and etcd calls are linearizable', false, verdict.explanation);
+  }
+}
