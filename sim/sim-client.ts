@@ -107,7 +107,7 @@ export class SimClient {
   }
 }
 
-export const COUNTER_BY_RESULT = {
+const COUNTER_BY_RESULT = {
   ok: 'done',
   conflict: 'conflict',
   failed: 'rejected',
@@ -130,7 +130,7 @@ export function resultOf(request: Pick<Action, 'op'>, outcome: Outcome | undefin
 }
 
 /** The operation for the linearizability checker, without the mark, since that condition always holds. */
-export function actionOf(request: KeyRequest): Action {
+function actionOf(request: KeyRequest): Action {
   if (request.op === 'get') return { op: 'get' };
   const condition = request.if?.find(({ key }) => key === undefined) as Condition | undefined;
   const conditionField = condition === undefined ? {} : { if: condition };

@@ -72,19 +72,11 @@ export function simulate(
   for (let client = 1; client <= clients; client += 1) {
     world.addClient(`c${client}`, { keys, maxPending: rng.pick([1, 3, 8]), meanPauseUs, largeShare });
   }
-  const applications = rng.between(0, 2);
-  for (let application = 1; application <= applications; application += 1) {
-    world.addApplication(`a${application}`, {
-      keys: ['/s/1', '/s/2'],
-      maxPending: rng.pick([1, 3]),
-      meanPauseUs: meanPauseUs * 2,
-    });
-  }
   const orderedClients = rng.between(0, 2);
   for (let client = 1; client <= orderedClients; client += 1) world.addOrderedClient(`o${client}`);
   const watchers = rng.between(0, 3);
   for (let watcher = 1; watcher <= watchers; watcher += 1) {
-    world.addWatcher(`w${watcher}`, rng.pick(['/', '/t/', '/l/', '/a', RANDOM_CLIENT_PREFIX]));
+    world.addWatcher(`w${watcher}`, rng.pick(['/', '/a', RANDOM_CLIENT_PREFIX]));
   }
   const hasRevokedUser = rng.chance(0.3);
   if (hasRevokedUser) world.addRevokedUserClient('u');

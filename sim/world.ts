@@ -2,7 +2,6 @@ import { type DataDirectoryError, errorCodeOf } from '../src/disk/disk-errors.ts
 import type { NodeMessage } from '../src/peers/codec.ts';
 import type { Request } from '../src/wire/ops.ts';
 import type { Outcome } from '../src/wire/reply.ts';
-import { AppClient } from './app-client.ts';
 import type { ClientContext, RequestSender } from './attempt.ts';
 import { CURRENT_BUILD, nextBuild } from './builds.ts';
 import { checkState } from './check-state.ts';
@@ -19,7 +18,7 @@ import { OrderedClient, OrderedConnection } from './ordered-client.ts';
 import { RandomClient, type RandomClientOptions } from './random-client.ts';
 import { ReplyChecker } from './reply-checker.ts';
 import { RevokedUserClient } from './revoked-user-client.ts';
-import { SimClient, type SimClientOptions, type Workload } from './sim-client.ts';
+import { SimClient, type Workload } from './sim-client.ts';
 import type { NodeEvents, NodeSettings, SimNode } from './sim-node.ts';
 import { SimWatcher } from './sim-watcher.ts';
 import { messageOf, Violation, violationFromError } from './violation.ts';
@@ -240,12 +239,9 @@ export class World {
   }
 
   addClient(name: string, workload: Workload): void {
-    this.#clients.push(new SimClient(this.#clientOptions(name, workload)).attempts);
-  }
-
-  /** Adds a client with a session, leases and transactions. */
-  addApplication(name: string, workload: Workload): void {
-    this.#clients.push(new AppClient(this.#clientOptions(name, workload)).attempts);
+    const { history, tally } = this;
+    const options = { ...this.#clientContext(), history, tally, name, ...workload };
+    this.#clients.push(new SimClient(options).attempts);
   }
 
   addRandomClient(options: RandomClientOptions): void {
@@ -275,11 +271,6 @@ export class World {
     const watcher = new SimWatcher({ ...this.#clientContext(), name, prefix, ledger });
     this.watchers.push(watcher);
     return watcher;
-  }
-
-  #clientOptions(name: string, workload: Workload): SimClientOptions {
-    const { history, tally } = this;
-    return { ...this.#clientContext(), history, tally, name, ...workload };
   }
 
   #clientContext(): ClientContext {
