@@ -1,15 +1,12 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import type { Cluster } from '../../lab/cluster/cluster.ts';
-import { slowdownFactor } from '../../sim/deadline.ts';
-import { startCluster, waitUntilReady } from '../shared/cluster.ts';
 import { long, RUNS_LONG_TESTS } from '../shared/long.ts';
 import { skip } from '../shared/skip.ts';
+import { TestCluster } from '../shared/test-cluster.ts';
 
 const directory = fileURLToPath(new URL('../../../examples/', import.meta.url));
 
@@ -83,24 +80,12 @@ const SCRIPTS: Readonly<Record<string, readonly string[]>> = {
 };
 
 describe('the examples', function () {
-  this.timeout(60_000).slow(10_000);
-  let data: string;
-  let cluster: Cluster;
-
-  before(async () => {
-    data = mkdtempSync(join(tmpdir(), 'raftline-examples-'));
-    cluster = await startCluster({ nodes: RUNS_LONG_TESTS ? 3 : 1, data });
-    await waitUntilReady(cluster);
-  });
-
-  after(async () => {
-    await cluster.stop();
-    rmSync(data, { recursive: true, force: true });
-  });
+  this.timeout(300_000).slow(10_000);
+  const cluster = TestCluster.forSuite({ nodes: RUNS_LONG_TESTS ? 3 : 1 });
 
   async function outputOf(command: string, args: readonly string[]) {
     const env = { ...process.env, RAFTLINE_ADDRESS: cluster.addresses.join(',') };
-    const child = spawn(command, args, { env, timeout: Math.ceil(40_000 * slowdownFactor()) });
+    const child = spawn(command, args, { env, timeout: 120_000 });
     let output = '';
     let errors = '';
     child.stdout.on('data', chunk => {

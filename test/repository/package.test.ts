@@ -17,7 +17,7 @@ import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { connect } from '../../client/client.ts';
 import { startStore } from '../../client/testing.ts';
-import { callConsole, urlOf } from '../cli/console/console-fixture.ts';
+import { callConsole, urlOf } from '../cli/console/console-requests.ts';
 import { FeatureFixture } from '../shared/feature-fixture.ts';
 import { long } from '../shared/long.ts';
 import { LabProgram } from '../shared/program.ts';

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { runInProcess as run } from '../../shared/program.ts';
 import { simulated } from '../../shared/simulated.ts';
-import { TestCluster } from '../../shared/test-cluster.ts';
+import { TestCluster, UNREACHABLE_ADDRESS } from '../../shared/test-cluster.ts';
 
 describe(
   'managing a cluster from the command line',
@@ -26,6 +26,46 @@ describe(
       const secondInit = await run(['init', '--address', address(0), '--nodes', list]);
       expect(secondInit.status).to.equal(1);
       expect(secondInit.err).to.contain('ALREADY_INITIALISED');
+    });
+
+    it('a third node becomes a learner and then a voter, and a failed one is removed', async () => {
+      const succeed = async (via: string, ...args: string[]) => {
+        const { status, out, err } = await run([...args, '--address', cluster.address(via)]);
+        expect(status, `${args.join(' ')}: ${err}`).to.equal(0);
+        return out;
+      };
+      const roles = async (via: string) => (await succeed(via, 'members')).replace(/\t.*\t/g, ' ');
+      for (const id of ['1', '2', '3']) await cluster.start(id);
+      await succeed(
+        '1',
+        'init',
+        '--nodes',
+        `1=http://${cluster.address('1')},2=http://${cluster.address('2')}`,
+      );
+      await succeed('1', 'set', '/app/name', 'confer');
+      await succeed('1', 'add-learner', '--node', `3=http://${cluster.address('3')}`);
+      expect(await roles('1')).to.equal('1 voter\n2 voter\n3 learner\n');
+      await succeed('2', 'change-membership', '--members', '1,2,3');
+      expect(await roles('1')).to.equal('1 voter\n2 voter\n3 voter\n');
+      expect(await succeed('3', 'get', '/app/name')).to.equal('confer\n');
+      cluster.node('1').kill();
+      await cluster.leader('2', '3');
+      await succeed('2', 'set', '/app/name', 'raftline');
+      await succeed('2', 'remove-node', '1');
+      expect(await roles('2')).to.equal('2 voter\n3 voter\n');
+    });
+
+    it('add-learner with a wrong address changes nothing', async () => {
+      await cluster.start('1');
+      await cluster.initialise('1');
+      const via = ['--address', cluster.address('1')];
+      const rejected = await run(['add-learner', ...via, '--node', `2=${UNREACHABLE_ADDRESS}`]);
+      expect(rejected.status).to.equal(3);
+      expect(rejected.err).to.contain('NODE_UNREACHABLE').and.contain(UNREACHABLE_ADDRESS);
+      expect((await run(['members', ...via])).out).to.equal(`1\t${cluster.address('1')}\tvoter\n`);
+      const unknown = await run(['change-membership', ...via, '--members', '1,7']);
+      expect(unknown.status).to.equal(2);
+      expect(unknown.err).to.contain('UNKNOWN_NODE').and.contain('7');
     });
 
     it('init rejects an invalid node list with the reason', async () => {

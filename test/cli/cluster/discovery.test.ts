@@ -1,123 +1,142 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { expect } from 'chai';
+import { formCluster, parseDiscoveryTarget } from '../../../cli/cluster/discovery.ts';
 import { freeAddresses } from '../../../tools/shared/free-ports.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
-import { Program, raftline as run } from '../../shared/program.ts';
+import { Program, runInProcess } from '../../shared/program.ts';
+import { failureOf } from '../../shared/scripted-server.ts';
+import { advance, simulated } from '../../shared/simulated.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
+import { VirtualProcess } from '../../shared/virtual-process.ts';
 
-describe('discovery through another cluster', function () {
-  this.timeout(120_000);
-  let data: string;
-  let registry: Program;
+describe(
+  'discovery through another cluster',
+  simulated(() => {
+    const registry = TestCluster.forEachTest({ nodes: 1 });
+    const cluster = TestCluster.forEachTest();
+    const token = () => `${registry.address('n1')}/orders`;
+    const discoveries = new Map<string, VirtualProcess>();
+
+    afterEach(() => {
+      for (const id of discoveries.keys()) kill(id);
+    });
+
+    /** Starts a node, and does beside it what `serve --discovery` does. */
+    async function discover(id: string, size = 3) {
+      await cluster.start(id);
+      const { address, directory: data } = cluster.node(id);
+      const lines: string[] = [];
+      const discovery = new VirtualProcess(async () => {
+        const log = (line: string) => lines.push(line);
+        const { signal } = new AbortController();
+        await formCluster({
+          discoveryTarget: parseDiscoveryTarget(token()),
+          size,
+          self: { id, address },
+          data,
+          log,
+          signal,
+        });
+        return 0;
+      }, {});
+      discoveries.set(id, discovery);
+      const logs = (text: string) =>
+        eventually(
+          () => `${id} logs ${text} in ${lines}`,
+          () => lines.join().includes(text),
+        );
+      return { exit: discovery.exit, logs };
+    }
+
+    function kill(id: string): void {
+      discoveries.get(id)?.kill('SIGKILL');
+      discoveries.delete(id);
+      cluster.node(id).kill();
+    }
+
+    async function roles(id: string): Promise<Record<string, string>> {
+      const { members } = await cluster.client([id]).status();
+      return Object.fromEntries(members.map(({ id, role }) => [id, role]));
+    }
+
+    it('a node that has lost its data is not accepted again under its id', async () => {
+      const founders = [await discover('a'), await discover('b'), await discover('c')];
+      for (const founder of founders) await founder.logs('begins a cluster of');
+      kill('a');
+      cluster.node('a').wipe();
+      const error = await failureOf((await discover('a')).exit);
+      expect(error.message).to.contain('lost its data').and.contain('new --id');
+    });
+
+    it('nodes that expect different numbers of initial members do not bootstrap a cluster', async () => {
+      await (await discover('a')).logs('1 of 3');
+      const error = await failureOf((await discover('b', 5)).exit);
+      expect(error.message).to.contain('a cluster of 3 nodes, not 5');
+    });
+
+    it('raftline discover lists the registered nodes, and shows which are up', async () => {
+      const a = await discover('a');
+      await a.logs('1 of 3');
+      for (const node of [a, await discover('b')]) await node.logs('2 of 3');
+      const list = async () => (await runInProcess(['discover', token()])).out;
+      const row = (id: string, state: string) => `${id}\t${cluster.address(id)}\tfounder\t${state}\n`;
+      expect(await list()).to.equal(row('a', 'up') + row('b', 'up'));
+      kill('b');
+      await advance(6_000);
+      expect(await list()).to.equal(row('a', 'up') + row('b', 'down'));
+      expect(await runInProcess(['discover', `${registry.address('n1')}/nobody`])).to.include({
+        status: 1,
+        out: '',
+      });
+    });
+
+    it('the first three nodes bootstrap the cluster, a fourth becomes a learner, and a restarted node is recognised', async () => {
+      const [a, b] = [await discover('a'), await discover('b')];
+      await a.logs('2 of 3 have registered');
+      for (const node of [a, b, await discover('c')]) await node.logs('begins a cluster of');
+      await cluster.client(['a']).set('/order', '66');
+      await (await discover('d')).logs('is a learner now');
+      await advance(1_000);
+      expect(await roles('a')).to.deep.equal({ a: 'voter', b: 'voter', c: 'voter', d: 'learner' });
+      expect(await cluster.client(['d']).get('/order')).to.include({ value: '66' });
+
+      kill('a');
+      registry.node('n1').kill();
+      await discover('a');
+      expect(await cluster.client(['a']).get('/order')).to.include({ value: '66' });
+      expect((await roles('a')).a).to.equal('voter');
+    });
+  }),
+);
+
+long.describe('raftline serve --discovery', () => {
   const programs: Program[] = [];
-  let addresses: readonly string[] = [];
-  /** Each test uses its own discovery token. */
-  let tokens = 0;
-  const addressAt = (index: number) => addresses[index] ?? '';
-  const token = () => `${addressAt(0)}/orders-${tokens}`;
-
-  before(async () => {
-    data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    addresses = await freeAddresses(1);
-    registry = start('registry', 0, '--nodes', `registry=${addressAt(0)}`);
-    await registry.waitForOutput(/ listens on /);
-    await eventually('the registry leads', async () => {
-      return (await run(['set', '/a', '1', '--address', addressAt(0)])).status === 0;
-    });
-    programs.length = 0;
-  });
-  beforeEach(async () => {
-    tokens += 1;
-    addresses = [addressAt(0), ...(await freeAddresses(4))];
-  });
   afterEach(() => Promise.all(programs.splice(0).map(program => program.end())));
-  after(async () => {
-    await registry.end();
-    rmSync(data, { recursive: true, force: true });
-  });
+  const registry = TestCluster.forEachTest({ nodes: 1 });
 
-  function start(id: string, index: number, ...flags: string[]): Program {
-    const nodeFlags = ['--id', id, '--listen', addressAt(index), '--data', join(data, `${tokens}`, id)];
-    const program = new Program(['serve', ...nodeFlags, ...flags]);
-    programs.push(program);
-    return program;
-  }
-
-  const discover = (id: string, index: number, size = 3) =>
-    start(id, index, '--discovery', token(), '--size', String(size));
-
-  async function roles(index: number): Promise<Record<string, string>> {
-    const { out } = await run(['members', '--json', '--address', addressAt(index)]);
-    const { members } = JSON.parse(out) as { members: { id: string; role: string }[] };
-    return Object.fromEntries(members.map(({ id, role }) => [id, role]));
-  }
-
-  long.it('a node that has lost its data is not accepted again under its id', async () => {
-    const founders = ['a', 'b', 'c'].map((id, index) => discover(id, index + 1));
-    await Promise.all(founders.map(program => program.waitForOutput(/begins a cluster of/)));
-    await founders[0]?.end();
-    rmSync(join(data, `${tokens}`, 'a'), { recursive: true });
-    const wiped = discover('a', 1);
-    expect((await wiped.exit).status).to.equal(2);
-    expect(wiped.errors).to.contain('lost its data').and.contain('new --id');
-  });
-
-  long.it('nodes that expect different numbers of initial members do not bootstrap a cluster', async () => {
-    await discover('a', 1).waitForOutput(/1 of 3/);
-    const other = discover('b', 2, 5);
-    expect((await other.exit).status).to.equal(2);
-    expect(other.errors).to.contain('a cluster of 3 nodes, not 5');
-  });
-
-  it('raftline discover lists the registered nodes, and shows which are up', async () => {
-    const [a, b] = [discover('a', 1), discover('b', 2)];
-    await Promise.all([a, b].map(program => program.waitForOutput(/2 of 3/)));
-    await eventually('both nodes are listed as up', async () => {
-      const { status, out } = await run(['discover', token()]);
-      return status === 0 && /^a\t\S+\tfounder\tup$/m.test(out) && /^b\t\S+\tfounder\tup$/m.test(out);
+  it('a node bootstraps a cluster through the registry, and one that the registry rejects exits with 2', async () => {
+    const [first = '', second = ''] = await freeAddresses(2);
+    function serve(id: string, address: string, size: string): Program {
+      const discovery = ['--discovery', `${registry.address('n1')}/orders`, '--size', size];
+      const program = new Program([
+        'serve',
+        '--id',
+        id,
+        '--listen',
+        address,
+        '--data',
+        registry.path(id),
+        ...discovery,
+      ]);
+      programs.push(program);
+      return program;
+    }
+    await serve('a', first, '1').waitForOutput(/begins a cluster of a/);
+    expect(await runInProcess(['set', '/a', '1', '--address', first, '--timeout', '60s'])).to.include({
+      status: 0,
     });
-    await b.end();
-    await eventually(
-      'one node is listed as down',
-      async () => {
-        return /^b\t\S+\tfounder\tdown$/m.test((await run(['discover', token()])).out);
-      },
-      30_000,
-    );
-    const unknownToken = await run(['discover', `${addressAt(0)}/nobody`]);
-    expect(unknownToken).to.include({ status: 1, out: '' });
+    const other = serve('b', second, '5');
+    expect((await other.exit).status).to.equal(2);
+    expect(other.errors).to.contain('not 5');
   });
-
-  // This test runs last, because it stops the registry.
-  long.it(
-    'the first three nodes bootstrap the cluster, a fourth becomes a learner, and a restarted node is recognised',
-    async () => {
-      const [a, b] = [discover('a', 1), discover('b', 2)];
-      await a.waitForOutput(/2 of 3 have registered/);
-      const c = discover('c', 3);
-      await Promise.all([a, b, c].map(program => program.waitForOutput(/begins a cluster of/)));
-      await eventually('the cluster accepts writes', async () => {
-        return (await run(['set', '/order', '66', '--address', addressAt(1)])).status === 0;
-      });
-      const d = discover('d', 4);
-      await d.waitForOutput(/is a learner now/);
-      await eventually('the first node knows the new member', async () => (await roles(1)).d !== undefined);
-      expect(await roles(1)).to.deep.equal({ a: 'voter', b: 'voter', c: 'voter', d: 'learner' });
-      await eventually('the late node has caught up', async () => {
-        return (await run(['get', '/order', '--address', addressAt(4)])).out === '66\n';
-      });
-
-      await a.end();
-      await registry.end();
-      const restarted = discover('a', 1);
-      await restarted.waitForOutput(/ listens on /);
-      await eventually('the node has rejoined without the registry', async () => {
-        const { role } = JSON.parse((await run(['status', '--json', '--address', addressAt(1)])).out);
-        return role === 'follower' || role === 'leader';
-      });
-      expect((await roles(1)).a).to.equal('voter');
-    },
-  );
 });

@@ -1,93 +1,60 @@
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import type { Cluster } from '../../../lab/cluster/cluster.ts';
-import { NodeProcess } from '../../../lab/cluster/node-process.ts';
-import { eventually, leaderOf, requesterFor, retryUntilFinal, startCluster } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
-import { connectWithLongTimeout } from '../../shared/patient-client.ts';
-import { raftline } from '../../shared/program.ts';
+import { joinCluster } from '../../../cli/cluster/join.ts';
+import { eventually } from '../../shared/cluster.ts';
+import { runInProcess } from '../../shared/program.ts';
+import { simulated } from '../../shared/simulated.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
+import { allowWarnings } from '../../shared/warnings.ts';
 
-describe('raftline recover --survivor', function () {
-  this.timeout(60_000);
-  let data: string;
-  let cluster: Cluster;
-  let survivor: NodeProcess | undefined;
-  let newNode: NodeProcess | undefined;
-  const request = requesterFor(() => cluster);
+describe(
+  'raftline recover --survivor',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest({ nodes: 3 });
+    allowWarnings('refused');
+    const request = (id: string, fields: object) => cluster.request(id, fields);
+    const recover = (...flags: string[]) =>
+      runInProcess(['recover', '--data', cluster.node('n2').directory, ...flags]);
 
-  beforeEach(async () => {
-    data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    cluster = await startCluster({ nodes: 3, hasFailover: true, data });
-  });
-  afterEach(async () => {
-    await Promise.all([survivor?.stop(), newNode?.stop()]);
-    survivor = undefined;
-    newNode = undefined;
-    await cluster.stop();
-    rmSync(data, { recursive: true, force: true });
-  });
+    /** Writes something, waits until n2 has it, and kills every node. */
+    async function writeThenKillAll(): Promise<void> {
+      const client = cluster.client();
+      for (let number = 0; number < 20; number += 1) await client.set(`/kept/${number}`, `${number}`);
+      await client.close();
+      await eventually('n2 has all keys', async () => (await request('n2', { op: 'status' })).keys === 20);
+      for (const id of cluster.ids) cluster.node(id).kill();
+    }
 
-  const recover = (...flags: string[]) => raftline(['recover', '--data', join(data, 'n2'), ...flags]);
-
-  /** Writes something, waits until n2 has it, and kills every node. */
-  async function writeThenKillAll(): Promise<void> {
-    await leaderOf(cluster.ids, request);
-    const client = connectWithLongTimeout(cluster.addresses);
-    for (let number = 0; number < 20; number += 1) await client.set(`/kept/${number}`, `${number}`);
-    await client.close();
-    await eventually('n2 has all keys', async () => (await request('n2', { op: 'status' })).keys === 20);
-    await Promise.all(cluster.nodes.map(node => node.kill()));
-  }
-
-  long.it('without --yes, recover lists what may be lost, and changes nothing', async () => {
-    await writeThenKillAll();
-    const { status, out } = await recover('--survivor');
-    expect(status).to.equal(0);
-    expect(out)
-      .to.match(/voters are n1, n2, n3/)
-      .and.match(/are lost/)
-      .and.match(/Nothing was changed/);
-    await Promise.all(cluster.nodes.map(node => node.start()));
-    await leaderOf(cluster.ids, request);
-    expect((await retryUntilFinal(request, 'n1', { op: 'get', key: '/kept/7' })).value).to.equal('7');
-  });
-
-  long.it(
-    'recover rejects the data directory of a running node, and a path that is not a data directory',
-    async () => {
-      const running = await recover('--survivor', '--yes');
-      expect(running.status).to.equal(2);
-      expect(running.err).to.match(/a node is running on .*: .*stop every node first/);
-      const missingDirectory = await raftline(['recover', '--data', join(data, 'no such'), '--survivor']);
-      expect(missingDirectory.status).to.equal(2);
-      expect(missingDirectory.err).to.match(/^raftline: recover: .* is not a data directory/);
-      const withoutSurvivor = await recover('--yes');
-      expect(withoutSurvivor.status).to.equal(2);
-      expect(withoutSurvivor.err).to.match(/--survivor/);
-    },
-  );
-
-  long.it(
-    'recover --yes makes the node the only member of a new cluster, which ignores the old members',
-    async () => {
+    it('without --yes, recover lists what may be lost, and changes nothing', async () => {
       await writeThenKillAll();
-      const before = readFileSync(join(data, 'n2', 'node.json'), 'utf8');
+      const { status, out } = await recover('--survivor');
+      expect(status).to.equal(0);
+      expect(out)
+        .to.match(/voters are n1, n2, n3/)
+        .and.match(/are lost/)
+        .and.match(/Nothing was changed/);
+      await Promise.all(cluster.ids.map(id => cluster.node(id).start()));
+      await cluster.leader();
+      expect((await cluster.client(['n1']).get('/kept/7')).value).to.equal('7');
+    });
+
+    it('recover --yes makes the node the only member of a new cluster, which ignores the old members', async () => {
+      await writeThenKillAll();
+      const before = readFileSync(join(cluster.node('n2').directory, 'node.json'), 'utf8');
       const { status, out } = await recover('--survivor', '--yes');
       expect(status).to.equal(0);
       expect(out).to.match(/n2 is the only member of cluster/);
 
       // The recovered node starts with or without the original --nodes.
       await cluster.node('n2').start();
-      await leaderOf(['n2'], request);
+      await cluster.leader('n2');
       await cluster.node('n2').stop();
       const { address } = cluster.node('n2');
-      survivor = new NodeProcess({ id: 'n2', address }, { flags: ['--data', join(data, 'n2')] });
-      await survivor.start();
+      await cluster.start('n2', {});
       await Promise.all(['n1', 'n3'].map(id => cluster.node(id).start()));
-      await leaderOf(['n2'], request);
-      const client = connectWithLongTimeout(address);
+      await cluster.leader('n2');
+      const client = cluster.client(['n2']);
       for (let number = 0; number < 20; number += 1) {
         expect((await client.get(`/kept/${number}`)).value).to.equal(`${number}`);
       }
@@ -103,21 +70,46 @@ describe('raftline recover --survivor', function () {
       expect(after.members.map(({ id }: { id: string }) => id)).to.deep.equal(['n2']);
       expect(before).not.to.include(after.cluster);
       // n1 and n3 are a majority of the old cluster, which continues without n2. The two clusters ignore each other.
-      await leaderOf(['n1', 'n3'], request);
-      expect((await retryUntilFinal(request, 'n1', { op: 'get', key: '/kept/on' })).value).to.equal(null);
+      await cluster.leader('n1', 'n3');
+      expect((await cluster.client(['n1']).get('/kept/on')).value).to.equal(null);
       expect(after.ancestors).to.deep.equal([(await request('n1', { op: 'status' })).origin]);
 
       // An old id can join the new cluster with an empty data directory.
-      await cluster.node('n1').kill();
-      const self = { id: 'n1', address: cluster.node('n1').address };
-      newNode = new NodeProcess(self, { flags: ['--data', join(data, 'n1 anew'), '--join', address] });
-      await newNode.start();
+      cluster.node('n1').kill();
+      cluster.node('n1').wipe();
+      await cluster.start('n1', {});
+      const self = { id: 'n1', address: cluster.address('n1') };
+      await joinCluster({
+        self,
+        seeds: address,
+        wantsVote: true,
+        log() {},
+        signal: new AbortController().signal,
+      });
       await eventually('the node is a voter', async () => {
         const { members } = await request('n2', { op: 'status' });
         return members.some(({ id, role }: { id: string; role: string }) => id === 'n1' && role === 'voter');
       });
-      expect((await retryUntilFinal(request, 'n1', { op: 'get', key: '/kept/on' })).value).to.equal('yes');
+      expect((await cluster.client(['n1']).get('/kept/on')).value).to.equal('yes');
       expect((await request('n1', { op: 'status' })).ancestors).to.deep.equal(after.ancestors);
-    },
-  );
+    });
+  }),
+);
+
+describe('raftline recover beside a node that locks its data directory', () => {
+  const cluster = TestCluster.forEachTest({ nodes: 1 });
+  const recover = (...flags: string[]) =>
+    runInProcess(['recover', '--data', cluster.node('n1').directory, ...flags]);
+
+  it('recover rejects the data directory of a running node, and a path that is not a data directory', async () => {
+    const running = await recover('--survivor', '--yes');
+    expect(running.status).to.equal(2);
+    expect(running.err).to.match(/a node is running on .*: .*stop every node first/);
+    const missingDirectory = await runInProcess(['recover', '--data', cluster.path('no such'), '--survivor']);
+    expect(missingDirectory.status).to.equal(2);
+    expect(missingDirectory.err).to.match(/^raftline: recover: .* is not a data directory/);
+    const withoutSurvivor = await recover('--yes');
+    expect(withoutSurvivor.status).to.equal(2);
+    expect(withoutSurvivor.err).to.match(/--survivor/);
+  });
 });

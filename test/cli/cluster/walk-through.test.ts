@@ -6,14 +6,17 @@ import { expect } from 'chai';
 import { Switchboard } from '../../../lab/cluster/switchboard.ts';
 import { freeAddresses } from '../../../tools/shared/free-ports.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
-import { eventually, retryUntilFinal } from '../../shared/cluster.ts';
+import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
-import { Program, raftline as run } from '../../shared/program.ts';
+import { Program, runInProcess } from '../../shared/program.ts';
 
-const EXIT_UNAVAILABLE = 3;
+/** n1 starts alone and is elected at once. With this timeout, it then stays the leader however busy the machine is. */
+const PINNED_LEADER = ['--election-timeout', '600000'];
 
-describe('managing a cluster with processes and the command line', function () {
+const run = (args: readonly string[]) => runInProcess([...args, '--timeout', '60s']);
+
+describe('raftline serve in a cluster that changes', function () {
   this.timeout(120_000);
   let data: string;
   const programs: Program[] = [];
@@ -42,23 +45,15 @@ describe('managing a cluster with processes and the command line', function () {
     ...flags: string[]
   ): Promise<Program> {
     const nodeFlags = ['--id', id, '--listen', addressAt(index), '--data', join(data, id)];
-    const program = new Program(['serve', ...nodeFlags, ...flags], 'pipe', env);
+    const program = new Program(['serve', ...nodeFlags, ...PINNED_LEADER, ...flags], 'pipe', env);
     programs.push(program);
     await program.waitForOutput(/ listens on /);
     return program;
   }
 
-  /** Runs a command that must succeed, and returns its output. Repeats it if a node times out or the leader changes. */
+  /** Runs a command that must succeed, and returns its output. */
   async function raftline(...args: string[]): Promise<string> {
-    let result = await run(args);
-    await eventually(
-      () => `the cluster is available for ${args.join(' ')}: ${result.err}`,
-      async () => {
-        if (result.status === EXIT_UNAVAILABLE) result = await run(args);
-        return result.status !== EXIT_UNAVAILABLE;
-      },
-    );
-    const { status, out, err } = result;
+    const { status, out, err } = await run(args);
     expect(status, `${args.join(' ')}: ${out}${err}`).to.equal(0);
     return out;
   }
@@ -87,51 +82,16 @@ describe('managing a cluster with processes and the command line', function () {
   }
 
   long.it(
-    'init bootstraps a cluster of two waiting nodes, and a third node becomes a learner and then a voter',
-    async () => {
-      const nodes = await Promise.all(['1', '2', '3'].map((id, index) => serve(id, index)));
-      await Promise.all(nodes.map(node => node.waitForOutput(/ waits for a cluster: add it to one/)));
-      await raftline(
-        'init',
-        '--address',
-        addressAt(0),
-        '--nodes',
-        `1=http://${addressAt(0)},2=http://${addressAt(1)}`,
-      );
-      await eventually('the cluster accepts writes', async () => {
-        return (await run(['set', '/app/name', 'confer', '--address', addressAt(0)])).status === 0;
-      });
-      await raftline('add-learner', '--address', addressAt(0), '--node', `3=http://${addressAt(2)}`);
-      await hasRoles(0, { 1: 'voter', 2: 'voter', 3: 'learner' });
-      await raftline('change-membership', '--address', addressAt(1), '--members', '1,2,3');
-      await hasRoles(0, { 1: 'voter', 2: 'voter', 3: 'voter' });
-      expect(await raftline('get', '/app/name', '--address', addressAt(2))).to.equal('confer\n');
-      // With three voters, the cluster tolerates the loss of any one.
-      await programs[0]?.end();
-      await eventually('the other nodes accept writes', async () => {
-        return (await run(['set', '/app/name', 'raftline', '--address', addressAt(1)])).status === 0;
-      });
-      await raftline('remove-node', '1', '--address', addressAt(1));
-      await hasRoles(1, { 2: 'voter', 3: 'voter' });
-    },
-  );
-
-  long.it(
     'a node that listens on a new address logs how to update its address in the membership',
     async () => {
-      const nodes = `n1=${addressAt(0)},n2=${addressAt(1)}`;
-      await serve('n1', 0, '--nodes', nodes);
-      const moved = await serve('n2', 1, '--nodes', nodes);
-      await eventually(
-        'the cluster accepts writes',
-        async () => (await run(['set', '/a', '1', '--address', addressAt(0)])).status === 0,
-      );
-      await eventually('n2 logs the leader', () =>
-        / n2 (leads|follows n1) \(term \d+\)\n/.test(moved.errors),
-      );
+      await serve('n1', 0, '--nodes', `n1=${addressAt(0)}`);
+      const moved = await serve('n2', 1, '--join', addressAt(0));
+      await moved.waitForOutput(/is a voter now/);
+      await raftline('set', '/a', '1', '--address', addressAt(0));
+      await eventually('n2 logs the leader', () => / n2 follows n1 \(term \d+\)\n/.test(moved.errors));
       expect(moved.errors).to.not.contain('looks for it');
       await moved.end();
-      const misplaced = await serve('n2', 2, '--nodes', nodes);
+      const misplaced = await serve('n2', 2);
       const message = `n2 listens on ${addressAt(2)}, but its cluster knows it at ${addressAt(1)}`;
       await eventually(`the log contains: ${message}`, () => misplaced.errors.includes(message));
       const { out } = await run(['status', '--address', addressAt(2)]);
@@ -139,27 +99,9 @@ describe('managing a cluster with processes and the command line', function () {
     },
   );
 
-  long.it('add-learner with a wrong address changes nothing', async () => {
-    await serve('1', 0, '--nodes', `1=${addressAt(0)}`);
-    await eventually(
-      'the node is the leader',
-      async () => (await run(['set', '/a', '1', '--address', addressAt(0)])).status === 0,
-    );
-    const rejected = await run(['add-learner', '--address', addressAt(0), '--node', `2=${addressAt(4)}`]);
-    expect(rejected.status).to.equal(3);
-    expect(rejected.err).to.contain('NODE_UNREACHABLE').and.contain(addressAt(4));
-    expect(await roles()).to.deep.equal({ 1: 'voter' });
-    const unknown = await run(['change-membership', '--address', addressAt(0), '--members', '1,7']);
-    expect(unknown.status).to.equal(2);
-    expect(unknown.err).to.contain('UNKNOWN_NODE').and.contain('7');
-  });
-
   long.it('serve --join adds two nodes as voters at the same time, and can be repeated', async () => {
     await serve('n1', 0, '--nodes', `n1=${addressAt(0)}`);
-    await eventually(
-      'the node is the leader',
-      async () => (await run(['set', '/a', '1', '--address', addressAt(0)])).status === 0,
-    );
+    await raftline('set', '/a', '1', '--address', addressAt(0));
     const joining = await Promise.all([
       serve('n2', 1, '--join', addressAt(0)),
       serve('n3', 2, '--join', `${addressAt(4)},${addressAt(0)}`),
@@ -179,10 +121,7 @@ describe('managing a cluster with processes and the command line', function () {
 
   long.it('serve --join contacts the members through --peer-proxy, even when it has to log in', async () => {
     await serve('n1', 0, '--nodes', `n1=${addressAt(0)}`);
-    await eventually(
-      'the node is the leader',
-      async () => (await run(['set', '/a', '1', '--address', addressAt(0)])).status === 0,
-    );
+    await raftline('set', '/a', '1', '--address', addressAt(0));
     const board = new Switchboard();
     await board.open();
     try {
@@ -197,7 +136,7 @@ describe('managing a cluster with processes and the command line', function () {
       await second.waitForOutput(/n2 is a voter now/);
       const root = { op: 'set-user', user: 'root', hash: cheapHash('secret'), all: true };
       for (const request of [root, { op: 'access', on: true }])
-        expect(await retryUntilFinal(LineClient.request, addressAt(0), request)).to.include({ ok: true });
+        expect(await LineClient.request(addressAt(0), request)).to.include({ ok: true });
       const flags = ['--join', addressAt(0), '--peer-proxy', board.proxyOf('n3')];
       const login = { RAFTLINE_USER: 'root', RAFTLINE_PASSWORD: 'secret' };
       await (await serveWith(login, 'n3', 2, ...flags)).waitForOutput(/n3 is a voter now/);
@@ -215,10 +154,7 @@ describe('managing a cluster with processes and the command line', function () {
     'a member that has lost its data reports the loss at startup, and cannot --join again',
     async () => {
       await serve('n1', 0, '--nodes', `n1=${addressAt(0)}`);
-      await eventually(
-        'the node is the leader',
-        async () => (await run(['set', '/a', '1', '--address', addressAt(0)])).status === 0,
-      );
+      await raftline('set', '/a', '1', '--address', addressAt(0));
       await (await serve('n2', 1, '--join', addressAt(0))).waitForOutput(/is a voter now/);
       const third = await serve('n3', 2, '--join', addressAt(0));
       await third.waitForOutput(/is a voter now/);
@@ -239,10 +175,7 @@ describe('managing a cluster with processes and the command line', function () {
 
   long.it('serve --join does not add a removed node again, but add-learner does', async () => {
     await serve('n1', 0, '--nodes', `n1=${addressAt(0)}`);
-    await eventually(
-      'the node is the leader',
-      async () => (await run(['set', '/a', '1', '--address', addressAt(0)])).status === 0,
-    );
+    await raftline('set', '/a', '1', '--address', addressAt(0));
     const joined = await serve('n2', 1, '--join', addressAt(0));
     await joined.waitForOutput(/is a voter now/);
     await raftline('remove-node', 'n2', '--address', addressAt(0));
@@ -273,12 +206,7 @@ describe('managing a cluster with processes and the command line', function () {
   long.it('serve --join exits with the reason when the cluster rejects the node', async () => {
     await serve('n1', 0, '--nodes', `n1=${addressAt(0)}`);
     await serve('m1', 1, '--nodes', `m1=${addressAt(1)}`);
-    await eventually('both clusters accept writes', async () => {
-      const done = await Promise.all(
-        [0, 1].map(index => run(['set', '/a', '1', '--address', addressAt(index)])),
-      );
-      return done.every(({ status }) => status === 0);
-    });
+    for (const index of [0, 1]) await raftline('set', '/a', '1', '--address', addressAt(index));
     await programs[1]?.end();
     const foreignNode = new Program([
       'serve',

@@ -2,13 +2,14 @@ import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { expect } from 'chai';
 import type { Browser, Page } from 'playwright-core';
+import { ConsoleServer } from '../../../cli/console/server.ts';
+import type { Client } from '../../../client/client.ts';
 import { CHROMIUM, NO_BROWSER, openBrowser, openPage, stallRequest } from '../../lab/web/browser.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { FeatureFixture, PASSWORD } from '../../shared/feature-fixture.ts';
+import { clientAs, logIn, PASSWORD } from '../../shared/features.ts';
 import { long } from '../../shared/long.ts';
-import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 import { skip } from '../../shared/skip.ts';
-import { ConsoleFixture } from './console-fixture.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
 
 interface AxeResults {
   readonly violations: readonly { readonly id: string; readonly nodes: readonly { html: string }[] }[];
@@ -16,41 +17,45 @@ interface AxeResults {
 
 long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})` : ''}`, function () {
   this.timeout(180_000).slow(20_000);
-  let cluster: FeatureFixture;
+  const cluster = new TestCluster();
+  let admin: Client;
+  /** The console acts with this client. */
+  let client: Client;
+  const server = new ConsoleServer(() => client);
   let browser: Browser;
-  let ui: ConsoleFixture;
+  let consoleUrl: string;
   let page: Page;
   let faults: string[] = [];
   const requestedUrls: string[] = [];
 
   before(async function () {
     if (CHROMIUM === undefined) skip(this, 'needs chromium');
-    cluster = new FeatureFixture();
-    await cluster.start();
-    await cluster.logIn({ read: ['/readable/'], write: ['/writable/'] });
-    ui = await ConsoleFixture.open(cluster.connect('root'));
+    await cluster.bootstrap({ nodes: 1 });
+    admin = await logIn(cluster, { read: ['/readable/'], write: ['/writable/'] });
+    client = clientAs(cluster, 'root');
+    consoleUrl = await server.open();
     browser = await openBrowser();
     ({ page, faults } = await openPage(browser, 'about:blank'));
     page.on('request', request => requestedUrls.push(request.url()));
-    await page.goto(ui.url);
+    await page.goto(consoleUrl);
   });
 
   after(async () => {
     await browser?.close();
-    await ui?.close();
-    await cluster?.close();
+    await server.close();
+    await cluster.close();
   });
 
   afterEach(() => {
     // Chromium also logs each reply with an error status, which the page shows to the user.
     const errors = faults.splice(0).filter(fault => !/status of (400|409|503)/.test(fault));
     expect(errors, 'errors in the browser').to.deep.equal([]);
-    const { origin } = new URL(ui.url);
+    const { origin } = new URL(consoleUrl);
     expect(requestedUrls.splice(0).filter(url => !url.startsWith(`${origin}/`))).to.deep.equal([]);
   });
 
-  const set = async (key: string, value: string) => (await cluster.admin.set(key, value)).mod;
-  const storedValue = async (key: string) => (await cluster.admin.get(key)).value;
+  const set = async (key: string, value: string) => (await admin.set(key, value)).mod;
+  const storedValue = async (key: string) => (await admin.get(key)).value;
   const button = (name: string) => page.getByRole('button', { name, exact: true });
   const editor = () => page.getByRole('textbox', { name: 'Value' });
   const dialog = () => page.getByRole('dialog');
@@ -58,7 +63,7 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
   const shows = (text: string | RegExp) => page.locator('main').getByText(text).first().waitFor();
 
   async function open(kind: 'key' | 'prefix', path: string, suffix = ''): Promise<void> {
-    await page.goto(`${ui.url}#${kind}=${encodeURIComponent(path)}${suffix}`);
+    await page.goto(`${consoleUrl}#${kind}=${encodeURIComponent(path)}${suffix}`);
     await eventually(`${path} is shown`, async () => (await page.locator('h1').textContent()) === path);
   }
 
@@ -125,7 +130,7 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
     await keyboard.press('Enter');
     await dialog().waitFor({ state: 'detached' });
     expect(await storedValue('/keyboard/pageSize')).to.equal('50');
-    const { events } = await cluster.admin.history('/keyboard/pageSize');
+    const { events } = await admin.history('/keyboard/pageSize');
     expect(events.at(-1)).to.include({ user: 'root', message: 'raise page size' });
     await page.locator('.cm-content:focus').waitFor();
     await page.getByRole('searchbox').clear();
@@ -169,7 +174,7 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
     await row('/live/many-98').click();
     await page.setViewportSize({ width: 1280, height: 720 });
 
-    await cluster.admin.remove({ prefix: '/live/' });
+    await admin.remove({ prefix: '/live/' });
     await shows('This key does not exist.');
     await row('/live/').waitFor({ state: 'detached' });
   });
@@ -249,7 +254,7 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
     await replaceText('900');
     await button('Review and save…').click();
     await dialog().locator('.diff').waitFor();
-    await cluster.admin.setPolicy('/checked/', {
+    await admin.setPolicy('/checked/', {
       schema: { properties: { size: { type: 'integer', maximum: 500 } } },
     });
     await button('Save').click();
@@ -264,15 +269,15 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
   });
 
   it('an edit keeps line endings, control characters, the spelling of JSON and the lease', async () => {
-    const { lease } = await cluster.admin.grant(3_600);
+    const { lease } = await admin.grant(3_600);
     const values = ['a\r\nb\r\n', '\ufeffa\r\nb\nc\r\0\u2028', '{"a": 1.10,\n"b":007}\n'];
     for (const [index, value] of values.entries()) {
-      await cluster.admin.set(`/exact/${index}`, value, { lease });
+      await admin.set(`/exact/${index}`, value, { lease });
       await open('key', `/exact/${index}`);
       await editor().press('ControlOrMeta+Home');
       await page.keyboard.insertText('x');
       await save();
-      expect(await cluster.admin.get(`/exact/${index}`)).to.include({ value: `x${value}`, lease });
+      expect(await admin.get(`/exact/${index}`)).to.include({ value: `x${value}`, lease });
     }
   });
 
@@ -295,7 +300,7 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
     await button('Review and create…').click();
     await button('Create').click();
     await row(key).waitFor();
-    const { mod, value: stored } = await cluster.admin.get(key);
+    const { mod, value: stored } = await admin.get(key);
     expect(stored).to.equal(value);
     for (const [kind, path, suffix] of [
       ['prefix', '/markup/', ''],
@@ -324,7 +329,7 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
   });
 
   it('a sensitive value is in the page only while the user asks for it, and can be replaced unseen', async () => {
-    await cluster.admin.setPolicy('/vault/', { sensitive: ['password'] });
+    await admin.setPolicy('/vault/', { sensitive: ['password'] });
     await set('/vault/password', 'hunter2');
     await open('key', '/vault/password');
     await shows('This value is sensitive.');
@@ -348,14 +353,14 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
     await open('key', '/late-policy/token', '&history');
     await button('Show diff').click();
     await shows('hunter4');
-    await cluster.admin.setPolicy('/late-policy/', { sensitive: ['token'] });
+    await admin.setPolicy('/late-policy/', { sensitive: ['token'] });
     await shows('Sensitive value');
     expect(await page.locator('main').textContent()).not.to.contain('hunter4');
   });
 
   it('the history of a prefix has authors and messages, and a rollback is one revision', async () => {
     const rev = await set('/undo/a', 'good');
-    await cluster.admin.set('/undo/a', 'bad', { message: 'try <b>this</b>' });
+    await admin.set('/undo/a', 'bad', { message: 'try <b>this</b>' });
     const last = await set('/undo/b', 'new');
     await open('prefix', '/undo/', '&history');
     await shows(/^root, /);
@@ -363,7 +368,7 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
     await button(`Roll back to ${rev}…`).click();
     await shows('This changes 2 keys in one revision.');
     await confirm('Roll back');
-    expect(await cluster.admin.get('/undo/a')).to.include({ value: 'good', rev: last + 1 });
+    expect(await admin.get('/undo/a')).to.include({ value: 'good', rev: last + 1 });
     expect(await storedValue('/undo/b')).to.equal(null);
   });
 
@@ -392,7 +397,7 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
     await page.getByRole('link', { name: /^Cluster/ }).click();
     await page.getByRole('cell', { name: 'leader' }).waitFor();
     await check('cluster');
-    await page.goto(`${ui.url}#keys`);
+    await page.goto(`${consoleUrl}#keys`);
     await page.locator('.children').waitFor();
     await check('home');
     await open('prefix', '/axe/', '&history');
@@ -413,35 +418,35 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
   });
 
   it('an outage is reported, and the edit and the live updates continue after it', async () => {
-    const client = connectWithLongTimeout(cluster.address, {
+    const impatient = cluster.client(['n1'], {
       user: 'root',
       password: PASSWORD,
       failFast: true,
     });
     try {
       await set('/outage/a', 'before');
-      ui.client = client;
+      client = impatient;
       await open('key', '/outage/a');
       await replaceText('after');
-      await cluster.stop();
+      await cluster.stop('n1');
       await shows('This page may be out of date.');
-      await cluster.resume();
-      cluster.admin = cluster.connect('root');
+      await cluster.node('n1').start();
+      admin = clientAs(cluster, 'root');
       await set('/outage/b', 'new');
       await row('/outage/b').waitFor();
       await save();
       expect(await storedValue('/outage/a')).to.equal('after');
     } finally {
-      ui.client = cluster.admin;
-      await client.close();
+      client = admin;
+      await impatient.close();
     }
   });
 
   it('the tree starts at the readable prefixes, and a read-only key cannot be edited', async () => {
     await set('/readable/a', 'old');
     await set('/readable/a', 'fixed');
-    ui.client = cluster.connect('app');
-    await page.goto(`${ui.url}#key=/readable/a`);
+    client = clientAs(cluster, 'app');
+    await page.goto(`${consoleUrl}#key=/readable/a`);
     await page.reload();
     await row('/readable/a').waitFor();
     expect(await page.locator('[aria-level="1"] .label').allTextContents()).to.deep.equal([

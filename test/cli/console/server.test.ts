@@ -2,25 +2,30 @@ import { once } from 'node:events';
 import { type IncomingMessage, request } from 'node:http';
 import { text } from 'node:stream/consumers';
 import { expect } from 'chai';
-import { FeatureFixture } from '../../shared/feature-fixture.ts';
-import { ConsoleFixture, urlOf } from './console-fixture.ts';
+import { ConsoleServer } from '../../../cli/console/server.ts';
+import type { Client } from '../../../client/client.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
+import { failureOfCall, urlOf } from './console-requests.ts';
 
 describe('the HTTP server of the console', () => {
-  const cluster = new FeatureFixture();
-  let ui: ConsoleFixture;
+  const cluster = new TestCluster();
+  let admin: Client;
+  const server = new ConsoleServer(() => admin);
+  let url: string;
   const save = { key: '/guarded', value: '1', mod: 0, keepLease: false, message: '' };
 
   before(async () => {
-    await cluster.start();
-    ui = await ConsoleFixture.open(cluster.admin);
+    await cluster.bootstrap({ nodes: 1 });
+    admin = cluster.client();
+    url = await server.open();
   });
 
   after(async () => {
-    await ui?.close();
+    await server.close();
     await cluster.close();
   });
 
-  afterEach(async () => expect((await cluster.admin.get(save.key)).value).to.equal(null));
+  afterEach(async () => expect((await admin.get(save.key)).value).to.equal(null));
 
   async function send(url: string, headers: Record<string, string> = {}, body?: string) {
     const outgoing = request(url, { method: body === undefined ? 'GET' : 'POST', headers, agent: false });
@@ -28,36 +33,36 @@ describe('the HTTP server of the console', () => {
     return { status: response.statusCode, headers: response.headers, body: await text(response) };
   }
 
-  const trySave = async (headers: Record<string, string>, url = ui.url) =>
-    (await send(urlOf(url, '/api/save'), headers, JSON.stringify(save))).status;
+  const trySave = async (headers: Record<string, string>, consoleUrl = url) =>
+    (await send(urlOf(consoleUrl, '/api/save'), headers, JSON.stringify(save))).status;
 
   it('the URL is on the loopback address, and has a token of 128 bits', () => {
-    expect(ui.url).to.match(/^http:\/\/127\.0\.0\.1:\d+\/\?token=[0-9a-f]{32}$/);
+    expect(url).to.match(/^http:\/\/127\.0\.0\.1:\d+\/\?token=[0-9a-f]{32}$/);
   });
 
   it('every request needs the token', async () => {
     for (const query of ['', 'token=', `token=${'0'.repeat(32)}`, `token=${'é'.repeat(32)}`]) {
-      const url = ui.url.replace(/token=.*/, query);
+      const wrongUrl = url.replace(/token=.*/, query);
       for (const path of ['/', '/console.js', '/api/keys'])
-        expect((await send(urlOf(url, path))).status, `${path}?${query}`).to.equal(403);
-      expect(await trySave({}, url)).to.equal(403);
+        expect((await send(urlOf(wrongUrl, path))).status, `${path}?${query}`).to.equal(403);
+      expect(await trySave({}, wrongUrl)).to.equal(403);
     }
   });
 
   it('a Host that is not a loopback name is rejected, even with the token', async () => {
     for (const host of ['example.test', 'localhost.example.test', '127.0.0.1.example.test:80'])
       expect(await trySave({ host }), host).to.equal(421);
-    expect((await send(ui.url, { host: 'localhost:8080' })).status).to.equal(200);
+    expect((await send(url, { host: 'localhost:8080' })).status).to.equal(200);
   });
 
   it('another Origin is rejected, even with the token', async () => {
     for (const origin of ['http://example.test', 'null', 'http://127.0.0.1:1'])
       expect(await trySave({ origin }), origin).to.equal(403);
-    expect((await send(ui.url, { origin: new URL(ui.url).origin })).status).to.equal(200);
+    expect((await send(url, { origin: new URL(url).origin })).status).to.equal(200);
   });
 
   it('the page may load nothing from elsewhere, run no inline code, and be neither framed nor cached', async () => {
-    const { headers } = await send(ui.url);
+    const { headers } = await send(url);
     const policy = String(headers['content-security-policy']);
     expect(policy.split('; ')).to.include.members([
       "default-src 'none'",
@@ -71,14 +76,14 @@ describe('the HTTP server of the console', () => {
 
   it('only the files of the page and the methods of the API are served', async () => {
     for (const path of ['/package.json', '/..%2fraftline.cjs', '/api/constructor'])
-      expect((await send(urlOf(ui.url, path))).status, path).to.equal(404);
-    expect((await send(urlOf(ui.url, '/api/save'))).status).to.equal(405);
+      expect((await send(urlOf(url, path))).status, path).to.equal(404);
+    expect((await send(urlOf(url, '/api/save'))).status).to.equal(405);
   });
 
   it('a write without a mod revision, or with a malformed body, is rejected', async () => {
-    const { message } = await ui.failureOf('save', { ...save, mod: undefined });
+    const { message } = await failureOfCall(url, 'save', { ...save, mod: undefined });
     expect(message).to.equal('save needs the integer field "mod"');
     for (const body of ['{', 'null', '[]'])
-      expect((await send(urlOf(ui.url, '/api/save'), {}, body)).status, body).to.equal(400);
+      expect((await send(urlOf(url, '/api/save'), {}, body)).status, body).to.equal(400);
   });
 });

@@ -1,24 +1,27 @@
 import { expect } from 'chai';
+import type { Client } from '../../../client/client.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { FeatureFixture } from '../../shared/feature-fixture.ts';
+import { logIn } from '../../shared/features.ts';
 import { long } from '../../shared/long.ts';
 import { LabProgram, Program, runInProcess } from '../../shared/program.ts';
-import { callConsole } from './console-fixture.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
+import { callConsole } from './console-requests.ts';
 
 const URL_PATTERN = /http:\/\/\S+token=[0-9a-f]{32}/;
 
 describe('raftline ui', () => {
-  const cluster = new FeatureFixture();
+  const cluster = new TestCluster();
+  let admin: Client;
 
   before(async () => {
-    await cluster.start();
-    await cluster.logIn({ write: ['/app/'] });
+    await cluster.bootstrap({ nodes: 1 });
+    admin = await logIn(cluster, { write: ['/app/'] });
   });
 
   after(() => cluster.close());
 
   it('a missing login or an invalid port is reported instead of a URL', async () => {
-    const anonymous = await runInProcess(['ui', '--address', cluster.address, '--timeout', '60s']);
+    const anonymous = await runInProcess(['ui', '--address', cluster.address('n1'), '--timeout', '60s']);
     expect(anonymous).to.include({ status: 4, out: '' });
     const invalid = await cluster.run('ui', '--port', '70000');
     expect(invalid).to.include({ status: 2, out: '' });
@@ -26,18 +29,22 @@ describe('raftline ui', () => {
   });
 
   it('a port that is in use is reported', async () => {
-    const port = cluster.address.split(':')[1] ?? '';
+    const port = cluster.address('n1').split(':')[1] ?? '';
     const { status, err } = await cluster.run('ui', '--port', port);
     expect(err).to.contain(`cannot listen on port ${port} (EADDRINUSE)`);
     expect(status).to.equal(2);
   });
 
   long.it("the console writes as the command's user, and exits with 0 on SIGINT", async () => {
-    const program = new Program(['ui', '--timeout', '60s'], 'ignore', cluster.env);
+    const program = new Program(
+      ['ui', '--address', cluster.address('n1'), '--timeout', '60s'],
+      'ignore',
+      cluster.env,
+    );
     try {
       const [url] = await program.waitForOutput(URL_PATTERN);
       await callConsole(url, 'save', { key: '/app/a', value: '1', mod: 0, keepLease: false, message: 'why' });
-      expect((await cluster.admin.history('/app/a')).events[0]).to.include({ user: 'app', message: 'why' });
+      expect((await admin.history('/app/a')).events[0]).to.include({ user: 'app', message: 'why' });
       program.child.kill('SIGINT');
       expect((await program.exit).status).to.equal(0);
     } finally {

@@ -1,16 +1,13 @@
-import { join } from 'node:path';
 import { expect } from 'chai';
 import { MirrorConfigError, type MirrorPosition } from '../../../cli/files/mirror-position.ts';
 import { Mirror, type MirrorEvents } from '../../../cli/files/mirroring.ts';
 import { PrefixMapping } from '../../../cli/files/prefix-mapping.ts';
 import { type Client, type ClientOptions, connect, type TxnOp } from '../../../client/client.ts';
-import type { NodeOptions } from '../../../src/node/options.ts';
-import { PACKAGE } from '../../../src/wire/version.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { runInProcess } from '../../shared/program.ts';
+import { startFromBackup, startHeldAt } from '../../shared/features.ts';
+import { now } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
-
-const TIMEOUT_MS = 60_000;
+import type { TestNodeOptions } from '../../shared/test-node.ts';
 
 /** One end of a mirror. */
 export interface Endpoint {
@@ -38,8 +35,7 @@ export class RunningMirror {
     target: Endpoint,
     { from = '/app/', to = from, overwrites = false }: RunningMirrorOptions = {},
   ) {
-    const open = ({ address, login }: Endpoint) =>
-      connect(address, { user: '', failFast: true, timeout: TIMEOUT_MS, ...login });
+    const open = ({ address, login }: Endpoint) => connect(address, { user: '', failFast: true, ...login });
     const clients = { source: open(source), target: open(target) };
     this.source = clients.source;
     this.#clients = Object.values(clients);
@@ -107,88 +103,45 @@ export function setsOf(prefix: string, count: number, value: string): (TxnOp & {
   return Array.from({ length: count }, (_, index) => ({ op: 'set', key: `${prefix}${index}`, value }));
 }
 
-/** A cluster of one node in this process. It keeps its address when it is restarted or restored. */
-export class SingleNode {
-  readonly #cluster = new TestCluster();
-  readonly #options: Partial<NodeOptions>;
-  #client: Client | undefined;
-  #backups = 0;
+/** A cluster of one node, as the source or the target of mirrors. */
+export interface Store extends Endpoint {
+  readonly cluster: TestCluster;
+  readonly options: TestNodeOptions;
+  client: Client;
+}
 
-  private constructor(options: Partial<NodeOptions>) {
-    this.#options = options;
-  }
+export async function startStore(options: TestNodeOptions = {}): Promise<Store> {
+  const cluster = new TestCluster();
+  // Unlike `bootstrap`, `init` lets the node start again on a restored data directory with the same options.
+  await cluster.start('n1', options);
+  await cluster.initialise('n1');
+  return { cluster, options, address: cluster.address('n1'), client: cluster.client() };
+}
 
-  static async start(options: Partial<NodeOptions> = {}): Promise<SingleNode> {
-    const node = new SingleNode(options);
-    await node.#cluster.start('n1', options);
-    await node.#cluster.initialise('n1');
-    return node;
-  }
+/** An empty store that holds the feature level of version 0.2.0, which has no nested transactions. */
+export async function startHeldStore(): Promise<Store> {
+  const cluster = new TestCluster();
+  const client = await startHeldAt(cluster, '0.2.0');
+  await client.remove({ prefix: '' });
+  expect(await client.status()).to.include({ level: 3 });
+  return { cluster, options: { holdsLevel: true }, address: cluster.address('n1'), client };
+}
 
-  /** An empty node that holds the feature level of version 0.2.0, which has no nested transactions. */
-  static async startHeld(): Promise<SingleNode> {
-    const node = new SingleNode({ holdsLevel: true });
-    await node.#cluster.start('n1');
-    await node.restore(join(PACKAGE.directory, 'test', 'released', '0.2.0', 'backup.ndjson'));
-    await node.client.remove({ prefix: '' });
-    expect(await node.client.status()).to.include({ level: 3 });
-    return node;
-  }
+/** Takes a backup, and resolves with its path. */
+export async function backUp({ cluster }: Store): Promise<string> {
+  const path = cluster.path(`backup-${now()}.ndjson`);
+  expect(await cluster.run('backup', path)).to.include({ status: 0 });
+  return path;
+}
 
-  get address(): string {
-    return this.#cluster.address('n1');
-  }
+/** Replaces the cluster at the address of a store. */
+export async function restore(store: Store, backup: string): Promise<void> {
+  await store.client.close();
+  store.client = await startFromBackup(store.cluster, backup, store.options);
+}
 
-  get etcdAddress(): string {
-    return this.#cluster.etcdAddress('n1');
-  }
-
-  get client(): Client {
-    this.#client ??= connect(this.address, { user: '', timeout: TIMEOUT_MS });
-    return this.#client;
-  }
-
-  async restart(): Promise<void> {
-    await this.#cluster.stop('n1');
-    await this.#cluster.start('n1', this.#options);
-  }
-
-  /** Takes a backup, and resolves with its path. */
-  async backup(): Promise<string> {
-    this.#backups += 1;
-    const path = join(this.#cluster.node('n1').directory, '..', `backup-${this.#backups}.ndjson`);
-    expect(await runInProcess(['backup', path, '--address', this.address])).to.include({ status: 0 });
-    return path;
-  }
-
-  async restore(backup: string): Promise<void> {
-    await this.#client?.close();
-    this.#client = undefined;
-    await this.#cluster.stop('n1');
-    this.#cluster.node('n1').wipe();
-    const args = [
-      'restore',
-      backup,
-      '--data',
-      this.#cluster.node('n1').directory,
-      '--nodes',
-      `n1=${this.address}`,
-    ];
-    expect(await runInProcess(args)).to.include({ status: 0 });
-    await this.#cluster.start('n1', this.#options);
-    await eventually('it has an origin', async () => (await this.#cluster.status('n1')).origin);
-  }
-
-  /** Rewrites a mirror checkpoint in the format of version 0.3.0. */
-  async downgradePosition(key: string): Promise<void> {
-    const { to, ancestors, ...position } = JSON.parse(
-      (await this.client.get(key)).value ?? '',
-    ) as MirrorPosition;
-    await this.client.set(key, JSON.stringify(position));
-  }
-
-  async close(): Promise<void> {
-    await this.#client?.close();
-    await this.#cluster.close();
-  }
+/** Rewrites a mirror checkpoint in the format of version 0.3.0. */
+export async function downgradePosition({ client }: Store, key: string): Promise<void> {
+  const { to, ancestors, ...position } = JSON.parse((await client.get(key)).value ?? '') as MirrorPosition;
+  await client.set(key, JSON.stringify(position));
 }

@@ -4,7 +4,15 @@ import type { Client, TxnOp } from '../../../client/client.ts';
 import { LIMITS } from '../../../src/wire/limits.ts';
 import { Random } from '../../../tools/shared/random.ts';
 import { long } from '../../shared/long.ts';
-import { RunningMirror, SingleNode, setsOf, writeAtomically } from './mirror-helpers.ts';
+import { simulated } from '../../shared/simulated.ts';
+import {
+  RunningMirror,
+  type Store,
+  setsOf,
+  startHeldStore,
+  startStore,
+  writeAtomically,
+} from './mirror-helpers.ts';
 
 const WORKLOAD_STEPS = 150;
 const MAPPING = { from: '/app/', to: '/copy-' };
@@ -129,9 +137,9 @@ async function checkHistory(
   expect(copiedRev).to.equal([...expected.keys()].at(-1));
 }
 
-async function runRandomWorkload(seed: number, target: SingleNode, maxWrites: number): Promise<void> {
+async function runRandomWorkload(seed: number, target: Store, maxWrites: number): Promise<void> {
   const random = new Random(seed);
-  const source = await SingleNode.start({ history: { revisions: 8, characters: 67_108_864 } });
+  const source = await startStore({ history: { revisions: 8, characters: 67_108_864 } });
   let mirror: RunningMirror | undefined;
   try {
     const from =
@@ -143,7 +151,7 @@ async function runRandomWorkload(seed: number, target: SingleNode, maxWrites: nu
     await workload.write([{ op: 'set', key: '/app/0', value: 'first' }]);
     for (let step = 0; step < WORKLOAD_STEPS; step += 1) {
       await workload.step(String(step));
-      if (step % 25 === 24) await (step % 50 === 24 ? source : target).restart();
+      if (step % 25 === 24) await (step % 50 === 24 ? source : target).cluster.node('n1').restart();
       if (!random.chance(0.15)) continue;
       if (mirror === undefined) mirror = new RunningMirror(source, target, MAPPING);
       else {
@@ -160,19 +168,21 @@ async function runRandomWorkload(seed: number, target: SingleNode, maxWrites: nu
     await checkHistory(target.client, from, workload.expected, maxWrites);
   } finally {
     await mirror?.stop();
-    await Promise.all([source.close(), target.close()]);
+    await Promise.all([source.cluster.close(), target.cluster.close()]);
   }
 }
 
-long.describe('a mirror whose process and clusters restart at random', function () {
-  this.timeout(300_000);
-  const seed = Number(process.env.SEED ?? 1);
+long.describe(
+  'a mirror whose process and clusters restart at random',
+  simulated(() => {
+    const seed = Number(process.env.SEED ?? 1);
 
-  it(`the target always equals some revision of the source, and other keys are untouched (SEED=${seed})`, async () => {
-    await runRandomWorkload(seed, await SingleNode.start(), Number.POSITIVE_INFINITY);
-  });
+    it(`the target always equals some revision of the source, and other keys are untouched (SEED=${seed})`, async () => {
+      await runRandomWorkload(seed, await startStore(), Number.POSITIVE_INFINITY);
+    });
 
-  it(`at an older feature level on the target, only revisions too large for one transaction are split (SEED=${seed})`, async () => {
-    await runRandomWorkload(seed + 1, await SingleNode.startHeld(), LIMITS.operations - 1);
-  });
-});
+    it(`at an older feature level on the target, only revisions too large for one transaction are split (SEED=${seed})`, async () => {
+      await runRandomWorkload(seed + 1, await startHeldStore(), LIMITS.operations - 1);
+    });
+  }),
+);

@@ -1,147 +1,105 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { expect } from 'chai';
-import { type Client, connect } from '../../../client/client.ts';
-import { freePorts } from '../../../tools/shared/free-ports.ts';
+import { connect } from '../../../client/client.ts';
+import { DEFAULT_HISTORY } from '../../../src/state/history.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { startFromBackup } from '../../shared/features.ts';
 import { long } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
-import { connectWithLongTimeout } from '../../shared/patient-client.ts';
-import { Program, runInProcess } from '../../shared/program.ts';
-import { contentOf, useMirrors } from './mirror-helpers.ts';
+import { InProcessProgram, runInProcess } from '../../shared/program.ts';
+import { advance, simulated } from '../../shared/simulated.ts';
+import { backUp, contentOf, type Store, startStore, useMirrors } from './mirror-helpers.ts';
 
-/** A node in a process of its own, which can be killed and started again. */
-class ChildNode {
-  readonly address: string;
-  readonly client: Client;
-  readonly #flags: readonly string[];
-  #program: Program | undefined;
+describe(
+  'raftline mirror',
+  simulated(() => {
+    let source: Store;
+    let target: Store;
+    const mirror = useMirrors();
 
-  private constructor(address: string, flags: readonly string[]) {
-    this.address = address;
-    this.#flags = flags;
-    this.client = connectWithLongTimeout(address, { user: '' });
-  }
-
-  static async start(...flags: string[]): Promise<ChildNode> {
-    const [port] = await freePorts(1);
-    const store = new ChildNode(`127.0.0.1:${port}`, flags);
-    await store.restart();
-    return store;
-  }
-
-  /** Starts the node, and resolves when it serves requests. */
-  async restart(): Promise<void> {
-    const nodes = this.#flags.includes('--data') ? ['--nodes', `n1=${this.address}`] : [];
-    this.#program = new Program(['serve', '--listen', this.address, ...nodes, ...this.#flags], 'ignore');
-    await this.client.get('/');
-  }
-
-  async kill(): Promise<void> {
-    await this.#program?.end();
-  }
-
-  /** Lets the node shut down, so that it removes its temporary data. */
-  async close(): Promise<void> {
-    await this.client.close();
-    this.#program?.child.kill();
-    await this.#program?.exit;
-  }
-}
-
-describe('raftline mirror', function () {
-  this.timeout(120_000);
-  let source: ChildNode;
-  let target: ChildNode;
-  const mirror = useMirrors();
-
-  before(async () => {
-    source = await ChildNode.start('--temporary', '--history-revisions', '20');
-    target = await ChildNode.start('--temporary');
-  });
-  after(() => Promise.all([source.close(), target.close()]));
-  beforeEach(() => Promise.all([source, target].map(({ client }) => client.remove({ prefix: '' }))));
-
-  async function waitForCopy(expected: Record<string, string>): Promise<void> {
-    let found = '';
-    await eventually(
-      () => `the copy is ${JSON.stringify(expected)} and not ${found}`,
-      async () => {
-        found = JSON.stringify(await contentOf(target.client));
-        return found === JSON.stringify(expected);
-      },
-    );
-  }
-  const run = (...args: string[]) =>
-    runInProcess(['mirror', '/app/', '--address', source.address, '--to', target.address, ...args]);
-
-  it('a mirror copies all unleased keys, and then applies each source revision atomically', async () => {
-    const { client } = source;
-    for (const key of ['/app/a', '/app/b', '/other']) await client.set(key, '1');
-    await client.set('/app/leased', 'x', { ttl: 600 });
-    const { progress: done } = mirror(source, target, { to: '/copy/' }).mirror;
-    await waitForCopy({ '/copy/a': '1', '/copy/b': '1' });
-    const { rev } = await target.client.get('/copy/a');
-    // The position is a stored format that later versions must be able to read.
-    const { cluster, origin, rev: last } = await source.client.status();
-    await eventually('the position says up to which revision the copy is complete', async () => {
-      const { at, ...position } = JSON.parse(
-        (await target.client.get('/mirrors/copy/position')).value ?? '{}',
-      );
-      return (
-        JSON.stringify(position) ===
-          JSON.stringify({ from: '/app/', to: '/copy/', cluster, origin, rev: last }) &&
-        !Number.isNaN(Date.parse(at))
-      );
+    before(async () => {
+      source = await startStore({ history: { ...DEFAULT_HISTORY, revisions: 20 } });
+      target = await startStore();
     });
-    await client.transaction(tx => {
-      tx.set('/app/a', '2');
-      tx.remove('/app/b');
-      tx.set('/app/c', '2');
+    after(() => Promise.all([source.cluster.close(), target.cluster.close()]));
+    beforeEach(() => Promise.all([source, target].map(({ client }) => client.remove({ prefix: '' }))));
+
+    async function waitForCopy(expected: Record<string, string>): Promise<void> {
+      let found = '';
+      await eventually(
+        () => `the copy is ${JSON.stringify(expected)} and not ${found}`,
+        async () => {
+          found = JSON.stringify(await contentOf(target.client));
+          return found === JSON.stringify(expected);
+        },
+      );
+    }
+    const run = (...args: string[]) =>
+      runInProcess(['mirror', '/app/', '--address', source.address, '--to', target.address, ...args]);
+
+    it('a mirror copies all unleased keys, and then applies each source revision atomically', async () => {
+      const { client } = source;
+      for (const key of ['/app/a', '/app/b', '/other']) await client.set(key, '1');
+      await client.set('/app/leased', 'x', { ttl: 600 });
+      const { progress: done } = mirror(source, target, { to: '/copy/' }).mirror;
+      await waitForCopy({ '/copy/a': '1', '/copy/b': '1' });
+      const { rev } = await target.client.get('/copy/a');
+      // The position is a stored format that later versions must be able to read.
+      const { cluster, origin, rev: last } = await source.client.status();
+      await eventually('the position says up to which revision the copy is complete', async () => {
+        const { at, ...position } = JSON.parse(
+          (await target.client.get('/mirrors/copy/position')).value ?? '{}',
+        );
+        return (
+          JSON.stringify(position) ===
+            JSON.stringify({ from: '/app/', to: '/copy/', cluster, origin, rev: last }) &&
+          !Number.isNaN(Date.parse(at))
+        );
+      });
+      await client.transaction(tx => {
+        tx.set('/app/a', '2');
+        tx.remove('/app/b');
+        tx.set('/app/c', '2');
+      });
+      await waitForCopy({ '/copy/a': '2', '/copy/c': '2' });
+      for await (const update of target.client.watch('/copy/', { from: rev + 1 })) {
+        expect(update.type === 'events' && update.events).to.have.length(3);
+        break;
+      }
+      // A key that gets a lease is removed from the target. Otherwise it would stay if it expired with the mirror down.
+      await client.set('/app/a', '3', { ttl: 600 });
+      await waitForCopy({ '/copy/c': '2' });
+      await client.set('/app/a', '4');
+      await waitForCopy({ '/copy/a': '4', '/copy/c': '2' });
+      await client.remove({ prefix: '/app/' });
+      await waitForCopy({});
+      await eventually('only keys of the copy count as removed', () => done.removed === 4);
     });
-    await waitForCopy({ '/copy/a': '2', '/copy/c': '2' });
-    for await (const update of target.client.watch('/copy/', { from: rev + 1 })) {
-      expect(update.type === 'events' && update.events).to.have.length(3);
-      break;
-    }
-    // A key that gets a lease is removed from the target. Otherwise it would stay if it expired with the mirror down.
-    await client.set('/app/a', '3', { ttl: 600 });
-    await waitForCopy({ '/copy/c': '2' });
-    await client.set('/app/a', '4');
-    await waitForCopy({ '/copy/a': '4', '/copy/c': '2' });
-    await client.remove({ prefix: '/app/' });
-    await waitForCopy({});
-    await eventually('only keys of the copy count as removed', () => done.removed === 4);
-  });
 
-  it('a restarted mirror resumes from its checkpoint, and applies no change twice', async () => {
-    const { client } = source;
-    await client.set('/app/a', '0');
-    const first = mirror(source, target);
-    await waitForCopy({ '/app/a': '0' });
-    await first.stop();
-    const { rev } = await target.client.get('/app/a');
-    for (let count = 1; count <= 10; count += 1) await client.set(`/app/${count % 2}`, String(count));
-    await client.remove('/app/a');
-    const second = mirror(source, target);
-    await waitForCopy({ '/app/0': '10', '/app/1': '9' });
-    expect(second.events).to.deep.equal(['resumed']);
-    const observed: string[] = [];
-    for await (const update of target.client.watch('/app/', { from: rev + 1 })) {
-      if (update.type === 'reset') throw new Error('the changes are no longer known');
-      for (const event of update.events)
-        observed.push(event.type === 'set' ? `${event.key} ${event.value}` : 'removed');
-      if (observed.includes('removed')) break; // the last change
-    }
-    // The mirror may batch several changes, and then writes only the last one for each key.
-    expect(observed).to.include.members(['/app/0 10', '/app/1 9']);
-    expect(new Set(observed).size, observed.join()).to.equal(observed.length);
-  });
+    it('a restarted mirror resumes from its checkpoint, and applies no change twice', async () => {
+      const { client } = source;
+      await client.set('/app/a', '0');
+      const first = mirror(source, target);
+      await waitForCopy({ '/app/a': '0' });
+      await first.stop();
+      const { rev } = await target.client.get('/app/a');
+      for (let count = 1; count <= 10; count += 1) await client.set(`/app/${count % 2}`, String(count));
+      await client.remove('/app/a');
+      const second = mirror(source, target);
+      await waitForCopy({ '/app/0': '10', '/app/1': '9' });
+      expect(second.events).to.deep.equal(['resumed']);
+      const observed: string[] = [];
+      for await (const update of target.client.watch('/app/', { from: rev + 1 })) {
+        if (update.type === 'reset') throw new Error('the changes are no longer known');
+        for (const event of update.events)
+          observed.push(event.type === 'set' ? `${event.key} ${event.value}` : 'removed');
+        if (observed.includes('removed')) break; // the last change
+      }
+      // The mirror may batch several changes, and then writes only the last one for each key.
+      expect(observed).to.include.members(['/app/0 10', '/app/1 9']);
+      expect(new Set(observed).size, observed.join()).to.equal(observed.length);
+    });
 
-  long.it(
-    'a mirror whose source has compacted the missed changes writes only the differences, including removals',
-    async () => {
+    it('a mirror whose source has compacted the missed changes writes only the differences, including removals', async () => {
       const { client } = source;
       for (const key of ['/app/gone', '/app/same', '/app/changed']) await client.set(key, '1');
       const first = mirror(source, target);
@@ -155,24 +113,21 @@ describe('raftline mirror', function () {
       await waitForCopy({ '/app/changed': '2', '/app/same': '1' });
       await eventually('it has compared', () => second.events.includes('1 written, 1 removed'));
       expect((await target.client.get('/app/same')).mod).to.equal(mod);
-    },
-  );
+    });
 
-  long.it('a second mirror for the same target waits as a standby, and then takes over', async () => {
-    const first = mirror(source, target);
-    await source.client.set('/app/a', '1');
-    await waitForCopy({ '/app/a': '1' });
-    const second = mirror(source, target);
-    await eventually('the second waits', () => second.events.includes('waiting'));
-    await first.stop();
-    await source.client.set('/app/a', '2');
-    await waitForCopy({ '/app/a': '2' });
-    await eventually('the second has written it', () => second.mirror.progress.written > 0);
-  });
+    it('a second mirror for the same target waits as a standby, and then takes over', async () => {
+      const first = mirror(source, target);
+      await source.client.set('/app/a', '1');
+      await waitForCopy({ '/app/a': '1' });
+      const second = mirror(source, target);
+      await eventually('the second waits', () => second.events.includes('waiting'));
+      await first.stop();
+      await source.client.set('/app/a', '2');
+      await waitForCopy({ '/app/a': '2' });
+      await eventually('the second has written it', () => second.mirror.progress.written > 0);
+    });
 
-  long.it(
-    'existing keys under the target prefix, including those mirrored from another source, are overwritten only on request',
-    async () => {
+    it('existing keys under the target prefix, including those mirrored from another source, are overwritten only on request', async () => {
       await source.client.set('/app/a', '1');
       await target.client.set('/app/mine', 'x');
       await mirror(source, target).expectRejection('already has other keys');
@@ -184,72 +139,72 @@ describe('raftline mirror', function () {
         'belongs to a mirror of /app/',
       );
       // An empty, unrelated cluster as the source must not wipe the copy.
-      const emptyStore = await ChildNode.start('--temporary');
+      const emptyStore = await startStore();
       try {
         await mirror(emptyStore, target).expectRejection('is not the cluster that');
       } finally {
-        await emptyStore.close();
+        await emptyStore.cluster.close();
       }
       await mirror(source, source, { to: '/app/copy/' }).expectRejection('are the same cluster');
       expect(await contentOf(target.client)).to.deep.equal({ '/app/a': '1' });
-    },
-  );
+    });
 
-  it('a mirror target cannot lie inside the target of another source, since each mirror would remove the other’s keys', async () => {
-    const { client } = source;
-    for (const key of ['/app/a', '/web/b']) await client.set(key, '1');
-    const outer = mirror(source, target);
-    await waitForCopy({ '/app/a': '1' });
-    await mirror(source, target, { from: '/web/', to: '/app/web/' }).expectRejection(
-      'remove /mirrors/app/position from',
-    );
-    await outer.stop();
-    await target.client.remove({ prefix: '' });
-    const nestedMirror = mirror(source, target, { from: '/web/', to: '/app/web/' });
-    await waitForCopy({ '/app/web/b': '1' });
-    await mirror(source, target, { overwrites: true }).expectRejection(
-      'remove /mirrors/app/web/position from',
-    );
-    await nestedMirror.stop();
-    expect(await contentOf(target.client)).to.deep.equal({ '/app/web/b': '1' });
-  });
+    it('a mirror target cannot lie inside the target of another source, since each mirror would remove the other’s keys', async () => {
+      const { client } = source;
+      for (const key of ['/app/a', '/web/b']) await client.set(key, '1');
+      const outer = mirror(source, target);
+      await waitForCopy({ '/app/a': '1' });
+      await mirror(source, target, { from: '/web/', to: '/app/web/' }).expectRejection(
+        'remove /mirrors/app/position from',
+      );
+      await outer.stop();
+      await target.client.remove({ prefix: '' });
+      const nestedMirror = mirror(source, target, { from: '/web/', to: '/app/web/' });
+      await waitForCopy({ '/app/web/b': '1' });
+      await mirror(source, target, { overwrites: true }).expectRejection(
+        'remove /mirrors/app/web/position from',
+      );
+      await nestedMirror.stop();
+      expect(await contentOf(target.client)).to.deep.equal({ '/app/web/b': '1' });
+    });
 
-  it('mirrors with nested prefixes may run together if they map the same source keys to the same target keys', async () => {
-    for (const key of ['/app/a', '/app/web/b']) await source.client.set(key, '1');
-    mirror(source, target);
-    await waitForCopy({ '/app/a': '1', '/app/web/b': '1' });
-    const nestedMirror = mirror(source, target, { from: '/app/web/' });
-    await eventually('the second works, too', () => nestedMirror.events.includes('0 written, 0 removed'));
-  });
+    it('mirrors with nested prefixes may run together if they map the same source keys to the same target keys', async () => {
+      for (const key of ['/app/a', '/app/web/b']) await source.client.set(key, '1');
+      mirror(source, target);
+      await waitForCopy({ '/app/a': '1', '/app/web/b': '1' });
+      const nestedMirror = mirror(source, target, { from: '/app/web/' });
+      await eventually('the second works, too', () => nestedMirror.events.includes('0 written, 0 removed'));
+    });
 
-  it('--compare lists the keys that differ, and --status reports the replication lag', async () => {
-    for (const key of ['/app/a', '/app/b', '/app/c']) await source.client.set(key, '1');
-    expect((await run('--status')).status).to.equal(1);
-    const first = mirror(source, target);
-    await waitForCopy({ '/app/a': '1', '/app/b': '1', '/app/c': '1' });
-    expect(await run('--compare')).to.deep.equal({ status: 0, out: '3 keys compared: equal\n', err: '' });
-    await source.client.set('/app/leased', 'x', { ttl: 600 });
-    expect((await run('--compare')).out).to.equal('3 keys compared (1 with a lease left out): equal\n');
-    await eventually('it is up to date', async () => (await run('--status')).out.includes('up to date'));
-    await first.stop();
-    await source.client.remove('/app/a');
-    await source.client.set('/app/b', '2');
-    await source.client.set('/app/d', '1');
-    expect((await run('--status')).out)
-      .to.include('3 changes behind')
-      .and.to.include('no mirror is running');
-    expect(JSON.parse((await run('--status', '--json')).out)).to.include({ behind: 3, mirror: null });
-    const comparison = await run('--compare');
-    expect(comparison).to.include({ status: 1, out: 'extra\t/app/a\ndifferent\t/app/b\nmissing\t/app/d\n' });
-  });
+    it('--compare lists the keys that differ, and --status reports the replication lag', async () => {
+      for (const key of ['/app/a', '/app/b', '/app/c']) await source.client.set(key, '1');
+      expect((await run('--status')).status).to.equal(1);
+      const first = mirror(source, target);
+      await waitForCopy({ '/app/a': '1', '/app/b': '1', '/app/c': '1' });
+      expect(await run('--compare')).to.deep.equal({ status: 0, out: '3 keys compared: equal\n', err: '' });
+      await source.client.set('/app/leased', 'x', { ttl: 600 });
+      expect((await run('--compare')).out).to.equal('3 keys compared (1 with a lease left out): equal\n');
+      await eventually('it is up to date', async () => (await run('--status')).out.includes('up to date'));
+      await first.stop();
+      await source.client.remove('/app/a');
+      await source.client.set('/app/b', '2');
+      await source.client.set('/app/d', '1');
+      expect((await run('--status')).out)
+        .to.include('3 changes behind')
+        .and.to.include('no mirror is running');
+      expect(JSON.parse((await run('--status', '--json')).out)).to.include({ behind: 3, mirror: null });
+      const comparison = await run('--compare');
+      expect(comparison).to.include({
+        status: 1,
+        out: 'extra\t/app/a\ndifferent\t/app/b\nmissing\t/app/d\n',
+      });
+    });
 
-  long.it(
-    'the source and the target use separate users, who need permissions only for the mirrored keys',
-    async () => {
-      const ownStores = await Promise.all([ChildNode.start('--temporary'), ChildNode.start('--temporary')]);
+    it('the source and the target use separate users, who need permissions only for the mirrored keys', async () => {
+      const ownStores = await Promise.all([startStore(), startStore()]);
       const [first, other] = ownStores;
       const permissions = [{ read: ['/app/'] }, { write: ['/copy/', '/mirrors/copy/'] }];
-      let program: Program | undefined;
+      let program: InProcessProgram | undefined;
       try {
         await first.client.set('/app/a', '1');
         for (const [index, { client }] of ownStores.entries()) {
@@ -265,7 +220,7 @@ describe('raftline mirror', function () {
           RAFTLINE_TO_PASSWORD: 'secret-1',
         };
         const args = ['mirror', '/app', '--as', '/copy', '--to', `raftline://user-1@${other.address}`];
-        program = new Program([...args, '--json'], 'ignore', env);
+        program = new InProcessProgram([...args, '--json'], env);
         await program.waitForOutput(/"event":"compared","keys":1,/);
         expect(await runInProcess([...args, '--compare'], env)).to.include({ status: 0 });
         const denied = await runInProcess([...args, '--compare'], {
@@ -276,16 +231,13 @@ describe('raftline mirror', function () {
         expect(denied.err, 'names the cluster that denies access').to.include(`--to ${other.address}: `);
       } finally {
         await program?.end();
-        await Promise.all(ownStores.map(store => store.close()));
+        await Promise.all(ownStores.map(store => store.cluster.close()));
       }
-    },
-  );
+    });
 
-  long.it(
-    'a mirror with limited permissions rejects a target inside that of another mirror, or warns that it cannot check',
-    async () => {
-      const ownStore = await ChildNode.start('--temporary');
-      let program: Program | undefined;
+    it('a mirror with limited permissions rejects a target inside that of another mirror, or warns that it cannot check', async () => {
+      const ownStore = await startStore();
+      let program: InProcessProgram | undefined;
       try {
         await source.client.set('/app/a', '1');
         await source.client.set('/web/b', '2');
@@ -301,9 +253,8 @@ describe('raftline mirror', function () {
         await root.request('access', { on: true });
         const env = { RAFTLINE_ADDRESS: source.address, RAFTLINE_TO_PASSWORD: 'secret' };
         const runNestedMirror = async () => {
-          program = new Program(
+          program = new InProcessProgram(
             ['mirror', '/web', '--as', '/copy/web', '--to', `raftline://copier@${ownStore.address}`],
-            'ignore',
             env,
           );
           // The program may exit before its last output has been read.
@@ -323,112 +274,98 @@ describe('raftline mirror', function () {
         await root.close();
       } finally {
         await program?.end();
-        await ownStore.close();
+        await ownStore.cluster.close();
       }
-    },
-  );
+    });
 
-  long.it('no change is lost or duplicated when the mirror and nodes are killed during writes', async () => {
-    const directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    const stores = await Promise.all(
-      ['a', 'b'].map(name => ChildNode.start('--data', join(directory, name))),
+    long.it(
+      'no change is lost or duplicated when the mirror and nodes are killed during writes',
+      async () => {
+        const stores = [await startStore(), await startStore()];
+        const [first, other] = stores as [Store, Store];
+        const args = ['mirror', '/app/', '--address', first.address, '--to', other.address];
+        let program = new InProcessProgram(args);
+        let isDone = false;
+        let count = 0;
+        const writeLoop = (async () => {
+          for (; !isDone; count += 1) {
+            if (count % 90 === 0) await first.client.remove({ prefix: '/app/1' });
+            else await first.client.set(`/app/${count % 40}`, String(count));
+            await advance(20);
+          }
+        })();
+        const stop = new AbortController();
+        const regressions: string[] = [];
+        const watchLoop = (async () => {
+          const last = new Map<string, number>();
+          for await (const update of other.client.watch('/app/', { from: 1, signal: stop.signal })) {
+            if (update.type === 'reset') continue;
+            for (const event of update.events) {
+              if (event.type !== 'set') continue;
+              const value = Number(event.value);
+              if (value <= (last.get(event.key) ?? -1)) regressions.push(`${event.key}: ${value}`);
+              last.set(event.key, value);
+            }
+          }
+        })().catch(() => {});
+        try {
+          const hasAdvanced = async () => {
+            const { mod } = await other.client.get('/mirrors/app/position');
+            const started = count;
+            await eventually('the mirror continues', async () => {
+              const now = await other.client.get('/mirrors/app/position');
+              return now.mod > mod + 5 && count > started;
+            });
+          };
+          for (let round = 0; round < 2; round += 1) {
+            await hasAdvanced();
+            await program.end();
+            program = new InProcessProgram(args);
+            await hasAdvanced();
+            for (const store of stores) {
+              store.cluster.node('n1').kill();
+              await store.cluster.start('n1', store.options);
+              await hasAdvanced();
+            }
+          }
+          isDone = true;
+          await writeLoop;
+          await eventually(
+            'the copy is equal',
+            async () => (await runInProcess([...args, '--compare'])).status === 0,
+          );
+          expect(regressions).to.deep.equal([]);
+        } finally {
+          isDone = true;
+          stop.abort();
+          await watchLoop;
+          await program.end();
+          await Promise.all(stores.map(store => store.cluster.close()));
+        }
+      },
     );
-    const [first, other] = stores as [ChildNode, ChildNode];
-    const args = ['mirror', '/app/', '--address', first.address, '--to', other.address];
-    let program = new Program(args, 'ignore');
-    let isDone = false;
-    let count = 0;
-    const writeLoop = (async () => {
-      for (; !isDone; count += 1) {
-        if (count % 90 === 0) await first.client.remove({ prefix: '/app/1' });
-        else await first.client.set(`/app/${count % 40}`, String(count));
-      }
-    })();
-    const stop = new AbortController();
-    const regressions: string[] = [];
-    const watchLoop = (async () => {
-      const last = new Map<string, number>();
-      for await (const update of other.client.watch('/app/', { from: 1, signal: stop.signal })) {
-        if (update.type === 'reset') continue;
-        for (const event of update.events) {
-          if (event.type !== 'set') continue;
-          const value = Number(event.value);
-          if (value <= (last.get(event.key) ?? -1)) regressions.push(`${event.key}: ${value}`);
-          last.set(event.key, value);
-        }
-      }
-    })().catch(() => {});
-    try {
-      const hasAdvanced = async () => {
-        const { mod } = await other.client.get('/mirrors/app/position');
-        const started = count;
-        await eventually('the mirror continues', async () => {
-          const now = await other.client.get('/mirrors/app/position');
-          return now.mod > mod + 5 && count > started;
-        });
-      };
-      for (let round = 0; round < 2; round += 1) {
-        await hasAdvanced();
-        await program.end();
-        program = new Program(args, 'ignore');
-        await hasAdvanced();
-        for (const store of stores) {
-          await store.kill();
-          await store.restart();
-          await hasAdvanced();
-        }
-      }
-      isDone = true;
-      await writeLoop;
-      await eventually(
-        'the copy is equal',
-        async () => (await runInProcess([...args, '--compare'])).status === 0,
-      );
-      expect(regressions).to.deep.equal([]);
-    } finally {
-      isDone = true;
-      stop.abort();
-      await watchLoop;
-      await program.end();
-      await Promise.all(stores.map(store => store.close()));
-      rmSync(directory, { recursive: true, force: true });
-    }
-  });
 
-  long.it('a mirror resyncs after its source is restored from a backup', async () => {
-    const directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    const data = join(directory, 'data');
-    const backup = join(directory, 'all.ndjson.gz');
-    const first = await ChildNode.start('--data', data);
-    try {
-      await first.client.set('/app/a', 'old');
-      expect((await runInProcess(['backup', backup, '--address', first.address])).status).to.equal(0);
-      await first.client.set('/app/a', 'new');
-      await first.client.set('/app/b', 'new');
-      const started = mirror(first, target);
-      await waitForCopy({ '/app/a': 'new', '/app/b': 'new' });
-      await first.kill();
-      rmSync(data, { recursive: true });
-      const restored = await runInProcess([
-        'restore',
-        backup,
-        '--data',
-        data,
-        '--nodes',
-        `n1=${first.address}`,
-      ]);
-      expect(restored.status, restored.err).to.equal(0);
-      await first.restart();
-      await waitForCopy({ '/app/a': 'old' });
-      await eventually('it has compared', () => started.events.at(-1) === '1 written, 1 removed');
-      await eventually('a client that knew the earlier cluster writes again', async () => {
-        const written = await first.client.set('/app/c', '1').catch(({ code }) => code);
-        return written !== 'CLUSTER_MISMATCH';
-      });
-      await waitForCopy({ '/app/a': 'old', '/app/c': '1' });
-    } finally {
-      await first.close();
-      rmSync(directory, { recursive: true, force: true });
-    }
-  });
-});
+    it('a mirror resyncs after its source is restored from a backup', async () => {
+      const first = await startStore();
+      try {
+        await first.client.set('/app/a', 'old');
+        const backup = await backUp(first);
+        await first.client.set('/app/a', 'new');
+        await first.client.set('/app/b', 'new');
+        const started = mirror(first, target);
+        await waitForCopy({ '/app/a': 'new', '/app/b': 'new' });
+        first.cluster.node('n1').kill();
+        await startFromBackup(first.cluster, backup);
+        await waitForCopy({ '/app/a': 'old' });
+        await eventually('it has compared', () => started.events.at(-1) === '1 written, 1 removed');
+        await eventually('a client that knew the earlier cluster writes again', async () => {
+          const written = await first.client.set('/app/c', '1').catch(({ code }) => code);
+          return written !== 'CLUSTER_MISMATCH';
+        });
+        await waitForCopy({ '/app/a': 'old', '/app/c': '1' });
+      } finally {
+        await first.cluster.close();
+      }
+    });
+  }),
+);

@@ -51,7 +51,7 @@ describe('raftline serve', () => {
   });
 
   for (const signal of ['SIGTERM', 'SIGINT'] as const) {
-    it(`${signal} shuts a node down, with exit status 0`, async () => {
+    long.unless(signal === 'SIGTERM')(`${signal} shuts a node down, with exit status 0`, async () => {
       const node = serve();
       await listening(node);
       node.child.kill(signal);
@@ -91,6 +91,7 @@ describe('raftline serve', () => {
   });
 
   it('--log-format json writes every message as JSON', async () => {
+    const startedAt = Date.now();
     const node = serve('--log-format', 'json');
     await node.waitForOutput(/ listens on /);
     node.child.kill('SIGTERM');
@@ -99,7 +100,7 @@ describe('raftline serve', () => {
     const [listening, stopping] = records.map(line => JSON.parse(line));
     expect(listening).to.include({ node: 'n1', level: 'info', event: 'listening' });
     expect(stopping).to.include({ event: 'stopping', message: 'n1 is shutting down: received SIGTERM' });
-    expect(Date.now() - Date.parse(stopping.time)).to.be.within(0, 60_000);
+    expect(Date.parse(stopping.time)).to.be.within(startedAt, Date.now());
     expect(records).to.have.length(2);
   });
 

@@ -5,7 +5,7 @@ import { connect } from '../../../client/client.ts';
 import type { RunningNode } from '../../../src/node/options.ts';
 import { long } from '../../shared/long.ts';
 import { startNode } from '../../shared/nodes.ts';
-import { PROGRAM, raftline } from '../../shared/program.ts';
+import { PROGRAM, runInProcess } from '../../shared/program.ts';
 import { skip } from '../../shared/skip.ts';
 
 const isInstalled = (shell: string) => spawnSync(shell, ['-c', 'true']).status === 0;
@@ -24,7 +24,7 @@ describe('shell completion', () => {
 
   /** Runs lines in a shell after its completion script. */
   async function run(shell: string, lines: string): Promise<string[]> {
-    const { out: script } = await raftline(['completion', shell]);
+    const { out: script } = await runInProcess(['completion', shell]);
     // Completion waits only half a second for keys, which is too short on a busy machine.
     expect(script).to.include('--timeout 500');
     const out = script.replace('--timeout 500', '--timeout 30000');
@@ -97,13 +97,13 @@ describe('shell completion', () => {
   );
 
   it('an unknown shell is rejected with a list of the supported ones', async () => {
-    const { status, err } = await raftline(['completion', 'csh']);
+    const { status, err } = await runInProcess(['completion', 'csh']);
     expect(status).to.equal(2);
     expect(err).to.include('bash, zsh, fish');
   });
 
   long.it('the manual page has every command and flag', async function () {
-    const { out } = await raftline(['--man']);
+    const { out } = await runInProcess(['--man']);
     expect(out)
       .to.match(/^\.TH RAFTLINE 1/)
       .and.include('.SS transfer\\-leader')
