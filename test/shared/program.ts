@@ -1,4 +1,4 @@
-import { type ChildProcess, type ChildProcessWithoutNullStreams, spawn } from 'node:child_process';
+import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, readFileSync, rmSync } from 'node:fs';
 import type { Readable, Writable } from 'node:stream';
@@ -27,11 +27,6 @@ export interface RunOptions {
 }
 
 const DEFAULT_RUN_TIMEOUT_MS = 300_000;
-
-/** Starts a `raftline` process. The caller must kill it, or wait for it to exit. */
-export function startProgram(args: readonly string[], env: Env = {}): ChildProcessWithoutNullStreams {
-  return new Program(args, 'pipe', env).child as ChildProcessWithoutNullStreams;
-}
 
 /** Runs `raftline` in its own process until it exits. */
 export function raftline(

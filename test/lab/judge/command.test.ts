@@ -8,7 +8,7 @@ import { runJudge } from '../../../lab/judge/judge.ts';
 import { PACKAGE } from '../../../src/wire/version.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
-import { startProgram } from '../../shared/program.ts';
+import { Program } from '../../shared/program.ts';
 import { skip } from '../../shared/skip.ts';
 import { useJudge } from './run-judge.ts';
 
@@ -115,7 +115,9 @@ describe('raftline judge', function () {
 
     for (const signal of ['SIGINT', 'SIGKILL'] as const)
       long.it(`after ${signal}`, async () => {
-        const child = startProgram(['judge', '0', '--', ...wrapped('stuck')], { TMPDIR: judge.path() });
+        const { child } = new Program(['judge', '0', '--', ...wrapped('stuck')], 'pipe', {
+          TMPDIR: judge.path(),
+        });
         const exited = once(child, 'exit');
         await eventually('the second check has started a node', () => startedPids().length >= 2);
         child.kill(signal);
