@@ -18,10 +18,10 @@ import { expect } from 'chai';
 import { connect } from '../../client/client.ts';
 import { startStore } from '../../client/testing.ts';
 import { callConsole, urlOf } from '../cli/console/console-requests.ts';
-import { FeatureFixture } from '../shared/feature-fixture.ts';
 import { long } from '../shared/long.ts';
 import { LabProgram } from '../shared/program.ts';
 import { skip } from '../shared/skip.ts';
+import { TestCluster } from '../shared/test-cluster.ts';
 
 const root = fileURLToPath(new URL('../../../', import.meta.url));
 /** npm's messages for a network failure, as opposed to a fault of the package. */
@@ -212,10 +212,12 @@ long.describe('the package', function () {
   });
 
   long.it('the installed console serves its page and the keys', async () => {
-    const cluster = new FeatureFixture();
-    await cluster.start();
+    const cluster = new TestCluster();
+    await cluster.bootstrap({ nodes: 1 });
     const program = join(project, 'node_modules', '.bin', 'raftline');
-    const ui = spawn(program, ['ui', '--address', cluster.address, '--timeout', '60s'], { cwd: project });
+    const ui = spawn(program, ['ui', '--address', cluster.address('n1'), '--timeout', '60s'], {
+      cwd: project,
+    });
     try {
       const url = String((await once(ui.stdout, 'data'))[0]).trim();
       expect(await (await fetch(url)).text()).to.contain('console.js');
