@@ -6,11 +6,11 @@ import { exitCodeForSignal, findSpawnProblem } from '../../cli/program/child-com
 import { type Command, type Invocation, UsageError } from '../../cli/program/command-spec.ts';
 import { endWithNpm, PROGRAM_NAME } from '../../cli/program/npm.ts';
 import { formatCount, ignoreWriteErrors, print, printError } from '../../cli/program/output.ts';
-import { slowdownFactor } from '../../sim/deadline.ts';
 import { PACKAGE } from '../../src/wire/version.ts';
 import { STAGES } from '../../stages/stages.ts';
 import { CHECKS, STAGES_WITHOUT_CHECKS } from './checks/catalog.ts';
 import type { Check } from './checks/check.ts';
+import { slowdownFactor } from './deadline.ts';
 import { type CheckResult, type JudgeOptions, removeDirectory, runJudge } from './judge.ts';
 import { buildReport, type FailureReport, formatReport, formatResult } from './report.ts';
 import { copyStarter, STARTERS } from './starters.ts';

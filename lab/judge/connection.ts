@@ -1,5 +1,5 @@
-import { Deadline } from '../../sim/deadline.ts';
 import { dial, LineConnection } from '../cluster/line-connection.ts';
+import { Deadline } from './deadline.ts';
 import { excerpt, Violation } from './violation.ts';
 
 /** Ten times the contract's limit. Beyond it, the program is sending something other than lines. */

@@ -3,11 +3,11 @@ import { constants } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ChildCommand } from '../../cli/program/child-command.ts';
-import { Deadline } from '../../sim/deadline.ts';
 import { type NodeAddress, parseAddress } from '../../src/wire/address.ts';
 import { poll } from '../cluster/poll.ts';
 import { arePortsFree } from '../cluster/ports.ts';
 import { Connection, type Reply } from './connection.ts';
+import { Deadline } from './deadline.ts';
 import type { Recording } from './recording.ts';
 import { Violation } from './violation.ts';
 

@@ -3,20 +3,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { currentPlatform } from '../../client/platform.ts';
 import { Cluster, type ClusterOptions } from '../../lab/cluster/cluster.ts';
-import { slowdownFactor } from '../../sim/deadline.ts';
 import { sleep } from '../../src/ports/clock.ts';
 import { DEFAULT_TIMING, type Timing } from '../../src/raft/core.ts';
 import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
 import type { NodeAddress } from '../../src/wire/address.ts';
 import { LineClient, type Reply } from '../../tools/shared/line-client.ts';
-
-/**
- * The load factor, from 1 to 4, for a timeout or TTL that a test waits out, and that must outlast a few round trips.
- * It is capped because the test always waits that long. `slowdownFactor()` is uncapped, and only scales deadlines.
- */
-export function timeoutFactor(): number {
-  return Math.min(4, slowdownFactor());
-}
 
 /** An election timeout of ten minutes. With it, no leader on real time is replaced because it had to wait for a CPU. */
 export const PINNED_TIMING: Timing = { ...DEFAULT_TIMING, electionTicks: 600_000 / DEFAULT_TIMING.tick };

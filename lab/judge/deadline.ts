@@ -1,3 +1,7 @@
+/*
+ * The judge's time limits grow with the load of the machine. It cannot simulate time for a foreign program, and a fixed
+ * limit would accuse a correct one that waits for a CPU. Nothing else in this project should estimate the load.
+ */
 import { createHash } from 'node:crypto';
 import { availableParallelism, loadavg } from 'node:os';
 
@@ -38,22 +42,4 @@ export class Deadline {
     if (elapsedMs < this.#idleTimeoutMs) return this.#idleTimeoutMs - elapsedMs;
     return Math.max(0, this.#idleTimeoutMs * slowdownFactor() - elapsedMs);
   }
-
-  /** For error messages. */
-  get elapsedText(): string {
-    return `${Math.round(performance.now() - this.#startedAt)} ms`;
-  }
-}
-
-/** Calls back when a `Deadline` expires. Returns a function that cancels it. */
-export function onDeadline(idleTimeoutMs: number, onExpired: (elapsedText: string) => void): () => void {
-  const deadline = new Deadline(idleTimeoutMs);
-  let timer: NodeJS.Timeout;
-  const check = () => {
-    const { remainingMs } = deadline;
-    if (remainingMs === 0) onExpired(deadline.elapsedText);
-    else timer = setTimeout(check, remainingMs);
-  };
-  check();
-  return () => clearTimeout(timer);
 }
