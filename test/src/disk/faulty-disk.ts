@@ -17,6 +17,8 @@ export function systemError(code: string, call: string): NodeJS.ErrnoException {
 /**
  * A fault-injecting wrapper of the real disk. It tracks what a power loss would leave of each file: everything written
  * before the last completed sync started, and any part of what was written since.
+ *
+ * Unlike `SimDisk`, it leaves real files for a test to read and damage, records each call, and can fail any one of them.
  */
 export class FaultyDisk implements FileSystem {
   /** The calls so far, as `CALL FILE`. */
