@@ -115,12 +115,18 @@ const PROTOCOLS: Readonly<Record<string, StartWatch>> = {
 };
 
 /**
- * A node waits for a watcher only briefly, and these watchers may have to wait for a CPU. So the monotonic clock of the
- * nodes runs a thousand times slower, which makes every watcher that reads a fast one. Without pacing, the tests fail.
+ * A node waits for a watcher only briefly, and these watchers may have to wait for a CPU. So from SIGUSR2 on, the
+ * monotonic clock of a node runs a thousand times slower, which makes every watcher that reads a fast one.
  */
 const SLOW_CLOCK_FLAGS = [
   '--import',
-  `data:text/javascript,${encodeURIComponent('const now = performance.now.bind(performance); performance.now = () => now() / 1000;')}`,
+  `data:text/javascript,${encodeURIComponent(`
+    process.once('SIGUSR2', () => {
+      const now = performance.now.bind(performance);
+      const since = now();
+      performance.now = () => since + (now() - since) / 1000;
+    });
+  `)}`,
 ];
 
 describe('watches of real nodes under load', function () {
@@ -144,6 +150,7 @@ describe('watches of real nodes under load', function () {
     const cluster: Cluster = await startCluster({ nodes, data, flagsOf, nodeFlags: () => SLOW_CLOCK_FLAGS });
     cleanups.push(() => cluster.stop());
     await waitUntilReady(cluster);
+    if (process.platform !== 'win32') for (const { pid } of cluster.nodes) if (pid !== undefined) process.kill(pid, 'SIGUSR2');
     const addressesOf = (id: string): Addresses => ({ lines: cluster.node(id).address, ...portsOf(id) });
     return { cluster, leader: 'n1', addressesOf };
   }
