@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import { advance, now, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
+import { long } from '../../shared/long.ts';
 
 const TTL_MS = 3_000;
 const ttl = TTL_MS / 1_000;
@@ -36,7 +37,7 @@ describe(
       await cluster.waitForEqualState(...cluster.ids);
     });
 
-    it('a lease renewed while the leader is paused is still valid when that leader resumes', async () => {
+    long.it('a lease renewed while the leader is paused is still valid when that leader resumes', async () => {
       const [survivor = ''] = others();
       const { lease } = await cluster.request(survivor, { op: 'grant', ttl });
       await cluster.request(survivor, { op: 'set', key: '/leased', value: '', lease });

@@ -9,6 +9,7 @@ import { long } from '../../shared/long.ts';
 import { runInProcess } from '../../shared/program.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
+import { allowWarnings } from '../../shared/warnings.ts';
 
 const WRITES = 5_000;
 const RELEASES = fileURLToPath(new URL('../../../../test/released/', import.meta.url));
@@ -52,6 +53,7 @@ async function expectWholeHistory(address: string): Promise<void> {
 describe(
   'the history after a restart',
   simulated(() => {
+    allowWarnings('attention'); // a released data directory has another address
     const cluster = TestCluster.forEachTest();
 
     for (const release of ['0.2.0', '0.3.0']) {

@@ -1,5 +1,6 @@
+import { long } from '../../shared/long.ts';
 import { expect } from 'chai';
-import type { Client, ClientError } from '../../../client/client.ts';
+import { type Client, type ClientError } from '../../../client/client.ts';
 import { LIMITS, NEW_CLUSTER_OFFSET } from '../../../src/wire/limits.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { backUpAndRestore, logIn } from '../../shared/features.ts';
@@ -35,7 +36,7 @@ describe(
       return out;
     }
 
-    it('history, get and export reach past other traffic, a restart and a restore', async () => {
+    long.it('history, get and export reach past other traffic, a restart and a restore', async () => {
       let admin = cluster.client();
       await admin.set('/p/old', 'before the policy');
       await admin.setPolicy('/p/', { keepVersions: 3 });

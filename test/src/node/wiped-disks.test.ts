@@ -92,8 +92,7 @@ const BOOTSTRAP_METHODS: Readonly<Record<string, (deployment: Deployment) => Pro
 };
 
 for (const [method, form] of Object.entries(BOOTSTRAP_METHODS)) {
-  // Each method has 13 cases, so only one is quick.
-  (method === '--nodes' ? describe : long.describe)(
+  long.describe(
     `wiped disks in a cluster formed by ${method}`,
     simulated(() => {
       allowWarnings('refused');

@@ -4,6 +4,7 @@ import { eventually } from '../../shared/cluster.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 import { allowWarnings } from '../../shared/warnings.ts';
+import { long } from '../../shared/long.ts';
 
 describe(
   'stage 8: replacing nodes during writes',
@@ -78,7 +79,7 @@ describe(
       await cluster.waitForEqualState('n4', 'n5', 'n6');
     });
 
-    it('the nodes of a cluster can be replaced one by one while a client writes', async () => {
+    long.it('the nodes of a cluster can be replaced one by one while a client writes', async () => {
       for (const id of ['n4', 'n5', 'n6']) await cluster.start(id);
       const writeLoop = startWriter(['n1', 'n2', 'n3', 'n4', 'n5', 'n6']);
       let voters = ['n1', 'n2', 'n3'];
