@@ -134,38 +134,3 @@ export async function eventually(
     pollIntervalMs = Math.min(100, pollIntervalMs * 1.5);
   }
 }
-
-/**
- * Retries a request until the reply is final, as a client would after a leader change. A write whose reply was lost may
- * be applied twice.
- */
-export async function retryUntilFinal(
-  sendRequest: (id: string, request: object) => Promise<Reply>,
-  id: string,
-  request: object,
-): Promise<Reply> {
-  let reply: Reply | undefined;
-  await eventually(
-    () => `${id} sends a final reply to ${JSON.stringify(request)}, not ${JSON.stringify(reply)}`,
-    async () => {
-      reply = await sendRequest(id, request).catch(() => undefined);
-      return reply !== undefined && (reply.ok || reply.error?.retry === false);
-    },
-  );
-  return reply ?? { ok: false };
-}
-
-/** Waits until one of these nodes leads, and returns it. */
-export async function leaderOf(
-  ids: readonly string[],
-  request: (id: string, request: object) => Promise<Reply>,
-): Promise<string> {
-  let leader = '';
-  await eventually('a leader is elected', async () => {
-    const statuses = await Promise.all(ids.map(id => request(id, { op: 'status' }).catch(() => undefined)));
-    const leaders = statuses.filter(status => status?.role === 'leader').sort((a, b) => b?.term - a?.term);
-    leader = leaders[0]?.node ?? '';
-    return leader !== '';
-  });
-  return leader;
-}

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
+import { long } from '../../shared/long.ts';
 import { advance, now, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
-import { long } from '../../shared/long.ts';
 
 const TTL_MS = 3_000;
 const ttl = TTL_MS / 1_000;
@@ -37,30 +37,33 @@ describe(
       await cluster.waitForEqualState(...cluster.ids);
     });
 
-    long.it('a lease renewed while the leader is paused is still valid when that leader resumes', async () => {
-      const [survivor = ''] = others();
-      const { lease } = await cluster.request(survivor, { op: 'grant', ttl });
-      await cluster.request(survivor, { op: 'set', key: '/leased', value: '', lease });
-      cluster.node(leader).pause();
-      const end = now() + TTL_MS + 2_000;
-      await cluster.leader();
-      const renewal = { op: 'renew', lease };
-      for (; now() < end; await advance(100))
-        expect(await cluster.request(survivor, renewal)).to.include({ ok: true });
-      cluster.node(leader).resume();
-      await cluster.waitForEqualState(...cluster.ids);
-      for (const id of cluster.ids) {
-        expect(await cluster.request(id, { op: 'get', key: '/leased' }), id).to.include({
-          value: '',
-          lease,
-        });
-      }
-      const sentAt = now();
-      await cluster.request(leader, renewal);
-      const missedAt = await waitForExpiry(leader, '/leased');
-      expect(missedAt - sentAt, 'too early').to.be.at.least(TTL_MS);
-      await cluster.waitForEqualState(...cluster.ids);
-    });
+    long.it(
+      'a lease renewed while the leader is paused is still valid when that leader resumes',
+      async () => {
+        const [survivor = ''] = others();
+        const { lease } = await cluster.request(survivor, { op: 'grant', ttl });
+        await cluster.request(survivor, { op: 'set', key: '/leased', value: '', lease });
+        cluster.node(leader).pause();
+        const end = now() + TTL_MS + 2_000;
+        await cluster.leader();
+        const renewal = { op: 'renew', lease };
+        for (; now() < end; await advance(100))
+          expect(await cluster.request(survivor, renewal)).to.include({ ok: true });
+        cluster.node(leader).resume();
+        await cluster.waitForEqualState(...cluster.ids);
+        for (const id of cluster.ids) {
+          expect(await cluster.request(id, { op: 'get', key: '/leased' }), id).to.include({
+            value: '',
+            lease,
+          });
+        }
+        const sentAt = now();
+        await cluster.request(leader, renewal);
+        const missedAt = await waitForExpiry(leader, '/leased');
+        expect(missedAt - sentAt, 'too early').to.be.at.least(TTL_MS);
+        await cluster.waitForEqualState(...cluster.ids);
+      },
+    );
 
     it('a lease expires only when a majority is available', async () => {
       const { lease } = await cluster.request(leader, { op: 'grant', ttl });

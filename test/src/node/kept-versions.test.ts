@@ -1,9 +1,9 @@
-import { long } from '../../shared/long.ts';
 import { expect } from 'chai';
-import { type Client, type ClientError } from '../../../client/client.ts';
+import type { Client, ClientError } from '../../../client/client.ts';
 import { LIMITS, NEW_CLUSTER_OFFSET } from '../../../src/wire/limits.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { backUpAndRestore, logIn } from '../../shared/features.ts';
+import { long } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 

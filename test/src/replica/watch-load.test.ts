@@ -150,7 +150,8 @@ describe('watches of real nodes under load', function () {
     const cluster: Cluster = await startCluster({ nodes, data, flagsOf, nodeFlags: () => SLOW_CLOCK_FLAGS });
     cleanups.push(() => cluster.stop());
     await waitUntilReady(cluster);
-    if (process.platform !== 'win32') for (const { pid } of cluster.nodes) if (pid !== undefined) process.kill(pid, 'SIGUSR2');
+    if (process.platform !== 'win32')
+      for (const { pid } of cluster.nodes) if (pid !== undefined) process.kill(pid, 'SIGUSR2');
     const addressesOf = (id: string): Addresses => ({ lines: cluster.node(id).address, ...portsOf(id) });
     return { cluster, leader: 'n1', addressesOf };
   }

@@ -1,10 +1,10 @@
 import { expect } from 'chai';
 import { ClientError } from '../../../client/errors.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 import { allowWarnings } from '../../shared/warnings.ts';
-import { long } from '../../shared/long.ts';
 
 describe(
   'stage 8: replacing nodes during writes',
