@@ -8,8 +8,9 @@ import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
 import { freePort } from '../../tools/shared/free-ports.ts';
+import { LineClient } from '../../tools/shared/line-client.ts';
 import { TestCertificates } from '../shared/certificates.ts';
-import { connectedLeader, eventually, requesterFor, startCluster } from '../shared/cluster.ts';
+import { connectedLeader, eventually, startCluster } from '../shared/cluster.ts';
 import { long } from '../shared/long.ts';
 import { startNode } from '../shared/nodes.ts';
 import { cheapHash } from '../shared/passwords.ts';
@@ -86,7 +87,8 @@ for (const [language, { tool, build }] of Object.entries(LANGUAGES)) {
     it(`the client for ${language} applies every write once, and misses no event, when the leader is killed`, async () => {
       const cluster = await startCluster({ nodes: 3, hasFailover: true, data: join(directory, 'data') });
       try {
-        const request = requesterFor(() => cluster);
+        const request = (id: string, message: object) =>
+          LineClient.request(cluster.node(id).address, message);
         const leader = await connectedLeader(cluster);
         await eventually(
           'the cluster is at the highest feature level',

@@ -111,11 +111,6 @@ export async function healCluster(cluster: Cluster): Promise<string> {
   return connectedLeader(cluster);
 }
 
-/** Returns a function that sends one request to a node over a new connection. */
-export function requesterFor(cluster: () => Cluster): (id: string, request: object) => Promise<Reply> {
-  return (id, request) => LineClient.request(cluster().node(id).address, request);
-}
-
 /** Waits until a condition holds, in simulated or in real time. */
 export async function eventually(
   label: string | (() => string),
