@@ -9,16 +9,12 @@ import {
   startCluster,
   waitUntilReady,
 } from './cluster.ts';
-import { RUNS_LONG_TESTS } from './long.ts';
 
 export interface ProcessClusterOptions
   extends Pick<StartClusterOptions, 'nodes' | 'flags' | 'hasEtcd' | 'hasFailover'> {
   /** The transport of both peers and clients; `lines` by default. */
   readonly transport?: TransportName;
 }
-
-/** For suites whose quick tests use the cluster only as a store. With `--all` they run against three nodes. */
-export const SINGLE_NODE_IF_QUICK: ProcessClusterOptions = { nodes: RUNS_LONG_TESTS ? 3 : 1 };
 
 /**
  * A cluster of node processes, three by default, that lives as long as a suite. It closes the clients that it creates.
