@@ -36,7 +36,7 @@ describe('mutation testing', () => {
     const { code, mutants } = instrument(source, 0);
     writeFileSync(subject, code);
     writeFileSync(testFile, `${TEST_IMPORTS} describe('subject', () => { ${tests} });`);
-    const thread = new TestThread(true);
+    const thread = new TestThread({ includesSimulated: true, directory, jobs: 1 });
     try {
       const profiles = await measureCoverage(thread, testFile, mutants.length, reason =>
         leftOut.push(reason),

@@ -9,7 +9,7 @@ import { JUDGE_USAGE, measureJudge } from './judge.ts';
 import { TARGETS, type Target } from './targets.ts';
 import { TestRunner, type Verdict } from './test-runner.ts';
 import { TestSelection } from './test-selection.ts';
-import { TestThread } from './test-thread.ts';
+import { TestThread, type ThreadOptions } from './test-thread.ts';
 import { positiveInteger, UsageError } from './usage.ts';
 import { ROOT, type SourceMutant, Workspace } from './workspace.ts';
 
@@ -86,12 +86,11 @@ function select(target: Target, allMutants: readonly SourceMutant[], options: Op
 /** Runs `work` for every item, in threads that have not loaded any code yet. */
 async function inThreads<T>(
   items: readonly T[],
-  target: Target,
-  { jobs }: Options,
+  options: ThreadOptions,
   workIn: (thread: TestThread) => (item: T) => Promise<void>,
 ): Promise<void> {
   const queue = items.values();
-  const threads = Array.from({ length: jobs }, () => new TestThread(target.includesSimulated));
+  const threads = Array.from({ length: options.jobs }, () => new TestThread(options));
   const results = await Promise.allSettled(
     threads.map(async thread => {
       const work = workIn(thread);
@@ -114,7 +113,7 @@ async function profileTests(
   if (files.length === 0)
     throw new UsageError(`no test file of ${target.name} has "${options.tests}" in its path`);
   const profiles = new Map<string, readonly Profile[]>();
-  await inThreads(files, target, options, thread => async file => {
+  await inThreads(files, workspace.threadOptions(options.jobs), thread => async file => {
     const measure = () => measureCoverage(thread, file, mutantCount, reason => print(`left out: ${reason}`));
     profiles.set(file, await cache.get(file, measure));
   });
@@ -143,7 +142,7 @@ async function mutate(target: Target, workspace: Workspace, options: Options): P
   };
   const survivors: string[] = [];
   let isEquivalentsListCorrect = true;
-  await inThreads([...mutants.entries()], target, options, thread => {
+  await inThreads([...mutants.entries()], workspace.threadOptions(options.jobs), thread => {
     const runner = new TestRunner(thread);
     return async ([done, mutant]) => {
       if (done > 0 && done % PROGRESS_INTERVAL === 0) print(`${target.name}: ${done} mutants done`);
@@ -212,10 +211,13 @@ async function main(): Promise<number> {
     budget: positiveInteger('budget', values.budget),
     jobs: positiveInteger('jobs', values.jobs),
   };
+  // Without a handler, a signal would skip the removal of the workspaces.
+  for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(2));
   const results: (boolean | undefined)[] = [];
   for (const target of positionals.length > 0 ? positionals.map(targetNamed) : TARGETS) {
     const workspace = new Workspace(target);
-    results.push(await mutate(target, workspace, options).finally(() => workspace.remove()));
+    process.once('exit', () => workspace.remove());
+    results.push(await mutate(target, workspace, options));
   }
   if (results.every(result => result === undefined)) {
     if (!options.survivors) throw new UsageError(`no mutated file has "${options.file}" in its path`);

@@ -1,6 +1,5 @@
 /** Runs tests in a worker thread, and replaces the thread and its temporary files after a test has broken it. */
 import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Worker } from 'node:worker_threads';
 import type { Trial, TrialResult, WorkerData } from './worker.ts';
@@ -14,11 +13,22 @@ const TEST_ENV = { RAFTLINE_TEST: 'mutation', SCHEDULES: '3', SEED: '1', UPDATE_
 /** The result of a test whose thread has exited, or has run out of CPU time or memory. */
 const THREAD_ENDED: TrialResult = { outcome: 'endless', steps: 0, error: '', isDirty: true };
 
+export interface ThreadOptions {
+  readonly includesSimulated: boolean;
+  /** The parent of the thread's temporary directory. */
+  readonly directory: string;
+  /** The number of threads, which Node.js can only measure together. */
+  readonly jobs: number;
+}
+
 export class TestThread {
+  readonly #options: ThreadOptions;
   readonly #data: WorkerData;
   #running: { readonly worker: Worker; readonly directory: string } | undefined;
 
-  constructor(includesSimulated: boolean) {
+  constructor(options: ThreadOptions) {
+    this.#options = options;
+    const { includesSimulated } = options;
     this.#data = { includesSimulated, position: new Int32Array(new SharedArrayBuffer(4)) };
   }
 
@@ -53,7 +63,7 @@ export class TestThread {
     let test = { position: 0, startedAt: process.cpuUsage() };
     const watchdog = setInterval(() => {
       if (position[0] !== test.position) test = { position: position[0] ?? 0, startedAt: process.cpuUsage() };
-      else if (process.cpuUsage(test.startedAt).user > MAX_TEST_CPU_MICROS) void worker.terminate();
+      else if (process.cpuUsage(test.startedAt).user > MAX_TEST_CPU_MICROS * this.#options.jobs) void worker.terminate();
     }, CPU_CHECK_INTERVAL_MS);
     const reply = await new Promise<Reply | Error | undefined>(resolve => {
       const onExit = () => resolve(undefined);
@@ -69,7 +79,7 @@ export class TestThread {
   }
 
   #start(): Worker {
-    const directory = mkdtempSync(join(tmpdir(), 'raftline-mutant-'));
+    const directory = mkdtempSync(join(this.#options.directory, 'tmp-'));
     const worker = new Worker(new URL('worker.js', import.meta.url), {
       workerData: this.#data,
       env: { ...process.env, ...TEST_ENV, TMPDIR: directory, TEMP: directory },

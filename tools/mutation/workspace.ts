@@ -18,6 +18,7 @@ import { join, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { instrument } from './instrument.ts';
 import type { Target } from './targets.ts';
+import type { ThreadOptions } from './test-thread.ts';
 
 export const ROOT = fileURLToPath(new URL('../../../', import.meta.url));
 
@@ -34,8 +35,10 @@ export class Workspace {
   /** The compiled code of the target without instrumentation, by its TypeScript file. */
   readonly modules: ReadonlyMap<string, string>;
   readonly testFiles: readonly string[];
+  readonly #includesSimulated: boolean;
 
-  constructor({ sources, testFiles, testImports = /./ }: Target) {
+  constructor({ sources, testFiles, testImports = /./, includesSimulated }: Target) {
+    this.#includesSimulated = includesSimulated;
     const isNeeded = (path: string) => !/\.(map|d\.ts)$/.test(path);
     cpSync(join(ROOT, 'dist'), join(this.root, 'dist'), { recursive: true, filter: isNeeded });
     // Tests find packages, protocol definitions and their data relative to their own file.
@@ -67,8 +70,12 @@ export class Workspace {
     return mutants;
   }
 
+  threadOptions(jobs: number): ThreadOptions {
+    return { includesSimulated: this.#includesSimulated, directory: this.root, jobs };
+  }
+
   remove(): void {
-    rmSync(this.root, { recursive: true, force: true });
+    rmSync(this.root, { recursive: true, force: true, maxRetries: 3 });
   }
 }
 
