@@ -43,15 +43,14 @@ export interface TrialResult {
 const { includesSimulated, position } = workerData as WorkerData;
 const testsByFile = new Map<string, Test[]>();
 let abort: (error: unknown) => void = () => {};
-let usesRealResources = false;
+let hasSpawned = false;
 
 process.on('uncaughtException', error => abort(error));
 process.on('unhandledRejection', error => abort(error));
 subscribe('raftline:simulation:step', () => step(STEPS_PER_EVENT));
-for (const channel of ['child_process', 'net.client.socket'])
-  subscribe(channel, () => {
-    usesRealResources = true;
-  });
+subscribe('child_process', () => {
+  hasSpawned = true;
+});
 
 // A node writes its warnings straight to the standard error of the process, and mutants provoke many.
 const { writeSync } = fs;
@@ -69,7 +68,7 @@ async function runTest({ file, index, maxSteps }: TestRun, { mutant, reached }: 
   const test = (await testsOf(file))[index];
   const errors: unknown[] = [];
   let isDirty = false;
-  usesRealResources = false;
+  hasSpawned = false;
   activate(mutant, maxSteps, reached);
   await new Promise<void>(resolve => {
     abort = error => {
@@ -85,7 +84,7 @@ async function runTest({ file, index, maxSteps }: TestRun, { mutant, reached }: 
   const result = { steps, error: String(errors[0]), isDirty };
   // The test may have caught the error of `step`.
   if (steps > maxSteps) return { ...result, outcome: 'endless', isDirty: isDirty || !!test?.isSimulated };
-  if (usesRealResources || errors[0] instanceof RealTimeError) return { ...result, outcome: 'real-time' };
+  if (hasSpawned || errors[0] instanceof RealTimeError) return { ...result, outcome: 'real-time' };
   return { ...result, outcome: errors.length === 0 ? 'passed' : 'failed' };
 }
 
