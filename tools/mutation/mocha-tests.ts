@@ -30,9 +30,12 @@ export async function loadTests(file: string, includesSimulated: boolean): Promi
       (includesSimulated && isSimulated(runnable)) || isSynchronous(runnable);
     if (test.isPending() || ![...setUp, test].every(isUsable)) return;
     if (isLong && !(includesSimulated && isSimulated(test))) return;
+    const isShared = isSimulated(test) && checksSharedSetUp(suites);
+    const group = isShared ? (test.parent?.tests ?? []).filter(({ fn }) => String(fn) === String(test.fn)) : [test];
+    if (group[0] !== test) return;
     const run: Test['run'] = async abort => {
       try {
-        for (const runnable of [...setUp, test]) {
+        for (const runnable of [...setUp, ...group]) {
           const result = call(runnable, test);
           if (result instanceof Promise && !isSimulated(runnable)) abort(new RealTimeError());
           await result;
@@ -48,6 +51,15 @@ export async function loadTests(file: string, includesSimulated: boolean): Promi
     tests.push({ title: test.fullTitle(), isSimulated: isSimulated(test), run });
   });
   return tests;
+}
+
+/**
+ * Whether a suite does its work in a `before` hook, and nothing between its tests. A table of such tests runs as one
+ * test, since each of them would repeat that work.
+ */
+function checksSharedSetUp(suites: readonly Mocha.Suite[]): boolean {
+  const hasHooksPerTest = ['beforeEach', 'afterEach'].some(kind => hooksOf(suites, kind).length > 0);
+  return !hasHooksPerTest && !hooksOf(suites.slice(-1), 'beforeAll').every(isSynchronous);
 }
 
 function hooksOf(suites: readonly Mocha.Suite[], kind: string): Mocha.Hook[] {
