@@ -109,7 +109,7 @@ describe('mutation testing', () => {
     expect(found).to.deep.equal({ 'f: !b → b': 'survived' });
   });
 
-  long.it('a promise outside a simulated suite, or a child process, leaves a test out', async () => {
+  long.it('a promise outside a simulated suite, or a Node.js process, leaves a test out', async () => {
     const found = await verdicts(
       'export const f = b => !b;',
       `it('waits', () => Promise.resolve(assert.ok(subject.f(false))));

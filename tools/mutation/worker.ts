@@ -1,4 +1,5 @@
 /** The thread that runs tests against instrumented code. `TestThread` starts it, and replaces it when a mutant breaks it. */
+import type { ChildProcess } from 'node:child_process';
 import { subscribe } from 'node:diagnostics_channel';
 import fs from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
@@ -43,14 +44,12 @@ export interface TrialResult {
 const { includesSimulated, position } = workerData as WorkerData;
 const testsByFile = new Map<string, Test[]>();
 let abort: (error: unknown) => void = () => {};
-let hasSpawned = false;
+let children: ChildProcess[] = [];
 
 process.on('uncaughtException', error => abort(error));
 process.on('unhandledRejection', error => abort(error));
 subscribe('raftline:simulation:step', () => step(STEPS_PER_EVENT));
-subscribe('child_process', () => {
-  hasSpawned = true;
-});
+subscribe('child_process', message => children.push((message as { process: ChildProcess }).process));
 
 // A node writes its warnings straight to the standard error of the process, and mutants provoke many.
 const { writeSync } = fs;
@@ -68,7 +67,7 @@ async function runTest({ file, index, maxSteps }: TestRun, { mutant, reached }: 
   const test = (await testsOf(file))[index];
   const errors: unknown[] = [];
   let isDirty = false;
-  hasSpawned = false;
+  children = [];
   activate(mutant, maxSteps, reached);
   await new Promise<void>(resolve => {
     abort = error => {
@@ -84,6 +83,8 @@ async function runTest({ file, index, maxSteps }: TestRun, { mutant, reached }: 
   const result = { steps, error: String(errors[0]), isDirty };
   // The test may have caught the error of `step`.
   if (steps > maxSteps) return { ...result, outcome: 'endless', isDirty: isDirty || !!test?.isSimulated };
+  // Another Node.js process runs unmutated code on real time. A helper such as `flock` only stops the simulated clock.
+  const hasSpawned = children.some(({ spawnfile }) => spawnfile === process.execPath);
   if (hasSpawned || errors[0] instanceof RealTimeError) return { ...result, outcome: 'real-time' };
   return { ...result, outcome: errors.length === 0 ? 'passed' : 'failed' };
 }
