@@ -31,7 +31,9 @@ export async function loadTests(file: string, includesSimulated: boolean): Promi
     if (test.isPending() || ![...setUp, test].every(isUsable)) return;
     if (isLong && !(includesSimulated && isSimulated(test))) return;
     const isShared = isSimulated(test) && checksSharedSetUp(suites);
-    const group = isShared ? (test.parent?.tests ?? []).filter(({ fn }) => String(fn) === String(test.fn)) : [test];
+    const group = isShared
+      ? (test.parent?.tests ?? []).filter(({ fn }) => String(fn) === String(test.fn))
+      : [test];
     if (group[0] !== test) return;
     const run: Test['run'] = async abort => {
       try {

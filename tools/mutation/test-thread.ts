@@ -63,7 +63,8 @@ export class TestThread {
     let test = { position: 0, startedAt: process.cpuUsage() };
     const watchdog = setInterval(() => {
       if (position[0] !== test.position) test = { position: position[0] ?? 0, startedAt: process.cpuUsage() };
-      else if (process.cpuUsage(test.startedAt).user > MAX_TEST_CPU_MICROS * this.#options.jobs) void worker.terminate();
+      else if (process.cpuUsage(test.startedAt).user > MAX_TEST_CPU_MICROS * this.#options.jobs)
+        void worker.terminate();
     }, CPU_CHECK_INTERVAL_MS);
     const reply = await new Promise<Reply | Error | undefined>(resolve => {
       const onExit = () => resolve(undefined);
