@@ -8,7 +8,7 @@ import { DIST_DIR, makeVariant } from './variants.ts';
 import { NO_EXCEPTION_PROPERTY } from './violation.ts';
 import type { Finding, Task, TaskResult } from './worker.ts';
 
-const COPIED_DIRECTORIES = ['src', 'stages', 'sim', 'tools/shared', 'test/shared'];
+const COPIED_DIRECTORIES = ['src', 'client', 'stages', 'sim', 'tools/shared', 'test/shared'];
 
 export interface MutantResult {
   readonly mutant: Mutant;
