@@ -58,12 +58,11 @@ With access control, this needs a role with --cluster. Exits with 3 if a member 
 });
 
 async function fetchClientsAt(address: string, { flags }: Invocation, context: CommandContext) {
-  const client = connect(address, { failFast: true, timeout: Number(flags.timeout ?? MEMBER_TIMEOUT_MS) });
-  try {
-    return await fetchClients({ ...context, client });
-  } finally {
-    await client.close();
-  }
+  await using client = connect(address, {
+    failFast: true,
+    timeout: Number(flags.timeout ?? MEMBER_TIMEOUT_MS),
+  });
+  return await fetchClients({ ...context, client });
 }
 
 async function fetchClients(context: CommandContext) {

@@ -27,16 +27,11 @@ is an initial voter (founder) or joined later (latecomer), and whether it is up 
     exitOnOutputError();
     const discoveryTarget = parseDiscoveryTarget(name);
     const options = typeof flags.timeout === 'number' ? { timeout: flags.timeout } : {};
-    const registry = new Registry(discoveryTarget, options);
-    try {
-      const discovered = await registry.listWithStatus();
-      for (const node of discovered)
-        await print(flags.json === true ? JSON.stringify(node) : formatNode(node));
-      if (discovered.length === 0) printError(`discover: no node has registered as ${discoveryTarget.token}`);
-      return discovered.length === 0 ? 1 : 0;
-    } finally {
-      await registry.close();
-    }
+    await using registry = new Registry(discoveryTarget, options);
+    const discovered = await registry.listWithStatus();
+    for (const node of discovered) await print(flags.json === true ? JSON.stringify(node) : formatNode(node));
+    if (discovered.length === 0) printError(`discover: no node has registered as ${discoveryTarget.token}`);
+    return discovered.length === 0 ? 1 : 0;
   },
 };
 
@@ -63,15 +58,11 @@ export async function formCluster(options: DiscoveryOptions): Promise<void> {
   // With TLS, the registry and this node must trust each other, so they need the same CA.
   const isEncrypted = /^\s*(?:raftline|grpc)s:/i.test(discoveryTarget.addresses);
   const tlsOption = isEncrypted && security?.tls ? { tls: security.tls.files } : {};
-  const registry = new Registry(discoveryTarget, tlsOption);
-  try {
-    const { cluster, instance = '' } = new DataDirectory(REAL_FILE_SYSTEM, data).readIdentity() ?? {};
-    const keepAliveLoop = registry.keepAlive(self, signal);
-    if (cluster == null) await bootstrapOrJoin(registry, instance, options);
-    await keepAliveLoop;
-  } finally {
-    await registry.close();
-  }
+  await using registry = new Registry(discoveryTarget, tlsOption);
+  const { cluster, instance = '' } = new DataDirectory(REAL_FILE_SYSTEM, data).readIdentity() ?? {};
+  const keepAliveLoop = registry.keepAlive(self, signal);
+  if (cluster == null) await bootstrapOrJoin(registry, instance, options);
+  await keepAliveLoop;
 }
 
 async function bootstrapOrJoin(registry: Registry, instance: string, options: DiscoveryOptions) {
@@ -244,7 +235,7 @@ export class Registry {
     }
   }
 
-  close(): Promise<void> {
+  [Symbol.asyncDispose](): Promise<void> {
     return this.#client.close();
   }
 }

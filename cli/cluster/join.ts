@@ -47,7 +47,7 @@ export interface JoinOptions {
  */
 export async function joinCluster(options: JoinOptions): Promise<void> {
   const { seeds, proxy, log, signal } = options;
-  const client = connect(seeds, { failFast: true });
+  await using client = connect(seeds, { failFast: true });
   const reportedCodes = new Set<string>();
   let areSeedsChecked = options.cluster != null;
   // The client library does not support proxies.
@@ -56,25 +56,21 @@ export async function joinCluster(options: JoinOptions): Promise<void> {
     isDirect ? createUserSender(client, options) : createNodeSender(options),
     options,
   );
-  try {
-    for (;;) {
-      signal.throwIfAborted();
-      try {
-        // With a direct connection, the client library itself checks that all seeds belong to one cluster.
-        if (!isDirect && !areSeedsChecked) await assertSeedsInOneCluster(options);
-        areSeedsChecked = true;
-        if (await procedure.advance()) return;
-        continue;
-      } catch (error) {
-        if (signal.aborted || !(error instanceof RaftlineError) || !isRetryable(error)) throw error;
-        // Each reason is reported only once.
-        if (!reportedCodes.has(error.code)) log(`cannot join yet, and tries again: ${error.message}`);
-        reportedCodes.add(error.code);
-      }
-      await sleep(RETRY_DELAY_MS, signal);
+  for (;;) {
+    signal.throwIfAborted();
+    try {
+      // With a direct connection, the client library itself checks that all seeds belong to one cluster.
+      if (!isDirect && !areSeedsChecked) await assertSeedsInOneCluster(options);
+      areSeedsChecked = true;
+      if (await procedure.advance()) return;
+      continue;
+    } catch (error) {
+      if (signal.aborted || !(error instanceof RaftlineError) || !isRetryable(error)) throw error;
+      // Each reason is reported only once.
+      if (!reportedCodes.has(error.code)) log(`cannot join yet, and tries again: ${error.message}`);
+      reportedCodes.add(error.code);
     }
-  } finally {
-    await client.close();
+    await sleep(RETRY_DELAY_MS, signal);
   }
 }
 

@@ -110,12 +110,8 @@ async function fetchStatus(
   signal: AbortSignal | undefined,
   login: { readonly user?: string },
 ): Promise<StatusReply> {
-  const client = connect(address, { failFast: true, timeout: MEMBER_TIMEOUT_MS, ...login });
-  try {
-    return await client.status(signal && { signal });
-  } finally {
-    await client.close();
-  }
+  await using client = connect(address, { failFast: true, timeout: MEMBER_TIMEOUT_MS, ...login });
+  return await client.status(signal && { signal });
 }
 
 /** Error codes from a member that is up, but does not allow this client to read its status. */

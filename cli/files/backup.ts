@@ -102,7 +102,7 @@ position, and the exit status is 2.
 
 /** Records the backup in the cluster, for monitoring. A failure does not affect the backup. */
 async function recordBackup(invocation: Invocation): Promise<void> {
-  const client = clientFor({ ...invocation, flags: { ...invocation.flags, timeout: PING_TIMEOUT_MS } });
+  await using client = clientFor({ ...invocation, flags: { ...invocation.flags, timeout: PING_TIMEOUT_MS } });
   try {
     // During an upgrade, the cluster's feature level may be too low to record backups.
     const { level = 0 } = await client.status();
@@ -112,8 +112,6 @@ async function recordBackup(invocation: Invocation): Promise<void> {
     printError(
       `backup: the backup is complete, but the cluster did not record its completion: ${error.message}`,
     );
-  } finally {
-    await client.close();
   }
 }
 
@@ -199,24 +197,21 @@ async function fetchFromAnyNode(
 async function assertSingleCluster(invocation: Invocation): Promise<void> {
   const { addresses } = targetsOf(invocation);
   if ((await Promise.all(addresses.map(address => resolveAddress(address)))).flat().length < 2) return;
-  const client = clientFor(invocation);
+  await using client = clientFor(invocation);
   try {
     await client.ping();
   } catch (error) {
     if (!(error instanceof ClientError) || error.code === 'CLUSTER_MISMATCH') throw error;
-  } finally {
-    await client.close();
   }
 }
 
 /** Throws if a node does not respond. Without this ping, a hung node would block the backup until its timeout. */
 async function pingNode(address: Address, isGrpc: boolean, timeout: number): Promise<void> {
-  const client = connect(`${isGrpc ? 'grpc://' : ''}${formatAddress(address)}`, { failFast: true, timeout });
-  try {
-    await client.ping();
-  } finally {
-    await client.close();
-  }
+  await using client = connect(`${isGrpc ? 'grpc://' : ''}${formatAddress(address)}`, {
+    failFast: true,
+    timeout,
+  });
+  await client.ping();
 }
 
 async function verifyAndWriteChunks(

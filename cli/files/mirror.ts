@@ -86,7 +86,7 @@ prefix are replaced only with --overwrite.
         'mirror: --as needs a non-empty PREFIX: use / for all keys that start with a slash',
       );
     const mapping = new PrefixMapping(keyPrefix(prefixArg), keyPrefix(String(as ?? prefixArg)));
-    const target = await connectToTarget(invocation);
+    await using target = await connectToTarget(invocation);
     try {
       if (status) return await printStatus(invocation, context, target, mapping);
       if (compare) return await printDifferences(invocation, context, target, mapping);
@@ -102,8 +102,6 @@ prefix are replaced only with --overwrite.
       const advice = error.code === 'UNAUTHENTICATED' ? '; log in to the target with --to-user' : '';
       printError(`mirror ${quoteIfNeeded(prefixArg)}: --to ${target.address}: ${error.message}${advice}`);
       return exitStatus(error.code);
-    } finally {
-      await target.close();
     }
   },
 });

@@ -44,13 +44,9 @@ export class LabCertificates {
 
   /** Turns access control on, with a user who has all permissions. The certificate replaces the password. */
   async enableAccessControl(addresses: readonly string[]): Promise<void> {
-    const client = connect(addresses, { timeout: ACCESS_TIMEOUT_MS });
-    try {
-      await client.request('set-user', { user: USER, all: true });
-      await client.request('access', { on: true });
-    } finally {
-      await client.close();
-    }
+    await using client = connect(addresses, { timeout: ACCESS_TIMEOUT_MS });
+    await client.request('set-user', { user: USER, all: true });
+    await client.request('access', { on: true });
   }
 
   remove(): void {

@@ -426,20 +426,16 @@ async function removeMember(id: string, others: readonly NodeProcess[]): Promise
   const isRemoved = async () =>
     (await Promise.all(others.map(fetchMembers))).some(members => members?.every(member => member.id !== id));
   // The client retries if the leader has just died.
-  const client = connect(others.map(({ address }) => address));
-  try {
-    for (const deadline = performance.now() + REMOVE_TIMEOUT_MS; ; ) {
-      try {
-        await client.request('remove-node', { node: id }, { timeout: REMOVE_TIMEOUT_MS });
-        return;
-      } catch (error) {
-        const isOutcomeUnknown = error instanceof ClientError && !error.definite;
-        if (isOutcomeUnknown && (await poll(isRemoved, 10 * POLL_TIMEOUT_MS))) return;
-        if (!isOutcomeUnknown || performance.now() > deadline) throw error;
-      }
+  await using client = connect(others.map(({ address }) => address));
+  for (const deadline = performance.now() + REMOVE_TIMEOUT_MS; ; ) {
+    try {
+      await client.request('remove-node', { node: id }, { timeout: REMOVE_TIMEOUT_MS });
+      return;
+    } catch (error) {
+      const isOutcomeUnknown = error instanceof ClientError && !error.definite;
+      if (isOutcomeUnknown && (await poll(isRemoved, 10 * POLL_TIMEOUT_MS))) return;
+      if (!isOutcomeUnknown || performance.now() > deadline) throw error;
     }
-  } finally {
-    await client.close();
   }
 }
 

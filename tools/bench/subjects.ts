@@ -82,15 +82,11 @@ export function withAccessControl({ name, start }: Subject): Subject {
       const running = await start(directory);
       // The load generators, which start later, log in with this password.
       process.env.RAFTLINE_PASSWORD = user;
-      const client = connect(running.address);
-      try {
-        await client.request('set-role', { role: user, read: ['/other/'], write: [''] });
-        await client.request('set-user', { user, password: user, roles: [user] });
-        await client.request('set-user', { user: 'root', password: user, all: true });
-        await client.request('access', { on: true });
-      } finally {
-        await client.close();
-      }
+      await using client = connect(running.address);
+      await client.request('set-role', { role: user, read: ['/other/'], write: [''] });
+      await client.request('set-user', { user, password: user, roles: [user] });
+      await client.request('set-user', { user: 'root', password: user, all: true });
+      await client.request('access', { on: true });
       return { ...running, address: `raftline://${user}@${running.address}` };
     },
   };

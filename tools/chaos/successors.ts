@@ -88,13 +88,9 @@ export async function replaceClusters(options: SuccessorsOptions): Promise<void>
 }
 
 async function setWriteOnceKeys(addresses: readonly string[], cluster: number): Promise<void> {
-  const client = connect(addresses, { timeout: CONVERGE_TIMEOUT_MS });
-  try {
-    for (let n = 0; n < WRITE_ONCE_KEY_COUNT; n += 1)
-      await client.set(`/jobs/quiet/${n}`, `cluster ${cluster}`);
-  } finally {
-    await client.close();
-  }
+  await using client = connect(addresses, { timeout: CONVERGE_TIMEOUT_MS });
+  for (let n = 0; n < WRITE_ONCE_KEY_COUNT; n += 1)
+    await client.set(`/jobs/quiet/${n}`, `cluster ${cluster}`);
 }
 
 /** Recovers one node as a cluster of its own, as after the loss of a majority. */
@@ -200,42 +196,34 @@ class Application {
     const [key, value] = [`/jobs/${this.#name}`, `${this.#count}`];
     // An idle application may notice the new cluster only when its first write fails.
     await poll(() => this.#client.set(key, value).catch(() => undefined), CONVERGE_TIMEOUT_MS);
-    const freshClient = connect(this.#addresses);
-    try {
-      const { value: found } = await freshClient.get(key);
-      const isPresent = found === value;
-      this.#verdicts.check(
-        'every acknowledged write is present',
-        isPresent,
-        `${key} is ${found}, not ${value}`,
-      );
-      const readState = async () => {
-        const entries: [string, string][] = [];
-        for await (const entry of freshClient.list('/jobs/', { values: true })) {
-          entries.push([entry.key, entry.value ?? '']);
-        }
-        return JSON.stringify(entries);
-      };
-      const cached = () => JSON.stringify(this.#cached.entries().map(entry => [entry.key, entry.value]));
-      const watched = () => JSON.stringify([...this.#watched].sort(([a], [b]) => (a < b ? -1 : 1)));
-      let state = '';
-      await poll(async () => {
-        state = await readState();
-        return cached() === state && watched() === state;
-      }, CONVERGE_TIMEOUT_MS);
-      this.#verdicts.check(
-        'a cache has what the cluster has',
-        cached() === state,
-        `${cached()}, not ${state}`,
-      );
-      this.#verdicts.check(
-        'a watch receives what the cluster has',
-        watched() === state,
-        `${watched()}, not ${state}`,
-      );
-    } finally {
-      await freshClient.close();
-    }
+    await using freshClient = connect(this.#addresses);
+    const { value: found } = await freshClient.get(key);
+    const isPresent = found === value;
+    this.#verdicts.check(
+      'every acknowledged write is present',
+      isPresent,
+      `${key} is ${found}, not ${value}`,
+    );
+    const readState = async () => {
+      const entries: [string, string][] = [];
+      for await (const entry of freshClient.list('/jobs/', { values: true })) {
+        entries.push([entry.key, entry.value ?? '']);
+      }
+      return JSON.stringify(entries);
+    };
+    const cached = () => JSON.stringify(this.#cached.entries().map(entry => [entry.key, entry.value]));
+    const watched = () => JSON.stringify([...this.#watched].sort(([a], [b]) => (a < b ? -1 : 1)));
+    let state = '';
+    await poll(async () => {
+      state = await readState();
+      return cached() === state && watched() === state;
+    }, CONVERGE_TIMEOUT_MS);
+    this.#verdicts.check('a cache has what the cluster has', cached() === state, `${cached()}, not ${state}`);
+    this.#verdicts.check(
+      'a watch receives what the cluster has',
+      watched() === state,
+      `${watched()}, not ${state}`,
+    );
   }
 
   async close(): Promise<void> {
