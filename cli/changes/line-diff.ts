@@ -1,5 +1,6 @@
 import { structuredPatch } from 'diff';
 import { applyEdits, format } from 'jsonc-parser';
+import { parseJson } from '../../src/wire/json.ts';
 
 /** Adjacent lines of a diff. Each begins with `-` (removed), `+` (added) or a space (unchanged). */
 export interface Hunk {
@@ -50,11 +51,7 @@ function comparableTexts(before: string, after: string): [string, string] {
 /** Keeps the spelling of numbers and strings, unlike `JSON.stringify`. Undefined for anything but one line of JSON. */
 function indentedJson(value: string): string | undefined {
   if (!/^[[{][^\n]*$/.test(value) || value.length > MAX_INDENTED_LENGTH) return undefined;
-  try {
-    JSON.parse(value);
-  } catch {
-    return undefined;
-  }
+  if (parseJson(value) === undefined) return undefined;
   return applyEdits(value, format(value, undefined, { insertSpaces: true, tabSize: 2, eol: '\n' }));
 }
 

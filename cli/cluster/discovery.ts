@@ -5,6 +5,7 @@ import { REAL_FILE_SYSTEM } from '../../src/disk/file-system.ts';
 import { queryNode } from '../../src/peers/query-node.ts';
 import { isNodeId, NODE_ID_RULE, type NodeAddress } from '../../src/wire/address.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
+import { parseJson } from '../../src/wire/json.ts';
 import { sleep } from '../program/clock.ts';
 import { CONNECTION_FLAGS, type Command, type Invocation } from '../program/command-spec.ts';
 import { exitOnOutputError, print, printError } from '../program/output.ts';
@@ -255,14 +256,8 @@ async function retryTransientErrors<T>(action: () => Promise<T>, signal: AbortSi
 }
 
 function parseRegistration(id: string, value: string | null): RegisteredNode | undefined {
-  try {
-    const { address, instance } = JSON.parse(value ?? '') as Record<string, unknown>;
-    return typeof address === 'string' && typeof instance === 'string'
-      ? { id, address, instance }
-      : undefined;
-  } catch {
-    return undefined;
-  }
+  const { address, instance } = (parseJson(value ?? '') ?? {}) as Record<string, unknown>;
+  return typeof address === 'string' && typeof instance === 'string' ? { id, address, instance } : undefined;
 }
 
 /** A registry, and the token under which the nodes of one cluster find each other in it. */

@@ -1,4 +1,5 @@
 import { rejectRequest } from '../../src/wire/errors.ts';
+import { parseJson } from '../../src/wire/json.ts';
 import type { ConsoleApi } from './api.ts';
 
 type TypeName<Value> = Value extends string ? 'string' : Value extends number ? 'integer' : 'boolean';
@@ -30,12 +31,9 @@ export function isApiMethod(name: string): name is keyof ConsoleApi {
 
 /** Checks the types of a request's fields. The cluster checks their contents. */
 export function parseRequest(method: keyof ConsoleApi, body: string): object {
-  let request: Record<string, unknown>;
-  try {
-    request = { ...JSON.parse(body) };
-  } catch {
-    rejectRequest('BAD_JSON', 'the request is not valid JSON');
-  }
+  const json = parseJson(body);
+  if (json === undefined) rejectRequest('BAD_JSON', 'the request is not valid JSON');
+  const request: Record<string, unknown> = { ...json };
   for (const [name, type] of Object.entries(REQUEST_FIELDS[method])) {
     const value = request[name];
     const isValid =

@@ -2,6 +2,7 @@ import { spawn } from 'node:child_process';
 import type { Client } from '../../client/client.ts';
 import { ClientError } from '../../client/errors.ts';
 import type { Instance, Registration, Services } from '../../client/recipes/services.ts';
+import { parseJson } from '../../src/wire/json.ts';
 import { MAX_TIMER_MS } from '../../src/wire/limits.ts';
 import { ChildCommand, warnOfOrphans } from '../program/child-command.ts';
 import { sleep } from '../program/clock.ts';
@@ -227,11 +228,9 @@ function describeAbsence({ successor, failure }: Registration): string {
 }
 
 function parseMeta(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    throw new UsageError(`register: --meta is not JSON: ${JSON.stringify(text)}${strippedQuotesHint(text)}`);
-  }
+  const meta = parseJson(text);
+  if (meta !== undefined) return meta;
+  throw new UsageError(`register: --meta is not JSON: ${JSON.stringify(text)}${strippedQuotesHint(text)}`);
 }
 
 export const services = clientCommand({

@@ -1,5 +1,5 @@
 import { isUtf8 } from 'node:buffer';
-import { isObject } from '../../src/wire/json.ts';
+import { isObject, parseJson } from '../../src/wire/json.ts';
 import { UsageError } from '../program/command-spec.ts';
 import { quoteIfNeeded } from '../program/output.ts';
 import { type JsonRecord, jsonObjects } from './json-objects.ts';
@@ -235,9 +235,5 @@ function isPrintable(bytes: Buffer): boolean {
 }
 
 function tryParseObject(text: string): JsonRecord | undefined {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return undefined;
-  }
+  return parseJson(text) as JsonRecord | undefined;
 }

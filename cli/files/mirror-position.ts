@@ -1,4 +1,5 @@
 import type { Client, StatusReply } from '../../client/client.ts';
+import { parseJson } from '../../src/wire/json.ts';
 import { quoteIfNeeded } from '../program/output.ts';
 import type { PrefixMapping } from './prefix-mapping.ts';
 
@@ -48,12 +49,7 @@ export async function readPosition(
 }
 
 export function parsePosition(key: string, value: string): MirrorPosition {
-  let position: Partial<MirrorPosition> | null;
-  try {
-    position = JSON.parse(value) as Partial<MirrorPosition> | null;
-  } catch {
-    position = null;
-  }
+  const position = parseJson(value) as Partial<MirrorPosition> | null | undefined;
   if (typeof position?.from === 'string' && Number.isSafeInteger(position.rev))
     return position as MirrorPosition;
   throw new MirrorConfigError(

@@ -6,6 +6,7 @@ import { decodeBinaryValue, encodeBinaryValue, MAX_BINARY_VALUE_BYTES } from '..
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { type LeaseId, parseLeaseId } from '../../src/wire/fields.ts';
+import { isObject, parseJson } from '../../src/wire/json.ts';
 import { describeJsonFault } from '../../src/wire/json-fault.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
@@ -442,13 +443,10 @@ in one revision; otherwise the "else" operations do. Prints each result as a lin
 });
 
 function parseTxn(text: string): Readonly<Record<string, unknown>> {
-  let input: unknown;
-  try {
-    input = JSON.parse(text);
-  } catch {
+  const input = parseJson(text);
+  if (input === undefined)
     throw new UsageError(`txn: invalid JSON${describeJsonFault(text)}${strippedQuotesHint(text)}`);
-  }
-  if (typeof input !== 'object' || input === null || Array.isArray(input)) {
+  if (!isObject(input)) {
     throw new UsageError('txn: a transaction must be an object with "then", and optionally "if" and "else"');
   }
   const { op = 'txn', ...fields } = input as Record<string, unknown>;

@@ -7,6 +7,7 @@ import { resolveLogin } from '../../client/login.ts';
 import { currentPlatform } from '../../client/platform.ts';
 import { openSocket } from '../../client/tls.ts';
 import type { Address } from '../../src/wire/address.ts';
+import { parseJson } from '../../src/wire/json.ts';
 import { parseInvocation, unknownCommandMessage } from '../program/arguments.ts';
 import type { ClientCommand } from '../program/command-context.ts';
 import { resolveAlias } from '../program/command-spec.ts';
@@ -130,11 +131,7 @@ export class Prompt {
 
 /** The fields of a line; undefined if it is not JSON. */
 function parseLine(line: string): { op?: unknown; ok?: unknown; error?: { code?: unknown } } | undefined {
-  try {
-    return JSON.parse(line) ?? undefined;
-  } catch {
-    return undefined;
-  }
+  return parseJson(line) ?? undefined;
 }
 
 interface PendingReply {

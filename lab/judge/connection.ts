@@ -1,3 +1,4 @@
+import { parseJson } from '../../src/wire/json.ts';
 import { dial, LineConnection } from '../cluster/line-connection.ts';
 import { Deadline } from './deadline.ts';
 import { excerpt, Violation } from './violation.ts';
@@ -66,12 +67,8 @@ export class Connection extends LineConnection {
       this.#violation(
         `replied to ${excerpt(request)} with ${JSON.stringify(excerpt(line))}, which ${reason}`,
       );
-    let fields: Record<string, unknown> | null;
-    try {
-      fields = JSON.parse(line);
-    } catch {
-      throw reject('is not JSON');
-    }
+    const fields = parseJson(line) as Record<string, unknown> | null | undefined;
+    if (fields === undefined) throw reject('is not JSON');
     if (typeof fields?.ok !== 'boolean') throw reject('is not an object with "ok": true or false');
     return fields.ok ? { ok: true, line, fields } : { ok: false, line, fields, problem: excerpt(line) };
   }

@@ -1,4 +1,5 @@
 import { decodeRecord } from '../../src/disk/record.ts';
+import { parseJson } from '../../src/wire/json.ts';
 import type { TraceEvent } from './disk-faults.ts';
 import type { Verdicts } from './verdicts.ts';
 
@@ -95,12 +96,8 @@ export class Audit {
 
   #onSend(line: string, timeMs: number): void {
     if (!line.startsWith('{')) return;
-    let message: Record<string, unknown>;
-    try {
-      message = JSON.parse(line);
-    } catch {
-      return; // part of a longer line
-    }
+    const message = parseJson(line) as Record<string, unknown> | undefined;
+    if (message === undefined) return; // part of a longer line
     const term = Number(message.term);
     if (message.type === 'appended') {
       const entries = [...this.#writesByLogIndex].flatMap(([index, write]) =>

@@ -1,5 +1,6 @@
 import { currentPlatform } from '../../client/platform.ts';
 import { dial, LineConnection } from '../../lab/cluster/line-connection.ts';
+import { parseJson } from '../../src/wire/json.ts';
 import type { Reply } from '../shared/line-client.ts';
 
 /** The outcome of a request: a reply; `unknown` if it was sent and not answered; `unsent` if it certainly had no effect. */
@@ -103,11 +104,7 @@ export class NodeConnection {
 
 /** Parses a line from a node. If it is not a JSON object, returns a reply with the code `GARBLED`. */
 export function parseReply(line: string): Reply {
-  try {
-    const reply: unknown = JSON.parse(line);
-    if (typeof reply === 'object' && reply !== null) return reply as Reply;
-  } catch {
-    // It is not JSON: reported below.
-  }
+  const reply = parseJson(line);
+  if (typeof reply === 'object' && reply !== null) return reply as Reply;
   return { ok: false, error: { code: GARBLED, message: line.slice(0, 200), definite: false, retry: false } };
 }
