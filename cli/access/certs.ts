@@ -1,7 +1,8 @@
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { type NodeAddress, parseNodes } from '../../src/wire/address.ts';
-import { describeSystemError, isSystemError, RaftlineError } from '../../src/wire/errors.ts';
+import { withFileErrors } from '../files/atomic-file.ts';
+import { readInput } from '../program/arguments.ts';
 import { type Command, type Invocation, UsageError } from '../program/command-spec.ts';
 import { PROGRAM_NAME } from '../program/npm.ts';
 import { exitOnOutputError, print, quoteIfNeeded } from '../program/output.ts';
@@ -47,7 +48,7 @@ certificates. Running nodes load changed files by themselves.
     exitOnOutputError();
     const [directory = ''] = invocation.args;
     const { nodes, user, days } = parseOptions(invocation);
-    try {
+    return withFileErrors('certs', directory, async () => {
       const isNewAuthority = !existsSync(join(directory, 'ca.crt'));
       const newNodes = nodes.filter(({ id }) => !existsSync(join(directory, `${id}.crt`)));
       // Loaded here, because it imports large packages that no other command needs.
@@ -60,10 +61,7 @@ certificates. Running nodes load changed files by themselves.
       if (isNewAuthority) await print(bootstrapInstructions(directory, nodes, createdNames.at(-1) ?? ''));
       else if (newNodes.length > 0) await print(joinInstructions(directory, newNodes));
       return 0;
-    } catch (error) {
-      if (!isSystemError(error)) throw error;
-      throw new UsageError(`certs: ${describeSystemError(error, directory)}`);
-    }
+    });
   },
 };
 
@@ -73,13 +71,8 @@ function parseOptions({ flags }: Invocation) {
     throw new UsageError(
       `certs: --user ${quoteIfNeeded(String(user))}: use up to 64 letters, digits and . _ @ -`,
     );
-  try {
-    const parsedNodes = nodes === undefined ? [] : parseNodes(String(nodes));
-    return { nodes: parsedNodes, user: user as string | undefined, days: Number(days) };
-  } catch (error) {
-    if (error instanceof RaftlineError) throw new UsageError(`certs: --nodes: ${error.message}`);
-    throw error;
-  }
+  const parsedNodes = nodes === undefined ? [] : readInput('certs: --nodes: ', String(nodes), parseNodes);
+  return { nodes: parsedNodes, user: user as string | undefined, days: Number(days) };
 }
 
 /** The flags with which a node or a client uses its certificate. */

@@ -8,8 +8,8 @@ import type {
   SnapshotReply,
   TransferReply,
 } from '../../client/results.ts';
-import { type NodeAddress, parseNodes } from '../../src/wire/address.ts';
-import { RaftlineError } from '../../src/wire/errors.ts';
+import { parseNodes } from '../../src/wire/address.ts';
+import { readInput } from '../program/arguments.ts';
 import { monotonicNow } from '../program/clock.ts';
 import {
   type CommandContext,
@@ -50,21 +50,11 @@ that you want to keep.`,
   async perform(invocation, context) {
     if (invocation.flags.nodes === undefined)
       throw new UsageError('init: missing option --nodes: list all nodes of the cluster');
-    const nodes = Object.fromEntries(
-      parseNodeList('init: --nodes', String(invocation.flags.nodes)).map(({ id, address }) => [id, address]),
-    );
+    const listed = readInput('init: --nodes: ', String(invocation.flags.nodes), parseNodes);
+    const nodes = Object.fromEntries(listed.map(({ id, address }) => [id, address]));
     return requestMembers(context, 'init', { nodes, ...forceField(invocation) });
   },
 });
-
-function parseNodeList(label: string, text: string): NodeAddress[] {
-  try {
-    return parseNodes(text);
-  } catch (error) {
-    if (error instanceof RaftlineError) throw new UsageError(`${label}: ${error.message}`);
-    throw error;
-  }
-}
 
 export const snapshot = clientCommand({
   name: 'snapshot',
@@ -169,7 +159,7 @@ export const addLearner = clientCommand({
   async perform(invocation, context) {
     if (invocation.flags.node === undefined)
       throw new UsageError('add-learner: missing option --node, such as --node n4=HOST:PORT');
-    const [node, ...extra] = parseNodeList('add-learner: --node', String(invocation.flags.node));
+    const [node, ...extra] = readInput('add-learner: --node: ', String(invocation.flags.node), parseNodes);
     if (node === undefined || extra.length > 0)
       throw new UsageError('add-learner: --node takes exactly one node, such as n4=HOST:PORT');
     return requestMembers(context, 'add-learner', { node });

@@ -60,10 +60,8 @@ leases get their full TTL again, and all sessions expire.`,
   arity: [0, 0],
   async run({ flags }: Invocation): Promise<number> {
     exitOnOutputError();
-    if (typeof flags.data !== 'string' || flags.data === '' || flags.survivor !== true) {
-      printError('recover: --data DIR and --survivor are required; see raftline recover --help');
-      return 2;
-    }
+    if (typeof flags.data !== 'string' || flags.data === '' || flags.survivor !== true)
+      throw new UsageError('recover: --data DIR and --survivor are required; see raftline recover --help');
     try {
       return await lockAndRecover(flags.data, flags.id, flags.yes === true);
     } catch (error) {
@@ -90,12 +88,10 @@ async function lockAndRecover(path: string, id: unknown, isConfirmed: boolean): 
   const directory = new DataDirectory(REAL_FILE_SYSTEM, path);
   // The log directory is never replaced, so its owner is the user that the node runs as.
   const owner = statSync(directory.log, { throwIfNoEntry: false });
-  if (owner === undefined) {
-    printError(
+  if (owner === undefined)
+    throw new UsageError(
       `recover: ${path} is not a data directory: it has no log directory; give the --data of the surviving node`,
     );
-    return 2;
-  }
   const lock = await lockDirectory(path, printError);
   try {
     return await recoverDirectory(directory, id, isConfirmed);
@@ -149,10 +145,9 @@ async function recoverDirectory(
   if (cluster === null || voters.length === 0 || address === undefined) {
     const message = 'there is nothing to recover; start it with --nodes, or let it join';
     const isCorrupt = problems.length > 0;
-    printError(
+    throw new UsageError(
       `recover: ${isCorrupt ? unrecoverableMessage(directory.path, problems.join('; ')) : `${node} is not a member of a cluster: ${message}`}`,
     );
-    return 2;
   }
   const isOnlyVoter = [...voters, ...old].every(voter => voter === node);
   const isIntact =

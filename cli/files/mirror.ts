@@ -2,10 +2,11 @@ import { ADDRESS_SEPARATORS } from '../../client/addresses.ts';
 import { type Client, ClientError, type ClientOptions, connect } from '../../client/client.ts';
 import { parseAddressUser, readPasswordFile } from '../../client/login.ts';
 import { currentPlatform } from '../../client/platform.ts';
-import { describeSystemError, isSystemError, RaftlineError } from '../../src/wire/errors.ts';
+import { RaftlineError } from '../../src/wire/errors.ts';
 import { readSmallFile } from '../../src/wire/small-file.ts';
 import { promptSecret } from '../access/access.ts';
 import { keyPrefix } from '../keys/prefix.ts';
+import { readInput } from '../program/arguments.ts';
 import { currentDate } from '../program/clock.ts';
 import {
   type CommandContext,
@@ -229,18 +230,9 @@ async function connectToTarget({ flags }: Invocation): Promise<Client> {
   if (!address) throw new UsageError('mirror: missing option --to: give the nodes of the target cluster');
   const readSettingFile = (name: string) => {
     const path = setting(name);
-    try {
-      return path === undefined ? undefined : readSmallFile(path);
-    } catch (error) {
-      if (!isSystemError(error)) throw error;
-      throw new UsageError(`mirror: --${name}: ${describeSystemError(error, path ?? '')}`);
-    }
+    return path === undefined ? undefined : readInput(`mirror: --${name}: `, path, readSmallFile);
   };
-  const [ca, cert, key] = [
-    readSettingFile('to-tls-ca'),
-    readSettingFile('to-tls-cert'),
-    readSettingFile('to-tls-key'),
-  ];
+  const [ca, cert, key] = ['to-tls-ca', 'to-tls-cert', 'to-tls-key'].map(readSettingFile);
   const isEncrypted = /^\s*\w+s:\/\//i.test(String(address)) || ca !== undefined || cert !== undefined;
   try {
     const user =

@@ -1,6 +1,6 @@
 import { restore as restoreTo } from '../../src/disk/restore.ts';
 import { isNodeId, parseNodes } from '../../src/wire/address.ts';
-import { RaftlineError } from '../../src/wire/errors.ts';
+import { readInput } from '../program/arguments.ts';
 import { type Command, type Invocation, UsageError } from '../program/command-spec.ts';
 import { exitOnOutputError, formatCount, print } from '../program/output.ts';
 import { withFileErrors } from './atomic-file.ts';
@@ -55,20 +55,11 @@ function parseOptions({ flags }: Invocation) {
     throw new UsageError('restore: missing option --data: give the directory to create');
   if (nodesFlag === undefined)
     throw new UsageError('restore: missing option --nodes: list every node of the new cluster');
-  const nodes = parseNodesFlag(String(nodesFlag));
+  const nodes = readInput('restore: --nodes: ', String(nodesFlag), parseNodes);
   const id = String(flags.id ?? (nodes.length === 1 ? nodes[0]?.id : ''));
   if (!isNodeId(id) || !nodes.some(node => node.id === id)) {
     const knownIds = nodes.map(node => node.id).join(', ');
     throw new UsageError(`restore: --id must say which of ${knownIds} this directory is for`);
   }
   return { data, id, nodes };
-}
-
-function parseNodesFlag(text: string) {
-  try {
-    return parseNodes(text);
-  } catch (error) {
-    if (error instanceof RaftlineError) throw new UsageError(`restore: --nodes: ${error.message}`);
-    throw error;
-  }
 }

@@ -1,5 +1,5 @@
-import { RaftlineError } from '../../src/wire/errors.ts';
 import { decodeTextFile } from '../../src/wire/text-file.ts';
+import { readInput } from '../program/arguments.ts';
 import { UsageError } from '../program/command-spec.ts';
 
 /** A line `name = value` of a config file. */
@@ -41,7 +41,7 @@ const WINDOWS_PATH = /^(?:[A-Za-z]:|\\\\[\w.-]+)\\(?:\S|\s+(?=[^\s#;]))*/;
  * Throws a UsageError with the file name and line number if a line is ambiguous.
  */
 export function readConfig(bytes: Uint8Array, path: string): ConfigLine[] {
-  const lines = decodeConfig(bytes, path).split(/\r\n?|\n/);
+  const lines = readInput('', path, () => decodeTextFile(bytes, path)).split(/\r\n?|\n/);
   const settings: ConfigLine[] = [];
   for (let index = 0; index < lines.length; index += 1) {
     const location = `${path}, line ${index + 1}`;
@@ -72,14 +72,6 @@ export function readConfig(bytes: Uint8Array, path: string): ConfigLine[] {
 
 function rawValueOf(line: string): string {
   return SETTING_LINE.exec(line)?.[2]?.trim() ?? '';
-}
-
-function decodeConfig(bytes: Uint8Array, path: string): string {
-  try {
-    return decodeTextFile(bytes, path);
-  } catch (error) {
-    throw error instanceof RaftlineError ? new UsageError(error.message) : error;
-  }
 }
 
 function parseValue(raw: string, location: string): string {

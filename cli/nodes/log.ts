@@ -19,6 +19,7 @@ import type { Vote } from '../../src/raft/log.ts';
 import { describeSystemError, isSystemError } from '../../src/wire/errors.ts';
 import { parseJson } from '../../src/wire/json.ts';
 import type { Command, Invocation } from '../program/command-spec.ts';
+import { UsageError } from '../program/command-spec.ts';
 import { exitOnOutputError, printError } from '../program/output.ts';
 
 const FLUSH_THRESHOLD_CHARS = 65_536;
@@ -273,10 +274,8 @@ term]} where the log restarts after a snapshot from another node.
   async run({ flags }: Invocation): Promise<number> {
     exitOnOutputError();
     const { data, from, json = false } = flags;
-    if (typeof data !== 'string' || data === '') {
-      printError('log: missing option --data: give the data directory of a node');
-      return 2;
-    }
+    if (typeof data !== 'string' || data === '')
+      throw new UsageError('log: missing option --data: give the data directory of a node');
     try {
       return await printLog(data, from === undefined ? undefined : Number(from), json === true);
     } catch (error) {

@@ -1,9 +1,8 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { describeSystemError, isSystemError } from '../../src/wire/errors.ts';
 import { readSmallFile } from '../../src/wire/small-file.ts';
 import { closestMatch } from '../../src/wire/suggestions.ts';
-import { parseInvocation } from '../program/arguments.ts';
+import { parseInvocation, readInput } from '../program/arguments.ts';
 import { type Command, type Invocation, UsageError } from '../program/command-spec.ts';
 import { readConfig } from './config-file.ts';
 
@@ -110,13 +109,7 @@ function readEnvSettings({ flags }: Command, env: NodeJS.ProcessEnv): SettingSou
 
 /** Reads a settings file. Environment variable names are accepted too, so that systemd can read the same file. */
 function readFileSettings({ name: commandName, flags }: Command, path: string): SettingSource {
-  let content: Buffer;
-  try {
-    content = readSmallFile(path);
-  } catch (error) {
-    if (!isSystemError(error)) throw error;
-    throw new UsageError(`${commandName}: --config ${describeSystemError(error, path)}`);
-  }
+  const content = readInput(`${commandName}: --config `, path, readSmallFile);
   const settings = new Map<string, Setting>();
   for (const { name, value, raw, location } of readConfig(content, path)) {
     const flag = name

@@ -1,4 +1,5 @@
 import minimist from 'minimist';
+import { describeSystemError, isSystemError, RaftlineError } from '../../src/wire/errors.ts';
 import { closestMatch } from '../../src/wire/suggestions.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 import { currentDate } from './clock.ts';
@@ -194,6 +195,16 @@ function parseFlagValue(command: Command, name: string, { type, min }: Flag, tex
 
 function usageError(command: Command, message: string): UsageError {
   return new UsageError(`${command.name}: ${message} (see raftline ${command.name} --help)`);
+}
+
+/** Reads a value or a file that the user gave. If it is invalid or unreadable, throws a UsageError with this prefix. */
+export function readInput<T>(prefix: string, input: string, read: (input: string) => T): T {
+  try {
+    return read(input);
+  } catch (error) {
+    if (error instanceof RaftlineError) throw new UsageError(prefix + error.message);
+    throw isSystemError(error) ? new UsageError(prefix + describeSystemError(error, input)) : error;
+  }
 }
 
 /** Commands that are unavailable at the prompt, because they work with files or run indefinitely. */

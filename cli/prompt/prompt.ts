@@ -10,9 +10,9 @@ import type { Address } from '../../src/wire/address.ts';
 import { parseJson } from '../../src/wire/json.ts';
 import { parseInvocation, unknownCommandMessage } from '../program/arguments.ts';
 import type { ClientCommand } from '../program/command-context.ts';
-import { resolveAlias } from '../program/command-spec.ts';
+import { resolveAlias, UsageError } from '../program/command-spec.ts';
 import { commandHelp, promptHelp } from '../program/help.ts';
-import { errorPrefixOf, exitStatus, print, printError, reportError } from '../program/output.ts';
+import { errorPrefixOf, exitStatus, print, reportError } from '../program/output.ts';
 import { splitWords } from '../program/split-words.ts';
 
 export const PROMPT_BUILTINS = ['help', 'quit', 'exit'] as const;
@@ -60,8 +60,7 @@ export class Prompt {
     try {
       const [name = '', ...args] = splitWords(text);
       if (name === 'help') return await this.#printHelp(args);
-      const command = this.#commands.find(candidate => candidate.name === resolveAlias(name));
-      if (command === undefined) return this.#reportUnknownCommand(name);
+      const command = this.#commandNamed(name);
       errorPrefix = name;
       if (args.includes('--help')) return await this.#printHelp([name]);
       const invocation = parseInvocation(command, args);
@@ -77,19 +76,15 @@ export class Prompt {
   }
 
   async #printHelp([name]: readonly string[]): Promise<number> {
-    const command = this.#commands.find(
-      candidate => name !== undefined && candidate.name === resolveAlias(name),
-    );
-    if (name !== undefined && command === undefined) return this.#reportUnknownCommand(name);
-    await print(command === undefined ? promptHelp(this.#commands) : commandHelp(command));
+    await print(name === undefined ? promptHelp(this.#commands) : commandHelp(this.#commandNamed(name)));
     return 0;
   }
 
-  #reportUnknownCommand(name: string): number {
-    printError(
-      unknownCommandMessage(name, [...this.#commands.map(candidate => candidate.name), ...PROMPT_BUILTINS]),
-    );
-    return 2;
+  #commandNamed(name: string): ClientCommand {
+    const command = this.#commands.find(candidate => candidate.name === resolveAlias(name));
+    if (command !== undefined) return command;
+    const names = this.#commands.map(candidate => candidate.name);
+    throw new UsageError(unknownCommandMessage(name, [...names, ...PROMPT_BUILTINS]));
   }
 
   /** Sends a raw protocol request on a separate connection, so that its id cannot collide with the client's. */
@@ -97,7 +92,10 @@ export class Prompt {
     try {
       if (this.#rawConnection === undefined || this.#rawConnection.isClosed) {
         await this.client.ping({ signal }); // finds a reachable address
-        if (this.client.address.startsWith('grpc')) return this.#reportGrpcOnly();
+        if (this.client.address.startsWith('grpc'))
+          throw new UsageError(
+            `${this.client.address} does not accept raw protocol requests: use the commands (help lists them), or an address without grpc://`,
+          );
         this.#rawConnection = new RawLineConnection(this.client.address, pushLine => void print(pushLine));
         const login = resolveLogin(undefined, undefined);
         const request = login && { op: 'auth', user: login.user, password: login.password() };
@@ -113,14 +111,6 @@ export class Prompt {
     } catch (error) {
       return reportError(error, 'the line');
     }
-  }
-
-  #reportGrpcOnly(): number {
-    const { address } = this.client;
-    printError(
-      `${address} does not accept raw protocol requests: use the commands (help lists them), or an address without grpc://`,
-    );
-    return 2;
   }
 
   close(): void {
