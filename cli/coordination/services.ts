@@ -4,7 +4,7 @@ import { ClientError } from '../../client/errors.ts';
 import type { Instance, Registration, Services } from '../../client/recipes/services.ts';
 import { parseJson } from '../../src/wire/json.ts';
 import { MAX_TIMER_MS } from '../../src/wire/limits.ts';
-import { ChildCommand, warnOfOrphans } from '../program/child-command.ts';
+import { ChildCommand, tryKill, warnOfOrphans } from '../program/child-command.ts';
 import { sleep } from '../program/clock.ts';
 import {
   type CommandContext,
@@ -190,12 +190,8 @@ function runHealthCheck(check: string, timeout: number, signal: AbortSignal): Pr
     const child = spawn(check, { shell: true, stdio: 'ignore', detached: !isWindows, windowsHide: true });
     let problem: string | undefined;
     const killCheck = () => {
-      try {
-        if (isWindows) killProcessTree(child);
-        else if (child.pid !== undefined) process.kill(-child.pid, 'SIGKILL');
-      } catch {
-        // The health check process has already exited.
-      }
+      if (isWindows) killProcessTree(child);
+      else if (child.pid !== undefined) tryKill(-child.pid, 'SIGKILL');
     };
     const onTimeout = () => {
       problem = `timed out after ${timeout / 1_000} s`;

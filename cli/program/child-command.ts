@@ -1,12 +1,13 @@
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
-import { accessSync, constants as fsConstants, readdirSync, readFileSync, statSync } from 'node:fs';
+import { accessSync, constants as fsConstants, readdirSync, statSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import { constants } from 'node:os';
 import { delimiter, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isatty } from 'node:tty';
+import { readOptionalFile, readProcessStat } from './optional-file.ts';
 import { formatCount, printError, quoteIfNeeded } from './output.ts';
 import { killProcessTree, toSpawnSpec } from './windows.ts';
 
@@ -220,7 +221,7 @@ export class ChildCommand {
     }
     if (!this.#isAtTerminal) return tryKill(-pid, 0) && processesInGroup(pid).length > 0 ? [-pid] : [];
     return processesInGroup(processGroupOf('self'))
-      .filter(member => readProcFile(`/proc/${member}/environ`).includes(this.#marker))
+      .filter(member => readOptionalFile(`/proc/${member}/environ`).includes(this.#marker))
       .map(Number);
   }
 }
@@ -288,7 +289,7 @@ export function warnOfOrphans(commandName: string): void {
 }
 
 /** Sends a signal. False if the process does not exist. */
-function tryKill(target: number, signal: NodeJS.Signals | 0): boolean {
+export function tryKill(target: number, signal: NodeJS.Signals | 0): boolean {
   try {
     return process.kill(target, signal);
   } catch {
@@ -325,17 +326,6 @@ function processesInGroup(group: number | undefined): string[] {
 
 /** The group of a running process; undefined for a zombie. */
 function processGroupOf(pid: string): number | undefined {
-  const stat = readProcFile(`/proc/${pid}/stat`);
-  // The name of the process is in parentheses, and may contain any character.
-  const [state = 'Z', , group] = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
-  return state === 'Z' || state === 'X' || state === '' ? undefined : Number(group);
-}
-
-/** Reads a file; empty if the process has ended or belongs to another user. */
-function readProcFile(path: string): string {
-  try {
-    return readFileSync(path, 'utf8');
-  } catch {
-    return '';
-  }
+  const [state = 'Z', , group] = readProcessStat(pid);
+  return state === 'Z' || state === 'X' ? undefined : Number(group);
 }

@@ -1,7 +1,8 @@
-import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { DEFAULT_ADDRESS } from './command-spec.ts';
+import { readOptionalFile } from './optional-file.ts';
 
 /** The path of a per-user state file. */
 export function statePath(name: string): string {
@@ -25,14 +26,14 @@ export function saveLabAddresses(addresses: readonly string[]): () => void {
     return () => {};
   }
   return () => {
-    if (readText(path) === text) rmSync(path, { force: true });
+    if (readOptionalFile(path) === text) rmSync(path, { force: true });
   };
 }
 
 /** The default addresses: the nodes of the lab on the default ports while it runs, or else the default address. */
 export function defaultAddresses(): string {
   try {
-    const { pid, addresses } = JSON.parse(readText(statePath('lab.json')));
+    const { pid, addresses } = JSON.parse(readOptionalFile(statePath('lab.json')));
     process.kill(pid, 0); // throws if the lab has ended without removing the file
     const isLab = addresses.includes(DEFAULT_ADDRESS) && addresses.every(isLoopback);
     return isLab ? addresses.join(',') : DEFAULT_ADDRESS;
@@ -43,12 +44,4 @@ export function defaultAddresses(): string {
 
 function isLoopback(address: unknown): boolean {
   return /^127\.\d+\.\d+\.\d+:\d+$/.test(String(address));
-}
-
-function readText(path: string): string {
-  try {
-    return readFileSync(path, 'utf8');
-  } catch {
-    return '';
-  }
 }

@@ -1,4 +1,4 @@
-import { appendFileSync, mkdirSync, readFileSync } from 'node:fs';
+import { appendFileSync, mkdirSync } from 'node:fs';
 import { dirname } from 'node:path';
 import type { Client } from '../../client/client.ts';
 import { textLines } from '../../src/wire/text-file.ts';
@@ -8,6 +8,7 @@ import { loadClientCommands } from '../program/client-commands.ts';
 import { type ClientCommand, clientFor, closeClient } from '../program/command-context.ts';
 import { CONNECTION_FLAGS, type Command, resolveAlias } from '../program/command-spec.ts';
 import { statePath } from '../program/lab-addresses.ts';
+import { readOptionalFile } from '../program/optional-file.ts';
 import { exitOnOutputError, print, printError } from '../program/output.ts';
 import { quoteWord } from '../program/split-words.ts';
 import { PROMPT_BUILTINS, Prompt } from './prompt.ts';
@@ -148,12 +149,8 @@ export class History {
 
   /** The latest lines, newest first, as readline expects them. */
   load(): string[] {
-    try {
-      const lines = readFileSync(this.#path, 'utf8').split('\n').filter(Boolean);
-      return lines.slice(-MAX_HISTORY_LINES).reverse();
-    } catch {
-      return [];
-    }
+    const lines = readOptionalFile(this.#path).split('\n').filter(Boolean);
+    return lines.slice(-MAX_HISTORY_LINES).reverse();
   }
 
   /** Appends a line, unless it contains a password. The file is owner-only, since lines contain stored values. */

@@ -1,5 +1,5 @@
-import { readFileSync } from 'node:fs';
 import split2 from 'split2';
+import { readProcessStat } from '../../cli/program/optional-file.ts';
 import { Terminal } from '../../cli/prompt/terminal.ts';
 import type { Session } from './session.ts';
 
@@ -80,11 +80,6 @@ class ScriptPrompt implements Prompt {
 
 /** Whether this process is in the foreground of its terminal. True where the system has no /proc. */
 function isForeground(): boolean {
-  try {
-    // The fields after the name: state, parent, process group, session, terminal, process group of the terminal.
-    const fields = readFileSync('/proc/self/stat', 'utf8').split(') ').at(-1)?.split(' ') ?? [];
-    return fields[2] === fields[5];
-  } catch {
-    return true;
-  }
+  const [, , processGroup, , , terminalProcessGroup] = readProcessStat('self');
+  return processGroup === terminalProcessGroup;
 }

@@ -1,6 +1,7 @@
 import { type ChildProcess, type SpawnOptions, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { closeSync, openSync, readFileSync } from 'node:fs';
+import { closeSync, openSync } from 'node:fs';
+import { readOptionalFile, readProcessStat } from '../../cli/program/optional-file.ts';
 
 export interface RunningSubject {
   /** The address for requests; in a cluster, the leader's. */
@@ -15,27 +16,14 @@ const TICKS_PER_SECOND = 100;
 
 /** The CPU time of these processes so far, in milliseconds; NaN if the system does not report it. */
 export function cpuTimeMs(pids: readonly number[]): number {
-  try {
-    let ticks = 0;
-    for (const pid of pids) {
-      const stat = readFileSync(`/proc/${pid}/stat`, 'latin1');
-      // utime and stime are fields 14 and 15 in proc(5). Split after the last ')', as the name may contain spaces.
-      const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
-      ticks += Number(fields[11]) + Number(fields[12]);
-    }
-    return (ticks * 1_000) / TICKS_PER_SECOND;
-  } catch {
-    return Number.NaN;
-  }
+  // utime and stime are fields 14 and 15 in proc(5).
+  const ticks = pids.map(readProcessStat).reduce((sum, stat) => sum + Number(stat[11]) + Number(stat[12]), 0);
+  return (ticks * 1_000) / TICKS_PER_SECOND;
 }
 
 /** The peak resident memory of a process so far; NaN if the system does not report it. */
 export function peakMemoryBytes(pid: number): number {
-  try {
-    return Number(/^VmHWM:\s+(\d+) kB/m.exec(readFileSync(`/proc/${pid}/status`, 'latin1'))?.[1]) * 1_024;
-  } catch {
-    return Number.NaN;
-  }
+  return Number(/^VmHWM:\s+(\d+) kB/m.exec(readOptionalFile(`/proc/${pid}/status`))?.[1]) * 1_024;
 }
 
 /** Starts a child that exits with this process. Resolves with the child and the first line that it prints. */

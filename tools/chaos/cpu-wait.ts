@@ -1,4 +1,4 @@
-import { readFileSync } from 'node:fs';
+import { readOptionalFile } from '../../cli/program/optional-file.ts';
 import type { NodeProcess } from '../../lab/cluster/node-process.ts';
 
 /** Milliseconds that each process has waited for a CPU, by its process id. Only Linux reports them. */
@@ -9,13 +9,9 @@ export function readCpuWaits(nodes: readonly NodeProcess[]): CpuWaits {
   const waits = new Map<number, number>();
   for (const { pid } of nodes) {
     if (pid === undefined) continue;
-    try {
-      // The second number is nanoseconds spent waiting on a run queue.
-      const [, waitNanos] = readFileSync(`/proc/${pid}/schedstat`, 'utf8').split(' ');
-      waits.set(pid, Number(waitNanos) / 1_000_000);
-    } catch {
-      // Not every system has this file, and the process may have ended.
-    }
+    // The second number is nanoseconds spent waiting on a run queue.
+    const [, waitNanos] = readOptionalFile(`/proc/${pid}/schedstat`).split(' ');
+    if (waitNanos !== undefined) waits.set(pid, Number(waitNanos) / 1_000_000);
   }
   return waits;
 }

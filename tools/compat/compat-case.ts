@@ -4,6 +4,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { fileURLToPath } from 'node:url';
+import { tryKill } from '../../cli/program/child-command.ts';
 import { buildWithGo, type Etcd } from '../bench/etcd.ts';
 import type { Server, ServerRequirements } from './servers.ts';
 
@@ -99,13 +100,7 @@ export async function runForLines(
     stdio: ['ignore', 'pipe', 'pipe'],
     detached: true, // a process group of its own
   });
-  const killAll = () => {
-    try {
-      if (child.pid !== undefined) process.kill(-child.pid, 'SIGKILL');
-    } catch {
-      // The process group is already gone.
-    }
-  };
+  const killAll = () => child.pid !== undefined && tryKill(-child.pid, 'SIGKILL');
   let hasTimedOut = false;
   const timer = setTimeout(() => {
     hasTimedOut = true;
