@@ -149,14 +149,10 @@ export class AtomicFile {
 
   discard(): void {
     if (!this.#isOpen) return;
-    this.#close();
-    rmSync(this.tempPath, { force: true });
-  }
-
-  #close(): void {
     this.#isOpen = false;
     for (const signal of CLEANUP_SIGNALS) process.off(signal, this.#onSignal);
     closeSync(this.#fd);
+    rmSync(this.tempPath, { force: true });
   }
 }
 

@@ -181,7 +181,8 @@ async function fetchFromAnyNode(
     } catch (error) {
       const mayTryAnother =
         error instanceof ClientError && (error.retry || error.code === 'NODE_UNREACHABLE');
-      if (!mayTryAnother || !output.restart()) throw error;
+      if (!mayTryAnother || output.isIrreversible) throw error;
+      output.restart?.();
       // Retry the only address once: the connection may have dropped, or a load balancer may pick another node.
       if (hasSingleAddress && lastError === undefined && error.code === 'LEADER_LOST')
         candidates.push(address);
@@ -243,12 +244,14 @@ async function verifyAndWriteChunks(
 const STDOUT_FD = 1;
 export interface BackupOutput {
   /** Whether the backup goes to standard output, in which case messages must go elsewhere. */
-  readonly isStandardOutput: boolean;
-  write(bytes: Buffer): Promise<void>;
-  /** Discards what was written, so that the download can restart. Returns false if that is impossible. */
-  restart(): boolean;
+  readonly isStandardOutput?: boolean;
+  /** Whether something was written that cannot be taken back, so that the download cannot restart. */
+  readonly isIrreversible?: boolean;
+  write(bytes: Buffer): Promise<void> | void;
+  /** Discards what was written. */
+  restart?(): void;
   /** Finalises the output after a successful download. */
-  commit(): Promise<void>;
+  commit(): Promise<void> | void;
   /** Cleans up after a failed download. */
   discard(): void;
 }
@@ -263,8 +266,8 @@ function openOutput(path: string): BackupOutput {
   if (path === '-' || isStandardOutput(stats))
     return new StreamOutput(process.stdout, { isStandardOutput: true });
   if (stats === undefined || stats.isFile()) {
-    const output = new FileOutput(path);
-    return path.endsWith('.gz') ? new GzipOutput(output) : output;
+    const file = new AtomicFile(path, FILE_MODE);
+    return path.endsWith('.gz') ? new GzipOutput(file) : file;
   }
   const fd = openSync(path, constants.O_WRONLY | constants.O_APPEND);
   return new StreamOutput(createWriteStream(path, { fd }), { isStandardOutput: false });
@@ -280,74 +283,45 @@ function isStandardOutput(file: BigIntStats | undefined): boolean {
   }
 }
 
-/** A file output, which is renamed into place only once it is complete and durable. */
-class FileOutput implements BackupOutput {
-  readonly isStandardOutput = false;
-  readonly #file: AtomicFile;
-
-  constructor(path: string) {
-    this.#file = new AtomicFile(path, FILE_MODE);
-  }
-
-  async write(bytes: Buffer): Promise<void> {
-    this.#file.write(bytes);
-  }
-
-  restart(): boolean {
-    this.#file.restart();
-    return true;
-  }
-
-  async commit(): Promise<void> {
-    this.#file.commit();
-  }
-
-  discard(): void {
-    this.#file.discard();
-  }
-}
-
-/** Compresses the backup, and passes it to another output. */
+/** Compresses the backup into a file. */
 class GzipOutput implements BackupOutput {
-  readonly isStandardOutput = false;
-  readonly #output: BackupOutput;
+  readonly #file: AtomicFile;
   #gzip = createGzip();
   #pumping: Promise<void>;
 
-  constructor(output: BackupOutput) {
-    this.#output = output;
+  constructor(file: AtomicFile) {
+    this.#file = file;
     this.#pumping = this.#pump();
   }
 
   async #pump(): Promise<void> {
-    for await (const chunk of this.#gzip) await this.#output.write(chunk);
+    for await (const chunk of this.#gzip) this.#file.write(chunk);
   }
 
   async write(bytes: Buffer): Promise<void> {
-    // An error in the underlying output must also end this wait.
+    // An error in writing the file must also end this wait.
     const accepted = new Promise<void>(resolve => this.#gzip.write(bytes, () => resolve()));
     await Promise.race([accepted, this.#pumping]);
   }
 
-  restart(): boolean {
-    if (!this.#output.restart()) return false;
+  restart(): void {
+    this.#file.restart();
     this.#pumping.catch(() => {});
     this.#gzip.destroy();
     this.#gzip = createGzip();
     this.#pumping = this.#pump();
-    return true;
   }
 
   async commit(): Promise<void> {
     this.#gzip.end();
     await this.#pumping;
-    await this.#output.commit();
+    this.#file.commit();
   }
 
   discard(): void {
     this.#pumping.catch(() => {});
     this.#gzip.destroy();
-    this.#output.discard();
+    this.#file.discard();
   }
 }
 
@@ -355,7 +329,7 @@ class GzipOutput implements BackupOutput {
 class StreamOutput implements BackupOutput {
   readonly isStandardOutput: boolean;
   readonly #stream: NodeJS.WritableStream;
-  #hasWritten = false;
+  isIrreversible = false;
 
   constructor(stream: NodeJS.WritableStream, { isStandardOutput }: { readonly isStandardOutput: boolean }) {
     this.isStandardOutput = isStandardOutput;
@@ -365,14 +339,10 @@ class StreamOutput implements BackupOutput {
   }
 
   async write(bytes: Buffer): Promise<void> {
-    this.#hasWritten = true;
+    this.isIrreversible = true;
     await new Promise<void>((resolve, reject) => {
       this.#stream.write(bytes, error => (error ? reject(error) : resolve()));
     });
-  }
-
-  restart(): boolean {
-    return !this.#hasWritten;
   }
 
   async commit(): Promise<void> {
