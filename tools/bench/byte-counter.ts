@@ -24,7 +24,7 @@ export class ByteCounter {
   }
 
   /** Stops listening. Open connections close when their nodes exit. */
-  close(): void {
+  [Symbol.dispose](): void {
     for (const server of this.#servers) server.close();
   }
 

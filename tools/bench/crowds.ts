@@ -78,25 +78,20 @@ export function measureLeases(directory: string, count: number): Promise<number>
 /** The bytes that the next waiter exchanges with its node when it acquires a contended lock. */
 export function measureHandover(directory: string, waiterCount: number): Promise<number> {
   return withNode(directory, [], async (client, address) => {
-    const counter = new ByteCounter();
-    const next = connect(await counter.proxyTo(address));
-    try {
-      const lock = await client.lock('bench', { ttl: 600 });
-      const queue = new EventEmitter();
-      const nextLock = next.lock('bench', { ttl: 600, onWait: () => queue.emit('waiting') });
-      await once(queue, 'waiting');
-      // Simulate further waiters by adding their keys to the lock's queue.
-      const { lease } = await client.grant(600);
-      await Promise.all(
-        Array.from({ length: waiterCount }, (_, n) => client.set(`/locks/bench/${n}`, 'x', { lease })),
-      );
-      const before = counter.bytes;
-      await lock.release();
-      await nextLock;
-      return counter.bytes - before;
-    } finally {
-      await next.close();
-      counter.close();
-    }
+    using counter = new ByteCounter();
+    await using next = connect(await counter.proxyTo(address));
+    const lock = await client.lock('bench', { ttl: 600 });
+    const queue = new EventEmitter();
+    const nextLock = next.lock('bench', { ttl: 600, onWait: () => queue.emit('waiting') });
+    await once(queue, 'waiting');
+    // Simulate further waiters by adding their keys to the lock's queue.
+    const { lease } = await client.grant(600);
+    await Promise.all(
+      Array.from({ length: waiterCount }, (_, n) => client.set(`/locks/bench/${n}`, 'x', { lease })),
+    );
+    const before = counter.bytes;
+    await lock.release();
+    await nextLock;
+    return counter.bytes - before;
   });
 }

@@ -19,7 +19,7 @@ export class LoadGenerators {
     await this.#send(task.clientKind, { prepare: task });
   }
 
-  async stop(): Promise<void> {
+  async [Symbol.asyncDispose](): Promise<void> {
     for (const child of this.#processes.values()) {
       if (child.exitCode !== null || child.signalCode !== null) continue;
       const exited = once(child, 'exit');

@@ -55,7 +55,7 @@ export async function measureTable(
   report: (load: Load, measurements: readonly Measurement[]) => void,
 ): Promise<void> {
   const running = new Map<string, RunningSubject>();
-  const generators = new LoadGenerators();
+  await using generators = new LoadGenerators();
   const subjectOf = (row: Row) => running.get(row.subject.name) as RunningSubject;
   const taskFor = (row: Row, { callers, depth }: Load): Task => {
     const { clientKind, op, size } = row;
@@ -110,7 +110,6 @@ export async function measureTable(
     }
   } finally {
     await Promise.all([...running.values()].map(subject => subject.stop()));
-    await generators.stop();
   }
 }
 

@@ -33,12 +33,11 @@ export async function startProcess(
   options: SpawnOptions = {},
 ): Promise<{ child: ChildProcess; line: string }> {
   const child = spawn(command, args, { stdio: ['pipe', 'pipe', 'inherit'], ...options });
-  const failed = Promise.race([
-    once(child, 'exit').then(([code]) => Promise.reject(new Error(`${command} exited with ${code}`))),
-    once(child, 'error').then(([error]) => Promise.reject(error)),
-  ]);
+  // `once` also rejects if the child cannot be started.
+  const failed = once(child, 'exit').then(([code]) => {
+    throw new Error(`${command} exited with ${code}`);
+  });
   const line = await Promise.race([firstLine(child), failed]);
-  failed.catch(() => {});
   return { child, line };
 }
 

@@ -49,14 +49,15 @@ export function printLoad(load: Load, measurements: readonly Measurement[]): voi
   for (const measurement of measurements) console.log(formatLine(measurementCells(measurement)));
 }
 
+const isGoalMissed = ({ goal, ratio }: Measurement) => goal !== undefined && (ratio?.median ?? 0) < goal;
+
 function measurementCells(measured: Measurement): string[] {
   const { row, opsPerSecond, p50, p99, p999, serverCpu, loadCpu, goal } = measured;
-  const isGoalMissed = goal !== undefined && (measured.ratio?.median ?? 0) < goal;
   return [
     row,
     measured.ratio === undefined ? '' : `${formatRatio(measured.ratio.median)} ×`,
     measured.ratio === undefined ? '' : formatRange(measured.ratio),
-    goal === undefined ? '' : `${goal}${isGoalMissed ? ' !' : '  '}`,
+    goal === undefined ? '' : `${goal}${isGoalMissed(measured) ? ' !' : '  '}`,
     formatCount(opsPerSecond.median),
     p50.toFixed(3),
     p99.toFixed(3),
@@ -74,11 +75,7 @@ export function printRemarks(tables: readonly MeasuredTable[]): void {
       '\n! in the column "load": the load generator was the bottleneck, so the server may be faster than this',
     );
   }
-  if (
-    measurements.some(
-      ({ goal, ratio: measuredRatio }) => goal !== undefined && (measuredRatio?.median ?? 0) < goal,
-    )
-  ) {
+  if (measurements.some(isGoalMissed)) {
     console.log('\n! after a goal: the goal was not reached in this run');
   }
 }

@@ -96,7 +96,7 @@ export function etcdCluster(etcd: Etcd, size: number): Subject {
   return { name: `etcd × ${size}`, start: directory => startEtcd(etcd, size, directory) };
 }
 
-export interface RunningNodes extends RunningSubject {
+export interface RunningNodes extends RunningSubject, AsyncDisposable {
   readonly cluster: Cluster;
   /** With `hasEtcd`, the etcd port of each node. */
   readonly etcdAddresses: readonly string[];
@@ -109,7 +109,8 @@ export async function startNodes(options: ClusterOptions): Promise<RunningNodes>
   try {
     const { address } = await cluster.leader();
     const etcdAddresses = cluster.nodes.flatMap(({ etcdAddress }) => etcdAddress ?? []);
-    return { address, cluster, etcdAddresses, pids: cluster.nodes.map(({ pid }) => pid ?? 0), stop };
+    const pids = cluster.nodes.map(({ pid }) => pid ?? 0);
+    return { address, cluster, etcdAddresses, pids, stop, [Symbol.asyncDispose]: stop };
   } catch (error) {
     await stop();
     throw error;
@@ -122,17 +123,9 @@ export async function withNode<T>(
   flags: readonly string[],
   use: (client: Client, address: string) => Promise<T>,
 ): Promise<T> {
-  const { address, stop } = await startNodes({ nodes: 1, data: mkdtempSync(`${directory}-`), flags });
-  const client = connect(address, { timeout: 120_000 });
-  try {
-    // A new cluster starts at the lowest feature level. Clients that connect from here on use every feature.
-    await until(
-      'the feature level is raised',
-      async () => (await client.status()).level === MAX_FEATURE_LEVEL,
-    );
-    return await use(client, address);
-  } finally {
-    await client.close();
-    await stop();
-  }
+  await using node = await startNodes({ nodes: 1, data: mkdtempSync(`${directory}-`), flags });
+  await using client = connect(node.address, { timeout: 120_000 });
+  // A new cluster starts at the lowest feature level. Clients that connect from here on use every feature.
+  await until('the feature level is raised', async () => (await client.status()).level === MAX_FEATURE_LEVEL);
+  return await use(client, node.address);
 }

@@ -24,13 +24,14 @@ export const transportBytes: Figure = {
 };
 
 async function countBytes(transport: 'lines' | 'grpc', directory: string): Promise<FigureLine[]> {
-  const [peerCounter, clientCounter] = [new ByteCounter(), new ByteCounter()];
+  using peerCounter = new ByteCounter();
+  using clientCounter = new ByteCounter();
   const proxy = await peerCounter.peerProxy();
   const flagsOf = (id: string) => ['--transport', transport, '--peer-proxy', `http://${id}@${proxy}`];
-  const cluster = await startNodes({ nodes: 3, data: join(directory, transport), flagsOf });
+  await using cluster = await startNodes({ nodes: 3, data: join(directory, transport), flagsOf });
   const address = await clientCounter.proxyTo(cluster.address);
   // Sessions are off, because a session adds one initial request and two fields to each write.
-  const client = connect(`${transport === 'grpc' ? 'grpc://' : ''}${address}`, { session: false });
+  await using client = connect(`${transport === 'grpc' ? 'grpc://' : ''}${address}`, { session: false });
   /** The average bytes of one operation, without the idle traffic of the nodes. */
   const bytesPerOperation = async (operation: (key: string) => Promise<unknown>) => {
     await client.set('/first', '');
@@ -44,20 +45,14 @@ async function countBytes(transport: 'lines' | 'grpc', directory: string): Promi
       peers: (peerCounter.bytes - peerBytes - idleBytesPerMs * (performance.now() - startedAt)) / COUNTED_OPS,
     };
   };
-  try {
-    const write = await bytesPerOperation(key => client.set(key, valueOfSize(VALUE_CHARS)));
-    const read = await bytesPerOperation(key => client.get(key));
-    return Object.entries({ write: write.client, read: read.client, replication: write.peers }).map(
-      ([name, bytes]) => ({
-        name: `${name}, ${transport}`,
-        value: spread([bytes]),
-        unit: 'bytes',
-        digits: 0,
-      }),
-    );
-  } finally {
-    await client.close();
-    await cluster.stop();
-    for (const counter of [peerCounter, clientCounter]) counter.close();
-  }
+  const write = await bytesPerOperation(key => client.set(key, valueOfSize(VALUE_CHARS)));
+  const read = await bytesPerOperation(key => client.get(key));
+  return Object.entries({ write: write.client, read: read.client, replication: write.peers }).map(
+    ([name, bytes]) => ({
+      name: `${name}, ${transport}`,
+      value: spread([bytes]),
+      unit: 'bytes',
+      digits: 0,
+    }),
+  );
 }

@@ -173,14 +173,10 @@ async function sampleWithLines(
     warmUp: 0,
     duration: seconds * 1_000,
   };
-  const generators = new LoadGenerators();
-  try {
-    if (op === 'get') await generators.prepare(task);
-    await generators.run({ ...task, duration: task.duration * WARM_UP_SHARE });
-    const cpuBefore = cpuTimeMs(pids);
-    const { opsPerSecond, p99 } = await generators.run(task);
-    return { operations: opsPerSecond * seconds, seconds, p99, cpuMs: cpuTimeMs(pids) - cpuBefore };
-  } finally {
-    await generators.stop();
-  }
+  await using generators = new LoadGenerators();
+  if (op === 'get') await generators.prepare(task);
+  await generators.run({ ...task, duration: task.duration * WARM_UP_SHARE });
+  const cpuBefore = cpuTimeMs(pids);
+  const { opsPerSecond, p99 } = await generators.run(task);
+  return { operations: opsPerSecond * seconds, seconds, p99, cpuMs: cpuTimeMs(pids) - cpuBefore };
 }
