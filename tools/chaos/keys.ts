@@ -7,11 +7,12 @@ const MAX_UNKNOWN_OUTCOMES = 4;
 /** Keeps the linearizability check short. */
 const MAX_OPERATIONS_PER_KEY = 500;
 
-class KeySlot {
-  generation = 0;
-  inFlight = 0;
-  unknown = 0;
-  operations = 0;
+interface KeyState {
+  readonly key: string;
+  readonly generation: number;
+  inFlight: number;
+  unknown: number;
+  operations: number;
 }
 
 /**
@@ -19,12 +20,11 @@ class KeySlot {
  * linearizability check has to try, so a key is retired after a few unknown outcomes.
  */
 export class ContendedKeys {
-  readonly #slots: readonly KeySlot[];
+  readonly #slots: KeyState[] = [];
   readonly #used: string[] = [];
 
   constructor(count: number) {
-    this.#slots = Array.from({ length: count }, () => new KeySlot());
-    for (const index of this.#slots.keys()) this.#used.push(keyName(index, 0));
+    for (let index = 0; index < count; index += 1) this.#startKey(index, 0);
   }
 
   /** All keys that were ever in use. */
@@ -35,30 +35,23 @@ export class ContendedKeys {
   /** Returns a key for one more operation. The caller calls `done` after it. */
   acquire(rng: Rng): { readonly key: string; readonly done: (isKnown: boolean) => void } | undefined {
     const index = rng.below(this.#slots.length);
-    const slot = this.#slots[index] as KeySlot;
+    let slot = this.#slots[index] as KeyState;
     if (slot.unknown >= MAX_UNKNOWN_OUTCOMES || slot.operations >= MAX_OPERATIONS_PER_KEY)
-      this.#rotateKey(index, slot);
-    const { generation } = slot;
+      slot = this.#startKey(index, slot.generation + 1);
     if (slot.inFlight + slot.unknown >= MAX_OPEN_OPERATIONS) return undefined;
     slot.inFlight += 1;
     slot.operations += 1;
     const done = (isKnown: boolean) => {
-      if (slot.generation !== generation) return;
       slot.inFlight -= 1;
       if (!isKnown) slot.unknown += 1;
     };
-    return { key: keyName(index, generation), done };
+    return { key: slot.key, done };
   }
 
-  #rotateKey(index: number, slot: KeySlot): void {
-    slot.generation += 1;
-    slot.inFlight = 0;
-    slot.unknown = 0;
-    slot.operations = 0;
-    this.#used.push(keyName(index, slot.generation));
+  #startKey(index: number, generation: number): KeyState {
+    const key = `/contended/${index}/${generation}`;
+    this.#used.push(key);
+    this.#slots[index] = { key, generation, inFlight: 0, unknown: 0, operations: 0 };
+    return this.#slots[index];
   }
-}
-
-function keyName(slot: number, generation: number): string {
-  return `/contended/${slot}/${generation}`;
 }
