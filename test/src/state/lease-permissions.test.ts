@@ -1,10 +1,11 @@
 import { expect } from 'chai';
 import type { Command } from '../../../src/state/command-levels.ts';
 import { apply } from '../../../src/state/commands.ts';
+import { hasForbiddenKeys, ownsLeaseOf } from '../../../src/state/lease-permissions.ts';
 import { Store } from '../../../src/state/store.ts';
 import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
 import { cheapHash } from '../../shared/passwords.ts';
-import { read, set, txn, write } from './stores.ts';
+import { ANN, read, set, storeWithAnn, txn, write } from './stores.ts';
 
 const UNOWNED = 1;
 const OWNED = 2;
@@ -77,5 +78,49 @@ describe('permissions for leases', () => {
     asAdmin(set('/bob/secret', 'x', { lease: OWNED }));
     expect(outcomesOf(OWNED, ann, '/ann/new')).to.deep.equal(['ok']);
     expect(outcomesOf(UNOWNED, ann, '/ann/new')).to.deep.equal(['LEASE_NOT_FOUND']);
+  });
+});
+
+describe('the keys of a lease', () => {
+  const GRANT = { op: 'grant', ttl: 5 };
+
+  it('a user owns the lease of a key only if that user has granted it', () => {
+    const grants = [{ ...GRANT, by: ANN }, { ...GRANT, by: 2 }, GRANT];
+    const store = storeWithAnn(
+      {},
+      ...grants,
+      ...[1, 2, 3].map(lease => set(`/${lease}`, 'x', { lease })),
+      set('/4'),
+    );
+    const ownedBy = (login?: number) =>
+      ['/1', '/2', '/3', '/4', '/5'].filter(key => ownsLeaseOf(store, login, key));
+    expect([ownedBy(ANN), ownedBy(undefined)]).to.deep.equal([['/1'], []]);
+  });
+
+  it('every key of a lease needs the permission, and write permission includes read', () => {
+    const forbidden = (role: object, login = ANN) => {
+      const store = storeWithAnn(
+        role,
+        GRANT,
+        ...['/a/1', '/a/2', '/b/1'].map(key => set(key, 'x', { lease: 1 })),
+      );
+      return (['read', 'write'] as const)
+        .filter(permission => hasForbiddenKeys(store, login, 1, permission))
+        .join(' ');
+    };
+    expect(forbidden({ write: ['/b/', '/a/'] })).to.equal('');
+    expect(forbidden({ write: [''] })).to.equal('');
+    expect(forbidden({ write: ['/a/'], read: ['/b/'] })).to.equal('write');
+    expect(forbidden({ write: ['/a/1', '/b/'] })).to.equal('read write');
+    expect([forbidden({ all: true }), forbidden({}, 99)]).to.deep.equal(['', '']);
+  });
+
+  it('no key is forbidden while access control is off', () => {
+    const store = write(storeWithAnn({}, GRANT, set('/a', 'x', { lease: 1 })), {
+      op: 'access',
+      on: false,
+      by: 0,
+    });
+    expect(hasForbiddenKeys(store, ANN, 1, 'write')).to.equal(false);
   });
 });

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import type { Store } from '../../../src/state/store.ts';
+import { Store } from '../../../src/state/store.ts';
 import { set, storeAfter, write } from './stores.ts';
 
 const ANN_ID = 1;
@@ -35,5 +35,11 @@ describe('the author and timestamp of a revision', () => {
   it('the login of a removed user resolves to no user name', () => {
     const store = write(withUsers(), { op: 'remove-user', user: 'ann', by: ANN_ID });
     expect(attributionAfter(store, { by: ANN_ID })).to.equal('undefined undefined');
+  });
+
+  it('a copy of a store attributes its first write like the original', () => {
+    const store = write(withUsers(), set('/a', 'x', { by: ANN_ID, at: 0, epoch: 1_000 }));
+    expect(attributionAfter(new Store(store), { by: ANN_ID })).to.equal('ann 1000');
+    expect(attributionAfter(new Store(store), {})).to.equal('undefined 1000');
   });
 });

@@ -41,3 +41,27 @@ export function yieldsOf(work: Work<unknown> | undefined): number | undefined {
 
 // biome-ignore lint/suspicious/noThenProperty: it is a field of the protocol
 export const txn = (...operations: unknown[]) => ({ op: 'txn', then: operations });
+
+/** Applies a command that may fail. */
+export function attempt(store: Store, command: object): ReturnType<typeof read> {
+  return apply(store, command as Command);
+}
+
+/** The id of the user `ann` in a `storeWithAnn`, which also serves as her login. */
+export const ANN = 1;
+
+/** A store with access control, after these commands. `ann` has the role `app`, and `root` may do everything. */
+export function storeWithAnn(role: object, ...commands: object[]): Store {
+  return storeAfter(
+    { op: 'set-role', role: 'app', ...role },
+    { op: 'set-user', user: 'ann', roles: ['app'] },
+    { op: 'set-user', user: 'root', hash: 'h', all: true },
+    ...commands,
+    { op: 'access', on: true },
+  );
+}
+
+/** Makes a table report a size, so that a test can reach its limit without filling it. */
+export function fakeSize(table: { readonly size: number }, size: number): void {
+  Object.defineProperty(table, 'size', { value: size, configurable: true });
+}

@@ -1,0 +1,39 @@
+import { expect } from 'chai';
+import { MAX_PAGE_BYTES } from '../../../src/kv/list.ts';
+import { estimateReplyBytes } from '../../../src/state/reply-size.ts';
+import type { Request } from '../../../src/wire/ops.ts';
+import { fill, storeAfter, txn } from './stores.ts';
+
+const RANGE = { op: 'range', key: '/', to: '0' };
+
+/** Estimates a reply from keys of 100 bytes each, and counts the keys that this visits. */
+function estimate(keys: number, request: object, maxBytes: number): { bytes: number; visits: number } {
+  const store = fill(storeAfter(), keys, 'x'.repeat(30));
+  const entriesInRange = store.entriesInRange.bind(store);
+  let visits = 0;
+  store.entriesInRange = function* (range, isReversed) {
+    for (const pair of entriesInRange(range, isReversed)) {
+      visits += 1;
+      yield pair;
+    }
+  };
+  return { bytes: estimateReplyBytes(store, request as Request, maxBytes), visits };
+}
+
+describe('the cost of estimating the size of a reply', () => {
+  it('an estimate stops visiting keys once it reaches the limit of the protocol', () => {
+    expect(estimate(10, RANGE, 300)).to.deep.equal({ bytes: 300, visits: 3 });
+    expect(estimate(10, txn(RANGE, RANGE, RANGE), 1_300)).to.deep.equal({ bytes: 1_300, visits: 13 });
+  });
+
+  it('the operations of a transaction share the sample of 1,024 keys', () => {
+    const request = txn(...Array(100).fill(RANGE));
+    expect(estimate(20, request, MAX_PAGE_BYTES)).to.deep.equal({ bytes: 200_000, visits: 100 * 12 });
+  });
+
+  it('a range is counted exactly if its limit admits every key of the store', () => {
+    const bytesFor = (limit: number) =>
+      estimate(30, txn(...Array(128).fill({ ...RANGE, to: '/00020', limit })), 2 * MAX_PAGE_BYTES).bytes;
+    expect([29, 30].map(bytesFor)).to.deep.equal([128 * 2_900, 128 * 2_000]);
+  });
+});
