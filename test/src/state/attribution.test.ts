@@ -1,5 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { expect } from 'chai';
+import { connect } from '../../../client/client.ts';
 import type { Command } from '../../../src/state/command-levels.ts';
 import { apply } from '../../../src/state/commands.ts';
 import { ImageReader, serializeStore } from '../../../src/state/image.ts';
@@ -9,7 +10,6 @@ import { LineClient } from '../../../tools/shared/line-client.ts';
 import { TestCertificates } from '../../shared/certificates.ts';
 import { IS_MUTATION_RUN, long } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
-import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 import { raftline } from '../../shared/program.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
@@ -126,20 +126,16 @@ describe('the user of a write, from the client to the history', function () {
   this.timeout(60_000);
   let certificates: TestCertificates;
   let cluster: TestCluster;
-  let leader: string;
-  let follower: string;
+  const [leader, follower] = ['n1', 'n2'];
   const startedAt = Date.now();
 
   before(async () => {
     certificates = await TestCertificates.make();
     cluster = new TestCluster();
-    for (const id of ['n1', 'n2']) {
-      const security = certificates.security(id, { isOptional: true, clientAuth: true });
-      await cluster.start(id, { security });
-    }
     cluster.connect = address => certificates.connect(address, 'n3');
-    leader = await cluster.initialise('n1', 'n2');
-    follower = leader === 'n1' ? 'n2' : 'n1';
+    await cluster.bootstrapPinned(2, id => ({
+      security: certificates.security(id, { isOptional: true, clientAuth: true }),
+    }));
   });
   after(async () => {
     await cluster.close();
@@ -171,8 +167,9 @@ describe('the user of a write, from the client to the history', function () {
     await requestAs(follower, undefined, login, set, { op: 'whoami' });
     await requestAs(leader, undefined, set);
     await requestAs(follower, 'n4', { op: 'remove', key: '/a' });
-    const client = connectWithLongTimeout(`raftlines://${cluster.address(follower)}`, {
+    const client = connect(`raftlines://${cluster.address(follower)}`, {
       tls: { ca: textOf('ca.crt'), cert: textOf('app.crt'), key: textOf('app.key') },
+      timeout: 60_000,
     });
     const { events } = await client.history('/a');
     expect(events.map(({ user, type }) => [user, type])).to.deep.equal([
