@@ -48,7 +48,7 @@ export class Http1Stream extends Duplex {
         this.#input = this.#input.length === 0 ? chunk : Buffer.concat([this.#input, chunk]);
         this.#feed();
       })
-      .on('end', () => this.#feed())
+      .on('end', () => this.#input.length === 0 && this.push(null))
       .on('error', () => this.destroy())
       .on('close', () => this.destroy());
     this.on('resume', () => this.#feed());
@@ -74,7 +74,7 @@ export class Http1Stream extends Duplex {
       this.#changedAt = this.connection.clock.now();
       this.#isIdle = response.req.complete;
       this.connection.endCall();
-      if (this.#input.length > 0) this.#feedSoon();
+      if (this.#input.length > 0 || this.#socket.readableEnded) this.#feedSoon();
     });
     this.connection.beginCall();
   }
@@ -85,8 +85,7 @@ export class Http1Stream extends Duplex {
     if (this.isIdle && waitedMs >= KEEP_ALIVE_TIMEOUT_MS) this.destroy();
     else if (this.#response === undefined && waitedMs >= REQUEST_TIMEOUT_MS && this.writable)
       this.emit('error', Object.assign(new Error('request timeout'), { code: 'ERR_HTTP_REQUEST_TIMEOUT' }));
-    else if (this.#socket.readableEnded && this.#input.length > 0 && waitedMs >= HALF_CLOSED_TIMEOUT_MS)
-      this.end();
+    else if (this.#socket.readableEnded && waitedMs >= HALF_CLOSED_TIMEOUT_MS) this.end();
   }
 
   /** Waits for the next event-loop iteration, so that pipelining gives a client no larger share of the node. */
@@ -113,7 +112,8 @@ export class Http1Stream extends Duplex {
     this.connection.queuedInputBytes = this.#input.length;
     if (this.#input.length >= MAX_QUEUED_BYTES) this.#socket.pause();
     else this.#socket.resume();
-    if (this.#input.length === 0 && this.#socket.readableEnded) this.push(null);
+    // `node:http` closes the connection at the end of its input, which would drop the last pipelined response.
+    if (this.#input.length === 0 && this.#socket.readableEnded && !this.#response) this.push(null);
   }
 
   get #mayParse(): boolean {
