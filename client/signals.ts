@@ -23,19 +23,30 @@ export function onAbort(signal: AbortSignal, callback: () => void): () => void {
   };
 }
 
-/** Runs `work` with a signal that is aborted as soon as one of the sources is, until `work` has ended. */
-export async function withAnySignal<T>(
-  sources: readonly (AbortSignal | undefined)[],
-  work: (signal: AbortSignal) => Promise<T>,
-): Promise<T> {
+type Sources = readonly (AbortSignal | undefined)[];
+
+/** A signal that is aborted as soon as one of the sources is, until `unlink` is called. */
+export function linkSignals(sources: Sources): { readonly signal: AbortSignal; unlink(): void } {
   const controller = new AbortController();
   const cancellers = sources.map(source => {
     if (source?.aborted) controller.abort(source.reason);
     return source && onAbort(source, () => controller.abort(source.reason));
   });
-  try {
-    return await work(controller.signal);
-  } finally {
+  const unlink = (): void => {
     for (const cancel of cancellers) cancel?.();
+  };
+  return { signal: controller.signal, unlink };
+}
+
+/** Runs `work` with a signal that is aborted as soon as one of the sources is, until `work` has ended. */
+export async function withAnySignal<T>(
+  sources: Sources,
+  work: (signal: AbortSignal) => Promise<T>,
+): Promise<T> {
+  const { signal, unlink } = linkSignals(sources);
+  try {
+    return await work(signal);
+  } finally {
+    unlink();
   }
 }

@@ -2,7 +2,7 @@ import type { Condition } from '../../src/wire/key-ops.ts';
 import { ClientError, isQuotaExceeded } from '../errors.ts';
 import type { KeepOptions } from '../options.ts';
 import type { GetReply } from '../results.ts';
-import { withAnySignal } from '../signals.ts';
+import { linkSignals, withAnySignal } from '../signals.ts';
 import { type ClientContext, retryUntilAborted } from './context.ts';
 import { elect, type Leadership, type Lock } from './lock.ts';
 
@@ -58,9 +58,8 @@ export function runWhileHolding<T>(
     ) {
       const { lost, fence, guard } = handle;
       try {
-        const result = await withAnySignal([lost, stopSignal], turnSignal =>
-          work({ signal: turnSignal, fence, guard }),
-        );
+        // Never unlinked, since tasks that `work` has started may outlive it. Both sources end with this call.
+        const result = await work({ signal: linkSignals([lost, stopSignal]).signal, fence, guard });
         if (!lost.aborted || stopSignal.aborted) return result;
       } catch (error) {
         if (stopSignal.aborted || !(lost.aborted || (await isGuardFailure(context, guard, error))))
