@@ -246,8 +246,10 @@ async function serveUntilStopped(
   );
   shutdownController.abort();
   const seconds = SHUTDOWN_TIMEOUT_MS / 1_000;
-  setTimeout(() => forceExit(`did not shut down within ${seconds} s; exiting`), SHUTDOWN_TIMEOUT_MS).unref();
-  await Promise.all([node.close(), bootstrapping.catch(() => {}), rejoining]);
+  const giveUp = () => forceExit(`did not shut down within ${seconds} s; exiting`);
+  // This timer keeps the process alive while the node closes. The node's timers do not, nor does a half-closed socket.
+  const timer = setTimeout(giveUp, SHUTDOWN_TIMEOUT_MS);
+  await Promise.all([node.close(), bootstrapping.catch(() => {}), rejoining]).finally(() => timer.unref());
   if (rejection !== undefined) throw rejection;
 }
 
