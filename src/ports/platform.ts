@@ -21,7 +21,7 @@ export interface Network {
 
 /**
  * Everything that makes one run of a node or a client differ from the next, apart from its files. The simulator has the
- * other implementation (sim/host.ts), and `npm run check` keeps `src` and `client` from going around it.
+ * other implementation (sim/system/host.ts), and `npm run check` keeps `src` and `client` from going around it.
  */
 export interface Platform {
   readonly clock: Clock;
