@@ -5,8 +5,8 @@ import type { HttpConnection } from './http-connection.ts';
 
 /** Reading stops when this much input waits. Below that it goes on, so that a disconnect is noticed. */
 const MAX_QUEUED_BYTES = 16_384;
-/** The parser gets at most this many lines in a row, so that a body of line feeds cannot block the node. */
-const LINES_PER_YIELD = 256;
+/** The parser gets at most this many pieces in a row, so that a body of line feeds cannot block the node. */
+const PIECES_PER_YIELD = 256;
 /** How long a connection may be without a request to answer. */
 const REQUEST_TIMEOUT_MS = 30_000;
 /** One second more than `node:http` announces, so that a client does not reuse a connection that is being closed. */
@@ -22,8 +22,8 @@ type WriteCallback = (error?: Error | null) => void;
  * A connection as `node:http` sees it: one request at a time, and with timeouts on the node's clock.
  *
  * The parser creates kilobytes of objects for every request in the bytes that it is given, and one read can hold
- * thousands of requests. So it gets a line at a time, and nothing while a complete request awaits its response.
- * Pipelined requests wait as bytes, most of them in the kernel.
+ * thousands of requests. So it gets one head or one line of a body at a time, and nothing while a complete request
+ * awaits its response. Pipelined requests wait as bytes, most of them in the kernel.
  */
 export class Http1Stream extends Duplex {
   readonly connection: HttpConnection;
@@ -101,19 +101,29 @@ export class Http1Stream extends Duplex {
   #feed(): void {
     // What follows the last response is read and dropped, since closing with unread input resets the connection.
     if (this.writableEnded) this.#input = NO_INPUT;
-    for (let lines = 1; this.#input.length > 0 && this.#mayParse; lines += 1) {
-      const line = this.#input.subarray(0, this.#input.indexOf(LINE_FEED) + 1 || undefined);
-      this.#input = line.length === this.#input.length ? NO_INPUT : this.#input.subarray(line.length);
+    for (let pieces = 1; this.#input.length > 0 && this.#mayParse; pieces += 1) {
+      const piece = this.#input.subarray(0, this.#lengthOfNextPiece());
+      this.#input = piece.length === this.#input.length ? NO_INPUT : this.#input.subarray(piece.length);
       this.#isIdle = false;
-      // `push` may buffer the line, but its effect must be known before the next one.
-      this.emit('data', line);
-      if (lines === LINES_PER_YIELD) this.#feedSoon();
+      // `push` may buffer the piece, but its effect must be known before the next one.
+      this.emit('data', piece);
+      if (pieces === PIECES_PER_YIELD) this.#feedSoon();
     }
     this.connection.queuedInputBytes = this.#input.length;
     if (this.#input.length >= MAX_QUEUED_BYTES) this.#socket.pause();
     else this.#socket.resume();
     // `node:http` closes the connection at the end of its input, which would drop the last pipelined response.
     if (this.#input.length === 0 && this.#socket.readableEnded && !this.#response) this.push(null);
+  }
+
+  /** Only an empty line can complete a head, so the lines before it need not be parsed one by one. */
+  #lengthOfNextPiece(): number {
+    for (let start = 0; ; ) {
+      const end = this.#input.indexOf(LINE_FEED, start) + 1;
+      if (end === 0) return this.#input.length;
+      if (this.#response !== undefined || end - start <= '\r\n'.length) return end;
+      start = end;
+    }
   }
 
   get #mayParse(): boolean {
