@@ -6,7 +6,7 @@ export const IS_MUTATION_RUN = process.env.RAFTLINE_TEST === 'mutation';
 
 /**
  * `long.it(…)` and `long.describe(…)` declare tests only with `npm test -- --all`. A test is long if it takes more than
- * about a second of CPU time, or waits for real timeouts. Every feature keeps at least one quick test.
+ * about 0.2 s of CPU time, or waits for real timeouts. Every feature keeps at least one quick test.
  */
 export const long = {
   it(title: string, test: (this: Mocha.Context) => unknown): void {
