@@ -16,9 +16,8 @@ interface Report {
 function runSamples(flags: readonly string[]): Promise<Report> {
   const files = SAMPLES.map(name => `dist/test/repository/leak-samples/${name}.js`);
   const args = ['node_modules/mocha/bin/mocha.js', '--reporter', 'json', '--exit', ...flags, ...files];
-  const env = { ...process.env, RAFTLINE_LEAKS: 'fail' };
   return new Promise<string>(resolve =>
-    execFile(process.execPath, args, { cwd: ROOT, env }, (_, out) => resolve(out)),
+    execFile(process.execPath, args, { cwd: ROOT }, (_, out) => resolve(out)),
   ).then(JSON.parse);
 }
 

@@ -54,9 +54,7 @@ async function check(isOwner: (file: string | undefined) => boolean): Promise<vo
   tracker.forget(origins);
   findings.push(...origins.map(origin => describeOrigin(origin, 'was left behind')));
   if (findings.length === 0) return;
-  const message = `${currentFile}:\n    ${[...new Set(findings)].join('\n    ')}`;
-  if (process.env.RAFTLINE_LEAKS === 'fail') throw new Error(message);
-  process.stderr.write(`leak check: ${message}\n`);
+  throw new Error(`${currentFile}:\n    ${[...new Set(findings)].join('\n    ')}`);
 }
 
 const TITLE = 'the file leaves nothing behind';
