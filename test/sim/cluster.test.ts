@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { long } from '../shared/long.ts';
 import { advance, simulated } from '../shared/simulated.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
 
@@ -16,6 +17,17 @@ describe(
       expect(await cluster.set(successor, '/a', '2')).to.include({ ok: true });
       await cluster.node(leader).start();
       await cluster.waitForEqualState(successor, leader);
+    });
+
+    long.it('a key with a TTL expires although its leader has crashed', async () => {
+      await cluster.bootstrap();
+      const client = cluster.client();
+      await client.set('/presence', 'here', { ttl: 60 });
+      cluster.node(await cluster.leader()).kill();
+      await advance(59_000);
+      expect(await client.get('/presence')).to.include({ value: 'here' });
+      await advance(5_000);
+      expect(await cluster.run('get', '/presence')).to.include({ status: 1 });
     });
 
     it('only the majority accepts writes during a partition, and the minority catches up after it', async () => {
