@@ -12,6 +12,7 @@ import { LineClient, type Reply } from '../../tools/shared/line-client.ts';
 import { addVoters, eventually, PINNED_TIMING } from './cluster.ts';
 import { InProcessProgram, type RunResult } from './program.ts';
 
+import { makeScratchDirectory } from './scratch.ts';
 import { isSimulated, simulation } from './simulated.ts';
 import { TestNode, type TestNodeOptions } from './test-node.ts';
 
@@ -37,6 +38,7 @@ export class TestCluster {
   /** Opens a connection to a node. Replace it to use TLS, for example. */
   connect: (address: string) => Promise<LineClient> = LineClient.connect;
   #temporaryDirectory: string | undefined;
+  #dataDirectory: string | undefined;
   readonly #programs: InProcessProgram[] = [];
   #isPinned = false;
   readonly #nodes = new Map<string, TestNode>();
@@ -129,7 +131,8 @@ export class TestCluster {
 
   /** The node with this id. A new one is not started yet. */
   node(id: string): TestNode {
-    const node = this.#nodes.get(id) ?? new TestNode(id, this.temporaryDirectory, this.#hasLeader);
+    this.#dataDirectory ??= makeScratchDirectory();
+    const node = this.#nodes.get(id) ?? new TestNode(id, this.#dataDirectory, this.#hasLeader);
     this.#nodes.set(id, node);
     return node;
   }
@@ -343,8 +346,9 @@ export class TestCluster {
     await Promise.all([...this.#nodes.values()].map(node => node.stop()));
     this.#nodes.clear();
     this.env = {};
-    if (this.#temporaryDirectory !== undefined)
-      rmSync(this.#temporaryDirectory, { recursive: true, force: true });
+    for (const directory of [this.#temporaryDirectory, this.#dataDirectory])
+      if (directory !== undefined) rmSync(directory, { recursive: true, force: true });
+    this.#dataDirectory = undefined;
     this.#temporaryDirectory = undefined;
   }
 }

@@ -1,5 +1,4 @@
-import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { currentPlatform } from '../../../client/platform.ts';
 import { withWindowsRules } from '../../../sim/windows-rules.ts';
@@ -14,6 +13,7 @@ import { encodeEntryLine } from '../../../src/disk/record.ts';
 import { yieldToEventLoop } from '../../../src/ports/clock.ts';
 import type { Batch, StorageListener } from '../../../src/ports/storage.ts';
 import type { Entry, Position, Vote } from '../../../src/raft/log.ts';
+import { makeScratchDirectory } from '../../shared/scratch.ts';
 import { isSimulated } from '../../shared/simulated.ts';
 
 /** The temporary directories of a test, and the journals that it leaves open. */
@@ -22,7 +22,7 @@ export class TempJournals {
   readonly #open: TestJournal[] = [];
 
   directory(): string {
-    const path = mkdtempSync(join(tmpdir(), 'raftline-journal-'));
+    const path = makeScratchDirectory();
     this.#paths.push(path);
     return join(path, 'data');
   }
