@@ -92,7 +92,7 @@ describe(
       let root: Etcd3;
 
       before(async () => {
-        const passwords = { root: 'secret', ann: 'first' };
+        const passwords = { root: 'secret', ann: 'first', bob: 'first' };
         for (const [user, password] of Object.entries(passwords))
           await cluster.request('n1', { op: 'set-user', user, hash: cheapHash(password) });
         await client.user('root').addRole('root');
@@ -103,11 +103,11 @@ describe(
 
       after(async () => {
         await root.auth.authDisable();
-        for (const name of ['root', 'ann']) await client.user(name).delete();
+        for (const name of ['root', 'ann', 'bob']) await client.user(name).delete();
       });
 
       /** Looks up the user `name` at a node, authenticated by a token. */
-      const request = (id: string, token?: string, name = 'ann') =>
+      const request = (id: string, token?: string, name = 'bob') =>
         new EtcdClient(cluster.etcdAddress(id), token).call('UserGet', { name }).then(
           () => 'answered',
           ({ code, details }) => `${code} ${details}`,
@@ -117,15 +117,15 @@ describe(
       const onAllNodes = (reply: string) => [reply, reply, reply];
 
       it('every node accepts a token until the user’s password changes', async () => {
-        const { token } = await client.auth.authenticate({ name: 'ann', password: 'first' });
+        const { token } = await client.auth.authenticate({ name: 'bob', password: 'first' });
         expect(await callOnAllNodes(token)).to.deep.equal(onAllNodes('answered'));
-        await root.auth.userChangePassword({ name: 'ann', password: 'second' });
+        await root.auth.userChangePassword({ name: 'bob', password: 'second' });
         await eventually(
           'every node has applied the new password',
           async () => !(await callOnAllNodes(token)).includes('answered'),
         );
         expect(await callOnAllNodes(token)).to.deep.equal(onAllNodes('16 etcdserver: invalid auth token'));
-        const secondLogin = await client.auth.authenticate({ name: 'ann', password: 'second' });
+        const secondLogin = await client.auth.authenticate({ name: 'bob', password: 'second' });
         expect(await callOnAllNodes(secondLogin.token)).to.deep.equal(onAllNodes('answered'));
       });
 
@@ -136,7 +136,7 @@ describe(
         expect(await callOnAllNodes(`${token}x`)).to.deep.equal(
           onAllNodes('16 etcdserver: invalid auth token'),
         );
-        const ann = await logInAt('n2', 'ann', 'second');
+        const ann = await logInAt('n2', 'ann', 'first');
         expect(await errorMessageOf(ann.getUsers())).to.include('etcdserver: permission denied');
         expect(await errorMessageOf(root.user('root').delete())).to.include(
           'etcdserver: invalid auth management',
@@ -146,7 +146,7 @@ describe(
       it('a non-root user can view their own user record and roles, but not those of others', async () => {
         for (const role of ['own', 'other']) await root.role(role).create();
         await root.user('ann').addRole('own');
-        const ann = await logInAt('n3', 'ann', 'second');
+        const ann = await logInAt('n3', 'ann', 'first');
         // A node reports a user's own roles from its local state, which may lag.
         await eventually('n3 has applied the grant', async () => (await ann.user('ann').roles()).length > 0);
         expect((await ann.user('ann').roles()).map(({ name }) => name)).to.deep.equal(['own']);

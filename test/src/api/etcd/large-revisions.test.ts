@@ -114,6 +114,7 @@ long.describe(
 
     for (const [version, open] of Object.entries(HTTP_VERSIONS))
       it(`an invalid request in the middle of a line breaks off the ${version} response, and ends the watch`, async () => {
+        stream.close(); // so that the watch of this test is the only one
         const create = {
           key: base64('/big/'),
           range_end: base64('/big0'),

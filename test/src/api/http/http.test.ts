@@ -24,6 +24,7 @@ describe(
     before(async () => {
       node = cluster.node('n1').running as RunningNode;
       client = await LineClient.connect(node.address);
+      await set('/app/db', 'pö\r\nSet-Cookie: a=b\n');
     });
 
     const get = (path: string, headers: OutgoingHttpHeaders = {}, method = 'GET', target = node) =>
@@ -33,8 +34,8 @@ describe(
       (await client.request({ op: 'set', key, value })).mod as number;
 
     it('GET returns the value of a key unchanged, with its revisions in the headers', async () => {
-      const mod = await set('/app/db', 'pö\r\nSet-Cookie: a=b\n');
-      const { status, headers, text } = await get('/keys/app/db');
+      const mod = await set('/app/new', 'pö\r\nSet-Cookie: a=b\n');
+      const { status, headers, text } = await get('/keys/app/new');
       expect(status).to.equal(200);
       expect(text).to.equal('pö\r\nSet-Cookie: a=b\n');
       expect(headers).to.include({
@@ -215,6 +216,7 @@ describe(
 
     it('/metrics reports measurements in the Prometheus format', async () => {
       await client.request({ op: 'get', key: '/app/db' });
+      for (let count = 0; count < 10; count += 1) await set('/app/counted', `${count}`);
       const { headers, text } = await get('/metrics');
       expect(headers['content-type']).to.include('text/plain; version=0.0.4');
       const value = (name: string) => Number(new RegExp(`^${name} (\\S+)$`, 'm').exec(text)?.[1]);
