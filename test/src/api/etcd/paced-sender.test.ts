@@ -8,12 +8,16 @@ import { advance, now, simulated, simulation } from '../../../shared/simulated.t
 class Fixture {
   readonly log: string[] = [];
   isFull = false;
+  drains = 0;
   cancel = () => {};
   #onDrain = () => {};
   readonly sender: PacedSender<string>;
 
   constructor(pacer = new Pacer(simulation().main.clock)) {
-    const listener = { onDrain: () => {}, onClose: () => void this.log.push('closed') };
+    const onDrain = () => {
+      this.drains += 1;
+    };
+    const listener = { onDrain, onClose: () => void this.log.push('closed') };
     this.sender = new PacedSender<string>(this, listener, pacer);
     this.sender.sendPaced(this.#writeChunks());
   }
@@ -92,6 +96,31 @@ describe(
       }
       for (const fixture of fixtures) fixture.cancel();
       await Promise.all(fixtures.map(({ sender }) => sender.pending));
+    });
+
+    it('a client that reads each chunk in time is never ended, and is told once when all are written', async () => {
+      const fixture = new Fixture();
+      fixture.sender.send('later');
+      for (const _ of ['chunk 1', 'chunk 2']) {
+        await advance(20_000);
+        expect([fixture.drains, fixture.sender.isFull]).to.deep.equal([0, true]);
+        await fixture.read();
+      }
+      expect([fixture.drains, fixture.sender.isFull]).to.deep.equal([1, true]);
+      await fixture.read();
+      expect([fixture.drains, fixture.sender.isFull]).to.deep.equal([2, false]);
+      await advance(60_000);
+      expect(fixture.log).to.deep.equal(['chunk 1', 'chunk 2', 'later']);
+    });
+
+    it('a step that throws ends the stream, which closes only once', async () => {
+      const fixture = new Fixture();
+      fixture.send = () => {
+        throw new Error('bug');
+      };
+      await fixture.settle();
+      fixture.cancel();
+      expect(fixture.log).to.deep.equal(['end: internal error: bug', 'closed']);
     });
 
     it('no further chunk is encoded after the client cancels', async () => {

@@ -1,0 +1,127 @@
+import { expect } from 'chai';
+import { CallDispatcher } from '../../../../src/api/etcd/call-dispatcher.ts';
+import { failure } from '../../../../src/wire/errors.ts';
+import { advance, now, simulated } from '../../../shared/simulated.ts';
+import { type Any, ScriptedNode, textOf } from './scripted-node.ts';
+
+const RANGE = { path: '/etcdserverpb.KV/Range', isStreaming: false };
+const WATCH = { path: '/etcdserverpb.Watch/Watch', isStreaming: true };
+const KEEP_ALIVE = { path: '/etcdserverpb.Lease/LeaseKeepAlive', isStreaming: true };
+const INVALID_TOKEN = 'etcdserver: invalid auth token';
+const NO_LEADER = 'UNAVAILABLE: etcdserver: no leader';
+
+describe(
+  'the dispatcher of etcd calls',
+  simulated(() => {
+    let node: ScriptedNode;
+    let dispatcher: CallDispatcher;
+    let connection: Any;
+    let log: string[];
+    let identity: object;
+
+    beforeEach(() => {
+      node = new ScriptedNode();
+      Object.assign(node.service, { isAccessControlOn: true, extendToken: () => true });
+      dispatcher = new CallDispatcher(node);
+      log = [];
+      identity = { login: 1 };
+      connection = {
+        identity: {},
+        account: { isAnonymous: false, logIn: () => log.push('limit lifted') },
+        recordCall: (caller: object) => Object.assign(connection, { caller }),
+        identify: async (header: string) => {
+          log.push(header);
+          return identity;
+        },
+      };
+    });
+
+    async function dispatch(endpoint: object, header?: string, needsLeader = false): Promise<Any> {
+      const call: Any = { connection, needsLeader, states: [] };
+      call.run = () => call.states.push('running');
+      call.end = call.abort = (error: Any) => call.states.push(textOf(error));
+      dispatcher.dispatch(call, endpoint as Any, header);
+      await advance(1);
+      return call;
+    }
+
+    it('the latest token of a connection is verified once, for as long as it can be extended', async () => {
+      for (const header of ['a', 'bearer  a', 'b', 'b'])
+        expect((await dispatch(RANGE, header)).identity).to.equal(identity);
+      expect(connection.caller).to.equal(identity);
+      node.service.extendToken = () => false;
+      await dispatch(RANGE, 'b');
+      expect(log).to.deep.equal(['Bearer a', 'Bearer b', 'Bearer b']);
+    });
+
+    it('a token that was ignored is checked again by the next call, and never by its stream', async () => {
+      identity = {};
+      for (const _ of [1, 2]) expect(await dispatch(WATCH, 'a')).to.not.have.property('checkMessage');
+      expect(log).to.have.length(2);
+    });
+
+    it('only a recognised token lifts the anonymous limit before it is verified', async () => {
+      node.service.recognizes = (token: string) => token !== 'b';
+      await dispatch(RANGE, 'a');
+      connection.account.isAnonymous = true;
+      for (const token of ['b', 'c']) await dispatch(RANGE, token);
+      expect(log).to.deep.equal(['Bearer a', 'Bearer b', 'limit lifted', 'Bearer c']);
+    });
+
+    it('a rejected token is reported as resumable only to a watch with a legacy token', async () => {
+      identity = failure('UNAUTHENTICATED', 'why');
+      expect((await dispatch(WATCH, '1.a')).states).to.deep.equal([`UNAVAILABLE: ${INVALID_TOKEN}`]);
+      for (const call of [await dispatch(WATCH, 'a'), await dispatch(RANGE, '1.a')])
+        expect(call.states).to.deep.equal([`UNAUTHENTICATED: ${INVALID_TOKEN}`]);
+      identity = failure('BUSY', 'why');
+      expect((await dispatch(RANGE, 'a')).states[0]).to.include('too many requests');
+    });
+
+    it('under access control, renewals and new watches need the token of their stream to be valid', async () => {
+      const [watch, keepAlive] = [await dispatch(WATCH, 'a'), await dispatch(KEEP_ALIVE, 'a')];
+      connection.identity = { login: 2 };
+      for (const call of [await dispatch(RANGE, 'a'), await dispatch(WATCH)])
+        expect(call).to.not.have.property('checkMessage');
+      expect(keepAlive.checkMessage({})).to.equal(undefined);
+      node.service.extendToken = () => false;
+      expect(textOf(keepAlive.checkMessage({}))).to.equal(`UNAUTHENTICATED: ${INVALID_TOKEN}`);
+      expect(textOf(watch.checkMessage({ createRequest: {} }))).to.equal(`UNAVAILABLE: ${INVALID_TOKEN}`);
+      expect(watch.checkMessage({ createRequest: null })).to.equal(undefined);
+      node.service.isAccessControlOn = false;
+      expect(keepAlive.checkMessage({})).to.equal(undefined);
+    });
+
+    it('calls that require a leader fail after 3 s without one, which is checked twice a second', async () => {
+      const [strict, lenient] = [await dispatch(WATCH, undefined, true), await dispatch(WATCH)];
+      const seenAt = Math.ceil(now()) + 10_000;
+      dispatcher.sweep(seenAt);
+      node.status.leader = null;
+      for (const elapsed of [2_500, 2_999]) dispatcher.sweep(seenAt + elapsed);
+      expect(strict.states).to.deep.equal(['running']);
+      dispatcher.sweep(seenAt + 3_000);
+      expect([strict.states, lenient.states]).to.deep.equal([['running', NO_LEADER], ['running']]);
+      expect((await dispatch(RANGE, undefined, true)).states).to.deep.equal([NO_LEADER]);
+      expect((await dispatch(RANGE)).states).to.deep.equal(['running']);
+      node.status.leader = {};
+      expect((await dispatch(RANGE, undefined, true)).states).to.deep.equal(['running']);
+    });
+
+    it('a node that starts without a leader rejects such calls after 3 s', async () => {
+      node.status.leader = null;
+      dispatcher.sweep(now() + 3_001);
+      expect((await dispatch(RANGE, undefined, true)).states).to.deep.equal([NO_LEADER]);
+    });
+
+    it('a shutdown aborts the open streams, and lets unary calls finish', async () => {
+      const calls = [await dispatch(WATCH), await dispatch(WATCH), await dispatch(RANGE)];
+      calls[1].isFinished = true;
+      dispatcher.sweep(now());
+      dispatcher.shutDown();
+      expect(calls.map(({ states }) => states[1])).to.deep.equal([
+        'UNAVAILABLE: etcdserver: server stopped',
+        undefined,
+        undefined,
+      ]);
+    });
+  }),
+);

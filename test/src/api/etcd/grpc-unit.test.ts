@@ -1,0 +1,276 @@
+import type { ClientHttp2Session, ClientHttp2Stream } from 'node:http2';
+import type { Server } from 'node:net';
+import { gzipSync } from 'node:zlib';
+import { expect } from 'chai';
+import { currentPlatform } from '../../../../client/platform.ts';
+import { GrpcServer, MAX_REQUEST_BYTES } from '../../../../src/api/etcd/grpc.ts';
+import { openPort } from '../../../../src/net/open-port.ts';
+import { long } from '../../../shared/long.ts';
+import { advance, now, simulated } from '../../../shared/simulated.ts';
+import { ANY_PORT } from '../../../shared/test-cluster.ts';
+import { connectHttp2, holdClockForHttp2 } from '../http/http-client.ts';
+import type { Any } from './scripted-node.ts';
+import { RecordingConnection, ScriptedMethods } from './scripted-port.ts';
+
+const RANGE = '/etcdserverpb.KV/Range';
+const WATCH = '/etcdserverpb.Watch/Watch';
+const EMPTY_MESSAGE = Buffer.alloc(5);
+const TIMED_OUT = '4 timed out while receiving the request';
+
+function prefixOf(size: number, flag = 0): Buffer {
+  const prefix = Buffer.of(flag, 0, 0, 0, 0);
+  prefix.writeUInt32BE(size, 1);
+  return prefix;
+}
+
+function compressed(payload: Buffer): Buffer {
+  return Buffer.concat([prefixOf(payload.length, 1), payload]);
+}
+
+long.describe(
+  'the gRPC transport of the etcd port with scripted methods',
+  simulated(() => {
+    let methods: ScriptedMethods;
+    let connection: RecordingConnection;
+    let server: GrpcServer;
+    let listener: Server;
+    let session: ClientHttp2Session;
+    let stream: ClientHttp2Stream;
+    /** The status of the latest call once it has ended, and its reply. */
+    let result: { status?: string; chunks: Buffer[] };
+
+    const settle = (_action?: unknown) => {
+      holdClockForHttp2();
+      return advance(10);
+    };
+
+    beforeEach(async () => {
+      [methods, connection] = [new ScriptedMethods(), new RecordingConnection()];
+      server = new GrpcServer({ now } as Any, methods.endpoints, methods as Any, undefined as Any);
+      listener = currentPlatform().network.createServer({}, socket => {
+        connection.socket = socket.on('error', () => {});
+        server.accept(connection as Any);
+      });
+      session = connectHttp2(`127.0.0.1:${await openPort(listener, ANY_PORT, () => {})}`);
+      await settle();
+    });
+
+    afterEach(() => {
+      listener.close();
+      return settle(session.destroy());
+    });
+
+    function open(path: string, headers: object = {}, ...chunks: Buffer[]): Promise<void> {
+      const own: typeof result = { chunks: [] };
+      const onHeaders = ({ 'grpc-status': code, 'grpc-message': message = '' }: Any) => {
+        if (code !== undefined) own.status = `${code} ${decodeURIComponent(message)}`.trim();
+      };
+      result = own;
+      stream = session.request({
+        ':method': 'POST',
+        ':path': path,
+        'content-type': 'application/grpc+proto',
+        ...headers,
+      });
+      stream
+        .on('response', onHeaders)
+        .on('trailers', onHeaders)
+        .on('error', () => {});
+      stream.on('data', chunk => own.chunks.push(chunk as Buffer));
+      for (const chunk of chunks) stream.write(chunk);
+      return settle();
+    }
+
+    const sweepAfter = (milliseconds: number) => settle(methods.call.sweep(milliseconds));
+    const replyBytes = () => Buffer.concat(result.chunks);
+
+    it('a call takes its deadline, its token and its need for a leader from its headers', async () => {
+      await open(RANGE, { authorization: 'b', 'grpc-timeout': '5x' });
+      expect([methods.call.deadline, methods.call.needsLeader, methods.token]).to.deep.equal([
+        Number.POSITIVE_INFINITY,
+        false,
+        'b',
+      ]);
+      await open(RANGE, { token: 'a', authorization: 'b', hasleader: 'true', 'grpc-timeout': '5S' });
+      expect(methods.call.deadline - now()).to.be.within(4_990, 5_000);
+      expect([methods.call.needsLeader, methods.token]).to.deep.equal([true, 'a']);
+    });
+
+    it('a call from a browser or for an unknown method is rejected', async () => {
+      await open(RANGE, { origin: 'null' });
+      expect(result.status).to.match(/^7 browser requests/);
+      await open('/none');
+      expect([result.status, methods.call]).to.deep.equal(['12 unknown method /none', undefined]);
+    });
+
+    it('a unary call holds memory for its request and its reply until it is over', async () => {
+      connection.replyEstimate = 100;
+      await open(RANGE, {}, EMPTY_MESSAGE);
+      await settle(stream.end());
+      await methods.call.reserveReply([]);
+      expect(connection).to.include({ openCalls: 1, requestBytes: 5, replyBytes: 100, checks: 1 });
+      await settle(methods.reply.open({ count: 1 }));
+      expect([result.status, replyBytes().toString('hex')]).to.deep.equal(['0', '00000000022001']);
+      expect(connection).to.include({ openCalls: 0, requestBytes: 0, replyBytes: 0, unreadBytes: 0 });
+    });
+
+    it('a reply above 1 MiB is one message, which counts as unread until the client reads it', async () => {
+      await open(RANGE, {}, EMPTY_MESSAGE);
+      stream.pause();
+      await settle(methods.reply.open({ kvs: [{ value: 'x'.repeat(1_048_576) }], count: 1 }));
+      expect(connection.unreadBytes).to.be.within(800_000, 1_048_576);
+      stream.resume();
+      for (let round = 0; round < 20 && result.status === undefined; round += 1) await settle();
+      expect([result.status, replyBytes().length, replyBytes().readUInt32BE(1)]).to.deep.equal([
+        '0',
+        1_048_591,
+        1_048_586,
+      ]);
+      expect(connection.unreadBytes).to.equal(0);
+    });
+
+    it('input that arrives during authentication is delivered afterwards, unless the call has ended', async () => {
+      methods.startsCalls = false;
+      await open(WATCH, {}, EMPTY_MESSAGE, EMPTY_MESSAGE);
+      await settle(stream.end());
+      expect([methods.requests, result.status]).to.deep.equal([[], undefined]);
+      methods.start();
+      expect([methods.requests.length, methods.events, connection.requestBytes]).to.deep.equal([
+        2,
+        ['end'],
+        0,
+      ]);
+      await open(WATCH, {}, EMPTY_MESSAGE);
+      await settle(stream.destroy());
+      methods.start();
+      methods.call.handleData(EMPTY_MESSAGE);
+      expect([methods.requests.length, methods.events, connection.requestBytes]).to.deep.equal([
+        2,
+        ['end', 'cancel'],
+        0,
+      ]);
+    });
+
+    it('a stream holds memory only for its incomplete message', async () => {
+      await open(WATCH, {}, Buffer.concat([EMPTY_MESSAGE, prefixOf(2), Buffer.of(0x1a)]));
+      expect([methods.requests.length, connection.requestBytes]).to.deep.equal([1, 6]);
+      await settle(stream.write(Buffer.of(0)));
+      expect([methods.requests.length, connection.requestBytes]).to.deep.equal([2, 0]);
+    });
+
+    it('a request that is missing, truncated, invalid or above 2 MiB gets its own error', async () => {
+      for (const [bytes, status] of [
+        [Buffer.alloc(0), '13 the call has no request message'],
+        [prefixOf(MAX_REQUEST_BYTES), '13 the request is truncated'],
+        [prefixOf(MAX_REQUEST_BYTES + 1), '8 grpc: received message larger than max'],
+        [Buffer.concat([prefixOf(1), Buffer.of(0x18)]), '13 the request is not a valid RangeRequest'],
+        [prefixOf(0, 2), '13 invalid compression flag 2'],
+      ] as const) {
+        await open(RANGE);
+        await settle(stream.end(bytes));
+        expect(result.status).to.include(status);
+      }
+    });
+
+    it('a message must be complete 30 s after a sweep first finds it incomplete', async () => {
+      await open(WATCH);
+      for (const time of [0, 40_000]) await sweepAfter(time);
+      await settle(stream.write(Buffer.of(0)));
+      for (const time of [50_000, 80_000]) await sweepAfter(time);
+      await settle(stream.write(EMPTY_MESSAGE));
+      for (const time of [90_000, 120_000]) await sweepAfter(time);
+      expect(result.status).to.equal(undefined);
+      await sweepAfter(120_001);
+      expect(result.status).to.equal(TIMED_OUT);
+    });
+
+    it('a unary call without a request times out at a sweep of the server, which runs every 5 s', async () => {
+      const start = Math.ceil(now()) + 5_000;
+      await open(RANGE);
+      for (const elapsed of [0, 30_000, 34_999]) await settle(server.sweep(start + elapsed));
+      expect(result.status).to.equal(undefined);
+      await settle(server.sweep(start + 35_000));
+      expect(result.status).to.equal(TIMED_OUT);
+    });
+
+    it('a silent connection is pinged after 60 s, and closed after 80 s', async () => {
+      let pings = 0;
+      session.on('ping', () => {
+        pings += 1;
+      });
+      await settle(server.sweep(now() + 59_000));
+      await settle(server.sweep(now() + 61_000));
+      expect(pings, 'pings are sent only every 5 s').to.equal(0);
+      await settle(server.sweep(now() + 79_000));
+      expect([pings, connection.socket.destroyed]).to.deep.equal([1, false]);
+      server.sweep(now() + 81_000);
+      expect(connection.socket.destroyed).to.equal(true);
+    });
+
+    it('a shutdown is announced at once, and closes a connection when its last call is over', async () => {
+      server.sweep(now());
+      await open(WATCH);
+      await settle(server.shutDown());
+      server.sweep(now());
+      expect([session.closed, connection.socket.writableEnded]).to.deep.equal([true, false]);
+      methods.call.end();
+      connection.socket.resume();
+      await settle(stream.end());
+      server.sweep(now());
+      expect(connection.socket.writable).to.equal(false);
+    });
+
+    it('the calls of an evicted connection are cancelled without waiting for its socket', async () => {
+      await open(WATCH);
+      await settle(connection.onEvicted());
+      expect(methods.events).to.deep.equal(['cancel']);
+    });
+
+    it('a compressed message is charged at its full size, and a corrupt one at the maximum', async () => {
+      const gzip = { 'grpc-encoding': 'gzip' };
+      const message = compressed(gzipSync(Buffer.of(0x18, 1)));
+      await open(RANGE, gzip, message);
+      expect([methods.requests[0].limit, connection.chargedBytes, connection.requestBytes]).to.deep.equal([
+        1,
+        2,
+        message.length + 2,
+      ]);
+      connection.maxRequestBytes = connection.requestBytes + message.length;
+      await open(RANGE, gzip, message);
+      expect([result.status, methods.requests.length]).to.deep.equal(['8 etcdserver: too many requests', 1]);
+      await open(RANGE, gzip, compressed(Buffer.of(1)));
+      expect([result.status?.slice(0, 32), connection.chargedBytes]).to.deep.equal([
+        '13 the request is not valid gzip',
+        4 + MAX_REQUEST_BYTES,
+      ]);
+    });
+
+    it('nothing is decompressed for a connection that an earlier message has closed', async () => {
+      await open(WATCH, { 'grpc-encoding': 'gzip' });
+      let charges = 0;
+      connection.chargeMessage = () => {
+        charges += 1;
+        connection.socket.destroy();
+      };
+      const message = compressed(gzipSync(Buffer.alloc(0)));
+      for (const _ of [1, 2]) methods.call.handleData(message);
+      expect([charges, methods.requests]).to.deep.equal([1, []]);
+    });
+
+    it('shared fields and encoded chunks continue their message, and nothing follows the end', async () => {
+      await open(WATCH);
+      const { call } = methods;
+      const chunks = [[{}], [], [{}]].map(events => call.encodeItems('events', events));
+      call.send({ watchId: 1 }, { created: true });
+      expect([...call.sendWithItems({ watchId: 2 }, 'events', chunks, 4)]).to.have.length(3);
+      call.end();
+      call.send({});
+      expect([...call.sendWithItems({}, 'events', chunks, 4)]).to.deep.equal([]);
+      await settle();
+      expect([result.status, replyBytes().toString('hex')]).to.deep.equal([
+        '0',
+        '000000000410011801' + '000000000610025a005a00',
+      ]);
+    });
+  }),
+);

@@ -1,0 +1,314 @@
+import { expect } from 'chai';
+import { JsonServer } from '../../../../src/api/etcd/json.ts';
+import { long } from '../../../shared/long.ts';
+import { advance, simulated } from '../../../shared/simulated.ts';
+import { type Any, rejection } from './scripted-node.ts';
+import { RecordingConnection, ScriptedMethods } from './scripted-port.ts';
+
+const MIB = 1_048_576;
+
+/** The HTTP/2 stream of one request. */
+class RecordingStream {
+  readonly statuses: number[] = [];
+  readonly chunks: Buffer[] = [];
+  headers: Any;
+  state = 'open';
+  isFull = false;
+  onClosed = () => {};
+
+  writeHead(status: number, headers: object): void {
+    this.statuses.push(status);
+    this.headers = headers;
+  }
+
+  write(chunk: Buffer): void {
+    this.chunks.push(chunk);
+  }
+
+  endBody(): void {
+    this.state = 'ended';
+  }
+
+  reset(): void {
+    this.state = 'reset';
+  }
+
+  get text(): string {
+    return Buffer.concat(this.chunks).toString();
+  }
+
+  get summary(): string {
+    return `${this.statuses} ${this.state} ${this.text}`;
+  }
+}
+
+long.describe(
+  'the etcd JSON gateway with scripted methods',
+  simulated(() => {
+    let methods: ScriptedMethods;
+    let connection: RecordingConnection;
+    let stream: RecordingStream;
+    let exchange: Any;
+    let status: Any;
+
+    beforeEach(() => {
+      status = { role: 'follower', leader: {}, node: 'n1' };
+    });
+
+    async function open(path: string, ...chunks: string[]): Promise<void> {
+      await openWith({ ':method': 'POST', ':path': path });
+      await write(...chunks);
+    }
+
+    async function openWith(headers: object): Promise<void> {
+      [methods, connection, stream] = [
+        new ScriptedMethods(),
+        new RecordingConnection(),
+        new RecordingStream(),
+      ];
+      const server = new JsonServer({ status } as Any, methods.endpoints, methods as Any);
+      exchange = server.serveHttp2(stream as Any, new Map(Object.entries(headers)) as Any, connection as Any);
+      await advance(1);
+    }
+
+    async function write(...chunks: string[]): Promise<void> {
+      for (const chunk of chunks) exchange.handleData(Buffer.from(chunk));
+      await advance(1);
+    }
+
+    async function settled(_action: unknown): Promise<string> {
+      await advance(1);
+      return stream.summary;
+    }
+
+    it('health checks give the reason why a node is not ready', async () => {
+      const get = async (path: string) => {
+        await open(path);
+        expect(stream.headers['content-length']).to.equal(stream.text.length);
+        expect(exchange.request.readableFlowing, 'the body is discarded').to.equal(true);
+        return stream.summary;
+      };
+      expect(await get('/readyz?verbose')).to.equal('200 ended ok\n');
+      expect(await get('/health')).to.equal('200 ended {"health":"true","reason":""}');
+      expect(await get('/version')).to.include('200 ended {"etcdserver":"3.6.0"');
+      status.leader = null;
+      expect(await get('/livez')).to.equal('200 ended ok\n');
+      expect(await get('/readyz')).to.equal('503 ended this node knows no leader\n');
+      expect(await get('/health')).to.equal(
+        '503 ended {"health":"false","reason":"this node knows no leader"}',
+      );
+      expect(connection.protocol).to.equal('http');
+    });
+
+    it('only a POST without an Origin reaches a method', async () => {
+      for (const [headers, code] of [
+        [{ ':method': 'GET' }, 501],
+        [{ origin: 'null' }, 403],
+        [{ ':path': '/v3/kv/put' }, 404],
+      ] as const) {
+        await openWith({ ':method': 'POST', ':path': '/v3/kv/range', ...headers });
+        expect([stream.statuses, methods.call]).to.deep.equal([[code], undefined]);
+      }
+    });
+
+    it('a unary call holds the memory of its request until it replies, and runs once', async () => {
+      await open('/v3/kv/range', '{"limit":', '1}', '{}');
+      exchange.handleEnd();
+      await advance(31_000);
+      expect([methods.requests.length, connection.requestBytes, connection.chargedBytes]).to.deep.equal([
+        1, 13, 0,
+      ]);
+      expect(methods.call).to.include({ requestBytes: 2, needsLeader: false });
+    });
+
+    it('a unary reply is one body with its length, and holds no memory once it is closed', async () => {
+      await open('/v3/kv/range', '{}');
+      expect(await settled(methods.reply.open({ count: 1 }))).to.equal('200 ended {"count":"1"}');
+      expect([
+        stream.headers['content-length'],
+        connection.unreadBytes,
+        connection.requestBytes,
+      ]).to.deep.equal([13, 13, 0]);
+      await settled(stream.onClosed());
+      expect([connection.unreadBytes, methods.events]).to.deep.equal([0, []]);
+    });
+
+    it('memory for a large reply is reserved once, with room for base64, and not after the call has ended', async () => {
+      await open('/v3/kv/range', '{}');
+      expect(methods.call.reserveReply([])).to.equal(undefined);
+      connection.replyEstimate = 100;
+      await methods.call.reserveReply([]);
+      expect([methods.call.reserveReply([]), connection.replyBytes]).to.deep.equal([undefined, 134]);
+      await open('/v3/kv/range', '{}');
+      connection.replyEstimate = 100;
+      methods.call.end();
+      expect(methods.call.reserveReply([])).to.equal(undefined);
+    });
+
+    it('a long reply is written in chunks of 256 KiB, each when the client has read the previous one', async () => {
+      await open('/v3/kv/range', '{}');
+      stream.isFull = true;
+      await settled(methods.reply.open({ kvs: [{ value: 'x'.repeat(300_000) }] }));
+      const size = stream.headers['content-length'];
+      expect([stream.text.length, connection.unreadBytes]).to.deep.equal([262_144, size]);
+      stream.isFull = false;
+      await settled(exchange.handleDrain());
+      expect([stream.text.length, connection.unreadBytes, stream.state]).to.deep.equal([
+        size,
+        size - 262_144,
+        'ended',
+      ]);
+      expect(JSON.parse(stream.text).kvs).to.have.length(1);
+    });
+
+    it('a reply above 1 MiB is serialised in steps, which stop if the call ends', async () => {
+      const reply = { kvs: [{ value: 'x'.repeat(MIB) }, { key: 'b' }] };
+      await open('/v3/kv/range', '{}');
+      await settled(methods.reply.open(reply));
+      expect(JSON.parse(stream.text).kvs[1]).to.deep.equal({ key: 'Yg==' });
+      await open('/v3/kv/range', '{}');
+      connection.clock.soon(() => methods.call.abort(rejection('NO_LEADER')));
+      expect(await settled(methods.reply.open(reply))).to.match(/^503 ended /);
+    });
+
+    it('nothing is sent to a client that has disconnected', async () => {
+      await open('/v3/kv/range', '{}');
+      connection.socket.destroyed = true;
+      expect(await settled(methods.reply.open({}))).to.equal(' open ');
+      await open('/v3/watch', '{');
+      connection.socket.destroyed = true;
+      await write('}');
+      await settled(stream.onClosed());
+      expect([methods.requests, methods.events, methods.call.isFinished]).to.deep.equal([
+        [],
+        ['cancel'],
+        true,
+      ]);
+    });
+
+    it('a unary request must arrive within 30 s, but a stream may stay silent', async () => {
+      await open('/v3/kv/range', '{');
+      await advance(29_990);
+      expect(stream.state).to.equal('open');
+      await advance(10);
+      expect(stream.summary).to.match(/^504 ended .*timed out while receiving/);
+      await open('/v3/watch');
+      await advance(31_000);
+      expect(stream.state).to.equal('open');
+    });
+
+    it('an empty body is an empty request only for a unary call, and a truncated one is rejected', async () => {
+      await open('/v3/kv/range', ' \n');
+      await settled(exchange.handleEnd());
+      expect(methods.requests).to.have.length(1);
+      await open('/v3/watch');
+      await settled(exchange.handleEnd());
+      expect([methods.requests, methods.events]).to.deep.equal([[], ['end']]);
+      await open('/v3/kv/range', '{"limit"');
+      expect(await settled(exchange.handleEnd())).to.match(/^400 ended \{"error":"the request is not JSON/);
+    });
+
+    it('a stream is split into objects wherever its chunks end, ignoring braces in strings', async () => {
+      const text = '{"a":"}\\"{\\\\","cancel_request":{"watch_id":1}}\n{"cancel_request":{"watch_id":2}}{"b"';
+      for (const chunks of [[text], [...text], [text.slice(0, 50), text.slice(50)]]) {
+        await open('/v3/watch', ...chunks);
+        expect(methods.requests.map(({ cancelRequest }) => cancelRequest.watchId)).to.deep.equal([1, 2]);
+        expect([connection.requestBytes, connection.chargedBytes]).to.deep.equal([4, 2 * 65_536]);
+        expect(connection.checks).to.equal(2 * chunks.length);
+      }
+    });
+
+    it('an invalid message ends a stream with an error line, and later input is ignored', async () => {
+      await open('/v3/watch', '}{}', '{}');
+      expect(stream.summary).to.match(/^400 ended \{"error":\{"grpc_code":3,"http_code":400,/);
+      await settled(exchange.handleEnd());
+      expect([methods.requests, methods.events, connection.requestBytes]).to.deep.equal([[], ['cancel'], 0]);
+    });
+
+    it('a message that fails the check of its token is not delivered, nor is any later one', async () => {
+      await open('/v3/watch');
+      const errors = [undefined, rejection('DENIED')];
+      methods.call.checkMessage = () => errors.shift();
+      await write('{}{}{}');
+      methods.call.abort(rejection('BUSY'));
+      expect([
+        methods.requests.length,
+        stream.statuses,
+        methods.events,
+        connection.requestBytes,
+      ]).to.deep.equal([1, [403], ['cancel'], 0]);
+    });
+
+    it('a request is rejected above 3 MiB, or when the memory budget is exhausted', async () => {
+      await open('/v3/kv/range', '{"key":"'.padEnd(3 * MIB, 'A'));
+      expect(stream.state).to.equal('open');
+      await write('A');
+      expect(stream.text).to.include('request is too large');
+      await open('/v3/kv/range');
+      connection.maxRequestBytes = 1;
+      await write('{}');
+      expect([stream.statuses, methods.requests]).to.deep.equal([[429], []]);
+    });
+
+    it('a method that throws ends its call with an internal error', async () => {
+      await open('/v3/lease/keepalive');
+      expect(stream.summary).to.match(/^500 ended .*"internal error: bug"/);
+    });
+
+    it('each message of a stream is a line, and nothing follows the end', async () => {
+      for (const error of [undefined, rejection('DENIED')]) {
+        await open('/v3/watch');
+        methods.call.send({ watchId: 1 }, { created: true });
+        methods.call.end(error);
+        methods.call.end(error);
+        methods.call.send({});
+        await settled([...methods.call.sendWithItems({}, 'events', [])]);
+        const [first, ...others] = stream.summary.trimEnd().split('\n');
+        expect(first).to.equal('200 ended {"result":{"watch_id":"1","created":true}}');
+        expect(others.map(line => JSON.parse(line).error.http_code)).to.deep.equal(error ? [403] : []);
+      }
+    });
+
+    it('a stream is full from 1 MiB of unread output until the client has read it', async () => {
+      await open('/v3/watch');
+      await settled(methods.call.send({}));
+      stream.isFull = true;
+      methods.call.send({ cancelReason: 'x'.repeat(MIB - '{"result":{"cancel_reason":""}}\n'.length) });
+      expect([methods.call.isFull, connection.unreadBytes, methods.events]).to.deep.equal([true, MIB, []]);
+      methods.call.send({ cancelReason: 'x'.repeat(MIB) });
+      await settled(exchange.handleDrain());
+      expect(methods.events).to.deep.equal([]);
+      await settled(exchange.handleDrain());
+      expect([methods.call.isFull, connection.unreadBytes, methods.events]).to.deep.equal([
+        false,
+        0,
+        ['drain'],
+      ]);
+    });
+
+    it('output that a closed stream has not written is released once', async () => {
+      await open('/v3/watch');
+      stream.isFull = true;
+      methods.call.send({});
+      await settled(stream.onClosed());
+      await settled(exchange.handleDrain());
+      expect(connection.unreadBytes).to.equal(0);
+    });
+
+    it('encoded chunks of events are joined into one line, and an error within it breaks the response', async () => {
+      await open('/v3/watch');
+      const chunks = [[], [{ type: 1 }, {}], [], [{}]].map(events =>
+        methods.call.encodeItems('events', events),
+      );
+      expect([...methods.call.sendWithItems({ watchId: 1 }, 'events', chunks)]).to.have.length(4);
+      expect(await settled(methods.call.end())).to.equal(
+        '200 ended {"result":{"watch_id":"1","events":[{"type":"DELETE"},{},{}]}}\n',
+      );
+      await open('/v3/watch');
+      const steps = methods.call.sendWithItems({}, 'events', chunks);
+      steps.next();
+      methods.call.end(rejection('DENIED'));
+      expect(await settled(expect([...steps]).to.deep.equal([]))).to.equal('200 reset {"result":{"events":[');
+    });
+  }),
+);

@@ -1,0 +1,81 @@
+import { expect } from 'chai';
+import { EntryConverter, isLargeReply, stepsOf } from '../../../../src/api/etcd/large-replies.ts';
+import { sortInSteps } from '../../../../src/api/etcd/sorting.ts';
+import { splitIntoFragments } from '../../../../src/api/etcd/watch-events.ts';
+import { runToCompletion } from '../../../../src/state/work.ts';
+import { entryOf } from './scripted-node.ts';
+
+/** Two of these fill a step exactly. */
+const HALF = entryOf('a', { value: 'x'.repeat(524_288 - 512) });
+const SMALL = entryOf('b');
+
+describe('the steps of a large etcd reply', () => {
+  it('a step has 1 MiB of values, and each key counts 512 bytes', () => {
+    expect([...stepsOf([HALF, HALF, HALF, SMALL, HALF, SMALL])].map(({ length }) => length)).to.deep.equal([
+      2, 3, 1,
+    ]);
+    expect([...stepsOf([])]).to.deep.equal([]);
+  });
+
+  it('a reply is large if its keys exceed one step, wherever they are in it', () => {
+    const inTxn = (kvs: object[]) => ({
+      responses: [{ responsePut: { prevKv: HALF } }, { responseRange: { kvs } }],
+    });
+    for (const reply of [{}, { kvs: [HALF, HALF] }, inTxn([HALF])])
+      expect(isLargeReply(reply)).to.equal(false);
+    for (const reply of [{ prevKvs: [HALF, HALF, SMALL] }, inTxn([HALF, SMALL])])
+      expect(isLargeReply(reply)).to.equal(true);
+  });
+
+  it('the entries beyond the first step are converted later, a step at a time', () => {
+    const converter = new EntryConverter();
+    expect([converter.convert([HALF, HALF]).length, converter.isDone]).to.deep.equal([2, true]);
+    const later = converter.convert([HALF, HALF, SMALL]);
+    expect([later.length, converter.isDone]).to.deep.equal([0, false]);
+    expect(Array.from(converter.remainingWork(), () => later.length)).to.deep.equal([2, 3]);
+  });
+
+  it('a fragment has up to 1.5 MiB of keys and values, and each event counts 64 bytes', () => {
+    const event = (bytes: number) => ({
+      kv: { key: 'k', value: 'x'.repeat(bytes - 66) },
+      prevKv: { key: 'k' },
+    });
+    const sizesOf = (...sizes: number[]) => splitIntoFragments(sizes.map(event)).map(({ length }) => length);
+    expect([sizesOf(1_572_764, 100, 100), sizesOf(1_572_764, 101)]).to.deep.equal([
+      [2, 1],
+      [1, 1],
+    ]);
+  });
+
+  it('a sort handles 2,048 keys in a step, and keeps the order of equal keys', () => {
+    const keys = Array.from({ length: 4_096 }, (_, index) => ({
+      version: index < 2_048 ? 1 : index % 2,
+      lease: index,
+    }));
+    expect([...sortInSteps(keys, 'version', false)]).to.have.length(4);
+    const sorted = runToCompletion(sortInSteps(keys, 'version', false));
+    expect(sorted.map(({ lease }) => lease).join()).to.equal(
+      keys
+        .toSorted((a, b) => a.version - b.version)
+        .map(({ lease }) => lease)
+        .join(),
+    );
+  });
+
+  it('keys are sorted by each field in both directions, and values as bytes', () => {
+    const keys = [2, 3, 1].map(n => ({
+      version: n,
+      createRevision: n,
+      modRevision: n,
+      value: ['', 'a', Buffer.from('b'), 'c'][n] ?? '',
+    }));
+    for (const field of ['version', 'create', 'mod', 'value'] as const) {
+      const order = (isReversed: boolean) =>
+        runToCompletion(sortInSteps(keys, field, isReversed)).map(({ version }) => version);
+      expect([order(false), order(true)], field).to.deep.equal([
+        [1, 2, 3],
+        [3, 2, 1],
+      ]);
+    }
+  });
+});

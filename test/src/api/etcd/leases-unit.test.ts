@@ -1,0 +1,204 @@
+import { expect } from 'chai';
+import { LeaseIds } from '../../../../src/api/etcd/lease-ids.ts';
+import { createLeaseService } from '../../../../src/api/etcd/leases.ts';
+import { failure } from '../../../../src/wire/errors.ts';
+import { advance, simulated } from '../../../shared/simulated.ts';
+import {
+  type Any,
+  callerOf,
+  gate,
+  HEADER,
+  outcomeOf,
+  RecordingCall,
+  rejection,
+  ScriptedNode,
+} from './scripted-node.ts';
+
+const DENIED = 'PERMISSION_DENIED: etcdserver: permission denied';
+const FIRST_ID = 2 ** 52;
+
+describe(
+  'the etcd Lease service on a scripted node',
+  simulated(() => {
+    let node: ScriptedNode;
+    let service: ReturnType<typeof createLeaseService>;
+    let lease: ReturnType<typeof callerOf>;
+    let catchUps: number;
+
+    beforeEach(() => {
+      node = new ScriptedNode();
+      node.on('renew', ({ leases }: Any) => ({ ttls: leases.map((id: number) => 10 * Math.abs(id)) }));
+      node.on('grant', ({ lease = 1 }: Any) => ({ lease }));
+      catchUps = 0;
+      node.service.catchUp = async () => {
+        catchUps += 1;
+      };
+      service = createLeaseService(node);
+      lease = callerOf('etcdserverpb.Lease', service);
+    });
+
+    function keepAlive(ids: readonly number[], call = new RecordingCall()): RecordingCall {
+      service.LeaseKeepAlive(call);
+      for (const ID of ids) call.receive({ ID });
+      return call;
+    }
+    const ttlsOf = ({ messages }: RecordingCall) => messages.map(({ TTL }) => TTL);
+    const batches = () => node.sent('renew').map(({ leases }) => leases);
+    const idsUpTo = (length: number) => Array.from({ length }, (_, index) => index + 1);
+
+    it('a TTL is granted from 2 s up to etcd’s maximum', async () => {
+      expect(await lease('LeaseGrant', { ID: 5, TTL: 1 })).to.deep.equal({ header: HEADER, ID: 5, TTL: 2 });
+      expect(await lease('LeaseGrant', { TTL: 9e9 })).to.include({ ID: FIRST_ID, TTL: 9e9 });
+      expect(await lease('LeaseGrant', { TTL: 9e9 + 1 })).to.include('too large lease TTL');
+    });
+
+    it('assigned ids count up from a random point, which changes at a collision and at 2^53', async () => {
+      const randoms = [1 - 2 ** -53, 0.5, 0.25];
+      const ids = new LeaseIds({ random: () => randoms.shift() } as Any);
+      const grant = () => outcomeOf(ids.grant(5, request => node.send(request, {})));
+      node.on(
+        'grant',
+        {},
+        {},
+        rejection('LEASE_EXISTS'),
+        {},
+        rejection('CHANGE_IN_PROGRESS'),
+        {},
+        rejection('BUSY'),
+      );
+      for (const _ of [1, 2, 3, 4]) expect(await grant()).to.include({ ok: true });
+      expect(await grant()).to.include('too many requests');
+      const [second, third] = [1.5 * FIRST_ID, 1.25 * FIRST_ID];
+      expect(node.requests.map(({ lease }) => lease)).to.deep.equal([
+        2 ** 53 - 1,
+        second,
+        second + 1,
+        third,
+        third + 1,
+        undefined,
+        third + 2,
+      ]);
+    });
+
+    it('a revocation checks the keys of the lease only for a user under access control', async () => {
+      node.service.hasForbiddenKeys = (_: Any, id: number) => id === 2;
+      expect(await lease('LeaseRevoke')).to.equal('NOT_FOUND: etcdserver: requested lease not found');
+      expect(await lease('LeaseRevoke', { ID: 2 })).to.deep.equal({ header: HEADER });
+      node.service.isAccessControlOn = true;
+      const anonymous = new RecordingCall();
+      anonymous.connection.account.isAnonymous = true;
+      await lease('LeaseRevoke', { ID: 2 }, anonymous);
+      expect(catchUps).to.equal(0);
+      expect(await lease('LeaseRevoke', { ID: 2 })).to.equal(DENIED);
+      expect(await lease('LeaseRevoke', { ID: 1 })).to.deep.equal({ header: HEADER });
+      node.service.catchUp = async () => failure('NO_LEADER', 'why');
+      expect(await lease('LeaseRevoke', { ID: 1 })).to.include('no leader');
+    });
+
+    it('TimeToLive looks again as the node only for a lease that may be hidden from the user', async () => {
+      const found = { leases: [{ lease: 1, ttl: 9, left: 4 }], keys: ['k'] };
+      const reply = { header: HEADER, ID: 1, TTL: 4, grantedTTL: 9 };
+      const ask = (keys: boolean, ...answers: object[]) => {
+        node.on('leases', ...answers);
+        return lease('LeaseTimeToLive', { ID: 1, keys });
+      };
+      expect(await ask(true, { leases: [] }, found)).to.deep.equal({ header: HEADER, ID: 1, TTL: -1 });
+      node.service.isAccessControlOn = true;
+      expect(await ask(true, found)).to.deep.equal({ ...reply, keys: ['k'] });
+      for (const hidden of [{ leases: [] }, rejection('DENIED')]) {
+        node.service.mayRead = () => false;
+        expect(await ask(false, hidden, found)).to.deep.equal(reply);
+        expect(await ask(true, hidden, found)).to.equal(DENIED);
+        node.service.mayRead = () => true;
+        expect(await ask(true, hidden, found)).to.deep.equal({ ...reply, keys: ['k'] });
+      }
+      expect(await ask(false, rejection('BUSY'), found)).to.include('too many requests');
+      expect(await lease('LeaseTimeToLive')).to.deep.equal({ header: HEADER, ID: 0, TTL: -1 });
+    });
+
+    it('leases are listed across pages', async () => {
+      node.on('leases', { leases: [{ lease: 1 }], next: 2 }, { leases: [{ lease: 2 }], next: null });
+      expect(await lease('LeaseLeases')).to.deep.equal({ header: HEADER, leases: [{ ID: 1 }, { ID: 2 }] });
+      expect(node.requests.map(({ from }) => from)).to.deep.equal([undefined, 2]);
+    });
+
+    it('the renewals of 20 ms share a request for each identity, and need no catching up', async () => {
+      node.service.isAccessControlOn = true;
+      const other = Object.assign(new RecordingCall(), { identity: { user: 'bob' } });
+      const calls = [keepAlive([1, 2, 1]), keepAlive([3]), keepAlive([4], other)];
+      await advance(19);
+      expect(batches()).to.deep.equal([]);
+      await advance(2);
+      expect(calls.map(ttlsOf)).to.deep.equal([[10, 20, 10], [30], [40]]);
+      keepAlive([5]);
+      await advance(21);
+      expect(batches()).to.have.deep.members([[1, 2, 3], [4], [5]]);
+      expect(catchUps).to.equal(0);
+    });
+
+    it('16 renewals are sent at once, and a request has at most 1,000', async () => {
+      keepAlive(idsUpTo(16));
+      await advance(1);
+      keepAlive(idsUpTo(1_001));
+      await advance(1);
+      expect(batches().map(({ length }) => length)).to.deep.equal([16, 1_000]);
+      keepAlive([2]);
+      await advance(20);
+      expect(batches().slice(2)).to.deep.equal([[1_001, 2]]);
+    });
+
+    it('an id that cannot exist gets TTL 0 without joining a batch', async () => {
+      const current = keepAlive([0, -1]);
+      await advance(25);
+      expect([ttlsOf(current), batches(), catchUps]).to.deep.equal([[0, 10], [[-1]], 0]);
+      node.status.level = 7;
+      const old = keepAlive([-1]);
+      await advance(25);
+      node.service.catchUp = async () => {
+        node.status.level = 8;
+      };
+      const lagging = keepAlive([-1]);
+      await advance(25);
+      expect([ttlsOf(old), ttlsOf(lagging)]).to.deep.equal([[0], [10]]);
+    });
+
+    it('an anonymous renewal is rejected without waiting for a batch', async () => {
+      node.on('renew', rejection('UNAUTHENTICATED'));
+      const call = new RecordingCall();
+      call.connection.account.isAnonymous = true;
+      keepAlive([1], call);
+      await advance(1);
+      expect(call.endings).to.deep.equal(['UNAUTHENTICATED: why']);
+    });
+
+    it('a forbidden lease is not renewed, and ends the stream after the earlier replies', async () => {
+      node.service.hasForbiddenKeys = (_: Any, id: number) => id === 2;
+      const call = keepAlive([1, 2]);
+      await advance(1);
+      expect(call.endings).to.deep.equal([]);
+      await advance(25);
+      expect([ttlsOf(call), call.endings, batches()]).to.deep.equal([[10], [DENIED], [[1]]]);
+    });
+
+    it('a TTL of 0 is reported as a denial if the lease turns out to be forbidden', async () => {
+      node.on('renew', { ttls: [0] });
+      node.service.isAccessControlOn = true;
+      node.service.hasForbiddenKeys = () => catchUps > 0;
+      const call = keepAlive([1]);
+      await advance(25);
+      expect([call.messages, call.endings]).to.deep.equal([[], [DENIED]]);
+    });
+
+    it('a half-closed stream ends after its last reply', async () => {
+      const { opened, open } = gate();
+      node.on('renew', () => opened);
+      const call = keepAlive([1]);
+      call.halfClose();
+      await advance(25);
+      expect(call.endings).to.deep.equal([]);
+      open({ ttls: [3] });
+      await advance(1);
+      expect([call.messages, call.endings]).to.deep.equal([[{ header: HEADER, ID: 1, TTL: 3 }], ['OK']]);
+    });
+  }),
+);

@@ -1,0 +1,205 @@
+// biome-ignore-all lint/suspicious/noThenProperty: a field of the protocol
+import { expect } from 'chai';
+import { checkEtcdRequest, MAX_WRITE_BYTES } from '../../../../src/api/etcd/request-size.ts';
+import { numericIdOf, RequestBridge } from '../../../../src/api/etcd/requests.ts';
+import { type ErrorCode, failure } from '../../../../src/wire/errors.ts';
+import { advance, now, simulated } from '../../../shared/simulated.ts';
+import { type Any, outcomeOf, RecordingCall } from './scripted-node.ts';
+
+const GET = { op: 'get', key: 'a' };
+const failed = (code: ErrorCode) => ({ ok: false, error: failure(code, 'why') });
+
+describe(
+  'the requests that etcd services send to their node',
+  simulated(() => {
+    let service: Any;
+    let status: Any;
+    let bridge: RequestBridge;
+    let served: Any[];
+    /** Gives the outcome of a request, or undefined to leave it pending. */
+    let answer: (request: Any) => object | undefined;
+
+    beforeEach(() => {
+      status = { leader: {}, cluster: null };
+      service = { stage: 8, rev: 1, execute: (_: Any, { reply }: Any) => reply(status) };
+      served = [];
+      answer = () => ({ ok: true, rev: service.rev ?? 0 });
+      const serve = (request: Any, pending: Any) => {
+        served.push(pending);
+        const outcome = answer(request);
+        if (outcome !== undefined) pending.reply(outcome);
+      };
+      bridge = new RequestBridge({ service, serve, now } as Any, 'n1');
+    });
+
+    const send = (request: Any, fields = {}) =>
+      outcomeOf(bridge.send(request, Object.assign(new RecordingCall(), fields)));
+    const takeOps = () =>
+      served
+        .splice(0)
+        .map(({ request }) => request.op)
+        .join(' ');
+
+    it('concurrent first requests check the revision once, and later ones not at all', async () => {
+      await Promise.all([send(GET), send(GET)]);
+      await send(GET);
+      expect(takeOps()).to.equal('ping get get get');
+    });
+
+    it('revision 1 is created only if the leader confirms that the store is empty', async () => {
+      service.rev = 0;
+      answer = ({ op, key }) => ({ ok: true, rev: op === 'ping' || key === 'a' ? 0 : 3 });
+      expect(await send(GET), 'a stale read at a lagging node').to.equal(
+        'UNAVAILABLE: etcdserver: no leader',
+      );
+      expect(takeOps()).to.equal('ping get get');
+      answer = ({ op }) => {
+        if (op === 'txn') service.rev = 1;
+        return { ok: true, rev: service.rev };
+      };
+      expect(await send(GET)).to.include({ rev: 1 });
+      expect(takeOps()).to.equal('ping get txn get');
+    });
+
+    it('revision 0 is reported by requests about the node, and by a stage without a log', async () => {
+      service.rev = 0;
+      expect(await send({ op: 'status' })).to.include({ rev: 0 });
+      expect(takeOps()).to.equal('ping get txn status');
+      status.leader = null;
+      await send({ op: 'status' });
+      expect(takeOps(), 'without a leader').to.equal('status');
+      service.rev = undefined;
+      expect(await send(GET)).to.include({ rev: 0 });
+      expect(takeOps()).to.equal('ping get txn get');
+    });
+
+    it('an invalid request never reaches the node', async () => {
+      expect(await send({ op: 'get' })).to.match(/^INVALID_ARGUMENT: /);
+      expect(
+        await send({ op: 'set', key: 'a', value: 'x'.repeat(1_000_001) }, { requestBytes: 2e6 }),
+      ).to.equal('INVALID_ARGUMENT: etcdserver: request is too large');
+      expect(takeOps()).to.equal('ping');
+    });
+
+    it('a request times out at the deadline of its call, or at its own if that is earlier', async () => {
+      await send(GET);
+      answer = () => undefined;
+      const startedAt = now();
+      const replies = [send(GET, { deadline: startedAt + 100 }), send(GET)];
+      const timedOutAt = (elapsed: number) => {
+        bridge.sweep(startedAt + elapsed);
+        return served.slice(-2).map(({ hasReplied }) => hasReplied);
+      };
+      expect([99, 100, 5_001].map(timedOutAt)).to.deep.equal([
+        [false, false],
+        [true, false],
+        [true, true],
+      ]);
+      expect(await replies[0]).to.equal('UNAVAILABLE: etcdserver: request timed out');
+    });
+
+    it('a cancellation abandons a pending request, and an answered one stops listening for it', async () => {
+      const call = new RecordingCall();
+      await bridge.send(GET as Any, call);
+      expect(call.cancelListeners.size).to.equal(0);
+      answer = () => undefined;
+      const reply = outcomeOf(bridge.send(GET as Any, call));
+      call.cancel();
+      expect(served.at(-1).deadline).to.be.at.most(now());
+      expect(await reply).to.equal('CANCELLED: etcdserver: request canceled');
+    });
+
+    it('a request carries its caller, and gets its reply before the notifications that follow it', async () => {
+      await send(GET);
+      answer = () => undefined;
+      const [call, client, order] = [
+        Object.assign(new RecordingCall(), { skipsRateLimit: true }),
+        {},
+        [] as string[],
+      ];
+      void bridge.send(GET as Any, call, client as Any).then(() => order.push('reply'));
+      expect(served.at(-2)).to.include({ skipsRateLimit: false });
+      expect(served.at(-1)).to.include({ identity: call.identity, client, skipsRateLimit: true });
+      served.at(-1).reply({ ok: true }, () => order.push('notification'));
+      await advance(1);
+      expect(order).to.deep.equal(['reply', 'notification']);
+    });
+
+    it('a client is told to log in only if that can help', async () => {
+      answer = () => failed('UNAUTHENTICATED');
+      for (const [isAccessControlOn, identity, error] of [
+        [true, { isRemote: true }, 'INVALID_ARGUMENT: etcdserver: user name is empty'],
+        [true, { login: 1 }, 'UNAUTHENTICATED: etcdserver: invalid auth token'],
+        [true, { user: 'certificate' }, 'UNAUTHENTICATED: why'],
+        [false, { login: 1 }, 'UNAUTHENTICATED: etcdserver: invalid auth token'],
+        [false, { isRemote: true }, 'UNAUTHENTICATED: why'],
+      ] as const) {
+        service.isAccessControlOn = isAccessControlOn;
+        expect(await send(GET, { identity })).to.equal(error);
+      }
+    });
+
+    it('the next revision is known only while this node has every revision that it has reported', () => {
+      bridge.header(1);
+      expect(bridge.nextRevision).to.equal(2);
+      for (const revision of [2, 1]) bridge.header(revision);
+      expect(bridge.nextRevision).to.equal(undefined);
+    });
+
+    it('a header has the cluster id from the moment that the node has a cluster', () => {
+      expect(bridge.header(3)).to.deep.equal({
+        clusterId: 0,
+        memberId: numericIdOf('n1'),
+        revision: 3,
+        raftTerm: 0,
+      });
+      status.cluster = 'c';
+      expect(bridge.header(3).clusterId).to.equal(numericIdOf('c'));
+    });
+
+    it('a request counts as the deletion of a key only if it touches nothing else', async () => {
+      const remove = { op: 'remove', key: 'a' };
+      const range = { ...remove, to: 'b' };
+      const compare = { key: 'a', mod: 1 };
+      for (const [request, key] of [
+        [remove, 'a'],
+        [{ op: 'txn', if: [compare], then: [remove] }, 'a'],
+        [GET],
+        [range],
+        [{ op: 'txn', then: [GET] }],
+        [{ op: 'txn', then: [range] }],
+        [{ op: 'txn', then: [remove], else: [GET] }],
+        [{ op: 'txn', if: [compare, { ...compare, key: 'b' }], then: [remove] }],
+        [{ op: 'txn', if: [{ ...compare, to: 'b' }], then: [remove] }],
+      ]) {
+        expect(await send(request)).to.include({ ok: true });
+        expect(served.at(-1).deletedKey, JSON.stringify(request)).to.equal(key);
+      }
+    });
+
+    it('only a write above the ordinary size or depth is marked as large, up to etcd’s limit', () => {
+      const check = (request: Any, requestBytes = 0) => {
+        checkEtcdRequest(request, { requestBytes } as Any, 8);
+        return request.large;
+      };
+      const set = (length: number) => ({ op: 'set', key: 'a', value: 'x'.repeat(length) });
+      const nest = (depth: number, op: object): object =>
+        depth === 0 ? op : { op: 'txn', then: [], else: [nest(depth - 1, op), GET] };
+      expect([check(set(1)), check(nest(6, set(1)))]).to.deep.equal([undefined, undefined]);
+      expect([
+        check(set(1_000_001), MAX_WRITE_BYTES),
+        check(nest(1, set(1_000_001))),
+        check(nest(7, GET), 2e6),
+      ]).to.deep.equal([true, true, true]);
+      expect(() => check(nest(7, set(1)), MAX_WRITE_BYTES + 1)).to.throw('request is too large');
+      expect(() => check(nest(7, { op: 'get' }))).to.throw('key');
+      for (const request of [
+        { op: 'set', key: 'a' },
+        { op: 'get', key: 'k'.repeat(2_000) },
+      ]) {
+        expect(() => check(request, 2e6)).to.throw(/value|key/);
+        expect(request).to.not.have.property('large');
+      }
+    });
+  }),
+);
