@@ -7,9 +7,16 @@ import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { TestCertificates } from '../../shared/certificates.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { GrpcClient } from '../../shared/grpc-client.ts';
-import { long, RUNS_LONG_TESTS } from '../../shared/long.ts';
+import { long } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
+import { simulated } from '../../shared/simulated.ts';
 import { ANY_PORT, TestCluster } from '../../shared/test-cluster.ts';
+import type { TestNodeOptions } from '../../shared/test-node.ts';
+import { sendHttp } from '../api/http/http-client.ts';
+
+const cluster = new TestCluster();
+const [leader, follower] = ['n1', 'n2'];
+let root: Requester;
 
 /** One role for each permission. */
 const ROLES = {
@@ -40,10 +47,14 @@ const SAMPLE_FIELDS_BY_OP: { readonly [Name in OpName]?: object } = {
   'set-role': { role: 'other' },
   'remove-role': { role: 'no-such-role' },
   'transfer-leader': { to: 'n9' },
-  'add-learner': { node: { id: 'n1', address: '127.0.0.1:1' } },
+  get 'add-learner'() {
+    return { node: { id: 'n9', address: cluster.address(leader) } };
+  },
   'change-membership': { members: ['n9'] },
   'remove-node': { node: 'n9' },
-  init: { nodes: { n9: '127.0.0.1:1' } },
+  get init() {
+    return { nodes: { n9: cluster.address(leader) } };
+  },
 };
 
 function requestOf(op: OpName): AnyRequest {
@@ -111,10 +122,13 @@ async function overHttp(address: string, user?: string, password = user): Promis
   return {
     send: async ({ op, key = '', prefix = '' }) => {
       const query = op === 'get' ? `key=${key}` : `prefix=${prefix}`;
-      const url = `http://${address}/keys?${query}${op === 'watch' ? '&wait=0&timeout=1' : ''}`;
-      const response = await fetch(url, user === undefined ? {} : { headers: { authorization } });
-      const text = await response.text();
-      if (response.ok || response.status === 404) return { ok: true };
+      const path = `/keys?${query}${op === 'watch' ? '&wait=0&timeout=1' : ''}`;
+      const { status = 500, text } = await sendHttp(
+        address,
+        path,
+        user === undefined ? {} : { headers: { authorization } },
+      );
+      if (status < 300 || status === 404) return { ok: true };
       return { ok: false, error: { code: text.split(':')[0] ?? '', message: text } };
     },
     close: () => {},
@@ -123,21 +137,16 @@ async function overHttp(address: string, user?: string, password = user): Promis
 
 const OVER_HTTP: readonly OpName[] = ['get', 'list', 'watch'];
 
-describe('access control on every interface', () => {
-  /** The nodes accept both TLS and plaintext connections. */
-  let certificates: TestCertificates;
-  let cluster: TestCluster;
-  const [leader, follower] = ['n1', 'n2'];
-  let root: Requester;
+function connect(id: string): Promise<LineClient> {
+  return LineClient.connect(cluster.address(id));
+}
 
+/** Gives the current suite two nodes with access control, and a user for each role. */
+function useCluster(optionsOf: (id: string) => TestNodeOptions): void {
   before(async () => {
-    certificates = await TestCertificates.make();
-    cluster = new TestCluster();
-    await cluster.bootstrapPinned(2, id => ({
-      transport: 'grpc',
-      security: certificates.security(id, { isOptional: true }),
-      http: ANY_PORT,
-    }));
+    for (const id of [leader, follower]) await cluster.start(id, optionsOf(id));
+    await cluster.initialise(leader, follower);
+    await cluster.elect(leader);
     const setUp = await overLines(connect(leader));
     const expectOk = async (request: AnyRequest) =>
       expect((await setUp.send(request)).ok, JSON.stringify(request)).to.equal(true);
@@ -155,12 +164,219 @@ describe('access control on every interface', () => {
   after(async () => {
     root.close();
     await cluster.close();
-    certificates.remove();
   });
+}
 
-  function connect(id: string): Promise<LineClient> {
-    return LineClient.connect(cluster.address(id));
-  }
+/** Declares the tests that send every operation over one transport. */
+function describeTransport(
+  transport: string,
+  open: (user?: string, password?: string) => Promise<Requester>,
+): void {
+  const ops = (Object.keys(OPS) as OpName[]).filter(
+    op =>
+      op !== 'quit' &&
+      (transport !== 'gRPC' || METHODS.some(method => method.op === op)) &&
+      (transport !== 'HTTP' || OVER_HTTP.includes(op)),
+  );
+  const protectedOps = ops.filter(op => OPS[op].right !== 'none');
+
+  /** Sends every operation, and returns the replies that are not as expected. */
+  const findMismatches = async (
+    opNames: readonly OpName[],
+    expected: string,
+    requesterOf: (op: OpName) => Promise<Requester> | Requester,
+  ): Promise<string[]> => {
+    const check = async (op: OpName): Promise<string[]> => {
+      const { error } = await (await requesterOf(op)).send(requestOf(op));
+      const isDenial = error?.code === 'UNAUTHENTICATED' || error?.code === 'DENIED';
+      const outcome = isDenial ? error.code : 'allowed';
+      return outcome === expected ? [] : [`${op}: ${outcome} ${JSON.stringify(error)}`];
+    };
+    if (transport === 'gRPC') return (await Promise.all(opNames.map(check))).flat();
+    const found: string[] = [];
+    for (const op of opNames) found.push(...(await check(op)));
+    return found;
+  };
+
+  describe(transport, () => {
+    const requesters = new Map<string, Promise<Requester>>();
+    const requesterAs = (user: string): Promise<Requester> => {
+      const requester = requesters.get(user) ?? open(user);
+      requesters.set(user, requester);
+      return requester;
+    };
+    after(async () => {
+      for (const requester of requesters.values()) (await requester).close();
+    });
+
+    long.it('an unauthenticated client is served only requests that need no login', async () => {
+      const anonymous = await open();
+      expect(await findMismatches(protectedOps, 'UNAUTHENTICATED', () => anonymous)).to.deep.equal([]);
+      const free = ops.filter(op => !protectedOps.includes(op));
+      expect(await findMismatches(free, 'allowed', () => anonymous)).to.deep.equal([]);
+      anonymous.close();
+    });
+
+    long.it('a wrong password gives the same error for known and unknown users', async () => {
+      for (const user of ['root', 'no-such-user']) {
+        const wrongPassword = await open(user, 'wrong');
+        expect(
+          await findMismatches(protectedOps.slice(0, 1), 'UNAUTHENTICATED', () => wrongPassword),
+        ).to.deep.equal([]);
+        wrongPassword.close();
+      }
+    });
+
+    long.unless(transport !== 'the leader')(
+      'each user can execute exactly the requests that their permissions allow',
+      async () => {
+        expect(
+          await findMismatches(ops, 'allowed', op => requesterAs(USER_WITH_PERMISSION[OPS[op].right])),
+        ).to.deep.equal([]);
+        const rejected = ops.filter(op => USER_WITHOUT_PERMISSION[OPS[op].right] !== undefined);
+        expect(
+          await findMismatches(rejected, 'DENIED', op =>
+            requesterAs(USER_WITHOUT_PERMISSION[OPS[op].right] ?? ''),
+          ),
+        ).to.deep.equal([]);
+      },
+    );
+
+    long.it('a removed user can do nothing more on an open connection', async () => {
+      const removedUser = await open('leaver');
+      expect((await removedUser.send({ op: transport === 'HTTP' ? 'list' : 'users' })).ok).to.equal(true);
+      await root.send({ op: 'remove-user', user: 'leaver' });
+      // A node authorises these operations from its local state, which may not include the removal yet.
+      const ownOps = protectedOps.filter(op => OPS[op].kind === 'node' || op === 'init' || op === 'snapshot');
+      const others = protectedOps.filter(op => !ownOps.includes(op));
+      expect(await findMismatches(others, 'UNAUTHENTICATED', () => removedUser)).to.deep.equal([]);
+      await eventually('the node has applied the removal', async () => {
+        return (await findMismatches(ownOps, 'UNAUTHENTICATED', () => removedUser)).length === 0;
+      });
+      removedUser.close();
+      const recreatedUser = { user: 'leaver', hash: cheapHash('leaver'), roles: ['root'] };
+      await root.send({ op: 'set-user', ...recreatedUser });
+    });
+  });
+}
+
+describe(
+  'access control',
+  simulated(() => {
+    useCluster(() => ({ http: ANY_PORT }));
+
+    it('requests pipelined after a login wait for the login to complete', async () => {
+      const client = await LineClient.connect(cluster.address(follower));
+      const login = { op: 'auth', user: 'reader', password: 'reader' };
+      client.send(login, { op: 'get', key: '/a' }, { ...login, password: 'wrong' }, { op: 'whoami' });
+      const [right, read, wrongPassword, whoami] = await client.readReplies(4);
+      expect([right?.ok, read?.ok, wrongPassword?.error?.code, whoami?.user]).to.deep.equal([
+        ...[true, true, 'UNAUTHENTICATED'],
+        // A login that fails changes nothing.
+        'reader',
+      ]);
+      client.send({ id: 1, op: 'auth', user: 'root', password: 'root' }, { id: 2, op: 'users' });
+      expect((await client.readReplies(2)).map(({ id, ok }) => [id, ok])).to.deep.equal([
+        [1, true],
+        [2, true],
+      ]);
+      await client.close();
+    });
+
+    long.it(
+      'a follower accepts a new user’s login as soon as it has acknowledged the user’s creation',
+      async () => {
+        const client = await connect(follower);
+        const login = (user: string) => ({ op: 'auth', user, password: user });
+        for (const user of ['first', 'second', 'third']) {
+          client.send(login('root'), { op: 'set-user', user, hash: cheapHash(user) }, login(user));
+          const replies = await client.readReplies(3);
+          expect(
+            replies.map(({ ok }) => ok),
+            JSON.stringify(replies),
+          ).to.deep.equal([true, true, true]);
+        }
+        await client.close();
+      },
+    );
+
+    it('status warns that anyone can impersonate a node while no --secret-file is set', async () => {
+      const { notice } = await root.send({ op: 'status' });
+      expect(notice).to.match(/can impersonate a node.*--secret-file/);
+    });
+
+    it('only users who may read everything see the state hash in status', async () => {
+      const hashFor = async (user: string) => {
+        const requester = await overLines(connect(follower), user);
+        const { ok, hash } = await requester.send({ op: 'status' });
+        requester.close();
+        return [ok, typeof hash];
+      };
+      expect(await hashFor('reader')).to.deep.equal([true, 'string']);
+      expect(await hashFor('operator')).to.deep.equal([true, 'undefined']);
+      expect(await hashFor('guest')).to.deep.equal([true, 'undefined']);
+    });
+
+    long.it(
+      'a user without permission to set passwords cannot make the node compute password hashes',
+      async () => {
+        const adminClient = await LineClient.connect(cluster.address(follower));
+        await adminClient.request({ op: 'auth', user: 'staff', password: 'staff' });
+        const attempts = Array.from({ length: 100 }, (_, id) => ({
+          id,
+          op: 'set-user',
+          user: 'x',
+          password: 'x',
+        }));
+        adminClient.send(...attempts);
+        const admin = await overLines(connect(follower), 'root');
+        expect(await admin.send({ op: 'set-user', user: 'other', password: 'other' })).to.include({
+          ok: true,
+        });
+        const codes = (await adminClient.readReplies(attempts.length)).map(({ error }) => error?.code);
+        expect(new Set(codes)).to.deep.equal(new Set(['DENIED']));
+        admin.close();
+        await adminClient.close();
+      },
+    );
+
+    it('a watch ends with DENIED when its user loses permission, before any later event is sent', async () => {
+      const watcher = await LineClient.connect(cluster.address(follower));
+      await watcher.request({ op: 'auth', user: 'reader', password: 'reader' });
+      await watcher.request({ op: 'watch', prefix: '/watched/' });
+      await root.send({ op: 'set', key: '/watched/a', value: 'may be seen' });
+      expect((await watcher.readReply()).events?.[0].value).to.equal('may be seen');
+      const admin = await LineClient.connect(cluster.address(leader));
+      await admin.request({ op: 'auth', user: 'root', password: 'root' });
+      admin.send(
+        { op: 'set-role', role: 'reader', read: ['/watched/a'] },
+        { op: 'set', key: '/watched/b', value: 'is a secret' },
+      );
+      expect((await admin.readReplies(2)).map(({ ok }) => ok)).to.deep.equal([true, true]);
+      await admin.close();
+      const { watch, closed } = await watcher.readReply();
+      expect([watch, closed?.code, closed?.right, closed?.prefix]).to.deep.equal([
+        1,
+        'DENIED',
+        'read',
+        '/watched/',
+      ]);
+      await root.send({ op: 'set-role', role: 'reader', read: [''] });
+      await watcher.close();
+    });
+
+    describeTransport('the leader', (...login) => overLines(connect(leader), ...login));
+    describeTransport('a follower', (...login) => overLines(connect(follower), ...login));
+    describeTransport('HTTP', (...login) => overHttp(cluster.httpAddress(follower), ...login));
+  }),
+);
+
+describe('access control with TLS and gRPC', () => {
+  let certificates: TestCertificates;
+  before(async () => {
+    certificates = await TestCertificates.make();
+  });
+  after(() => certificates.remove());
 
   /** Starts a node whose only user is admin, and returns its reply to a `get` with each named certificate. */
   async function requestWithCertificate(names: string[], clientAuth: boolean): Promise<Reply[]> {
@@ -201,200 +417,11 @@ describe('access control on every interface', () => {
     expect(admin?.error?.message).to.match(/names the user admin, but .* --tls-client-auth/);
   });
 
-  it('requests pipelined after a login wait for the login to complete', async () => {
-    const client = await LineClient.connect(cluster.address(follower));
-    const login = { op: 'auth', user: 'reader', password: 'reader' };
-    client.send(login, { op: 'get', key: '/a' }, { ...login, password: 'wrong' }, { op: 'whoami' });
-    const [right, read, wrongPassword, whoami] = await client.readReplies(4);
-    expect([right?.ok, read?.ok, wrongPassword?.error?.code, whoami?.user]).to.deep.equal([
-      ...[true, true, 'UNAUTHENTICATED'],
-      // A login that fails changes nothing.
-      'reader',
-    ]);
-    client.send({ id: 1, op: 'auth', user: 'root', password: 'root' }, { id: 2, op: 'users' });
-    expect((await client.readReplies(2)).map(({ id, ok }) => [id, ok])).to.deep.equal([
-      [1, true],
-      [2, true],
-    ]);
-    await client.close();
-  });
-
-  long.it(
-    'a follower accepts a new user’s login as soon as it has acknowledged the user’s creation',
-    async () => {
-      const client = await connect(follower);
-      const login = (user: string) => ({ op: 'auth', user, password: user });
-      for (const user of ['first', 'second', 'third']) {
-        client.send(login('root'), { op: 'set-user', user, hash: cheapHash(user) }, login(user));
-        const replies = await client.readReplies(3);
-        expect(
-          replies.map(({ ok }) => ok),
-          JSON.stringify(replies),
-        ).to.deep.equal([true, true, true]);
-      }
-      await client.close();
-    },
-  );
-
-  it('status warns that anyone can impersonate a node while no --secret-file is set', async () => {
-    const { notice } = await root.send({ op: 'status' });
-    expect(notice).to.match(/can impersonate a node.*--secret-file/);
-  });
-
-  it('only users who may read everything see the state hash in status', async () => {
-    const hashFor = async (user: string) => {
-      const requester = await overLines(connect(follower), user);
-      const { ok, hash } = await requester.send({ op: 'status' });
-      requester.close();
-      return [ok, typeof hash];
-    };
-    expect(await hashFor('reader')).to.deep.equal([true, 'string']);
-    expect(await hashFor('operator')).to.deep.equal([true, 'undefined']);
-    expect(await hashFor('guest')).to.deep.equal([true, 'undefined']);
-  });
-
-  long.it(
-    'a user without permission to set passwords cannot make the node compute password hashes',
-    async () => {
-      const adminClient = await LineClient.connect(cluster.address(follower));
-      await adminClient.request({ op: 'auth', user: 'staff', password: 'staff' });
-      const attempts = Array.from({ length: 100 }, (_, id) => ({
-        id,
-        op: 'set-user',
-        user: 'x',
-        password: 'x',
-      }));
-      adminClient.send(...attempts);
-      const admin = await overLines(connect(follower), 'root');
-      expect(await admin.send({ op: 'set-user', user: 'other', password: 'other' })).to.include({ ok: true });
-      const codes = (await adminClient.readReplies(attempts.length)).map(({ error }) => error?.code);
-      expect(new Set(codes)).to.deep.equal(new Set(['DENIED']));
-      admin.close();
-      await adminClient.close();
-    },
-  );
-
-  it('a watch ends with DENIED when its user loses permission, before any later event is sent', async () => {
-    const watcher = await LineClient.connect(cluster.address(follower));
-    await watcher.request({ op: 'auth', user: 'reader', password: 'reader' });
-    await watcher.request({ op: 'watch', prefix: '/watched/' });
-    await root.send({ op: 'set', key: '/watched/a', value: 'may be seen' });
-    expect((await watcher.readReply()).events?.[0].value).to.equal('may be seen');
-    const admin = await LineClient.connect(cluster.address(leader));
-    await admin.request({ op: 'auth', user: 'root', password: 'root' });
-    admin.send(
-      { op: 'set-role', role: 'reader', read: ['/watched/a'] },
-      { op: 'set', key: '/watched/b', value: 'is a secret' },
+  long.describe('on nodes that accept both TLS and plaintext', () => {
+    useCluster(id => ({ transport: 'grpc', security: certificates.security(id, { isOptional: true }) }));
+    describeTransport('TLS', (...login) =>
+      overLines(certificates.connect(cluster.address(follower)), ...login),
     );
-    expect((await admin.readReplies(2)).map(({ ok }) => ok)).to.deep.equal([true, true]);
-    await admin.close();
-    const { watch, closed } = await watcher.readReply();
-    expect([watch, closed?.code, closed?.right, closed?.prefix]).to.deep.equal([
-      1,
-      'DENIED',
-      'read',
-      '/watched/',
-    ]);
-    await root.send({ op: 'set-role', role: 'reader', read: [''] });
-    await watcher.close();
+    describeTransport('gRPC', (...login) => overGrpc(cluster.address(follower), ...login));
   });
-
-  const transports: readonly [
-    name: string,
-    open: (user?: string, password?: string) => Promise<Requester>,
-  ][] = [
-    ['the leader', (...login) => overLines(connect(leader), ...login)],
-    ['a follower', (...login) => overLines(connect(follower), ...login)],
-    ['TLS', (...login) => overLines(certificates.connect(cluster.address(follower)), ...login)],
-    ['gRPC', (...login) => overGrpc(cluster.address(follower), ...login)],
-    ['HTTP', (...login) => overHttp(cluster.httpAddress(follower), ...login)],
-  ];
-  for (const [transport, open] of transports) {
-    if (!RUNS_LONG_TESTS && ['the leader', 'TLS', 'gRPC'].includes(transport)) continue;
-    const ops = (Object.keys(OPS) as OpName[]).filter(
-      op =>
-        op !== 'quit' &&
-        (transport !== 'gRPC' || METHODS.some(method => method.op === op)) &&
-        (transport !== 'HTTP' || OVER_HTTP.includes(op)),
-    );
-    const protectedOps = ops.filter(op => OPS[op].right !== 'none');
-
-    /** Sends every operation, and returns the replies that are not as expected. */
-    const findMismatches = async (
-      opNames: readonly OpName[],
-      expected: string,
-      requesterOf: (op: OpName) => Promise<Requester> | Requester,
-    ): Promise<string[]> => {
-      const check = async (op: OpName): Promise<string[]> => {
-        const { error } = await (await requesterOf(op)).send(requestOf(op));
-        const isDenial = error?.code === 'UNAUTHENTICATED' || error?.code === 'DENIED';
-        const outcome = isDenial ? error.code : 'allowed';
-        return outcome === expected ? [] : [`${op}: ${outcome} ${JSON.stringify(error)}`];
-      };
-      if (transport === 'gRPC') return (await Promise.all(opNames.map(check))).flat();
-      const found: string[] = [];
-      for (const op of opNames) found.push(...(await check(op)));
-      return found;
-    };
-
-    describe(transport, () => {
-      const requesters = new Map<string, Promise<Requester>>();
-      const requesterAs = (user: string): Promise<Requester> => {
-        const requester = requesters.get(user) ?? open(user);
-        requesters.set(user, requester);
-        return requester;
-      };
-      after(async () => {
-        for (const requester of requesters.values()) (await requester).close();
-      });
-
-      long.it('an unauthenticated client is served only requests that need no login', async () => {
-        const anonymous = await open();
-        expect(await findMismatches(protectedOps, 'UNAUTHENTICATED', () => anonymous)).to.deep.equal([]);
-        const free = ops.filter(op => !protectedOps.includes(op));
-        expect(await findMismatches(free, 'allowed', () => anonymous)).to.deep.equal([]);
-        anonymous.close();
-      });
-
-      long.it('a wrong password gives the same error for known and unknown users', async () => {
-        for (const user of ['root', 'no-such-user']) {
-          const wrongPassword = await open(user, 'wrong');
-          expect(
-            await findMismatches(protectedOps.slice(0, 1), 'UNAUTHENTICATED', () => wrongPassword),
-          ).to.deep.equal([]);
-          wrongPassword.close();
-        }
-      });
-
-      it('each user can execute exactly the requests that their permissions allow', async () => {
-        expect(
-          await findMismatches(ops, 'allowed', op => requesterAs(USER_WITH_PERMISSION[OPS[op].right])),
-        ).to.deep.equal([]);
-        const rejected = ops.filter(op => USER_WITHOUT_PERMISSION[OPS[op].right] !== undefined);
-        expect(
-          await findMismatches(rejected, 'DENIED', op =>
-            requesterAs(USER_WITHOUT_PERMISSION[OPS[op].right] ?? ''),
-          ),
-        ).to.deep.equal([]);
-      });
-
-      long.it('a removed user can do nothing more on an open connection', async () => {
-        const removedUser = await open('leaver');
-        expect((await removedUser.send({ op: transport === 'HTTP' ? 'list' : 'users' })).ok).to.equal(true);
-        await root.send({ op: 'remove-user', user: 'leaver' });
-        // A node authorises these operations from its local state, which may not include the removal yet.
-        const ownOps = protectedOps.filter(
-          op => OPS[op].kind === 'node' || op === 'init' || op === 'snapshot',
-        );
-        const others = protectedOps.filter(op => !ownOps.includes(op));
-        expect(await findMismatches(others, 'UNAUTHENTICATED', () => removedUser)).to.deep.equal([]);
-        await eventually('the node has applied the removal', async () => {
-          return (await findMismatches(ownOps, 'UNAUTHENTICATED', () => removedUser)).length === 0;
-        });
-        removedUser.close();
-        const recreatedUser = { user: 'leaver', hash: cheapHash('leaver'), roles: ['root'] };
-        await root.send({ op: 'set-user', ...recreatedUser });
-      });
-    });
-  }
 });

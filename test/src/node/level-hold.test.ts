@@ -11,6 +11,9 @@ import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { eventually, startCluster } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { PROGRAM, runInProcess } from '../../shared/program.ts';
+import { date, simulated } from '../../shared/simulated.ts';
+import { MixedCluster, NEW_REQUEST, OLD_LEVEL } from './mixed-cluster.ts';
+import { identityOf } from './scripted-peer.ts';
 
 /**
  * By default, these tests upgrade from this version to a simulated next one with a new operation. If RAFTLINE_EARLIER
@@ -85,6 +88,66 @@ it('if the feature level rises while a hold request is being confirmed, the rais
   expect(hold?.level).to.equal(MAX_FEATURE_LEVEL - 1);
 });
 
+long.describe(
+  'a held feature level',
+  simulated(() => {
+    const mixed = new MixedCluster();
+    const { cluster } = mixed;
+    const upgradeN3 = (fields: object = {}) => mixed.announce({ level: MAX_FEATURE_LEVEL, ...fields });
+    const storedHolds = () => cluster.nodes.map(node => identityOf(node)?.hold?.level);
+
+    it('a held feature level survives leader changes until released, and rejections mention the hold', async () => {
+      const heldFrom = date();
+      const held = `the level of the cluster is held at ${OLD_LEVEL}: raftline hold-level off releases it\n`;
+      // The scripted node would never confirm the hold.
+      await mixed.oldNode.disconnect();
+      expect(await cluster.run('hold-level', 'on')).to.deep.equal({ status: 0, out: held, err: '' });
+      await upgradeN3();
+      for (const id of cluster.ids) {
+        await cluster.elect(id);
+        const { error } = await cluster.request(id, NEW_REQUEST);
+        expect(error).to.include({ code: 'CHANGE_IN_PROGRESS', definite: true, retry: false });
+        expect(error?.message).to.match(/the feature level is held.*raftline hold-level off releases it/);
+        const { level, hold } = await cluster.status(id);
+        expect(level).to.equal(OLD_LEVEL);
+        expect(hold.refused).to.include(NEW_REQUEST.op);
+        expect(hold.since).to.be.within(heldFrom, date());
+      }
+      expect((await cluster.run('status')).out).to.match(
+        new RegExp(`The level is held at ${OLD_LEVEL} since .* Refused until then: .*${NEW_REQUEST.op}`),
+      );
+      const released = `the level of the cluster is ${MAX_FEATURE_LEVEL}, and nobody holds it\n`;
+      expect(await cluster.run('hold-level', 'off')).to.deep.equal({ status: 0, out: released, err: '' });
+      expect((await cluster.request('n1', NEW_REQUEST)).ok).to.equal(true);
+      expect((await cluster.status('n1')).hold).to.equal(undefined);
+      const { error } = await cluster.request('n1', { op: 'hold-level', on: true });
+      expect(error?.message).to.match(/already.*restore a backup/);
+    });
+
+    it('a node that is told to hold the level at its start holds it for the whole cluster, and others do not', async () => {
+      await cluster.node('n1').restart();
+      expect(storedHolds()).to.deep.equal([undefined, undefined]);
+      await cluster.stop('n1');
+      await cluster.start('n1', { holdsLevel: true });
+      await upgradeN3();
+      expect([storedHolds(), await mixed.levels()]).to.deep.equal([
+        [OLD_LEVEL, OLD_LEVEL],
+        [OLD_LEVEL, OLD_LEVEL],
+      ]);
+    });
+
+    it('a hold in a handshake is stored, unless the cluster is already past its level', async () => {
+      await mixed.announce({ level: OLD_LEVEL, held: OLD_LEVEL - 1, since: 1 });
+      expect(storedHolds()).to.deep.equal([undefined, undefined]);
+      await upgradeN3({ held: OLD_LEVEL, since: 1 });
+      expect([storedHolds(), await mixed.levels()]).to.deep.equal([
+        [OLD_LEVEL, OLD_LEVEL],
+        [OLD_LEVEL, OLD_LEVEL],
+      ]);
+    });
+  }),
+);
+
 // On real time, since the other version is another program.
 long.describe('stage 8: an upgrade with a held feature level', function () {
   this.timeout(300_000);
@@ -148,9 +211,6 @@ long.describe('stage 8: an upgrade with a held feature level', function () {
     written.push(key);
   }
 
-  const hold = (mode: 'on' | 'off', id: string) =>
-    runInProcess(['hold-level', mode, '--address', cluster.node(id).address]);
-
   /** Writes a script that runs the later version with RAFTLINE_HOLD_LEVEL set, and returns its path. */
   function writeHoldScript(): string {
     const file = join(data, 'holding.mjs');
@@ -164,7 +224,9 @@ long.describe('stage 8: an upgrade with a held feature level', function () {
     await restart('n1', isHeldFromStart ? writeHoldScript() : newProgram);
     if (!isHeldFromStart) {
       const message = `the level of the cluster is held at ${level}: raftline hold-level off releases it\n`;
-      expect(await hold('on', 'n1')).to.deep.equal({ status: 0, out: message, err: '' });
+      expect(await runInProcess(['hold-level', 'on', '--address', cluster.node('n1').address])).to.deep.equal(
+        { status: 0, out: message, err: '' },
+      );
     }
     for (const id of ['n2', 'n3']) await restart(id, newProgram);
     await eventually('the leader knows that all members support a higher feature level', async () => {
@@ -173,34 +235,6 @@ long.describe('stage 8: an upgrade with a held feature level', function () {
       return leader?.members.every((member: { level?: number }) => Number(member.level) > level) === true;
     });
   }
-
-  it('a held feature level survives leader changes until released, and rejections mention the hold', async () => {
-    await upgrade();
-    for (const id of IDS) {
-      await eventually(
-        `${id} leads`,
-        async () => (await sendRequest(id, { op: 'transfer-leader', to: id })).leader?.id === id,
-      );
-      const { error } = await sendRequest(id, UNSUPPORTED_REQUEST);
-      expect(error).to.include({ code: 'CHANGE_IN_PROGRESS', definite: true, retry: false });
-      expect(error?.message).to.match(/the feature level is held.*raftline hold-level off releases it/);
-      const status = await sendRequest(id, { op: 'status' });
-      expect(status.level).to.equal(level);
-      expect(status.hold.refused).to.include(UNSUPPORTED_REQUEST.op);
-      expect(status.hold.since).to.be.within(Date.now() - 3_600_000, Date.now());
-    }
-    const status = await runInProcess(['status', '--address', cluster.node('n1').address]);
-    expect(status.out).to.match(
-      new RegExp(`The level is held at ${level} since .* Refused until then: .*${UNSUPPORTED_REQUEST.op}`),
-    );
-    const message = `the level of the cluster is ${level + 1}, and nobody holds it\n`;
-    expect(await hold('off', 'n1')).to.deep.equal({ status: 0, out: message, err: '' });
-    await sendUntilOk('n3', UNSUPPORTED_REQUEST);
-    await sendUntilOk('n2', { op: 'get', key: '/new' }); // so that n2 has applied the new feature level
-    expect((await sendRequest('n2', { op: 'status' })).hold).to.equal(undefined);
-    const { error } = await sendRequest('n1', { op: 'hold-level', on: true });
-    expect(error?.message).to.match(/already.*restore a backup/);
-  });
 
   it('one node that is started with RAFTLINE_HOLD_LEVEL holds the feature level of the whole cluster', async () => {
     await upgrade(true);

@@ -5,10 +5,15 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
+import { Security } from '../../../src/net/security.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
+import { cheapHash } from '../../shared/passwords.ts';
 import { PROGRAM } from '../../shared/program.ts';
+import { advance, simulated } from '../../shared/simulated.ts';
 import { skip } from '../../shared/skip.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
+import { allowWarnings } from '../../shared/warnings.ts';
 
 const WRITER = fileURLToPath(new URL('../../shared/steady-writer.js', import.meta.url));
 const IDS = [1, 2, 3] as const;
@@ -25,6 +30,34 @@ const VETH_SETUP_SCRIPT = `set -e; a=$1; b=$2; ip netns add $a; ip netns add $b
   for i in 1 2 3; do ip -n $a addr add 10.77.0.$i/24 dev cable; done; ip -n $b addr add 10.77.0.9/24 dev cable
   for n in $a $b; do ip -n $n link set lo up; ip -n $n link set cable up; done`;
 
+long.describe(
+  'a rolling restart that enables a peer secret',
+  simulated(() => {
+    allowWarnings('refused');
+    const cluster = TestCluster.forEachTest({});
+
+    it('an application keeps writing, and the warning about impersonation ends with --insecure', async () => {
+      const secretFile = cluster.write('secret', 'the secret that all nodes share\n');
+      const restartAll = async (isInsecure: boolean, client = cluster.client()) => {
+        for (const id of cluster.ids) {
+          await Promise.all([cluster.stop(id), client.set('/stopping', id)]);
+          await cluster.start(id, { security: new Security(id, { secretFile, isInsecure }) });
+          await client.set('/started', id);
+          await advance(500);
+        }
+      };
+      await restartAll(true);
+      await cluster.request('n1', { op: 'set-user', user: 'app', hash: cheapHash('app'), all: true });
+      await cluster.request('n1', { op: 'access', on: true });
+      const client = cluster.client(cluster.ids, { user: 'app', password: 'app' });
+      expect((await client.status()).notice).to.include('can impersonate a node');
+      await restartAll(false, client);
+      expect((await client.status()).notice).to.equal(undefined);
+    });
+  }),
+);
+
+// On real time, since it follows the guide with the program, its flags and applications on another machine.
 long.describe(
   'the upgrade from version 0.1.0, whose nodes did not authenticate each other, following docs/guides/upgrades.md',
   function () {

@@ -4,15 +4,70 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { DIST_DIR, makeVariant, NEXT_VERSION_PATCHES } from '../../../sim/variants.ts';
+import { DataDirectory } from '../../../src/disk/data-directory.ts';
+import { REAL_FILE_SYSTEM } from '../../../src/disk/file-system.ts';
 import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
-import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
+import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually, startCluster } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
+import { failureOf } from '../../shared/scripted-server.ts';
+import { simulated } from '../../shared/simulated.ts';
 import { contents } from '../disk/journal-helpers.ts';
+import { MixedCluster, NEW_REQUEST, OLD_LEVEL } from './mixed-cluster.ts';
+import { ScriptedPeer } from './scripted-peer.ts';
 
 const PUT = { op: 'put', key: '/new', value: 'by a new operation' };
 
 const MEMBERS = ['n1', 'n2', 'n3'];
+
+long.describe(
+  'a cluster with a member of an earlier version',
+  simulated(() => {
+    const mixed = new MixedCluster();
+    const { cluster } = mixed;
+    const newNode = new ScriptedPeer('n4');
+
+    it('the feature level rises once the last member is upgraded, and until then the leader names that member', async () => {
+      const leader = await cluster.leader();
+      expect(await mixed.levels()).to.deep.equal([OLD_LEVEL, OLD_LEVEL]);
+      expect((await cluster.status(leader)).notice).to.match(/^n3 runs an earlier version/);
+      const { error } = await cluster.request(leader, NEW_REQUEST);
+      expect(error).to.deep.include({
+        code: 'CHANGE_IN_PROGRESS',
+        definite: true,
+        retry: true,
+        nodes: ['n3'],
+      });
+      await mixed.announce({ level: MAX_FEATURE_LEVEL });
+      for (const id of cluster.ids) expect((await cluster.request(id, NEW_REQUEST)).ok).to.equal(true);
+    });
+
+    it('a member or a new node whose version is too old for the feature level of the cluster is rejected', async () => {
+      await mixed.announce({ level: MAX_FEATURE_LEVEL });
+      newNode.replies.status = { stage: 8, level: OLD_LEVEL };
+      const add = () =>
+        cluster.request('n1', { op: 'add-learner', node: { id: 'n4', address: newNode.address } });
+      for (const { error } of [...(await mixed.announce({ level: OLD_LEVEL })), await add()]) {
+        expect(error?.code).to.equal('CLUSTER_MISMATCH');
+        expect(error?.message).to.match(
+          /n[34].*earlier version.*start it with the version that the other nodes run/,
+        );
+      }
+      newNode.replies.status = { stage: 8, level: MAX_FEATURE_LEVEL };
+      expect((await add()).error).to.equal(undefined);
+    });
+
+    it('a node refuses a data directory of a higher feature level, and leaves it unchanged', async () => {
+      const node = cluster.node('n1');
+      await node.stop();
+      new DataDirectory(REAL_FILE_SYSTEM, node.directory).setLevel(MAX_FEATURE_LEVEL + 1);
+      const before = contents(node.directory);
+      const { message } = await failureOf(node.start());
+      expect(message).to.match(/use the version of raftline that wrote .* Nothing was changed/);
+      expect(contents(node.directory)).to.deep.equal(before);
+    });
+  }),
+);
 
 // On real time, since the next version is another program.
 long.describe('stage 8: a mixed-version cluster', function () {
@@ -30,7 +85,7 @@ long.describe('stage 8: a mixed-version cluster', function () {
   after(() => rmSync(next, { recursive: true, force: true }));
   beforeEach(async () => {
     data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    cluster = await startCluster({ stage: 8, nodes: 4, waiting: 1, data, hasFailover: true });
+    cluster = await startCluster({ stage: 8, nodes: 3, data, hasFailover: true });
   });
   afterEach(async () => {
     await cluster.stop();
@@ -84,33 +139,5 @@ long.describe('stage 8: a mixed-version cluster', function () {
       await makeLeader(id);
       expect((await request(id, { op: 'get', key: PUT.key })).value).to.equal(PUT.value);
     }
-  });
-
-  it('a member or a new node whose version is too old for the feature level of the cluster is rejected', async () => {
-    const [node, newNode] = [cluster.node('n3'), cluster.node('n4')];
-    const { program: oldProgram } = node;
-    for (const id of MEMBERS) await upgrade(id);
-    for (const id of MEMBERS) await waitForLevel(id, MAX_FEATURE_LEVEL + 1);
-    const add = { op: 'add-learner', node: { id: newNode.id, address: newNode.address } };
-    let error: Reply['error'];
-    await eventually('a leader has examined n4', async () => {
-      ({ error } = await request('n1', add));
-      return error?.retry !== true;
-    });
-    expect(error?.code).to.equal('CLUSTER_MISMATCH');
-    expect(error?.message).to.match(
-      /n4.*earlier version.*start it with the version that the other nodes run/,
-    );
-    await node.stop();
-    const before = contents(join(data, 'n3'));
-    node.program = oldProgram;
-    const failure = await node.start().catch((reason: Error) => reason.message);
-    expect(failure).to.match(/use the version of raftline that wrote .* Nothing was changed/);
-    expect(contents(join(data, 'n3'))).to.deep.equal(before);
-    await upgrade('n3');
-    await newNode.stop();
-    newNode.program = program;
-    await newNode.start();
-    await eventually('n4 is added with the new version', async () => (await request('n1', add)).ok);
   });
 });
