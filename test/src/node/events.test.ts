@@ -156,4 +156,73 @@ describe('the events of a node', () => {
       'n1 saved a snapshot up to entry 61 (9 bytes)',
     ]);
   });
+
+  it('a missing leader is reported after exactly five seconds, but not by a removed node or one without a cluster', () => {
+    const eventCounts = (changes: Partial<NodeStatus>) => {
+      const events = new EventDetector();
+      return [1_000, 5_999, 6_000].map(now => events.detect({ ...HEALTHY, ...changes }, now).length);
+    };
+    expect(eventCounts({})).to.deep.equal([0, 0, 1]);
+    expect(eventCounts({ removed: true })).to.deep.equal([0, 0, 0]);
+    expect(eventCounts({ cluster: null })).to.deep.equal([0, 0, 0]);
+  });
+
+  it('a missing-leader report leaves out the connected members', () => {
+    const reportWith = (connections?: Parameters<EventDetector['detect']>[2]) => {
+      const events = new EventDetector();
+      return [0, 5_000].flatMap(now => events.detect(HEALTHY, now, connections))[0];
+    };
+    expect(reportWith()?.message).to.equal(
+      'n1 has had no leader for 5 s: writes and linearizable reads are blocked',
+    );
+    expect(reportWith({ isUp: id => id === 'n2', isRejected: () => false })).to.deep.include({
+      away: ['n3'],
+      rejected: [],
+    });
+    expect(reportWith({ isUp: () => false, isRejected: () => true })?.message).to.include(
+      '5 s; n2, n3 respond, but do not participate',
+    );
+  });
+
+  it('a leader that is re-elected, or replaced within a term, is reported again', () => {
+    expect(
+      eventsFor(
+        { term: 1, leader: leader('n2') },
+        { term: 2, leader: leader('n2') },
+        { term: 2, leader: leader('n3') },
+      ),
+    ).to.deep.equal(['n1 follows n2 (term 1)', 'n1 follows n2 (term 2)', 'n1 follows n3 (term 2)']);
+  });
+
+  it('the members and the snapshot that a node finds when it joins a cluster are not reported as changes', () => {
+    const snapshot = { index: 5, term: 1, bytes: 9 };
+    expect(eventsFor({ cluster: null, members: members.slice(1) }, { snapshot }, { snapshot })).to.deep.equal(
+      [],
+    );
+    expect(eventsFor({ members: [] }, {})).to.deep.equal([]);
+  });
+
+  it('a problem counts as solved after exactly ten seconds', () => {
+    const linesAfter = (seconds: number) => eventsFor({}, { notice: 'full' }, ...Array(seconds).fill({}));
+    expect([linesAfter(9), linesAfter(10)]).to.deep.equal([['full'], ['full', 'solved: full']]);
+  });
+
+  it('a problem that ended before its node lost the leadership is still reported as solved', () => {
+    const leading = { term: 1, role: 'leader' as const, leader: leader('n1') };
+    const following = Array(10).fill({ term: 2, leader: leader('n2') });
+    expect(eventsFor({ ...leading, notice: 'full' }, leading, ...following)).to.include('solved: full');
+  });
+
+  it('only a leader reports a silent member, after exactly five seconds without interruption', () => {
+    const polls = (count: number, silent: string[], role: NodeStatus['role'] = 'leader') =>
+      Array(count).fill({
+        role,
+        members: members.map(member => ({ ...member, active: !silent.includes(member.id) })),
+      });
+    const reported = (...statuses: Partial<NodeStatus>[]) =>
+      eventsFor({}, ...statuses).map(line => line.slice(0, 2));
+    expect(reported(...polls(6, ['n2', 'n3']))).to.deep.equal(['n2', 'n3']);
+    expect(reported(...polls(4, ['n3']), ...polls(1, ['n2']), ...polls(5, ['n3']))).to.deep.equal([]);
+    expect(reported(...polls(9, ['n3'], 'follower'))).to.deep.equal([]);
+  });
 });

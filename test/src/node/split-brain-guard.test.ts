@@ -78,6 +78,18 @@ describe('a node that another cluster claims as its member', () => {
     ['the caller was removed', { local: unconfirmed, status: { removed: true } }, 'ignored'],
     ['the caller has removed it', { local: unconfirmed, status: { members: [CALLER] } }, 'ignored'],
     ['the caller is a stale node of the same cluster', { handshake: { origin: 'second' } }, 'ignored'],
+    ['the caller does not know its origin yet', { handshake: { origin: undefined } }, 'ignored'],
+    ['this node does not know its origin yet', { ...otherId, local: { origin: undefined } }, 'ignored'],
+    ['the caller names no cluster', { handshake: { cluster: 7 }, status: { cluster: 7 } }, 'ignored'],
+    ['the status of the caller names another cluster', { status: { cluster: 'd' } }, 'ignored'],
+    ['the status of the caller lists no members', { status: { members: undefined } }, 'ignored'],
+    [
+      'only the id of the first cluster differs',
+      { ...otherId, handshake: { cluster: 'd', origin: undefined } },
+      'fenced',
+    ],
+    ['the caller expects a malformed directory id', { handshake: { expects: 7 } }, 'reported'],
+    ['the caller requires a login', { status: failed(failure('UNAUTHENTICATED', 'log in')) }, 'reported'],
     ['the caller means another node', { handshake: { to: 'n9' } }, 'ignored'],
     ['the caller gives no valid address', { handshake: { address: ':' } }, 'ignored'],
     ['another node is at the address of the caller', { status: { node: 'n9' } }, 'ignored'],
@@ -94,5 +106,75 @@ describe('a node that another cluster claims as its member', () => {
 
   it('a data directory from 0.3.0 never counts as newer, so an upgrade fences no node', () => {
     expect(isNewerInstance('ffffffffffffffff', '0000000000000000')).to.equal(false);
+  });
+});
+
+describe('the claims that a node reports', () => {
+  function createGuard(local: Partial<LocalCluster> | null = {}) {
+    const world = { now: 1_000, pending: [] as (() => void)[] };
+    const guard = new SplitBrainGuard({
+      id: 'n1',
+      instance: OWN_INSTANCE,
+      clock: { ...systemClock, now: () => world.now },
+      queryStatus: ({ id }, _timeout, done) =>
+        world.pending.push(() => done({ ok: true, rev: 1, node: id, cluster: 'c', members: [{ id: 'n1' }] })),
+      local: () =>
+        local === null
+          ? undefined
+          : { cluster: 'c', origin: 'second', isSuccessor: false, isUnconfirmed: false, ...local },
+      fence: () => expect.fail('fenced'),
+    });
+    const call = (...callers: string[]) => {
+      for (const from of callers)
+        guard.inspect({ cluster: 'c', origin: 'first', from, to: 'n1', address: `${from}:7001` });
+    };
+    const claim = (...callers: string[]) => {
+      call(...callers);
+      for (const respond of world.pending.splice(0)) respond();
+    };
+    const claimants = () =>
+      guard.notice
+        ?.split('; ')
+        .map(notice => notice[0])
+        .join('');
+    return { world, call, claim, claimants };
+  }
+
+  it('a claim is dropped five seconds after its last handshake', () => {
+    const { world, claim, claimants } = createGuard();
+    claim('a', 'b');
+    world.now += 4_999;
+    claim('b');
+    expect(claimants()).to.equal('ab');
+    world.now += 1;
+    expect(claimants()).to.equal('b');
+    world.now += 5_000;
+    expect(claimants()).to.equal(undefined);
+  });
+
+  it('at most eight callers are queried at a time, and each only once', () => {
+    const { world, call } = createGuard();
+    call('a', 'a');
+    expect(world.pending).to.have.length(1);
+    call(...'bcdefghij');
+    expect(world.pending).to.have.length(8);
+  });
+
+  it('at most eight claims are kept, which can be renewed, and expired ones make room', () => {
+    const { world, claim, claimants } = createGuard();
+    claim(...'abcdefgh');
+    world.now += 1_000;
+    claim('i', 'a');
+    expect(claimants()).to.equal('abcdefgh');
+    world.now += 4_000;
+    claim('j');
+    expect(claimants()).to.equal('aj');
+  });
+
+  it('a node without a cluster, or without an origin to compare, queries no caller', () => {
+    for (const { world, call } of [createGuard(null), createGuard({ origin: undefined })]) {
+      call('a');
+      expect(world.pending).to.deep.equal([]);
+    }
   });
 });

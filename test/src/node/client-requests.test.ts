@@ -1,0 +1,404 @@
+import { expect } from 'chai';
+import { currentPlatform } from '../../../client/platform.ts';
+import type { LineServer } from '../../../src/api/lines/server.ts';
+import { generateTokenKey } from '../../../src/net/signed-tokens.ts';
+import { ClientRequests, type ServedNode } from '../../../src/node/client-requests.ts';
+import { EarlyRequests } from '../../../src/node/early-requests.ts';
+import type { Platform } from '../../../src/ports/platform.ts';
+import type { Identity, Responder } from '../../../src/ports/requests.ts';
+import { OWNER_LOGIN } from '../../../src/state/access.ts';
+import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
+import { apply } from '../../../src/state/commands.ts';
+import { Store } from '../../../src/state/store.ts';
+import { nodeDnsName } from '../../../src/wire/address.ts';
+import { type Failure, failure, rejectRequest } from '../../../src/wire/errors.ts';
+import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
+import { LIMITS } from '../../../src/wire/limits.ts';
+import type { Request } from '../../../src/wire/ops.ts';
+import type { Reply } from '../../../tools/shared/line-client.ts';
+import { long } from '../../shared/long.ts';
+import { cheapHash } from '../../shared/passwords.ts';
+import { advance, now, simulated } from '../../shared/simulated.ts';
+import { set, write } from '../state/stores.ts';
+
+const PASSWORD = 'pass:word';
+const HASH = cheapHash(PASSWORD);
+const ADDRESS = '10.0.0.7';
+const GET = { op: 'get', key: '/a' };
+const NO_LEADER = failure('NO_LEADER', 'no leader');
+
+const setUser = (user: string, fields: object = {}) => ({
+  op: 'set-user',
+  user,
+  hash: HASH,
+  by: OWNER_LOGIN,
+  ...fields,
+});
+const basic = (credentials: string) => `Basic ${Buffer.from(credentials).toString('base64')}`;
+
+/** The users are root, and ann, who may write below /ann/ and send one request per second. */
+function storeWithUsers(isOn = true, level = MAX_FEATURE_LEVEL): Store {
+  const limits = level >= FEATURE_LEVEL.auditLog && { limits: { rate: 1 } };
+  return write(
+    new Store(),
+    { op: 'upgrade', level, version: 'test' },
+    set('/a'),
+    { op: 'set-role', role: 'app', write: ['/ann/'], ...limits },
+    setUser('root', { all: true }),
+    setUser('ann', { roles: ['app'] }),
+    { op: 'access', on: isOn },
+  );
+}
+
+/** A node whose replica only records what reaches it. */
+class ScriptedNode {
+  readonly id = 'n1';
+  readonly stage = 8;
+  readonly earlyRequests = new EarlyRequests(currentPlatform().clock, 2_000);
+  readonly requests: ClientRequests;
+  readonly routed: { request: Request; responder: Responder }[] = [];
+  readonly failedLogins: string[] = [];
+  store: Store | undefined;
+  /** The commands that the node applies when it catches up. */
+  backlog: object[] = [];
+  catchUps = 0;
+  catchUpFailure: Failure | undefined;
+  isBehind = false;
+  mayJoinSoon = false;
+  isBootstrapping = false;
+  isShuttingDown = false;
+  status: object = { rev: 0, node: 'n1', stage: 8, role: 'follower', cluster: 'c', leader: null, hash: 'h' };
+
+  constructor(store?: Store, platform: Platform = currentPlatform()) {
+    this.store = store;
+    const server = () => ({ clients: [], now }) as unknown as LineServer;
+    const options = { platform, clock: platform.clock, server };
+    this.requests = new ClientRequests(this as unknown as ServedNode, this.earlyRequests, options);
+  }
+
+  get replica(): object | undefined {
+    const { store } = this;
+    if (store === undefined) return undefined;
+    return {
+      store,
+      core: { state: { term: 7 }, membership: { isRemoved: false } },
+      onFailedLogin: (user: string, address: string) => this.failedLogins.push(`${user}@${address}`),
+      requests: {
+        route: (request: Request, responder: Responder) => {
+          this.routed.push({ request, responder });
+          responder.reply({ ok: true, rev: store.rev });
+        },
+        authorize: (_request: Request, _responder: Responder, proceed: () => void) => proceed(),
+        isBehind: () => this.isBehind,
+        waitForClientRevision: (_request: Request, _responder: Responder, proceed: () => void) =>
+          advance(300).then(proceed),
+        catchUpWithLeader: async () => {
+          this.catchUps += 1;
+          write(store, ...this.backlog.splice(0));
+          return this.catchUpFailure;
+        },
+      },
+    };
+  }
+
+  async initialise({ force }: { force?: boolean }): Promise<object> {
+    return force ? { ok: true } : rejectRequest('ALREADY_INITIALISED', 'it has a cluster');
+  }
+
+  as(user: string): { login: number } {
+    return { login: this.store?.access.user(user)?.login ?? 0 };
+  }
+
+  /** Resolves with the reply, its error code or `ok`, and how long it took. */
+  send(request: object, identity: Identity = {}, fields: Partial<Responder> = {}): Promise<Reply> {
+    const sentAt = now();
+    return new Promise(resolve => {
+      const reply: Responder['reply'] = outcome =>
+        resolve({
+          ...outcome,
+          code: outcome.ok ? 'ok' : outcome.error.code,
+          ms: Math.round((now() - sentAt) / 10) * 10,
+        } as Reply);
+      const responder = {
+        deadline: sentAt + 5_000,
+        identity: { address: ADDRESS, ...identity },
+        reply,
+        ...fields,
+      };
+      this.requests.execute(request as Request, responder);
+    });
+  }
+}
+
+long.describe(
+  'the entry point for client requests',
+  simulated(() => {
+    it('a node without a cluster says why it serves no keys, and has no term, revision or users', async () => {
+      const node = new ScriptedNode();
+      const { requests } = node;
+      expect((await node.send(GET)).error?.message).to.match(/^n1 waits for a cluster: send init/);
+      node.status = { notice: 'n2 is down' };
+      for (const request of [
+        GET,
+        { op: 'auth', user: 'a', password: 'b' },
+        { op: 'set-user', user: 'a', password: 'b' },
+      ])
+        expect((await node.send(request)).error?.message).to.equal(
+          'n1 belongs to no cluster, try another node: n2 is down',
+        );
+      expect(requests).to.include({ stage: 8, term: 0, rev: 0, compactedRev: 0, isAccessControlOn: false });
+      expect([requests.estimateReply(GET as Request), requests.hasForbiddenKeys({}, 1)]).to.deep.equal([
+        0,
+        false,
+      ]);
+      expect(await requests.catchUp()).to.include({ code: 'NOT_INITIALISED' });
+      node.isShuttingDown = true;
+      expect((await node.send(GET)).code).to.equal('SHUTTING_DOWN');
+    });
+
+    it('while a node is about to join, only requests about the node itself and init do not wait', async () => {
+      const node = Object.assign(new ScriptedNode(), { mayJoinSoon: true });
+      const requests = [GET, { op: 'auth', user: 'a', password: 'b' }, { op: 'ping' }, { op: 'init' }];
+      const replies = await Promise.all(requests.map(request => node.send(request)));
+      expect(replies.map(({ ms }) => ms)).to.deep.equal([2_000, 2_000, 0, 0]);
+      const caughtUp = node.requests.catchUp();
+      await advance(500);
+      node.store = storeWithUsers();
+      node.earlyRequests.release();
+      expect([await caughtUp, node.catchUps]).to.deep.equal([undefined, 1]);
+    });
+
+    it('while a node bootstraps alone, even status waits, unless a node asks for it', async () => {
+      const node = Object.assign(new ScriptedNode(), { mayJoinSoon: true, isBootstrapping: true });
+      expect((await node.send({ op: 'status' })).ms).to.equal(2_000);
+      expect((await node.send({ op: 'status' }, { node: 'n1' })).ms).to.equal(0);
+    });
+
+    it('a request waits until the node has the revision that its client has seen', async () => {
+      const node = Object.assign(new ScriptedNode(storeWithUsers(false)), { isBehind: true });
+      expect(await node.send(GET)).to.include({ code: 'ok', ms: 300 });
+    });
+
+    it('a request without a login is rejected at once, and other requests are passed on with their login', async () => {
+      const node = new ScriptedNode(storeWithUsers());
+      expect((await node.send(GET)).error?.message).to.not.include('certificate of this client');
+      expect([node.routed.length, node.catchUps]).to.deep.equal([0, 0]);
+      // The local state may be too old to deny the request.
+      expect((await node.send(GET, node.as('ann'))).code).to.equal('ok');
+      expect(node.routed[0]?.responder).to.include({ ...node.as('ann'), who: undefined });
+      await node.send(GET, {}, { identity: undefined, login: OWNER_LOGIN, who: 'n1' });
+      expect(node.routed[1]?.responder).to.include({ login: OWNER_LOGIN, who: 'n1' });
+    });
+
+    it('init and requests about the node are authorised by the node itself', async () => {
+      const node = new ScriptedNode(storeWithUsers());
+      const init = { op: 'init', force: true };
+      for (const request of [init, { op: 'clients' }, { op: 'hash' }]) {
+        expect((await node.send(request, { ...node.as('ann'), user: 'ann' })).code).to.equal('DENIED');
+        expect((await node.send(request, node.as('root'))).code).to.equal('ok');
+      }
+      expect((await node.send({ op: 'init' }, node.as('root'))).code).to.equal('ALREADY_INITIALISED');
+      expect(await node.send({ op: 'ping' })).to.include({ code: 'ok', rev: node.store?.rev });
+      expect(await node.send({ op: 'whoami' }, node.as('ann'))).to.include({
+        user: 'ann',
+        rev: node.store?.rev,
+      });
+      expect(node.routed).to.deep.equal([]);
+    });
+
+    it('hello hides the node and its cluster only from anonymous clients under access control', async () => {
+      const [on, off] = [new ScriptedNode(storeWithUsers()), new ScriptedNode(storeWithUsers(false))];
+      const hello = { op: 'hello' };
+      const redacted = await on.send(hello);
+      expect(redacted)
+        .to.include({ role: 'follower' })
+        .and.not.have.any.keys('version', 'node', 'cluster', 'leader');
+      for (const reply of [
+        on.send(hello, on.as('ann')),
+        on.send(hello, {}, { identity: undefined }),
+        off.send(hello),
+      ])
+        expect(await reply).to.include({ node: 'n1', cluster: 'c' });
+    });
+
+    it('status has the state hash only for users who may read everything', async () => {
+      const node = new ScriptedNode(storeWithUsers());
+      expect(await node.send({ op: 'status' }, node.as('root'))).to.include({ node: 'n1', hash: 'h' });
+      expect(await node.send({ op: 'status' }, node.as('ann'))).to.include({ node: 'n1', hash: undefined });
+    });
+
+    it('a new password is passed on only as its hash, and a failure to hash it is reported', async () => {
+      const node = new ScriptedNode(storeWithUsers(false));
+      await node.send({ op: 'set-user', user: 'bob', password: 'secret' });
+      await node.send({ op: 'set-user', user: 'bob', all: true });
+      expect(node.routed[0]?.request).to.have.keys('op', 'user', 'hash');
+      expect(node.routed[1]?.request).to.have.keys('op', 'user', 'all');
+      const { clock, network, random, processName } = currentPlatform();
+      const scrypt = async () => rejectRequest('BUSY', 'out of memory');
+      const failing = new ScriptedNode(storeWithUsers(false), {
+        clock,
+        network,
+        random,
+        processName,
+        scrypt,
+      });
+      expect((await failing.send({ op: 'set-user', user: 'bob', password: 'secret' })).code).to.equal('BUSY');
+    });
+
+    describe('client certificates', () => {
+      it('a node catches up once before it rejects a certificate, since its user may be new', async () => {
+        const node = Object.assign(new ScriptedNode(storeWithUsers()), { backlog: [setUser('bob')] });
+        for (const user of ['bob', 'bob']) expect((await node.send(GET, { user })).code).to.equal('ok');
+        expect((await node.send({ op: 'ping' }, { user: 'eve' })).code).to.equal('ok');
+        expect(node.catchUps).to.equal(1);
+        expect((await node.send(GET, { user: 'eve' })).error?.message).to.match(
+          /user eve, .* raftline user set eve$/,
+        );
+        expect(node).to.deep.include({ catchUps: 2, failedLogins: [`eve@${ADDRESS}`] });
+      });
+
+      it('a new user can enable access control with a certificate through a lagging node', async () => {
+        const node = Object.assign(new ScriptedNode(storeWithUsers(false)), { backlog: [setUser('bob')] });
+        await node.send({ op: 'access', on: true }, { user: 'bob' });
+        expect(node.routed[0]?.responder.login)
+          .to.be.a('number')
+          .and.equal(node.store?.access.user('bob')?.id);
+      });
+
+      it('the error for an ignored certificate names --tls-client-auth', async () => {
+        const { error } = await new ScriptedNode(storeWithUsers()).send(GET, { ignoredUser: 'root' });
+        expect(error?.message).to.match(/names the user root, but .* --tls-client-auth/);
+      });
+
+      it('the audit log gets the name of a certificate that is no user’s, from the feature level that supports it', async () => {
+        const authorOf = async (identity: Identity, level: number = FEATURE_LEVEL.auditLog) => {
+          const node = new ScriptedNode(storeWithUsers(false, level));
+          await node.send(GET, identity);
+          return node.routed[0]?.responder.who;
+        };
+        expect(await authorOf({ node: 'n2' })).to.equal(nodeDnsName('n2'));
+        expect(await authorOf({ user: 'x'.repeat(LIMITS.name + 5) })).to.equal('x'.repeat(LIMITS.name));
+        expect(await authorOf({ user: 'ann' })).to.equal(undefined);
+        expect(await authorOf({ user: 'eve' }, FEATURE_LEVEL.auditLog - 1)).to.equal(undefined);
+      });
+    });
+
+    describe('the rate limit', () => {
+      it('a request above the limit is rejected after a delay, unless it is exempt', async () => {
+        const node = new ScriptedNode(storeWithUsers());
+        const ann = node.as('ann');
+        expect((await node.send(GET, ann)).code).to.equal('ok');
+        const { error, ms } = await node.send(GET, ann);
+        expect([error?.resource, ms, node.routed.length]).to.deep.equal(['rate', 100, 1]);
+        expect((await node.send(GET, ann, { skipsRateLimit: true })).code).to.equal('ok');
+        expect((await node.send(GET, {}, { identity: undefined, ...ann })).code).to.equal('ok');
+      });
+
+      it('above the limit, a user may delete each version of a key of their own lease once', async () => {
+        const store = storeWithUsers();
+        const node = new ScriptedNode(store);
+        const ann = node.as('ann');
+        const { lease } = apply(store, { op: 'grant', ttl: 60, by: ann.login } as never) as Reply;
+        const lock = set('/ann/lock', 'x', { lease, by: ann.login });
+        write(store, lock);
+        const mayRemove = async (key: string) =>
+          (await node.send({ op: 'remove', key }, ann, { deletedKey: key })).ok;
+        await node.send(GET, ann);
+        const outcomes = [await mayRemove('/a'), await mayRemove('/ann/lock'), await mayRemove('/ann/lock')];
+        write(store, lock);
+        expect([...outcomes, await mayRemove('/ann/lock')]).to.deep.equal([false, true, false, true]);
+      });
+    });
+
+    describe('logins', () => {
+      const auth = (user: string, password = PASSWORD) => ({ op: 'auth', user, password });
+
+      it('a login binds the connection to its user, and a failed one is recorded without an unknown name', async () => {
+        const node = new ScriptedNode(storeWithUsers());
+        const logins: number[] = [];
+        const connection = { logIn: (login: number) => logins.push(login) };
+        expect(await node.send(auth('ann'), {}, connection)).to.include({
+          ok: true,
+          user: 'ann',
+          rev: node.store?.rev,
+        });
+        expect(node.catchUps).to.equal(0);
+        for (const user of ['ann', 'mistyped'])
+          expect((await node.send(auth(user, 'wrong'), {}, connection)).code).to.equal('UNAUTHENTICATED');
+        expect(logins).to.deep.equal([node.as('ann').login]);
+        expect(node.failedLogins).to.deep.equal([`ann@${ADDRESS}`, `@${ADDRESS}`]);
+      });
+
+      it('a node rejects a password only after it has caught up with the leader', async () => {
+        const node = new ScriptedNode(storeWithUsers());
+        node.backlog = [setUser('ann', { hash: cheapHash('new') })];
+        expect((await node.send(auth('ann', 'new'))).code).to.equal('ok');
+        node.catchUpFailure = NO_LEADER;
+        expect((await node.send(auth('ann', 'newer'))).code).to.equal('NO_LEADER');
+        expect(node.failedLogins).to.deep.equal([]);
+      });
+
+      it('a node that stops rejects its queued logins with BUSY', async () => {
+        const node = new ScriptedNode(storeWithUsers());
+        const replies = [node.send(auth('ann')), node.send(auth('root'))];
+        node.requests.stop();
+        expect((await Promise.all(replies)).map(({ code }) => code)).to.deep.equal(['ok', 'BUSY']);
+        expect(node.catchUps).to.equal(0);
+      });
+
+      it('wrong credentials in a header are rejected and recorded only under access control', async () => {
+        const [on, off] = [new ScriptedNode(storeWithUsers()), new ScriptedNode(storeWithUsers(false))];
+        expect(await on.requests.authenticate(basic(`ann:${PASSWORD}`), ADDRESS)).to.deep.equal(on.as('ann'));
+        for (const header of [basic('ann:wrong'), 'Bearer forged']) {
+          expect(await on.requests.authenticate(header, ADDRESS)).to.include({ code: 'UNAUTHENTICATED' });
+          expect(await off.requests.authenticate(header, ADDRESS)).to.deep.equal({});
+        }
+        expect([on.failedLogins, off.failedLogins]).to.deep.equal([[`ann@${ADDRESS}`], []]);
+      });
+
+      it('a name that only begins with the longest valid name is not that user’s', async () => {
+        const name = 'x'.repeat(LIMITS.name);
+        const node = new ScriptedNode(write(storeWithUsers(), setUser(name, { hash: cheapHash('p') })));
+        expect(await node.requests.authenticate(basic(`${name}:p`), ADDRESS)).to.deep.equal(node.as(name));
+        expect(await node.requests.authenticate(basic(`${name}x:p`), ADDRESS)).to.include({
+          code: 'UNAUTHENTICATED',
+        });
+      });
+
+      for (const level of [FEATURE_LEVEL.signedTokens - 1, FEATURE_LEVEL.signedTokens])
+        it(`a token stands for its user at feature level ${level}`, async () => {
+          const store = storeWithUsers(true, level);
+          if (level >= FEATURE_LEVEL.signedTokens)
+            write(store, { op: 'token-key', key: generateTokenKey(), at: 0 });
+          const node = new ScriptedNode(store);
+          const { requests } = node;
+          const token = String(await requests.issueToken(node.as('ann').login, PASSWORD));
+          expect(await requests.authenticate(`Bearer ${token}`, ADDRESS)).to.deep.equal(node.as('ann'));
+          expect(requests.extendToken(token)).to.equal(true);
+          const credentials = [token, { user: 'ann' }, 'forged', { user: 'eve' }];
+          expect(credentials.map(credential => requests.recognizes(credential))).to.deep.equal([
+            true,
+            true,
+            false,
+            false,
+          ]);
+        });
+    });
+
+    it('adapters can ask a member for the permissions of a user and the size of a reply', () => {
+      const store = storeWithUsers(false);
+      const { lease } = apply(store, { op: 'grant', ttl: 60 } as never) as Reply;
+      write(store, set('/a', 'x'.repeat(5_000), { lease }), { op: 'access', on: true });
+      const node = new ScriptedNode(store);
+      const { requests } = node;
+      expect(requests.mayRead(node.as('ann'), ['/ann/1', '/ann/2'])).to.equal(true);
+      expect(requests.mayRead(node.as('ann'), ['/ann/1', '/a'])).to.equal(false);
+      expect(['ann', 'root'].map(user => requests.hasForbiddenKeys(node.as(user), lease))).to.deep.equal([
+        true,
+        false,
+      ]);
+      expect(requests.estimateReply(GET as Request)).to.be.at.least(5_000);
+      expect(requests).to.include({ term: 7, rev: store.rev, notMemberFailure: undefined });
+    });
+  }),
+);
