@@ -5,7 +5,7 @@ import type { Client } from '../../../client/client.ts';
 import { addEventsListener } from '../../../src/ports/events.ts';
 import { DEFAULT_COMPACTION_LIMITS } from '../../../src/replica/compaction.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long, RUNS_LONG_TESTS } from '../../shared/long.ts';
+import { IS_MUTATION_RUN, long, RUNS_LONG_TESTS } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster, type TestClusterOptions } from '../../shared/test-cluster.ts';
 
@@ -17,7 +17,7 @@ describe(
     let client: Client;
 
     async function start(stage: number, options: TestClusterOptions = {}): Promise<void> {
-      await cluster.bootstrap({ stage, nodes: RUNS_LONG_TESTS ? 3 : 1, ...options });
+      await cluster.bootstrap({ stage, nodes: RUNS_LONG_TESTS || IS_MUTATION_RUN ? 3 : 1, ...options });
       client = cluster.client();
     }
 
