@@ -2,7 +2,8 @@ import { expect } from 'chai';
 import type { State } from '../../../src/raft/state.ts';
 import { ClusterTime } from '../../../src/replica/cluster-time.ts';
 import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
-import { Store } from '../../../src/state/store.ts';
+import { Store, TIMESTAMP_RESOLUTION_MS } from '../../../src/state/store.ts';
+import { FakeNode } from './fake-node.ts';
 
 const NOON = Date.UTC(2026, 11, 22, 12);
 
@@ -128,5 +129,75 @@ describe('cluster time', () => {
     leader.clock = 400;
     leader.time.onTimeApplied(2, 1_000);
     expect(leader.time.now()).to.equal(1_400);
+  });
+});
+
+describe('the times that a leader logs', () => {
+  it('a write gets a timestamp once the last one is too old, and an epoch once that has drifted by over 25 ms', () => {
+    const node = new FakeNode();
+    const time = new ClusterTime(node.context);
+    const stampAt = (clusterTime: number, drift = 0) => {
+      node.clock.time = clusterTime + drift;
+      return time.timeOfDay(clusterTime);
+    };
+    const next = 500 + TIMESTAMP_RESOLUTION_MS;
+    expect(stampAt(500)).to.deep.equal({ at: 500, epoch: 1_000_000 });
+    expect([stampAt(next - 1, 25), stampAt(next), stampAt(next)]).to.deep.equal([
+      undefined,
+      { at: next },
+      undefined,
+    ]);
+    expect(stampAt(next, 26)).to.deep.equal({ at: next, epoch: 1_000_026 });
+    node.store.epoch = 1_000_000;
+    node.lead();
+    expect(stampAt(next), 'in a new term').to.deep.equal({ at: next });
+  });
+
+  for (const [what, command, times] of [
+    [
+      'every second while leases exist, and when one expires',
+      { op: 'grant', ttl: 2, at: 500 },
+      [1_500, 2_500],
+    ],
+    ['every 30 seconds while only sessions exist', { op: 'session', ttl: 40, at: 500 }, [30_500]],
+  ] as const)
+    it(`the time is logged ${what}`, () => {
+      const node = new FakeNode();
+      const time = new ClusterTime(node.context);
+      node.apply(command);
+      const expiry = node.store.leases.nextExpiry ?? node.store.sessions.nextExpiry ?? 0;
+      const logged: number[] = [];
+      for (; node.clock.time < 80_000; node.clock.time += 50) {
+        const at = time.dueTime();
+        if (at === undefined) continue;
+        logged.push(at);
+        node.apply({ op: 'time', at });
+      }
+      expect(logged).to.deep.equal([...times, expiry]);
+    });
+
+  it('only a leader with a quorum logs the time, after its no-op and outside a transfer', () => {
+    const dueTimeWith = (state: object) => {
+      const node = new FakeNode();
+      node.apply({ op: 'grant', ttl: 1, at: 0 });
+      const time = new ClusterTime(node.context);
+      node.clock.time = 1_000.5;
+      Object.assign(node.state, state);
+      return time.dueTime();
+    };
+    expect(dueTimeWith({ lastApplied: 5 })).to.equal(1_000);
+    for (const state of [{ role: 'follower' }, { hasQuorum: false }, { lastApplied: 4 }, { transfer: {} }])
+      expect(dueTimeWith(state)).to.equal(undefined);
+  });
+
+  it('cluster time resumes from the time of the store, and from entries of earlier leaders', () => {
+    const node = new FakeNode();
+    node.store.advanceTime(700);
+    node.clock.time = 100;
+    const time = new ClusterTime(node.context);
+    node.clock.time = 150;
+    expect(time.now()).to.equal(750);
+    time.onTimeApplied(1, 900);
+    expect(time.now()).to.equal(900);
   });
 });

@@ -7,6 +7,7 @@ import { State } from '../../../src/raft/state.ts';
 import { ConsistencyChecker } from '../../../src/replica/consistency.ts';
 import { apply } from '../../../src/state/commands.ts';
 import { Store } from '../../../src/state/store.ts';
+import { FakeNode } from './fake-node.ts';
 
 /** The last committed entry. */
 const LAST_INDEX = 7;
@@ -172,5 +173,82 @@ describe('comparing members’ state hashes at the same log index', () => {
     first.state.role = 'leader';
     // n3's reply to n2's check arrives late, at n1.
     first.consistency.onHashCheck('n3', { at: LAST_INDEX + 1, hash: third.store.hash });
+  });
+});
+
+describe('the messages of a consistency check', () => {
+  let node: FakeNode;
+  let checker: ConsistencyChecker;
+
+  beforeEach(() => {
+    node = new FakeNode();
+    checker = new ConsistencyChecker(node.context, () => {});
+  });
+
+  function sweepAt(time: number, to = 'n2'): object {
+    node.clock.time = time;
+    checker.sweep();
+    return checker.annotate(to, {});
+  }
+
+  it('a leader with a committed entry asks once a second, and at once in a new term', () => {
+    node.state.commitIndex = 0;
+    expect(sweepAt(0)).to.deep.equal({});
+    node.state.commitIndex = 10;
+    expect([500, 1_499, 1_500].map(time => sweepAt(time))).to.deep.equal([{ at: 10 }, {}, { at: 10 }]);
+    node.lead();
+    expect(sweepAt(1_500)).to.deep.equal({ at: 10 });
+    node.follow('n2', 9);
+    expect(sweepAt(9_000)).to.deep.equal({});
+    checker.onHashCheck('n2', { at: 10 });
+    expect(checker.annotate('n3', {}), 'a request from the earlier term').to.deep.equal({});
+  });
+
+  it('a dispute without a majority is decided after five seconds, and the next check follows a second later', () => {
+    sweepAt(1_000);
+    checker.onHashCheck('n2', { at: 10, hash: 'other' });
+    const verdict = { at: 10, hash: node.store.hash };
+    expect([5_999, 6_000, 6_999, 7_000].map(time => sweepAt(time))).to.deep.equal([
+      {},
+      verdict,
+      verdict,
+      { at: 10 },
+    ]);
+    expect(sweepAt(8_000)).to.deep.equal({ at: 10 });
+  });
+
+  it('a leader ignores answers for another index or without a hash, and tells only the outvoted node', () => {
+    sweepAt(0);
+    checker.annotate('n3', {});
+    checker.onHashCheck('n3', { at: 10, hash: node.store.hash });
+    checker.onHashCheck('n2', { at: 9, hash: 'other' });
+    checker.onHashCheck('n2', { at: 10 });
+    expect(checker.annotate('n2', {})).to.deep.equal({});
+    checker.onHashCheck('n2', { at: 10, hash: 'other' });
+    expect(['n2', 'n3'].map(to => checker.annotate(to, {}))).to.deep.equal([
+      { at: 10, hash: node.store.hash, most: true },
+      {},
+    ]);
+  });
+
+  it('a follower stops only for its leader’s differing hash at the index that it has captured', () => {
+    node.follow('n2');
+    const verdict = { at: 10, hash: 'other' };
+    checker.onHashCheck('n2', { at: 10 });
+    checker.onHashCheck('n3', verdict);
+    for (const check of [{}, { ...verdict, at: 9 }, { at: 10, hash: node.store.hash }])
+      checker.onHashCheck('n2', check);
+    expect(() => checker.onHashCheck('n2', verdict)).to.throw(StateDivergedError);
+    checker.onSnapshotRestored();
+    checker.onHashCheck('n2', verdict);
+    checker.onHashCheck('n2', { at: 10 });
+    checker.onHashCheck('n2', { at: 12 });
+    checker.onHashCheck('n2', { ...verdict, at: 12 });
+    node.state.lastApplied = 12;
+    checker.onSnapshotRestored();
+    expect([checker.annotate('n2', {}), checker.awaitedIndex]).to.deep.equal([
+      { at: 12, hash: node.store.hash },
+      0,
+    ]);
   });
 });

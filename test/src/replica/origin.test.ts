@@ -3,6 +3,7 @@ import { type Configuration, configurationOf } from '../../../src/raft/configura
 import type { Core } from '../../../src/raft/core.ts';
 import { State } from '../../../src/raft/state.ts';
 import { ClusterOrigin } from '../../../src/replica/origin.ts';
+import { FakeNode } from './fake-node.ts';
 
 describe('the origin id of a cluster', () => {
   const nodes = { n1: 'n1:7001', n2: 'n2:7001' };
@@ -43,5 +44,25 @@ describe('the origin id of a cluster', () => {
 
   it('an origin id dropped by a leader of an older version is restored', () => {
     expect(configurationAfter(withOrigin, configuration)).to.deep.equal(withOrigin);
+  });
+});
+
+describe('when an origin id is proposed', () => {
+  it('only a leader proposes one, once its no-op is committed and nothing else is in progress', () => {
+    const proposesWith = (state: object, changeBlocker?: 'change') => {
+      const node = new FakeNode();
+      node.configure({ origin: undefined });
+      Object.assign(node.state, state);
+      node.core.membership.changeBlocker = changeBlocker;
+      const origin = new ClusterOrigin(node.context, () => 0.5);
+      origin.proposeIfMissing();
+      expect(origin.isPending).to.equal(false);
+      return [node.changes.map(({ force }) => force), node.takeCycle()];
+    };
+    expect(proposesWith({ commitIndex: 5 })).to.deep.equal([[false], true]);
+    const blocked = [{ role: 'follower' }, { commitIndex: 4 }, { transfer: {} }].map(state =>
+      proposesWith(state),
+    );
+    for (const result of [...blocked, proposesWith({}, 'change')]) expect(result).to.deep.equal([[], false]);
   });
 });

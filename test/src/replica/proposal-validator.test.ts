@@ -4,6 +4,7 @@ import type { Command } from '../../../src/state/command-levels.ts';
 import { apply } from '../../../src/state/commands.ts';
 import { Store } from '../../../src/state/store.ts';
 import type { WriteRequest } from '../../../src/wire/ops.ts';
+import { FakeNode } from './fake-node.ts';
 
 const [ANN, ROOT] = [1, 2];
 const WRITE: WriteRequest = { op: 'set', key: '/p/a', value: 'x' };
@@ -53,5 +54,60 @@ describe('the validation of proposals under access control', () => {
     expect(violationsOf(ANN)[0]).to.include({ rule: 'additionalProperties' });
     validator.onProposed(REMOVE_POLICY, ANN, 12);
     expect(validator.check(WRITE, ROOT).type).to.equal('wait');
+  });
+});
+
+describe('the time that the validation of proposals takes', () => {
+  const SCHEMA = '{"type":"object","properties":{"a":{"type":"array","items":{"type":"number"}}}}';
+  let node: FakeNode;
+  let validator: ProposalValidator;
+
+  beforeEach(() => {
+    node = new FakeNode();
+    node.apply({ op: 'set-policy', prefix: '/p/', schema: SCHEMA });
+    validator = new ProposalValidator(node.context);
+  });
+
+  const verdictOf = (request: object) => validator.check(request as WriteRequest, undefined).type;
+  const longWrite = (last: unknown) => ({
+    ...WRITE,
+    value: JSON.stringify({ a: [...Array(20_000).fill(1), last] }),
+  });
+
+  it('a long validation continues in later cycles, and restarts for another write or schema', () => {
+    node.clock.cost = 4;
+    const finish = (request: object) => {
+      for (;;) {
+        validator.startBatch();
+        const verdict = verdictOf(request);
+        if (verdict !== 'wait') return verdict;
+        expect(node.takeCycle()).to.equal(true);
+      }
+    };
+    const [valid, invalid] = [longWrite(1), longWrite('x')];
+    expect([verdictOf(valid), finish(invalid), finish(invalid), verdictOf(invalid)]).to.deep.equal([
+      'wait',
+      'violations',
+      'violations',
+      'wait',
+    ]);
+    node.apply({ op: 'set-policy', prefix: '/p/', schema: '{"type":"object"}' });
+    expect(finish(invalid)).to.equal('valid');
+  });
+
+  it('writes wait for a policy change until it is applied, or its term is over', () => {
+    validator.onProposed({ op: 'remove', key: '/a' }, undefined, 11);
+    expect(verdictOf(REMOVE_POLICY)).to.equal('valid');
+    validator.onProposed(REMOVE_POLICY, undefined, 11);
+    validator.onApplied(10);
+    expect([verdictOf(REMOVE_POLICY), node.takeCycle()]).to.deep.equal(['wait', false]);
+    node.lead();
+    expect(verdictOf({ op: 'set-policy', prefix: '/q/' })).to.equal('valid');
+  });
+
+  it('the schema of a user without permission is not compiled', () => {
+    node.turnAccessControlOn();
+    const verdict = validator.check({ op: 'set-policy', prefix: '/q/', schema: 'invalid' }, ANN);
+    expect(verdict).to.have.nested.property('failure.code', 'DENIED');
   });
 });

@@ -5,7 +5,7 @@ import { Progress } from '../../../src/raft/progress.ts';
 import { State } from '../../../src/raft/state.ts';
 import type { ReplicaContext } from '../../../src/replica/context.ts';
 import { Health } from '../../../src/replica/health.ts';
-import { MemberTimer } from '../../../src/replica/stall-timers.ts';
+import { LatencyTimer, MemberTimer } from '../../../src/replica/stall-timers.ts';
 
 /** Whether a member counts as stuck after reporting these snapshot transfer offsets, one per second. */
 function isStuckAfter(offsets: readonly number[]): boolean {
@@ -80,5 +80,41 @@ describe('stall detection for the state machine', () => {
     expect(health.notices).to.include(
       'the cluster cannot commit writes: its leader n1 takes over 5 s to apply them',
     );
+  });
+});
+
+describe('the latency of a queue', () => {
+  it('a queue is stalled from its first overdue item until it is empty or an item completes in time', () => {
+    const timer = new LatencyTimer(1_000);
+    const sample = (elapsedMs: number, done: number, queued: number) => {
+      timer.sample(elapsedMs, done, queued);
+      return [timer.isStalled, timer.overdue];
+    };
+    expect(sample(5_000, 0, 1)).to.deep.equal([false, undefined]);
+    expect(sample(999, 0, 2)).to.deep.equal([false, undefined]);
+    expect(sample(1, 0, 2)).to.deep.equal([true, 1]);
+    expect(sample(1, 1, 2)).to.deep.equal([true, undefined]);
+    expect(sample(1, 1, 3)).to.deep.equal([true, undefined]);
+    expect(sample(1, 2, 3)).to.deep.equal([false, undefined]);
+  });
+});
+
+describe('the progress of a member', () => {
+  it('a snapshot transfer may restart twice, and the count starts anew once the log has advanced', () => {
+    const timer = new MemberTimer(1_000);
+    const progress = new Progress(1);
+    const stuckAt = (...offsets: number[]) =>
+      offsets.filter(offset => {
+        progress.becomeSnapshot({ snapshot: { index: 100, term: 1 }, offset, next: offset, retries: 0 });
+        timer.sample(1_000, progress, 100);
+        return timer.isStuck;
+      });
+    expect(stuckAt(90, 90, 1, 20, 2, 30, 3, 40, 91)).to.deep.equal([90, 1, 2, 3, 40]);
+    progress.matchIndex = 5;
+    expect(stuckAt(91, 50, 1, 20, 2, 30, 3, 51)).to.deep.equal([1, 2, 3]);
+    progress.becomeProbe(1);
+    progress.pendingSnapshot = { snapshot: { index: 100, term: 1 }, offset: 99, next: 99, retries: 0 };
+    timer.sample(1_000, progress, 100);
+    expect(timer.isStuck, 'outside a transfer').to.equal(true);
   });
 });

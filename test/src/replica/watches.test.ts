@@ -689,7 +689,8 @@ describe('incremental encoding of a large revision for watches', () => {
   });
 });
 
-long.describe('watches of a saturated node', () => {
+describe('watches of a saturated node', () => {
+  const longIt = long.unless(IS_MUTATION_RUN);
   const HISTORY = { revisions: 10_000, characters: 2_000_000 };
   const VALUE = 'x'.repeat(20_000);
 
@@ -756,18 +757,21 @@ long.describe('watches of a saturated node', () => {
     return fixture;
   }
 
-  it('pending events are dispatched before the next entry is applied once they exceed a byte threshold', () => {
-    const reader = new TimedReader(0);
-    const fixture = fixtureWith([reader]);
-    reader.capacity = Number.POSITIVE_INFINITY;
-    for (let rev = 1; rev <= 300; rev += 1) {
-      expect(fixture.watches.dispatchBeforeApply()).to.equal(true);
-      apply(fixture.store, { op: 'set', key: '/a', value: VALUE });
-      expect(rev - reader.received.length).to.be.at.most(15);
-    }
-  });
+  longIt(
+    'pending events are dispatched before the next entry is applied once they exceed a byte threshold',
+    () => {
+      const reader = new TimedReader(0);
+      const fixture = fixtureWith([reader]);
+      reader.capacity = Number.POSITIVE_INFINITY;
+      for (let rev = 1; rev <= 300; rev += 1) {
+        expect(fixture.watches.dispatchBeforeApply()).to.equal(true);
+        apply(fixture.store, { op: 'set', key: '/a', value: VALUE });
+        expect(rev - reader.received.length).to.be.at.most(15);
+      }
+    },
+  );
 
-  it('a fast client gets every event, even if it reads only one per event-loop iteration', () => {
+  longIt('a fast client gets every event, even if it reads only one per event-loop iteration', () => {
     const [fastReader, nonReader] = [new TimedReader(1), new TimedReader(Number.POSITIVE_INFINITY)];
     const fixture = fixtureWith([fastReader, nonReader]);
     saturate(fixture, [fastReader, nonReader], 600);
@@ -778,7 +782,7 @@ long.describe('watches of a saturated node', () => {
     expect(fastReader.received).to.deep.equal(Array.from({ length: 600 }, (_, index) => index + 1));
   });
 
-  it('a client that never reads does not pause the state machine, and the history stays bounded', () => {
+  longIt('a client that never reads does not pause the state machine, and the history stays bounded', () => {
     const nonReader = new TimedReader(Number.POSITIVE_INFINITY);
     const fixture = fixtureWith([nonReader]);
     const { pausedMs, maxCharacters } = saturate(fixture, [nonReader], 600);
@@ -790,14 +794,14 @@ long.describe('watches of a saturated node', () => {
     expect(fixture.store.history.characters).to.be.at.most(HISTORY.characters);
   });
 
-  it('a client that stops reading pauses the state machine at most once, briefly', () => {
+  longIt('a client that stops reading pauses the state machine at most once, briefly', () => {
     const reader = new TimedReader(1);
     const fixture = fixtureWith([reader]);
     saturate(fixture, [reader], 100);
     expect(saturate(fixture, [], 400).pausedMs).to.be.within(1, MAX_PAUSE_MS + 1);
   });
 
-  it('a slow client rarely pauses the state machine, and its watch ends with SLOW_CONSUMER', () => {
+  longIt('a slow client rarely pauses the state machine, and its watch ends with SLOW_CONSUMER', () => {
     const slow = new TimedReader(100);
     const fixture = fixtureWith([slow]);
     const { pausedMs } = saturate(fixture, [slow], 600);
@@ -805,7 +809,7 @@ long.describe('watches of a saturated node', () => {
     expect(slow.closed).to.include({ code: 'SLOW_CONSUMER' });
   });
 
-  it('the node applies at least 4 MB per second, however many watchers lag', () => {
+  longIt('the node applies at least 4 MB per second, however many watchers lag', () => {
     const readers = Array.from({ length: 20 }, (_, index) => new TimedReader(6 + index / 4));
     const fixture = fixtureWith(readers);
     const { pausedMs } = saturate(fixture, readers, 200);
@@ -813,7 +817,7 @@ long.describe('watches of a saturated node', () => {
   });
 
   for (const waiter of ['a write at the leader', 'a read at a follower']) {
-    it(`pauses for slow watchers delay ${waiter} only for a limited time`, () => {
+    longIt(`pauses for slow watchers delay ${waiter} only for a limited time`, () => {
       const reader = new TimedReader(2.5);
       const fixture = fixtureWith([reader]);
       if (waiter.includes('leader')) fixture.core.state.role = 'leader';
@@ -823,7 +827,7 @@ long.describe('watches of a saturated node', () => {
     });
   }
 
-  it('a follower catches up at its watcher’s pace as long as no request is waiting', () => {
+  longIt('a follower catches up at its watcher’s pace as long as no request is waiting', () => {
     const reader = new TimedReader(2.5);
     const fixture = fixtureWith([reader]);
     saturate(fixture, [reader], 1_000, 1_000);
@@ -831,7 +835,7 @@ long.describe('watches of a saturated node', () => {
     expect(reader.received.length).to.be.greaterThan(950);
   });
 
-  it('a slow watcher cannot make a follower’s lag grow without bound', () => {
+  longIt('a slow watcher cannot make a follower’s lag grow without bound', () => {
     const pacing = new WatchPacing();
     const pausesAt = (step: number) =>
       pacing.pause(
@@ -842,7 +846,7 @@ long.describe('watches of a saturated node', () => {
     expect([0, 1, 2, 3].map(pausesAt)).to.deep.equal([true, true, false, false]);
   });
 
-  it('the watches of one connection share that connection’s send capacity', () => {
+  longIt('the watches of one connection share that connection’s send capacity', () => {
     const fixture = new WatchFixture();
     const reader = new Reader(0);
     for (let count = 0; count < 2; count += 1) fixture.request(reader, watchAll);

@@ -1,0 +1,82 @@
+import { expect } from 'chai';
+import { EventSerializer } from '../../../src/replica/event-serializer.ts';
+import type { KeyEvent } from '../../../src/state/history.ts';
+import { runToCompletion } from '../../../src/state/work.ts';
+import { IS_MUTATION_RUN, long } from '../../shared/long.ts';
+
+describe('the serialisation of watch events', () => {
+  let serializer: EventSerializer;
+  let serialized: number;
+
+  beforeEach(() => {
+    serializer = new EventSerializer();
+    serialized = 0;
+  });
+
+  const eventOf = (value: unknown, prev?: unknown) =>
+    ({ key: '/a', entry: { value }, prev: prev && { value: prev } }) as KeyEvent;
+  const countedEvent = () => eventOf({ toJSON: () => serialized++ });
+  const serialize = (events: readonly KeyEvent[], withPrev = false) =>
+    runToCompletion(serializer.notificationOf(7, events, withPrev));
+
+  it('the JSON of a notification equals its fields, with or without previous values and author', () => {
+    const events = [eventOf('new', 'old'), eventOf('next')];
+    const attributed = runToCompletion(serializer.notificationOf(7, events, false, { date: 0, user: 'ann' }));
+    for (const { text, fields } of [serialize(events), serialize(events, true), attributed])
+      expect(`{${text}}`).to.equal(JSON.stringify(fields));
+    expect(attributed.fields).to.include({ rev: 7, user: 'ann' });
+  });
+
+  it('a long notification is split into parts, and serialised in steps of one part or 64 events', () => {
+    const events = Array(3).fill(eventOf('x'.repeat(40_000)));
+    const { parts, size, revision } = serialize(events);
+    expect([parts.length, revision?.events]).to.deep.equal([2, 3]);
+    expect(revision?.characters).to.be.closeTo(size, 1);
+    const pausesFor = (all: KeyEvent[]) => [...serializer.notificationOf(7, all, false)].length;
+    expect(
+      [events, ...[63, 64, 128].map(count => Array(count).fill(eventOf('')))].map(pausesFor),
+    ).to.deep.equal([1, 0, 1, 2]);
+  });
+
+  it('a chunk ends after 1,024 events or 1 MB of the values that it carries', () => {
+    const sizesOf = (events: readonly KeyEvent[], withPrev: boolean) =>
+      [...(serialize(events, withPrev).revision?.chunks() ?? [])].map(
+        chunk => (chunk.events as unknown[]).length,
+      );
+    expect(sizesOf(Array(1_030).fill(eventOf('')), false)).to.deep.equal([1_024, 6]);
+    const events = Array(5).fill(eventOf({ length: 262_144 }, { length: 262_144 }));
+    expect([sizesOf(events, false), sizesOf(events, true)]).to.deep.equal([
+      [4, 1],
+      [2, 2, 1],
+    ]);
+  });
+
+  it('the events of a revision are cached unless there are more than 1,024', () => {
+    serialize(Array(1_024).fill(countedEvent()));
+    expect(serialized).to.equal(1);
+    serialize(Array(1_025).fill(countedEvent()));
+    expect(serialized).to.equal(1_026);
+  });
+
+  for (const [limit, count, value] of [
+    ['8,192 events', 8_192, ''],
+    ['8 MB', 8, 'x'.repeat(1_048_576)],
+  ] as const)
+    long.unless(IS_MUTATION_RUN)(
+      `an event stays cached until two generations of ${limit} have followed its last use`,
+      () => {
+        const fillGeneration = () => {
+          for (let done = 0; done < count; done += 8)
+            serialize(Array.from({ length: 8 }, () => eventOf(value)));
+        };
+        const [kept, dropped] = [countedEvent(), countedEvent()];
+        serialize([kept, dropped]);
+        fillGeneration();
+        serialize([eventOf(''), eventOf(''), kept]);
+        expect(serialized).to.equal(2);
+        fillGeneration();
+        serialize([eventOf(''), dropped, kept]);
+        expect(serialized).to.equal(3);
+      },
+    );
+});

@@ -1,0 +1,93 @@
+/** A node with only its watches, and a client whose capacity a test controls. */
+import type { Client, ClientListener, Notification, Responder } from '../../../src/ports/requests.ts';
+import { Watches } from '../../../src/replica/watches.ts';
+import type { WatchRequest } from '../../../src/wire/ops.ts';
+import { Call, FakeNode, type Fields } from './fake-node.ts';
+
+export class FakeClient implements Client {
+  readonly pushed: Fields[] = [];
+  isClosed = false;
+  listener: ClientListener | undefined;
+  /** How many more notifications it takes before it is full. */
+  capacity: number;
+
+  constructor(capacity = Number.POSITIVE_INFINITY) {
+    this.capacity = capacity;
+  }
+
+  get isFull(): boolean {
+    return this.capacity <= 0;
+  }
+
+  push(notification: Notification): void {
+    this.pushed.push(notification.fields);
+    this.capacity -= 1;
+  }
+
+  setListener(listener: ClientListener): void {
+    this.listener = listener;
+    if (this.isClosed) listener.onClose();
+  }
+
+  read(capacity = Number.POSITIVE_INFINITY): void {
+    this.capacity = capacity;
+    this.listener?.onDrain();
+  }
+
+  /** The revision of each notification, `p` and the revision for progress, or the code that closed the watch. */
+  get log(): string {
+    return this.pushed
+      .map(({ rev = 'cluster', progress, closed }) => closed?.code ?? `${progress ? 'p' : ''}${rev}`)
+      .join(' ');
+  }
+}
+
+/** Takes batches and early acknowledgements, like a stream of the etcd port. */
+export class FakeStream extends FakeClient {
+  readonly allowsEarlyAck = true;
+  readonly batchSizes: number[] = [];
+
+  pushBatch(notifications: readonly Notification[]): void {
+    this.batchSizes.push(notifications.length);
+    for (const notification of notifications) this.push(notification);
+  }
+}
+
+export class WatchingNode extends FakeNode {
+  /** The read barriers that are held back; undefined while they pass at once. */
+  barriers: { responder: Responder; run: () => void }[] | undefined;
+  readonly reads = {
+    isWaiting: false,
+    confirm: (responder: Responder, run: () => void): void => {
+      if (this.barriers === undefined) run();
+      else this.barriers.push({ responder, run });
+    },
+  };
+  readonly watches = new Watches(this.context, this.reads, { events: [] });
+
+  watch(client: Client, fields: object = { prefix: '' }, responder: Partial<Responder> = {}): Call {
+    const call = new Call({ client, ...responder });
+    this.watches.watch({ op: 'watch', ...fields } as WatchRequest, call);
+    return call;
+  }
+
+  /** Applies writes in one Ready cycle, without running the event loop. */
+  set(count = 1, value = '', key = '/a'): void {
+    for (let n = 0; n < count; n += 1) {
+      this.store.put(key, value);
+      this.store.commit();
+    }
+    this.watches.afterReadyCycle();
+  }
+
+  /** Applies writes and dispatches them. */
+  write(count = 1, value = '', key = '/a'): void {
+    this.set(count, value, key);
+    this.clock.run();
+  }
+
+  sweepAt(time: number): void {
+    this.clock.time = time;
+    this.watches.sweep();
+  }
+}

@@ -1,0 +1,319 @@
+import { expect } from 'chai';
+import type { Notification } from '../../../src/ports/requests.ts';
+import { FakeClient, FakeStream, WatchingNode } from './fake-client.ts';
+
+const PROGRESS = { op: 'progress' };
+/** Counts as half of the backlog at which a stalled watch is closed. */
+const HUGE = { length: 5_000_000, toJSON: () => '' } as unknown as string;
+
+describe('the delivery of revisions to watches', () => {
+  let node: WatchingNode;
+
+  beforeEach(() => {
+    node = new WatchingNode();
+    node.store.put = (key, value) => {
+      // Bypasses the hash, so that a value can claim a size without taking the memory or the time.
+      const entry = Object.getPrototypeOf(node.store).put.call(node.store, key, '');
+      return Object.assign(entry, { value });
+    };
+  });
+
+  function watching<Reader extends FakeClient>(client: Reader, fields?: object): Reader {
+    node.watch(client, fields);
+    return client;
+  }
+
+  const keepRevisions = (revisions: number) => node.store.history.setBounds({ revisions, characters: 1e9 });
+
+  it('nothing is scheduled without watches or new revisions, and one dispatch serves many cycles', () => {
+    node.set(2);
+    const client = watching(new FakeClient());
+    node.set(0);
+    expect(node.clock.due).to.have.length(0);
+    node.set();
+    node.set();
+    expect([node.clock.due.length, node.clock.run(), client.log]).to.deep.equal([1, 1, '3 4']);
+  });
+
+  it('a watch gets no revision from before its start, even if that is still to be dispatched', () => {
+    watching(new FakeClient());
+    node.set(2);
+    const [late, replaying] = [
+      watching(new FakeClient()),
+      watching(new FakeClient(), { key: '/b', from: 2 }),
+    ];
+    node.clock.cost = 4;
+    node.clock.run();
+    node.write();
+    expect([late.log, replaying.log]).to.deep.equal(['3', 'p2']);
+  });
+
+  it('a watch that catches up gets 64 revisions before the next has its turn', () => {
+    node.write(70);
+    const [first, second] = [watching(new FakeClient(), { prefix: '', from: 1 }), new FakeClient()];
+    let firstCount = 0;
+    second.push = () => {
+      firstCount ||= first.pushed.length;
+    };
+    watching(second, { prefix: '', from: 1 });
+    node.clock.run();
+    expect([firstCount, first.pushed.length]).to.deep.equal([64, 70]);
+  });
+
+  it('full clients cause no further work until one of them reads', () => {
+    const clients = Array.from({ length: 9 }, () => watching(new FakeClient(0)));
+    node.clock.cost = 1;
+    node.write(2);
+    clients[8]?.read();
+    expect([node.clock.run() < 9, clients[8]?.log]).to.deep.equal([true, '1 2']);
+  });
+
+  it('a watch is closed once it has read nothing for three seconds and more than 8 MB wait for it', () => {
+    node.clock.time = 1_000;
+    const [stalled, reading, drained] = [0, 0, 0].map(() => watching(new FakeClient(0))) as [
+      FakeClient,
+      FakeClient,
+      FakeClient,
+    ];
+    const small = watching(new FakeClient(0), { key: '/a' });
+    node.write(2, HUGE);
+    node.clock.time = 2_000;
+    reading.read(1);
+    node.clock.run();
+    node.write(1, '', '/b');
+    node.write(2, HUGE, '/b');
+    drained.capacity = 1;
+    node.sweepAt(4_000);
+    expect(stalled.log).to.equal('');
+    node.sweepAt(4_001);
+    expect([stalled, reading, drained, small].map(({ log }) => log)).to.deep.equal([
+      'SLOW_CONSUMER',
+      '1',
+      '',
+      '',
+    ]);
+    node.sweepAt(5_001);
+    expect(reading.log).to.equal('1 SLOW_CONSUMER');
+  });
+
+  for (const Reader of [FakeClient, FakeStream])
+    it(`a delivery to a ${Reader === FakeClient ? 'connection' : 'stream'} restarts the count of its backlog`, () => {
+      const client = watching(new Reader(0));
+      node.write();
+      node.write(3, HUGE);
+      client.read(1);
+      node.clock.run();
+      node.sweepAt(9_000);
+      expect(client.log).to.equal('1');
+    });
+
+  it('a watch that is still replaying has no backlog', () => {
+    node.write();
+    const client = watching(new FakeClient(0), { prefix: '', from: 1 });
+    node.write(3, HUGE);
+    node.sweepAt(9_000);
+    expect(client.log).to.equal('');
+  });
+
+  it('the history keeps up to twice its size for a lagging watch, until that stalls or ends', () => {
+    keepRevisions(4);
+    const { history } = node.store;
+    watching(new FakeClient());
+    const client = watching(new FakeClient(2));
+    node.sweepAt(0);
+    node.write(8);
+    expect(history.compacted).to.equal(2);
+    node.sweepAt(3_001);
+    expect(history.compacted).to.equal(4);
+    client.listener?.onClose();
+    watching(new FakeClient(0)).listener?.onClose();
+    node.write(2);
+    expect(history.compacted).to.equal(6);
+  });
+
+  it('a watch whose next revision is gone, and a node without watches, retain nothing', () => {
+    keepRevisions(4);
+    const client = watching(new FakeClient(0));
+    node.write(9);
+    expect(node.store.history.compacted).to.equal(5);
+    client.listener?.onClose();
+    node.write(3);
+    expect(node.store.history.compacted).to.equal(8);
+  });
+
+  it('the next entry waits for dispatch only beyond a quarter of the history’s revisions or characters', () => {
+    const client = watching(new FakeClient());
+    const dispatchedAfter = (count: number) => {
+      node.set(count);
+      expect(node.watches.dispatchBeforeApply()).to.equal(true);
+      return client.pushed.length;
+    };
+    keepRevisions(8);
+    expect([dispatchedAfter(2), dispatchedAfter(1)]).to.deep.equal([0, 3]);
+    node.store.history.setBounds({ revisions: 100, characters: 4 * node.store.history.charactersAfter(1) });
+    expect([dispatchedAfter(2), dispatchedAfter(1)]).to.deep.equal([3, 6]);
+  });
+
+  it('an entry that has to wait for dispatch gets another Ready cycle, with a new time slice', () => {
+    keepRevisions(40);
+    const client = watching(new FakeClient());
+    node.set(30);
+    node.clock.cost = 0.25;
+    for (const cycle of [1, 2]) {
+      expect([node.watches.dispatchBeforeApply(), node.takeCycle()]).to.deep.equal([false, true]);
+      expect(client.pushed.length).to.be.within(4 * cycle, 6 * cycle);
+    }
+  });
+
+  it('the node pauses for a reading client that is far behind, with one timer, until the client has caught up', () => {
+    keepRevisions(40);
+    const client = watching(new FakeClient(0));
+    node.write(20);
+    expect(node.watches.dispatchBeforeApply(), 'before the client has read').to.equal(true);
+    client.read(9);
+    node.clock.run();
+    expect([node.watches.dispatchBeforeApply(), node.watches.dispatchBeforeApply()]).to.deep.equal([
+      false,
+      false,
+    ]);
+    expect([node.clock.timers.size, node.takeCycle()]).to.deep.equal([1, false]);
+    node.clock.advance(1);
+    expect([node.takeCycle(), node.watches.dispatchBeforeApply()]).to.deep.equal([true, false]);
+    node.clock.advance(1);
+    expect(node.watches.dispatchBeforeApply(), 'its credit is spent').to.equal(true);
+    client.read(1);
+    node.clock.run();
+    expect(node.watches.dispatchBeforeApply(), 'a quarter of the history behind').to.equal(true);
+  });
+
+  it('the node does not pause for a replay', () => {
+    keepRevisions(40);
+    node.write(30);
+    watching(new FakeClient(1), { prefix: '', from: 1 });
+    node.clock.run();
+    expect(node.watches.dispatchBeforeApply()).to.equal(true);
+  });
+
+  it('a group of 64 streams gets waiting revisions in batches, but a smaller group and other clients do not', () => {
+    const streams = Array.from({ length: 62 }, () => watching(new FakeStream()));
+    const client = watching(new FakeClient());
+    node.write(2);
+    expect(streams[0]?.batchSizes).to.deep.equal([]);
+    watching(new FakeStream());
+    node.write(1);
+    node.write(3);
+    expect([streams[0]?.batchSizes, streams[0]?.log, client.log]).to.deep.equal([
+      [3],
+      '1 2 3 4 5 6',
+      '1 2 3 4 5 6',
+    ]);
+  });
+
+  it('a replay in batches ends with a progress message only if its last revision had no events', () => {
+    node.write(2);
+    node.write(1, '', '/b');
+    const streams = ['/a', '/b', '/c'].map(key => watching(new FakeStream(), { key, from: 1 }));
+    node.clock.advance(0);
+    expect(streams.map(({ log, batchSizes }) => [log, batchSizes])).to.deep.equal([
+      ['1 2 p3', [2]],
+      ['3', [1]],
+      ['p3', []],
+    ]);
+  });
+
+  it('a requested compaction waits for a stream that has capacity, unless it replays', () => {
+    const compactedWith = (client: FakeClient, from: number, capacity: number) => {
+      node = new WatchingNode();
+      node.write(2);
+      node.watch(client, { prefix: '', from });
+      node.write(2);
+      client.capacity = capacity;
+      node.sweepAt(0);
+      node.store.history.compactThrough(4);
+      return node.store.history.compacted;
+    };
+    expect(compactedWith(new FakeStream(0), 3, 1)).to.equal(2);
+    expect(compactedWith(new FakeStream(0), 3, 0)).to.equal(4);
+    expect(compactedWith(new FakeStream(0), 1, 1)).to.equal(4);
+    expect(compactedWith(new FakeClient(0), 3, 1)).to.equal(4);
+  });
+
+  it('a revision that is compacted before its dispatch closes only the watches that were waiting for it', () => {
+    keepRevisions(2);
+    const [waiting, lagging] = [watching(new FakeClient()), watching(new FakeClient(0))];
+    const cluster = watching(new FakeClient(), { cluster: true });
+    node.write();
+    const starting = watching(new FakeClient());
+    node.set(9);
+    const late = watching(new FakeClient());
+    node.write();
+    expect([waiting, starting, lagging, cluster, late].map(({ log }) => log)).to.deep.equal([
+      '1 COMPACTED',
+      'COMPACTED',
+      '',
+      'cluster',
+      '11',
+    ]);
+  });
+
+  it('a progress request waits for dispatch and for the lagging watches of its own connection, until its deadline', () => {
+    const [quick, slow] = [watching(new FakeClient()), watching(new FakeClient(0))];
+    watching(quick, { cluster: true });
+    node.set(2);
+    const calls = [
+      node.watch(quick, PROGRESS),
+      node.watch(slow, PROGRESS),
+      node.watch(slow, PROGRESS, { deadline: 100 }),
+    ];
+    const results = () => calls.map(({ result }) => result).join();
+    node.clock.cost = 4;
+    while (calls[0]?.result === 'pending') node.clock.step();
+    expect([quick.log, calls[0]?.fields.rev, results()]).to.deep.equal([
+      'cluster 1 2',
+      2,
+      'ok,pending,pending',
+    ]);
+    node.clock.cost = 0;
+    slow.listener?.onClose();
+    node.sweepAt(100);
+    expect(results()).to.equal('ok,ok,pending');
+  });
+
+  it('idle watches are checked twice a second, and get no progress message while they lag or a revision is on its way', () => {
+    const [idle, full] = [
+      watching(new FakeClient(), { key: '/b' }),
+      watching(new FakeClient(0), { key: '/b' }),
+    ];
+    const lagging = watching(new FakeClient(0));
+    node.write();
+    lagging.capacity = 1;
+    for (const time of [9_600, 10_099]) node.sweepAt(time);
+    expect(idle.log).to.equal('');
+    for (const time of [10_100, 10_600]) node.sweepAt(time);
+    expect([idle.log, full.log, lagging.log]).to.deep.equal(['p1', '', '']);
+    node.set(1, '', '/b');
+    node.clock.cost = 4;
+    node.clock.step();
+    node.sweepAt(30_000);
+    expect(idle.log).to.not.include('p2');
+  });
+
+  it('a serialised revision is shared until it has been unused for five seconds', () => {
+    for (let n = 0; n < 70; n += 1) node.store.put(`/${n}`, '');
+    node.store.commit();
+    node.write(0);
+    const received = new Set<Notification>();
+    const copiesAt = (time: number) => {
+      node.sweepAt(time);
+      watching(
+        Object.assign(new FakeClient(), {
+          push: (notification: Notification) => notification.revision && received.add(notification),
+        }),
+        { prefix: '', from: 1 },
+      );
+      node.clock.run();
+      return received.size;
+    };
+    expect([9_000, 14_000, 19_000, 24_001].map(copiesAt)).to.deep.equal([1, 1, 1, 2]);
+  });
+});
