@@ -92,16 +92,18 @@ describe('the conversion of an etcd transaction', () => {
       expect(() => conditionOf(fields)).to.throw('unknown compare');
   });
 
-  it('the responses before the first write carry the previous revision', () => {
-    const request = txnOf({ success: [remove('a'), remove('b'), ...gets(1), put('c')] });
-    const results = [{ removed: 0 }, { removed: 1 }, { entries: [] }, {}];
-    const reply = txnResponse(
-      request,
-      { succeeded: true, results },
-      { revision: 7 } as Any,
-      new EntryConverter(),
-    );
-    const revisions = reply.responses?.map(response => Object.values(response)[0].header.revision);
-    expect([reply.header?.revision, revisions]).to.deep.equal([7, [6, 7, 7, 7]]);
+  it('the responses before the first write carry the previous revision, however many writes follow', () => {
+    const request = txnOf({ success: [remove('a'), remove('b'), ...gets(1), remove('c')] });
+    for (const removed of [0, 1]) {
+      const results = [{ removed: 0 }, { removed: 1 }, { entries: [] }, { removed }];
+      const reply = txnResponse(
+        request,
+        { succeeded: true, results },
+        { revision: 7 } as Any,
+        new EntryConverter(),
+      );
+      const revisions = reply.responses?.map(response => Object.values(response)[0].header.revision);
+      expect([reply.header?.revision, revisions]).to.deep.equal([7, [6, 7, 7, 7]]);
+    }
   });
 });
