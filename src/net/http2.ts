@@ -55,14 +55,7 @@ const MAX_UNREAD_BYTES = 1_048_576;
 const MAX_RESETS_PER_SECOND = 10_000;
 /** After this many new streams, parsing pauses for one event-loop iteration, since one read can hold thousands. */
 const STREAMS_PER_YIELD = 128;
-/** A connection can open this many streams even if others have used up the `StreamQuota`. */
-const GUARANTEED_STREAMS = 16;
 const MAX_RETAINED_RESET_IDS = 64;
-
-/** How many more streams the connections of a port may open. A stream costs its client 12 bytes, and the node kilobytes. */
-export interface StreamQuota {
-  free: number;
-}
 
 /**
  * An HTTP/2 server (RFC 9113), without server push or priorities. With `node:http2`, the transport costs more than the
@@ -71,7 +64,6 @@ export interface StreamQuota {
 export class Http2Session implements StreamOwner {
   readonly clock: Clock;
   readonly #socket: Socket;
-  readonly #quota: StreamQuota;
   readonly #onStream: (stream: Stream, headers: Headers) => StreamHandler;
   readonly #onUnread: (bytes: number) => void;
   readonly #decoder = new HeaderDecoder();
@@ -119,13 +111,11 @@ export class Http2Session implements StreamOwner {
   constructor(
     socket: Socket,
     clock: Clock,
-    quota: StreamQuota,
     onStream: (stream: Stream, headers: Headers) => StreamHandler,
     onUnread: (bytes: number) => void,
   ) {
     this.#socket = socket;
     this.clock = clock;
-    this.#quota = quota;
     this.lastReceivedAt = clock.now();
     this.#bdpPings = new BdpPings(clock, payload => this.#sendFrame(PING, ACK, 0, payload));
     this.#onStream = onStream;
@@ -170,7 +160,6 @@ export class Http2Session implements StreamOwner {
 
   cancelStreams(): void {
     for (const stream of this.#streams.values()) stream.cancel();
-    this.#quota.free += this.#streams.size;
     this.#streams.clear();
     this.#blockedStreams.clear();
     this.#awaitingDrain.clear();
@@ -359,10 +348,7 @@ export class Http2Session implements StreamOwner {
     if (id > this.#lastStreamId + 2) this.#skippedIds = [this.#lastStreamId, id];
     this.#lastStreamId = id;
     this.#streamsSinceYield += 1;
-    if (
-      this.#isGoingAway ||
-      this.#streams.size >= (this.#quota.free > 0 ? MAX_STREAMS : GUARANTEED_STREAMS)
-    ) {
+    if (this.#isGoingAway || this.#streams.size >= MAX_STREAMS) {
       this.#sendReset(id, 'REFUSED_STREAM');
       return;
     }
@@ -372,7 +358,6 @@ export class Http2Session implements StreamOwner {
       return;
     }
     this.#streams.set(id, stream);
-    this.#quota.free -= 1;
     stream.handler = this.#onStream(stream, headers);
     if (isLast) stream.onRemoteEnd();
   }
@@ -561,7 +546,6 @@ export class Http2Session implements StreamOwner {
   }
 
   removeStream(stream: Stream): void {
-    if (this.#streams.get(stream.id) !== undefined) this.#quota.free += 1;
     this.#streams.delete(stream.id);
     this.#awaitingDrain.delete(stream);
     if (stream.isBlocked) this.#blockedStreams.delete(stream);

@@ -1,8 +1,7 @@
 import { gunzipSync } from 'node:zlib';
 import type { Frontend } from '../../net/frontend.ts';
-import { boundedByHeap } from '../../net/heap.ts';
 import type { HttpConnection } from '../../net/http-connection.ts';
-import { Http2Session, type StreamQuota } from '../../net/http2.ts';
+import { Http2Session } from '../../net/http2.ts';
 import type { Headers } from '../../net/http2-fields.ts';
 import type { Stream, StreamHandler } from '../../net/http2-stream.ts';
 import { afterWrites, type Release } from '../../net/reply-budget.ts';
@@ -24,8 +23,6 @@ const KEEP_ALIVE_INTERVAL_MS = 60_000;
 const KEEP_ALIVE_TIMEOUT_MS = 20_000;
 const REQUEST_TIMEOUT_MS = 30_000;
 const SESSION_SWEEP_INTERVAL_MS = 5_000;
-/** What an idle gRPC stream occupies on the heap. */
-const BYTES_PER_STREAM = 2_048;
 
 /** Serves the HTTP/2 connections of the etcd port, and passes requests that are not gRPC to the JSON gateway. */
 export class GrpcServer {
@@ -34,7 +31,6 @@ export class GrpcServer {
   readonly #dispatcher: CallDispatcher;
   readonly #json: JsonServer;
   readonly #sessions = new Map<HttpConnection, Http2Session>();
-  readonly #quota: StreamQuota = { free: boundedByHeap(Number.POSITIVE_INFINITY) / BYTES_PER_STREAM };
   #isShuttingDown = false;
   #sessionsSweptAt = 0;
 
@@ -56,7 +52,6 @@ export class GrpcServer {
     const session = new Http2Session(
       socket,
       connection.clock,
-      this.#quota,
       (stream, headers) => this.#startCall(stream, headers, connection),
       unread => {
         if (unread === reportedUnreadBytes) return;

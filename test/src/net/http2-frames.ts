@@ -128,7 +128,7 @@ export class FrameClient {
   readonly socket: Duplex;
   #output = Buffer.alloc(0);
 
-  constructor(onEnd: (call: Call) => void = () => {}, quota = { free: Number.POSITIVE_INFINITY }) {
+  constructor(onEnd: (call: Call) => void = () => {}) {
     this.socket = new Duplex({
       read: () => {},
       write: (chunk: Buffer, _encoding, done) => {
@@ -151,7 +151,7 @@ export class FrameClient {
         sweep: () => {},
       };
     };
-    this.session = new Http2Session(this.socket as Socket, currentPlatform().clock, quota, accept, () => {});
+    this.session = new Http2Session(this.socket as Socket, currentPlatform().clock, accept, () => {});
     this.socket.push(
       Buffer.concat([Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n'), frame(TYPE.SETTINGS, 0, 0)]),
     );

@@ -185,18 +185,6 @@ describe(
 describe(
   'HTTP/2 flow control',
   simulated(() => {
-    it('connections share a quota of streams, beyond which each can open only 16', async () => {
-      const quota = { free: 20 };
-      const [first, second] = [new FrameClient(undefined, quota), new FrameClient(undefined, quota)];
-      const open = (count: number) => Array.from({ length: count }, (_, index) => headers(2 * index + 1));
-      expect(errorsOf(await first.send(...open(21)))).to.deep.equal(['stream 41 REFUSED_STREAM']);
-      expect(errorsOf(await second.send(...open(17)))).to.deep.equal(['stream 33 REFUSED_STREAM']);
-      await second.send(reset(1));
-      first.socket.destroy();
-      await second.send();
-      expect(quota.free).to.equal(20 - 15);
-    });
-
     it('a burst of requests is spread over several event-loop iterations', async () => {
       const client = new FrameClient(({ stream }) => stream.end(0));
       await client.send();

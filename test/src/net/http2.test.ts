@@ -61,7 +61,6 @@ describe(
         new Http2Session(
           socket,
           currentPlatform().clock,
-          { free: Number.POSITIVE_INFINITY },
           (stream, headers) => {
             const call = { headers, stream, bytes: 0, isCancelled: false };
             calls.push(call);
