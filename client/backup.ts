@@ -49,16 +49,15 @@ export async function* streamBackup(
 ): AsyncGenerator<string, BackupReply, void> {
   if (isGrpc) return yield* streamBackupOverGrpc(address, timeout, login, tls);
   const name = formatAddress(address);
-  const onOpen = () =>
-    socket.setTimeout(Math.min(timeout, MAX_TIMER_MS), () =>
-      socket.destroy(new Error('backup stream timed out')),
-    );
+  let timeoutReason = `no connection within ${CONNECT_TIMEOUT_MS} ms`;
+  const onOpen = (): void => {
+    timeoutReason = 'backup stream timed out';
+    socket.setTimeout(Math.min(timeout, MAX_TIMER_MS));
+  };
   const socket = openSocket(address, tls, onOpen);
   const errorContext = { op: 'backup', address: name };
   let streamError: Error | undefined;
-  socket.setTimeout(CONNECT_TIMEOUT_MS, () =>
-    socket.destroy(new Error(`no connection within ${CONNECT_TIMEOUT_MS} ms`)),
-  );
+  socket.setTimeout(CONNECT_TIMEOUT_MS, () => socket.destroy(new Error(timeoutReason)));
   socket.on('error', error => {
     streamError = error;
   });
