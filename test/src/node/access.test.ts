@@ -144,9 +144,7 @@ function connect(id: string): Promise<LineClient> {
 /** Gives the current suite two nodes with access control, and a user for each role. */
 function useCluster(optionsOf: (id: string) => TestNodeOptions): void {
   before(async () => {
-    for (const id of [leader, follower]) await cluster.start(id, optionsOf(id));
-    await cluster.initialise(leader, follower);
-    await cluster.elect(leader);
+    await cluster.bootstrapPinned(2, optionsOf);
     const setUp = await overLines(connect(leader));
     const expectOk = async (request: AnyRequest) =>
       expect((await setUp.send(request)).ok, JSON.stringify(request)).to.equal(true);
