@@ -64,6 +64,7 @@ class ScriptedNode {
   catchUps = 0;
   catchUpFailure: Failure | undefined;
   isBehind = false;
+  isRemoved = false;
   mayJoinSoon = false;
   isBootstrapping = false;
   isShuttingDown = false;
@@ -81,7 +82,7 @@ class ScriptedNode {
     if (store === undefined) return undefined;
     return {
       store,
-      core: { state: { term: 7 }, membership: { isRemoved: false } },
+      core: { state: { term: 7 }, membership: { isRemoved: this.isRemoved } },
       onFailedLogin: (user: string, address: string) => this.failedLogins.push(`${user}@${address}`),
       requests: {
         route: (request: Request, responder: Responder) => {
@@ -172,6 +173,11 @@ long.describe(
       const node = Object.assign(new ScriptedNode(), { mayJoinSoon: true, isBootstrapping: true });
       expect((await node.send({ op: 'status' })).ms).to.equal(2_000);
       expect((await node.send({ op: 'status' }, { node: 'n1' })).ms).to.equal(0);
+    });
+
+    it('a removed node tells adapters that it serves no clients', async () => {
+      const { requests } = Object.assign(new ScriptedNode(storeWithUsers()), { isRemoved: true });
+      expect(await requests.catchUp()).to.include({ code: 'NOT_LEADER', removed: true });
     });
 
     it('a request waits until the node has the revision that its client has seen', async () => {
@@ -354,6 +360,24 @@ long.describe(
           expect(await off.requests.authenticate(header, ADDRESS)).to.deep.equal({});
         }
         expect([on.failedLogins, off.failedLogins]).to.deep.equal([[`ann@${ADDRESS}`], []]);
+      });
+
+      it('wrong passwords delay a new login of their user, but not a token or a header that was just accepted', async () => {
+        const node = new ScriptedNode(storeWithUsers(true, FEATURE_LEVEL.signedTokens - 1));
+        const header = basic(`ann:${PASSWORD}`);
+        const token = await node.requests.issueToken(node.as('ann').login, PASSWORD);
+        const isDelayed = async (authorization: string, isRepeat?: boolean) => {
+          const startedAt = now();
+          await node.requests.authenticate(authorization, ADDRESS, isRepeat);
+          return now() > startedAt;
+        };
+        await isDelayed(header);
+        for (let count = 0; count < 12; count += 1) await isDelayed(basic(`ann:wrong ${count}`));
+        expect([await isDelayed(`Bearer ${token}`), await isDelayed(header, true)]).to.deep.equal([
+          false,
+          false,
+        ]);
+        expect(await isDelayed(header)).to.equal(true);
       });
 
       it('a name that only begins with the longest valid name is not that user’s', async () => {

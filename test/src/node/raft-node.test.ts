@@ -354,6 +354,21 @@ long.describe(
         expect((await init({ force: true })).error).to.include({ code: 'CLUSTER_MISMATCH', message: notice });
       });
 
+      it('a fenced node stops dialling its learners', async () => {
+        await node.start({ nodes: alone() });
+        await cluster.leader();
+        peer.replies = {
+          status: { stage: 8, level: MAX_FEATURE_LEVEL },
+          peer: rejection('BUSY', true, true),
+        };
+        await cluster.request('n1', { op: 'add-learner', node: pair()[1] });
+        await advance(1_000);
+        await claim();
+        const { lastHandshake } = peer;
+        await advance(3_000);
+        expect(peer.lastHandshake).to.be.an('object').and.equal(lastHandshake);
+      });
+
       it('a fence is stored as soon as the disk has space', async () => {
         await node.start({ nodes: alone() });
         await advance(1_500);
