@@ -7,12 +7,13 @@ import { FakeClient } from './fake-client.ts';
 import { ANN, Call, FakeNode } from './fake-node.ts';
 
 describe('the queue of long range reads', () => {
-  const source = new FakeNode();
+  let source: FakeNode;
   let node: FakeNode;
   let ranges: RangeReads;
 
   before(() => {
-    for (let n = source.store.size; n < 1_100; n += 1) source.store.put(`/k${n}`, '');
+    source = new FakeNode();
+    for (let n = 0; n < 1_100; n += 1) source.store.put(`/k${n}`, '');
     source.store.commit();
   });
 

@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { TIME_SLICE_MS } from '../../../src/ports/clock.ts';
 import type { Notification } from '../../../src/ports/requests.ts';
 import { FakeClient, FakeStream, WatchingNode } from './fake-client.ts';
 
@@ -106,6 +107,25 @@ describe('the delivery of revisions to watches', () => {
       node.sweepAt(9_000);
       expect(client.log).to.equal('1');
     });
+
+  it('the revision that finds a client full counts towards its backlog, and is not serialised for it', () => {
+    const client = watching(new FakeClient(0));
+    const unreadable = { length: HUGE.length, toJSON: () => expect.fail('the value was serialised') };
+    node.write(3, unreadable as unknown as string);
+    node.sweepAt(9_000);
+    expect(client.log).to.equal('SLOW_CONSUMER');
+  });
+
+  it('dispatch yields as soon as its time slice is over', () => {
+    const client = watching(new FakeClient());
+    client.push = notification => {
+      client.pushed.push(notification.fields);
+      node.clock.time += TIME_SLICE_MS;
+    };
+    node.set(2);
+    node.clock.step();
+    expect(client.log).to.equal('1');
+  });
 
   it('a watch that is still replaying has no backlog', () => {
     node.write();
