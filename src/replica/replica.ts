@@ -261,7 +261,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
   }
 
   #onHeartbeatExtensions(from: string, message: ExtendedHeartbeat | ExtendedHeartbeatResponse): void {
-    if (message.at !== undefined) this.#consistency.onHashCheck(from, message);
+    this.#consistency.onHashCheck(from, message);
     if (message.type === 'heartbeat') this.health.onHeartbeat(message);
     else if (message.refused !== undefined) this.#failedLogins.receive(message.refused);
   }
@@ -285,7 +285,6 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
   }
 
   #onTick(): void {
-    if (this.#isStopped) return;
     this.core.tick();
     this.#scheduleReadyCycle();
   }

@@ -55,8 +55,6 @@ interface ForwardQueue {
   term: number;
   /** Forwarded writes without a reply. */
   inFlight: number;
-  /** Numbers the writes, to restore their order on a retry. Reset when `inFlight` reaches 0. */
-  lastSequence: number;
   /** Writes that the leader rejected, or that arrived after the leader had changed. */
   readonly held: { readonly sequence: number; readonly pending: PendingRequest<WriteRequest> }[];
 }
@@ -93,6 +91,8 @@ export class Writes {
   readonly #forwardQueues = new WeakMap<Pipeline, ForwardQueue>();
   /** The number of unanswered forwarded writes, across all pipelines. */
   #forwardsInFlight = 0;
+  /** Numbers the writes of forward queues, to restore their order on a retry. */
+  #lastSequence = 0;
   /** The forward queues whose `held` list is not empty. */
   readonly #blockedQueues = new Set<ForwardQueue>();
   readonly #proposed = new IndexedQueue<ProposedWrite>();
@@ -144,9 +144,9 @@ export class Writes {
     return leader === this.#state.leader && term === this.#state.term;
   }
 
-  #nextSequence(queue: ForwardQueue): number {
-    queue.lastSequence += 1;
-    return queue.lastSequence;
+  #nextSequence(): number {
+    this.#lastSequence += 1;
+    return this.#lastSequence;
   }
 
   #hold(queue: ForwardQueue, sequence: number, pending: PendingRequest<WriteRequest>): void {
@@ -159,7 +159,7 @@ export class Writes {
     const { request, responder } = pending;
     const queue = this.#forwardsInFlight === 0 ? undefined : this.#forwardQueueOf(responder);
     if (queue !== undefined && !this.#canSendNow(queue)) {
-      this.#hold(queue, this.#nextSequence(queue), pending);
+      this.#hold(queue, this.#nextSequence(), pending);
       return;
     }
     const state = this.#state;
@@ -197,7 +197,7 @@ export class Writes {
   #forwardResponder(pending: PendingRequest<WriteRequest>): Responder {
     const { responder } = pending;
     const queue = this.#trackForward(responder.pipeline);
-    const sequence = queue === undefined ? 0 : this.#nextSequence(queue);
+    const sequence = this.#nextSequence();
     return {
       deadline: responder.deadline,
       login: responder.login,
@@ -227,14 +227,12 @@ export class Writes {
     if (pipeline === undefined) return undefined;
     let queue = this.#forwardQueues.get(pipeline);
     if (queue === undefined) {
-      queue = { leader: null, term: 0, inFlight: 0, lastSequence: 0, held: [] };
+      queue = { leader: null, term: 0, inFlight: 0, held: [] };
       this.#forwardQueues.set(pipeline, queue);
     }
-    if (queue.inFlight === 0) {
-      const { leader, term } = this.#state;
-      queue.leader = leader;
-      queue.term = term;
-    }
+    // `#canSendNow` has ensured that any writes in flight went to the same leader and term.
+    queue.leader = this.#state.leader;
+    queue.term = this.#state.term;
     queue.inFlight += 1;
     this.#forwardsInFlight += 1;
     return queue;
@@ -244,9 +242,7 @@ export class Writes {
   #onForwardReply(queue: ForwardQueue): void {
     queue.inFlight -= 1;
     this.#forwardsInFlight -= 1;
-    if (queue.inFlight > 0) return;
-    queue.lastSequence = 0;
-    if (!this.#blockedQueues.delete(queue)) return;
+    if (queue.inFlight > 0 || !this.#blockedQueues.delete(queue)) return;
     const held = queue.held.splice(0).sort((a, b) => a.sequence - b.sequence);
     const { leader, term } = this.#state;
     // The same leader would reject the held writes again, so they wait for the next sweep.
