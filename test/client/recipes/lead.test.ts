@@ -108,6 +108,16 @@ long.describe(
       expect(outcome.value).to.equal(true);
     });
 
+    it('once() stops waiting for its lock when its signal is aborted', async () => {
+      const controller = new AbortController();
+      const outcome = outcomeOf(once(context, 'job', '1', () => {}, { signal: controller.signal }));
+      await context.answer('get', { value: null });
+      expect(context.ops).to.deep.equal(['grant']);
+      controller.abort();
+      await flush();
+      expect(outcome.error).to.include({ name: 'AbortError' });
+    });
+
     it('once() takes no lock for finished work, passes its signal on, and needs positive integer options', async () => {
       const done = once(context, 'job', '1', () => {}, {});
       await context.answer('get', { value: 'done' });
