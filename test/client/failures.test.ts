@@ -266,7 +266,7 @@ describe(
     });
 
     describe('retries of the client', () => {
-      it('a write that was never sent is retried after the connection is lost', async () => {
+      long.it('a write that was never sent is retried after the connection is lost', async () => {
         const droppingServer = await server((_, socket) => socket.destroy());
         const healthyServer = await server((request, socket) =>
           reply(socket, request.id, { ok: true, rev: 1, mod: 1 }),
@@ -470,7 +470,7 @@ describe(
       expect(sent).to.be.within(1, 150);
     });
 
-    it('a client resumes sending when a node resumes reading', async () => {
+    long.it('a client resumes sending when a node resumes reading', async () => {
       const slowServer = await server(null);
       const client = newClient(slowServer.address, { session: false });
       const value = 'x'.repeat(100_000);

@@ -3,6 +3,7 @@ import type { Fields } from '../../client/call.ts';
 import type { Client, ClientError, Condition } from '../../client/client.ts';
 import { Namespace } from '../../client/namespace.ts';
 import type { ClientContext } from '../../client/recipes/context.ts';
+import { long } from '../shared/long.ts';
 import { failureOf } from '../shared/scripted-server.ts';
 import { simulated } from '../shared/simulated.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
@@ -42,23 +43,26 @@ describe(
       () => client.txn({ then: [{ op: 'set', key: 'k', value: '3', if: guard }] }),
     ];
 
-    it('a lock guard succeeds in any namespace while the lock is held, and fails after release', async () => {
-      const root = cluster.client();
-      const clients = [
-        root,
-        root.namespace('/a/'),
-        root.namespace('/a/').namespace('b'),
-        root.namespace('/c/'),
-      ];
-      for (const holder of clients) {
-        const lock = await holder.lock('job');
-        expect((await holder.get(lock.guard.key)).create).to.equal(lock.fence);
-        const writes = clients.flatMap(client => guardedWrites(client, lock.guard));
-        for (const write of writes) await write();
-        await lock.release();
-        for (const write of writes)
-          expect(await failureOf<ClientError>(write())).to.include({ code: 'CONFLICT' });
-      }
-    });
+    long.it(
+      'a lock guard succeeds in any namespace while the lock is held, and fails after release',
+      async () => {
+        const root = cluster.client();
+        const clients = [
+          root,
+          root.namespace('/a/'),
+          root.namespace('/a/').namespace('b'),
+          root.namespace('/c/'),
+        ];
+        for (const holder of clients) {
+          const lock = await holder.lock('job');
+          expect((await holder.get(lock.guard.key)).create).to.equal(lock.fence);
+          const writes = clients.flatMap(client => guardedWrites(client, lock.guard));
+          for (const write of writes) await write();
+          await lock.release();
+          for (const write of writes)
+            expect(await failureOf<ClientError>(write())).to.include({ code: 'CONFLICT' });
+        }
+      },
+    );
   }),
 );

@@ -79,7 +79,10 @@ export class TestCluster {
     return this.leader();
   }
 
-  /** For real time: starts a cluster whose leader is n1, however long any node has to wait for a CPU. */
+  /**
+   * For real time: starts a cluster whose leader is n1, however long any node has to wait for a CPU. Unlike the default
+   * `PinnedLeader`, it holds no election during a leadership transfer either.
+   */
   async bootstrapPinned(
     size: number,
     optionsOf: (id: string) => TestNodeOptions = () => ({}),

@@ -57,13 +57,16 @@ describe(
 describe('a test cluster on real time', () => {
   const cluster = TestCluster.forEachTest();
 
-  it('a leader is elected, also after a restart of all nodes, although the election timeout outlasts any test', async () => {
-    await cluster.bootstrap();
-    const [, follower = ''] = await cluster.idsFromLeader();
-    const { timer } = cluster.node(follower).running?.inspector?.view() ?? {};
-    expect(timer?.timeout, 'in ticks').to.be.above(10_000);
-    await Promise.all(cluster.ids.map(id => cluster.stop(id)));
-    for (const id of cluster.ids) await cluster.start(id);
-    await cluster.leader();
-  });
+  long.it(
+    'a leader is elected, also after a restart of all nodes, although the election timeout outlasts any test',
+    async () => {
+      await cluster.bootstrap();
+      const [, follower = ''] = await cluster.idsFromLeader();
+      const { timer } = cluster.node(follower).running?.inspector?.view() ?? {};
+      expect(timer?.timeout, 'in ticks').to.be.above(10_000);
+      await Promise.all(cluster.ids.map(id => cluster.stop(id)));
+      for (const id of cluster.ids) await cluster.start(id);
+      await cluster.leader();
+    },
+  );
 });

@@ -150,7 +150,7 @@ describe('health is derived from progress', () => {
     );
   });
 
-  it('a cluster whose disks are all full reports the full disk as the cause of its commit stall', () => {
+  long.it('a cluster whose disks are all full reports the full disk as the cause of its commit stall', () => {
     simulate((cluster, ...nodes) => {
       for (const { disk } of nodes) disk.freeBytes = 0;
       cluster.write();

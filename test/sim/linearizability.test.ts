@@ -239,7 +239,7 @@ describe('the linearizability checker', () => {
     expect(verdict).to.include({ ok: false, isUndecided: false });
   });
 
-  it('the checker agrees with a brute-force search on thousands of small histories', () => {
+  long.it('the checker agrees with a brute-force search on thousands of small histories', () => {
     const random = new Random(7);
     const found = { good: 0, bad: 0 };
     for (let round = 0; round < 3_000; round += 1) {

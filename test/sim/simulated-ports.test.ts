@@ -4,6 +4,7 @@ import { Timeline } from '../../sim/core/timeline.ts';
 import { EventLoop, MS } from '../../sim/event-loop.ts';
 import { SimDisk } from '../../sim/sim-disk.ts';
 import type { FileSystem } from '../../src/disk/file-system.ts';
+import { long } from '../shared/long.ts';
 
 interface Machine {
   readonly disk: SimDisk;
@@ -89,7 +90,7 @@ describe('the simulated disk', () => {
     expect([...contents]).to.have.members(['old', 'new']);
   });
 
-  it('a sync covers only what was written before it started', () => {
+  long.it('a sync covers only what was written before it started', () => {
     const contents = contentAfterCrash('/a', ({ files, timeline }) => {
       const fd = files.open('/a', 'a');
       files.fsyncNow(files.open('/', 'r'));

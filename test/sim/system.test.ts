@@ -4,6 +4,7 @@ import type { AddressInfo, Server, Socket } from 'node:net';
 import { expect } from 'chai';
 import { currentPlatform } from '../../client/platform.ts';
 import type { Platform } from '../../src/ports/platform.ts';
+import { long } from '../shared/long.ts';
 import { advance, now, simulated, simulation } from '../shared/simulated.ts';
 
 let server: Server;
@@ -44,7 +45,7 @@ function socketRules(): void {
     expect([client.bytesWritten, client.bytesRead]).to.deep.equal([3, 1]);
   });
 
-  it('a large write is finished only when the peer reads, and arrives whole', async () => {
+  long.it('a large write is finished only when the peer reads, and arrives whole', async () => {
     const [client, accepted] = await connectedPair();
     const bytes = Buffer.alloc(32_000_000, 'raftline!');
     client.end(bytes);

@@ -59,7 +59,7 @@ describe('mutation testing', () => {
     expect(namesIn(`const LIMIT = 2 * 3;\n\n${source}`)).to.deep.equal(names);
   });
 
-  it('each mutant is reported as killed, endless, surviving or unreached', async () => {
+  long.it('each mutant is reported as killed, endless, surviving or unreached', async () => {
     const found = await verdicts(
       `export function countTo(n) { let i = 0; while (i < n) i += 1; return i; }
        export function isPositive(n) { return n > 0; }

@@ -47,31 +47,34 @@ describe('raftline certs', () => {
     expect(read('admin').subject).to.equal('CN=admin');
   });
 
-  it('existing certificates are renewed by the same CA, and a conflicting name is rejected', async () => {
-    const oldSerialNumbers = ['ca', 'n1', 'admin'].map(name => read(name).serialNumber);
-    expect(await makeCertificates(directory, { days: 60 })).to.have.members(['n1', 'n2', 'admin']);
-    const [ca, n1, admin] = ['ca', 'n1', 'admin'].map(name => read(name).serialNumber);
-    expect([
-      ca === oldSerialNumbers[0],
-      n1 === oldSerialNumbers[1],
-      admin === oldSerialNumbers[2],
-    ]).to.deep.equal([true, false, false]);
-    expect(read('n2').checkHost('db.example')).to.equal('db.example');
-    const rejectionOf = (options: object) =>
-      makeCertificates(directory, { days: 1, ...options }).then(
-        () => 'none',
-        error => error.message,
+  long.it(
+    'existing certificates are renewed by the same CA, and a conflicting name is rejected',
+    async () => {
+      const oldSerialNumbers = ['ca', 'n1', 'admin'].map(name => read(name).serialNumber);
+      expect(await makeCertificates(directory, { days: 60 })).to.have.members(['n1', 'n2', 'admin']);
+      const [ca, n1, admin] = ['ca', 'n1', 'admin'].map(name => read(name).serialNumber);
+      expect([
+        ca === oldSerialNumbers[0],
+        n1 === oldSerialNumbers[1],
+        admin === oldSerialNumbers[2],
+      ]).to.deep.equal([true, false, false]);
+      expect(read('n2').checkHost('db.example')).to.equal('db.example');
+      const rejectionOf = (options: object) =>
+        makeCertificates(directory, { days: 1, ...options }).then(
+          () => 'none',
+          error => error.message,
+        );
+      expect(await rejectionOf({ users: ['n1'] })).to.include('n1 is the name of a node');
+      expect(await rejectionOf({ nodes: [{ id: 'admin', address: 'x:1' }] })).to.include(
+        'is the name of a user',
       );
-    expect(await rejectionOf({ users: ['n1'] })).to.include('n1 is the name of a node');
-    expect(await rejectionOf({ nodes: [{ id: 'admin', address: 'x:1' }] })).to.include(
-      'is the name of a user',
-    );
-    writeFileSync(join(directory, 'app.crt'), 'damaged');
-    expect(await rejectionOf({})).to.match(/app\.crt is not a certificate: remove it, and create it again/);
-    unlinkSync(join(directory, 'app.crt'));
-    unlinkSync(join(directory, 'ca.key'));
-    expect(await rejectionOf({ users: ['app'] })).to.match(/ca\.key is missing/);
-  });
+      writeFileSync(join(directory, 'app.crt'), 'damaged');
+      expect(await rejectionOf({})).to.match(/app\.crt is not a certificate: remove it, and create it again/);
+      unlinkSync(join(directory, 'app.crt'));
+      unlinkSync(join(directory, 'ca.key'));
+      expect(await rejectionOf({ users: ['app'] })).to.match(/ca\.key is missing/);
+    },
+  );
 
   describe('replacing the CA', () => {
     let dir: string;

@@ -216,7 +216,7 @@ describe('the API of the console over HTTP', () => {
     expect(failure).to.include({ code: 'TOO_LARGE', definite: true });
   });
 
-  it('no reply contains a sensitive value, unless the request asks for it', async () => {
+  long.it('no reply contains a sensitive value, unless the request asks for it', async () => {
     const key = '/vault/db/password';
     const rev = await set(key, 'secret 1');
     await admin.setPolicy('/vault/', { sensitive: ['db/*'] });

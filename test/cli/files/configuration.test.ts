@@ -307,20 +307,25 @@ describe(
           );
       });
 
-      it('import reads gzip input, and explains how to extract the keys when given a backup', async () => {
-        const keys = gzipSync('{"key":"/zipped/a","value":"1"}\n');
-        expect((await run('import', write('keys.ndjson.gz', keys))).out).to.equal('1 key imported\n');
-        expect((await pipe(keys, 'import')).out).to.equal('0 keys imported, 1 key unchanged\n');
-        const truncated = await run('import', write('cut.gz', keys.subarray(0, -9)));
-        expect(truncated.status).to.equal(2);
-        expect(truncated.err).to.include('cut.gz is a corrupt gzip file').and.include('nothing was written');
-        for (const name of ['saved.ndjson', 'saved.ndjson.gz']) {
-          expect((await run('backup', pathOf(name))).status).to.equal(0);
-          const { status, err } = await run('import', pathOf(name));
-          expect(status).to.equal(2);
-          expect(err).to.include(`raftline export --from ${pathOf(name)} | raftline import`);
-        }
-      });
+      long.it(
+        'import reads gzip input, and explains how to extract the keys when given a backup',
+        async () => {
+          const keys = gzipSync('{"key":"/zipped/a","value":"1"}\n');
+          expect((await run('import', write('keys.ndjson.gz', keys))).out).to.equal('1 key imported\n');
+          expect((await pipe(keys, 'import')).out).to.equal('0 keys imported, 1 key unchanged\n');
+          const truncated = await run('import', write('cut.gz', keys.subarray(0, -9)));
+          expect(truncated.status).to.equal(2);
+          expect(truncated.err)
+            .to.include('cut.gz is a corrupt gzip file')
+            .and.include('nothing was written');
+          for (const name of ['saved.ndjson', 'saved.ndjson.gz']) {
+            expect((await run('backup', pathOf(name))).status).to.equal(0);
+            const { status, err } = await run('import', pathOf(name));
+            expect(status).to.equal(2);
+            expect(err).to.include(`raftline export --from ${pathOf(name)} | raftline import`);
+          }
+        },
+      );
 
       it('import rejects a zero-byte input without --allow-empty, but accepts an export that has no keys', async () => {
         for (const content of ['', gzipSync('')]) {
@@ -421,7 +426,7 @@ describe(
         expect((await run(...args)).out).to.equal('leased\t/compared/same\ta\ta\n');
       });
 
-      it('import batches many keys into few revisions', async () => {
+      long.it('import batches many keys into few revisions', async () => {
         const before = await revision();
         const lines = Array.from({ length: 1_000 }, (_, n) =>
           JSON.stringify({ key: `/batch/${n % 999}`, value: `${n}` }),

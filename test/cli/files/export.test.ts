@@ -161,7 +161,7 @@ describe(
       expect((await runInProcess(['list', ...address])).out).to.equal('');
     });
 
-    it('--progress reports how many keys were read and imported', async () => {
+    long.it('--progress reports how many keys were read and imported', async () => {
       const input = Array.from({ length: 1_000 }, (_, index) => `{"key":"/k/${index}","value":"v"}\n`).join(
         '',
       );

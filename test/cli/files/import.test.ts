@@ -164,7 +164,7 @@ describe(
         expect(await valuesOf('/shared/')).to.deep.equal({});
       });
 
-      it('import --prune can replace all keys of a user who has reached the key quota', async () => {
+      long.it('import --prune can replace all keys of a user who has reached the key quota', async () => {
         const importAsBob = await importerFor('bob', { write: ['/bob/'], limits: { keys: 300 } });
         for (const name of ['OLD', 'NEW']) {
           const result = await importAsBob(

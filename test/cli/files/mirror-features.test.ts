@@ -310,17 +310,20 @@ describe(
         }
       });
 
-      it('a running mirror reapplies the changes that were lost when its target was restored', async () => {
-        await mirrorUntil(await set('/app/a'));
-        const backup = await backUp(target);
-        const mirror = startMirror(source, target);
-        await mirror.reach(await set('/app/b'));
-        await restore(target, backup);
-        await eventually(
-          'the copy is complete',
-          async () => (await target.client.get('/app/b')).value === '1',
-        );
-      });
+      long.it(
+        'a running mirror reapplies the changes that were lost when its target was restored',
+        async () => {
+          await mirrorUntil(await set('/app/a'));
+          const backup = await backUp(target);
+          const mirror = startMirror(source, target);
+          await mirror.reach(await set('/app/b'));
+          await restore(target, backup);
+          await eventually(
+            'the copy is complete',
+            async () => (await target.client.get('/app/b')).value === '1',
+          );
+        },
+      );
     });
 
     describe('access control and quotas', () => {
@@ -356,23 +359,26 @@ describe(
         await startMirror(source, asCopier(), { to: '/prod-eu-west-' }).expectRejection('overlaps /prod-eu-');
       });
 
-      it('a quota on the target blocks the mirror only while the source data exceeds that quota', async () => {
-        // The mirror's position and election keys use two of the four keys in the quota.
-        await root.request('set-role', {
-          role: 'copier',
-          write: ['/app/', '/mirrors/app/'],
-          limits: { keys: 4 },
-        });
-        const first = startMirror(source, asCopier());
-        await first.reach(await set('/app/a'));
-        // This revision is so large that the mirror cannot batch it with a later one.
-        await writeAtomically(source.client, setsOf('/app/big/', 3, 'x'.repeat(330_000)));
-        expect(await first.finished.catch(({ code }) => code)).to.equal('LIMIT_REACHED');
-        await first.stop();
-        await source.client.remove({ prefix: '/app/big/' });
-        await startMirror(source, asCopier()).reach(await set('/app/b'));
-        expect(await contentOf(root)).to.deep.equal({ '/app/a': '1', '/app/b': '1' });
-      });
+      long.it(
+        'a quota on the target blocks the mirror only while the source data exceeds that quota',
+        async () => {
+          // The mirror's position and election keys use two of the four keys in the quota.
+          await root.request('set-role', {
+            role: 'copier',
+            write: ['/app/', '/mirrors/app/'],
+            limits: { keys: 4 },
+          });
+          const first = startMirror(source, asCopier());
+          await first.reach(await set('/app/a'));
+          // This revision is so large that the mirror cannot batch it with a later one.
+          await writeAtomically(source.client, setsOf('/app/big/', 3, 'x'.repeat(330_000)));
+          expect(await first.finished.catch(({ code }) => code)).to.equal('LIMIT_REACHED');
+          await first.stop();
+          await source.client.remove({ prefix: '/app/big/' });
+          await startMirror(source, asCopier()).reach(await set('/app/b'));
+          expect(await contentOf(root)).to.deep.equal({ '/app/a': '1', '/app/b': '1' });
+        },
+      );
     });
   }),
 );

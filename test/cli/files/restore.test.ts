@@ -211,7 +211,7 @@ describe(
       expect(readdirSync(join(directory, 'piped')).sort()).to.deep.equal(['gzip', 'named', 'plain']);
     });
 
-    it('restore accepts changed line ends and encodings, and rejects changed content', async () => {
+    long.it('restore accepts changed line ends and encodings, and rejects changed content', async () => {
       const text = readFileSync(backup, 'utf8');
       const restore = async (name: string, content: string | Buffer) => {
         const file = join(directory, name);

@@ -296,7 +296,7 @@ describe('reading settings from configuration files', () => {
     }
   });
 
-  it('deep nesting is rejected before it overflows the stack', async () => {
+  long.it('deep nesting is rejected before it overflows the stack', async () => {
     const list = '['.repeat(5_000) + ']'.repeat(5_000);
     expect(await rejectionOf(`{"a":${list}}`, 'json')).to.include('nesting depth');
     expect(await rejectionOf(`a = ${list}`, 'toml')).to.include('nested');

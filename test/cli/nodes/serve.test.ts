@@ -185,7 +185,7 @@ describe('raftline serve', () => {
     }
   });
 
-  it('--stop-with-stdin stops the node when standard input ends', async () => {
+  long.it('--stop-with-stdin stops the node when standard input ends', async () => {
     const node = serve('--stop-with-stdin');
     await listening(node);
     node.child.stdin?.end();

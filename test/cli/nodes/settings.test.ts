@@ -7,6 +7,7 @@ import { envVariableFor, withSettings } from '../../../cli/nodes/settings.ts';
 import { parseInvocation } from '../../../cli/program/arguments.ts';
 import { UsageError } from '../../../cli/program/command-spec.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 import { Program, runInProcess } from '../../shared/program.ts';
 
 describe('the settings of serve', () => {
@@ -181,31 +182,34 @@ describe('the settings of serve', () => {
     }
   });
 
-  it('a node can be configured by environment variables alone, and notifies systemd once it listens', async () => {
-    const logFile = join(directory, 'told');
-    writeFileSync(
-      join(directory, 'systemd-notify'),
-      `#!/bin/sh\necho "$@" > '${logFile}.new' && mv '${logFile}.new' '${logFile}'\n`,
-      { mode: 0o755 },
-    );
-    const env = {
-      RAFTLINE_STAGE: '0',
-      RAFTLINE_LISTEN: '127.0.0.1:0',
-      NOTIFY_SOCKET: '/none',
-      PATH: `${directory}:${process.env.PATH}`,
-    };
-    const node = new Program(['serve'], 'ignore', env);
-    try {
-      await node.waitForOutput(/stage 0/);
-      await eventually('systemd is notified', () => {
-        try {
-          return readFileSync(logFile, 'utf8') === '--ready\n';
-        } catch {
-          return false;
-        }
-      });
-    } finally {
-      await node.end();
-    }
-  });
+  long.it(
+    'a node can be configured by environment variables alone, and notifies systemd once it listens',
+    async () => {
+      const logFile = join(directory, 'told');
+      writeFileSync(
+        join(directory, 'systemd-notify'),
+        `#!/bin/sh\necho "$@" > '${logFile}.new' && mv '${logFile}.new' '${logFile}'\n`,
+        { mode: 0o755 },
+      );
+      const env = {
+        RAFTLINE_STAGE: '0',
+        RAFTLINE_LISTEN: '127.0.0.1:0',
+        NOTIFY_SOCKET: '/none',
+        PATH: `${directory}:${process.env.PATH}`,
+      };
+      const node = new Program(['serve'], 'ignore', env);
+      try {
+        await node.waitForOutput(/stage 0/);
+        await eventually('systemd is notified', () => {
+          try {
+            return readFileSync(logFile, 'utf8') === '--ready\n';
+          } catch {
+            return false;
+          }
+        });
+      } finally {
+        await node.end();
+      }
+    },
+  );
 });

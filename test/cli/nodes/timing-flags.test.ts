@@ -4,6 +4,7 @@ import { readHistory, readTiming } from '../../../cli/nodes/serve-options.ts';
 import { parseInvocation } from '../../../cli/program/arguments.ts';
 import { DEFAULT_HISTORY } from '../../../src/state/history.ts';
 import { freeAddresses } from '../../../tools/shared/free-ports.ts';
+import { long } from '../../shared/long.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
@@ -57,7 +58,7 @@ describe(
   simulated(() => {
     const cluster = TestCluster.forEachTest();
 
-    it('a long --election-timeout delays the first election', async () => {
+    long.it('a long --election-timeout delays the first election', async () => {
       const timing = read({ 'election-timeout': 60_000 });
       const nodes = (await freeAddresses(3)).map((address, index) => ({ id: `n${index + 1}`, address }));
       for (const { id, address } of nodes) cluster.node(id).address = address;

@@ -59,34 +59,37 @@ describe(
       }
     });
 
-    it('render and watch with --settle act once the keys have been quiet for that long, and not halfway through a move', async () => {
-      await Promise.all(Array.from({ length: 300 }, (_, index) => client.set(`/old/moved_${index}`, 'v')));
-      const template = cluster.write('count.liquid', '{{ "/old/" | keys | size }}\n');
-      const [out, rendered, watched] = [
-        cluster.path('count'),
-        cluster.write('rendered', ''),
-        cluster.write('watched', ''),
-      ];
-      const settle = ['--settle', '250ms'];
-      cluster.launch(
-        'render',
-        template,
-        '--out',
-        out,
-        '--watch',
-        ...settle,
-        '--then',
-        `cat "${out}" >> "${rendered}"`,
-      );
-      cluster.launch('watch', '/old/', ...settle, '--', 'sh', '-c', `echo $(wc -l) >> "${watched}"`);
-      const runs = () => [rendered, watched].map(path => readFileSync(path, 'utf8'));
-      await advance(1_000);
-      expect((await run('move', '/old/', '/new/')).out).to.include('in 5 revisions');
-      await advance(200);
-      expect(runs()).to.deep.equal(['300\n', '300\n']);
-      await advance(10_000);
-      expect(runs()).to.deep.equal(['300\n0\n', '300\n0\n']);
-    });
+    long.it(
+      'render and watch with --settle act once the keys have been quiet for that long, and not halfway through a move',
+      async () => {
+        await Promise.all(Array.from({ length: 300 }, (_, index) => client.set(`/old/moved_${index}`, 'v')));
+        const template = cluster.write('count.liquid', '{{ "/old/" | keys | size }}\n');
+        const [out, rendered, watched] = [
+          cluster.path('count'),
+          cluster.write('rendered', ''),
+          cluster.write('watched', ''),
+        ];
+        const settle = ['--settle', '250ms'];
+        cluster.launch(
+          'render',
+          template,
+          '--out',
+          out,
+          '--watch',
+          ...settle,
+          '--then',
+          `cat "${out}" >> "${rendered}"`,
+        );
+        cluster.launch('watch', '/old/', ...settle, '--', 'sh', '-c', `echo $(wc -l) >> "${watched}"`);
+        const runs = () => [rendered, watched].map(path => readFileSync(path, 'utf8'));
+        await advance(1_000);
+        expect((await run('move', '/old/', '/new/')).out).to.include('in 5 revisions');
+        await advance(200);
+        expect(runs()).to.deep.equal(['300\n', '300\n']);
+        await advance(10_000);
+        expect(runs()).to.deep.equal(['300\n0\n', '300\n0\n']);
+      },
+    );
   }),
 );
 

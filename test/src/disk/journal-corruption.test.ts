@@ -3,7 +3,7 @@ import { basename, join } from 'node:path';
 import { expect } from 'chai';
 import { DataDirectoryError } from '../../../src/disk/disk-errors.ts';
 import { encodeRecord } from '../../../src/disk/record.ts';
-import { RUNS_LONG_TESTS } from '../../shared/long.ts';
+import { long, RUNS_LONG_TESTS } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { contents, entries, segments, summarize, TempJournals } from './journal-helpers.ts';
 
@@ -95,21 +95,24 @@ describe(
       }
     });
 
-    it('a flipped bit in any file fails startup with an error that gives its position, and nothing is truncated', async () => {
-      const path = await createStoppedNode();
-      const files = [join(path, 'node.json'), join(path, 'vote.ndjson'), ...segments(path)];
-      for (const file of files) {
-        const original = readFileSync(file);
-        for (let index = 0; index < original.length; index += OFFSET_STEP_BYTES) {
-          const corrupted = Buffer.from(original);
-          corrupted[index] = (original[index] ?? 0) ^ (1 << (index % 8));
-          writeFileSync(file, corrupted);
-          expectCorrupt(path, file, lineAt(original, index));
+    long.it(
+      'a flipped bit in any file fails startup with an error that gives its position, and nothing is truncated',
+      async () => {
+        const path = await createStoppedNode();
+        const files = [join(path, 'node.json'), join(path, 'vote.ndjson'), ...segments(path)];
+        for (const file of files) {
+          const original = readFileSync(file);
+          for (let index = 0; index < original.length; index += OFFSET_STEP_BYTES) {
+            const corrupted = Buffer.from(original);
+            corrupted[index] = (original[index] ?? 0) ^ (1 << (index % 8));
+            writeFileSync(file, corrupted);
+            expectCorrupt(path, file, lineAt(original, index));
+          }
+          writeFileSync(file, original);
         }
-        writeFileSync(file, original);
-      }
-      expect((await journals.open(path)).opened.recovered.entries).to.have.length(9);
-    });
+        expect((await journals.open(path)).opened.recovered.entries).to.have.length(9);
+      },
+    );
 
     it('NUL bytes before a valid record are reported as corruption, since that record may be acknowledged', async () => {
       const path = await createStoppedNode();

@@ -201,7 +201,7 @@ describe('the journal: real processes and system calls', () => {
     expect(durable).to.be.greaterThan(40);
   });
 
-  it('a process whose disk fails prints an error and exits with status 1', async () => {
+  long.it('a process whose disk fails prints an error and exits with status 1', async () => {
     const path = journals.directory();
     const child = spawn(process.execPath, [writer, path, '3', 'EIO'], { stdio: ['ignore', 'pipe', 'pipe'] });
     let output = '';

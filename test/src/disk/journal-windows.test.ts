@@ -3,6 +3,7 @@ import { dirname, join } from 'node:path';
 import { expect } from 'chai';
 import { withWindowsRules } from '../../../sim/windows-rules.ts';
 import { type FileSystem, REAL_FILE_SYSTEM, withSharingRetries } from '../../../src/disk/file-system.ts';
+import { long } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { systemError } from './faulty-disk.ts';
 import { segments, TempJournals, type TestJournal } from './journal-helpers.ts';
@@ -56,7 +57,7 @@ async function write(journal: TestJournal, from: number, to: number): Promise<vo
 describe(
   'the journal on Windows',
   simulated(() => {
-    it('a node keeps working while a virus scanner briefly opens every file', async () => {
+    long.it('a node keeps working while a virus scanner briefly opens every file', async () => {
       const path = journals.directory();
       const options = { files: scannedDisk(), segmentBytes: 700, voteFileBytes: 150 };
       for (let run = 0; run < 3; run += 1) {

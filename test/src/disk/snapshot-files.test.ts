@@ -127,34 +127,37 @@ describe(
       expect(rest.at(-1)).to.have.all.keys('lines', 'sha256');
     });
 
-    it('a snapshot with a flipped bit is quarantined, and the node starts from the previous one', async () => {
-      const healthy = await twoSnapshots();
-      const file = readFileSync(join(healthy, 'snapshots', '60-1.ndjson'));
-      for (let offset = 0; offset < file.length; offset += RUNS_LONG_TESTS ? 499 : 2_999) {
-        const path = await twoSnapshots();
-        const corruptSnapshot = join(path, 'snapshots', '60-1.ndjson');
-        corruptByte(corruptSnapshot, offset);
-        const corrupt = readFileSync(corruptSnapshot);
-        const journal = await journals.open(path, { segmentBytes: 400 });
-        expect(journal.opened.recovered.snapshot, `byte ${offset}`).to.deep.equal({ index: 30, term: 1 });
-        expect(stateOf(journal).hash).to.equal(stateAt(70).hash);
-        expect(journal.warnings).to.have.length(1);
-        expect(journal.warnings[0])
-          .to.include(corruptSnapshot)
-          .and.to.match(/corrupt at byte \d+/);
-        expect(readFileSync(`${corruptSnapshot}.damaged`), 'it is kept, out of the way').to.deep.equal(
-          corrupt,
-        );
-        await fill(journal, 71, 80);
-        await compact(journal, { index: 80, term: 1 });
-        await journal.close();
-        const reopened = await journals.open(path);
-        expect(stateOf(reopened).hash).to.equal(stateAt(80).hash);
-        await reopened.close();
-      }
-    }).timeout(60_000);
+    long.it(
+      'a snapshot with a flipped bit is quarantined, and the node starts from the previous one',
+      async () => {
+        const healthy = await twoSnapshots();
+        const file = readFileSync(join(healthy, 'snapshots', '60-1.ndjson'));
+        for (let offset = 0; offset < file.length; offset += RUNS_LONG_TESTS ? 499 : 2_999) {
+          const path = await twoSnapshots();
+          const corruptSnapshot = join(path, 'snapshots', '60-1.ndjson');
+          corruptByte(corruptSnapshot, offset);
+          const corrupt = readFileSync(corruptSnapshot);
+          const journal = await journals.open(path, { segmentBytes: 400 });
+          expect(journal.opened.recovered.snapshot, `byte ${offset}`).to.deep.equal({ index: 30, term: 1 });
+          expect(stateOf(journal).hash).to.equal(stateAt(70).hash);
+          expect(journal.warnings).to.have.length(1);
+          expect(journal.warnings[0])
+            .to.include(corruptSnapshot)
+            .and.to.match(/corrupt at byte \d+/);
+          expect(readFileSync(`${corruptSnapshot}.damaged`), 'it is kept, out of the way').to.deep.equal(
+            corrupt,
+          );
+          await fill(journal, 71, 80);
+          await compact(journal, { index: 80, term: 1 });
+          await journal.close();
+          const reopened = await journals.open(path);
+          expect(stateOf(reopened).hash).to.equal(stateAt(80).hash);
+          await reopened.close();
+        }
+      },
+    );
 
-    it('a snapshot that is truncated, empty or misnamed is not loaded', async () => {
+    long.it('a snapshot that is truncated, empty or misnamed is not loaded', async () => {
       const corruptions: ((path: string) => void)[] = [
         path => writeFileSync(path, ''),
         path => writeFileSync(path, readFileSync(path).subarray(0, -1)),

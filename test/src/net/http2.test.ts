@@ -177,7 +177,7 @@ describe(
       expect(body).to.have.length(20_000_000);
     });
 
-    it('a request may be larger than all flow-control windows', async () => {
+    long.it('a request may be larger than all flow-control windows', async () => {
       await request(open(), {}, Buffer.alloc(20_000_000));
       expect(calls[0]?.bytes).to.equal(20_000_000);
     });

@@ -7,6 +7,7 @@ import { addEventsListener, type NodeEvent } from '../../../src/ports/events.ts'
 import { systemPlatform } from '../../../src/ports/platform.ts';
 import { timeoutOf } from '../../../src/ports/requests.ts';
 import { Access } from '../../../src/state/access.ts';
+import { long } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { now, simulated } from '../../shared/simulated.ts';
 
@@ -107,7 +108,7 @@ describe(
       expect(codes, 'beyond what may wait').to.deep.equal(new Set(['BUSY']));
     });
 
-    it('wrong passwords from many networks do not lock out a user from another network', async () => {
+    long.it('wrong passwords from many networks do not lock out a user from another network', async () => {
       const logins = createVerifier();
       for (let network = 0; network < 40; network += 1) {
         for (let guess = 0; guess < 30; guess += 1)
@@ -211,7 +212,7 @@ describe(
 );
 
 describe('the real scrypt', () => {
-  it('password hashes have a random salt, and users can log in with them', async () => {
+  long.it('password hashes have a random salt, and users can log in with them', async () => {
     const [hash, secondHash] = [
       await hashPassword(systemPlatform, 'secret'),
       await hashPassword(systemPlatform, 'secret'),

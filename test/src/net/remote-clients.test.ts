@@ -7,6 +7,7 @@ import { type Failure, failure } from '../../../src/wire/errors.ts';
 import type { Request } from '../../../src/wire/ops.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
 import { TestCertificates } from '../../shared/certificates.ts';
+import { long } from '../../shared/long.ts';
 
 /** The server's reply to a client with this identity, if the service itself accepts everything. */
 function outcomeFor(
@@ -45,17 +46,20 @@ describe('a node without access control', () => {
     expect(outcomeFor({ address: '127.0.0.1', isRemote: false }, {})).to.equal('ok');
   });
 
-  it('a remote client with a certificate is served, and one without is rejected while TLS is optional', async () => {
-    const certificates = await TestCertificates.make();
-    const security = certificates.security('n1', { clientAuth: true, isOptional: true });
-    try {
-      const remote: Identity = { address: '10.0.0.2', isRemote: true };
-      expect(outcomeFor({ ...remote, user: 'app' }, { security })).to.equal('ok');
-      expect(outcomeFor(remote, { security })).to.equal('UNAUTHENTICATED');
-    } finally {
-      certificates.remove();
-    }
-  });
+  long.it(
+    'a remote client with a certificate is served, and one without is rejected while TLS is optional',
+    async () => {
+      const certificates = await TestCertificates.make();
+      const security = certificates.security('n1', { clientAuth: true, isOptional: true });
+      try {
+        const remote: Identity = { address: '10.0.0.2', isRemote: true };
+        expect(outcomeFor({ ...remote, user: 'app' }, { security })).to.equal('ok');
+        expect(outcomeFor(remote, { security })).to.equal('UNAUTHENTICATED');
+      } finally {
+        certificates.remove();
+      }
+    },
+  );
 });
 
 describe('a remote client', () => {

@@ -200,35 +200,38 @@ describe('TLS', () => {
     return node;
   }
 
-  it('changed certificate files are reloaded, but invalid files leave the old certificates in use', async () => {
-    const ownCertificates = await TestCertificates.make(10);
-    try {
-      const node = await startReloading(ownCertificates);
-      const readSerial = async () => {
-        const client = await ownCertificates.connect(node.address);
-        const { serialNumber } = (client.socket as TLSSocket).getPeerCertificate();
-        const { notice = '' } = await client.request('status');
-        await client.close();
-        return { serialNumber, notice };
-      };
-      const first = await readSerial();
-      expect(first.notice).to.match(/certificate of n1 expires on \d{4}-\d\d-\d\d: renew it/);
-      const validKey = readFileSync(ownCertificates.path('n1.key'));
-      writeFileSync(ownCertificates.path('n1.key'), 'not a key');
-      await eventually('the invalid key is reported', async () =>
-        (await readSerial()).notice.includes('cannot be used'),
-      );
-      expect((await readSerial()).serialNumber).to.equal(first.serialNumber);
-      writeFileSync(ownCertificates.path('n1.key'), validKey);
-      await makeCertificates(ownCertificates.directory, { days: 100 });
-      await eventually('the new certificate is in use', async () => {
-        const { serialNumber, notice } = await readSerial();
-        return serialNumber !== first.serialNumber && notice === '';
-      });
-    } finally {
-      ownCertificates.remove();
-    }
-  });
+  long.it(
+    'changed certificate files are reloaded, but invalid files leave the old certificates in use',
+    async () => {
+      const ownCertificates = await TestCertificates.make(10);
+      try {
+        const node = await startReloading(ownCertificates);
+        const readSerial = async () => {
+          const client = await ownCertificates.connect(node.address);
+          const { serialNumber } = (client.socket as TLSSocket).getPeerCertificate();
+          const { notice = '' } = await client.request('status');
+          await client.close();
+          return { serialNumber, notice };
+        };
+        const first = await readSerial();
+        expect(first.notice).to.match(/certificate of n1 expires on \d{4}-\d\d-\d\d: renew it/);
+        const validKey = readFileSync(ownCertificates.path('n1.key'));
+        writeFileSync(ownCertificates.path('n1.key'), 'not a key');
+        await eventually('the invalid key is reported', async () =>
+          (await readSerial()).notice.includes('cannot be used'),
+        );
+        expect((await readSerial()).serialNumber).to.equal(first.serialNumber);
+        writeFileSync(ownCertificates.path('n1.key'), validKey);
+        await makeCertificates(ownCertificates.directory, { days: 100 });
+        await eventually('the new certificate is in use', async () => {
+          const { serialNumber, notice } = await readSerial();
+          return serialNumber !== first.serialNumber && notice === '';
+        });
+      } finally {
+        ownCertificates.remove();
+      }
+    },
+  );
 
   long.it(
     'a changed CA file that does not match the node’s certificate is ignored and reported in status',
@@ -292,7 +295,7 @@ describe('TLS', () => {
     }
   });
 
-  it('status warns of a CA or certificate that is about to expire, with a hint for each', async () => {
+  long.it('status warns of a CA or certificate that is about to expire, with a hint for each', async () => {
     const ownCertificates = await TestCertificates.make();
     try {
       const notices: (string | undefined)[] = [];

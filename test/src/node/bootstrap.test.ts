@@ -3,6 +3,7 @@ import { type NodeAddress, parseAddress } from '../../../src/wire/address.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 import type { TestNodeOptions } from '../../shared/test-node.ts';
@@ -99,32 +100,35 @@ describe(
       await cluster.waitForEqualState('n1', 'n2', 'n3');
     });
 
-    it('nodes that have lost their data one after the other do not bootstrap a new cluster on their own', async () => {
-      await Promise.all(['n1', 'n2', 'n3'].map(id => start(id)));
-      await Promise.all(['n1', 'n2', 'n3'].map(waitForLeaderAt));
-      expect(await cluster.set('n1', '/a', '1')).to.include({ ok: true });
-      for (const id of ['n1', 'n2', 'n3']) {
-        await cluster.stop(id);
-        cluster.node(id).wipe();
-        await start(id);
-        if (id !== 'n3')
-          await eventually(
-            `${id} reports that it lost its data`,
-            async () => (await cluster.status(id)).lost === true,
-          );
-      }
-      await eventually('n3 says why it waits', async () =>
-        /since n1, n2 lost the data of an earlier one/.test((await cluster.status('n3')).notice),
-      );
-      const rejected = await cluster.request('n3', { op: 'init', nodes: addressesById() });
-      expect(rejected.error).to.include({ code: 'CLUSTER_MISMATCH', definite: true });
-      for (const id of ['n1', 'n2', 'n3'])
-        expect(await cluster.status(id)).to.include({ role: 'uninitialised' });
-      expect((await cluster.request('n3', { op: 'init', nodes: addressesById(), force: true })).ok).to.equal(
-        true,
-      );
-      await Promise.all(['n1', 'n2', 'n3'].map(waitForLeaderAt));
-    });
+    long.it(
+      'nodes that have lost their data one after the other do not bootstrap a new cluster on their own',
+      async () => {
+        await Promise.all(['n1', 'n2', 'n3'].map(id => start(id)));
+        await Promise.all(['n1', 'n2', 'n3'].map(waitForLeaderAt));
+        expect(await cluster.set('n1', '/a', '1')).to.include({ ok: true });
+        for (const id of ['n1', 'n2', 'n3']) {
+          await cluster.stop(id);
+          cluster.node(id).wipe();
+          await start(id);
+          if (id !== 'n3')
+            await eventually(
+              `${id} reports that it lost its data`,
+              async () => (await cluster.status(id)).lost === true,
+            );
+        }
+        await eventually('n3 says why it waits', async () =>
+          /since n1, n2 lost the data of an earlier one/.test((await cluster.status('n3')).notice),
+        );
+        const rejected = await cluster.request('n3', { op: 'init', nodes: addressesById() });
+        expect(rejected.error).to.include({ code: 'CLUSTER_MISMATCH', definite: true });
+        for (const id of ['n1', 'n2', 'n3'])
+          expect(await cluster.status(id)).to.include({ role: 'uninitialised' });
+        expect(
+          (await cluster.request('n3', { op: 'init', nodes: addressesById(), force: true })).ok,
+        ).to.equal(true);
+        await Promise.all(['n1', 'n2', 'n3'].map(waitForLeaderAt));
+      },
+    );
 
     it('init is rejected if a majority lost its data but one node still has it', async () => {
       await Promise.all(['n1', 'n2', 'n3'].map(id => start(id)));

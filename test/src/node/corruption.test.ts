@@ -143,7 +143,7 @@ describe(
     const cluster = new ServedCluster();
     afterEach(() => cluster.close());
 
-    it('a member with corrupt data can rejoin under its id with an empty data directory', async () => {
+    long.it('a member with corrupt data can rejoin under its id with an empty data directory', async () => {
       await cluster.bootstrap();
       await fill(cluster);
       const corrupt = cluster.node('n2');

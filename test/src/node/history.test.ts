@@ -62,7 +62,7 @@ describe(
         }
       }));
 
-    it('keys that fill several pages can be read at a past revision after a bulk removal', async () => {
+    long.it('keys that fill several pages can be read at a past revision after a bulk removal', async () => {
       const value = 'x'.repeat(400_000);
       await Promise.all(Array.from({ length: 5 }, (_, index) => client.set(`/large/${index}`, value)));
       const before = await keysNow('/large/');
@@ -91,52 +91,58 @@ describe(
       ]);
     });
 
-    it('a read of a compacted revision is rejected, and the error names the oldest retained revision and the retention flag', async () => {
-      const { mod } = await client.set('/first', '1');
-      for (let count = 0; count < 11; count += 1)
-        await Promise.all(Array.from({ length: 50 }, () => client.set('/next', '1')));
-      const address = ['--address', cluster.address(follower)];
-      for (const flags of [
-        ['--rev', `${mod}`],
-        ['--at', '2020-01-01'],
-      ]) {
-        const { status, out, err } = await runInProcess(['export', ...flags, ...address]);
-        expect([status, out]).to.deep.equal([1, '']);
-        expect(err).to.match(
-          /oldest available revision is \d+, of 20\d\d-\d\d-\d\d \d\d:\d\d:\d\d; .*--history-time/,
-        );
-      }
-      const { err } = await runInProcess(['changes', '/', '--since', 'yesterday', ...address]);
-      expect(err).to.match(/up to revision \d+, of .* has been compacted .*--history-time/);
-    });
+    long.it(
+      'a read of a compacted revision is rejected, and the error names the oldest retained revision and the retention flag',
+      async () => {
+        const { mod } = await client.set('/first', '1');
+        for (let count = 0; count < 11; count += 1)
+          await Promise.all(Array.from({ length: 50 }, () => client.set('/next', '1')));
+        const address = ['--address', cluster.address(follower)];
+        for (const flags of [
+          ['--rev', `${mod}`],
+          ['--at', '2020-01-01'],
+        ]) {
+          const { status, out, err } = await runInProcess(['export', ...flags, ...address]);
+          expect([status, out]).to.deep.equal([1, '']);
+          expect(err).to.match(
+            /oldest available revision is \d+, of 20\d\d-\d\d-\d\d \d\d:\d\d:\d\d; .*--history-time/,
+          );
+        }
+        const { err } = await runInProcess(['changes', '/', '--since', 'yesterday', ...address]);
+        expect(err).to.match(/up to revision \d+, of .* has been compacted .*--history-time/);
+      },
+    );
 
-    it('a login rejected by any node appears in the audit log, with the user name omitted if unknown', async () => {
-      await client.request('set-user', { user: 'ann', hash: cheapHash('ann') });
-      const anonymous = await LineClient.connect(cluster.address(follower));
-      const guess = { op: 'auth', user: 'ann', password: 'a guess' };
-      anonymous.send(guess, guess, guess, { op: 'auth', user: 'my-password', password: 'ann' });
-      expect((await anonymous.readReplies(4)).map(({ ok }) => ok)).to.deep.equal([
-        false,
-        false,
-        false,
-        false,
-      ]);
-      await anonymous.close();
-      const rejected = async () => {
-        const logins: unknown[] = [];
-        for await (const change of client.changes('/', { since: new Date(date() - 600_000) }))
-          if (change.type === 'access' && change.op === 'auth') logins.push([change.name, change.count]);
-        return JSON.stringify(logins);
-      };
-      let logins = '';
-      await eventually(
-        () => `all of them are listed: ${logins}`,
-        async () => {
-          logins = await rejected();
-          return logins === '[["ann",3],[null,1]]' || logins === '[[null,1],["ann",3]]';
-        },
-      );
-    });
+    long.it(
+      'a login rejected by any node appears in the audit log, with the user name omitted if unknown',
+      async () => {
+        await client.request('set-user', { user: 'ann', hash: cheapHash('ann') });
+        const anonymous = await LineClient.connect(cluster.address(follower));
+        const guess = { op: 'auth', user: 'ann', password: 'a guess' };
+        anonymous.send(guess, guess, guess, { op: 'auth', user: 'my-password', password: 'ann' });
+        expect((await anonymous.readReplies(4)).map(({ ok }) => ok)).to.deep.equal([
+          false,
+          false,
+          false,
+          false,
+        ]);
+        await anonymous.close();
+        const rejected = async () => {
+          const logins: unknown[] = [];
+          for await (const change of client.changes('/', { since: new Date(date() - 600_000) }))
+            if (change.type === 'access' && change.op === 'auth') logins.push([change.name, change.count]);
+          return JSON.stringify(logins);
+        };
+        let logins = '';
+        await eventually(
+          () => `all of them are listed: ${logins}`,
+          async () => {
+            logins = await rejected();
+            return logins === '[["ann",3],[null,1]]' || logins === '[[null,1],["ann",3]]';
+          },
+        );
+      },
+    );
   }),
 );
 

@@ -39,7 +39,7 @@ describe('the memory limit for the data of a node', () => {
     return Number(stdout);
   }
 
-  it('the limit equals --max-old-space-size, whatever the size of the young generation', () => {
+  long.it('the limit equals --max-old-space-size, whatever the size of the young generation', () => {
     expect(heapLimitWith('--max-old-space-size=80')).to.equal(80);
     expect(heapLimitWith('--max-old-space-size=300', '--max-semi-space-size=32')).to.equal(300);
   });

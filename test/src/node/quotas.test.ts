@@ -5,6 +5,7 @@ import { type Client, connect } from '../../../client/client.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { GrpcClient } from '../../shared/grpc-client.ts';
+import { long } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { runInProcess } from '../../shared/program.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
@@ -146,19 +147,22 @@ describe(
       expect(await send(atLeader, 8), 'at the leader').to.deep.equal({ ok: 8 });
     });
 
-    it('the client library backs off when rate-limited, but reports other quota errors at once', async () => {
-      await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 100, keys: 300 } });
-      const client = connect(cluster.address(follower), { user: 'noisy', password: 'noisy' });
-      clients.push(client);
-      await client.remove({ prefix: '/' });
-      await Promise.all(Array.from({ length: 130 }, (_, id) => client.set(`/kept/${id}`, 'x')));
-      await expectOk({ op: 'set-role', role: 'limited', limits: { keys: 130 } });
-      const error = await failureOf(client.set('/more', 'x'));
-      expect(error).to.include({ code: 'LIMIT_REACHED', definite: true, retry: false });
-      const env = { RAFTLINE_USER: 'root', RAFTLINE_PASSWORD: 'root' };
-      const { out } = await runInProcess(['users', '--usage', '--address', cluster.address(leader)], env);
-      expect(out).to.match(/^noisy\twriter,limited\t130 keys\t[\d,]+ bytes\t0 leases\t\d+ sessions?$/m);
-    });
+    long.it(
+      'the client library backs off when rate-limited, but reports other quota errors at once',
+      async () => {
+        await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 100, keys: 300 } });
+        const client = connect(cluster.address(follower), { user: 'noisy', password: 'noisy' });
+        clients.push(client);
+        await client.remove({ prefix: '/' });
+        await Promise.all(Array.from({ length: 130 }, (_, id) => client.set(`/kept/${id}`, 'x')));
+        await expectOk({ op: 'set-role', role: 'limited', limits: { keys: 130 } });
+        const error = await failureOf(client.set('/more', 'x'));
+        expect(error).to.include({ code: 'LIMIT_REACHED', definite: true, retry: false });
+        const env = { RAFTLINE_USER: 'root', RAFTLINE_PASSWORD: 'root' };
+        const { out } = await runInProcess(['users', '--usage', '--address', cluster.address(leader)], env);
+        expect(out).to.match(/^noisy\twriter,limited\t130 keys\t[\d,]+ bytes\t0 leases\t\d+ sessions?$/m);
+      },
+    );
 
     it('a client whose user has reached the session quota falls back to sessionless writes', async () => {
       await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 0, keys: 0, sessions: 1 } });

@@ -106,56 +106,59 @@ describe(
       await expectFencingAndRejoin(cluster);
     });
 
-    it('a second cluster stops permanently at first contact with the original, and keeps its files', async () => {
-      await cluster.form();
-      await cluster.splitBrain();
-      const messages: string[] = [];
-      const stopListening = addEventsListener(({ message }) => messages.push(message));
-      const watcher = await LineClient.connect(cluster.address('n1'));
-      watcher.send({ op: 'watch', key: '/lock' });
-      await watcher.readLine();
-      const segments = readdirSync(join(cluster.node('n1').directory, 'log'));
-      // With their usual flags, the members ask the second cluster whether they still belong to it.
-      await Promise.all([cluster.startNode('n2'), cluster.startNode('n3')]);
-      await cluster.waitUntilLost('n1');
-      await eventually(
-        'the watch is cancelled',
-        async () => 'closed' in JSON.parse(await watcher.readLine()),
-      );
-      await watcher.close();
-      await eventually('n1 logs what to do', () =>
-        /n1 has stopped serving.*remove-node n1/.test(messages.join('\n')),
-      ).finally(stopListening);
-      expect(await cluster.holderAt('n2')).to.equal('A');
+    long.it(
+      'a second cluster stops permanently at first contact with the original, and keeps its files',
+      async () => {
+        await cluster.form();
+        await cluster.splitBrain();
+        const messages: string[] = [];
+        const stopListening = addEventsListener(({ message }) => messages.push(message));
+        const watcher = await LineClient.connect(cluster.address('n1'));
+        watcher.send({ op: 'watch', key: '/lock' });
+        await watcher.readLine();
+        const segments = readdirSync(join(cluster.node('n1').directory, 'log'));
+        // With their usual flags, the members ask the second cluster whether they still belong to it.
+        await Promise.all([cluster.startNode('n2'), cluster.startNode('n3')]);
+        await cluster.waitUntilLost('n1');
+        await eventually(
+          'the watch is cancelled',
+          async () => 'closed' in JSON.parse(await watcher.readLine()),
+        );
+        await watcher.close();
+        await eventually('n1 logs what to do', () =>
+          /n1 has stopped serving.*remove-node n1/.test(messages.join('\n')),
+        ).finally(stopListening);
+        expect(await cluster.holderAt('n2')).to.equal('A');
 
-      await cluster.kill(...IDS);
-      await cluster.startNode('n1');
-      expect((await cluster.status('n1')).notice).to.match(/^n1 has stopped serving/);
-      const init = { op: 'init', nodes: { n1: cluster.address('n1') }, force: true };
-      for (const request of [{ op: 'get', key: '/lock', read: 'stale' }, init])
-        expect(await cluster.request('n1', request)).to.include({ ok: false });
-      expect(readdirSync(join(cluster.node('n1').directory, 'log'))).to.deep.equal(segments);
+        await cluster.kill(...IDS);
+        await cluster.startNode('n1');
+        expect((await cluster.status('n1')).notice).to.match(/^n1 has stopped serving/);
+        const init = { op: 'init', nodes: { n1: cluster.address('n1') }, force: true };
+        for (const request of [{ op: 'get', key: '/lock', read: 'stale' }, init])
+          expect(await cluster.request('n1', request)).to.include({ ok: false });
+        expect(readdirSync(join(cluster.node('n1').directory, 'log'))).to.deep.equal(segments);
 
-      // The operator keeps the second cluster with `recover`. After that, the first cluster cannot fence n1 again.
-      await cluster.kill('n1');
-      const recovered = await runInProcess([
-        'recover',
-        '--data',
-        cluster.node('n1').directory,
-        '--survivor',
-        '--yes',
-      ]);
-      expect(recovered.status, recovered.err).to.equal(0);
-      await cluster.startNode('n1');
-      await Promise.all([cluster.startNode('n2', {}), cluster.startNode('n3', {})]);
-      expect(await cluster.holderAt('n2')).to.equal('A');
-      await eventually('n1 reports the first cluster', async () =>
-        /n2 at \S+ runs another cluster/.test((await cluster.status('n1')).notice),
-      );
-      expect(await cluster.holderAt('n1')).to.equal('B');
-    });
+        // The operator keeps the second cluster with `recover`. After that, the first cluster cannot fence n1 again.
+        await cluster.kill('n1');
+        const recovered = await runInProcess([
+          'recover',
+          '--data',
+          cluster.node('n1').directory,
+          '--survivor',
+          '--yes',
+        ]);
+        expect(recovered.status, recovered.err).to.equal(0);
+        await cluster.startNode('n1');
+        await Promise.all([cluster.startNode('n2', {}), cluster.startNode('n3', {})]);
+        expect(await cluster.holderAt('n2')).to.equal('A');
+        await eventually('n1 reports the first cluster', async () =>
+          /n2 at \S+ runs another cluster/.test((await cluster.status('n1')).notice),
+        );
+        expect(await cluster.holderAt('n1')).to.equal('B');
+      },
+    );
 
-    it('only a peer that knows the secret can fence a node', async () => {
+    long.it('only a peer that knows the secret can fence a node', async () => {
       const withSecret =
         (letter: string) =>
         (id: string): ServeOptions => {
@@ -179,20 +182,23 @@ describe(
       await cluster.waitUntilLost('n1');
     });
 
-    it('an initial member that started a second cluster recovers when its original disk is restored', async () => {
-      await cluster.form();
-      await cluster.kill(...IDS);
-      const { directory } = cluster.node('n1');
-      renameSync(directory, `${directory}.not-mounted`);
-      await cluster.startNode('n1');
-      await cluster.set('n1', '/lock', 'B');
-      await cluster.startNode('n2');
-      await cluster.waitUntilLost('n1');
-      await cluster.kill('n1');
-      rmSync(directory, { recursive: true });
-      renameSync(`${directory}.not-mounted`, directory);
-      await cluster.startNode('n1');
-      expect(await cluster.holderAt('n1')).to.equal('A');
-    });
+    long.it(
+      'an initial member that started a second cluster recovers when its original disk is restored',
+      async () => {
+        await cluster.form();
+        await cluster.kill(...IDS);
+        const { directory } = cluster.node('n1');
+        renameSync(directory, `${directory}.not-mounted`);
+        await cluster.startNode('n1');
+        await cluster.set('n1', '/lock', 'B');
+        await cluster.startNode('n2');
+        await cluster.waitUntilLost('n1');
+        await cluster.kill('n1');
+        rmSync(directory, { recursive: true });
+        renameSync(`${directory}.not-mounted`, directory);
+        await cluster.startNode('n1');
+        expect(await cluster.holderAt('n1')).to.equal('A');
+      },
+    );
   }),
 );

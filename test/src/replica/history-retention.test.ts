@@ -4,6 +4,7 @@ import { apply } from '../../../src/state/commands.ts';
 import type { HistoryBounds } from '../../../src/state/history.ts';
 import { ImageReader, serializeStore } from '../../../src/state/image.ts';
 import { Store } from '../../../src/state/store.ts';
+import { IS_MUTATION_RUN, long } from '../../shared/long.ts';
 
 const BOUNDS: HistoryBounds = { revisions: 100, characters: 200_000, extendedTime: 300_000 };
 const VALUE = 'v'.repeat(1_000);
@@ -39,15 +40,18 @@ describe('the extended history of a node with an etcd port', () => {
     expect(retention.notice).to.equal(undefined);
   });
 
-  it('a notice reports a history that is short for lack of memory, until it is long enough again', () => {
-    const { write, seconds, retention } = startStore(8_000_000);
-    write(300);
-    expect(seconds()).to.be.within(100, 200);
-    expect(retention.notice).to.include('n1 lacks the memory for 300 seconds of history');
-    write(700, '');
-    expect(seconds()).to.be.at.least(300);
-    expect(retention.notice).to.equal(undefined);
-  });
+  long.unless(IS_MUTATION_RUN)(
+    'a notice reports a history that is short for lack of memory, until it is long enough again',
+    () => {
+      const { write, seconds, retention } = startStore(8_000_000);
+      write(300);
+      expect(seconds()).to.be.within(100, 200);
+      expect(retention.notice).to.include('n1 lacks the memory for 300 seconds of history');
+      write(700, '');
+      expect(seconds()).to.be.at.least(300);
+      expect(retention.notice).to.equal(undefined);
+    },
+  );
 
   it('the history gives way to other uses of memory, down to its configured size', () => {
     const { store, memory, write } = startStore(100_000_000);

@@ -7,6 +7,7 @@ import { Replica } from '../../../src/replica/replica.ts';
 import type { Store } from '../../../src/state/store.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
 import { Raft } from '../../../stages/8-membership/raft.ts';
+import { IS_MUTATION_RUN, long } from '../../shared/long.ts';
 
 /** A cluster of one node, whose Ready cycles and disk the test drives. */
 class SingleNode {
@@ -127,15 +128,18 @@ describe('a new leader whose first entry is slow to commit', () => {
 });
 
 describe('stage 8: replies to membership changes', () => {
-  it('a membership change is answered even if the next one starts before it is applied', () => {
-    const node = new SingleNode();
-    node.pass();
-    expect(node.replica.core.state.role).to.equal('leader');
-    const first = node.add('n2');
-    node.runScheduled();
-    node.store(); // committed, and applied in the next Ready cycle
-    const second = node.add('n3');
-    node.pass();
-    expect([...first, ...second].map(({ ok }) => ok)).to.deep.equal([true, true]);
-  });
+  long.unless(IS_MUTATION_RUN)(
+    'a membership change is answered even if the next one starts before it is applied',
+    () => {
+      const node = new SingleNode();
+      node.pass();
+      expect(node.replica.core.state.role).to.equal('leader');
+      const first = node.add('n2');
+      node.runScheduled();
+      node.store(); // committed, and applied in the next Ready cycle
+      const second = node.add('n3');
+      node.pass();
+      expect([...first, ...second].map(({ ok }) => ok)).to.deep.equal([true, true]);
+    },
+  );
 });

@@ -134,7 +134,7 @@ describe(
       });
     });
 
-    it('import and promote write nothing if any value is invalid', async () => {
+    long.it('import and promote write nothing if any value is invalid', async () => {
       await admin.setPolicy('/p/', { schema: SCHEMA });
       const lines = Array.from({ length: 300 }, (_, index) => `a${index}: 1\n`);
       const file = cluster.write('app.yaml', `${lines.join('')}size: 5O\n`);

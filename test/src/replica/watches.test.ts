@@ -357,31 +357,34 @@ describe('watches', () => {
     expect(slow.revs).to.deep.equal(quick.revs);
   });
 
-  it('a stalled watch with too much unsent data ends with SLOW_CONSUMER and the revision at which to resume', () => {
-    const fixture = new WatchFixture();
-    const [quick, slow] = [new Reader(), new Reader(1)];
-    for (const reader of [quick, slow]) fixture.request(reader, watchAll);
-    for (let rev = 1; rev <= 20; rev += 1) {
-      fixture.set('/a', 'x'.repeat(500_000));
+  long.unless(IS_MUTATION_RUN)(
+    'a stalled watch with too much unsent data ends with SLOW_CONSUMER and the revision at which to resume',
+    () => {
+      const fixture = new WatchFixture();
+      const [quick, slow] = [new Reader(), new Reader(1)];
+      for (const reader of [quick, slow]) fixture.request(reader, watchAll);
+      for (let rev = 1; rev <= 20; rev += 1) {
+        fixture.set('/a', 'x'.repeat(500_000));
+        fixture.manualClock.run();
+      }
+      fixture.watches.sweep();
+      expect(slow.closed, 'a short hiccup is no stall').to.equal(undefined);
+      fixture.manualClock.time += 4_000;
+      fixture.watches.sweep();
+      expect(slow.revs).to.deep.equal([1]);
+      expect(slow.closed).to.include({ code: 'SLOW_CONSUMER', resume: 2 });
+      expect(slow.closed).to.have.all.keys('code', 'message', 'resume');
+      expect(quick.revs).to.have.length(20);
+      expect(fixture.watches.count).to.equal(1);
+      slow.read(100);
+      expect(fixture.request(slow, { ...watchAll, from: slow.closed?.resume })).to.include({
+        ok: true,
+        watch: 2,
+      });
       fixture.manualClock.run();
-    }
-    fixture.watches.sweep();
-    expect(slow.closed, 'a short hiccup is no stall').to.equal(undefined);
-    fixture.manualClock.time += 4_000;
-    fixture.watches.sweep();
-    expect(slow.revs).to.deep.equal([1]);
-    expect(slow.closed).to.include({ code: 'SLOW_CONSUMER', resume: 2 });
-    expect(slow.closed).to.have.all.keys('code', 'message', 'resume');
-    expect(quick.revs).to.have.length(20);
-    expect(fixture.watches.count).to.equal(1);
-    slow.read(100);
-    expect(fixture.request(slow, { ...watchAll, from: slow.closed?.resume })).to.include({
-      ok: true,
-      watch: 2,
-    });
-    fixture.manualClock.run();
-    expect(slow.revs).to.deep.equal(quick.revs);
-  });
+      expect(slow.revs).to.deep.equal(quick.revs);
+    },
+  );
 
   it('a client that is still reading a large revision is not stalled', () => {
     const fixture = new WatchFixture();
@@ -663,7 +666,7 @@ describe('incremental encoding of a large revision for watches', () => {
     return { scene: fixture, steps, readers };
   }
 
-  it('watches that replay a large revision encode it one at a time', () => {
+  long.unless(IS_MUTATION_RUN)('watches that replay a large revision encode it one at a time', () => {
     const { scene, steps, readers } = watchRemoval(true);
     scene.manualClock.run();
     expect(steps).to.have.length(3 * ENCODING_STEPS);
@@ -671,22 +674,28 @@ describe('incremental encoding of a large revision for watches', () => {
     expect(readers.map(({ revs }) => revs)).to.deep.equal(Array(3).fill([REMOVAL_REV]));
   });
 
-  it('a client that disconnects or hits backpressure during encoding does not block other watches', () => {
-    const { scene, readers } = watchRemoval(false, (reader, index) => {
-      if (index === 0) reader.leave();
-      if (index === 1) reader.capacity = 0;
-    });
-    scene.manualClock.run();
-    expect(readers.map(({ revs }) => revs)).to.deep.equal([[], [REMOVAL_REV], [REMOVAL_REV]]);
-  });
+  long.unless(IS_MUTATION_RUN)(
+    'a client that disconnects or hits backpressure during encoding does not block other watches',
+    () => {
+      const { scene, readers } = watchRemoval(false, (reader, index) => {
+        if (index === 0) reader.leave();
+        if (index === 1) reader.capacity = 0;
+      });
+      scene.manualClock.run();
+      expect(readers.map(({ revs }) => revs)).to.deep.equal([[], [REMOVAL_REV], [REMOVAL_REV]]);
+    },
+  );
 
-  it('entries are applied while a revision is being encoded, and later revisions follow in order', () => {
-    const { scene, steps, readers } = watchRemoval(false);
-    scene.set('/after', 'x'.repeat(300_000));
-    expect([scene.watches.dispatchBeforeApply(), steps]).to.deep.equal([true, []]);
-    scene.manualClock.run();
-    expect(readers.map(({ revs }) => revs)).to.deep.equal(Array(3).fill([REMOVAL_REV, REMOVAL_REV + 1]));
-  });
+  long.unless(IS_MUTATION_RUN)(
+    'entries are applied while a revision is being encoded, and later revisions follow in order',
+    () => {
+      const { scene, steps, readers } = watchRemoval(false);
+      scene.set('/after', 'x'.repeat(300_000));
+      expect([scene.watches.dispatchBeforeApply(), steps]).to.deep.equal([true, []]);
+      scene.manualClock.run();
+      expect(readers.map(({ revs }) => revs)).to.deep.equal(Array(3).fill([REMOVAL_REV, REMOVAL_REV + 1]));
+    },
+  );
 });
 
 describe('watches of a saturated node', () => {
@@ -943,16 +952,19 @@ describe('watches of a client that takes batches', () => {
     expect(fixture.store.history.compacted).to.equal(2);
   });
 
-  it('a dispatch that runs out of time before an entry continues, even if no revision follows', () => {
-    const fixture = new WatchFixture();
-    const readers = openMany(fixture, 100);
-    apply(fixture.store, { op: 'set', key: 'a', value: 'v'.repeat(300_000) });
-    fixture.manualClock.cost = 1;
-    while (!fixture.watches.dispatchBeforeApply()) fixture.watches.afterReadyCycle();
-    fixture.watches.afterReadyCycle();
-    fixture.manualClock.run();
-    for (const { revs } of readers) expect(revs).to.deep.equal([1]);
-  });
+  long.unless(IS_MUTATION_RUN)(
+    'a dispatch that runs out of time before an entry continues, even if no revision follows',
+    () => {
+      const fixture = new WatchFixture();
+      const readers = openMany(fixture, 100);
+      apply(fixture.store, { op: 'set', key: 'a', value: 'v'.repeat(300_000) });
+      fixture.manualClock.cost = 1;
+      while (!fixture.watches.dispatchBeforeApply()) fixture.watches.afterReadyCycle();
+      fixture.watches.afterReadyCycle();
+      fixture.manualClock.run();
+      for (const { revs } of readers) expect(revs).to.deep.equal([1]);
+    },
+  );
 
   it('each revision arrives once and in order, whatever the sizes, time slices and backpressure', () => {
     const fixture = new WatchFixture();

@@ -201,33 +201,36 @@ describe('the user of a write, from the client to the history', function () {
     await app.close();
   });
 
-  it('raftline history shows the local time and the user, but in piped output only with --who', async () => {
-    await requestAs(leader, 'app', { op: 'set', key: '/told', value: 'x' }, { op: 'remove', key: '/told' });
-    const tls = ['--tls-ca', 'ca.crt', '--tls-cert', 'app.crt', '--tls-key', 'app.key'];
-    const flags = tls.map(word => (word.startsWith('--') ? word : certificates.path(word)));
-    const args = [
-      'history',
-      '/told',
-      '--timeout',
-      '60s',
-      '--address',
-      `raftlines://${cluster.address(leader)}`,
-      ...flags,
-    ];
-    const plain = await raftline(args);
-    const revs = plain.out.split('\n').map(line => line.split('\t')[0]);
-    expect(plain.out).to.equal(`${revs[0]}\tset\tx\n${revs[1]}\tremove\n`);
-    const { out } = await raftline([...args, '--who'], { env: { TZ: 'Pacific/Kiritimati' } });
-    const [set = [], removed = []] = out.split('\n').map(line => line.split('\t'));
-    expect([set[1], set[2], set[4], removed[1], removed[2], removed[4]]).to.deep.equal([
-      'set',
-      'x',
-      'app',
-      'remove',
-      '',
-      'app',
-    ]);
-    const printedTime = Date.parse(`${set[3]?.replace(' ', 'T')}+14:00`);
-    expect(printedTime).to.be.within(startedAt - 2_000, Date.now() + 1_000);
-  });
+  long.it(
+    'raftline history shows the local time and the user, but in piped output only with --who',
+    async () => {
+      await requestAs(leader, 'app', { op: 'set', key: '/told', value: 'x' }, { op: 'remove', key: '/told' });
+      const tls = ['--tls-ca', 'ca.crt', '--tls-cert', 'app.crt', '--tls-key', 'app.key'];
+      const flags = tls.map(word => (word.startsWith('--') ? word : certificates.path(word)));
+      const args = [
+        'history',
+        '/told',
+        '--timeout',
+        '60s',
+        '--address',
+        `raftlines://${cluster.address(leader)}`,
+        ...flags,
+      ];
+      const plain = await raftline(args);
+      const revs = plain.out.split('\n').map(line => line.split('\t')[0]);
+      expect(plain.out).to.equal(`${revs[0]}\tset\tx\n${revs[1]}\tremove\n`);
+      const { out } = await raftline([...args, '--who'], { env: { TZ: 'Pacific/Kiritimati' } });
+      const [set = [], removed = []] = out.split('\n').map(line => line.split('\t'));
+      expect([set[1], set[2], set[4], removed[1], removed[2], removed[4]]).to.deep.equal([
+        'set',
+        'x',
+        'app',
+        'remove',
+        '',
+        'app',
+      ]);
+      const printedTime = Date.parse(`${set[3]?.replace(' ', 'T')}+14:00`);
+      expect(printedTime).to.be.within(startedAt - 2_000, Date.now() + 1_000);
+    },
+  );
 });

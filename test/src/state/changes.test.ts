@@ -3,6 +3,7 @@ import type { Command } from '../../../src/state/command-levels.ts';
 import { apply } from '../../../src/state/commands.ts';
 import { readStore } from '../../../src/state/queries.ts';
 import { Store } from '../../../src/state/store.ts';
+import { IS_MUTATION_RUN, long } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 
 const NOON = Date.UTC(2026, 11, 22, 12);
@@ -138,37 +139,40 @@ describe('the list of changes', () => {
     expect(JSON.stringify(visible)).not.to.include('scrypt');
   });
 
-  it('rejected logins of one user within a minute are merged into one record, and many users cannot evict permission changes', () => {
-    const timed = new TimedStore();
-    timed.do({ op: 'set-role', role: 'web' });
-    const rejectedLogins = (user: string, count: number) => ({
-      op: 'refused',
-      logins: [[user, count, '10.0.0.7']],
-    });
-    timed.do(rejectedLogins('ann', 2), rejectedLogins('bob', 1), rejectedLogins('ann', 3));
-    expect(timed.list().slice(1)).to.deep.equal([
-      {
-        rev: 1,
-        time: '2026-12-22T12:00:02.000Z',
-        type: 'access',
-        op: 'auth',
-        name: 'ann',
-        address: '10.0.0.7',
-        count: 5,
-      },
-      {
-        rev: 1,
-        time: '2026-12-22T12:00:03.000Z',
-        type: 'access',
-        op: 'auth',
-        name: 'bob',
-        address: '10.0.0.7',
-        count: 1,
-      },
-    ]);
-    for (let count = 0; count < 3_000; count += 1) timed.do(rejectedLogins(`user-${count}`, 1));
-    const items = timed.list();
-    expect(items).to.have.length(1_001);
-    expect(items[0]).to.include({ op: 'set-role' });
-  });
+  long.unless(IS_MUTATION_RUN)(
+    'rejected logins of one user within a minute are merged into one record, and many users cannot evict permission changes',
+    () => {
+      const timed = new TimedStore();
+      timed.do({ op: 'set-role', role: 'web' });
+      const rejectedLogins = (user: string, count: number) => ({
+        op: 'refused',
+        logins: [[user, count, '10.0.0.7']],
+      });
+      timed.do(rejectedLogins('ann', 2), rejectedLogins('bob', 1), rejectedLogins('ann', 3));
+      expect(timed.list().slice(1)).to.deep.equal([
+        {
+          rev: 1,
+          time: '2026-12-22T12:00:02.000Z',
+          type: 'access',
+          op: 'auth',
+          name: 'ann',
+          address: '10.0.0.7',
+          count: 5,
+        },
+        {
+          rev: 1,
+          time: '2026-12-22T12:00:03.000Z',
+          type: 'access',
+          op: 'auth',
+          name: 'bob',
+          address: '10.0.0.7',
+          count: 1,
+        },
+      ]);
+      for (let count = 0; count < 3_000; count += 1) timed.do(rejectedLogins(`user-${count}`, 1));
+      const items = timed.list();
+      expect(items).to.have.length(1_001);
+      expect(items[0]).to.include({ op: 'set-role' });
+    },
+  );
 });

@@ -5,6 +5,7 @@ import { NO_HISTORY, UNBOUNDED_HISTORY } from '../../../src/state/history.ts';
 import { Store } from '../../../src/state/store.ts';
 import { NEW_CLUSTER_OFFSET } from '../../../src/wire/limits.ts';
 import { addsData } from '../../../src/wire/ops.ts';
+import { IS_MUTATION_RUN, long } from '../../shared/long.ts';
 import { applyLikeNode, startLog } from '../../sim/generated-log.ts';
 import { reload } from './reload.ts';
 import { fill, read, set, storeAfter, txn, write, yieldsOf } from './stores.ts';
@@ -153,17 +154,20 @@ describe('kept versions', () => {
       expect(addsData({ op, prefix: '/p/' }), op).to.equal(false);
   });
 
-  it('a purge makes earlier revisions unknown for its range only, however many purges follow', () => {
-    const store = storeAfter(keep('/p/', 2), set('/p/a', '1'), set('/p/z', '1'), remove('/p/a'));
-    compacted(write(store, { op: 'purge', key: '/p/a' }, set('/p/z', '2')));
-    expect([stateAt(store, 3), stateAt(store, 3, '/p/z', '')]).to.deep.equal(['COMPACTED 4', '/p/z=1']);
-    for (let index = 0; index < 300; index += 1)
-      write(store, set(`/p/b${index}`), remove(`/p/b${index}`), { op: 'purge', key: `/p/b${index}` });
-    const copy = reload(compacted(store));
-    expect(copy.versions.purges).to.have.length(256);
-    expect(stateAt(copy, 3, '/p/a', '')).to.match(/^COMPACTED/);
-    expect(stateAt(copy, 3, '/p/z', '')).to.equal('/p/z=1');
-  });
+  long.unless(IS_MUTATION_RUN)(
+    'a purge makes earlier revisions unknown for its range only, however many purges follow',
+    () => {
+      const store = storeAfter(keep('/p/', 2), set('/p/a', '1'), set('/p/z', '1'), remove('/p/a'));
+      compacted(write(store, { op: 'purge', key: '/p/a' }, set('/p/z', '2')));
+      expect([stateAt(store, 3), stateAt(store, 3, '/p/z', '')]).to.deep.equal(['COMPACTED 4', '/p/z=1']);
+      for (let index = 0; index < 300; index += 1)
+        write(store, set(`/p/b${index}`), remove(`/p/b${index}`), { op: 'purge', key: `/p/b${index}` });
+      const copy = reload(compacted(store));
+      expect(copy.versions.purges).to.have.length(256);
+      expect(stateAt(copy, 3, '/p/a', '')).to.match(/^COMPACTED/);
+      expect(stateAt(copy, 3, '/p/z', '')).to.equal('/p/z=1');
+    },
+  );
 
   it('discarding many versions runs in steps, and leaves an earlier copy intact', () => {
     const store = fill(storeAfter(keep('/', 1)), 2_100);
@@ -173,22 +177,25 @@ describe('kept versions', () => {
     expect(changesOf(compacted(copy), { limit: 10_000 })).to.have.length(2_100);
   });
 
-  it('for random commands, a node without history reads what one with the whole history reads, or fails', () => {
-    const { model, generator } = startLog({ seed: 5, length: 400 });
-    const [full, bare] = [new Store(undefined, UNBOUNDED_HISTORY), new Store(undefined, NO_HISTORY)];
-    let comparedReads = 0;
-    for (let index = 0; index < 400; index += 1) {
-      const command = generator.next();
-      if (command.op === 'compact') continue;
-      model.apply(command);
-      for (const store of [full, bare]) applyLikeNode(store, command);
-      const query = { ...generator.requests.keyRead(), rev: Math.max(0, full.rev - 1 - (index % 5)) };
-      const reply = query.op === 'range' ? read(bare, query, 0) : undefined;
-      if (reply?.ok !== true) continue;
-      expect(reply).to.deep.equal(read(full, query, 0));
-      comparedReads += 1;
-    }
-    expect(bare.hash).to.equal(full.hash);
-    expect(comparedReads).to.be.above(10);
-  });
+  long.unless(IS_MUTATION_RUN)(
+    'for random commands, a node without history reads what one with the whole history reads, or fails',
+    () => {
+      const { model, generator } = startLog({ seed: 5, length: 400 });
+      const [full, bare] = [new Store(undefined, UNBOUNDED_HISTORY), new Store(undefined, NO_HISTORY)];
+      let comparedReads = 0;
+      for (let index = 0; index < 400; index += 1) {
+        const command = generator.next();
+        if (command.op === 'compact') continue;
+        model.apply(command);
+        for (const store of [full, bare]) applyLikeNode(store, command);
+        const query = { ...generator.requests.keyRead(), rev: Math.max(0, full.rev - 1 - (index % 5)) };
+        const reply = query.op === 'range' ? read(bare, query, 0) : undefined;
+        if (reply?.ok !== true) continue;
+        expect(reply).to.deep.equal(read(full, query, 0));
+        comparedReads += 1;
+      }
+      expect(bare.hash).to.equal(full.hash);
+      expect(comparedReads).to.be.above(10);
+    },
+  );
 });

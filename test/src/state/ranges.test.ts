@@ -5,6 +5,7 @@ import { Store } from '../../../src/state/store.ts';
 import type { Comparison, Condition, KeyOp, NestedTxn, TxnBranches } from '../../../src/wire/key-ops.ts';
 import type { RequestOf } from '../../../src/wire/ops.ts';
 import { type Random, withSeed } from '../../../tools/shared/random.ts';
+import { IS_MUTATION_RUN, long } from '../../shared/long.ts';
 
 function txn(ops: readonly KeyOp[], overrides: Partial<TxnBranches> = {}): RequestOf<'txn'> & NestedTxn {
   // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
@@ -178,30 +179,33 @@ interface RangeResult {
 }
 
 describe('ranges and nested transactions', () => {
-  it('ranges and nested transactions behave like a plain map under random commands', () =>
-    withSeed(random => {
-      const [store, model] = [new Store(), new Model()];
-      /** The keys at each revision. */
-      const keysByRevision: Keys[] = [model.keys];
-      for (let count = 0; count < 600; count += 1) {
-        const request: RequestOf<'txn'> = { op: 'txn', ...branches(random, store.rev) };
-        expect(apply(store, request), JSON.stringify(request)).to.deep.equal(model.txn(request));
-        keysByRevision[store.rev] = model.keys;
-        const pastRev = random.below(keysByRevision.length);
-        const before = query(random, pastRev);
-        const old = readStore(store, { op: 'range', ...before, rev: pastRev });
-        expect(old, JSON.stringify([pastRev, before])).to.deep.include(
-          rangeOf(keysByRevision[pastRev] ?? new Map(), before),
-        );
-        const randomQuery = query(random, store.rev);
-        const { ok, rev, ...found } = readStore(store, { op: 'range', ...randomQuery }) as {
-          ok: true;
-          rev: number;
-        };
-        expect(found, JSON.stringify(randomQuery)).to.deep.equal(rangeOf(model.keys, randomQuery));
-      }
-      expect([...store.entries('')]).to.deep.equal(keysInRange(model.keys, {}));
-    }));
+  long.unless(IS_MUTATION_RUN)(
+    'ranges and nested transactions behave like a plain map under random commands',
+    () =>
+      withSeed(random => {
+        const [store, model] = [new Store(), new Model()];
+        /** The keys at each revision. */
+        const keysByRevision: Keys[] = [model.keys];
+        for (let count = 0; count < 600; count += 1) {
+          const request: RequestOf<'txn'> = { op: 'txn', ...branches(random, store.rev) };
+          expect(apply(store, request), JSON.stringify(request)).to.deep.equal(model.txn(request));
+          keysByRevision[store.rev] = model.keys;
+          const pastRev = random.below(keysByRevision.length);
+          const before = query(random, pastRev);
+          const old = readStore(store, { op: 'range', ...before, rev: pastRev });
+          expect(old, JSON.stringify([pastRev, before])).to.deep.include(
+            rangeOf(keysByRevision[pastRev] ?? new Map(), before),
+          );
+          const randomQuery = query(random, store.rev);
+          const { ok, rev, ...found } = readStore(store, { op: 'range', ...randomQuery }) as {
+            ok: true;
+            rev: number;
+          };
+          expect(found, JSON.stringify(randomQuery)).to.deep.equal(rangeOf(model.keys, randomQuery));
+        }
+        expect([...store.entries('')]).to.deep.equal(keysInRange(model.keys, {}));
+      }),
+  );
 
   it('a range at a compacted or future revision is rejected', () => {
     const store = new Store(undefined, { revisions: 2, characters: 1_000 });

@@ -58,16 +58,19 @@ describe('the work limit of a transaction', function () {
     expect(steps).to.be.at.least(128 * 7);
   });
 
-  it('sorting by value counts the characters of the values towards the work limit', () => {
-    const store = storeWith(times(64, index => String(index).padEnd(2 ** 19, '.')));
-    const allowed = MAX_VALUE_CHARACTERS / (64 * 2 ** 19);
-    expect(apply(store, txn(times(allowed, () => sortByValue))).ok).to.equal(true);
-    expectRejected(
-      store,
-      times(allowed + 1, () => sortByValue),
-      MAX_VALUE_CHARACTERS,
-    );
-  });
+  long.unless(IS_MUTATION_RUN)(
+    'sorting by value counts the characters of the values towards the work limit',
+    () => {
+      const store = storeWith(times(64, index => String(index).padEnd(2 ** 19, '.')));
+      const allowed = MAX_VALUE_CHARACTERS / (64 * 2 ** 19);
+      expect(apply(store, txn(times(allowed, () => sortByValue))).ok).to.equal(true);
+      expectRejected(
+        store,
+        times(allowed + 1, () => sortByValue),
+        MAX_VALUE_CHARACTERS,
+      );
+    },
+  );
 
   long.it('value conditions on a range count towards the work limit, also in nested transactions', () => {
     const value = 'b'.repeat(2 ** 13);
@@ -103,20 +106,23 @@ describe('the work limit of a transaction', function () {
     expect(apply(storeWith([], 6), txn([...creates, ...scans(allowed + 1)])).ok).to.equal(true);
   });
 
-  it('from feature level 7 on, a count-only range is charged for one sixteenth of its keys', () => {
-    const creates = times(8_192, (index): KeyOp => ({ op: 'set', key: `/k${index}`, value: '' }));
-    // These scans are charged in full but stop at once. They leave enough of the limit for 16 count-only ranges.
-    const scan = { op: 'range', ...ALL, minMod: 1, limit: 1 } as const;
-    const ops = [
-      ...creates,
-      ...times(MAX_SCANNED_KEYS / creates.length - 1, () => scan),
-      ...times(16, (): KeyOp => ({ op: 'range', ...ALL, only: 'count' })),
-    ];
-    const overLimitOps = [...ops, { op: 'range', ...ALL, limit: 1 } as const];
-    expect(apply(storeWith([]), txn(ops)).ok).to.equal(true);
-    expectRejected(storeWith([]), overLimitOps, MAX_SCANNED_KEYS);
-    expect(apply(storeWith([], 6), txn(overLimitOps)).ok).to.equal(true);
-  });
+  long.unless(IS_MUTATION_RUN)(
+    'from feature level 7 on, a count-only range is charged for one sixteenth of its keys',
+    () => {
+      const creates = times(8_192, (index): KeyOp => ({ op: 'set', key: `/k${index}`, value: '' }));
+      // These scans are charged in full but stop at once. They leave enough of the limit for 16 count-only ranges.
+      const scan = { op: 'range', ...ALL, minMod: 1, limit: 1 } as const;
+      const ops = [
+        ...creates,
+        ...times(MAX_SCANNED_KEYS / creates.length - 1, () => scan),
+        ...times(16, (): KeyOp => ({ op: 'range', ...ALL, only: 'count' })),
+      ];
+      const overLimitOps = [...ops, { op: 'range', ...ALL, limit: 1 } as const];
+      expect(apply(storeWith([]), txn(ops)).ok).to.equal(true);
+      expectRejected(storeWith([]), overLimitOps, MAX_SCANNED_KEYS);
+      expect(apply(storeWith([], 6), txn(overLimitOps)).ok).to.equal(true);
+    },
+  );
 
   it('long strings with a common prefix compare like their UTF-8 bytes', () =>
     withSeed(random => {

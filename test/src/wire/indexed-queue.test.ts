@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import { IndexedQueue } from '../../../src/wire/indexed-queue.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
+import { long } from '../../shared/long.ts';
 
 describe('the indexed queue', () => {
   it('the queue behaves like a map under random inserts and deletes', () =>
@@ -28,7 +29,7 @@ describe('the indexed queue', () => {
       }
     }));
 
-  it('the queue returns its items in the order added', () => {
+  long.it('the queue returns its items in the order added', () => {
     const queue = new IndexedQueue<number>();
     let shifted = 0;
     for (let item = 1; item <= 30_000; item += 1) {

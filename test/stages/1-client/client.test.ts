@@ -4,6 +4,7 @@ import { type Client, type ClientError, connect, type Entry, RaftlineError } fro
 import type { RunningNode } from '../../../src/node/options.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
+import { long } from '../../shared/long.ts';
 import { startNode } from '../../shared/nodes.ts';
 import { collect, failureOf, reply, startScriptedServer } from '../../shared/scripted-server.ts';
 import { simulated } from '../../shared/simulated.ts';
@@ -71,7 +72,7 @@ describe(
       expect(await failureOf<ClientError>(pendingGet)).to.include({ code: 'BAD_REQUEST' });
     });
 
-    it('clients spread over the listed nodes at random, unless shuffle is off', async () => {
+    long.it('clients spread over the listed nodes at random, unless shuffle is off', async () => {
       const nodes = [node, await startNode(0), await startNode(0)];
       const addresses = nodes.map(({ address }) => address);
       const lookup = async () => ['127.0.0.1', '127.0.0.2'];

@@ -34,7 +34,7 @@ describe(
       return cluster.ids.find(id => id !== leader) ?? '';
     };
 
-    it('stage 6 still breaks: every entry stays in the log, however few keys there are', async () => {
+    long.it('stage 6 still breaks: every entry stays in the log, however few keys there are', async () => {
       await start(6);
       await write(2_000);
       for (const id of cluster.ids) {

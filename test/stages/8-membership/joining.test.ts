@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster, UNREACHABLE_ADDRESS } from '../../shared/test-cluster.ts';
@@ -130,32 +131,35 @@ describe(
       expect((await cluster.setVoters(['n1', 'n2', 'n4'], 'n1')).ok).to.equal(true);
     });
 
-    it('a node with data from an earlier cluster is rejected, even if both clusters had the same initial members', async () => {
-      await cluster.start('n3');
-      await cluster.addLearner('n3');
-      await cluster.set('n1', '/a', 'of the earlier');
-      await cluster.waitForEqualState('n1', 'n2', 'n3');
-      const nodes = ['n1', 'n2'].map(id => ({ id, address: cluster.address(id) }));
-      await Promise.all(['n1', 'n2', 'n3'].map(id => cluster.stop(id)));
-      for (const id of ['n1', 'n2']) {
-        cluster.node(id).wipe();
-        await cluster.start(id, { nodes });
-      }
-      await cluster.leader('n1', 'n2'); // if n3 started first, it would report that n1 and n2 lost their data
-      await cluster.start('n3');
-      await cluster.set('n1', '/b', 'of the later');
-      const { error } = await cluster.addLearner('n3', 'n1');
-      expect(error).to.include({ code: 'CLUSTER_MISMATCH', definite: true });
-      expect(error?.message).to.contain('another cluster').and.to.contain('keep its data directory');
-      expect(error?.message, 'status takes it for one sentence').not.to.contain('; ');
-      expect(await rolesAt('n1')).to.deep.equal({ n1: 'voter', n2: 'voter' });
-      expect((await cluster.status('n1')).origin).to.not.equal((await cluster.status('n3')).origin);
-      await cluster.stop('n3');
-      cluster.node('n3').wipe();
-      await cluster.start('n3');
-      expect((await cluster.addLearner('n3', 'n1')).ok).to.equal(true);
-      await cluster.waitForEqualState('n1', 'n2', 'n3');
-    });
+    long.it(
+      'a node with data from an earlier cluster is rejected, even if both clusters had the same initial members',
+      async () => {
+        await cluster.start('n3');
+        await cluster.addLearner('n3');
+        await cluster.set('n1', '/a', 'of the earlier');
+        await cluster.waitForEqualState('n1', 'n2', 'n3');
+        const nodes = ['n1', 'n2'].map(id => ({ id, address: cluster.address(id) }));
+        await Promise.all(['n1', 'n2', 'n3'].map(id => cluster.stop(id)));
+        for (const id of ['n1', 'n2']) {
+          cluster.node(id).wipe();
+          await cluster.start(id, { nodes });
+        }
+        await cluster.leader('n1', 'n2'); // if n3 started first, it would report that n1 and n2 lost their data
+        await cluster.start('n3');
+        await cluster.set('n1', '/b', 'of the later');
+        const { error } = await cluster.addLearner('n3', 'n1');
+        expect(error).to.include({ code: 'CLUSTER_MISMATCH', definite: true });
+        expect(error?.message).to.contain('another cluster').and.to.contain('keep its data directory');
+        expect(error?.message, 'status takes it for one sentence').not.to.contain('; ');
+        expect(await rolesAt('n1')).to.deep.equal({ n1: 'voter', n2: 'voter' });
+        expect((await cluster.status('n1')).origin).to.not.equal((await cluster.status('n3')).origin);
+        await cluster.stop('n3');
+        cluster.node('n3').wipe();
+        await cluster.start('n3');
+        expect((await cluster.addLearner('n3', 'n1')).ok).to.equal(true);
+        await cluster.waitForEqualState('n1', 'n2', 'n3');
+      },
+    );
 
     it('add-learner updates the address of an existing member', async () => {
       await cluster.start('n3');

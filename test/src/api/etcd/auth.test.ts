@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import type { Etcd3 } from 'etcd3';
 import { eventually } from '../../../shared/cluster.ts';
+import { long } from '../../../shared/long.ts';
 import { cheapHash } from '../../../shared/passwords.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
@@ -143,18 +144,24 @@ describe(
         );
       });
 
-      it('a non-root user can view their own user record and roles, but not those of others', async () => {
-        for (const role of ['own', 'other']) await root.role(role).create();
-        await root.user('ann').addRole('own');
-        const ann = await logInAt('n3', 'ann', 'first');
-        // A node reports a user's own roles from its local state, which may lag.
-        await eventually('n3 has applied the grant', async () => (await ann.user('ann').roles()).length > 0);
-        expect((await ann.user('ann').roles()).map(({ name }) => name)).to.deep.equal(['own']);
-        expect(await ann.role('own').permissions()).to.deep.equal([]);
-        const denied = 'etcdserver: permission denied';
-        expect(await errorMessageOf(ann.role('other').permissions())).to.include(denied);
-        expect(await errorMessageOf(ann.user('root').roles())).to.include(denied);
-      });
+      long.it(
+        'a non-root user can view their own user record and roles, but not those of others',
+        async () => {
+          for (const role of ['own', 'other']) await root.role(role).create();
+          await root.user('ann').addRole('own');
+          const ann = await logInAt('n3', 'ann', 'first');
+          // A node reports a user's own roles from its local state, which may lag.
+          await eventually(
+            'n3 has applied the grant',
+            async () => (await ann.user('ann').roles()).length > 0,
+          );
+          expect((await ann.user('ann').roles()).map(({ name }) => name)).to.deep.equal(['own']);
+          expect(await ann.role('own').permissions()).to.deep.equal([]);
+          const denied = 'etcdserver: permission denied';
+          expect(await errorMessageOf(ann.role('other').permissions())).to.include(denied);
+          expect(await errorMessageOf(ann.user('root').roles())).to.include(denied);
+        },
+      );
 
       it('a wrong password and an unknown user get the same error', async () => {
         for (const name of ['ann', 'nobody']) {

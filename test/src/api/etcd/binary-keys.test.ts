@@ -80,7 +80,7 @@ describe(
 
     const list = async () => (await cluster.client().request('list', {})).keys;
 
-    it('they survive a restart, a backup, and an export', async () => {
+    long.it('they survive a restart, a backup, and an export', async () => {
       await startWithKeys();
       await cluster.node('n1').restart();
       expect(await list()).to.deep.equal(SPELLINGS);

@@ -254,7 +254,7 @@ describe(
       expect(kvs).to.have.length(1);
     });
 
-    it('a Range reply may exceed the line protocol’s maximum line length', async () => {
+    long.it('a Range reply may exceed the line protocol’s maximum line length', async () => {
       const value = 'v'.repeat(500_000);
       for (const key of ['l1', 'l2', 'l3']) await client.outcome('Put', { key, value });
       const { kvs, more } = (await client.outcome('Range', { key: 'l', rangeEnd: 'm' })) as Range;

@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { eventually } from '../../../shared/cluster.ts';
+import { long } from '../../../shared/long.ts';
 import { startNode } from '../../../shared/nodes.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
@@ -68,7 +69,7 @@ describe(
       await maintenance.defragment();
     });
 
-    it('members report their status without a leader, even before the first write', async () => {
+    long.it('members report their status without a leader, even before the first write', async () => {
       const pair = new TestCluster();
       try {
         await pair.start('a', { etcd: { host: '127.0.0.1', port: 0 } });

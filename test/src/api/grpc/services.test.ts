@@ -13,6 +13,7 @@ import { freePort } from '../../../../tools/shared/free-ports.ts';
 import { LineClient } from '../../../../tools/shared/line-client.ts';
 import { eventually } from '../../../shared/cluster.ts';
 import { GrpcClient, methodOf } from '../../../shared/grpc-client.ts';
+import { long } from '../../../shared/long.ts';
 import { ManualService } from '../../../shared/manual-service.ts';
 import { startNode } from '../../../shared/nodes.ts';
 import { skip } from '../../../shared/skip.ts';
@@ -115,7 +116,7 @@ describe('the gRPC services for clients', () => {
     expect(reply.error?.message).to.match(/GetRequest has no field number 99: its fields are key, read/);
   });
 
-  it('bytes that decode to no valid message are rejected, and the server keeps running', async () => {
+  long.it('bytes that decode to no valid message are rejected, and the server keeps running', async () => {
     const malformed = [
       [0x0a, 5, 0x61],
       [0x0a],

@@ -8,6 +8,7 @@ import { parseAddress } from '../../../../src/wire/address.ts';
 import { LineClient } from '../../../../tools/shared/line-client.ts';
 import { TestCertificates } from '../../../shared/certificates.ts';
 import { eventually } from '../../../shared/cluster.ts';
+import { long } from '../../../shared/long.ts';
 import { startNode } from '../../../shared/nodes.ts';
 import { cheapHash } from '../../../shared/passwords.ts';
 import { now, simulated } from '../../../shared/simulated.ts';
@@ -190,17 +191,20 @@ describe(
       await eventually('no long poll is waiting', async () => (await client.request('status')).watches === 0);
     });
 
-    it('a long poll without a change returns the current value at its timeout, by default after a minute', async () => {
-      const mod = await set('/quiet', 'same');
-      for (const [query, timeoutMs] of [
-        ['&timeout=2500', 2_500],
-        ['', 60_000],
-      ] as const) {
-        const startedAt = now();
-        expect((await get(`/keys/quiet?wait=${mod}${query}`)).text).to.equal('same');
-        expect(now() - startedAt).to.be.within(timeoutMs, timeoutMs + 10);
-      }
-    });
+    long.it(
+      'a long poll without a change returns the current value at its timeout, by default after a minute',
+      async () => {
+        const mod = await set('/quiet', 'same');
+        for (const [query, timeoutMs] of [
+          ['&timeout=2500', 2_500],
+          ['', 60_000],
+        ] as const) {
+          const startedAt = now();
+          expect((await get(`/keys/quiet?wait=${mod}${query}`)).text).to.equal('same');
+          expect(now() - startedAt).to.be.within(timeoutMs, timeoutMs + 10);
+        }
+      },
+    );
 
     it('/changes lists the history of a key or of the keys below a path', async () => {
       await client.request({ op: 'set', key: '/past/a', value: '1' });
@@ -302,7 +306,7 @@ describe(
 );
 
 describe('the HTTP port with TLS', () => {
-  it('the HTTP port uses TLS when the node does, and takes the user from the certificate', async () => {
+  long.it('the HTTP port uses TLS when the node does, and takes the user from the certificate', async () => {
     const certificates = await TestCertificates.make();
     const http = { host: '127.0.0.1', port: 0 };
     const closed = { security: certificates.security('n1', { clientAuth: true }), http };

@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { eventually } from '../../../shared/cluster.ts';
+import { long } from '../../../shared/long.ts';
 import type { TestOptions } from '../../../shared/nodes.ts';
 import { advance, simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
@@ -52,7 +53,7 @@ describe(
       await eventually('every broken connection is released', isCleanedUp);
     });
 
-    it('a connection that closes in the middle of a line frees its share of the budget', async () => {
+    long.it('a connection that closes in the middle of a line frees its share of the budget', async () => {
       await start({ maxReceivedBytes: 2 * MEBIBYTE });
       for (let n = 0; n < 10; n += 1) {
         const client = await connect();

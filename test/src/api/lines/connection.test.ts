@@ -4,6 +4,7 @@ import type { ServerOptions } from '../../../../src/net/frontend.ts';
 import { Notification } from '../../../../src/ports/requests.ts';
 import { LineClient } from '../../../../tools/shared/line-client.ts';
 import { eventually } from '../../../shared/cluster.ts';
+import { long } from '../../../shared/long.ts';
 import { ManualService } from '../../../shared/manual-service.ts';
 import { advance, simulated } from '../../../shared/simulated.ts';
 
@@ -203,21 +204,24 @@ describe(
       expect(await client.readUntilClosed()).to.have.length(2);
     });
 
-    it('a connection has at most 1,024 pending requests, and further requests wait instead of being lost', async () => {
-      const client = await start();
-      const count = 3_000;
-      client.send(...Array.from({ length: count }, (_, n) => set(n, { id: n })));
-      await waitForPending(1_024);
-      await advance(1_000);
-      expect(service.pending).to.have.length(1_024);
-      for (let n = 0; n < count; n += 1) {
-        await eventually('the request reaches the service', () => service.pending.length > n);
-        service.reply(n);
-      }
-      expect((await client.readReplies(count)).map(reply => reply.rev)).to.deep.equal(
-        Array.from({ length: count }, (_, n) => n),
-      );
-    });
+    long.it(
+      'a connection has at most 1,024 pending requests, and further requests wait instead of being lost',
+      async () => {
+        const client = await start();
+        const count = 3_000;
+        client.send(...Array.from({ length: count }, (_, n) => set(n, { id: n })));
+        await waitForPending(1_024);
+        await advance(1_000);
+        expect(service.pending).to.have.length(1_024);
+        for (let n = 0; n < count; n += 1) {
+          await eventually('the request reaches the service', () => service.pending.length > n);
+          service.reply(n);
+        }
+        expect((await client.readReplies(count)).map(reply => reply.rev)).to.deep.equal(
+          Array.from({ length: count }, (_, n) => n),
+        );
+      },
+    );
 
     it('requests beyond the memory limit of the server get BUSY until pending ones complete', async () => {
       // The requests below are short enough that their partial lines are exempt from the budget.
