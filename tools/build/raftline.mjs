@@ -370,11 +370,8 @@ function leaveCertificatesToNpm() {
   delete process.env.NODE_EXTRA_CA_CERTS;
 }
 
-/**
- * The number of test files that run in parallel. Quick tests mostly wait. Long tests keep several nodes busy, and those
- * nodes must get a CPU within their election timeout.
- */
-const jobCount = () => (process.env.RAFTLINE_TEST === 'all' ? 1 : 2) * availableParallelism() + 1;
+/** The number of test files that run in parallel. Most keep a core busy, and the few on real time mostly wait. */
+const JOBS = availableParallelism() + 1;
 
 /**
  * The compiled tests of a directory or file below test/. A number stands for the directory of that stage: `6/failover`.
@@ -401,7 +398,7 @@ async function test(selectors, flags) {
   const specs =
     selectors.length > 0 ? selectors.flatMap(selector => selectSpecs(all, selector)) : slowestFirst(all);
   leaveCertificatesToNpm();
-  const parallelFlags = specs.length > 1 ? ['--parallel', '--jobs', String(jobCount())] : [];
+  const parallelFlags = specs.length > 1 ? ['--parallel', '--jobs', String(JOBS)] : [];
   await endWithNpm();
   const mocha = [at('node_modules', 'mocha', 'bin', 'mocha.js'), ...parallelFlags, ...specs, ...flags];
   exitOnFailure(await run(process.execPath, mocha, { isGroup: true }));
