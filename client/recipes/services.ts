@@ -154,7 +154,8 @@ export class Registration {
   #keyState: KeyState | undefined;
   #rev = 0;
   #lastNotifiedState = '';
-  #isReconciling = false;
+  /** True during the first write too, since two writers would each grant a lease, and only one would be revoked. */
+  #isReconciling = true;
   #failure: Error | undefined;
 
   private constructor(context: ClientContext, service: string, instance: Instance, ttl: number) {
@@ -181,7 +182,7 @@ export class Registration {
       // still valid.
       const subject = `the registration of ${excerpt(`${service}/${id}`)}`;
       await withAnySignal([signal, registration.#stopController.signal], stopSignal => {
-        const writeKey = () => registration.#writeKey({}, stopSignal);
+        const writeKey = () => registration.#writeFirstKey(stopSignal);
         return startWithRetry(context, subject, stopSignal, writeKey, () => failsOnTimeout);
       });
     } catch (error) {
@@ -190,6 +191,7 @@ export class Registration {
       if (!isClosed) throw error;
       throw closedError('set');
     }
+    registration.#isReconciling = false;
     void registration.#watchKey();
     return registration;
   }
@@ -250,6 +252,18 @@ export class Registration {
     this.#leases.clear();
     this.#keyState = undefined;
     this.#rev = 0;
+  }
+
+  /** Writes the key unconditionally. A pause or an outage can outlast the lease before the write arrives. */
+  async #writeFirstKey(signal: AbortSignal): Promise<void> {
+    for (;;) {
+      try {
+        return await this.#writeKey({}, signal);
+      } catch (error) {
+        if (!(error instanceof ClientError && error.code === 'LEASE_NOT_FOUND')) throw error;
+        void this.#lease?.revoke();
+      }
+    }
   }
 
   /** Writes the key with a valid lease, if a condition holds. */
