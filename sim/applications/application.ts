@@ -1,5 +1,6 @@
 import { getEventListeners } from 'node:events';
 import { type Client, ClientError, connect } from '../../client/client.ts';
+import { onAbort } from '../../client/signals.ts';
 import { sleep } from '../../src/ports/clock.ts';
 import type { Address } from '../../src/wire/address.ts';
 import type { SimHost } from '../system/host.ts';
@@ -8,8 +9,21 @@ import type { Run } from './run.ts';
 export const CLIENT_FAULTS = ['client pause', 'client close', 'client kill', 'reset', 'silence'] as const;
 export type ClientFault = (typeof CLIENT_FAULTS)[number];
 
-/** One use of the library, with its checks. It may reject with the error of a call. */
-export type Workload = (application: Application) => Promise<void>;
+/** One use of the library, with its checks. It may reject with the error of a call. `signal` is sometimes aborted. */
+export type Workload = (application: Application, signal: AbortSignal) => Promise<void>;
+
+/** What the callback of an application throws on purpose. */
+class CallbackError extends Error {}
+
+/** The errors that workloads cause for each other, without any fault. */
+const CONTENTION_CODES: Readonly<Record<string, readonly string[]>> = {
+  withLock: ['CONFLICT'],
+  lock: ['CONFLICT'],
+  once: ['CONFLICT'],
+  transaction: ['CONFLICT'],
+  promote: ['CONFLICT', 'COMPACTED'],
+  rollback: ['CONFLICT', 'COMPACTED'],
+};
 
 /** The second of `close`, with a margin for a slow clock. */
 const CLOSE_TIMEOUT_MS = 1_100;
@@ -26,6 +40,7 @@ export class Application {
   /** The names of the workloads that are running. */
   readonly pending: string[] = [];
   state: 'running' | 'closed' | 'killed' = 'running';
+  readonly #closeController = new AbortController();
   #pauses = 0;
   #lastValue = 0;
 
@@ -43,6 +58,37 @@ export class Application {
     return this.state !== 'killed' && !this.host.loop.isPaused;
   }
 
+  /** Aborted just before the application closes its client. */
+  get closing(): AbortSignal {
+    return this.#closeController.signal;
+  }
+
+  /** Returns a function that tells whether the process has been paused since this call. */
+  trackPauses(): () => boolean {
+    const pauses = this.#pauses;
+    return () => this.#pauses > pauses;
+  }
+
+  /** Returns a function that tells whether any fault can have affected the process since this call. */
+  trackFaults(): () => boolean {
+    const wasPaused = this.trackPauses();
+    return () => wasPaused() || this.state !== 'running' || !this.run.isHealthy;
+  }
+
+  /** Checks a promise that the library must keep without waiting for a node or a timer. */
+  expectSoon(promise: string, isKept: () => boolean): void {
+    this.host.clock.after(1, () => this.run.check(promise, isKept(), this.name));
+  }
+
+  /** Returns a function that cancels the check. */
+  expectEndOnAbort(signal: AbortSignal, hasEnded: () => boolean): () => void {
+    return onAbort(signal, () => this.expectSoon('aborting its signal ends a wait at once', hasEnded));
+  }
+
+  throwSometimes(): void {
+    if (this.run.rng.chance(0.25)) throw new CallbackError();
+  }
+
   uniqueValue(): string {
     this.#lastValue += 1;
     return `${this.name}.${this.#lastValue}`;
@@ -58,27 +104,36 @@ export class Application {
     const { run } = this;
     this.pending.push(name);
     run.trace(`${this.name} starts ${name}`);
+    const controller = run.rng.chance(0.25) ? new AbortController() : undefined;
+    if (controller) void this.idle(run.rng.pick([5, 300])).then(() => controller.abort());
+    const signal = controller?.signal ?? this.signal;
+    const hadFault = this.trackFaults();
     try {
-      await workload(this);
+      await workload(this, signal);
       run.count(name, this.name);
     } catch (error) {
-      if (error instanceof ClientError) this.#checkError(name, error);
-      else run.fail(`${this.name} in ${name}`, error);
+      if (error instanceof ClientError) {
+        const details = `${this.name} fails in ${name} with ${error.code}: ${error.message}`;
+        run.trace(details);
+        const isExplained = this.#isExplained(error, name, signal, hadFault());
+        run.check('a call fails only with an error that a fault explains', isExplained, details);
+      } else if (!(error instanceof CallbackError)) run.fail(`${this.name} in ${name}`, error);
     }
     this.pending.splice(this.pending.indexOf(name), 1);
   }
 
-  #checkError(workload: string, { code, message, op, address }: ClientError): void {
-    const details = `${this.name} fails in ${workload} with ${code}: ${message}`;
-    this.run.trace(details);
+  #isExplained(error: ClientError, workload: string, signal: AbortSignal, hadFault: boolean): boolean {
+    const { code, op, address } = error;
+    if (error.name === 'AbortError') return signal.aborted && error.cause === signal.reason;
+    if (CONTENTION_CODES[workload]?.includes(code)) return true;
     // The timeout of a transaction includes the time that its callback takes.
-    const isOwnDeadline = op === 'txn' && address === undefined;
-    const blamesNode = code === 'NODE_UNREACHABLE' || (code === 'TIMEOUT' && !isOwnDeadline);
-    this.run.check(
-      'a call to a healthy cluster does not time out',
-      !blamesNode || !this.run.isHealthy,
-      details,
-    );
+    if (code === 'TIMEOUT' && op === 'txn' && address === undefined) return true;
+    // The caller of etcd's Lock gives up after a while, and does not renew its lease.
+    if (workload.startsWith('etcd')) return hadFault || workload === 'etcd lock';
+    // The other recipes replace a lease that has expired.
+    if (code === 'LEASE_NOT_FOUND') return hadFault && (workload === 'lease' || workload === 'keep');
+    if (this.state === 'closed' && (code === 'SHUTTING_DOWN' || code === 'LEADER_LOST')) return true;
+    return error.retry && !this.run.isHealthy;
   }
 
   /** Resolves when the fault is over. */
@@ -106,9 +161,10 @@ export class Application {
     const { run, client, name } = this;
     if (this.state !== 'running') return;
     this.state = 'closed';
-    const [startedAt, pauses] = [run.now, this.#pauses];
+    this.#closeController.abort();
+    const [startedAt, wasPaused] = [run.now, this.trackPauses()];
     await client.close();
-    const isPrompt = run.now - startedAt < CLOSE_TIMEOUT_MS || this.#pauses > pauses;
+    const isPrompt = run.now - startedAt < CLOSE_TIMEOUT_MS || wasPaused();
     run.check('close takes at most a second', isPrompt, `${name} took ${run.now - startedAt} ms`);
     const details = `${name}: ${client.unreleased?.message}`;
     run.check(

@@ -1,75 +1,122 @@
-import type { Lock, Turn } from '../../client/client.ts';
+import { ClientError, type Turn } from '../../client/client.ts';
+import { sleep } from '../../src/ports/clock.ts';
 import type { Application, Workload } from './application.ts';
 import { Holders } from './holders.ts';
-import { MAX_DRIFT } from './run.ts';
+import { MAX_DRIFT, TTL_SECONDS } from './run.ts';
 
-export const TTL_SECONDS = 2;
 /** The prefixes of the keys that must not outlive their applications. */
 export const LEASED_PREFIXES = ['/locks/', '/elections/', '/services/', '/leased/', '/etcd-lock/'];
 
-const MAX_ATTEMPTS = 3;
+/** A lease expires within about two seconds after its TTL. */
+export const EXPIRY_MARGIN_MS = 3_000;
+
+const MAX_ATTEMPTS = 2;
+const KEEP_SECONDS = 1;
 /** Applications that call `once` within the same period use the same run id. */
 const JOB_PERIOD_MS = 1_500;
 
-/** Locks, elections, run-once jobs, leases and registrations (docs/guides/coordination.md). */
+/** Elections, run-once jobs, leases and registrations (docs/guides/coordination.md). */
 export function coordinationWorkloads(): Record<string, Workload> {
-  const lockHolders = new Holders('/locks/lock/');
   const leaders = new Holders('/elections/election/');
   const jobs = new Map<string, Job>();
   return {
-    async withLock(application) {
-      const { client, signal, run } = application;
-      const options = { ttl: TTL_SECONDS, signal, ...(run.rng.chance(0.3) && { wait: run.rng.below(3) }) };
-      await client.withLock('lock', lock => lockHolders.hold(application, turnOf(lock)), options);
-    },
-    async lock(application) {
-      const { client, signal, run, name } = application;
-      const lock = await client.lock('lock', { ttl: TTL_SECONDS, signal });
-      try {
-        run.check('a lock is held when it is acquired', lock.isHeld, name);
-        await lockHolders.writeGuarded(application, lock);
-      } finally {
-        await lock.release();
-      }
-      if (lock.lost.aborted) return;
-      const hasWritten = await lockHolders.writeGuarded(application, lock);
-      run.check('a guarded write fails once the lock is released', !hasWritten, name);
-    },
-    async lead(application) {
-      const { client, signal, run, name } = application;
+    async lead(application, signal) {
+      const { client, run, name } = application;
       const work = async (turn: Turn): Promise<void> => {
         const leader = await client.leader('election');
         const isSeen = leader?.value === name || turn.signal.aborted;
         run.check('every client sees the leader', isSeen, `${name} leads, but sees ${leader?.value}`);
         await leaders.hold(application, turn);
+        application.throwSometimes();
       };
-      await client.lead('election', name, work, { ttl: TTL_SECONDS, signal });
+      await checkTurns(application, signal, 'lead', work, checked =>
+        client.lead('election', name, checked, { ttl: TTL_SECONDS, signal }),
+      );
     },
-    once(application) {
+    once(application, signal) {
       const id = String(Math.floor(application.run.now / JOB_PERIOD_MS));
-      const job = jobs.get(id) ?? { id, holders: new Holders(`/locks/once/job/${id}/`), starts: 0 };
+      const job = jobs.get(id) ?? {
+        id,
+        holders: new Holders(`/locks/once/job/${id}/`),
+        starts: 0,
+        callers: [],
+      };
       jobs.set(id, job);
-      return runOnce(application, job);
+      return runOnce(application, signal, job);
     },
+    keep: repeatJob,
     lease: holdLease,
     register,
   };
 }
 
-function turnOf({ lost, fence, guard }: Lock): Turn {
-  return { signal: lost, fence, guard };
+type Work = (turn: Turn) => Promise<void>;
+
+/** Checks what `lead` and `once` have in common: the signal of the callback, and the reasons for which they reject. */
+async function checkTurns<T>(
+  application: Application,
+  signal: AbortSignal,
+  op: 'lead' | 'once',
+  work: Work,
+  call: (work: Work) => Promise<T>,
+): Promise<T> {
+  const { run, closing } = application;
+  const details = `${application.name} in ${op}`;
+  let hasStarted = false;
+  let hasEnded = false;
+  /** What the callback has thrown last. It is final if the callback still had its turn. */
+  let thrown: { error: unknown; isFinal: boolean } | undefined;
+  const checkFinal = (error?: unknown): void =>
+    run.check(
+      'a call rejects with the error of its callback',
+      !thrown?.isFinal || error === thrown.error,
+      details,
+    );
+  const checked: Work = async turn => {
+    checkFinal();
+    hasStarted = true;
+    try {
+      await work(turn);
+    } catch (error) {
+      thrown = { error, isFinal: !turn.signal.aborted };
+      throw error;
+    } finally {
+      const isTold = turn.signal.aborted || !(signal.aborted || closing.aborted);
+      run.check("a callback's signal fires with the caller's, and on close", isTold, details);
+    }
+  };
+  // `once` finishes the requests for its record first.
+  const stopChecking = application.expectEndOnAbort(signal, () => hasEnded || hasStarted || op === 'once');
+  try {
+    const result = await call(checked);
+    checkFinal();
+    return result;
+  } catch (error) {
+    checkFinal(error);
+    if (error === thrown?.error || signal.aborted) throw error;
+    if (closing.aborted)
+      run.check('lead resolves when the client closes', op !== 'lead', `${details}: ${error}`);
+    else run.check('lead and once outlast an outage', !(error as ClientError).retry, `${details}: ${error}`);
+    throw error;
+  } finally {
+    hasEnded = true;
+    stopChecking();
+  }
 }
 
 interface Job {
   readonly id: string;
   readonly holders: Holders;
   starts: number;
+  /** Whether each caller has had a fault, which can use up an attempt before the callback starts. */
+  readonly callers: (() => boolean)[];
   /** `finished`: a callback has returned. `recorded`: `once` has resolved somewhere. */
   progress?: 'finished' | 'recorded';
 }
 
-async function runOnce(application: Application, job: Job): Promise<void> {
-  const { client, signal, run, name } = application;
+async function runOnce(application: Application, signal: AbortSignal, job: Job): Promise<void> {
+  const { client, run, name } = application;
+  job.callers.push(application.trackFaults());
   const details = `${name} in run ${job.id}`;
   let hasFinished = false;
   const work = async (turn: Turn): Promise<void> => {
@@ -81,13 +128,37 @@ async function runOnce(application: Application, job: Job): Promise<void> {
       details,
     );
     await job.holders.hold(application, turn);
+    application.throwSometimes();
     hasFinished = true;
     job.progress ??= 'finished';
   };
-  const isMine = await client.once('job', job.id, work, { ttl: TTL_SECONDS, attempts: MAX_ATTEMPTS, signal });
+  const options = { ttl: TTL_SECONDS, attempts: MAX_ATTEMPTS, signal };
+  const call = (checked: Work) => client.once('job', job.id, checked, options);
+  const isMine = await checkTurns(application, signal, 'once', work, call).catch(error => {
+    const isExhausted = job.starts === MAX_ATTEMPTS || job.callers.some(hadFault => hadFault());
+    if (error instanceof ClientError && error.code === 'CONFLICT')
+      run.check('a job that fails is tried `attempts` times', isExhausted, details);
+    throw error;
+  });
   run.check('once resolves only when the job is complete', job.progress !== undefined, details);
   run.check('once tells an instance whether it ran the job', isMine === hasFinished, details);
   job.progress = 'recorded';
+}
+
+/** Calls `once` again shortly before its record may expire, or after it must have. */
+async function repeatJob(application: Application): Promise<void> {
+  const { client, run, host } = application;
+  const [id, hadFault, keepMs] = [application.uniqueValue(), application.trackFaults(), KEEP_SECONDS * 1_000];
+  const times: number[] = [];
+  const call = () =>
+    client.once('kept', id, () => times.push(run.now), { ttl: TTL_SECONDS, keep: KEEP_SECONDS });
+  await call();
+  const isLate = run.rng.chance(0.3);
+  await sleep(host.clock, isLate ? keepMs + EXPIRY_MARGIN_MS : keepMs * 0.8);
+  const hasRunAgain = await call();
+  const [first = 0, second = Number.POSITIVE_INFINITY] = times;
+  run.check('a completed job is recorded for `keep` seconds', second - first >= keepMs / (1 + MAX_DRIFT), id);
+  run.check('the record of a job expires after `keep` seconds', hasRunAgain || !isLate || hadFault(), id);
 }
 
 /** Has one key whose lease is renewed, and one whose lease is not. */
@@ -113,8 +184,9 @@ async function holdLease(application: Application): Promise<void> {
   run.check('the keys of a revoked lease are removed', (await client.get(key)).value === null, key);
 }
 
-async function register(application: Application): Promise<void> {
-  const { client, signal, run, name } = application;
+async function register(application: Application, signal: AbortSignal): Promise<void> {
+  const { client, run, name } = application;
+  const hadFault = application.trackFaults();
   const instance = { id: application.uniqueValue(), address: name };
   const registration = await client.register('web', instance, { ttl: TTL_SECONDS, signal });
   try {
@@ -129,4 +201,6 @@ async function register(application: Application): Promise<void> {
   } finally {
     await registration.withdraw();
   }
+  const { value } = await client.get(registration.key);
+  run.check('a withdrawn instance is removed', value === null || hadFault(), instance.id);
 }

@@ -3,9 +3,9 @@ import { json } from 'node:stream/consumers';
 import { localError } from '../../client/errors.ts';
 import type { Action, Result } from '../register.ts';
 import type { Application, Workload } from './application.ts';
-import { TTL_SECONDS } from './coordination.ts';
 import { Holders } from './holders.ts';
 import { useRegister } from './keys.ts';
+import { TTL_SECONDS } from './run.ts';
 
 const CALL_TIMEOUT_MS = 3_000;
 /** The part of its TTL for which a client relies on a lease that it does not renew. */

@@ -55,7 +55,7 @@ export class Holders {
     const [{ prev }, { entries }] = reply.results;
     const details = `${name} wrote with fence ${fence} after ${prev?.value}, while ${entries?.[0]?.key} was first`;
     run.check('a guarded write fails once the lock is lost', Number(prev?.value ?? 0) <= fence, details);
-    run.check('waiters acquire a lock in request order', entries?.[0]?.key === guard.key, details);
+    run.check('a guard holds only for the first in the queue', entries?.[0]?.key === guard.key, details);
     return true;
   }
 }

@@ -15,11 +15,16 @@ export async function useRegister(
   const condition = { mod: (latest?.kind === 'ok' && latest.mod) || 0 };
   const set = { op: 'set', value: application.uniqueValue() } as const;
   const action = run.rng.pick<Action>([{ op: 'get' }, { op: 'get' }, set, { ...set, if: condition }]);
-  // The outcome stays unknown if the process is killed, or the call rejects.
+  // The outcome stays unknown if the process is killed, or the error is indefinite.
   const result: Result = { kind: 'unknown' };
   const operation = { key: REGISTER_KEY, client: name, action, invoked: run.now, returned: run.now, result };
   run.history.push(operation);
-  Object.assign(operation, { result: await perform(REGISTER_KEY, action), returned: run.now });
+  const outcome = await perform(REGISTER_KEY, action).catch((error: ClientError) => {
+    if (error.definite && action.op === 'set')
+      Object.assign(operation, { result: { kind: 'failed' }, returned: run.now });
+    throw error;
+  });
+  Object.assign(operation, { result: outcome, returned: run.now });
   run.trace(`${name}: ${JSON.stringify(action)} -> ${JSON.stringify(operation.result)}`);
 }
 
@@ -89,8 +94,8 @@ async function call(client: Client, key: string, action: Action): Promise<Result
     const { value, mod } = await client.get(key);
     return { kind: 'ok', value, mod };
   } catch (error) {
-    if (!(error instanceof ClientError && error.definite && action.op === 'set')) throw error;
-    return { kind: error.code === 'CONFLICT' ? 'conflict' : 'failed' };
+    if (error instanceof ClientError && error.code === 'CONFLICT') return { kind: 'conflict' };
+    throw error;
   }
 }
 

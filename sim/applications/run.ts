@@ -7,6 +7,9 @@ import { Violation, violationFromError } from '../violation.ts';
 /** Every clock is at most this much fast or slow. Two of them then differ by less than the margin of a lease. */
 export const MAX_DRIFT = 0.04;
 
+/** The TTL of the leases of all workloads. */
+export const TTL_SECONDS = 2;
+
 /** What the nodes, the applications and the checks of one run share. No application learns anything through it. */
 export class Run {
   readonly simulation: Simulation;
@@ -16,7 +19,7 @@ export class Run {
   /** How often each fault was injected, and each workload was completed. */
   readonly counts = new Map<string, number>();
   violation: Violation | undefined;
-  /** True until a node or a connection has a fault. Until then, no call has a reason to time out. */
+  /** False from the first fault of a node or a connection until the cluster has recovered from the last. */
   isHealthy = true;
   readonly #trace: ((line: string) => void) | undefined;
 

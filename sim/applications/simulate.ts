@@ -14,18 +14,21 @@ import {
   countReferences,
   type Workload,
 } from './application.ts';
-import { coordinationWorkloads, LEASED_PREFIXES, TTL_SECONDS } from './coordination.ts';
+import { coordinationWorkloads, EXPIRY_MARGIN_MS, LEASED_PREFIXES } from './coordination.ts';
+import { Discovery } from './discovery.ts';
 import { etcdWorkloads } from './etcd.ts';
 import { keyWorkloads, valuesAt } from './keys.ts';
+import { lockWorkloads } from './locks.ts';
 import { createMachines, type Machine, NODE_FAULTS } from './machine.ts';
 import { observePair } from './observers.ts';
-import { Run } from './run.ts';
+import { Run, TTL_SECONDS } from './run.ts';
 
 const DEFAULT_FAULT_DURATION_MS = 8_000;
 /** Covers a timeout that began during a fault, and the leases of dead holders, which each new leader extends. */
 const RECOVERY_TIMEOUT_MS = 20_000;
-/** A lease expires within about two seconds after its TTL. */
-const EXPIRY_TIMEOUT_MS = TTL_SECONDS * 1_000 + 3_000;
+/** Service returns within three seconds of a repair. */
+const REPAIR_TIMEOUT_MS = 3_000;
+const EXPIRY_TIMEOUT_MS = TTL_SECONDS * 1_000 + EXPIRY_MARGIN_MS;
 /** The long ones outlast a TTL, and the timeout of a request. */
 const FAULT_DURATIONS_MS = [50, 700, 2_500, 5_500];
 const APPLICATIONS = 3;
@@ -75,6 +78,7 @@ class Deployment {
   readonly #applications = new Map<Application, () => number[]>();
   readonly #workloads: readonly [string, Workload][];
   readonly #clientFaults: readonly ClientFault[];
+  readonly #discovery: Discovery | undefined;
   readonly #faults: Promise<void>[] = [];
   #isActive = true;
 
@@ -84,9 +88,15 @@ class Deployment {
     this.#run = run;
     this.#machines = createMachines(run);
     this.#addresses = this.#machines[0]?.options.nodes?.map(({ address }) => address) ?? [];
-    const workloads = { ...coordinationWorkloads(), ...keyWorkloads(), ...etcdWorkloads() };
+    const workloads = {
+      ...lockWorkloads(),
+      ...coordinationWorkloads(),
+      ...keyWorkloads(),
+      ...etcdWorkloads(),
+    };
     this.#workloads = rng.shuffled(Object.entries(workloads)).slice(0, rng.between(3, 8));
     this.#clientFaults = rng.shuffled(CLIENT_FAULTS).slice(0, rng.between(1, 3));
+    this.#discovery = rng.chance(0.3) ? new Discovery() : undefined;
   }
 
   async play(durationMs: number): Promise<void> {
@@ -123,6 +133,7 @@ class Deployment {
       etcdAddresses,
     );
     this.#applications.set(application, observePair(application));
+    this.#discovery?.join(application);
     for (let count = 0; count < CONCURRENT_WORKLOADS; count += 1) void this.#work(application);
   }
 
@@ -153,6 +164,19 @@ class Deployment {
     this.#faults.push(fault.catch(error => this.#run.fail(machine.options.id, error)));
   }
 
+  /** Starts one more workload in each application, for which the earlier faults are no excuse. */
+  async #resumeWork(): Promise<void> {
+    const run = this.#run;
+    await run.sleep(REPAIR_TIMEOUT_MS);
+    // Only a request reveals that a connection was silently dropped, whether it is between nodes or to one.
+    const probes = this.#addresses.map(address => connect(address, { user: '', tls: false }));
+    const clients = [...probes, ...this.#living.map(({ client }) => client)];
+    await Promise.all(clients.map(client => client.get('/started', { timeout: RECOVERY_TIMEOUT_MS })));
+    await Promise.all(probes.map(probe => probe.close()));
+    run.isHealthy = true;
+    for (const application of this.#living) void application.perform(...run.rng.pick(this.#workloads));
+  }
+
   async #checkRecovery(auditor: Client): Promise<void> {
     const run = this.#run;
     const survivors = [...this.#applications.keys()].filter(({ state }) => state !== 'killed');
@@ -161,6 +185,15 @@ class Deployment {
         pending.filter(call => call !== 'watch' || state === 'closed').map(call => `${call} of ${name}`),
       );
     await run.expectWithin(RECOVERY_TIMEOUT_MS, 'every call ends once the faults are repaired', pendingCalls);
+    if (!run.isHealthy && run.violation === undefined) {
+      await this.#resumeWork();
+      await run.expectWithin(RECOVERY_TIMEOUT_MS, 'every call ends in a healthy cluster', pendingCalls);
+    }
+    await run.expectWithin(
+      RECOVERY_TIMEOUT_MS,
+      'every instance is registered again, or knows its successor, and services() lists them',
+      () => this.#discovery?.findDisagreements() ?? [],
+    );
     const [, commits = 0] = await valuesAt(auditor, '/pair/');
     const isBehind = (application: Application) =>
       this.#applications
