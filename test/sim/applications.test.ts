@@ -6,7 +6,7 @@ import { long } from '../shared/long.ts';
 const SIMULATE = new URL('../../sim/applications/simulate.js', import.meta.url).href;
 
 /** A seed with faults of nodes early in its run. */
-const SEED = 2;
+const SEED = 7;
 
 async function traceOf(seed: number, options: { duration?: number } = {}): Promise<string> {
   const lines: string[] = [];
