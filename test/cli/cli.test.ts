@@ -193,7 +193,7 @@ describe(
       });
     });
 
-    it('set KEY - reads the value from standard input byte for byte', async () => {
+    long.it('set KEY - reads the value from standard input byte for byte', async () => {
       for (const input of ['two\nlines\n', '語'.repeat(150_000)]) {
         expect((await run(['set', '/in', '-'], { input })).status).to.equal(0);
         expect((await run(['get', '/in'])).out).to.equal(`${input}\n`);
@@ -397,7 +397,7 @@ describe('the command line in a process of its own', () => {
   const spawned = (args: readonly string[], input = '') =>
     raftline([...args, '--address', node.address, '--timeout', '60s'], { input });
 
-  it('the program reads a value from a pipe, and exits with the status of its command', async () => {
+  long.it('the program reads a value from a pipe, and exits with the status of its command', async () => {
     expect(await spawned(['set', '/piped', '-'], 'a\n')).to.deep.equal({
       status: 0,
       out: '/piped is set, mod 1\n',

@@ -183,7 +183,7 @@ const auth: Feature = {
     whoami: [0, 'app'],
   },
   tests() {
-    it('a command on keys outside the user’s permissions is denied, and changes nothing', async () => {
+    long.it('a command on keys outside the user’s permissions is denied, and changes nothing', async () => {
       const rev = await seed(admin, '/other/', 'secret');
       await seed(admin, '/app/own/', 'one');
       const template = cluster.write('other.liquid', '{{ "/other/a" | key: "default" }}');
@@ -324,7 +324,7 @@ const binaryValues: Feature = {
       expect(readFileSync(join(out, 'a'))).to.deep.equal(BYTES);
     });
 
-    it('with --bytes, a directory survives an import and an export byte for byte', async () => {
+    long.it('with --bytes, a directory survives an import and an export byte for byte', async () => {
       const files = {
         keystore: BYTES,
         empty: Buffer.alloc(0),
@@ -348,7 +348,7 @@ const binaryValues: Feature = {
         expect(readFileSync(join(copy, name)).equals(bytes), name).to.equal(true);
     });
 
-    it('render warns of the binary values that it writes as data URLs', async () => {
+    long.it('render warns of the binary values that it writes as data URLs', async () => {
       await seed(admin, '/warned/', BINARY_VALUE);
       const value = cluster.write('value.liquid', '{{ "/warned/a" | key }}');
       const asText = await cluster.run('render', value);
@@ -580,7 +580,7 @@ describe(
       });
       afterEach(() => cluster.close());
 
-      it('render --watch follows a cluster that is restored at the same address', async () => {
+      long.it('render --watch follows a cluster that is restored at the same address', async () => {
         await admin.set('/app/a', 'saved');
         await cluster.run('backup', cluster.path('all.ndjson'));
         await admin.set('/app/a', 'lost');
@@ -591,25 +591,28 @@ describe(
         await waitForFile(out, 'saved');
       });
 
-      it('after an upgrade, export --at fails for a time before timestamps were recorded, and works for a later time', async () => {
-        // The backup of an empty store has the lowest feature level.
-        admin = await backUpAndRestore(cluster, { holdsLevel: true });
-        await seed(admin, '/kept/', 'before the upgrade');
-        await admin.request('hold-level', { on: false });
-        await waitForLatestLevel(admin);
-        await admin.set('/kept/a', 'after the upgrade');
-        const unknown = await cluster.run('export', '/kept/', '--at', '1h');
-        expect(unknown).to.include({ status: 1, out: '' });
-        expect(unknown.err).to.include('has no timestamp');
-        const { out } = await cluster.run('export', '/kept/');
-        expect(out).to.include('after the upgrade');
-        // Timestamps are approximate, so the last write may seem to lie in the future for a moment.
-        await advance(1_000);
-        expect((await cluster.run('export', '/kept/', '--at', 'now')).out).to.equal(out);
-        expect((await cluster.run('changes', '/kept/', '--since', '1h')).err).to.include(
-          'may be older than --since',
-        );
-      });
+      long.it(
+        'after an upgrade, export --at fails for a time before timestamps were recorded, and works for a later time',
+        async () => {
+          // The backup of an empty store has the lowest feature level.
+          admin = await backUpAndRestore(cluster, { holdsLevel: true });
+          await seed(admin, '/kept/', 'before the upgrade');
+          await admin.request('hold-level', { on: false });
+          await waitForLatestLevel(admin);
+          await admin.set('/kept/a', 'after the upgrade');
+          const unknown = await cluster.run('export', '/kept/', '--at', '1h');
+          expect(unknown).to.include({ status: 1, out: '' });
+          expect(unknown.err).to.include('has no timestamp');
+          const { out } = await cluster.run('export', '/kept/');
+          expect(out).to.include('after the upgrade');
+          // Timestamps are approximate, so the last write may seem to lie in the future for a moment.
+          await advance(1_000);
+          expect((await cluster.run('export', '/kept/', '--at', 'now')).out).to.equal(out);
+          expect((await cluster.run('changes', '/kept/', '--since', '1h')).err).to.include(
+            'may be older than --since',
+          );
+        },
+      );
     });
   }),
 );

@@ -82,30 +82,40 @@ describe(
     it('locks, leases and caches of the old cluster are reported as lost', () =>
       expectOldStateIsLost(cluster, () => cluster.client()));
 
-    it('after a restore from a backup, a watch resets to the restored keys, and fencing tokens keep increasing', async () => {
-      const client = cluster.client();
-      await client.set('/app/db', 'kept');
-      const { index, term } = await client.request('snapshot');
-      const updates = collectUpdates(client);
-      await eventually('the watch has started', () => updates.length === 1);
-      const lock = await client.lock('job');
-      for (let n = 0; n < 5; n += 1) await client.set('/app/lost', String(n));
-      await eventually('the watch has received all events', () => updates.length === 6);
-      await cluster.stop('n1');
-      const position = { index: Number(index), term: Number(term) };
-      const node = cluster.node('n1');
-      const backup = snapshotPath(join(node.directory, 'snapshots'), position);
-      node.wipe();
-      await restore({ backup, data: node.directory, id: 'n1', nodes: [{ id: 'n1', address: node.address }] });
-      await node.start();
+    long.it(
+      'after a restore from a backup, a watch resets to the restored keys, and fencing tokens keep increasing',
+      async () => {
+        const client = cluster.client();
+        await client.set('/app/db', 'kept');
+        const { index, term } = await client.request('snapshot');
+        const updates = collectUpdates(client);
+        await eventually('the watch has started', () => updates.length === 1);
+        const lock = await client.lock('job');
+        for (let n = 0; n < 5; n += 1) await client.set('/app/lost', String(n));
+        await eventually('the watch has received all events', () => updates.length === 6);
+        await cluster.stop('n1');
+        const position = { index: Number(index), term: Number(term) };
+        const node = cluster.node('n1');
+        const backup = snapshotPath(join(node.directory, 'snapshots'), position);
+        node.wipe();
+        await restore({
+          backup,
+          data: node.directory,
+          id: 'n1',
+          nodes: [{ id: 'n1', address: node.address }],
+        });
+        await node.start();
 
-      await eventually('the lock is lost', () => lock.lost.aborted);
-      const nextLock = await client.lock('job');
-      expect(nextLock.fence).to.be.above(lock.fence);
-      await eventually('the watch resets to the current keys', () => updates.length === 7);
-      expect(updates.at(-1)).to.deep.include({ type: 'reset' }).and.have.nested.property('entries.length', 1);
-      expect(updates.at(-1)?.rev).to.be.above(1_000_000_000_000);
-    });
+        await eventually('the lock is lost', () => lock.lost.aborted);
+        const nextLock = await client.lock('job');
+        expect(nextLock.fence).to.be.above(lock.fence);
+        await eventually('the watch resets to the current keys', () => updates.length === 7);
+        expect(updates.at(-1))
+          .to.deep.include({ type: 'reset' })
+          .and.have.nested.property('entries.length', 1);
+        expect(updates.at(-1)?.rev).to.be.above(1_000_000_000_000);
+      },
+    );
 
     it('a transaction that has read from the old cluster is retried', async () => {
       const client = cluster.client();

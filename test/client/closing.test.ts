@@ -1,6 +1,7 @@
 import { once } from 'node:events';
 import { expect } from 'chai';
 import type { Client, Lock } from '../../client/client.ts';
+import { long } from '../shared/long.ts';
 import { advance, simulated } from '../shared/simulated.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
 
@@ -47,24 +48,27 @@ describe(
       lead: (client, onAcquired) => client.lead('racing', '', async () => onAcquired()),
     };
     for (const [name, acquire] of Object.entries(acquisitions)) {
-      it(`${name} acquires nothing once the client is closing, at whichever step it is`, async () => {
-        for (let delayMs = 0; delayMs < ACQUISITION_MS; delayMs += 0.5) {
-          const client = cluster.client();
-          // Revoking this lease keeps the connection open while the client closes.
-          await client.lease(60);
-          let isAcquired = false;
-          const acquiring = acquire(client, () => {
-            isAcquired = true;
-          }).catch(() => {});
-          await advance(delayMs);
-          const wasAcquired = isAcquired;
-          await Promise.all([client.close(), acquiring]);
-          expect([isAcquired, client.unreleased], `after ${delayMs} ms`).to.deep.equal([
-            wasAcquired,
-            undefined,
-          ]);
-        }
-      });
+      long.unless(name === 'withLock')(
+        `${name} acquires nothing once the client is closing, at whichever step it is`,
+        async () => {
+          for (let delayMs = 0; delayMs < ACQUISITION_MS; delayMs += 0.5) {
+            const client = cluster.client();
+            // Revoking this lease keeps the connection open while the client closes.
+            await client.lease(60);
+            let isAcquired = false;
+            const acquiring = acquire(client, () => {
+              isAcquired = true;
+            }).catch(() => {});
+            await advance(delayMs);
+            const wasAcquired = isAcquired;
+            await Promise.all([client.close(), acquiring]);
+            expect([isAcquired, client.unreleased], `after ${delayMs} ms`).to.deep.equal([
+              wasAcquired,
+              undefined,
+            ]);
+          }
+        },
+      );
     }
   }),
 );

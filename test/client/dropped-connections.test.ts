@@ -39,17 +39,20 @@ function declareRules(cluster: TestCluster, scheme: string, defaults: ClientOpti
     expect(balancer.accepted).to.be.at.least(2);
   });
 
-  it('a sessionless write uses a new connection if the current one has been idle for over 5 s', async () => {
-    const client = newClient({ session: false });
-    await client.set('/forgotten/alone', '0');
-    balancer.blackholeConnections();
-    await sleep(currentPlatform().clock, 5_100); // too long to reuse the idle connection
-    const { version } = await directClient().get('/forgotten/alone');
-    await client.set('/forgotten/alone', '1');
-    expect(await client.get('/forgotten/alone')).to.include({ value: '1', version: version + 1 });
-  });
+  long.it(
+    'a sessionless write uses a new connection if the current one has been idle for over 5 s',
+    async () => {
+      const client = newClient({ session: false });
+      await client.set('/forgotten/alone', '0');
+      balancer.blackholeConnections();
+      await sleep(currentPlatform().clock, 5_100); // too long to reuse the idle connection
+      const { version } = await directClient().get('/forgotten/alone');
+      await client.set('/forgotten/alone', '1');
+      expect(await client.get('/forgotten/alone')).to.include({ value: '1', version: version + 1 });
+    },
+  );
 
-  it('watches, caches and service lists miss no change when their connection is dropped', async () => {
+  long.it('watches, caches and service lists miss no change when their connection is dropped', async () => {
     const writer = directClient();
     const client = newClient();
     const cache = client.cached('/forgotten/cached/');
@@ -89,7 +92,7 @@ describe(
   simulated(() => {
     const { newClient, balancer } = declareRules(TestCluster.forSuite(), '', {});
 
-    it('a dropped connection causes no error, even for a request with a short timeout', async () => {
+    long.it('a dropped connection causes no error, even for a request with a short timeout', async () => {
       const client = newClient();
       for (const timeout of [5_000, 2_000]) {
         await client.get('/forgotten/any');
@@ -98,7 +101,7 @@ describe(
       }
     });
 
-    it('leases and locks with a short ttl survive a dropped connection', async () => {
+    long.it('leases and locks with a short ttl survive a dropped connection', async () => {
       const client = newClient();
       const lease = await client.lease(2);
       const lock = await client.lock('forgotten', { ttl: 3 });

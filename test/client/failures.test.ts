@@ -448,27 +448,30 @@ describe(
       expect(error.message).to.include('sent a line of more than');
     });
 
-    it('a client bounds its send buffer for a node that does not read, and further requests time out', async () => {
-      const pingOnlyServer = await server((request, socket) => {
-        if (request.op === 'ping') reply(socket, request.id);
-        else socket.pause();
-      });
-      const client = newClient(pingOnlyServer.address, { session: false });
-      await client.ping();
-      const value = 'x'.repeat(100_000);
-      const setAll = (count: number, timeout: number) =>
-        Array.from({ length: count }, () => failureOf<ClientError>(client.set('/k', value, { timeout })));
-      const first = setAll(200, 60_000);
-      for (const error of await Promise.all(setAll(20, 500))) {
-        expect(error).to.include({ code: 'TIMEOUT', definite: true });
-        expect(error.message).to.include('is not reading requests');
-      }
-      await client.close();
-      const sent = (await Promise.all(first)).filter(({ definite }) => !definite).length;
-      // Writes that fit the two kernel buffers and the client's bounded buffer may have been applied. The rest were
-      // never sent.
-      expect(sent).to.be.within(1, 150);
-    });
+    long.it(
+      'a client bounds its send buffer for a node that does not read, and further requests time out',
+      async () => {
+        const pingOnlyServer = await server((request, socket) => {
+          if (request.op === 'ping') reply(socket, request.id);
+          else socket.pause();
+        });
+        const client = newClient(pingOnlyServer.address, { session: false });
+        await client.ping();
+        const value = 'x'.repeat(100_000);
+        const setAll = (count: number, timeout: number) =>
+          Array.from({ length: count }, () => failureOf<ClientError>(client.set('/k', value, { timeout })));
+        const first = setAll(200, 60_000);
+        for (const error of await Promise.all(setAll(20, 500))) {
+          expect(error).to.include({ code: 'TIMEOUT', definite: true });
+          expect(error.message).to.include('is not reading requests');
+        }
+        await client.close();
+        const sent = (await Promise.all(first)).filter(({ definite }) => !definite).length;
+        // Writes that fit the two kernel buffers and the client's bounded buffer may have been applied. The rest were
+        // never sent.
+        expect(sent).to.be.within(1, 150);
+      },
+    );
 
     long.it('a client resumes sending when a node resumes reading', async () => {
       const slowServer = await server(null);

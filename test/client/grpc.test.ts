@@ -122,7 +122,7 @@ describe('the client over gRPC', () => {
     expect(() => connect('grpc://localhost')).to.throw(/has no port/);
   });
 
-  it('a client can have many pending calls, and rejects new ones after it is closed', async () => {
+  long.it('a client can have many pending calls, and rejects new ones after it is closed', async () => {
     const client = connect(address, { timeout: 60_000 });
     const writes = Array.from({ length: 50 }, (_, n) => client.set(`/many/${n}`, `${n}`));
     await Promise.all(writes);

@@ -2,7 +2,7 @@ import { expect } from 'chai';
 import type { Call } from '../../client/call.ts';
 import { InFlightCalls } from '../../client/link.ts';
 import { withSeed } from '../../tools/shared/random.ts';
-import { RUNS_LONG_TESTS } from '../shared/long.ts';
+import { IS_MUTATION_RUN, long, RUNS_LONG_TESTS } from '../shared/long.ts';
 
 /** A placeholder: the table never looks inside a call. */
 function callOf(id: number): Call {
@@ -10,7 +10,7 @@ function callOf(id: number): Call {
 }
 
 describe('the table of pending requests', () => {
-  it('the table behaves like a map under random inserts and deletes', () =>
+  long.unless(IS_MUTATION_RUN)('the table behaves like a map under random inserts and deletes', () =>
     withSeed(random => {
       const calls = new InFlightCalls();
       const model = new Map<number, Call>();
@@ -45,7 +45,8 @@ describe('the table of pending requests', () => {
       expect([...calls]).to.deep.equal([]);
       set(next);
       expect(calls.get(next)).to.equal(model.get(next));
-    }));
+    }),
+  );
 
   it('entries may be added and deleted during an iteration', () => {
     const calls = new InFlightCalls();

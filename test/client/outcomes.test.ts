@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { ClientError } from '../../client/client.ts';
+import { long } from '../shared/long.ts';
 import { failureOf } from '../shared/scripted-server.ts';
 import { simulated } from '../shared/simulated.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
@@ -19,7 +20,7 @@ describe(
       expect(lost.failure.leader).to.equal(null);
     });
 
-    it('the outcome of a write is unknown if it was sent, and definite if it was not', async () => {
+    long.it('the outcome of a write is unknown if it was sent, and definite if it was not', async () => {
       const client = cluster.client();
       await client.set('/honest/a', '1');
       for (const node of cluster.nodes) node.pause();

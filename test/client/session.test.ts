@@ -2,6 +2,7 @@ import { expect } from 'chai';
 import { type Client, type ClientError, connect } from '../../client/client.ts';
 import { freeAddress } from '../../tools/shared/free-ports.ts';
 import { eventually } from '../shared/cluster.ts';
+import { long } from '../shared/long.ts';
 import {
   failureOf,
   rejection,
@@ -243,22 +244,25 @@ describe(
       expect(received.slice(7)).to.deep.equal(['3 session', '3 set']);
     });
 
-    it('a client keeps at most 1,024 sequence numbers in flight, counted from the oldest unanswered write', async () => {
-      let sendFirstReply: (() => void) | undefined;
-      const node = await server((request, socket) => {
-        const sendReply = () => reply(socket, request.id, WRITE_REPLY);
-        if (request.seq === 1) sendFirstReply = sendReply;
-        else sendReply();
-      });
-      const client = newClient(node.address);
-      const writes = Array.from({ length: 1_500 }, (_, n) => client.set(`/k/${n}`, ''));
-      await Promise.all(writes.slice(1, 1_024));
-      await client.get('/k');
-      expect(Math.max(...sessionAndSeqPairs(node).map(([, seq]) => Number(seq ?? 0)))).to.equal(1_024);
-      sendFirstReply?.();
-      await Promise.all(writes);
-      expect(sessionAndSeqPairs(node)).to.have.length(1_501);
-    });
+    long.it(
+      'a client keeps at most 1,024 sequence numbers in flight, counted from the oldest unanswered write',
+      async () => {
+        let sendFirstReply: (() => void) | undefined;
+        const node = await server((request, socket) => {
+          const sendReply = () => reply(socket, request.id, WRITE_REPLY);
+          if (request.seq === 1) sendFirstReply = sendReply;
+          else sendReply();
+        });
+        const client = newClient(node.address);
+        const writes = Array.from({ length: 1_500 }, (_, n) => client.set(`/k/${n}`, ''));
+        await Promise.all(writes.slice(1, 1_024));
+        await client.get('/k');
+        expect(Math.max(...sessionAndSeqPairs(node).map(([, seq]) => Number(seq ?? 0)))).to.equal(1_024);
+        sendFirstReply?.();
+        await Promise.all(writes);
+        expect(sessionAndSeqPairs(node)).to.have.length(1_501);
+      },
+    );
 
     it('a client acknowledges only contiguous sequence numbers when replies arrive out of order', async () => {
       const delayedReplies: (() => void)[] = [];

@@ -93,7 +93,7 @@ describe('startStore: a store for application tests', function () {
     expect(readdirSync(directory)).not.to.include('precious');
   });
 
-  it('a store that cannot start reports the reason', async () => {
+  long.it('a store that cannot start reports the reason', async () => {
     const file = join(directory, 'file');
     writeFileSync(file, '');
     process.env[TEMP_DIR_VARIABLE] = file;

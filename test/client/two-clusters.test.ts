@@ -90,7 +90,7 @@ describe(
       expect(sightings.map(({ address }) => address)).to.deep.equal(addresses(['b']));
     });
 
-    it('commands fail and name both clusters', async () => {
+    long.it('commands fail and name both clusters', async () => {
       const file = join(cluster.temporaryDirectory, 'backup');
       const commands = [
         [['status'], 1],
@@ -123,24 +123,29 @@ describe(
       }
     });
 
-    it('a client keeps its cluster and its lock when failover reaches a node of another cluster', async () => {
-      for (const id of ['n1', 'n2', 'n3']) await cluster.start(id);
-      await cluster.initialise('n1', 'n2', 'n3');
-      await cluster.stop('b');
-      const client = cluster.client(['n1', 'b', 'n2', 'n3']);
-      await cluster.request('n1', { op: 'transfer-leader', to: 'n2' });
-      await client.set('/name', 'n');
-      const lock = await client.lock('job', { ttl: 60 });
-      await cluster.start('b');
-      await cluster.leader('b');
-      await cluster.stop('n1');
-      expect((await client.get('/name')).value).to.equal('n');
-      expect(lock.isHeld).to.equal(true);
-      await eventually('the client warns', () => warnings.some(message => message.includes('two clusters')));
-      await lock.release();
-    });
+    long.it(
+      'a client keeps its cluster and its lock when failover reaches a node of another cluster',
+      async () => {
+        for (const id of ['n1', 'n2', 'n3']) await cluster.start(id);
+        await cluster.initialise('n1', 'n2', 'n3');
+        await cluster.stop('b');
+        const client = cluster.client(['n1', 'b', 'n2', 'n3']);
+        await cluster.request('n1', { op: 'transfer-leader', to: 'n2' });
+        await client.set('/name', 'n');
+        const lock = await client.lock('job', { ttl: 60 });
+        await cluster.start('b');
+        await cluster.leader('b');
+        await cluster.stop('n1');
+        expect((await client.get('/name')).value).to.equal('n');
+        expect(lock.isHeld).to.equal(true);
+        await eventually('the client warns', () =>
+          warnings.some(message => message.includes('two clusters')),
+        );
+        await lock.release();
+      },
+    );
 
-    it('a leaderless node from another cluster causes a warning instead of an error', async () => {
+    long.it('a leaderless node from another cluster causes a warning instead of an error', async () => {
       for (const id of ['n1', 'n2']) await cluster.start(id);
       await cluster.initialise('n1', 'n2');
       await cluster.stop('n2');

@@ -124,7 +124,7 @@ describe(
 
     const run = (args: readonly string[], { env, input }: RunOptions) => runInProcess(args, env, input);
 
-    it('users are managed from the command line, and a denied request exits with 4', async () => {
+    long.it('users are managed from the command line, and a denied request exits with 4', async () => {
       const env = {
         RAFTLINE_ADDRESS: cluster.address('n1'),
         RAFTLINE_USER: 'root',
@@ -164,7 +164,7 @@ describe(
       );
     });
 
-    it('a password file yields the same password in every supported encoding', async () => {
+    long.it('a password file yields the same password in every supported encoding', async () => {
       const env = {
         RAFTLINE_ADDRESS: cluster.address('n1'),
         RAFTLINE_USER: 'root',
@@ -194,7 +194,7 @@ describe(
       expect((await run(['user', 'remove', 'saved'], { env })).status).to.equal(0);
     });
 
-    it('a login that outlasts the default request timeout is not treated as rejected', async () => {
+    long.it('a login that outlasts the default request timeout is not treated as rejected', async () => {
       await root.request('set-user', { user: 'patient', hash: cheapHash('right'), roles: ['jobs'] });
       // Each password check takes about 200 ms, and the node runs them one at a time.
       const others = await Promise.all(
@@ -211,7 +211,7 @@ describe(
       }
     });
 
-    it('reset-user in the data directory of a node restores access after a lost password', async () => {
+    long.it('reset-user in the data directory of a node restores access after a lost password', async () => {
       const node = cluster.node('n1');
       await node.stop();
       const { status } = await run(['reset-user', 'rescued', '--data', node.directory], { input: 'again\n' });

@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import type { ClientError } from '../../client/client.ts';
 import { eventually } from '../shared/cluster.ts';
+import { long } from '../shared/long.ts';
 import { failureOf } from '../shared/scripted-server.ts';
 import { simulated } from '../shared/simulated.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
@@ -82,48 +83,54 @@ describe(
       for (const failure of await failures) expect(failure).to.include({ code: 'SHUTTING_DOWN' });
     });
 
-    it('with a client timeout, waiting calls reject, but settings, lead(), once() and unawaited caches keep retrying', async () => {
-      await cluster.client().set('/late/size', '7');
-      for (const node of cluster.nodes) node.kill();
-      const client = cluster.client(undefined, { timeout: 200 }).namespace('/late/');
-      const cache = client.cached('');
-      const settings = client.settings('/', { size: 1 });
-      const work = [client.lead('a', 'me', async () => true), client.once('a', 'run', () => {})];
-      const calls = [
-        client.cached('/a').ready,
-        client.services('a').ready,
-        client.watch('/a').next(),
-        client.watchCluster().next(),
-        client.register('a', { id: 'a', address: 'a' }),
-        client.elect('a', 'me'),
-      ];
-      for (const failure of await Promise.all(calls.map(call => failureOf<ClientError>(call))))
-        expect(failure).to.include({ code: 'NODE_UNREACHABLE' });
+    long.it(
+      'with a client timeout, waiting calls reject, but settings, lead(), once() and unawaited caches keep retrying',
+      async () => {
+        await cluster.client().set('/late/size', '7');
+        for (const node of cluster.nodes) node.kill();
+        const client = cluster.client(undefined, { timeout: 200 }).namespace('/late/');
+        const cache = client.cached('');
+        const settings = client.settings('/', { size: 1 });
+        const work = [client.lead('a', 'me', async () => true), client.once('a', 'run', () => {})];
+        const calls = [
+          client.cached('/a').ready,
+          client.services('a').ready,
+          client.watch('/a').next(),
+          client.watchCluster().next(),
+          client.register('a', { id: 'a', address: 'a' }),
+          client.elect('a', 'me'),
+        ];
+        for (const failure of await Promise.all(calls.map(call => failureOf<ClientError>(call))))
+          expect(failure).to.include({ code: 'NODE_UNREACHABLE' });
 
-      await Promise.all(cluster.nodes.map(node => node.start()));
-      expect(await Promise.all(work)).to.deep.equal([true, true]);
-      await eventually('both are loaded', () => cache.get('size') === '7' && settings.size === 7);
-    });
+        await Promise.all(cluster.nodes.map(node => node.start()));
+        expect(await Promise.all(work)).to.deep.equal([true, true]);
+        await eventually('both are loaded', () => cache.get('size') === '7' && settings.size === 7);
+      },
+    );
 
-    it('a standby with an explicit timeout campaigns again after an outage that outlasts its lease', async () => {
-      const holder = await cluster.client().elect('standby', 'first', { ttl: 600 });
-      const client = cluster.client(undefined, { timeout: 3_000 });
-      let isWaiting = false;
-      const options = { ttl: 1, onWait: () => (isWaiting = true) };
-      const standby = client.elect('standby', 'second', options);
-      await eventually('the standby waits', () => isWaiting);
-      for (const node of cluster.nodes) node.kill();
-      const hasWarned = eventually('the standby says that it waits', () =>
-        warnings.some(warning => warning.includes('a candidate in the election "standby" waits')),
-      );
-      await Promise.race([hasWarned, standby]);
-      await Promise.all(cluster.nodes.map(node => node.start()));
-      await cluster.leader();
-      await holder.resign();
-      expect((await standby).isHeld).to.equal(true);
-    });
+    long.it(
+      'a standby with an explicit timeout campaigns again after an outage that outlasts its lease',
+      async () => {
+        const holder = await cluster.client().elect('standby', 'first', { ttl: 600 });
+        const client = cluster.client(undefined, { timeout: 3_000 });
+        let isWaiting = false;
+        const options = { ttl: 1, onWait: () => (isWaiting = true) };
+        const standby = client.elect('standby', 'second', options);
+        await eventually('the standby waits', () => isWaiting);
+        for (const node of cluster.nodes) node.kill();
+        const hasWarned = eventually('the standby says that it waits', () =>
+          warnings.some(warning => warning.includes('a candidate in the election "standby" waits')),
+        );
+        await Promise.race([hasWarned, standby]);
+        await Promise.all(cluster.nodes.map(node => node.start()));
+        await cluster.leader();
+        await holder.resign();
+        expect((await standby).isHeld).to.equal(true);
+      },
+    );
 
-    it('with failFast, no call waits for the cluster', async () => {
+    long.it('with failFast, no call waits for the cluster', async () => {
       for (const node of cluster.nodes) node.kill();
       const client = cluster.client(undefined, { failFast: true });
       const calls = [

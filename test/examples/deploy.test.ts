@@ -6,6 +6,7 @@ import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { serve } from '../../cli/nodes/serve.ts';
 import { envVariableFor, withSettings } from '../../cli/nodes/settings.ts';
+import { long } from '../shared/long.ts';
 import { startNode } from '../shared/nodes.ts';
 import { skip } from '../shared/skip.ts';
 
@@ -38,7 +39,7 @@ describe('the files for deploying a node', () => {
     expect(read('deploy/raftline.service')).to.not.match(/^(Load|Set)Credential/m);
   });
 
-  it('systemd accepts the unit file', function () {
+  long.it('systemd accepts the unit file', function () {
     if (spawnSync('systemd-analyze', ['--version']).status !== 0) skip(this, 'needs systemd-analyze');
     const home = mkdtempSync(join(tmpdir(), 'raftline-unit-'));
     try {
@@ -56,7 +57,7 @@ describe('the files for deploying a node', () => {
 });
 
 describe('the Grafana dashboard', () => {
-  it('the dashboard queries only metrics that a node reports', async () => {
+  long.it('the dashboard queries only metrics that a node reports', async () => {
     const node = await startNode(0, { http: { host: '127.0.0.1', port: 0 } });
     const text = await (await fetch(`http://${node.httpAddress}/metrics`)).text();
     await node.close();

@@ -64,7 +64,7 @@ describe('the simulated disk', () => {
     ]);
   });
 
-  it('a crash may lose a synced file whose directory was not synced', () => {
+  long.it('a crash may lose a synced file whose directory was not synced', () => {
     const contents = contentAfterCrash('/a', ({ files }) => {
       const fd = files.open('/a', 'a');
       write(files, fd, 'a', 0);
@@ -73,7 +73,7 @@ describe('the simulated disk', () => {
     expect([...contents]).to.have.members([undefined, 'a']);
   });
 
-  it('a crash may either keep or undo an unsynced rename', () => {
+  long.it('a crash may either keep or undo an unsynced rename', () => {
     const contents = contentAfterCrash('/a', ({ files }) => {
       for (const [path, text] of [
         ['/a', 'old'],

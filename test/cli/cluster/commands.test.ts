@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { long } from '../../shared/long.ts';
 import { runInProcess as run } from '../../shared/program.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster, UNREACHABLE_ADDRESS } from '../../shared/test-cluster.ts';
@@ -28,7 +29,7 @@ describe(
       expect(secondInit.err).to.contain('ALREADY_INITIALISED');
     });
 
-    it('a third node becomes a learner and then a voter, and a failed one is removed', async () => {
+    long.it('a third node becomes a learner and then a voter, and a failed one is removed', async () => {
       const succeed = async (via: string, ...args: string[]) => {
         const { status, out, err } = await run([...args, '--address', cluster.address(via)]);
         expect(status, `${args.join(' ')}: ${err}`).to.equal(0);

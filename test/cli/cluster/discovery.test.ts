@@ -90,22 +90,25 @@ describe(
       });
     });
 
-    it('the first three nodes bootstrap the cluster, a fourth becomes a learner, and a restarted node is recognised', async () => {
-      const [a, b] = [await discover('a'), await discover('b')];
-      await a.logs('2 of 3 have registered');
-      for (const node of [a, b, await discover('c')]) await node.logs('begins a cluster of');
-      await cluster.client(['a']).set('/order', '66');
-      await (await discover('d')).logs('is a learner now');
-      await advance(1_000);
-      expect(await roles('a')).to.deep.equal({ a: 'voter', b: 'voter', c: 'voter', d: 'learner' });
-      expect(await cluster.client(['d']).get('/order')).to.include({ value: '66' });
+    long.it(
+      'the first three nodes bootstrap the cluster, a fourth becomes a learner, and a restarted node is recognised',
+      async () => {
+        const [a, b] = [await discover('a'), await discover('b')];
+        await a.logs('2 of 3 have registered');
+        for (const node of [a, b, await discover('c')]) await node.logs('begins a cluster of');
+        await cluster.client(['a']).set('/order', '66');
+        await (await discover('d')).logs('is a learner now');
+        await advance(1_000);
+        expect(await roles('a')).to.deep.equal({ a: 'voter', b: 'voter', c: 'voter', d: 'learner' });
+        expect(await cluster.client(['d']).get('/order')).to.include({ value: '66' });
 
-      kill('a');
-      registry.node('n1').kill();
-      await discover('a');
-      expect(await cluster.client(['a']).get('/order')).to.include({ value: '66' });
-      expect((await roles('a')).a).to.equal('voter');
-    });
+        kill('a');
+        registry.node('n1').kill();
+        await discover('a');
+        expect(await cluster.client(['a']).get('/order')).to.include({ value: '66' });
+        expect((await roles('a')).a).to.equal('voter');
+      },
+    );
   }),
 );
 

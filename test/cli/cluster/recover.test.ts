@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { joinCluster } from '../../../cli/cluster/join.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 import { runInProcess } from '../../shared/program.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -39,60 +40,65 @@ describe(
       expect((await cluster.client(['n1']).get('/kept/7')).value).to.equal('7');
     });
 
-    it('recover --yes makes the node the only member of a new cluster, which ignores the old members', async () => {
-      await writeThenKillAll();
-      const before = readFileSync(join(cluster.node('n2').directory, 'node.json'), 'utf8');
-      const { status, out } = await recover('--survivor', '--yes');
-      expect(status).to.equal(0);
-      expect(out).to.match(/n2 is the only member of cluster/);
+    long.it(
+      'recover --yes makes the node the only member of a new cluster, which ignores the old members',
+      async () => {
+        await writeThenKillAll();
+        const before = readFileSync(join(cluster.node('n2').directory, 'node.json'), 'utf8');
+        const { status, out } = await recover('--survivor', '--yes');
+        expect(status).to.equal(0);
+        expect(out).to.match(/n2 is the only member of cluster/);
 
-      // The recovered node starts with or without the original --nodes.
-      await cluster.node('n2').start();
-      await cluster.leader('n2');
-      await cluster.node('n2').stop();
-      const { address } = cluster.node('n2');
-      await cluster.start('n2', {});
-      await Promise.all(['n1', 'n3'].map(id => cluster.node(id).start()));
-      await cluster.leader('n2');
-      const client = cluster.client(['n2']);
-      for (let number = 0; number < 20; number += 1) {
-        expect((await client.get(`/kept/${number}`)).value).to.equal(`${number}`);
-      }
-      const { mod } = await client.set('/kept/on', 'yes');
-      expect(mod, 'beyond what the lost members may have given out').to.equal(1_000_000_000_021);
-      expect(await request('n2', { op: 'watch', prefix: '/', from: 21 })).to.have.nested.property(
-        'error.code',
-        'COMPACTED',
-      );
-      expect((await client.grant(60)).lease).to.be.above(1_000_000_000_000);
-      await client.close();
-      const after = await request('n2', { op: 'status' });
-      expect(after.members.map(({ id }: { id: string }) => id)).to.deep.equal(['n2']);
-      expect(before).not.to.include(after.cluster);
-      // n1 and n3 are a majority of the old cluster, which continues without n2. The two clusters ignore each other.
-      await cluster.leader('n1', 'n3');
-      expect((await cluster.client(['n1']).get('/kept/on')).value).to.equal(null);
-      expect(after.ancestors).to.deep.equal([(await request('n1', { op: 'status' })).origin]);
+        // The recovered node starts with or without the original --nodes.
+        await cluster.node('n2').start();
+        await cluster.leader('n2');
+        await cluster.node('n2').stop();
+        const { address } = cluster.node('n2');
+        await cluster.start('n2', {});
+        await Promise.all(['n1', 'n3'].map(id => cluster.node(id).start()));
+        await cluster.leader('n2');
+        const client = cluster.client(['n2']);
+        for (let number = 0; number < 20; number += 1) {
+          expect((await client.get(`/kept/${number}`)).value).to.equal(`${number}`);
+        }
+        const { mod } = await client.set('/kept/on', 'yes');
+        expect(mod, 'beyond what the lost members may have given out').to.equal(1_000_000_000_021);
+        expect(await request('n2', { op: 'watch', prefix: '/', from: 21 })).to.have.nested.property(
+          'error.code',
+          'COMPACTED',
+        );
+        expect((await client.grant(60)).lease).to.be.above(1_000_000_000_000);
+        await client.close();
+        const after = await request('n2', { op: 'status' });
+        expect(after.members.map(({ id }: { id: string }) => id)).to.deep.equal(['n2']);
+        expect(before).not.to.include(after.cluster);
+        // n1 and n3 are a majority of the old cluster, which continues without n2. The two clusters ignore each other.
+        await cluster.leader('n1', 'n3');
+        expect((await cluster.client(['n1']).get('/kept/on')).value).to.equal(null);
+        expect(after.ancestors).to.deep.equal([(await request('n1', { op: 'status' })).origin]);
 
-      // An old id can join the new cluster with an empty data directory.
-      cluster.node('n1').kill();
-      cluster.node('n1').wipe();
-      await cluster.start('n1', {});
-      const self = { id: 'n1', address: cluster.address('n1') };
-      await joinCluster({
-        self,
-        seeds: address,
-        wantsVote: true,
-        log() {},
-        signal: new AbortController().signal,
-      });
-      await eventually('the node is a voter', async () => {
-        const { members } = await request('n2', { op: 'status' });
-        return members.some(({ id, role }: { id: string; role: string }) => id === 'n1' && role === 'voter');
-      });
-      expect((await cluster.client(['n1']).get('/kept/on')).value).to.equal('yes');
-      expect((await request('n1', { op: 'status' })).ancestors).to.deep.equal(after.ancestors);
-    });
+        // An old id can join the new cluster with an empty data directory.
+        cluster.node('n1').kill();
+        cluster.node('n1').wipe();
+        await cluster.start('n1', {});
+        const self = { id: 'n1', address: cluster.address('n1') };
+        await joinCluster({
+          self,
+          seeds: address,
+          wantsVote: true,
+          log() {},
+          signal: new AbortController().signal,
+        });
+        await eventually('the node is a voter', async () => {
+          const { members } = await request('n2', { op: 'status' });
+          return members.some(
+            ({ id, role }: { id: string; role: string }) => id === 'n1' && role === 'voter',
+          );
+        });
+        expect((await cluster.client(['n1']).get('/kept/on')).value).to.equal('yes');
+        expect((await request('n1', { op: 'status' })).ancestors).to.deep.equal(after.ancestors);
+      },
+    );
   }),
 );
 

@@ -241,20 +241,23 @@ describe('the API of the console over HTTP', () => {
     for (const reply of await readKey(true)) expect(JSON.stringify(reply)).to.contain('secret 2');
   });
 
-  it('the key feed has the readable names and their changes but no values, and its watches end with it', async () => {
-    for (const key of ['/shared/a', '/app/a', '/hidden/a']) await set(key, 'a value');
-    client = clientAs(cluster, 'app');
-    const { events, stop } = await openFeed();
-    const listed = events.flatMap(event => (event.type === 'keys' ? event.keys : []));
-    expect(listed.filter(key => key.endsWith('/a'))).to.deep.equal(['/app/a', '/shared/a']);
-    await set('/hidden/b', 'a value');
-    await set('/shared/b', 'a value');
-    await admin.remove('/app/a');
-    const changes = () => events.flatMap(event => (event.type === 'changes' ? event.changes : []));
-    await eventually('the changes arrive', () => changes().length === 2);
-    expect(Object.fromEntries(changes())).to.deep.equal({ '/shared/b': true, '/app/a': false });
-    expect(JSON.stringify(events)).not.to.contain('a value');
-    stop();
-    await eventually('the watches have ended', async () => (await admin.status()).watches === 0);
-  });
+  long.it(
+    'the key feed has the readable names and their changes but no values, and its watches end with it',
+    async () => {
+      for (const key of ['/shared/a', '/app/a', '/hidden/a']) await set(key, 'a value');
+      client = clientAs(cluster, 'app');
+      const { events, stop } = await openFeed();
+      const listed = events.flatMap(event => (event.type === 'keys' ? event.keys : []));
+      expect(listed.filter(key => key.endsWith('/a'))).to.deep.equal(['/app/a', '/shared/a']);
+      await set('/hidden/b', 'a value');
+      await set('/shared/b', 'a value');
+      await admin.remove('/app/a');
+      const changes = () => events.flatMap(event => (event.type === 'changes' ? event.changes : []));
+      await eventually('the changes arrive', () => changes().length === 2);
+      expect(Object.fromEntries(changes())).to.deep.equal({ '/shared/b': true, '/app/a': false });
+      expect(JSON.stringify(events)).not.to.contain('a value');
+      stop();
+      await eventually('the watches have ended', async () => (await admin.status()).watches === 0);
+    },
+  );
 });

@@ -197,38 +197,47 @@ describe(
     });
 
     describe('lock', () => {
-      it('lock --wait fails after that time if another client holds the lock, and at once with 0', async () => {
-        const ran = cluster.path('ran');
-        const lockOnce = (...flags: string[]) =>
-          run(['lock', 'once', '--json', ...flags, '--', 'touch', ran]);
-        expect(await lockOnce('--wait', '0')).to.deep.equal({ status: 0, out: '', err: '' });
-        rmSync(ran);
-        await cluster.client().lock('once');
-        for (const seconds of [0, 2]) {
-          const startedAt = now();
-          const rejected = await lockOnce('--wait', String(seconds));
-          expect(now() - startedAt).to.be.within(seconds * 1_000, seconds * 1_000 + 100);
-          expect(rejected).to.include({ status: 75, out: '' });
-          expect(rejected.err).to.include('held by');
-        }
-        expect(await lockOnce('--wait', '0', '--conflict-exit-code', '9')).to.include({ status: 9, out: '' });
-        expect(existsSync(ran)).to.equal(false);
-      });
+      long.it(
+        'lock --wait fails after that time if another client holds the lock, and at once with 0',
+        async () => {
+          const ran = cluster.path('ran');
+          const lockOnce = (...flags: string[]) =>
+            run(['lock', 'once', '--json', ...flags, '--', 'touch', ran]);
+          expect(await lockOnce('--wait', '0')).to.deep.equal({ status: 0, out: '', err: '' });
+          rmSync(ran);
+          await cluster.client().lock('once');
+          for (const seconds of [0, 2]) {
+            const startedAt = now();
+            const rejected = await lockOnce('--wait', String(seconds));
+            expect(now() - startedAt).to.be.within(seconds * 1_000, seconds * 1_000 + 100);
+            expect(rejected).to.include({ status: 75, out: '' });
+            expect(rejected.err).to.include('held by');
+          }
+          expect(await lockOnce('--wait', '0', '--conflict-exit-code', '9')).to.include({
+            status: 9,
+            out: '',
+          });
+          expect(existsSync(ran)).to.equal(false);
+        },
+      );
 
-      it('Ctrl-C interrupts lock --once while it waits for a node to record the successful run', async () => {
-        const ran = cluster.path('ran');
-        const lock = cluster.launch('lock', 'untold', '--once', '1', '--ttl', '60', '--', 'touch', ran);
-        // Time stands still while the command runs, and its record then needs a while to reach a node.
-        for (const id of cluster.ids) simulation().network.delay('cli', id, 200);
-        await eventually('it has run', () => existsSync(ran));
-        for (const id of cluster.ids) cluster.node(id).pause();
-        await eventually('the command waits for a node', () => lock.errors.includes('waiting for a node'));
-        lock.kill('SIGINT');
-        expect(await lock.exit).to.deep.equal({ status: 130, signal: null });
-        for (const id of cluster.ids) simulation().network.delay('cli', id, 0);
-      });
+      long.it(
+        'Ctrl-C interrupts lock --once while it waits for a node to record the successful run',
+        async () => {
+          const ran = cluster.path('ran');
+          const lock = cluster.launch('lock', 'untold', '--once', '1', '--ttl', '60', '--', 'touch', ran);
+          // Time stands still while the command runs, and its record then needs a while to reach a node.
+          for (const id of cluster.ids) simulation().network.delay('cli', id, 200);
+          await eventually('it has run', () => existsSync(ran));
+          for (const id of cluster.ids) cluster.node(id).pause();
+          await eventually('the command waits for a node', () => lock.errors.includes('waiting for a node'));
+          lock.kill('SIGINT');
+          expect(await lock.exit).to.deep.equal({ status: 130, signal: null });
+          for (const id of cluster.ids) simulation().network.delay('cli', id, 0);
+        },
+      );
 
-      it('lock does not report an unreachable cluster as a held lock', async () => {
+      long.it('lock does not report an unreachable cluster as a held lock', async () => {
         const [, ...others] = await cluster.idsFromLeader();
         for (const id of others) cluster.node(id).pause();
         const timedOutLock = await run(['lock', 'silent', '--wait', '1', '--', 'echo', 'never']);
@@ -251,7 +260,7 @@ describe(
     });
 
     describe('export and import', () => {
-      it('export leaves out keys with a lease, and reports how many', async () => {
+      long.it('export leaves out keys with a lease, and reports how many', async () => {
         const client = cluster.client();
         await client.set('/copy/config', '1');
         await client.set('/copy/alive', '2', { lease: (await client.grant(60)).lease });
@@ -288,7 +297,7 @@ describe(
         expect(await second.exit).to.deep.equal({ status: 0, signal: null });
       });
 
-      it('elect exits with 3 before its lease can expire, if no node responds', async () => {
+      long.it('elect exits with 3 before its lease can expire, if no node responds', async () => {
         const leader = startCommand('elect', 'silent', 'one', '--ttl', '60');
         await leader.waitForOutput(/leads/);
         const pausedAt = now();
@@ -313,45 +322,55 @@ describe(
     });
 
     describe('register and services', () => {
-      it('register announces an instance until Ctrl-C, and services lists and follows the instances', async () => {
-        expect(await run(['services', 'cli'])).to.include({ status: 1, out: '' });
-        const follow = startCommand('services', 'cli', '--watch');
-        const firstInstance = startCommand('register', 'cli', 'one', '10.0.0.1:80', '--meta', '{"zone":"a"}');
-        await eventually('the instance is registered', () => linesOf(firstInstance.output).length === 1);
-        expect(linesOf(firstInstance.output)[0]).to.equal('one of cli is registered at 10.0.0.1:80');
-        await eventually('the instance is reported as up', () => linesOf(follow.output).length === 1);
-        expect((await run(['services', 'cli'])).out).to.equal('one\t10.0.0.1:80\t{"zone":"a"}\n');
-        expect(JSON.parse((await run(['services', 'cli', '--json'])).out)).to.deep.equal({
-          id: 'one',
-          address: '10.0.0.1:80',
-          meta: { zone: 'a' },
-        });
-        const other = startCommand('register', 'cli', 'one', 'elsewhere');
-        await eventually('the replacement is reported', () => linesOf(firstInstance.errors).length === 1);
-        expect(linesOf(firstInstance.errors)[0]).to.include(
-          'one of cli was replaced by an instance at elsewhere',
-        );
-        other.kill('SIGINT');
-        expect(await other.exit).to.deep.equal({ status: 0, signal: null });
-        await eventually(
-          'the instance is registered again',
-          () => linesOf(firstInstance.output).length === 2,
-        );
-        expect(linesOf(firstInstance.output)[1]).to.equal(linesOf(firstInstance.output)[0]);
-        firstInstance.kill('SIGINT');
-        expect(await firstInstance.exit).to.deep.equal({ status: 0, signal: null });
-        await eventually('the instance is reported as down', () => linesOf(follow.output).length === 5);
-        follow.kill('SIGINT');
-        expect(await follow.exit).to.deep.equal({ status: 0, signal: null });
-        const up = 'up\tone\t10.0.0.1:80\t{"zone":"a"}';
-        expect(linesOf(follow.output)).to.deep.equal([
-          up,
-          'up\tone\telsewhere',
-          'down\tone',
-          up,
-          'down\tone',
-        ]);
-      });
+      long.it(
+        'register announces an instance until Ctrl-C, and services lists and follows the instances',
+        async () => {
+          expect(await run(['services', 'cli'])).to.include({ status: 1, out: '' });
+          const follow = startCommand('services', 'cli', '--watch');
+          const firstInstance = startCommand(
+            'register',
+            'cli',
+            'one',
+            '10.0.0.1:80',
+            '--meta',
+            '{"zone":"a"}',
+          );
+          await eventually('the instance is registered', () => linesOf(firstInstance.output).length === 1);
+          expect(linesOf(firstInstance.output)[0]).to.equal('one of cli is registered at 10.0.0.1:80');
+          await eventually('the instance is reported as up', () => linesOf(follow.output).length === 1);
+          expect((await run(['services', 'cli'])).out).to.equal('one\t10.0.0.1:80\t{"zone":"a"}\n');
+          expect(JSON.parse((await run(['services', 'cli', '--json'])).out)).to.deep.equal({
+            id: 'one',
+            address: '10.0.0.1:80',
+            meta: { zone: 'a' },
+          });
+          const other = startCommand('register', 'cli', 'one', 'elsewhere');
+          await eventually('the replacement is reported', () => linesOf(firstInstance.errors).length === 1);
+          expect(linesOf(firstInstance.errors)[0]).to.include(
+            'one of cli was replaced by an instance at elsewhere',
+          );
+          other.kill('SIGINT');
+          expect(await other.exit).to.deep.equal({ status: 0, signal: null });
+          await eventually(
+            'the instance is registered again',
+            () => linesOf(firstInstance.output).length === 2,
+          );
+          expect(linesOf(firstInstance.output)[1]).to.equal(linesOf(firstInstance.output)[0]);
+          firstInstance.kill('SIGINT');
+          expect(await firstInstance.exit).to.deep.equal({ status: 0, signal: null });
+          await eventually('the instance is reported as down', () => linesOf(follow.output).length === 5);
+          follow.kill('SIGINT');
+          expect(await follow.exit).to.deep.equal({ status: 0, signal: null });
+          const up = 'up\tone\t10.0.0.1:80\t{"zone":"a"}';
+          expect(linesOf(follow.output)).to.deep.equal([
+            up,
+            'up\tone\telsewhere',
+            'down\tone',
+            up,
+            'down\tone',
+          ]);
+        },
+      );
 
       it('register rejects an invalid id or invalid metadata', async () => {
         const meta = await run(['register', 'cli', 'one', 'a', '--meta', '{']);

@@ -271,7 +271,7 @@ describe(
         expect((await contentOf('/words/')).map(({ value }) => value)).to.deep.equal(['DEV1\n', 'prod\n']);
       });
 
-      it('a flow-style YAML file is not mistaken for a JSON export', async () => {
+      long.it('a flow-style YAML file is not mistaken for a JSON export', async () => {
         for (const [text, keys] of [
           ['{"key":"a","value":"b","port":80}', ['/flow/key', '/flow/port', '/flow/value']],
           ['{key: a, value: b} # flow style', ['/flow/key', '/flow/value']],
@@ -327,30 +327,33 @@ describe(
         },
       );
 
-      it('import rejects a zero-byte input without --allow-empty, but accepts an export that has no keys', async () => {
-        for (const content of ['', gzipSync('')]) {
-          const rejected = await run('import', write('zero.ndjson', content));
-          expect(rejected.status).to.equal(2);
-          expect(rejected.err).to.include('zero.ndjson is empty').and.include('--allow-empty');
-          expect((await run('import', pathOf('zero.ndjson'), '--allow-empty')).out).to.equal(
-            '0 keys imported\n',
-          );
-        }
-        expect((await pipe('', 'import')).err).to.include('standard input is empty');
-        const leased = '{"key":"/leased","value":"","lease":7}';
-        const emptyEtcdResponse = '{"count":0,"header":{"revision":2}}';
-        for (const text of [
-          '[]',
-          '\n',
-          emptyEtcdResponse,
-          '{"header":{"cluster_id":1,"revision":2},"count":0}',
-          leased,
-        ])
-          expect(await run('import', write('none.json', text))).to.include({
-            status: 0,
-            out: '0 keys imported\n',
-          });
-      });
+      long.it(
+        'import rejects a zero-byte input without --allow-empty, but accepts an export that has no keys',
+        async () => {
+          for (const content of ['', gzipSync('')]) {
+            const rejected = await run('import', write('zero.ndjson', content));
+            expect(rejected.status).to.equal(2);
+            expect(rejected.err).to.include('zero.ndjson is empty').and.include('--allow-empty');
+            expect((await run('import', pathOf('zero.ndjson'), '--allow-empty')).out).to.equal(
+              '0 keys imported\n',
+            );
+          }
+          expect((await pipe('', 'import')).err).to.include('standard input is empty');
+          const leased = '{"key":"/leased","value":"","lease":7}';
+          const emptyEtcdResponse = '{"count":0,"header":{"revision":2}}';
+          for (const text of [
+            '[]',
+            '\n',
+            emptyEtcdResponse,
+            '{"header":{"cluster_id":1,"revision":2},"count":0}',
+            leased,
+          ])
+            expect(await run('import', write('none.json', text))).to.include({
+              status: 0,
+              out: '0 keys imported\n',
+            });
+        },
+      );
 
       it('--allow-empty does not let an empty file prune every key', async () => {
         await client.set('/emptied/a', '1');
@@ -366,39 +369,45 @@ describe(
         expect(await collect(client.list('/emptied/'))).to.deep.equal(['/emptied/a']);
       });
 
-      it('import joins prefix and key with a single slash, unless the prefix ends in the middle of a path segment', async () => {
-        for (const [key, prefix, expected] of [
-          ['app/db', '/copy', '/copy/app/db'],
-          ['/app/db', '/copy', '/copy/app/db'],
-          ['/app/db', '/copy/', '/copy/app/db'],
-          ['db', '/copy/web_', '/copy/web_db'],
-          ['app:db', '/copy/x:', '/copy/x:app:db'],
-        ] as const) {
-          await client.remove({ prefix: '/copy' });
-          await run('import', write('keys.ndjson', JSON.stringify({ key, value: '' })), '--prefix', prefix);
-          expect(await collect(client.list('/copy'))).to.deep.equal([expected]);
-        }
-      });
+      long.it(
+        'import joins prefix and key with a single slash, unless the prefix ends in the middle of a path segment',
+        async () => {
+          for (const [key, prefix, expected] of [
+            ['app/db', '/copy', '/copy/app/db'],
+            ['/app/db', '/copy', '/copy/app/db'],
+            ['/app/db', '/copy/', '/copy/app/db'],
+            ['db', '/copy/web_', '/copy/web_db'],
+            ['app:db', '/copy/x:', '/copy/x:app:db'],
+          ] as const) {
+            await client.remove({ prefix: '/copy' });
+            await run('import', write('keys.ndjson', JSON.stringify({ key, value: '' })), '--prefix', prefix);
+            expect(await collect(client.list('/copy'))).to.deep.equal([expected]);
+          }
+        },
+      );
 
-      it('each setting in a file becomes a key, and --prune removes keys of deleted settings', async () => {
-        const header = '{"header":{"title":"My site"},"port":80}';
-        expect((await run('import', write('site.json', header), '--prefix', '/site/')).status).to.equal(0);
-        expect((await contentOf('/site/')).map(({ key, value }) => [key, value])).to.deep.equal([
-          ['/site/header/title', 'My site'],
-          ['/site/port', '80'],
-        ]);
-        const yaml = write('site.yaml', Buffer.from('\ufeffport: 80\r\nname: ä\r\n', 'utf16le'));
-        const pruned = await run('import', yaml, '--prefix', '/site', '--prune');
-        expect(pruned.out).to.equal('1 key imported, 1 key unchanged, 1 key removed\n');
-        expect((await client.get('/site/name')).value).to.equal('ä');
-        const piped = await pipe('A=1\n', 'import', '--format', 'env', '--prefix', '/site/');
-        expect(piped.out).to.equal('1 key imported\n');
-        const rejected = await run('import', write('site.yaml', 'a: 1\na: 2\n'), '--prefix', '/site/');
-        expect(rejected.err).to.include('site.yaml cannot be read as yaml').and.include('line 2');
-        expect((await run('import', yaml, '--prune')).err).to.include('the whole store');
-      });
+      long.it(
+        'each setting in a file becomes a key, and --prune removes keys of deleted settings',
+        async () => {
+          const header = '{"header":{"title":"My site"},"port":80}';
+          expect((await run('import', write('site.json', header), '--prefix', '/site/')).status).to.equal(0);
+          expect((await contentOf('/site/')).map(({ key, value }) => [key, value])).to.deep.equal([
+            ['/site/header/title', 'My site'],
+            ['/site/port', '80'],
+          ]);
+          const yaml = write('site.yaml', Buffer.from('\ufeffport: 80\r\nname: ä\r\n', 'utf16le'));
+          const pruned = await run('import', yaml, '--prefix', '/site', '--prune');
+          expect(pruned.out).to.equal('1 key imported, 1 key unchanged, 1 key removed\n');
+          expect((await client.get('/site/name')).value).to.equal('ä');
+          const piped = await pipe('A=1\n', 'import', '--format', 'env', '--prefix', '/site/');
+          expect(piped.out).to.equal('1 key imported\n');
+          const rejected = await run('import', write('site.yaml', 'a: 1\na: 2\n'), '--prefix', '/site/');
+          expect(rejected.err).to.include('site.yaml cannot be read as yaml').and.include('line 2');
+          expect((await run('import', yaml, '--prune')).err).to.include('the whole store');
+        },
+      );
 
-      it('import --compare prints what an import would change, and writes nothing', async () => {
+      long.it('import --compare prints what an import would change, and writes nothing', async () => {
         const yaml = write('compared.yaml', 'same: a\nother: new\nnone: b\n');
         for (const [key, value] of Object.entries({ same: 'a', other: 'old', old: 'c' }))
           await client.set(`/compared/${key}`, value);
@@ -490,7 +499,7 @@ describe(
       expect((await run('set', '/ttl/a', 'x', '--if-changed')).out).to.include('has this value already');
     });
 
-    it('the output of env is valid both in a shell and as a .env file', async () => {
+    long.it('the output of env is valid both in a shell and as a .env file', async () => {
       const texts = { A: "it's", B: 'a "b" $HOME #c', C: "it's\nme  ", D: ' C:\\new', E: '', F: '`x`' };
       for (const [name, text] of Object.entries(texts)) await client.set(`/printed/${name}`, text);
       const { out } = await run('env', '/printed/');
@@ -527,46 +536,49 @@ describe(
     });
 
     describe('render', () => {
-      it('render writes a file from keys and services, and runs a command only if the file has changed', async () => {
-        const template = write(
-          'site.liquid',
-          `port {{ "/render/port" | key: "80" }};
+      long.it(
+        'render writes a file from keys and services, and runs a command only if the file has changed',
+        async () => {
+          const template = write(
+            'site.liquid',
+            `port {{ "/render/port" | key: "80" }};
 {% assign hosts = "/render/hosts/" | keys %}{% for host in hosts %}{{ host.name }}={{ host.value }};{% endfor %}
 {% assign web = "render" | service %}{% for one in web %}server {{ one.address }};{% endfor %}
 `,
-        );
-        await client.set('/render/hosts/a', '1');
-        await client.set('/render/hosts/b', '2');
-        await client.register('render', { id: 'x', address: '10.0.0.1:80' });
-        const text = 'port 80;\na=1;b=2;\nserver 10.0.0.1:80;\n';
-        expect(await run('render', template)).to.deep.equal({ status: 0, out: text, err: '' });
-        const out = write('site.conf', 'old');
-        chmodSync(out, 0o640);
-        const reloadLog = pathOf('reloads');
-        const args = ['render', template, '--out', out, '--then', `echo x >> ${reloadLog}; exit 3`];
-        const first = await run(...args);
-        expect(first.status).to.equal(3);
-        expect(first.err).to.include('site.conf is written, but').and.include('exited with 3');
-        expect(readFileSync(out, 'utf8')).to.equal(text);
-        expect(statSync(out).mode & 0o777).to.equal(0o640);
-        expect(await run(...args)).to.deep.equal({ status: 0, out: `${out} is unchanged\n`, err: '' });
-        expect(readFileSync(reloadLog, 'utf8')).to.equal('x\n');
+          );
+          await client.set('/render/hosts/a', '1');
+          await client.set('/render/hosts/b', '2');
+          await client.register('render', { id: 'x', address: '10.0.0.1:80' });
+          const text = 'port 80;\na=1;b=2;\nserver 10.0.0.1:80;\n';
+          expect(await run('render', template)).to.deep.equal({ status: 0, out: text, err: '' });
+          const out = write('site.conf', 'old');
+          chmodSync(out, 0o640);
+          const reloadLog = pathOf('reloads');
+          const args = ['render', template, '--out', out, '--then', `echo x >> ${reloadLog}; exit 3`];
+          const first = await run(...args);
+          expect(first.status).to.equal(3);
+          expect(first.err).to.include('site.conf is written, but').and.include('exited with 3');
+          expect(readFileSync(out, 'utf8')).to.equal(text);
+          expect(statSync(out).mode & 0o777).to.equal(0o640);
+          expect(await run(...args)).to.deep.equal({ status: 0, out: `${out} is unchanged\n`, err: '' });
+          expect(readFileSync(reloadLog, 'utf8')).to.equal('x\n');
 
-        await client.set('/render/port', 'eighty');
-        const check = ['--check', 'grep -q "port [0-9]" "$RAFTLINE_FILE"'];
-        const rejected = await run(...args, ...check);
-        expect(rejected.status).to.equal(1);
-        expect(rejected.err).to.include('site.conf was not changed: grep');
-        expect(readFileSync(out, 'utf8')).to.equal(text);
-        await client.set('/render/port', '81');
-        expect((await run(...args, ...check)).out).to.equal(`${out} is written\n`);
-        expect(readFileSync(out, 'utf8')).to.include('port 81;');
-        expect(readdirSync(pathOf()).filter(name => name.startsWith('.'))).to.deep.equal([]);
-        const device = pathOf('device');
-        symlinkSync('/dev/null', device);
-        expect((await run('render', template, '--out', device)).status).to.equal(0);
-        expect(statSync('/dev/null').isFile()).to.equal(false);
-      });
+          await client.set('/render/port', 'eighty');
+          const check = ['--check', 'grep -q "port [0-9]" "$RAFTLINE_FILE"'];
+          const rejected = await run(...args, ...check);
+          expect(rejected.status).to.equal(1);
+          expect(rejected.err).to.include('site.conf was not changed: grep');
+          expect(readFileSync(out, 'utf8')).to.equal(text);
+          await client.set('/render/port', '81');
+          expect((await run(...args, ...check)).out).to.equal(`${out} is written\n`);
+          expect(readFileSync(out, 'utf8')).to.include('port 81;');
+          expect(readdirSync(pathOf()).filter(name => name.startsWith('.'))).to.deep.equal([]);
+          const device = pathOf('device');
+          symlinkSync('/dev/null', device);
+          expect((await run('render', template, '--out', device)).status).to.equal(0);
+          expect(statSync('/dev/null').isFile()).to.equal(false);
+        },
+      );
 
       long.it('render writes to a bind-mounted file, as in a container', async function () {
         const out = write('mounted.conf', 'old');
@@ -700,7 +712,7 @@ describe(
         expect((await run('render', write('loop.liquid', piped))).out).to.equal('a|b');
       });
 
-      it('render --watch waits for a missing key, and renders once the key exists', async () => {
+      long.it('render --watch waits for a missing key, and renders once the key exists', async () => {
         const template = write('watched.liquid', '{{ "/watched/a" | key }}{{ "/watched/b" | key }}\n');
         const [out, log] = [pathOf('watched.conf'), write('watched.log', '')];
         await client.set('/watched/a', '1');
@@ -753,7 +765,7 @@ describe('configuration commands with a small heap, or with a child command that
     },
   );
 
-  it('edit writes the edited value, unless the key has changed meanwhile', async () => {
+  long.it('edit writes the edited value, unless the key has changed meanwhile', async () => {
     const editor = write('editor', `#!/bin/sh\n"$DO" "$1"\n`);
     chmodSync(editor, 0o755);
     const edit = (script: string) => {
@@ -777,23 +789,26 @@ describe('configuration commands with a small heap, or with a child command that
     expect((await client.get('/edit/site.conf')).value).to.equal('theirs');
   });
 
-  it('env passes keys to a command as environment variables, and rejects keys that map to the same variable', async () => {
-    await client.set('/env/db/host', 'pg');
-    await client.set('/env/GREETING', "it's\nme");
-    const output = await run('env', '/env/');
-    expect(output.out).to.equal('GREETING="it\'s\nme"\nDB_HOST=pg\n');
-    const script = `${output.out}printf %s "$GREETING"`;
-    expect(String(spawnSync('sh', ['-c', script]).stdout)).to.equal("it's\nme");
-    const command = ['sh', '-c', 'echo "$DB_HOST $GREETING"; exit 7'];
-    expect(await raftline(['env', '/env/', '--timeout', '60s', '--', ...command], { env })).to.deep.equal({
-      status: 7,
-      out: "pg it's\nme\n",
-      err: '',
-    });
-    await client.set('/env/db-host', '');
-    expect((await run('env', '/env/')).err).to.include('would both be DB_HOST');
-    expect(await run('env', '/none/', '--', 'false')).to.include({ status: 1, out: '' });
-  });
+  long.it(
+    'env passes keys to a command as environment variables, and rejects keys that map to the same variable',
+    async () => {
+      await client.set('/env/db/host', 'pg');
+      await client.set('/env/GREETING', "it's\nme");
+      const output = await run('env', '/env/');
+      expect(output.out).to.equal('GREETING="it\'s\nme"\nDB_HOST=pg\n');
+      const script = `${output.out}printf %s "$GREETING"`;
+      expect(String(spawnSync('sh', ['-c', script]).stdout)).to.equal("it's\nme");
+      const command = ['sh', '-c', 'echo "$DB_HOST $GREETING"; exit 7'];
+      expect(await raftline(['env', '/env/', '--timeout', '60s', '--', ...command], { env })).to.deep.equal({
+        status: 7,
+        out: "pg it's\nme\n",
+        err: '',
+      });
+      await client.set('/env/db-host', '');
+      expect((await run('env', '/env/')).err).to.include('would both be DB_HOST');
+      expect(await run('env', '/none/', '--', 'false')).to.include({ status: 1, out: '' });
+    },
+  );
 
   long.it('env forwards a signal that arrives immediately after its command has started', async () => {
     await client.set('/early/port', '80');

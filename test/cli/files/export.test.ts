@@ -186,31 +186,34 @@ describe(
   simulated(() => {
     const cluster = TestCluster.forEachTest({ nodes: 1 });
 
-    it('exporting from a backup gives the same output as exporting from the cluster, and contacts no node', async () => {
-      const client = cluster.client();
-      for (const [key, value] of KEYS) await client.set(key, value);
-      await client.set('/app/leased', 'x', { ttl: 600 });
-      await client.close();
-      const backup = cluster.path('all.ndjson.gz');
-      expect(await runInProcess(['backup', backup, '--address', cluster.address('n1')])).to.include({
-        status: 0,
-      });
-      const env = { RAFTLINE_ADDRESS: 'none.invalid:1', RAFTLINE_USER: 'me' };
-      for (const args of [[], ['/app/'], ['--leased'], ['/none/']]) {
-        const expected = await runInProcess(['export', ...args, '--address', cluster.address('n1')]);
-        expect(expected.status).to.equal(0);
-        expect(await runInProcess(['export', ...args, '--from', backup], env)).to.deep.equal(expected);
-      }
-      const files = await runInProcess(
-        ['export', '/app/', '--from', backup, '--to', cluster.path('app')],
-        env,
-      );
-      expect(files).to.include({ status: 0, out: '3 files written\n' });
-      expect(readFileSync(cluster.path('app/db'), 'utf8')).to.equal('pg');
-      writeFileSync(backup, readFileSync(backup).subarray(0, 200));
-      const corrupt = await runInProcess(['export', '--from', '-'], env, readFileSync(backup));
-      expect(corrupt).to.include({ status: 2, out: '' });
-      expect(corrupt.err).to.include('export: standard input is a corrupt gzip file');
-    });
+    long.it(
+      'exporting from a backup gives the same output as exporting from the cluster, and contacts no node',
+      async () => {
+        const client = cluster.client();
+        for (const [key, value] of KEYS) await client.set(key, value);
+        await client.set('/app/leased', 'x', { ttl: 600 });
+        await client.close();
+        const backup = cluster.path('all.ndjson.gz');
+        expect(await runInProcess(['backup', backup, '--address', cluster.address('n1')])).to.include({
+          status: 0,
+        });
+        const env = { RAFTLINE_ADDRESS: 'none.invalid:1', RAFTLINE_USER: 'me' };
+        for (const args of [[], ['/app/'], ['--leased'], ['/none/']]) {
+          const expected = await runInProcess(['export', ...args, '--address', cluster.address('n1')]);
+          expect(expected.status).to.equal(0);
+          expect(await runInProcess(['export', ...args, '--from', backup], env)).to.deep.equal(expected);
+        }
+        const files = await runInProcess(
+          ['export', '/app/', '--from', backup, '--to', cluster.path('app')],
+          env,
+        );
+        expect(files).to.include({ status: 0, out: '3 files written\n' });
+        expect(readFileSync(cluster.path('app/db'), 'utf8')).to.equal('pg');
+        writeFileSync(backup, readFileSync(backup).subarray(0, 200));
+        const corrupt = await runInProcess(['export', '--from', '-'], env, readFileSync(backup));
+        expect(corrupt).to.include({ status: 2, out: '' });
+        expect(corrupt.err).to.include('export: standard input is a corrupt gzip file');
+      },
+    );
   }),
 );

@@ -180,7 +180,7 @@ describe(
         }
       });
 
-      it('an import that exceeds a quota reports how many keys it wrote', async () => {
+      long.it('an import that exceeds a quota reports how many keys it wrote', async () => {
         const importAsCy = await importerFor('cy', { write: ['/cy/'], limits: { keys: 200 } });
         const { status, err } = await importAsCy(
           repeat(300, n => `A${n}=1`),
@@ -191,7 +191,7 @@ describe(
         expect(err).to.include('stopped after 128 keys imported').and.include('LIMIT_REACHED');
       });
 
-      it('an import is throttled by the rate quota instead of failing', async () => {
+      long.it('an import is throttled by the rate quota instead of failing', async () => {
         const importAsDi = await importerFor('di', { write: ['/di/'], limits: { rate: 15 } });
         const result = await importAsDi(
           repeat(130, n => `A${n}=1`),

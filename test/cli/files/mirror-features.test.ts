@@ -139,7 +139,7 @@ describe(
     });
 
     describe('keys that are not copied', () => {
-      it('a leased source key never removes a key of the target with the same name', async () => {
+      long.it('a leased source key never removes a key of the target with the same name', async () => {
         const { lease } = await source.client.grant(600);
         const ownKeys = { '/app/before': 'own', '/app/during': 'own', '/app/leased': 'own' };
         await target.client.set('/app/before', 'own');
@@ -274,41 +274,47 @@ describe(
         },
       );
 
-      it('an unrelated source cluster cannot overwrite the mirrored keys, even if it was restored from a backup', async () => {
-        const other = await startStore();
-        try {
-          const mirror = startMirror(other, target);
-          await mirror.reach((await other.client.set('/app/a', '1')).rev);
-          // The mirror keeps running while the data at its source address is replaced.
-          await restore(other, await backUp(source));
-          await mirror.expectRejection('it was not restored from a backup of that cluster');
-          await mirror.stop();
-          await startMirror(other, target).expectRejection('--overwrite');
-          expect(await contentOf(target.client)).to.deep.equal({ '/app/a': '1' });
-          await startMirror(other, target, { overwrites: true }).reach(
-            (await other.client.set('/app/b', '1')).rev,
-          );
-          expect(await contentOf(target.client)).to.deep.equal({ '/app/b': '1' });
-        } finally {
-          await other.cluster.close();
-        }
-      });
+      long.it(
+        'an unrelated source cluster cannot overwrite the mirrored keys, even if it was restored from a backup',
+        async () => {
+          const other = await startStore();
+          try {
+            const mirror = startMirror(other, target);
+            await mirror.reach((await other.client.set('/app/a', '1')).rev);
+            // The mirror keeps running while the data at its source address is replaced.
+            await restore(other, await backUp(source));
+            await mirror.expectRejection('it was not restored from a backup of that cluster');
+            await mirror.stop();
+            await startMirror(other, target).expectRejection('--overwrite');
+            expect(await contentOf(target.client)).to.deep.equal({ '/app/a': '1' });
+            await startMirror(other, target, { overwrites: true }).reach(
+              (await other.client.set('/app/b', '1')).rev,
+            );
+            expect(await contentOf(target.client)).to.deep.equal({ '/app/b': '1' });
+          } finally {
+            await other.cluster.close();
+          }
+        },
+      );
 
-      it('after mirroring from a restored cluster, mirroring from the original cluster is rejected', async () => {
-        await set('/app/a');
-        const successor = await startStore();
-        try {
-          await restore(successor, await backUp(source));
-          const mirror = startMirror(successor, target);
-          await mirror.reach((await successor.client.set('/app/b', '1')).rev);
-          await mirror.stop();
-          await startMirror(source, target).expectRejection('it is a predecessor of that cluster');
-          await startMirror(source, target, { from: '/app/b' }).expectRejection('overlaps');
-          expect(await contentOf(target.client)).to.deep.equal({ '/app/a': '1', '/app/b': '1' });
-        } finally {
-          await successor.cluster.close();
-        }
-      });
+      long.it(
+        'after mirroring from a restored cluster, mirroring from the original cluster is rejected',
+        async () => {
+          await set('/app/a');
+          const successor = await startStore();
+          try {
+            await restore(successor, await backUp(source));
+            const mirror = startMirror(successor, target);
+            await mirror.reach((await successor.client.set('/app/b', '1')).rev);
+            await mirror.stop();
+            await startMirror(source, target).expectRejection('it is a predecessor of that cluster');
+            await startMirror(source, target, { from: '/app/b' }).expectRejection('overlaps');
+            expect(await contentOf(target.client)).to.deep.equal({ '/app/a': '1', '/app/b': '1' });
+          } finally {
+            await successor.cluster.close();
+          }
+        },
+      );
 
       long.it(
         'a running mirror reapplies the changes that were lost when its target was restored',

@@ -99,21 +99,24 @@ describe(
       expect(new Set(observed).size, observed.join()).to.equal(observed.length);
     });
 
-    it('a mirror whose source has compacted the missed changes writes only the differences, including removals', async () => {
-      const { client } = source;
-      for (const key of ['/app/gone', '/app/same', '/app/changed']) await client.set(key, '1');
-      const first = mirror(source, target);
-      await waitForCopy({ '/app/changed': '1', '/app/gone': '1', '/app/same': '1' });
-      await first.stop();
-      await client.remove('/app/gone');
-      await client.set('/app/changed', '2');
-      for (let count = 0; count < 50; count += 1) await client.set('/other', String(count));
-      const { mod } = await target.client.get('/app/same');
-      const second = mirror(source, target);
-      await waitForCopy({ '/app/changed': '2', '/app/same': '1' });
-      await eventually('it has compared', () => second.events.includes('1 written, 1 removed'));
-      expect((await target.client.get('/app/same')).mod).to.equal(mod);
-    });
+    long.it(
+      'a mirror whose source has compacted the missed changes writes only the differences, including removals',
+      async () => {
+        const { client } = source;
+        for (const key of ['/app/gone', '/app/same', '/app/changed']) await client.set(key, '1');
+        const first = mirror(source, target);
+        await waitForCopy({ '/app/changed': '1', '/app/gone': '1', '/app/same': '1' });
+        await first.stop();
+        await client.remove('/app/gone');
+        await client.set('/app/changed', '2');
+        for (let count = 0; count < 50; count += 1) await client.set('/other', String(count));
+        const { mod } = await target.client.get('/app/same');
+        const second = mirror(source, target);
+        await waitForCopy({ '/app/changed': '2', '/app/same': '1' });
+        await eventually('it has compared', () => second.events.includes('1 written, 1 removed'));
+        expect((await target.client.get('/app/same')).mod).to.equal(mod);
+      },
+    );
 
     it('a second mirror for the same target waits as a standby, and then takes over', async () => {
       const first = mirror(source, target);
@@ -127,27 +130,30 @@ describe(
       await eventually('the second has written it', () => second.mirror.progress.written > 0);
     });
 
-    it('existing keys under the target prefix, including those mirrored from another source, are overwritten only on request', async () => {
-      await source.client.set('/app/a', '1');
-      await target.client.set('/app/mine', 'x');
-      await mirror(source, target).expectRejection('already has other keys');
-      expect(await contentOf(target.client)).to.deep.equal({ '/app/mine': 'x' });
-      const first = mirror(source, target, { overwrites: true });
-      await waitForCopy({ '/app/a': '1' });
-      await first.stop();
-      await mirror(source, target, { from: '/other/', to: '/app/' }).expectRejection(
-        'belongs to a mirror of /app/',
-      );
-      // An empty, unrelated cluster as the source must not wipe the copy.
-      const emptyStore = await startStore();
-      try {
-        await mirror(emptyStore, target).expectRejection('is not the cluster that');
-      } finally {
-        await emptyStore.cluster.close();
-      }
-      await mirror(source, source, { to: '/app/copy/' }).expectRejection('are the same cluster');
-      expect(await contentOf(target.client)).to.deep.equal({ '/app/a': '1' });
-    });
+    long.it(
+      'existing keys under the target prefix, including those mirrored from another source, are overwritten only on request',
+      async () => {
+        await source.client.set('/app/a', '1');
+        await target.client.set('/app/mine', 'x');
+        await mirror(source, target).expectRejection('already has other keys');
+        expect(await contentOf(target.client)).to.deep.equal({ '/app/mine': 'x' });
+        const first = mirror(source, target, { overwrites: true });
+        await waitForCopy({ '/app/a': '1' });
+        await first.stop();
+        await mirror(source, target, { from: '/other/', to: '/app/' }).expectRejection(
+          'belongs to a mirror of /app/',
+        );
+        // An empty, unrelated cluster as the source must not wipe the copy.
+        const emptyStore = await startStore();
+        try {
+          await mirror(emptyStore, target).expectRejection('is not the cluster that');
+        } finally {
+          await emptyStore.cluster.close();
+        }
+        await mirror(source, source, { to: '/app/copy/' }).expectRejection('are the same cluster');
+        expect(await contentOf(target.client)).to.deep.equal({ '/app/a': '1' });
+      },
+    );
 
     it('a mirror target cannot lie inside the target of another source, since each mirror would remove the other’s keys', async () => {
       const { client } = source;
@@ -176,7 +182,7 @@ describe(
       await eventually('the second works, too', () => nestedMirror.events.includes('0 written, 0 removed'));
     });
 
-    it('--compare lists the keys that differ, and --status reports the replication lag', async () => {
+    long.it('--compare lists the keys that differ, and --status reports the replication lag', async () => {
       for (const key of ['/app/a', '/app/b', '/app/c']) await source.client.set(key, '1');
       expect((await run('--status')).status).to.equal(1);
       const first = mirror(source, target);
@@ -200,83 +206,89 @@ describe(
       });
     });
 
-    it('the source and the target use separate users, who need permissions only for the mirrored keys', async () => {
-      const ownStores = await Promise.all([startStore(), startStore()]);
-      const [first, other] = ownStores;
-      const permissions = [{ read: ['/app/'] }, { write: ['/copy/', '/mirrors/copy/'] }];
-      let program: InProcessProgram | undefined;
-      try {
-        await first.client.set('/app/a', '1');
-        for (const [index, { client }] of ownStores.entries()) {
-          await client.request('set-role', { role: 'mirror', ...permissions[index] });
-          const hash = cheapHash(`secret-${index}`);
-          await client.request('set-user', { user: `user-${index}`, hash, roles: ['mirror'] });
-          await client.request('set-user', { user: 'root', hash, all: true });
-          await client.request('access', { on: true });
-        }
-        const env = {
-          RAFTLINE_ADDRESS: `raftline://user-0@${first.address}`,
-          RAFTLINE_PASSWORD: 'secret-0',
-          RAFTLINE_TO_PASSWORD: 'secret-1',
-        };
-        const args = ['mirror', '/app', '--as', '/copy', '--to', `raftline://user-1@${other.address}`];
-        program = new InProcessProgram([...args, '--json'], env);
-        await program.waitForOutput(/"event":"compared","keys":1,/);
-        expect(await runInProcess([...args, '--compare'], env)).to.include({ status: 0 });
-        const denied = await runInProcess([...args, '--compare'], {
-          ...env,
-          RAFTLINE_TO_PASSWORD: 'secret-0',
-        });
-        expect(denied.status).to.equal(4);
-        expect(denied.err, 'names the cluster that denies access').to.include(`--to ${other.address}: `);
-      } finally {
-        await program?.end();
-        await Promise.all(ownStores.map(store => store.cluster.close()));
-      }
-    });
-
-    it('a mirror with limited permissions rejects a target inside that of another mirror, or warns that it cannot check', async () => {
-      const ownStore = await startStore();
-      let program: InProcessProgram | undefined;
-      try {
-        await source.client.set('/app/a', '1');
-        await source.client.set('/web/b', '2');
-        const outer = mirror(source, ownStore, { to: '/copy/' });
-        await eventually('it copies', () => outer.events.length > 0);
-        await outer.stop();
-        const hash = cheapHash('secret');
-        const role = { role: 'copier', write: ['/copy/', '/mirrors/copy/'] };
-        await ownStore.client.request('set-role', role);
-        await ownStore.client.request('set-user', { user: 'copier', hash, roles: ['copier'] });
-        await ownStore.client.request('set-user', { user: 'root', hash, all: true });
-        const root = connect(`raftline://root@${ownStore.address}`, { password: 'secret' });
-        await root.request('access', { on: true });
-        const env = { RAFTLINE_ADDRESS: source.address, RAFTLINE_TO_PASSWORD: 'secret' };
-        const runNestedMirror = async () => {
-          program = new InProcessProgram(
-            ['mirror', '/web', '--as', '/copy/web', '--to', `raftline://copier@${ownStore.address}`],
-            env,
-          );
-          // The program may exit before its last output has been read.
-          let hasEnded = false;
-          void program.exit.then(() => {
-            hasEnded = true;
+    long.it(
+      'the source and the target use separate users, who need permissions only for the mirrored keys',
+      async () => {
+        const ownStores = await Promise.all([startStore(), startStore()]);
+        const [first, other] = ownStores;
+        const permissions = [{ read: ['/app/'] }, { write: ['/copy/', '/mirrors/copy/'] }];
+        let program: InProcessProgram | undefined;
+        try {
+          await first.client.set('/app/a', '1');
+          for (const [index, { client }] of ownStores.entries()) {
+            await client.request('set-role', { role: 'mirror', ...permissions[index] });
+            const hash = cheapHash(`secret-${index}`);
+            await client.request('set-user', { user: `user-${index}`, hash, roles: ['mirror'] });
+            await client.request('set-user', { user: 'root', hash, all: true });
+            await client.request('access', { on: true });
+          }
+          const env = {
+            RAFTLINE_ADDRESS: `raftline://user-0@${first.address}`,
+            RAFTLINE_PASSWORD: 'secret-0',
+            RAFTLINE_TO_PASSWORD: 'secret-1',
+          };
+          const args = ['mirror', '/app', '--as', '/copy', '--to', `raftline://user-1@${other.address}`];
+          program = new InProcessProgram([...args, '--json'], env);
+          await program.waitForOutput(/"event":"compared","keys":1,/);
+          expect(await runInProcess([...args, '--compare'], env)).to.include({ status: 0 });
+          const denied = await runInProcess([...args, '--compare'], {
+            ...env,
+            RAFTLINE_TO_PASSWORD: 'secret-0',
           });
-          await eventually('the mirror is rejected', () => hasEnded || program?.output !== '');
-          return `${program.output}${program.errors}`;
-        };
-        expect(await runNestedMirror()).to.include('overlaps /copy/, the target of another mirror');
-        await root.set('/copy/web/c', '3');
-        await root.request('set-role', { ...role, write: ['/copy/web/', '/mirrors/copy/web/'] });
-        expect(await runNestedMirror())
-          .to.include('already has other keys, such as /copy/web/c')
-          .and.include('which may belong to another mirror: let this user read /mirrors/ to find out');
-        await root.close();
-      } finally {
-        await program?.end();
-        await ownStore.cluster.close();
-      }
-    });
+          expect(denied.status).to.equal(4);
+          expect(denied.err, 'names the cluster that denies access').to.include(`--to ${other.address}: `);
+        } finally {
+          await program?.end();
+          await Promise.all(ownStores.map(store => store.cluster.close()));
+        }
+      },
+    );
+
+    long.it(
+      'a mirror with limited permissions rejects a target inside that of another mirror, or warns that it cannot check',
+      async () => {
+        const ownStore = await startStore();
+        let program: InProcessProgram | undefined;
+        try {
+          await source.client.set('/app/a', '1');
+          await source.client.set('/web/b', '2');
+          const outer = mirror(source, ownStore, { to: '/copy/' });
+          await eventually('it copies', () => outer.events.length > 0);
+          await outer.stop();
+          const hash = cheapHash('secret');
+          const role = { role: 'copier', write: ['/copy/', '/mirrors/copy/'] };
+          await ownStore.client.request('set-role', role);
+          await ownStore.client.request('set-user', { user: 'copier', hash, roles: ['copier'] });
+          await ownStore.client.request('set-user', { user: 'root', hash, all: true });
+          const root = connect(`raftline://root@${ownStore.address}`, { password: 'secret' });
+          await root.request('access', { on: true });
+          const env = { RAFTLINE_ADDRESS: source.address, RAFTLINE_TO_PASSWORD: 'secret' };
+          const runNestedMirror = async () => {
+            program = new InProcessProgram(
+              ['mirror', '/web', '--as', '/copy/web', '--to', `raftline://copier@${ownStore.address}`],
+              env,
+            );
+            // The program may exit before its last output has been read.
+            let hasEnded = false;
+            void program.exit.then(() => {
+              hasEnded = true;
+            });
+            await eventually('the mirror is rejected', () => hasEnded || program?.output !== '');
+            return `${program.output}${program.errors}`;
+          };
+          expect(await runNestedMirror()).to.include('overlaps /copy/, the target of another mirror');
+          await root.set('/copy/web/c', '3');
+          await root.request('set-role', { ...role, write: ['/copy/web/', '/mirrors/copy/web/'] });
+          expect(await runNestedMirror())
+            .to.include('already has other keys, such as /copy/web/c')
+            .and.include('which may belong to another mirror: let this user read /mirrors/ to find out');
+          await root.close();
+        } finally {
+          await program?.end();
+          await ownStore.cluster.close();
+        }
+      },
+    );
 
     long.it(
       'no change is lost or duplicated when the mirror and nodes are killed during writes',
@@ -345,7 +357,7 @@ describe(
       },
     );
 
-    it('a mirror resyncs after its source is restored from a backup', async () => {
+    long.it('a mirror resyncs after its source is restored from a backup', async () => {
       const first = await startStore();
       try {
         await first.client.set('/app/a', 'old');

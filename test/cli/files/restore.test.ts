@@ -56,76 +56,79 @@ describe(
     });
     after(() => rmSync(directory, { recursive: true }));
 
-    it('restoring a backup creates a new cluster that continues from the backup’s revision', async () => {
-      const nodes = (await freeAddresses(3)).map((address, index) => ({ id: `m${index}`, address }));
-      const list = nodes.map(({ id, address }) => `${id}=${address}`).join(',');
-      const dataOf = (id: string) => join(directory, 'restored', id);
-      const hashes = new Set<string | undefined>();
-      for (const { id } of nodes) {
-        const result = await runInProcess([
-          'restore',
-          backup,
-          '--data',
-          dataOf(id),
-          '--id',
-          id,
-          '--nodes',
-          list,
-        ]);
-        expect(result, result.err).to.include({ status: 0, err: '' });
-        hashes.add(/hash (\S+)/.exec(result.out)?.[1]);
-      }
-      expect(hashes, 'every member begins with the same state').to.have.property('size', 1);
-      const start = () =>
-        Promise.all(
-          nodes.map(({ id, address }) =>
-            startNode(7, { id, listen: parseAddress(address), nodes, data: dataOf(id) }),
-          ),
-        );
-      const REVISION_JUMP = 1_000_000_000_000;
-      for (const [index, key] of ['/first', '/second'].entries()) {
-        // The node starts with the same --nodes as given to restore.
-        const running = await start();
-        const [{ address = '' } = {}] = nodes;
-        await eventually(
-          'the cluster accepts writes',
-          async () => (await LineClient.request(address, { op: 'set', key, value: 'x' })).ok,
-        );
-        expect((await LineClient.request(address, { op: 'get', key: '/\u{1f600}' })).value).to.equal(
-          'of /\u{1f600}',
-        );
-        expect((await LineClient.request(address, { op: 'get', key: '/a' })).value).to.equal(null);
-        // Clients of the old cluster may know ids from after the backup, so none of them is reused.
-        expect((await LineClient.request(address, { op: 'get', key })).mod).to.equal(
-          REVISION_JUMP + 6 + index,
-        );
-        expect((await LineClient.request(address, { op: 'grant', ttl: 60 })).lease).to.equal(
-          REVISION_JUMP + 2 + index,
-        );
-        expect((await LineClient.request(address, { op: 'session' })).session).to.equal(
-          REVISION_JUMP + 2 + index,
-        );
-        expect(
-          (await LineClient.request(address, { op: 'watch', prefix: '/', from: 7 })).error?.code,
-        ).to.equal('COMPACTED');
-        const { changes } = await LineClient.request(address, { op: 'changes', key: '/\u{1f600}' });
-        expect(changes, 'what happened in the old cluster can still be looked up').to.have.length(1);
-        expect(
-          (await LineClient.request(address, { op: 'renew', lease: 1 })).ok,
-          'a lease of the backup is kept',
-        ).to.equal(true);
-        const lateWrite = { op: 'set', key, value: 'late', session: 1, seq: 1 };
-        expect((await LineClient.request(address, lateWrite)).error?.code, 'and a session is not').to.equal(
-          'SESSION_EXPIRED',
-        );
-        const ids = await Promise.all(
-          nodes.map(async node => (await LineClient.request(node.address, { op: 'hello' })).cluster),
-        );
-        expect(new Set(ids).size).to.equal(1);
-        expect(ids[0]).not.to.equal(cluster);
-        await Promise.all(running.map(node => node.close()));
-      }
-    });
+    long.it(
+      'restoring a backup creates a new cluster that continues from the backup’s revision',
+      async () => {
+        const nodes = (await freeAddresses(3)).map((address, index) => ({ id: `m${index}`, address }));
+        const list = nodes.map(({ id, address }) => `${id}=${address}`).join(',');
+        const dataOf = (id: string) => join(directory, 'restored', id);
+        const hashes = new Set<string | undefined>();
+        for (const { id } of nodes) {
+          const result = await runInProcess([
+            'restore',
+            backup,
+            '--data',
+            dataOf(id),
+            '--id',
+            id,
+            '--nodes',
+            list,
+          ]);
+          expect(result, result.err).to.include({ status: 0, err: '' });
+          hashes.add(/hash (\S+)/.exec(result.out)?.[1]);
+        }
+        expect(hashes, 'every member begins with the same state').to.have.property('size', 1);
+        const start = () =>
+          Promise.all(
+            nodes.map(({ id, address }) =>
+              startNode(7, { id, listen: parseAddress(address), nodes, data: dataOf(id) }),
+            ),
+          );
+        const REVISION_JUMP = 1_000_000_000_000;
+        for (const [index, key] of ['/first', '/second'].entries()) {
+          // The node starts with the same --nodes as given to restore.
+          const running = await start();
+          const [{ address = '' } = {}] = nodes;
+          await eventually(
+            'the cluster accepts writes',
+            async () => (await LineClient.request(address, { op: 'set', key, value: 'x' })).ok,
+          );
+          expect((await LineClient.request(address, { op: 'get', key: '/\u{1f600}' })).value).to.equal(
+            'of /\u{1f600}',
+          );
+          expect((await LineClient.request(address, { op: 'get', key: '/a' })).value).to.equal(null);
+          // Clients of the old cluster may know ids from after the backup, so none of them is reused.
+          expect((await LineClient.request(address, { op: 'get', key })).mod).to.equal(
+            REVISION_JUMP + 6 + index,
+          );
+          expect((await LineClient.request(address, { op: 'grant', ttl: 60 })).lease).to.equal(
+            REVISION_JUMP + 2 + index,
+          );
+          expect((await LineClient.request(address, { op: 'session' })).session).to.equal(
+            REVISION_JUMP + 2 + index,
+          );
+          expect(
+            (await LineClient.request(address, { op: 'watch', prefix: '/', from: 7 })).error?.code,
+          ).to.equal('COMPACTED');
+          const { changes } = await LineClient.request(address, { op: 'changes', key: '/\u{1f600}' });
+          expect(changes, 'what happened in the old cluster can still be looked up').to.have.length(1);
+          expect(
+            (await LineClient.request(address, { op: 'renew', lease: 1 })).ok,
+            'a lease of the backup is kept',
+          ).to.equal(true);
+          const lateWrite = { op: 'set', key, value: 'late', session: 1, seq: 1 };
+          expect((await LineClient.request(address, lateWrite)).error?.code, 'and a session is not').to.equal(
+            'SESSION_EXPIRED',
+          );
+          const ids = await Promise.all(
+            nodes.map(async node => (await LineClient.request(node.address, { op: 'hello' })).cluster),
+          );
+          expect(new Set(ids).size).to.equal(1);
+          expect(ids[0]).not.to.equal(cluster);
+          await Promise.all(running.map(node => node.close()));
+        }
+      },
+    );
 
     it('files restored by root are owned by the owner of the data directory or its nearest existing ancestor', async function () {
       if (process.getuid?.() !== 0) skip(this, 'needs root');
@@ -184,7 +187,7 @@ describe(
       expect(readFileSync(join(data, 'vote.ndjson'), 'utf8')).to.equal('a vote');
     });
 
-    it('restore reads piped and gzipped backups', async () => {
+    long.it('restore reads piped and gzipped backups', async () => {
       const text = readFileSync(backup);
       const compressed = join(directory, 'backup.ndjson.gz');
       writeFileSync(compressed, gzipSync(text));

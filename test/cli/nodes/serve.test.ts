@@ -90,7 +90,7 @@ describe('raftline serve', () => {
     expect((await node.exit).status).to.equal(0);
   });
 
-  it('--log-format json writes every message as JSON', async () => {
+  long.it('--log-format json writes every message as JSON', async () => {
     const startedAt = Date.now();
     const node = serve('--log-format', 'json');
     await node.waitForOutput(/ listens on /);
@@ -323,7 +323,7 @@ describe('raftline serve', () => {
     },
   );
 
-  it('serve runs the last stage by default', async () => {
+  long.it('serve runs the last stage by default', async () => {
     const data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     try {
       const node = new Program(['serve', '--id', 'n1', '--listen', '127.0.0.1:0', '--data', data]);

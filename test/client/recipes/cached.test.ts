@@ -58,33 +58,38 @@ describe(
       expect(await failureOf<ClientError>(lateCache.ready)).to.include({ code: 'SHUTTING_DOWN' });
     });
 
-    it('a watch gets every revision once and in order, even if all nodes are killed and restarted', async () => {
-      const client = cluster.client();
-      const { rev } = await client.set('/every/0', '0');
-      const updates: WatchUpdate[] = [];
-      const abort = new AbortController();
-      const watchLoop = (async () => {
-        for await (const update of cluster.client().watch('/every/', { from: rev, signal: abort.signal })) {
-          updates.push(update);
+    long.it(
+      'a watch gets every revision once and in order, even if all nodes are killed and restarted',
+      async () => {
+        const client = cluster.client();
+        const { rev } = await client.set('/every/0', '0');
+        const updates: WatchUpdate[] = [];
+        const abort = new AbortController();
+        const watchLoop = (async () => {
+          for await (const update of cluster.client().watch('/every/', { from: rev, signal: abort.signal })) {
+            updates.push(update);
+          }
+        })();
+        const written: number[] = [rev];
+        const write = async (times: number) => {
+          const replies = await Promise.all(
+            Array.from({ length: times }, (_, n) => client.txn(twoKeyTxn(n))),
+          );
+          for (const reply of replies) written.push(reply.rev);
+        };
+        await write(50);
+        for (const node of cluster.nodes) node.kill();
+        await Promise.all(cluster.nodes.map(node => node.start()));
+        await write(50);
+        await eventually('all events have arrived', () => updates.length === written.length);
+        expect(updates.map(update => update.rev)).to.deep.equal(written.sort((a, b) => a - b));
+        for (const update of updates.slice(1)) {
+          expect(update.type === 'events' && update.events.length, 'both keys of each').to.equal(2);
         }
-      })();
-      const written: number[] = [rev];
-      const write = async (times: number) => {
-        const replies = await Promise.all(Array.from({ length: times }, (_, n) => client.txn(twoKeyTxn(n))));
-        for (const reply of replies) written.push(reply.rev);
-      };
-      await write(50);
-      for (const node of cluster.nodes) node.kill();
-      await Promise.all(cluster.nodes.map(node => node.start()));
-      await write(50);
-      await eventually('all events have arrived', () => updates.length === written.length);
-      expect(updates.map(update => update.rev)).to.deep.equal(written.sort((a, b) => a - b));
-      for (const update of updates.slice(1)) {
-        expect(update.type === 'events' && update.events.length, 'both keys of each').to.equal(2);
-      }
-      abort.abort();
-      expect(await failureOf<ClientError>(watchLoop)).to.include({ name: 'AbortError' });
-    });
+        abort.abort();
+        expect(await failureOf<ClientError>(watchLoop)).to.include({ name: 'AbortError' });
+      },
+    );
 
     /** Writes enough revisions to push all earlier ones out of the history of every node. */
     async function compactHistory(client: Client): Promise<void> {
@@ -101,7 +106,7 @@ describe(
       }
     }
 
-    it('a watch whose revision was compacted resets to the current keys', async () => {
+    long.it('a watch whose revision was compacted resets to the current keys', async () => {
       const client = cluster.client();
       await client.remove({ prefix: '/past/' });
       const { rev } = await client.set('/past/kept', 'yes');

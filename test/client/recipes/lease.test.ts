@@ -33,7 +33,7 @@ describe(
       await Promise.all(granted.map(({ lease }) => client.revoke(lease)));
     });
 
-    it('a lease that is not renewed expires, but not before its TTL', async () => {
+    long.it('a lease that is not renewed expires, but not before its TTL', async () => {
       const [owner, client] = [cluster.client(), cluster.client()];
       const startedAt = now();
       const { lease } = await owner.grant(2);

@@ -3,6 +3,7 @@ import type { Client, ClientError, Entry, Success } from '../../../client/client
 import { LockQueue, type QueueEntry } from '../../../client/recipes/lock.ts';
 import { RootContext } from '../../../client/root.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 import { collect, failureOf } from '../../shared/scripted-server.ts';
 import { date, now, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -65,7 +66,7 @@ describe(
       expect(await queueLength(client, 'work')).to.equal(0);
     });
 
-    it('an error from the critical section is not masked by a failed release', async () => {
+    long.it('an error from the critical section is not masked by a failed release', async () => {
       const workError = new Error('the migration is wrong');
       const work = async () => {
         for (const node of cluster.nodes) node.kill();
@@ -207,7 +208,7 @@ describe(
       expect(events).to.deep.equal(['second']);
     });
 
-    it('a paused holder loses its lock, and its late write is rejected', async () => {
+    long.it('a paused holder loses its lock, and its late write is rejected', async () => {
       const [holder, client] = [cluster.client(), cluster.client()];
       const lock = await holder.lock('paused');
       await holder.set('/guarded', 'before', { if: lock.guard });
@@ -227,7 +228,7 @@ describe(
       expect((await client.get('/guarded')).value).to.equal('of the next');
     });
 
-    it('the lock of a killed process passes to the next client when its lease expires', async () => {
+    long.it('the lock of a killed process passes to the next client when its lease expires', async () => {
       const holder = cluster.client();
       const startedAt = now();
       await holder.lock('killed', { ttl: 2 });
@@ -277,7 +278,7 @@ describe(
       });
     }
 
-    it('a released lock wakes only the next waiting client', async () => {
+    long.it('a released lock wakes only the next waiting client', async () => {
       const requestCounts = { list: 0, watch: 0, entries: 0 };
       class CountingContext extends RootContext {
         override async request(...args: Parameters<RootContext['request']>): Promise<Success> {

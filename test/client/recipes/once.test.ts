@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import type { Client, ClientError, Turn } from '../../../client/client.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 import { collect, failureOf } from '../../shared/scripted-server.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -51,7 +52,7 @@ describe(
       expect(await cluster.client().once('shared', 'next run', async () => {})).to.equal(true);
     });
 
-    it('another instance takes over when the process that does the work is killed', async () => {
+    long.it('another instance takes over when the process that does the work is killed', async () => {
       const first = await startWorker('killed');
       const fences: number[] = [];
       const second = cluster.client().once('killed', 'run', async ({ fence }) => fences.push(fence));
@@ -62,7 +63,7 @@ describe(
       expect(fences[0]).to.be.greaterThan(Number(first.turns[0]?.fence));
     });
 
-    it('the lock is renewed while the work takes longer than its ttl', async () => {
+    long.it('the lock is renewed while the work takes longer than its ttl', async () => {
       const client = cluster.client();
       const ttl = 4;
       const work = async ({ signal }: Turn) => {
@@ -74,7 +75,7 @@ describe(
       expect((await client.get('/once/long/run')).value).to.match(/^done by /);
     });
 
-    it('a paused instance cannot write after another one has taken over', async () => {
+    long.it('a paused instance cannot write after another one has taken over', async () => {
       const first = await startWorker('paused');
       first.host.pause();
       const client = cluster.client();
@@ -88,7 +89,7 @@ describe(
       expect((await client.get('/done/paused')).value).to.equal(value);
     });
 
-    it('work that is completed after its lock was lost is not done again', async () => {
+    long.it('work that is completed after its lock was lost is not done again', async () => {
       const client = cluster.client(undefined, { timeout: 1_000 });
       let runs = 0;
       const work = async ({ signal }: Turn) => {
@@ -198,7 +199,7 @@ describe(
       expect((await client.get('/lead-test/guarded')).value).to.equal('2');
     });
 
-    it('lead() restarts its callback after an outage that outlasts the request timeout', async () => {
+    long.it('lead() restarts its callback after an outage that outlasts the request timeout', async () => {
       const client = cluster.client(undefined, { timeout: 600 });
       let runs = 0;
       const work = async ({ signal }: Turn) => {

@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import type { ClientError, Instance } from '../../../client/client.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -57,7 +58,7 @@ describe(
       }
     });
 
-    it('an instance of a killed process disappears when its lease expires', async () => {
+    long.it('an instance of a killed process disappears when its lease expires', async () => {
       const services = cluster.client().services('killed');
       await services.ready;
       const client = cluster.client();

@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import { type ClientError, connect, type Transaction } from '../../../client/client.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 import { collect, failureOf, reply, startScriptedServer } from '../../shared/scripted-server.ts';
 import { advance, now, simulated } from '../../shared/simulated.ts';
 import { TestCluster, UNREACHABLE_ADDRESS } from '../../shared/test-cluster.ts';
@@ -34,25 +35,28 @@ describe(
       expect(new Set(entries.map(({ mod }) => mod)), 'one revision').to.have.property('size', 1);
     });
 
-    it('add() increments a counter without a transaction, and the key expires after its ttl', async () => {
-      const client = cluster.client();
-      await client.remove({ prefix: '/count/' });
-      const sums = await Promise.all(
-        Array.from({ length: 100 }, () => client.add('/count/a', 1, { ttl: 600 })),
-      );
-      expect(sums.map(({ value }) => value).sort((a, b) => a - b)).to.deep.equal(
-        Array.from({ length: 100 }, (_, n) => n + 1),
-      );
-      const { lease = 0 } = await client.get('/count/a');
-      await client.revoke(lease);
-      expect(await client.add('/count/a', -5, { if: { absent: true }, prev: true })).to.include({
-        value: -5,
-        prev: null,
-      });
-      expect((await client.add('/count/a')).value).to.equal(-4);
-      await client.set('/count/a', 'text');
-      expect(await failureOf<ClientError>(client.add('/count/a'))).to.include({ code: 'BAD_REQUEST' });
-    });
+    long.it(
+      'add() increments a counter without a transaction, and the key expires after its ttl',
+      async () => {
+        const client = cluster.client();
+        await client.remove({ prefix: '/count/' });
+        const sums = await Promise.all(
+          Array.from({ length: 100 }, () => client.add('/count/a', 1, { ttl: 600 })),
+        );
+        expect(sums.map(({ value }) => value).sort((a, b) => a - b)).to.deep.equal(
+          Array.from({ length: 100 }, (_, n) => n + 1),
+        );
+        const { lease = 0 } = await client.get('/count/a');
+        await client.revoke(lease);
+        expect(await client.add('/count/a', -5, { if: { absent: true }, prev: true })).to.include({
+          value: -5,
+          prev: null,
+        });
+        expect((await client.add('/count/a')).value).to.equal(-4);
+        await client.set('/count/a', 'text');
+        expect(await failureOf<ClientError>(client.add('/count/a'))).to.include({ code: 'BAD_REQUEST' });
+      },
+    );
 
     it('tx.add() does not read the key, so concurrent adds cause no transaction retry', async () => {
       const client = cluster.client();
@@ -110,25 +114,28 @@ describe(
       expect(found.map(({ value }) => value)).to.deep.equal(['a', null, 'new']);
     });
 
-    it('100 conflicting transactions from one client all succeed, regardless of the order of their reads', async () => {
-      const client = cluster.client();
-      const keys = ['/collide/a', '/collide/b'] as const;
-      await client.txn({
-        // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-        then: keys.map(key => ({ op: 'set', key, value: '1000' }) as const),
-      });
-      const transfer = async (_: unknown, index: number) => {
-        const [from, to] = index % 2 === 0 ? keys : ([keys[1], keys[0]] as const);
-        await client.transaction(async tx => {
-          tx.set(from, String(Number(await tx.get(from)) - (index + 1)));
-          tx.set(to, String(Number(await tx.get(to)) + (index + 1)));
+    long.it(
+      '100 conflicting transactions from one client all succeed, regardless of the order of their reads',
+      async () => {
+        const client = cluster.client();
+        const keys = ['/collide/a', '/collide/b'] as const;
+        await client.txn({
+          // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+          then: keys.map(key => ({ op: 'set', key, value: '1000' }) as const),
         });
-      };
-      await Promise.all(Array.from({ length: 100 }, transfer));
-      // The transfers alternate: 1 to b, 2 to a, 3 to b, and so on. Each of the 50 pairs leaves a with 1 more.
-      const entries = await collect(client.list('/collide/', { values: true }));
-      expect(entries.map(({ value }) => value)).to.deep.equal(['1050', '950']);
-    });
+        const transfer = async (_: unknown, index: number) => {
+          const [from, to] = index % 2 === 0 ? keys : ([keys[1], keys[0]] as const);
+          await client.transaction(async tx => {
+            tx.set(from, String(Number(await tx.get(from)) - (index + 1)));
+            tx.set(to, String(Number(await tx.get(to)) + (index + 1)));
+          });
+        };
+        await Promise.all(Array.from({ length: 100 }, transfer));
+        // The transfers alternate: 1 to b, 2 to a, 3 to b, and so on. Each of the 50 pairs leaves a with 1 more.
+        const entries = await collect(client.list('/collide/', { values: true }));
+        expect(entries.map(({ value }) => value)).to.deep.equal(['1050', '950']);
+      },
+    );
 
     it('a transaction never fails because of another transaction’s uncommitted value', async () => {
       let txns = 0;

@@ -69,7 +69,7 @@ describe('a test cluster of real processes', () => {
     await first.node('n1').restart();
   });
 
-  it('ports that the OS reserves are skipped', async () => {
+  long.it('ports that the OS reserves are skipped', async () => {
     const failures: unknown[] = [];
     const { listen } = Server.prototype;
     Server.prototype.listen = function (this: Server, ...args: unknown[]) {

@@ -144,25 +144,28 @@ describe('the simulated cluster in the browser', () => {
     }
   });
 
-  it('add and remove reply when the change is complete, and no command mentions a process id', async () => {
-    const sandbox = new Sandbox({ stage: 8, size: 3, seed: 1 });
-    sandbox.goTo(2_000);
-    const replies: string[] = [];
-    for (const line of ['add', 'remove n2']) {
-      const count = replies.length;
-      void sandbox.execute(line).then(reply => replies.push(reply));
-      await setImmediate();
-      expect(replies).to.have.length(count);
-      sandbox.goTo(sandbox.scene.now + 2_000);
-      await setImmediate();
-    }
-    expect(replies).to.deep.equal([
-      'n4 at n4:7001 votes now',
-      'n2 is no longer a member; members: n1, n3, n4',
-    ]);
-    expect(await sandbox.execute('stop n3')).to.equal('n3 is stopped');
-    expect(await sandbox.execute('stop n3')).to.equal('n3 is not running: it is stopped');
-  });
+  long.it(
+    'add and remove reply when the change is complete, and no command mentions a process id',
+    async () => {
+      const sandbox = new Sandbox({ stage: 8, size: 3, seed: 1 });
+      sandbox.goTo(2_000);
+      const replies: string[] = [];
+      for (const line of ['add', 'remove n2']) {
+        const count = replies.length;
+        void sandbox.execute(line).then(reply => replies.push(reply));
+        await setImmediate();
+        expect(replies).to.have.length(count);
+        sandbox.goTo(sandbox.scene.now + 2_000);
+        await setImmediate();
+      }
+      expect(replies).to.deep.equal([
+        'n4 at n4:7001 votes now',
+        'n2 is no longer a member; members: n1, n3, n4',
+      ]);
+      expect(await sandbox.execute('stop n3')).to.equal('n3 is stopped');
+      expect(await sandbox.execute('stop n3')).to.equal('n3 is not running: it is stopped');
+    },
+  );
 
   it('heal names the nodes that are still paused', async () => {
     const sandbox = new Sandbox({ stage: 7, size: 3, seed: 1 });

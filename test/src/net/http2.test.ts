@@ -141,7 +141,7 @@ describe(
       await Promise.all([...sizes, ...sizes].map(check));
     });
 
-    it('a reply may be larger than all flow-control windows', async () => {
+    long.it('a reply may be larger than all flow-control windows', async () => {
       const largeBody = Buffer.alloc(1_000_000, 'large');
       respond = ({ stream }) => {
         stream.write(largeBody);
@@ -182,7 +182,7 @@ describe(
       expect(calls[0]?.bytes).to.equal(20_000_000);
     });
 
-    it('headers may be long, repeated, or contain any character', async () => {
+    long.it('headers may be long, repeated, or contain any character', async () => {
       const client = open();
       const printableAscii = String.fromCharCode(...Array.from({ length: 94 }, (_, index) => index + 33));
       const longValue = 'long '.repeat(8_000).trim();
@@ -290,7 +290,7 @@ describe(
       });
     });
 
-    it('many small messages that flow control has blocked arrive in order', async () => {
+    long.it('many small messages that flow control has blocked arrive in order', async () => {
       const messages = Array.from({ length: 50_000 }, (_, index) => Buffer.from(`${index},`));
       respond = ({ stream }) => {
         for (const message of messages) stream.write(message);

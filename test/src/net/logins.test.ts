@@ -135,21 +135,24 @@ describe(
       expect(await validLogin).to.equal(login);
     });
 
-    it('clients that retry an outdated password delay no other login, even from the same address', async () => {
-      const logins = createVerifier();
-      await logins.logIn('app', 'app', '10.0.0.1');
-      let rejected = 0;
-      for (let n = 0; n < 3_000; n += 1) {
-        void logins.logIn('app', 'outdated', `10.0.1.${n % 200}`).then(() => {
-          rejected += 1;
-        });
-      }
-      const attempts = Array.from({ length: 1_000 }, (_, n) =>
-        logins.logIn('app', 'app', `10.0.1.${n % 250}`),
-      );
-      expect(new Set(await Promise.all(attempts))).to.deep.equal(new Set([login]));
-      expect(rejected).to.equal(0);
-    });
+    long.it(
+      'clients that retry an outdated password delay no other login, even from the same address',
+      async () => {
+        const logins = createVerifier();
+        await logins.logIn('app', 'app', '10.0.0.1');
+        let rejected = 0;
+        for (let n = 0; n < 3_000; n += 1) {
+          void logins.logIn('app', 'outdated', `10.0.1.${n % 200}`).then(() => {
+            rejected += 1;
+          });
+        }
+        const attempts = Array.from({ length: 1_000 }, (_, n) =>
+          logins.logIn('app', 'app', `10.0.1.${n % 250}`),
+        );
+        expect(new Set(await Promise.all(attempts))).to.deep.equal(new Set([login]));
+        expect(rejected).to.equal(0);
+      },
+    );
 
     it('guesses from many addresses share a rate limit, which exempts addresses the user has logged in from', () => {
       const cache = new PasswordCache();
@@ -164,7 +167,7 @@ describe(
       expect(cache.lookUp(1, right, 'late', 1_000), 'a second later').to.equal(true);
     });
 
-    it('repeated wrong passwords are reported with their address, but without the user', async () => {
+    long.it('repeated wrong passwords are reported with their address, but without the user', async () => {
       const logins = createVerifier();
       const source = '10.0.0.9';
       for (let guess = 0; !events.some(({ address }) => address === source); guess += 1) {

@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import { expect } from 'chai';
 import { parseSecretFile } from '../../../src/net/secret-file.ts';
+import { long } from '../../shared/long.ts';
 
 const SECRET = '8c1f0e6b7a5d4c3b2a190807';
 const GENERATED = '#k9$Lq2!vX7@pZ4&mN1w';
@@ -18,7 +19,7 @@ function secretsOfRelease020(content: Buffer): string[] | undefined {
 }
 
 describe('the secret file', () => {
-  it('a file of random bytes is always accepted, and yields the same secrets as in 0.2.0', () => {
+  long.it('a file of random bytes is always accepted, and yields the same secrets as in 0.2.0', () => {
     let rejectedBefore = 0;
     for (const length of [24, 32, 64, 756])
       for (let seed = 0; seed < 400; seed += 1) {

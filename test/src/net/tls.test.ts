@@ -123,7 +123,7 @@ describe('TLS', () => {
     expect((await client.request('ping')).pong).to.equal(true);
   });
 
-  it('--tls-client-auth reports why a client certificate is rejected', async () => {
+  long.it('--tls-client-auth reports why a client certificate is rejected', async () => {
     const authority = await issueCertificate('authority', { isAuthority: true });
     const bundle = certificates.path('with-authority.crt');
     writeFileSync(bundle, `${readFileSync(certificates.path('ca.crt'))}${authority.cert}`);
@@ -268,7 +268,7 @@ describe('TLS', () => {
     },
   );
 
-  it('a node refuses to start with an invalid TLS file, and names the file', async () => {
+  long.it('a node refuses to start with an invalid TLS file, and names the file', async () => {
     const next = await TestCertificates.make();
     const directory = next.directory;
     try {

@@ -403,11 +403,14 @@ describe('access control with TLS and gRPC', () => {
     }
   }
 
-  it('a certificate for an unknown user is rejected, and the error suggests the command to create the user', async () => {
-    const [admin, app] = await requestWithCertificate(['admin', 'app'], true);
-    expect(admin?.ok).to.equal(true);
-    expect(app?.error?.message).to.match(/names the user app, .* raftline user set app$/);
-  });
+  long.it(
+    'a certificate for an unknown user is rejected, and the error suggests the command to create the user',
+    async () => {
+      const [admin, app] = await requestWithCertificate(['admin', 'app'], true);
+      expect(admin?.ok).to.equal(true);
+      expect(app?.error?.message).to.match(/names the user app, .* raftline user set app$/);
+    },
+  );
 
   it('without --tls-client-auth, the error for a client that has only a certificate names that flag', async () => {
     const [admin] = await requestWithCertificate(['admin'], false);

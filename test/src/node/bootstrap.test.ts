@@ -74,18 +74,21 @@ describe(
       await client.close();
     });
 
-    it('a node left out of an already bootstrapped cluster rejects requests instead of queuing them', async () => {
-      await Promise.all(['n1', 'n2', 'n3'].map(id => start(id)));
-      await Promise.all(['n1', 'n2', 'n3'].map(waitForLeaderAt));
-      const address = await freeAddress();
-      const withN4 = [...nodes, { id: 'n4', address }];
-      await cluster.start('n4', { nodes: withN4, listen: parseAddress(address), timing: SLOW_ELECTIONS });
-      const { error } = await cluster.request('n4', { op: 'get', key: '/a', timeout: 60_000 });
-      expect(error).to.include({ code: 'NOT_INITIALISED', definite: true, retry: true });
-      expect(error?.message).to.contain('add it with raftline add-learner --node n4=');
-    });
+    long.it(
+      'a node left out of an already bootstrapped cluster rejects requests instead of queuing them',
+      async () => {
+        await Promise.all(['n1', 'n2', 'n3'].map(id => start(id)));
+        await Promise.all(['n1', 'n2', 'n3'].map(waitForLeaderAt));
+        const address = await freeAddress();
+        const withN4 = [...nodes, { id: 'n4', address }];
+        await cluster.start('n4', { nodes: withN4, listen: parseAddress(address), timing: SLOW_ELECTIONS });
+        const { error } = await cluster.request('n4', { op: 'get', key: '/a', timeout: 60_000 });
+        expect(error).to.include({ code: 'NOT_INITIALISED', definite: true, retry: true });
+        expect(error?.message).to.contain('add it with raftline add-learner --node n4=');
+      },
+    );
 
-    it('init --force bootstraps a cluster without a missing node, which can join later', async () => {
+    long.it('init --force bootstraps a cluster without a missing node, which can join later', async () => {
       await start('n1');
       await start('n2');
       const rejected = await cluster.request('n1', { op: 'init', nodes: addressesById() });
@@ -130,7 +133,7 @@ describe(
       },
     );
 
-    it('init is rejected if a majority lost its data but one node still has it', async () => {
+    long.it('init is rejected if a majority lost its data but one node still has it', async () => {
       await Promise.all(['n1', 'n2', 'n3'].map(id => start(id)));
       await Promise.all(['n1', 'n2', 'n3'].map(waitForLeaderAt));
       await cluster.set('n1', '/a', '1');

@@ -86,7 +86,7 @@ describe(
       expect((await cluster.request('n1', { op: 'get', key: '/kept/12' })).value).to.equal('again');
     });
 
-    it('raftline recover replaces a lost or corrupt vote file of a single node', async () => {
+    long.it('raftline recover replaces a lost or corrupt vote file of a single node', async () => {
       rmSync(join(data, 'vote.ndjson'));
       expect(await rejection()).to.include('and with it the vote of this node');
       expect((await recover()).out)
@@ -98,7 +98,7 @@ describe(
       expect((await cluster.request('n1', { op: 'get', key: '/kept/20' })).value).to.equal('of 20');
     });
 
-    it('raftline recover rebuilds node.json of a single node from its log', async () => {
+    long.it('raftline recover rebuilds node.json of a single node from its log', async () => {
       writeFileSync(join(data, 'node.json'), 'not a record\n');
       expect(await rejection()).to.include('node.json is corrupt at byte 0');
       expect((await recover()).out)

@@ -98,7 +98,7 @@ describe(
       },
     );
 
-    it('a node that has lost its data joins again after remove-node, without a restart', async () => {
+    long.it('a node that has lost its data joins again after remove-node, without a restart', async () => {
       await wipe('n3');
       await start('n3');
       await waitUntilDataLossReported('n3');
@@ -165,18 +165,24 @@ describe(
       await Promise.all(ids.map(name => cluster.node(name).start()));
     }
 
-    it('a wiped former leader recovers its data from a majority, and wiped nodes wait if no majority has data', async () => {
-      const leader = await cluster.leader();
-      await wipe(leader);
-      await eventually('the node has the data again', async () => (await cluster.status(leader)).keys === 1);
-      const [lost = '', other = '', last = ''] = cluster.ids;
-      await wipe(lost, other);
-      await eventually(
-        'the node reports that it is waiting',
-        async () => (await cluster.status(lost)).notice !== undefined,
-      );
-      expect(await cluster.status(lost)).to.include({ role: 'uninitialised' });
-      expect((await cluster.status(last)).log.last).to.be.above(1);
-    });
+    long.it(
+      'a wiped former leader recovers its data from a majority, and wiped nodes wait if no majority has data',
+      async () => {
+        const leader = await cluster.leader();
+        await wipe(leader);
+        await eventually(
+          'the node has the data again',
+          async () => (await cluster.status(leader)).keys === 1,
+        );
+        const [lost = '', other = '', last = ''] = cluster.ids;
+        await wipe(lost, other);
+        await eventually(
+          'the node reports that it is waiting',
+          async () => (await cluster.status(lost)).notice !== undefined,
+        );
+        expect(await cluster.status(lost)).to.include({ role: 'uninitialised' });
+        expect((await cluster.status(last)).log.last).to.be.above(1);
+      },
+    );
   }),
 );

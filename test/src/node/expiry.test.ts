@@ -65,7 +65,7 @@ describe(
       },
     );
 
-    it('a lease expires only when a majority is available', async () => {
+    long.it('a lease expires only when a majority is available', async () => {
       const { lease } = await cluster.request(leader, { op: 'grant', ttl });
       expect(await cluster.request(leader, { op: 'set', key: '/leased', value: '', lease })).to.include({
         ok: true,
@@ -82,22 +82,25 @@ describe(
       await cluster.waitForEqualState(...cluster.ids);
     });
 
-    it('a write in a session is applied once, whichever nodes receive it and whichever node leads', async () => {
-      const { session } = await cluster.request(leader, { op: 'session' });
-      const change = { op: 'set', key: '/once', value: 'v', prev: true, session, seq: 1 };
-      const first = await cluster.request(leader, change);
-      expect(first).to.include({ ok: true, prev: null });
-      for (const id of cluster.ids) expect(await cluster.request(id, change), id).to.deep.equal(first);
-      cluster.node(leader).kill();
-      await cluster.leader();
-      for (const id of others()) expect(await cluster.request(id, change), id).to.deep.equal(first);
-      await cluster.node(leader).restart();
-      for (const id of cluster.ids) cluster.node(id).kill();
-      await Promise.all(cluster.ids.map(id => cluster.node(id).restart()));
-      await cluster.leader();
-      expect(await cluster.request('n1', change)).to.deep.equal(first);
-      expect(await cluster.request('n1', { op: 'get', key: '/once' })).to.include({ version: 1 });
-      await cluster.waitForEqualState(...cluster.ids);
-    });
+    long.it(
+      'a write in a session is applied once, whichever nodes receive it and whichever node leads',
+      async () => {
+        const { session } = await cluster.request(leader, { op: 'session' });
+        const change = { op: 'set', key: '/once', value: 'v', prev: true, session, seq: 1 };
+        const first = await cluster.request(leader, change);
+        expect(first).to.include({ ok: true, prev: null });
+        for (const id of cluster.ids) expect(await cluster.request(id, change), id).to.deep.equal(first);
+        cluster.node(leader).kill();
+        await cluster.leader();
+        for (const id of others()) expect(await cluster.request(id, change), id).to.deep.equal(first);
+        await cluster.node(leader).restart();
+        for (const id of cluster.ids) cluster.node(id).kill();
+        await Promise.all(cluster.ids.map(id => cluster.node(id).restart()));
+        await cluster.leader();
+        expect(await cluster.request('n1', change)).to.deep.equal(first);
+        expect(await cluster.request('n1', { op: 'get', key: '/once' })).to.include({ version: 1 });
+        await cluster.waitForEqualState(...cluster.ids);
+      },
+    );
   }),
 );

@@ -71,25 +71,28 @@ describe(
       expect(await keysAt('/large/', rev)).to.deep.equal([]);
     });
 
-    it('raftline export --rev and --at print the keys as they were, and raftline changes lists their history', async () => {
-      const address = ['--address', cluster.address(follower)];
-      const { mod } = await client.set('/told/a', 'before');
-      await advance(150);
-      const time = new Date(date()).toISOString();
-      await advance(150);
-      await client.remove('/told/a');
-      const line = '{"key":"/told/a","value":"before"}\n';
-      expect((await runInProcess(['export', '/told/', '--rev', `${mod}`, ...address])).out).to.equal(line);
-      expect((await runInProcess(['export', '/told/', '--at', time, ...address])).out).to.equal(line);
-      expect((await runInProcess(['export', '/told/', ...address])).out).to.equal('');
-      const { out, status } = await runInProcess(['changes', '/told/', '--since', '1h', ...address]);
-      const rows = out.split('\n').map(row => row.split('\t').slice(1));
-      expect([status, ...rows.slice(0, 2)]).to.deep.equal([
-        0,
-        ['', `${mod}`, 'set', '/told/a', 'before', ''],
-        ['', `${mod + 1}`, 'remove', '/told/a', '', 'before'],
-      ]);
-    });
+    long.it(
+      'raftline export --rev and --at print the keys as they were, and raftline changes lists their history',
+      async () => {
+        const address = ['--address', cluster.address(follower)];
+        const { mod } = await client.set('/told/a', 'before');
+        await advance(150);
+        const time = new Date(date()).toISOString();
+        await advance(150);
+        await client.remove('/told/a');
+        const line = '{"key":"/told/a","value":"before"}\n';
+        expect((await runInProcess(['export', '/told/', '--rev', `${mod}`, ...address])).out).to.equal(line);
+        expect((await runInProcess(['export', '/told/', '--at', time, ...address])).out).to.equal(line);
+        expect((await runInProcess(['export', '/told/', ...address])).out).to.equal('');
+        const { out, status } = await runInProcess(['changes', '/told/', '--since', '1h', ...address]);
+        const rows = out.split('\n').map(row => row.split('\t').slice(1));
+        expect([status, ...rows.slice(0, 2)]).to.deep.equal([
+          0,
+          ['', `${mod}`, 'set', '/told/a', 'before', ''],
+          ['', `${mod + 1}`, 'remove', '/told/a', '', 'before'],
+        ]);
+      },
+    );
 
     long.it(
       'a read of a compacted revision is rejected, and the error names the oldest retained revision and the retention flag',

@@ -5,6 +5,7 @@ import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 import { allowWarnings } from '../../shared/warnings.ts';
@@ -72,29 +73,32 @@ describe(
         );
     });
 
-    it('after init --force with one node missing, the cluster has the highest feature level and rejects older versions', async () => {
-      await Promise.all([start('n1'), start('n2')]);
-      const { cluster: id } = await cluster.request('n1', { op: 'init', nodes, force: true });
-      // Restart both, so that the next leader knows only from its disk that n3 was missing.
-      for (const node of ['n1', 'n2']) await cluster.stop(node);
-      await Promise.all([start('n1'), start('n2')]);
-      await eventually('both nodes are at the highest feature level', async () =>
-        (await Promise.all(['n1', 'n2'].map(node => cluster.status(node)))).every(
-          ({ level }) => level === MAX_FEATURE_LEVEL,
-        ),
-      );
-      const user = { op: 'set-user', user: 'app', password: 'a long enough password' };
-      expect(await cluster.request('n1', user)).to.include({
-        ok: true,
-      });
+    long.it(
+      'after init --force with one node missing, the cluster has the highest feature level and rejects older versions',
+      async () => {
+        await Promise.all([start('n1'), start('n2')]);
+        const { cluster: id } = await cluster.request('n1', { op: 'init', nodes, force: true });
+        // Restart both, so that the next leader knows only from its disk that n3 was missing.
+        for (const node of ['n1', 'n2']) await cluster.stop(node);
+        await Promise.all([start('n1'), start('n2')]);
+        await eventually('both nodes are at the highest feature level', async () =>
+          (await Promise.all(['n1', 'n2'].map(node => cluster.status(node)))).every(
+            ({ level }) => level === MAX_FEATURE_LEVEL,
+          ),
+        );
+        const user = { op: 'set-user', user: 'app', password: 'a long enough password' };
+        expect(await cluster.request('n1', user)).to.include({
+          ok: true,
+        });
 
-      const older = await cluster.request(
-        'n1',
-        handshakeOfN3(id, 'n1', { instance: 'late', level: MAX_FEATURE_LEVEL - 1 }),
-      );
-      expect(older.error?.message).to.match(/n3" runs an earlier version/);
-      await start('n3', { nodes: Object.entries(nodes).map(([node, address]) => ({ id: node, address })) });
-      await cluster.waitForEqualState('n1', 'n2', 'n3');
-    });
+        const older = await cluster.request(
+          'n1',
+          handshakeOfN3(id, 'n1', { instance: 'late', level: MAX_FEATURE_LEVEL - 1 }),
+        );
+        expect(older.error?.message).to.match(/n3" runs an earlier version/);
+        await start('n3', { nodes: Object.entries(nodes).map(([node, address]) => ({ id: node, address })) });
+        await cluster.waitForEqualState('n1', 'n2', 'n3');
+      },
+    );
   }),
 );

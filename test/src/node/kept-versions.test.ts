@@ -101,18 +101,21 @@ describe(
   simulated(() => {
     const cluster = TestCluster.forEachTest({ history: HISTORY });
 
-    it('every node has the same versions, including one that was down while they were written', async () => {
-      const [leader = '', other = '', follower = ''] = await cluster.idsFromLeader();
-      const client = cluster.client([leader, other]);
-      await client.setPolicy('/p/', { keepVersions: 2 });
-      cluster.node(follower).kill();
-      for (const value of ['1', '2', '3']) await client.set('/p/a', value, { message: `to ${value}` });
-      await evictHistory(client);
-      await cluster.node(follower).start();
-      const expected = await client.history('/p/a');
-      expect(expected.events.map(({ message }) => message)).to.deep.equal(['to 2', 'to 3']);
-      for (const id of [other, follower])
-        expect(await cluster.client([id]).history('/p/a'), id).to.deep.equal(expected);
-    });
+    long.it(
+      'every node has the same versions, including one that was down while they were written',
+      async () => {
+        const [leader = '', other = '', follower = ''] = await cluster.idsFromLeader();
+        const client = cluster.client([leader, other]);
+        await client.setPolicy('/p/', { keepVersions: 2 });
+        cluster.node(follower).kill();
+        for (const value of ['1', '2', '3']) await client.set('/p/a', value, { message: `to ${value}` });
+        await evictHistory(client);
+        await cluster.node(follower).start();
+        const expected = await client.history('/p/a');
+        expect(expected.events.map(({ message }) => message)).to.deep.equal(['to 2', 'to 3']);
+        for (const id of [other, follower])
+          expect(await cluster.client([id]).history('/p/a'), id).to.deep.equal(expected);
+      },
+    );
   }),
 );

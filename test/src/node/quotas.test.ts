@@ -177,61 +177,64 @@ describe(
       expect(busyUser).to.include({ keys: 2, sessions: 1 });
     });
 
-    it('after losing their leases, `lead` and `register` retry until the user’s lease quota allows new ones', async () => {
-      await expectOk({ op: 'set-role', role: 'limited', limits: { sessions: 0, leases: 4 } });
-      await expectOk({
-        op: 'set-user',
-        user: 'lasting',
-        hash: cheapHash('lasting'),
-        roles: ['writer', 'limited'],
-      });
-      const client = connect(cluster.address(leader), {
-        user: 'lasting',
-        password: 'lasting',
-      });
-      clients.push(client);
-      const stop = new AbortController();
-      let iterations = 0;
-      const leadership = client.lead(
-        'limits',
-        'me',
-        ({ signal }) => {
-          iterations += 1;
-          return new Promise<void>(resolve => signal.addEventListener('abort', () => resolve()));
-        },
-        { signal: stop.signal },
-      );
-      const outcome = leadership.then(
-        () => undefined,
-        (error: unknown) => error,
-      );
-      const registration = await client.register('limits', { id: 'a', address: '127.0.0.1:1' });
-      await eventually('the node is the leader', () => iterations === 1);
-      const line = await connectAs('lasting');
-      const others = [
-        await line.request({ op: 'grant', ttl: 600 }),
-        await line.request({ op: 'grant', ttl: 600 }),
-      ];
-      await expectOk({ op: 'set-role', role: 'limited', limits: { leases: 2 } });
-      const { leases } = await root.request({ op: 'leases' });
-      const leasesWithKeys = leases.filter(({ keys }: { readonly keys: number }) => keys > 0);
-      expect(leasesWithKeys).to.have.length(2);
-      for (const { lease } of leasesWithKeys) await expectOk({ op: 'revoke', lease });
-      await eventually('both lease grants are rejected', async () => {
-        const metrics = await metricsOf(cluster.httpAddress(leader));
-        const [, rejected = 0] =
-          /^raftline_requests_total\{op="grant",code="LIMIT_REACHED"\} (\d+)/m.exec(metrics) ?? [];
-        return Number(rejected) >= 2;
-      });
-      for (const { lease } of others) await expectOk({ op: 'revoke', lease });
-      await eventually(
-        'the registration and the leadership are restored',
-        () => registration.isThere && iterations === 2,
-      );
-      expect(registration.failure).to.equal(undefined);
-      stop.abort();
-      await outcome;
-    });
+    long.it(
+      'after losing their leases, `lead` and `register` retry until the user’s lease quota allows new ones',
+      async () => {
+        await expectOk({ op: 'set-role', role: 'limited', limits: { sessions: 0, leases: 4 } });
+        await expectOk({
+          op: 'set-user',
+          user: 'lasting',
+          hash: cheapHash('lasting'),
+          roles: ['writer', 'limited'],
+        });
+        const client = connect(cluster.address(leader), {
+          user: 'lasting',
+          password: 'lasting',
+        });
+        clients.push(client);
+        const stop = new AbortController();
+        let iterations = 0;
+        const leadership = client.lead(
+          'limits',
+          'me',
+          ({ signal }) => {
+            iterations += 1;
+            return new Promise<void>(resolve => signal.addEventListener('abort', () => resolve()));
+          },
+          { signal: stop.signal },
+        );
+        const outcome = leadership.then(
+          () => undefined,
+          (error: unknown) => error,
+        );
+        const registration = await client.register('limits', { id: 'a', address: '127.0.0.1:1' });
+        await eventually('the node is the leader', () => iterations === 1);
+        const line = await connectAs('lasting');
+        const others = [
+          await line.request({ op: 'grant', ttl: 600 }),
+          await line.request({ op: 'grant', ttl: 600 }),
+        ];
+        await expectOk({ op: 'set-role', role: 'limited', limits: { leases: 2 } });
+        const { leases } = await root.request({ op: 'leases' });
+        const leasesWithKeys = leases.filter(({ keys }: { readonly keys: number }) => keys > 0);
+        expect(leasesWithKeys).to.have.length(2);
+        for (const { lease } of leasesWithKeys) await expectOk({ op: 'revoke', lease });
+        await eventually('both lease grants are rejected', async () => {
+          const metrics = await metricsOf(cluster.httpAddress(leader));
+          const [, rejected = 0] =
+            /^raftline_requests_total\{op="grant",code="LIMIT_REACHED"\} (\d+)/m.exec(metrics) ?? [];
+          return Number(rejected) >= 2;
+        });
+        for (const { lease } of others) await expectOk({ op: 'revoke', lease });
+        await eventually(
+          'the registration and the leadership are restored',
+          () => registration.isThere && iterations === 2,
+        );
+        expect(registration.failure).to.equal(undefined);
+        stop.abort();
+        await outcome;
+      },
+    );
   }),
 );
 
@@ -239,7 +242,7 @@ describe(
 describe('the clients of a node', () => {
   useCluster({ transport: 'grpc' });
 
-  it('the `clients` request lists each node’s line-protocol, gRPC and HTTP clients', async () => {
+  long.it('the `clients` request lists each node’s line-protocol, gRPC and HTTP clients', async () => {
     await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 0, watches: 0 } });
     const noisy = await connectAs('noisy', leader);
     noisy.send({ op: 'watch', key: '/never' }, { op: 'watch', cluster: true });

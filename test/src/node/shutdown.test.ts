@@ -50,19 +50,22 @@ describe(
       await client.close();
     });
 
-    it('a leader that stops without a majority reports an unknown outcome for its pending writes', async () => {
-      const client = await LineClient.connect(cluster.address(leader));
-      cluster.partition([[leader]]);
-      // Send the write immediately, because a leader that has noticed the loss of its quorum would reject it.
-      client.send({ op: 'ping' }, { op: 'set', key: '/a', value: '1' });
-      await client.readLine();
-      const stopped = cluster.node(leader).stop();
-      const [reply] = (await client.readUntilClosed()).map(line => JSON.parse(line));
-      expect(reply.error).to.include({ definite: false });
-      await stopped;
-    });
+    long.it(
+      'a leader that stops without a majority reports an unknown outcome for its pending writes',
+      async () => {
+        const client = await LineClient.connect(cluster.address(leader));
+        cluster.partition([[leader]]);
+        // Send the write immediately, because a leader that has noticed the loss of its quorum would reject it.
+        client.send({ op: 'ping' }, { op: 'set', key: '/a', value: '1' });
+        await client.readLine();
+        const stopped = cluster.node(leader).stop();
+        const [reply] = (await client.readUntilClosed()).map(line => JSON.parse(line));
+        expect(reply.error).to.include({ definite: false });
+        await stopped;
+      },
+    );
 
-    it('a follower redirects the client to the leader if the request forbids forwarding', async () => {
+    long.it('a follower redirects the client to the leader if the request forbids forwarding', async () => {
       const expected = {
         code: 'NOT_LEADER',
         definite: true,

@@ -63,33 +63,36 @@ describe(
       }
     });
 
-    it('a watch resumes at another node without a gap or a repetition when the leader is killed', async () => {
-      const first = await set(leader, '/a', 'first');
-      const watcher = await connect(leader);
-      await watcher.request({ op: 'watch', prefix: '/a', from: first });
-      for (let n = 0; n < 20; n += 1) await set(leader, `/a/${n}`, '');
-      const received = await eventsUpTo(watcher, first + 5);
-      const rest = others();
-      const writer = cluster.client(rest);
-      const writeLoop = (async () => {
-        let last = 0;
-        for (let n = 20; n < 40; n += 1) last = (await writer.set(`/a/${n}`, '')).mod;
-        return last;
-      })();
-      cluster.node(leader).kill();
-      await cluster.leader(...rest); // the election may take longer than a watch request waits
-      const resumed = await connect(rest[0] ?? '');
-      const from = (received.at(-1)?.rev ?? 0) + 1;
-      expect(await resumed.request({ op: 'watch', prefix: '/a', from })).to.include({ ok: true });
-      received.push(...(await eventsUpTo(resumed, await writeLoop)));
-      const revs = received.map(({ rev }) => rev ?? 0);
-      expect(revs).to.deep.equal(Array.from({ length: revs.length }, (_, n) => first + n));
-      expect(
-        received.flatMap(({ events }) => events).filter(({ version }) => version === 1).length,
-      ).to.be.at.least(41);
-    });
+    long.it(
+      'a watch resumes at another node without a gap or a repetition when the leader is killed',
+      async () => {
+        const first = await set(leader, '/a', 'first');
+        const watcher = await connect(leader);
+        await watcher.request({ op: 'watch', prefix: '/a', from: first });
+        for (let n = 0; n < 20; n += 1) await set(leader, `/a/${n}`, '');
+        const received = await eventsUpTo(watcher, first + 5);
+        const rest = others();
+        const writer = cluster.client(rest);
+        const writeLoop = (async () => {
+          let last = 0;
+          for (let n = 20; n < 40; n += 1) last = (await writer.set(`/a/${n}`, '')).mod;
+          return last;
+        })();
+        cluster.node(leader).kill();
+        await cluster.leader(...rest); // the election may take longer than a watch request waits
+        const resumed = await connect(rest[0] ?? '');
+        const from = (received.at(-1)?.rev ?? 0) + 1;
+        expect(await resumed.request({ op: 'watch', prefix: '/a', from })).to.include({ ok: true });
+        received.push(...(await eventsUpTo(resumed, await writeLoop)));
+        const revs = received.map(({ rev }) => rev ?? 0);
+        expect(revs).to.deep.equal(Array.from({ length: revs.length }, (_, n) => first + n));
+        expect(
+          received.flatMap(({ events }) => events).filter(({ version }) => version === 1).length,
+        ).to.be.at.least(41);
+      },
+    );
 
-    it('after a restart of the whole cluster, a watch can start at an earlier revision', async () => {
+    long.it('after a restart of the whole cluster, a watch can start at an earlier revision', async () => {
       const first = await set(leader, '/a', 'one');
       const last = await set(leader, '/a', 'two');
       for (const id of cluster.ids) cluster.node(id).kill();
@@ -105,7 +108,7 @@ describe(
       }
     });
 
-    it('a cluster watch reports the current leader and each leader change', async () => {
+    long.it('a cluster watch reports the current leader and each leader change', async () => {
       const [id = ''] = others();
       const watcher = await connect(id);
       await watcher.request({ op: 'watch', cluster: true });
@@ -182,20 +185,23 @@ describe(
       expect(lines.at(-1)?.closed).to.include({ code: 'SHUTTING_DOWN', resume: rev + 1 });
     });
 
-    it('a watch that starts before the window retained by --history-revisions gets COMPACTED', async () => {
-      await cluster.close();
-      leader = await cluster.bootstrap({
-        stage: 6,
-        nodes: 1,
-        history: { revisions: 5, characters: 1_000_000 },
-      });
-      let last = 0;
-      for (let n = 0; n < 20; n += 1) last = await set(leader, '/a', String(n));
-      const watcher = await connect(leader);
-      const { error } = await watcher.request({ op: 'watch', key: '/a', from: last - 5 });
-      expect(error).to.include({ code: 'COMPACTED', compacted: last - 5, definite: true, retry: false });
-      expect(await watcher.request({ op: 'watch', key: '/a', from: last - 4 })).to.include({ ok: true });
-      expect(await eventsUpTo(watcher, last)).to.have.length(5);
-    });
+    long.it(
+      'a watch that starts before the window retained by --history-revisions gets COMPACTED',
+      async () => {
+        await cluster.close();
+        leader = await cluster.bootstrap({
+          stage: 6,
+          nodes: 1,
+          history: { revisions: 5, characters: 1_000_000 },
+        });
+        let last = 0;
+        for (let n = 0; n < 20; n += 1) last = await set(leader, '/a', String(n));
+        const watcher = await connect(leader);
+        const { error } = await watcher.request({ op: 'watch', key: '/a', from: last - 5 });
+        expect(error).to.include({ code: 'COMPACTED', compacted: last - 5, definite: true, retry: false });
+        expect(await watcher.request({ op: 'watch', key: '/a', from: last - 4 })).to.include({ ok: true });
+        expect(await eventsUpTo(watcher, last)).to.have.length(5);
+      },
+    );
   }),
 );

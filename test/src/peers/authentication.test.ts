@@ -92,7 +92,7 @@ describe('peer authentication with certificates, or over gRPC', () => {
 
         if (transport === 'grpc') return;
 
-        it('a handshake as n2 is accepted only with the certificate of n2', async () => {
+        long.it('a handshake as n2 is accepted only with the certificate of n2', async () => {
           const { cluster: name } = await cluster.status('n1');
           const hello = { op: 'peer', protocol: 1, cluster: name, from: 'n2', to: 'n1', level: 99 };
           for (const caller of [undefined, 'admin', 'n3']) {

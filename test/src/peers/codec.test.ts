@@ -7,6 +7,7 @@ import { encodeFrame, FrameReader, frameText } from '../../../src/peers/frames.t
 import type { Entry } from '../../../src/raft/log.ts';
 import type { AppendEntries } from '../../../src/raft/messages.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
+import { long } from '../../shared/long.ts';
 import { entry, summarize } from '../disk/journal-helpers.ts';
 
 const APPEND = { type: 'append', term: 1, prevIndex: 0, prevTerm: 0, commit: 0 };
@@ -52,7 +53,7 @@ describe('the peer message codec', () => {
     }
   });
 
-  it('entries arrive as they were sent, in packets of any size, whatever their content', () =>
+  long.it('entries arrive as they were sent, in packets of any size, whatever their content', () =>
     withSeed(random => {
       const parts = ['x', ' ', '{"a":1}', '\\', '\n', '\u0000', 'é', '😀', '":"', '~'];
       for (let round = 0; round < 40; round += 1) {
@@ -79,7 +80,8 @@ describe('the peer message codec', () => {
         );
         expect(received.map(recordOf)).to.deep.equal(entries.map(recordOf));
       }
-    }));
+    }),
+  );
 });
 
 /** The entries of an append that arrives in packets of this size. */

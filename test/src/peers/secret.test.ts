@@ -4,6 +4,7 @@ import { expect } from 'chai';
 import { Security } from '../../../src/net/security.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 import { handshakeReply, sendMalformedHandshakes, startPair } from './handshake-helpers.ts';
@@ -94,11 +95,15 @@ describe(
         expect(() => secretIn(file)).to.throw(`${file}${message}`);
       });
 
-    it('a node without credentials keeps serving after handshakes with malformed or deeply nested fields', () =>
-      sendMalformedHandshakes(cluster, new Security('n1')));
+    long.it(
+      'a node without credentials keeps serving after handshakes with malformed or deeply nested fields',
+      () => sendMalformedHandshakes(cluster, new Security('n1')),
+    );
 
-    it('a node with a secret keeps serving after handshakes with malformed or deeply nested fields', () =>
-      sendMalformedHandshakes(cluster, new Security('n1', { secretFile })));
+    long.it(
+      'a node with a secret keeps serving after handshakes with malformed or deeply nested fields',
+      () => sendMalformedHandshakes(cluster, new Security('n1', { secretFile })),
+    );
 
     it('status names both nodes when their secrets differ', async () => {
       const other = pathOf('another');

@@ -42,14 +42,14 @@ describe(
       expect((await client.get('/p/other')).value).to.equal('1');
     });
 
-    it('concurrent increments stop exactly at the maximum', async () => {
+    long.it('concurrent increments stop exactly at the maximum', async () => {
       await client.set('/p/size', '490');
       const outcomes = await Promise.allSettled(Array.from({ length: 30 }, () => client.add('/p/size')));
       expect(outcomes.filter(({ status }) => status === 'fulfilled')).to.have.length(10);
       expect((await client.get('/p/size')).value).to.equal('500');
     });
 
-    it('a write that is pipelined behind a policy change meets the new policy', async () => {
+    long.it('a write that is pipelined behind a policy change meets the new policy', async () => {
       const lines = await LineClient.connect(cluster.address(await cluster.leader()));
       const write = { ...set('/q/size', 'x') };
       const policy = { prefix: '/q/' };
@@ -67,20 +67,23 @@ describe(
       expect(replies[1]).to.have.property('violations');
     });
 
-    it('the retry of an applied write gets its result, even if a new schema would reject it', async () => {
-      const { session } = await client.request('session', {});
-      const write = { ...set('/r/size', 'x'), session, seq: 1 };
-      const { mod } = await cluster.request(follower, write);
-      const { violations } = await cluster.request(follower, {
-        op: 'set-policy',
-        prefix: '/r/',
-        schema: SCHEMA,
-      });
-      expect(violations).to.deep.equal([
-        { key: '/r/size', prefix: '/r/', rule: 'type', reason: 'must be integer' },
-      ]);
-      expect(await cluster.request(follower, write)).to.include({ ok: true, mod });
-    });
+    long.it(
+      'the retry of an applied write gets its result, even if a new schema would reject it',
+      async () => {
+        const { session } = await client.request('session', {});
+        const write = { ...set('/r/size', 'x'), session, seq: 1 };
+        const { mod } = await cluster.request(follower, write);
+        const { violations } = await cluster.request(follower, {
+          op: 'set-policy',
+          prefix: '/r/',
+          schema: SCHEMA,
+        });
+        expect(violations).to.deep.equal([
+          { key: '/r/size', prefix: '/r/', rule: 'type', reason: 'must be integer' },
+        ]);
+        expect(await cluster.request(follower, write)).to.include({ ok: true, mod });
+      },
+    );
   }),
 );
 
@@ -93,7 +96,7 @@ describe(
       admin = cluster.client();
     });
 
-    it('setting a schema reports all existing violations, also in a namespace', async () => {
+    long.it('setting a schema reports all existing violations, also in a namespace', async () => {
       const app = admin.namespace('/app/');
       await Promise.all(
         Array.from({ length: 250 }, (_, index) => app.set(`limits/${index}`, index === 7 ? '1' : 'x')),
@@ -121,7 +124,7 @@ describe(
       expect(await admin.policies()).to.deep.equal([]);
     });
 
-    it('a schema survives a restore, and a user can validate only what the user may read', async () => {
+    long.it('a schema survives a restore, and a user can validate only what the user may read', async () => {
       await admin.setPolicy('/p/', { schema: SCHEMA });
       await backUpAndRestore(cluster);
       admin = await logIn(cluster, { write: ['/p/other'] });

@@ -244,20 +244,23 @@ describe('watches', () => {
     for (const { revs } of readers) expect(revs).to.deep.equal([1, 2]);
   });
 
-  it('a thousand watches with different prefixes share the memory of a large event', () => {
-    const fixture = new WatchFixture({ revisions: 1_000, characters: 2_000_000 });
-    const reader = new Reader();
-    reader.push = () => {};
-    const key = 'x'.repeat(1_000);
-    for (let length = 1; length <= 1_000; length += 1)
-      fixture.request(reader, { op: 'watch', prefix: key.slice(0, length) });
-    const before = process.memoryUsage().heapUsed;
-    for (let rev = 0; rev < 5; rev += 1) {
-      fixture.set(key, 'y'.repeat(400_000));
-      fixture.manualClock.run();
-    }
-    expect(process.memoryUsage().heapUsed - before).to.be.lessThan(256 * 1_048_576);
-  });
+  long.unless(IS_MUTATION_RUN)(
+    'a thousand watches with different prefixes share the memory of a large event',
+    () => {
+      const fixture = new WatchFixture({ revisions: 1_000, characters: 2_000_000 });
+      const reader = new Reader();
+      reader.push = () => {};
+      const key = 'x'.repeat(1_000);
+      for (let length = 1; length <= 1_000; length += 1)
+        fixture.request(reader, { op: 'watch', prefix: key.slice(0, length) });
+      const before = process.memoryUsage().heapUsed;
+      for (let rev = 0; rev < 5; rev += 1) {
+        fixture.set(key, 'y'.repeat(400_000));
+        fixture.manualClock.run();
+      }
+      expect(process.memoryUsage().heapUsed - before).to.be.lessThan(256 * 1_048_576);
+    },
+  );
 
   it('dispatch to many watches is split into time slices of a few milliseconds', () => {
     const fixture = new WatchFixture();
@@ -270,28 +273,31 @@ describe('watches', () => {
     for (const { revs } of readers) expect(revs).to.deep.equal([1]);
   });
 
-  it('a watch gets a bulk removal as one revision, even if it exceeds the history limit', () => {
-    const fixture = new WatchFixture({ revisions: 1_000, characters: 200_000 });
-    const [allKeys, prefix, lateReader] = [new Reader(), new Reader(), new Reader(1)];
-    for (let n = 0; n < 5_000; n += 1) apply(fixture.store, { op: 'set', key: `/big/${n}`, value: 'x' });
-    fixture.do();
-    fixture.request(allKeys, watchAll);
-    fixture.request(prefix, { op: 'watch', prefix: '/big/1', prev: true });
-    fixture.request(lateReader, watchAll);
-    fixture.manualClock.run();
-    fixture.manualClock.cost = 1;
-    fixture.set('/before');
-    fixture.do({ op: 'remove', prefix: '/big/' }, { op: 'set', key: '/after', value: '' });
-    expect(fixture.manualClock.run()).to.be.greaterThan(10);
-    lateReader.read(10);
-    fixture.manualClock.run();
-    expect(allKeys.revs).to.deep.equal([5_001, 5_002, 5_003]);
-    expect(allKeys.lines[1]?.events).to.have.length(5_000);
-    expect(prefix.lines.map(({ rev, events }) => [rev, events.length])).to.deep.equal([[5_002, 1_111]]);
-    expect(prefix.lines[0]?.events[0]).to.deep.include({ type: 'remove', key: '/big/1' });
-    expect(lateReader.revs).to.deep.equal(allKeys.revs);
-    expect(fixture.store.history.characters).to.be.at.most(200_000);
-  });
+  long.unless(IS_MUTATION_RUN)(
+    'a watch gets a bulk removal as one revision, even if it exceeds the history limit',
+    () => {
+      const fixture = new WatchFixture({ revisions: 1_000, characters: 200_000 });
+      const [allKeys, prefix, lateReader] = [new Reader(), new Reader(), new Reader(1)];
+      for (let n = 0; n < 5_000; n += 1) apply(fixture.store, { op: 'set', key: `/big/${n}`, value: 'x' });
+      fixture.do();
+      fixture.request(allKeys, watchAll);
+      fixture.request(prefix, { op: 'watch', prefix: '/big/1', prev: true });
+      fixture.request(lateReader, watchAll);
+      fixture.manualClock.run();
+      fixture.manualClock.cost = 1;
+      fixture.set('/before');
+      fixture.do({ op: 'remove', prefix: '/big/' }, { op: 'set', key: '/after', value: '' });
+      expect(fixture.manualClock.run()).to.be.greaterThan(10);
+      lateReader.read(10);
+      fixture.manualClock.run();
+      expect(allKeys.revs).to.deep.equal([5_001, 5_002, 5_003]);
+      expect(allKeys.lines[1]?.events).to.have.length(5_000);
+      expect(prefix.lines.map(({ rev, events }) => [rev, events.length])).to.deep.equal([[5_002, 1_111]]);
+      expect(prefix.lines[0]?.events[0]).to.deep.include({ type: 'remove', key: '/big/1' });
+      expect(lateReader.revs).to.deep.equal(allKeys.revs);
+      expect(fixture.store.history.characters).to.be.at.most(200_000);
+    },
+  );
 
   it('watches that replay the same bulk removal share one serialised copy', () => {
     const fixture = new WatchFixture();
@@ -966,25 +972,29 @@ describe('watches of a client that takes batches', () => {
     },
   );
 
-  it('each revision arrives once and in order, whatever the sizes, time slices and backpressure', () => {
-    const fixture = new WatchFixture();
-    const random = new Random(1);
-    const prefixOf = (index: number) => (index < 70 ? 'a' : 'b');
-    const readers = openMany(fixture, 73, prefixOf);
-    const expected: Record<string, number[]> = { a: [], b: [] };
-    fixture.manualClock.cost = 0.02;
-    for (let rev = 1; rev <= 100; rev += 1) {
-      const key = 'aabc'.charAt(random.below(4));
-      fixture.set(key, 'v'.repeat(rev % 40 === 0 ? 70_000 : 1));
-      expected[key]?.push(rev);
-      random.pick(readers).read(random.below(3));
-      while (random.chance(0.5)) fixture.manualClock.due.shift()?.();
-    }
-    for (const reader of readers) reader.read(Number.POSITIVE_INFINITY);
-    fixture.manualClock.run();
-    for (const [index, { revs }] of readers.entries()) expect(revs).to.deep.equal(expected[prefixOf(index)]);
-    expect(readers.some(({ batches }) => batches.some(({ length }) => length > 1))).to.equal(true);
-  });
+  long.unless(IS_MUTATION_RUN)(
+    'each revision arrives once and in order, whatever the sizes, time slices and backpressure',
+    () => {
+      const fixture = new WatchFixture();
+      const random = new Random(1);
+      const prefixOf = (index: number) => (index < 70 ? 'a' : 'b');
+      const readers = openMany(fixture, 73, prefixOf);
+      const expected: Record<string, number[]> = { a: [], b: [] };
+      fixture.manualClock.cost = 0.02;
+      for (let rev = 1; rev <= 100; rev += 1) {
+        const key = 'aabc'.charAt(random.below(4));
+        fixture.set(key, 'v'.repeat(rev % 40 === 0 ? 70_000 : 1));
+        expected[key]?.push(rev);
+        random.pick(readers).read(random.below(3));
+        while (random.chance(0.5)) fixture.manualClock.due.shift()?.();
+      }
+      for (const reader of readers) reader.read(Number.POSITIVE_INFINITY);
+      fixture.manualClock.run();
+      for (const [index, { revs }] of readers.entries())
+        expect(revs).to.deep.equal(expected[prefixOf(index)]);
+      expect(readers.some(({ batches }) => batches.some(({ length }) => length > 1))).to.equal(true);
+    },
+  );
 });
 
 describe('watches that are acknowledged before their read barrier', () => {

@@ -157,7 +157,7 @@ describe('the user of a write, from the client to the history', function () {
     await client.close();
   }
 
-  it('a write is attributed to its connection’s user, whichever node received it', async () => {
+  long.it('a write is attributed to its connection’s user, whichever node received it', async () => {
     await cluster.request(leader, { op: 'set-user', user: 'ann', hash: cheapHash('ann'), all: true });
     const login = { op: 'auth', user: 'ann', password: 'ann' };
     const set = { op: 'set', key: '/a', value: 'x' };

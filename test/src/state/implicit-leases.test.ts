@@ -5,6 +5,7 @@ import { ImageReader, serializeStore } from '../../../src/state/image.ts';
 import { Store } from '../../../src/state/store.ts';
 import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
 import type { KeyOp } from '../../../src/wire/key-ops.ts';
+import { IS_MUTATION_RUN, long } from '../../shared/long.ts';
 
 function storeAt(level: number = FEATURE_LEVEL.implicitLeases): Store {
   const store = new Store();
@@ -28,15 +29,18 @@ describe('implicit leases', () => {
     expect([store.size, store.leases.size]).to.deep.equal([0, 0]);
   });
 
-  it('an implicit lease is revoked with its last key, however the key is removed', () => {
-    const store = storeAt();
-    for (let index = 0; index < 3_000; index += 1) apply(store, expiring(`/many/${index}`));
-    apply(store, { op: 'set', key: '/second', value: '', lease: 1 });
-    apply(store, { op: 'remove', prefix: '/many/' });
-    expect([...store.leases.entries(0)].map(({ id }) => id)).to.deep.equal([1]);
-    apply(store, txn({ op: 'remove', key: '/second' }, expiring('/b'), { op: 'remove', key: '/b' }));
-    expect(store.leases.size).to.equal(0);
-  });
+  long.unless(IS_MUTATION_RUN)(
+    'an implicit lease is revoked with its last key, however the key is removed',
+    () => {
+      const store = storeAt();
+      for (let index = 0; index < 3_000; index += 1) apply(store, expiring(`/many/${index}`));
+      apply(store, { op: 'set', key: '/second', value: '', lease: 1 });
+      apply(store, { op: 'remove', prefix: '/many/' });
+      expect([...store.leases.entries(0)].map(({ id }) => id)).to.deep.equal([1]);
+      apply(store, txn({ op: 'remove', key: '/second' }, expiring('/b'), { op: 'remove', key: '/b' }));
+      expect(store.leases.size).to.equal(0);
+    },
+  );
 
   it('a failed transaction restores the implicit leases of the keys that it overwrote', () => {
     const store = storeAt();

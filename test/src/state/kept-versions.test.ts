@@ -169,13 +169,16 @@ describe('kept versions', () => {
     },
   );
 
-  it('discarding many versions runs in steps, and leaves an earlier copy intact', () => {
-    const store = fill(storeAfter(keep('/', 1)), 2_100);
-    const copy = new Store(store);
-    expect(yieldsOf(startLongCommand(store, { op: 'purge', prefix: '/' }))).to.be.above(4);
-    expect(store.memory.versions).to.equal(0);
-    expect(changesOf(compacted(copy), { limit: 10_000 })).to.have.length(2_100);
-  });
+  long.unless(IS_MUTATION_RUN)(
+    'discarding many versions runs in steps, and leaves an earlier copy intact',
+    () => {
+      const store = fill(storeAfter(keep('/', 1)), 2_100);
+      const copy = new Store(store);
+      expect(yieldsOf(startLongCommand(store, { op: 'purge', prefix: '/' }))).to.be.above(4);
+      expect(store.memory.versions).to.equal(0);
+      expect(changesOf(compacted(copy), { limit: 10_000 })).to.have.length(2_100);
+    },
+  );
 
   long.unless(IS_MUTATION_RUN)(
     'for random commands, a node without history reads what one with the whole history reads, or fails',

@@ -6,6 +6,7 @@ import { ImageReader, serializeStore } from '../../../src/state/image.ts';
 import { Store } from '../../../src/state/store.ts';
 import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
 import type { KeyOp } from '../../../src/wire/key-ops.ts';
+import { IS_MUTATION_RUN, long } from '../../shared/long.ts';
 
 function levelOfText(text: string): number {
   return requiredFeatureLevel(JSON.parse(text));
@@ -142,32 +143,35 @@ describe('feature levels: which version supports which command', () => {
     }
   });
 
-  it('errors cached in sessions keep their wording, since it is a part of the state hash', () => {
-    const store = new Store();
-    apply(store, { op: 'set', key: '/a', value: 'v'.repeat(600_000) });
-    const send = senderTo(store);
-    const get = { op: 'get', key: '/a' } as const;
-    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-    const read = (...ops: KeyOp[]) => send({ op: 'txn', then: ops });
-    const failingConditions = [
-      { mod: 7 },
-      { create: 7 },
-      { version: 7 },
-      { absent: true },
-      { value: 'x' },
-    ] as const;
-    for (const condition of failingConditions) send({ op: 'remove', key: '/a', if: [condition] });
-    for (const condition of [{ exists: true }, { value: 'x' }] as const)
-      send({ op: 'remove', key: '/b', if: [condition] });
-    send({ op: 'set', key: '/b', value: '1', lease: 9 });
-    send({ op: 'renew', lease: 9 });
-    send({ op: 'revoke', lease: 9 });
-    read(get, get);
-    expect(store.hash, 'as version 0.1.0 had it').to.equal('8eeb90b78224bcc1-1');
-    // Exceed the session's size limit, so that its oldest results are reduced to a marker that the write was applied.
-    for (let count = 0; count < 15; count += 1) read(get);
-    expect(store.hash, 'as version 0.1.0 had it').to.equal('615ee0d3e7dff1c6-1');
-  });
+  long.unless(IS_MUTATION_RUN)(
+    'errors cached in sessions keep their wording, since it is a part of the state hash',
+    () => {
+      const store = new Store();
+      apply(store, { op: 'set', key: '/a', value: 'v'.repeat(600_000) });
+      const send = senderTo(store);
+      const get = { op: 'get', key: '/a' } as const;
+      // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+      const read = (...ops: KeyOp[]) => send({ op: 'txn', then: ops });
+      const failingConditions = [
+        { mod: 7 },
+        { create: 7 },
+        { version: 7 },
+        { absent: true },
+        { value: 'x' },
+      ] as const;
+      for (const condition of failingConditions) send({ op: 'remove', key: '/a', if: [condition] });
+      for (const condition of [{ exists: true }, { value: 'x' }] as const)
+        send({ op: 'remove', key: '/b', if: [condition] });
+      send({ op: 'set', key: '/b', value: '1', lease: 9 });
+      send({ op: 'renew', lease: 9 });
+      send({ op: 'revoke', lease: 9 });
+      read(get, get);
+      expect(store.hash, 'as version 0.1.0 had it').to.equal('8eeb90b78224bcc1-1');
+      // Exceed the session's size limit, so that its oldest results are reduced to a marker that the write was applied.
+      for (let count = 0; count < 15; count += 1) read(get);
+      expect(store.hash, 'as version 0.1.0 had it').to.equal('615ee0d3e7dff1c6-1');
+    },
+  );
 
   it('cached errors of `add` keep their wording, since it is a part of the state hash', () => {
     const store = new Store();

@@ -124,7 +124,7 @@ describe('the work limit of a transaction', function () {
     },
   );
 
-  it('long strings with a common prefix compare like their UTF-8 bytes', () =>
+  long.unless(IS_MUTATION_RUN)('long strings with a common prefix compare like their UTF-8 bytes', () =>
     withSeed(random => {
       const parts = ['a', 'b', 'é', '\uff5e', '😀'];
       for (let round = 0; round < 300; round += 1) {
@@ -132,5 +132,6 @@ describe('the work limit of a transaction', function () {
         const [a = '', b = ''] = times(2, () => prefix + random.text(parts, 3) + random.pick(['', prefix]));
         expect(Math.sign(byCodePoint(a, b))).to.equal(Buffer.compare(Buffer.from(a), Buffer.from(b)));
       }
-    }));
+    }),
+  );
 });

@@ -5,6 +5,7 @@ import type { Condition, KeyOp } from '../../../src/wire/key-ops.ts';
 import type { RequestOf, WriteRequest } from '../../../src/wire/ops.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
 import { type Random, withSeed } from '../../../tools/shared/random.ts';
+import { IS_MUTATION_RUN, long } from '../../shared/long.ts';
 
 const set = (key: string, value: string, extraFields: object = {}): KeyOp => ({
   op: 'set',
@@ -141,29 +142,32 @@ describe('transactions', () => {
     }
   });
 
-  it('a transaction has the same result as its operations run separately, but uses one revision', () =>
-    withSeed(random => {
-      for (let round = 0; round < 300; round += 1) {
-        const store = new Store();
-        for (let step = 0; step < 20; step += 1) apply(store, randomWrite(random));
-        const before = new Store(store);
-        const ops = Array.from({ length: random.below(8) }, () => randomWrite(random));
-        const outcome = apply(store, txn(ops));
-        const reference = new Store(before);
-        const outcomes = ops.map(op => apply(reference, op as WriteRequest));
-        if (outcome.ok) {
-          expect(outcomes.every(({ ok }) => ok)).to.equal(true);
-          const values = (target: Store) =>
-            [...target.entries('')].map(([key, { value, version }]) => [key, value, version]);
-          expect(values(store)).to.deep.equal(values(reference));
-          expect(store.rev - before.rev).to.equal(reference.rev > before.rev ? 1 : 0);
-        } else {
-          expect(outcomes.some(({ ok }) => !ok)).to.equal(true);
-          expect(store.hash).to.equal(before.hash);
+  long.unless(IS_MUTATION_RUN)(
+    'a transaction has the same result as its operations run separately, but uses one revision',
+    () =>
+      withSeed(random => {
+        for (let round = 0; round < 300; round += 1) {
+          const store = new Store();
+          for (let step = 0; step < 20; step += 1) apply(store, randomWrite(random));
+          const before = new Store(store);
+          const ops = Array.from({ length: random.below(8) }, () => randomWrite(random));
+          const outcome = apply(store, txn(ops));
+          const reference = new Store(before);
+          const outcomes = ops.map(op => apply(reference, op as WriteRequest));
+          if (outcome.ok) {
+            expect(outcomes.every(({ ok }) => ok)).to.equal(true);
+            const values = (target: Store) =>
+              [...target.entries('')].map(([key, { value, version }]) => [key, value, version]);
+            expect(values(store)).to.deep.equal(values(reference));
+            expect(store.rev - before.rev).to.equal(reference.rev > before.rev ? 1 : 0);
+          } else {
+            expect(outcomes.some(({ ok }) => !ok)).to.equal(true);
+            expect(store.hash).to.equal(before.hash);
+          }
+          expect(replayed(before, store)).to.deep.equal([...store.entries('')]);
         }
-        expect(replayed(before, store)).to.deep.equal([...store.entries('')]);
-      }
-    }));
+      }),
+  );
 });
 
 /** The state that a watcher reconstructs from a store's last revisions and its state before them. */

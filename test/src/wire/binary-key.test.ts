@@ -8,6 +8,7 @@ import { byCodePoint, ceilingText, prefixEnd } from '../../../src/wire/key-order
 import { checkRequest } from '../../../src/wire/request.ts';
 import { keyBytes } from '../../../src/wire/text.ts';
 import { type Random, withSeed } from '../../../tools/shared/random.ts';
+import { long } from '../../shared/long.ts';
 
 /** Characters and bytes at the boundaries of UTF-8. U+10080 and U+1F4A9 end in a surrogate that is also an escape. */
 const CHARACTERS = [...'\0/a\x7f\x80п\u07ff\u0800€\ud7ff\ue000\uffff\u{10080}\u{1f4a9}\u{10ffff}'];
@@ -68,7 +69,7 @@ describe('keys of any bytes', () => {
       return !isUtf8(a) || isAtOrAfter === Buffer.compare(a, b) >= 0;
     }));
 
-  it('binary bounds select by bytes, also while a keyspace has only text keys', () =>
+  long.it('binary bounds select by bytes, also while a keyspace has only text keys', () =>
     withSeed(random => {
       for (let round = 0; round < 400; round += 1) {
         const isAllowed = (bytes: Buffer) => round % 2 === 0 || /^[\0-\ud7ff]*$/.test(keyFromBytes(bytes));
@@ -91,7 +92,8 @@ describe('keys of any bytes', () => {
         expect(keys.clone().deleteRange(range)).to.equal(inRange.length);
         expect(keys.deleteRange(rangeOf({ prefix: range.from }))).to.equal(withPrefix.length);
       }
-    }));
+    }),
+  );
 
   it('list finds the directories below a prefix that ends inside a character', () => {
     const keys = new Keyspace();

@@ -4,7 +4,7 @@ import { withSeed } from '../../../tools/shared/random.ts';
 import { long } from '../../shared/long.ts';
 
 describe('the indexed queue', () => {
-  it('the queue behaves like a map under random inserts and deletes', () =>
+  long.it('the queue behaves like a map under random inserts and deletes', () =>
     withSeed(random => {
       const queue = new IndexedQueue<string>();
       const model = new Map<number, string>();
@@ -27,7 +27,8 @@ describe('the indexed queue', () => {
         expect(queue.size).to.equal(model.size);
         if (step % 100 === 0) expect([...queue]).to.deep.equal([...model].sort(([a], [b]) => a - b));
       }
-    }));
+    }),
+  );
 
   long.it('the queue returns its items in the order added', () => {
     const queue = new IndexedQueue<number>();

@@ -2,6 +2,7 @@ import { expect } from 'chai';
 import { describePosition, findJsonFault } from '../../../src/wire/json-fault.ts';
 import { parseRequestLine } from '../../../src/wire/request.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
+import { long } from '../../shared/long.ts';
 
 describe('explaining invalid JSON', () => {
   const faults: [title: string, text: string, at: number, reason: string][] = [
@@ -37,7 +38,7 @@ describe('explaining invalid JSON', () => {
       expect(fault?.reason).to.include(reason);
     });
 
-  it('findJsonFault reports an error for exactly the inputs that JSON.parse rejects', () =>
+  long.it('findJsonFault reports an error for exactly the inputs that JSON.parse rejects', () =>
     withSeed(random => {
       const parts = [
         '{',
@@ -65,7 +66,8 @@ describe('explaining invalid JSON', () => {
         }
         expect(findJsonFault(text) === undefined, text).to.equal(isJson);
       }
-    }));
+    }),
+  );
 
   it('a position is given as line and character, counted from 1', () => {
     expect(describePosition('{"😀":x}', 6)).to.equal('character 6');

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { byCodePoint, KeyOrder, prefixEnd } from '../../../src/wire/key-order.ts';
 import { type Random, withSeed } from '../../../tools/shared/random.ts';
-import { RUNS_LONG_TESTS } from '../../shared/long.ts';
+import { long, RUNS_LONG_TESTS } from '../../shared/long.ts';
 
 /** Characters at the UTF-8 and UTF-16 boundaries. There are few, so random strings often share a prefix. */
 const ALPHABET = [
@@ -52,7 +52,7 @@ describe('the order of keys', () => {
     expect(prefixEnd('/app/')).to.equal('/app0');
   });
 
-  it('KeyOrder.compare agrees with code point order, whichever keys are registered', () =>
+  long.it('KeyOrder.compare agrees with code point order, whichever keys are registered', () =>
     withSeed(random => {
       for (let round = 0; round < COMPARISON_COUNT / (RUNS_LONG_TESTS ? 60 : 300); round += 1) {
         const order = new KeyOrder();
@@ -70,5 +70,6 @@ describe('the order of keys', () => {
           keys.push(newKey);
         }
       }
-    }));
+    }),
+  );
 });

@@ -140,7 +140,7 @@ describe('reading request lines', () => {
     }
   });
 
-  it('a write within the line length limit is rejected if it exceeds the log record limit', () => {
+  long.it('a write within the line length limit is rejected if it exceeds the log record limit', () => {
     const condition = '{"key":"/a","mod":9e15,"create":9e15,"version":9e15}';
     const op = `{"op":"set","key":"/a","value":"","if":[${Array(128).fill(condition).join()}]}`;
     const line = (count: number) => `{"op":"txn","then":[${Array(count).fill(op).join()}]}`;
@@ -160,7 +160,7 @@ describe('reading request lines', () => {
     expect(checkRequest(txnWithOps(1), 4)).to.have.property('op', 'txn');
   });
 
-  it('parsing random lines never throws', () =>
+  long.it('parsing random lines never throws', () =>
     withSeed(random => {
       const parts = [
         '{',
@@ -184,5 +184,6 @@ describe('reading request lines', () => {
         const line = random.text(parts, 14);
         expect(read(line), line).to.have.property('id');
       }
-    }));
+    }),
+  );
 });

@@ -275,7 +275,7 @@ describe('the store', () => {
     }),
   );
 
-  it('the same commands produce the same outcomes and the same store', () =>
+  long.unless(IS_MUTATION_RUN)('the same commands produce the same outcomes and the same store', () =>
     withSeed(random => {
       const [first, other] = [new Store(), new Store()];
       for (let step = 0; step < 2_000; step += 1) {
@@ -286,7 +286,8 @@ describe('the store', () => {
       expect(first.hash).to.equal(other.hash);
       first.put('/one more', '');
       expect(first.hash).to.not.equal(other.hash);
-    }));
+    }),
+  );
 
   long.it(
     'an incremental mass removal is invisible until it completes, and has the same result as a one-step removal',

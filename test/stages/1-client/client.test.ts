@@ -118,7 +118,7 @@ describe(
       expect(client.address).to.equal(node.address);
     });
 
-    it('a thousand requests can be pending on one connection, and each gets its own reply', async () => {
+    long.it('a thousand requests can be pending on one connection, and each gets its own reply', async () => {
       const names = Array.from({ length: 1_000 }, (_, n) => `/n/${n}`);
       await Promise.all(names.map(name => client.set(name, `value of ${name}`)));
       const found = await Promise.all(names.map(name => client.get(name)));

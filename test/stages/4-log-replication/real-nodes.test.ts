@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { eventually } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
@@ -28,7 +29,7 @@ describe(
       await cluster.waitForEqualState(...cluster.ids);
     });
 
-    it('a follower keeps its data across a restart, and gets the writes that it missed', async () => {
+    long.it('a follower keeps its data across a restart, and gets the writes that it missed', async () => {
       await write('1');
       await eventually('n5 has the value', async () => (await valueAt('n5', '/a')) === '1');
       cluster.node('n5').kill();
@@ -38,7 +39,7 @@ describe(
       await cluster.waitForEqualState(...cluster.ids);
     });
 
-    it('a follower can forward a write after a long outage', async () => {
+    long.it('a follower can forward a write after a long outage', async () => {
       await write('1');
       cluster.node('n5').kill();
       // Long enough for the leader's reconnect backoff to grow.
@@ -49,7 +50,7 @@ describe(
       });
     });
 
-    it('nodes have equal data and revisions again after a partition', async () => {
+    long.it('nodes have equal data and revisions again after a partition', async () => {
       await write('1');
       cluster.partition([['n5'], ['n1', 'n2', 'n3', 'n4']]);
       cluster.resetConnections('n1', 'n5');
@@ -67,19 +68,22 @@ describe(
       expect(atN5).to.deep.equal(atN1);
     });
 
-    it('one of two concurrent updates with the same condition succeeds, and the other gets CONFLICT', async () => {
-      await write('7');
-      const { mod } = await cluster.request('n1', { op: 'get', key: '/a' });
-      for (const id of ['n2', 'n3', 'n4', 'n5']) cluster.delay(id, 150);
-      const replies = await Promise.all([
-        cluster.request('n1', { op: 'set', key: '/a', value: '8 by one', if: { mod } }),
-        cluster.request('n1', { op: 'set', key: '/a', value: '8 by another', if: { mod } }),
-      ]);
-      expect(replies.map(reply => reply.ok).sort()).to.deep.equal([false, true]);
-      expect(replies.find(reply => !reply.ok)?.error).to.include({ code: 'CONFLICT', definite: true });
-    });
+    long.it(
+      'one of two concurrent updates with the same condition succeeds, and the other gets CONFLICT',
+      async () => {
+        await write('7');
+        const { mod } = await cluster.request('n1', { op: 'get', key: '/a' });
+        for (const id of ['n2', 'n3', 'n4', 'n5']) cluster.delay(id, 150);
+        const replies = await Promise.all([
+          cluster.request('n1', { op: 'set', key: '/a', value: '8 by one', if: { mod } }),
+          cluster.request('n1', { op: 'set', key: '/a', value: '8 by another', if: { mod } }),
+        ]);
+        expect(replies.map(reply => reply.ok).sort()).to.deep.equal([false, true]);
+        expect(replies.find(reply => !reply.ok)?.error).to.include({ code: 'CONFLICT', definite: true });
+      },
+    );
 
-    it('still breaks: no write is possible while the fixed leader is down', async () => {
+    long.it('still breaks: no write is possible while the fixed leader is down', async () => {
       await write('1');
       cluster.node('n1').kill();
       await eventually('n2 has noticed', async () => {

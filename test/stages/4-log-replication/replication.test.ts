@@ -2,6 +2,7 @@ import { expect } from 'chai';
 import { CoreCluster } from '../../../sim/core/core-cluster.ts';
 import { configurationWithVoters, type DurableState, diskWith } from '../../../sim/core/model-disk.ts';
 import { Raft } from '../../../stages/4-log-replication/raft.ts';
+import { IS_MUTATION_RUN, long } from '../../shared/long.ts';
 
 const NODES = ['n1', 'n2', 'n3'];
 
@@ -47,19 +48,22 @@ describe('stage 4: replication beyond the paper', () => {
     expect(() => new Raft({ ...initialState, ...diskWith([1, 4]) }, 'n1')).to.throw('broken invariant');
   });
 
-  it('a reconnected link does not restart the search for the matching entry', () => {
-    const cluster = clusterOf({ n1: diskOf(1_000, 1_000), n2: diskOf(1_000), n3: diskOf(1_000) });
-    let entries = 0;
-    cluster.onSent = (_from, { message }) => {
-      if (message.type === 'append') entries += message.entries.length;
-    };
-    for (let flap = 0; flap < 3; flap += 1) {
-      cluster.isolate('n2');
-      cluster.heal();
-    }
-    cluster.propose('n1', 'x');
-    cluster.deliverAll();
-    expect(cluster.entries('n2')).to.have.length(1_001);
-    expect(entries, 'entries sent for the one that was missing').to.be.at.most(10);
-  });
+  long.unless(IS_MUTATION_RUN)(
+    'a reconnected link does not restart the search for the matching entry',
+    () => {
+      const cluster = clusterOf({ n1: diskOf(1_000, 1_000), n2: diskOf(1_000), n3: diskOf(1_000) });
+      let entries = 0;
+      cluster.onSent = (_from, { message }) => {
+        if (message.type === 'append') entries += message.entries.length;
+      };
+      for (let flap = 0; flap < 3; flap += 1) {
+        cluster.isolate('n2');
+        cluster.heal();
+      }
+      cluster.propose('n1', 'x');
+      cluster.deliverAll();
+      expect(cluster.entries('n2')).to.have.length(1_001);
+      expect(entries, 'entries sent for the one that was missing').to.be.at.most(10);
+    },
+  );
 });

@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
@@ -34,7 +35,7 @@ describe(
       );
     });
 
-    it('a read at a follower returns the latest committed value', async () => {
+    long.it('a read at a follower returns the latest committed value', async () => {
       for (let number = 2; number < 30; number += 1) {
         await cluster.request('n1', { op: 'set', key: '/a', value: `${number}` });
         expect(await cluster.request('n3', { op: 'get', key: '/a' })).to.include({ value: `${number}` });
@@ -66,7 +67,7 @@ describe(
       );
     });
 
-    it('a write without a reachable leader gets a definite NO_LEADER at once', async () => {
+    long.it('a write without a reachable leader gets a definite NO_LEADER at once', async () => {
       cluster.node('n1').kill();
       const removal = () => cluster.request('n2', { op: 'remove', key: '/none' });
       await eventually('n2 has lost the connection', async () => (await removal()).error?.definite);
@@ -82,7 +83,7 @@ describe(
       expect(await cluster.request('n2', { op: 'get', key: '/unled' })).to.include({ value: null });
     });
 
-    it('still breaks: a dead leader is never replaced', async () => {
+    long.it('still breaks: a dead leader is never replaced', async () => {
       cluster.node('n1').kill();
       await eventually(
         'n2 has had no leader contact for 2 s',

@@ -59,36 +59,41 @@ describe(
       await cluster.waitForEqualState(...cluster.ids);
     });
 
-    it('a five-node cluster tolerates two failed nodes, and replies with NO_LEADER after three fail', async () => {
-      const leader = await cluster.leader();
-      const [second, third, fourth] = cluster.ids.filter(id => id !== leader);
-      const rest = cluster.ids.filter(id => ![leader, second, third].includes(id));
-      const [last = ''] = rest.filter(id => id !== fourth);
-      await cluster.request(leader, { op: 'set', key: '/a', value: '1' });
-      for (const id of [leader, second ?? '']) cluster.node(id).kill();
-      const remaining = cluster.ids.filter(id => id !== leader && id !== second);
-      await cluster.leader(...remaining);
-      expect(await cluster.request(last, { op: 'set', key: '/a', value: '2' })).to.include({
-        ok: true,
-      });
-      await cluster.request(last, { op: 'get', key: '/a' }); // so that this node has applied the write
-      cluster.node(third ?? '').kill();
-      await eventually('no leader is known any more', async () => {
-        const { error } = await cluster.request(last, { op: 'get', key: '/a' });
-        return error?.code === 'NO_LEADER';
-      });
-      // However short its timeout, a write gets a definite NO_LEADER rather than an unknown outcome.
-      for (const timeout of [700, 30]) {
-        const { error } = await cluster.request(last, { op: 'set', key: '/a', value: '3', timeout });
-        expect(error).to.include({ code: 'NO_LEADER', definite: true, retry: true });
-      }
-      expect(await cluster.request(last, { op: 'get', key: '/a', read: 'stale' })).to.include({ value: '2' });
-      await cluster.node(leader).restart();
-      await cluster.leader();
-      expect(await cluster.request(leader, { op: 'get', key: '/a' })).to.include({ value: '2' });
-    });
+    long.it(
+      'a five-node cluster tolerates two failed nodes, and replies with NO_LEADER after three fail',
+      async () => {
+        const leader = await cluster.leader();
+        const [second, third, fourth] = cluster.ids.filter(id => id !== leader);
+        const rest = cluster.ids.filter(id => ![leader, second, third].includes(id));
+        const [last = ''] = rest.filter(id => id !== fourth);
+        await cluster.request(leader, { op: 'set', key: '/a', value: '1' });
+        for (const id of [leader, second ?? '']) cluster.node(id).kill();
+        const remaining = cluster.ids.filter(id => id !== leader && id !== second);
+        await cluster.leader(...remaining);
+        expect(await cluster.request(last, { op: 'set', key: '/a', value: '2' })).to.include({
+          ok: true,
+        });
+        await cluster.request(last, { op: 'get', key: '/a' }); // so that this node has applied the write
+        cluster.node(third ?? '').kill();
+        await eventually('no leader is known any more', async () => {
+          const { error } = await cluster.request(last, { op: 'get', key: '/a' });
+          return error?.code === 'NO_LEADER';
+        });
+        // However short its timeout, a write gets a definite NO_LEADER rather than an unknown outcome.
+        for (const timeout of [700, 30]) {
+          const { error } = await cluster.request(last, { op: 'set', key: '/a', value: '3', timeout });
+          expect(error).to.include({ code: 'NO_LEADER', definite: true, retry: true });
+        }
+        expect(await cluster.request(last, { op: 'get', key: '/a', read: 'stale' })).to.include({
+          value: '2',
+        });
+        await cluster.node(leader).restart();
+        await cluster.leader();
+        expect(await cluster.request(leader, { op: 'get', key: '/a' })).to.include({ value: '2' });
+      },
+    );
 
-    it('no acknowledged write is lost when all nodes are killed at once', async () => {
+    long.it('no acknowledged write is lost when all nodes are killed at once', async () => {
       const leader = await cluster.leader();
       for (let number = 0; number < 20; number += 1) {
         expect(

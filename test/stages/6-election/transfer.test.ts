@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 import { advance, simulated, simulation } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
@@ -21,7 +22,7 @@ describe(
       expect(await cluster.leader()).to.equal(other);
     });
 
-    it('writes of one connection keep their order during a leadership transfer', async () => {
+    long.it('writes of one connection keep their order during a leadership transfer', async () => {
       const leader = await cluster.leader();
       const [other = '', contacted = ''] = cluster.ids.filter(id => id !== leader);
       await eventually(
@@ -53,7 +54,7 @@ describe(
       expect(reply.leader.id).to.not.equal(leader);
     });
 
-    it('a transfer to an unreachable node times out, and the leader continues', async () => {
+    long.it('a transfer to an unreachable node times out, and the leader continues', async () => {
       const leader = await cluster.leader();
       const [isolated = ''] = cluster.ids.filter(id => id !== leader);
       cluster.node(isolated).kill();
@@ -87,7 +88,7 @@ describe(
       expect(await cluster.status(leader)).to.include({ role: 'leader', term });
     });
 
-    it('a leader that can send but not receive is replaced', async () => {
+    long.it('a leader that can send but not receive is replaced', async () => {
       const leader = await cluster.leader();
       for (const id of cluster.ids) if (id !== leader) simulation().network.cut(id, leader);
       const others = cluster.ids.filter(id => id !== leader);
@@ -98,7 +99,7 @@ describe(
       expect((await cluster.status(leader)).role).to.not.equal('leader');
     });
 
-    it('a leader that can receive but not send is replaced', async () => {
+    long.it('a leader that can receive but not send is replaced', async () => {
       const leader = await cluster.leader();
       for (const id of cluster.ids) if (id !== leader) simulation().network.cut(leader, id);
       const others = cluster.ids.filter(id => id !== leader);

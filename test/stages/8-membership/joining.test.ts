@@ -49,7 +49,7 @@ describe(
       });
     });
 
-    it('a node that joined later can add further nodes once it is the leader', async () => {
+    long.it('a node that joined later can add further nodes once it is the leader', async () => {
       await cluster.start('n3');
       await cluster.addLearner('n3');
       await cluster.setVoters(['n1', 'n2', 'n3']);
@@ -72,29 +72,32 @@ describe(
       await eventually('two of three are enough', async () => (await cluster.set('n3', '/a', '1')).ok);
     });
 
-    it('add-learner rejects a node with a wrong address, id or cluster, and appends no entry', async () => {
-      await cluster.start('n3');
-      const other = await TestCluster.of('n9');
-      try {
-        const before = (await cluster.status(await cluster.leader())).log.last;
-        for (const [node, code] of [
-          [{ id: 'n3', address: UNREACHABLE_ADDRESS }, 'NODE_UNREACHABLE'],
-          [{ id: 'n4', address: cluster.address('n3') }, 'UNKNOWN_NODE'],
-          [{ id: 'n4', address: cluster.address('n1') }, 'BAD_REQUEST'],
-          [{ id: 'n9', address: other.address('n9') }, 'CLUSTER_MISMATCH'],
-        ] as const) {
-          const { error } = await cluster.request('n1', { op: 'add-learner', node });
-          expect(error, JSON.stringify(node)).to.include({ code, definite: true });
+    long.it(
+      'add-learner rejects a node with a wrong address, id or cluster, and appends no entry',
+      async () => {
+        await cluster.start('n3');
+        const other = await TestCluster.of('n9');
+        try {
+          const before = (await cluster.status(await cluster.leader())).log.last;
+          for (const [node, code] of [
+            [{ id: 'n3', address: UNREACHABLE_ADDRESS }, 'NODE_UNREACHABLE'],
+            [{ id: 'n4', address: cluster.address('n3') }, 'UNKNOWN_NODE'],
+            [{ id: 'n4', address: cluster.address('n1') }, 'BAD_REQUEST'],
+            [{ id: 'n9', address: other.address('n9') }, 'CLUSTER_MISMATCH'],
+          ] as const) {
+            const { error } = await cluster.request('n1', { op: 'add-learner', node });
+            expect(error, JSON.stringify(node)).to.include({ code, definite: true });
+          }
+          expect((await cluster.status(await cluster.leader())).log.last).to.equal(before);
+          expect(await cluster.status('n3')).to.include({ role: 'uninitialised' });
+          expect(await other.status('n9')).to.include({ role: 'leader' });
+        } finally {
+          await other.close();
         }
-        expect((await cluster.status(await cluster.leader())).log.last).to.equal(before);
-        expect(await cluster.status('n3')).to.include({ role: 'uninitialised' });
-        expect(await other.status('n9')).to.include({ role: 'leader' });
-      } finally {
-        await other.close();
-      }
-    });
+      },
+    );
 
-    it('adding a node is idempotent', async () => {
+    long.it('adding a node is idempotent', async () => {
       await cluster.start('n3');
       await cluster.addLearner('n3');
       const readded = await cluster.addLearner('n3');
@@ -102,7 +105,7 @@ describe(
       expect(readded.members).to.have.length(3);
     });
 
-    it('a learner that restarts with an empty log is still a learner', async () => {
+    long.it('a learner that restarts with an empty log is still a learner', async () => {
       await cluster.start('n3');
       await cluster.addLearner('n3');
       await cluster.stop('n3');
@@ -111,25 +114,28 @@ describe(
       await cluster.waitForEqualState('n1', 'n2', 'n3');
     });
 
-    it('a member that has lost its data cannot be added again under the same id until it is removed', async () => {
-      await cluster.start('n3');
-      await cluster.addLearner('n3');
-      await cluster.setVoters(['n1', 'n2', 'n3']);
-      await cluster.stop('n3');
-      cluster.node('n3').wipe();
-      await cluster.start('n3');
-      const { error } = await cluster.addLearner('n3', 'n1');
-      expect(error).to.include({ code: 'CLUSTER_MISMATCH', definite: true });
-      expect(error?.message).to.contain('remove-node').and.to.contain('join again');
-      expect(await cluster.status('n3')).to.include({ role: 'uninitialised' });
-      await eventually('n3 reports that it lost its data', async () =>
-        /lost its data/.test((await cluster.status('n3')).notice),
-      );
-      expect((await cluster.remove('n3', 'n1')).ok).to.equal(true);
-      await cluster.start('n4');
-      expect((await cluster.addLearner('n4', 'n1')).ok).to.equal(true);
-      expect((await cluster.setVoters(['n1', 'n2', 'n4'], 'n1')).ok).to.equal(true);
-    });
+    long.it(
+      'a member that has lost its data cannot be added again under the same id until it is removed',
+      async () => {
+        await cluster.start('n3');
+        await cluster.addLearner('n3');
+        await cluster.setVoters(['n1', 'n2', 'n3']);
+        await cluster.stop('n3');
+        cluster.node('n3').wipe();
+        await cluster.start('n3');
+        const { error } = await cluster.addLearner('n3', 'n1');
+        expect(error).to.include({ code: 'CLUSTER_MISMATCH', definite: true });
+        expect(error?.message).to.contain('remove-node').and.to.contain('join again');
+        expect(await cluster.status('n3')).to.include({ role: 'uninitialised' });
+        await eventually('n3 reports that it lost its data', async () =>
+          /lost its data/.test((await cluster.status('n3')).notice),
+        );
+        expect((await cluster.remove('n3', 'n1')).ok).to.equal(true);
+        await cluster.start('n4');
+        expect((await cluster.addLearner('n4', 'n1')).ok).to.equal(true);
+        expect((await cluster.setVoters(['n1', 'n2', 'n4'], 'n1')).ok).to.equal(true);
+      },
+    );
 
     long.it(
       'a node with data from an earlier cluster is rejected, even if both clusters had the same initial members',
@@ -161,7 +167,7 @@ describe(
       },
     );
 
-    it('add-learner updates the address of an existing member', async () => {
+    long.it('add-learner updates the address of an existing member', async () => {
       await cluster.start('n3');
       await cluster.addLearner('n3');
       await cluster.setVoters(['n1', 'n2', 'n3']);
@@ -178,25 +184,28 @@ describe(
       await cluster.waitForEqualState('n1', 'n2', 'n3');
     });
 
-    it('an initial member that has lost its data does not vote, even after the others have restarted', async () => {
-      const nodes = ['n1', 'n2'].map(id => ({ id, address: cluster.address(id) }));
-      expect((await cluster.set('n1', '/a', '1')).ok).to.equal(true);
-      await cluster.stop('n2');
-      cluster.node('n2').wipe();
-      await cluster.stop('n1');
-      await cluster.start('n1');
-      await cluster.start('n2', { nodes });
-      // n1 has recorded a different data directory for n2.
-      await eventually('n2 reports that it lost its data', async () =>
-        /^n2 has lost its data.* join again$/.test((await cluster.status('n2')).notice),
-      );
-      const { error } = await cluster.request('n1', { op: 'set', key: '/b', value: '1', timeout: 1_000 });
-      expect(error?.code).to.be.oneOf(['NO_LEADER', 'TIMEOUT']);
-      expect((await cluster.request('n1', { op: 'get', key: '/a', read: 'stale' })).value).to.equal('1');
-      expect(await cluster.status('n2')).to.include({ role: 'uninitialised', lost: true });
-    });
+    long.it(
+      'an initial member that has lost its data does not vote, even after the others have restarted',
+      async () => {
+        const nodes = ['n1', 'n2'].map(id => ({ id, address: cluster.address(id) }));
+        expect((await cluster.set('n1', '/a', '1')).ok).to.equal(true);
+        await cluster.stop('n2');
+        cluster.node('n2').wipe();
+        await cluster.stop('n1');
+        await cluster.start('n1');
+        await cluster.start('n2', { nodes });
+        // n1 has recorded a different data directory for n2.
+        await eventually('n2 reports that it lost its data', async () =>
+          /^n2 has lost its data.* join again$/.test((await cluster.status('n2')).notice),
+        );
+        const { error } = await cluster.request('n1', { op: 'set', key: '/b', value: '1', timeout: 1_000 });
+        expect(error?.code).to.be.oneOf(['NO_LEADER', 'TIMEOUT']);
+        expect((await cluster.request('n1', { op: 'get', key: '/a', read: 'stale' })).value).to.equal('1');
+        expect(await cluster.status('n2')).to.include({ role: 'uninitialised', lost: true });
+      },
+    );
 
-    it('with access control on, a node that cannot authenticate cannot be added', async () => {
+    long.it('with access control on, a node that cannot authenticate cannot be added', async () => {
       const leader = await cluster.leader();
       const id = leader === 'n1' ? 'n2' : 'n1';
       const client = await LineClient.connect(cluster.address(leader));

@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 import { allowWarnings } from '../../shared/warnings.ts';
@@ -48,7 +49,7 @@ describe(
       });
     }
 
-    it('a removed node rejects requests with NOT_LEADER', async () => {
+    long.it('a removed node rejects requests with NOT_LEADER', async () => {
       const leader = await cluster.leader();
       const [removed = ''] = others(leader);
       await cluster.stop(removed);
@@ -66,7 +67,7 @@ describe(
       for (const error of errors) expect(error).to.include({ definite: true, retry: true, leader: null });
     });
 
-    it('a removed node cancels its watches with the revision at which to resume', async () => {
+    long.it('a removed node cancels its watches with the revision at which to resume', async () => {
       const leader = await cluster.leader();
       const [removed = ''] = others(leader);
       const watcher = await LineClient.connect(cluster.address(removed));
@@ -79,7 +80,7 @@ describe(
       await watcher.close();
     });
 
-    it('a removed node that is added again can keep its data', async () => {
+    long.it('a removed node that is added again can keep its data', async () => {
       const leader = await cluster.leader();
       const [removed = ''] = others(leader);
       await cluster.remove(removed, leader);
@@ -105,7 +106,7 @@ describe(
       expect(await cluster.status(removed)).to.not.have.property('removed');
     });
 
-    it('a removed node that is added again with an empty directory gets all data', async () => {
+    long.it('a removed node that is added again with an empty directory gets all data', async () => {
       const leader = await cluster.leader();
       const [removed = ''] = others(leader);
       await cluster.set(leader, '/a', '1');
@@ -128,7 +129,7 @@ describe(
       await cluster.waitForEqualState('n1', 'n2', 'n3');
     });
 
-    it('removing a node is idempotent, and an unknown node is rejected', async () => {
+    long.it('removing a node is idempotent, and an unknown node is rejected', async () => {
       const leader = await cluster.leader();
       const [removed = ''] = others(leader);
       expect((await cluster.remove(removed, leader)).ok).to.equal(true);
@@ -176,13 +177,16 @@ describe(
       });
     }
 
-    it('a membership change that lists the current voters succeeds at once, without a log entry', async () => {
-      const { last } = (await cluster.status(await cluster.leader())).log;
-      expect((await cluster.setVoters(['n3', 'n2', 'n1'])).ok).to.equal(true);
-      expect((await cluster.status(await cluster.leader())).log.last).to.equal(last);
-    });
+    long.it(
+      'a membership change that lists the current voters succeeds at once, without a log entry',
+      async () => {
+        const { last } = (await cluster.status(await cluster.leader())).log;
+        expect((await cluster.setVoters(['n3', 'n2', 'n1'])).ok).to.equal(true);
+        expect((await cluster.status(await cluster.leader())).log.last).to.equal(last);
+      },
+    );
 
-    it('a change that leaves no reachable majority is rejected, unless it is forced', async () => {
+    long.it('a change that leaves no reachable majority is rejected, unless it is forced', async () => {
       const leader = await cluster.leader();
       const [removed = '', other = ''] = ['n1', 'n2', 'n3'].filter(id => id !== leader);
       await cluster.stop(removed);
@@ -218,24 +222,27 @@ describe(
       );
     });
 
-    it('a change waits until a new voter has caught up, and changes nothing if it times out', async () => {
-      await cluster.start('n4');
-      await cluster.addLearner('n4');
-      await cluster.stop('n4');
-      const leader = await cluster.leader();
-      await cluster.set(leader, '/a', '1');
-      const { last } = (await cluster.status(leader)).log;
-      const lateChange = { op: 'change-membership', members: ['n1', 'n2', 'n3', 'n4'], timeout: 1_500 };
-      const { error } = await cluster.request(leader, lateChange);
-      expect(error).to.include({ code: 'TIMEOUT', definite: true });
-      expect(error?.message).to.contain('n4');
-      expect((await cluster.status(leader)).log.last).to.equal(last);
-      const pending = cluster.setVoters(['n1', 'n2', 'n3', 'n4'], leader);
-      await cluster.start('n4');
-      expect((await pending).ok).to.equal(true);
-    });
+    long.it(
+      'a change waits until a new voter has caught up, and changes nothing if it times out',
+      async () => {
+        await cluster.start('n4');
+        await cluster.addLearner('n4');
+        await cluster.stop('n4');
+        const leader = await cluster.leader();
+        await cluster.set(leader, '/a', '1');
+        const { last } = (await cluster.status(leader)).log;
+        const lateChange = { op: 'change-membership', members: ['n1', 'n2', 'n3', 'n4'], timeout: 1_500 };
+        const { error } = await cluster.request(leader, lateChange);
+        expect(error).to.include({ code: 'TIMEOUT', definite: true });
+        expect(error?.message).to.contain('n4');
+        expect((await cluster.status(leader)).log.last).to.equal(last);
+        const pending = cluster.setVoters(['n1', 'n2', 'n3', 'n4'], leader);
+        await cluster.start('n4');
+        expect((await pending).ok).to.equal(true);
+      },
+    );
 
-    it('a learner cannot become the leader', async () => {
+    long.it('a learner cannot become the leader', async () => {
       await cluster.start('n4');
       await cluster.addLearner('n4');
       const { error } = await cluster.request('n1', { op: 'transfer-leader', to: 'n4' });

@@ -57,7 +57,7 @@ describe(
 
     it(RULE, () => expectSeamlessRestarts(cluster));
 
-    it('restarting all nodes at once loses nothing', async () => {
+    long.it('restarting all nodes at once loses nothing', async () => {
       const leader = await cluster.leader();
       await eventually(
         'the cluster accepts writes',

@@ -4,6 +4,7 @@ import { FAULTS, kindsFor } from '../../../tools/chaos/faults.ts';
 import { ContendedKeys, MAX_OPEN_OPERATIONS } from '../../../tools/chaos/keys.ts';
 import { drawSchedule } from '../../../tools/chaos/schedule.ts';
 import { Random } from '../../../tools/shared/random.ts';
+import { long } from '../../shared/long.ts';
 
 const IDS = ['n1', 'n2', 'n3', 'n4', 'n5'];
 
@@ -35,7 +36,7 @@ describe('the fault schedule of a chaos run', () => {
     for (const { links = [], swapLeaderWith } of withLeader) expect(links.flat()).to.include(swapLeaderWith);
   });
 
-  it('a schedule names only existing nodes', () => {
+  long.it('a schedule names only existing nodes', () => {
     for (let nodes = 1; nodes <= 6; nodes += 1) {
       const ids = IDS.concat('n6').slice(0, nodes);
       for (let seed = 0; seed < 20; seed += 1) {
@@ -83,25 +84,31 @@ describe('the fault schedule of a chaos run', () => {
 });
 
 describe('the keys that clients of a chaos run share', () => {
-  it('the pending and indeterminate operations on a key never exceed the limit of the linearizability checker', () => {
-    const rng = new Random(1);
-    const keys = new ContendedKeys(2);
-    const open = new Map<string, number>();
-    const inFlight: { key: string; done: (isKnown: boolean) => void }[] = [];
-    for (let step = 0; step < 20_000; step += 1) {
-      const slot = rng.chance(0.6) ? keys.acquire(rng) : undefined;
-      if (slot !== undefined) {
-        inFlight.push(slot);
-        open.set(slot.key, (open.get(slot.key) ?? 0) + 1);
-        expect(open.get(slot.key)).to.be.at.most(MAX_OPEN_OPERATIONS);
-      } else if (inFlight.length > 0) {
-        const [{ key, done } = { key: '', done: () => {} }] = inFlight.splice(rng.below(inFlight.length), 1);
-        const isKnown = rng.chance(0.9);
-        if (isKnown) open.set(key, (open.get(key) ?? 0) - 1);
-        done(isKnown);
+  long.it(
+    'the pending and indeterminate operations on a key never exceed the limit of the linearizability checker',
+    () => {
+      const rng = new Random(1);
+      const keys = new ContendedKeys(2);
+      const open = new Map<string, number>();
+      const inFlight: { key: string; done: (isKnown: boolean) => void }[] = [];
+      for (let step = 0; step < 20_000; step += 1) {
+        const slot = rng.chance(0.6) ? keys.acquire(rng) : undefined;
+        if (slot !== undefined) {
+          inFlight.push(slot);
+          open.set(slot.key, (open.get(slot.key) ?? 0) + 1);
+          expect(open.get(slot.key)).to.be.at.most(MAX_OPEN_OPERATIONS);
+        } else if (inFlight.length > 0) {
+          const [{ key, done } = { key: '', done: () => {} }] = inFlight.splice(
+            rng.below(inFlight.length),
+            1,
+          );
+          const isKnown = rng.chance(0.9);
+          if (isKnown) open.set(key, (open.get(key) ?? 0) - 1);
+          done(isKnown);
+        }
       }
-    }
-    expect(keys.used.length).to.be.greaterThan(20);
-    expect(new Set(keys.used).size).to.equal(keys.used.length);
-  });
+      expect(keys.used.length).to.be.greaterThan(20);
+      expect(new Set(keys.used).size).to.equal(keys.used.length);
+    },
+  );
 });

@@ -53,7 +53,7 @@ describe(
       await role.delete();
     });
 
-    it('concurrent grants to one role are all kept, whichever nodes receive them', async () => {
+    long.it('concurrent grants to one role are all kept, whichever nodes receive them', async () => {
       const role = await client.role('many').create();
       const prefixes = ['/a/', '/b/', '/c/', '/d/', '/e/', '/f/'];
       const ranges = prefixes.map(prefix => client.range({ prefix }));
@@ -72,7 +72,7 @@ describe(
       await role.delete();
     });
 
-    it('user and role requests fail with etcd’s errors', async () => {
+    long.it('user and role requests fail with etcd’s errors', async () => {
       const user = await client.user('ann').create('a password');
       const errors: Readonly<Record<string, () => Promise<unknown>>> = {
         'user name already exists': () => client.user('ann').create('other'),
@@ -117,7 +117,7 @@ describe(
         Promise.all(['n1', 'n2', 'n3'].map(id => request(id, token, name)));
       const onAllNodes = (reply: string) => [reply, reply, reply];
 
-      it('every node accepts a token until the user’s password changes', async () => {
+      long.it('every node accepts a token until the user’s password changes', async () => {
         const { token } = await client.auth.authenticate({ name: 'bob', password: 'first' });
         expect(await callOnAllNodes(token)).to.deep.equal(onAllNodes('answered'));
         await root.auth.userChangePassword({ name: 'bob', password: 'second' });
@@ -130,19 +130,22 @@ describe(
         expect(await callOnAllNodes(secondLogin.token)).to.deep.equal(onAllNodes('answered'));
       });
 
-      it('a call with a missing or invalid token, or without permission, gets etcd’s error', async () => {
-        const { token } = await client.auth.authenticate({ name: 'root', password: 'secret' });
-        expect(await callOnAllNodes()).to.deep.equal(onAllNodes('3 etcdserver: user name is empty'));
-        expect(await callOnAllNodes('lol')).to.deep.equal(onAllNodes('16 etcdserver: invalid auth token'));
-        expect(await callOnAllNodes(`${token}x`)).to.deep.equal(
-          onAllNodes('16 etcdserver: invalid auth token'),
-        );
-        const ann = await logInAt('n2', 'ann', 'first');
-        expect(await errorMessageOf(ann.getUsers())).to.include('etcdserver: permission denied');
-        expect(await errorMessageOf(root.user('root').delete())).to.include(
-          'etcdserver: invalid auth management',
-        );
-      });
+      long.it(
+        'a call with a missing or invalid token, or without permission, gets etcd’s error',
+        async () => {
+          const { token } = await client.auth.authenticate({ name: 'root', password: 'secret' });
+          expect(await callOnAllNodes()).to.deep.equal(onAllNodes('3 etcdserver: user name is empty'));
+          expect(await callOnAllNodes('lol')).to.deep.equal(onAllNodes('16 etcdserver: invalid auth token'));
+          expect(await callOnAllNodes(`${token}x`)).to.deep.equal(
+            onAllNodes('16 etcdserver: invalid auth token'),
+          );
+          const ann = await logInAt('n2', 'ann', 'first');
+          expect(await errorMessageOf(ann.getUsers())).to.include('etcdserver: permission denied');
+          expect(await errorMessageOf(root.user('root').delete())).to.include(
+            'etcdserver: invalid auth management',
+          );
+        },
+      );
 
       long.it(
         'a non-root user can view their own user record and roles, but not those of others',

@@ -106,7 +106,7 @@ describe(
       expect(toFiles.err).to.include('"/\\udcff" cannot be a file');
     });
 
-    it('a permission covers the keys that start with its bytes, and no others', async () => {
+    long.it('a permission covers the keys that start with its bytes, and no others', async () => {
       await startWithKeys();
       await logIn(cluster, { read: ['\udcd0'], write: ['п'] });
       const app = clientAs(cluster, 'app');
@@ -121,34 +121,41 @@ describe(
       expect(await codeOf('remove', { key: 'п', to: '\udcd0\udcc0' })).to.equal('ok');
     });
 
-    it('below their feature level they are rejected, but ranges that end inside a character work', async () => {
-      await startHeldAt(cluster, '0.3.0', WITH_ETCD);
-      client = new EtcdClient(cluster.etcdAddress('n1'));
-      const rejected = (await client.outcome('Put', { key: '\xff' })) as { code: number; error: string };
-      expect(rejected.code).to.equal(GRPC_STATUS.FAILED_PRECONDITION);
-      expect(rejected.error).to.include('requires feature level 8');
-      const range = { key: '\xd0\xbf', rangeEnd: '\xd0\xc0' };
-      await client.outcome('Put', { key: range.key, value: 'b' });
-      const isGreater = (value: string) =>
-        client.outcome('Txn', { compare: [{ ...range, target: 3, result: 1, value }] });
-      expect(await isGreater('a')).to.include({ succeeded: true });
-      expect(await isGreater('\xff')).to.include({ code: GRPC_STATUS.FAILED_PRECONDITION });
-      const comparesWithNegativeLease = async (result: number) => {
-        const reply = await client.outcome('Txn', { compare: [{ ...range, target: 4, result, lease: -1 }] });
-        expect(reply).not.to.have.property('error');
-        return (reply as { succeeded?: boolean }).succeeded === true;
-      };
-      expect(await Promise.all([0, 1, 2, 3].map(comparesWithNegativeLease))).to.deep.equal([
-        false,
-        true,
-        false,
-        true,
-      ]);
-      const root = await logIn(cluster, { write: ['п'] });
-      expect(await clientAs(cluster, 'app').request('range', { key: 'п', to: 'р' })).to.include({ count: 1 });
-      await root.request('access', { on: false });
-      expect(await client.outcome('DeleteRange', range)).to.include({ deleted: 1 });
-    });
+    long.it(
+      'below their feature level they are rejected, but ranges that end inside a character work',
+      async () => {
+        await startHeldAt(cluster, '0.3.0', WITH_ETCD);
+        client = new EtcdClient(cluster.etcdAddress('n1'));
+        const rejected = (await client.outcome('Put', { key: '\xff' })) as { code: number; error: string };
+        expect(rejected.code).to.equal(GRPC_STATUS.FAILED_PRECONDITION);
+        expect(rejected.error).to.include('requires feature level 8');
+        const range = { key: '\xd0\xbf', rangeEnd: '\xd0\xc0' };
+        await client.outcome('Put', { key: range.key, value: 'b' });
+        const isGreater = (value: string) =>
+          client.outcome('Txn', { compare: [{ ...range, target: 3, result: 1, value }] });
+        expect(await isGreater('a')).to.include({ succeeded: true });
+        expect(await isGreater('\xff')).to.include({ code: GRPC_STATUS.FAILED_PRECONDITION });
+        const comparesWithNegativeLease = async (result: number) => {
+          const reply = await client.outcome('Txn', {
+            compare: [{ ...range, target: 4, result, lease: -1 }],
+          });
+          expect(reply).not.to.have.property('error');
+          return (reply as { succeeded?: boolean }).succeeded === true;
+        };
+        expect(await Promise.all([0, 1, 2, 3].map(comparesWithNegativeLease))).to.deep.equal([
+          false,
+          true,
+          false,
+          true,
+        ]);
+        const root = await logIn(cluster, { write: ['п'] });
+        expect(await clientAs(cluster, 'app').request('range', { key: 'п', to: 'р' })).to.include({
+          count: 1,
+        });
+        await root.request('access', { on: false });
+        expect(await client.outcome('DeleteRange', range)).to.include({ deleted: 1 });
+      },
+    );
   }),
 );
 

@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { long } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 import { EtcdClient } from './etcd-client.ts';
@@ -15,7 +16,7 @@ describe(
       expect(status).to.include({ dbSize: '1', dbSizeInUse: '1' });
     });
 
-    it('is created once when all nodes get their first request at the same time', async () => {
+    long.it('is created once when all nodes get their first request at the same time', async () => {
       await cluster.bootstrap(WITH_ETCD);
       const clients = cluster.ids.map(id => new EtcdClient(cluster.etcdAddress(id)));
       const replies = await Promise.all(clients.map(client => client.outcome('Range', { key: 'a' })));

@@ -1,6 +1,7 @@
 import { once } from 'node:events';
 import { expect } from 'chai';
 import { Etcd3 } from 'etcd3';
+import { long } from '../../../shared/long.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 import { EtcdClient } from './etcd-client.ts';
 import { addUsers, asRoot, ONE_NODE, PASSWORD } from './etcd-cluster.ts';
@@ -63,7 +64,7 @@ describe('the etcd port with grpc-js and the package etcd3', () => {
     expect(members.map(({ ID }) => ID)).to.deep.equal([(await etcd.maintenance.status()).leader]);
   });
 
-  it('a client logs in with a password', async () => {
+  long.it('a client logs in with a password', async () => {
     await addUsers(cluster);
     await asRoot(cluster, { op: 'access', on: true });
     const ann = new Etcd3({

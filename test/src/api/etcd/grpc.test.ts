@@ -4,6 +4,7 @@ import { gzipSync } from 'node:zlib';
 import { expect } from 'chai';
 import { MAX_REQUEST_BYTES } from '../../../../src/api/etcd/grpc.ts';
 import { IncomingBytes } from '../../../../src/api/etcd/incoming-bytes.ts';
+import { long } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 import { connectHttp2 } from '../http/http-client.ts';
@@ -96,15 +97,18 @@ describe(
       expect(await post([message], { 'grpc-timeout': 'soonS' })).to.equal('0');
     });
 
-    it('a million chunks are buffered with little overhead, and delivered messages are not overwritten', () => {
-      const incoming = new IncomingBytes();
-      const chunk = Buffer.from('x');
-      for (let count = 0; count < 1_000_000; count += 1) incoming.keepRemainder(incoming.append(chunk), 0);
-      const joined = incoming.append(Buffer.from('yz'));
-      const slice = joined.subarray(999_999, 1_000_001);
-      incoming.keepRemainder(joined, 1_000_001);
-      incoming.append(Buffer.from('...'));
-      expect([String(slice), incoming.size]).to.deep.equal(['xy', 4]);
-    });
+    long.it(
+      'a million chunks are buffered with little overhead, and delivered messages are not overwritten',
+      () => {
+        const incoming = new IncomingBytes();
+        const chunk = Buffer.from('x');
+        for (let count = 0; count < 1_000_000; count += 1) incoming.keepRemainder(incoming.append(chunk), 0);
+        const joined = incoming.append(Buffer.from('yz'));
+        const slice = joined.subarray(999_999, 1_000_001);
+        incoming.keepRemainder(joined, 1_000_001);
+        incoming.append(Buffer.from('...'));
+        expect([String(slice), incoming.size]).to.deep.equal(['xy', 4]);
+      },
+    );
   }),
 );

@@ -2,6 +2,7 @@ import { expect } from 'chai';
 import { GRPC_STATUS } from '../../../../src/wire/grpc-status.ts';
 import { eventually } from '../../../shared/cluster.ts';
 import { startHeldAt } from '../../../shared/features.ts';
+import { long } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 import { sendHttp } from '../http/http-client.ts';
@@ -39,7 +40,7 @@ describe(
       await waitUntilHealthy();
     });
 
-    it('a hold that disables no etcd call leaves the port healthy', async () => {
+    long.it('a hold that disables no etcd call leaves the port healthy', async () => {
       const admin = await startHeldAt(cluster, '0.3.0', WITH_ETCD);
       expect(await admin.status()).to.have.property('hold');
       expect(await deleteRange()).to.have.property('header');

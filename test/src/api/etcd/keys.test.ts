@@ -62,8 +62,9 @@ describe(
       client = new EtcdClient(cluster.etcdAddress('n1'));
     });
 
-    it('random requests get the same replies as from a model of etcd', () =>
-      withSeed(random => compareWithModel(client, random, 150)));
+    long.it('random requests get the same replies as from a model of etcd', () =>
+      withSeed(random => compareWithModel(client, random, 150)),
+    );
 
     it('requests that etcd rejects get its status codes and messages', async () => {
       for (const [method, request, code, text] of REJECTED) {
@@ -261,7 +262,7 @@ describe(
       expect([kvs.length, more]).to.deep.equal([3, false]);
     });
 
-    it('the ranges of a read-only transaction are rejected if they are too large in total', async () => {
+    long.it('the ranges of a read-only transaction are rejected if they are too large in total', async () => {
       const value = 'v'.repeat(500_000);
       for (const key of ['t1', 't2']) await client.outcome('Put', { key, value: value.padEnd(700_000) });
       const reads = (count: number) => Array(count).fill({ requestRange: { key: 't', rangeEnd: 'u' } });

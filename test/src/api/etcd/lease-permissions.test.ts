@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { long } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 import { addUsers, asRoot, base64, JsonGateway, ONE_NODE } from './etcd-cluster.ts';
@@ -43,16 +44,19 @@ describe(
       expect(await renewAll()).to.deep.equal(['600', DENIED]);
     });
 
-    it('the owner of a lease can neither list nor delete a forbidden key, wherever it sorts', async () => {
-      for (const key of ['/a', '/ann0', '/bob/db', '/z']) {
-        const ID = await grantWithKeys('/ann/1', '/ann/2', '/locks/1', key);
-        expect((await gateway.call('lease/timetolive', { ID, keys: true }, ann)).message).to.equal(DENIED);
-        expect((await gateway.call('lease/revoke', { ID }, ann)).message).to.equal(DENIED);
-        expect((await asRoot(cluster, { op: 'remove', key })).removed).to.equal(1);
-        expect((await gateway.call('lease/timetolive', { ID, keys: true }, ann)).keys).to.have.length(3);
-        expect(await gateway.call('lease/revoke', { ID }, ann)).to.have.property('header');
-      }
-    });
+    long.it(
+      'the owner of a lease can neither list nor delete a forbidden key, wherever it sorts',
+      async () => {
+        for (const key of ['/a', '/ann0', '/bob/db', '/z']) {
+          const ID = await grantWithKeys('/ann/1', '/ann/2', '/locks/1', key);
+          expect((await gateway.call('lease/timetolive', { ID, keys: true }, ann)).message).to.equal(DENIED);
+          expect((await gateway.call('lease/revoke', { ID }, ann)).message).to.equal(DENIED);
+          expect((await asRoot(cluster, { op: 'remove', key })).removed).to.equal(1);
+          expect((await gateway.call('lease/timetolive', { ID, keys: true }, ann)).keys).to.have.length(3);
+          expect(await gateway.call('lease/revoke', { ID }, ann)).to.have.property('header');
+        }
+      },
+    );
 
     it('read permission is enough to list the keys of a lease, but not to revoke it', async () => {
       const ID = await grantWithKeys('/bob/db');

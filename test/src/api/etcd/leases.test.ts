@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { eventually } from '../../../shared/cluster.ts';
+import { long } from '../../../shared/long.ts';
 import { advance, simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 import { EtcdClient } from './etcd-client.ts';
@@ -90,7 +91,7 @@ describe(
       }
     });
 
-    it('a lease expires one TTL after its last keep-alive', async () => {
+    long.it('a lease expires one TTL after its last keep-alive', async () => {
       const { ID } = await leases.call('LeaseGrant', { TTL: 5 });
       await advance(4_000);
       expect((await leases.stream('LeaseKeepAlive', { ID }).toArray())[0]).to.include({ ID, TTL: 5 });

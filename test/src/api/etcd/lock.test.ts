@@ -5,6 +5,7 @@ import { WaitQueue } from '../../../../src/api/etcd/queue.ts';
 import { failure } from '../../../../src/wire/errors.ts';
 import type { Request } from '../../../../src/wire/ops.ts';
 import { eventually } from '../../../shared/cluster.ts';
+import { long } from '../../../shared/long.ts';
 import { simulated, simulation } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 import { EtcdClient } from './etcd-client.ts';
@@ -49,7 +50,7 @@ describe(
     const keysOf = async (name: string) =>
       (await cluster.request('n1', { op: 'list', prefix: `${name}/` })).keys as string[];
 
-    it('the holder’s key contains its lease id, and waiters follow in arrival order', async () => {
+    long.it('the holder’s key contains its lease id, and waiters follow in arrival order', async () => {
       const leases = [await grant(), await grant(), await grant(), await grant()];
       const { key, header } = await lock('jobs', leases[0] ?? 0);
       expect(String(key)).to.equal(`jobs/${leases[0]?.toString(16)}`);
@@ -127,7 +128,7 @@ describe(
       await unlock(key);
     });
 
-    it('the first waiter gets the lock after the holder and the leader are killed', async () => {
+    long.it('the first waiter gets the lock after the holder and the leader are killed', async () => {
       const leader = await cluster.leader();
       const [first = '', other = ''] = cluster.ids.filter(id => id !== leader);
       const holder = await lock('killed', await grant(), leader);

@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import { GRPC_STATUS } from '../../../../src/wire/grpc-status.ts';
 import { eventually } from '../../../shared/cluster.ts';
+import { long } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 import { addUsers, asRoot, base64, JsonGateway, ONE_NODE } from './etcd-cluster.ts';
@@ -51,7 +52,7 @@ describe(
       expect(replies.some(({ code }) => code === GRPC_STATUS.RESOURCE_EXHAUSTED)).to.equal(true);
     });
 
-    it('a user at the rate limit can delete the keys of their own leases, but no others', async () => {
+    long.it('a user at the rate limit can delete the keys of their own leases, but no others', async () => {
       const { key } = await gateway.call('lock/lock', { name, lease }, ann);
       expect(await gateway.call('lock/unlock', { key }, ann)).to.have.property('header');
       for (const key of ['/locks/job/a', '/locks/job/b'])

@@ -1,6 +1,7 @@
 import { once } from 'node:events';
 import { expect } from 'chai';
 import { GRPC_STATUS } from '../../../../src/wire/grpc-status.ts';
+import { long } from '../../../shared/long.ts';
 import { advance, simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 import { EtcdClient } from './etcd-client.ts';
@@ -53,18 +54,21 @@ describe(
       expect(await read(await gateway.logIn('ann'))).to.have.property('header');
     });
 
-    it('a watch outlives its token, and a new watch on its stream makes the client reconnect', async () => {
-      const next = openStream('Watch');
-      const create = { createRequest: { key: Buffer.from('/ann/db') } };
-      expect(await next(create)).to.include({ created: true });
-      await advance(TOKEN_TTL_MS);
-      const [response] = await Promise.all([
-        next(),
-        asRoot(cluster, { op: 'set', key: '/ann/db', value: 'x' }),
-      ]);
-      expect(response.events).to.have.length(1);
-      expect(await next(create)).to.deep.equal({ code: GRPC_STATUS.UNAVAILABLE, details: INVALID_TOKEN });
-    });
+    long.it(
+      'a watch outlives its token, and a new watch on its stream makes the client reconnect',
+      async () => {
+        const next = openStream('Watch');
+        const create = { createRequest: { key: Buffer.from('/ann/db') } };
+        expect(await next(create)).to.include({ created: true });
+        await advance(TOKEN_TTL_MS);
+        const [response] = await Promise.all([
+          next(),
+          asRoot(cluster, { op: 'set', key: '/ann/db', value: 'x' }),
+        ]);
+        expect(response.events).to.have.length(1);
+        expect(await next(create)).to.deep.equal({ code: GRPC_STATUS.UNAVAILABLE, details: INVALID_TOKEN });
+      },
+    );
 
     it('a token of an earlier version gets the errors on which clients log in again', async () => {
       const legacyToken = `${Number.parseInt(token, 10)}.${'A'.repeat(123)}`;

@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { long } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 import { type Any, EtcdClient } from './etcd-client.ts';
@@ -45,29 +46,35 @@ describe(
       expect(events).to.deep.equal(changes.map(({ rev, key }: Any) => `${rev} ${key}`));
     });
 
-    it('without a leader, a require-leader stream is closed, and other streams can still create watches', async () => {
-      const address = cluster.etcdAddress('n1');
-      const [strict, lenient] = [new WatchStream(address, undefined, NEEDS_LEADER), new WatchStream(address)];
-      for (const stream of [strict, lenient]) {
-        stream.create({ key: 'a' });
-        await stream.next();
-      }
-      for (const id of ['n2', 'n3']) cluster.node(id).kill();
-      expect(await strict.ending()).to.include(NO_LEADER);
-      lenient.create({ key: 'a' });
-      expect(await lenient.next()).to.deep.equal({ rev: 1, watchId: 1, created: true });
+    long.it(
+      'without a leader, a require-leader stream is closed, and other streams can still create watches',
+      async () => {
+        const address = cluster.etcdAddress('n1');
+        const [strict, lenient] = [
+          new WatchStream(address, undefined, NEEDS_LEADER),
+          new WatchStream(address),
+        ];
+        for (const stream of [strict, lenient]) {
+          stream.create({ key: 'a' });
+          await stream.next();
+        }
+        for (const id of ['n2', 'n3']) cluster.node(id).kill();
+        expect(await strict.ending()).to.include(NO_LEADER);
+        lenient.create({ key: 'a' });
+        expect(await lenient.next()).to.deep.equal({ rev: 1, watchId: 1, created: true });
 
-      // Further calls that require a leader are rejected at once, while others wait for an election.
-      const rejected: string[] = [];
-      const read = async (name: string, headers = {}) => {
-        const error = await new EtcdClient(address)
-          .call('Range', { key: 'a' }, headers)
-          .catch(error => error);
-        expect(error).to.include(NO_LEADER);
-        rejected.push(name);
-      };
-      await Promise.all([read('lenient'), read('strict', NEEDS_LEADER)]);
-      expect(rejected).to.deep.equal(['strict', 'lenient']);
-    });
+        // Further calls that require a leader are rejected at once, while others wait for an election.
+        const rejected: string[] = [];
+        const read = async (name: string, headers = {}) => {
+          const error = await new EtcdClient(address)
+            .call('Range', { key: 'a' }, headers)
+            .catch(error => error);
+          expect(error).to.include(NO_LEADER);
+          rejected.push(name);
+        };
+        await Promise.all([read('lenient'), read('strict', NEEDS_LEADER)]);
+        expect(rejected).to.deep.equal(['strict', 'lenient']);
+      },
+    );
   }),
 );

@@ -218,7 +218,7 @@ describe(
       expect((await stream.next()).events[0].prevKv).to.include({ value: '2' });
     });
 
-    it('a watch from a compacted revision reports where the client can resume', async () => {
+    long.it('a watch from a compacted revision reports where the client can resume', async () => {
       const rev = (await setMany(700, '/old')) + 699;
       const stream = open();
       const range = prefixRange('/old');
@@ -317,21 +317,24 @@ describe(
       ]);
     });
 
-    it('the changes of a revision come in one message, or in fragments if the client wants them', async () => {
-      await setMany(6, '/whole/', 'x'.repeat(340_000));
-      const stream = open();
-      const range = { ...prefixRange('/whole/'), prevKv: true };
-      stream.create(range, { ...range, fragment: true });
-      for (const _ of [1, 2]) expect(await stream.next()).to.include({ created: true });
-      const { rev } = await cluster.request('n1', { op: 'remove', prefix: '/whole/' });
-      const messages = [await stream.next(), await stream.next(), await stream.next()];
-      const received = messages.map(({ events, ...message }) => ({ ...message, events: events.length }));
-      expect(received).to.deep.equal([
-        { rev, events: 6 },
-        { rev, watchId: 1, fragment: true, events: 4 },
-        { rev, watchId: 1, events: 2 },
-      ]);
-    });
+    long.it(
+      'the changes of a revision come in one message, or in fragments if the client wants them',
+      async () => {
+        await setMany(6, '/whole/', 'x'.repeat(340_000));
+        const stream = open();
+        const range = { ...prefixRange('/whole/'), prevKv: true };
+        stream.create(range, { ...range, fragment: true });
+        for (const _ of [1, 2]) expect(await stream.next()).to.include({ created: true });
+        const { rev } = await cluster.request('n1', { op: 'remove', prefix: '/whole/' });
+        const messages = [await stream.next(), await stream.next(), await stream.next()];
+        const received = messages.map(({ events, ...message }) => ({ ...message, events: events.length }));
+        expect(received).to.deep.equal([
+          { rev, events: 6 },
+          { rev, watchId: 1, fragment: true, events: 4 },
+          { rev, watchId: 1, events: 2 },
+        ]);
+      },
+    );
 
     long.it('a slow reader is disconnected, and misses nothing when it resumes', async () => {
       const slowStream = open();

@@ -96,7 +96,7 @@ describe('peer calls over gRPC', () => {
     await expectHealthy();
   });
 
-  it('a handshake from a member of the cluster is accepted', async () => {
+  long.it('a handshake from a member of the cluster is accepted', async () => {
     const { received, stream } = call({ greeting: GREETING });
     await eventually('the handshake is accepted', () => received.length > 0);
     expect(received[0]).to.have.property('welcome').that.includes({ node: 'n1', protocol: 1 });
@@ -127,7 +127,7 @@ describe('peer calls over gRPC', () => {
     expect((await closed)?.metadata.get('raftline-code')).to.deep.equal(['CLUSTER_MISMATCH']);
   });
 
-  it('an invalid message ends the call of its sender, and the node continues to serve', async () => {
+  long.it('an invalid message ends the call of its sender, and the node continues to serve', async () => {
     const messages: object[] = [
       {},
       { replicate: { number: 1 } },
@@ -271,7 +271,7 @@ describe('a gRPC link to another node', () => {
     },
   );
 
-  it('a link without a connection rejects messages, and reconnects on its own', async () => {
+  long.it('a link without a connection rejects messages, and reconnects on its own', async () => {
     const listen = { host: '127.0.0.1', port: await freePort() };
     let node = await startNode(3, { nodes: NODES, listen });
     let upCount = 0;

@@ -13,6 +13,7 @@ import descriptor, {
   type IFileDescriptorProto,
 } from 'protobufjs/ext/descriptor/index.js';
 import type { RunningNode } from '../../../../src/node/options.ts';
+import { long } from '../../../shared/long.ts';
 import { startNode } from '../../../shared/nodes.ts';
 
 const { FileDescriptorProto, FileDescriptorSet } = descriptor;
@@ -96,7 +97,7 @@ describe('gRPC server reflection', () => {
     ]);
   });
 
-  it('a client without the proto file can discover every method and call it', async () => {
+  long.it('a client without the proto file can discover every method and call it', async () => {
     const definition = await loadDefinition('raftline.v1.Kv');
     const Kv = makeGenericClientConstructor(definition['raftline.v1.Kv'] as ServiceDefinition, 'Kv');
     const kv = connectTo(Kv as never) as unknown as Record<

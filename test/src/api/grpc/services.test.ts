@@ -190,16 +190,19 @@ describe('the gRPC health service', () => {
     });
   }
 
-  it('a node without a cluster reports the cluster service as serving, and the store as not serving', async () => {
-    await cluster.start('n1', options);
-    connectClient();
-    expect(await health('')).to.equal('SERVING');
-    expect(await health('raftline.v1.Cluster')).to.equal('SERVING');
-    expect(await health('raftline.v1.Kv')).to.equal('NOT_SERVING');
-    expect(await health('no.such.Service')).to.equal(String(status.NOT_FOUND));
-  });
+  long.it(
+    'a node without a cluster reports the cluster service as serving, and the store as not serving',
+    async () => {
+      await cluster.start('n1', options);
+      connectClient();
+      expect(await health('')).to.equal('SERVING');
+      expect(await health('raftline.v1.Cluster')).to.equal('SERVING');
+      expect(await health('raftline.v1.Kv')).to.equal('NOT_SERVING');
+      expect(await health('no.such.Service')).to.equal(String(status.NOT_FOUND));
+    },
+  );
 
-  it('a health watch reports when a leader is elected and when the node stops', async () => {
+  long.it('a health watch reports when a leader is elected and when the node stops', async () => {
     await cluster.bootstrap({ nodes: 1, ...options });
     connectClient();
     if (Watch === undefined) throw new Error('health has no watch');
@@ -281,7 +284,7 @@ describe('a call over gRPC', () => {
     await service.server.close();
   });
 
-  it('a call ends at its gRPC deadline', async () => {
+  long.it('a call ends at its gRPC deadline', async () => {
     const { code } = await client.call('Set', { key: '/a', value: '1' }, { deadline: Date.now() + 50 });
     expect(code).to.equal(status.DEADLINE_EXCEEDED);
   });

@@ -49,7 +49,7 @@ describe('watches over gRPC', function () {
     await eventually('the watch is released', async () => (await watches()) === 0);
   });
 
-  it('/metrics counts watches and backups over gRPC, like requests over the line protocol', async () => {
+  long.it('/metrics counts watches and backups over gRPC, like requests over the line protocol', async () => {
     const watch = collect(client.stream('Watch', { prefix: '/a/' }));
     await eventually('the watch has started', () => watch.messages.length === 1);
     await collect(client.stream('Watch', {})).closed;

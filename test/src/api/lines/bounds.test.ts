@@ -38,7 +38,7 @@ describe(
       expect(await bystander.request({ op: 'get', key: '/last' })).to.include({ value: null });
     });
 
-    it('a connection that is reset during a reply is cleaned up', async () => {
+    long.it('a connection that is reset during a reply is cleaned up', async () => {
       await start();
       const bystander = await connect();
       await fillPage(bystander);

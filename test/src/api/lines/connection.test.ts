@@ -121,7 +121,7 @@ describe(
       expect((await client.readReply()).error?.code).to.equal('BAD_JSON');
     });
 
-    it('a large server push respects backpressure, and later replies keep their order', async () => {
+    long.it('a large server push respects backpressure, and later replies keep their order', async () => {
       const client = await start();
       client.send(get, set('a'));
       await waitForPending(1);
@@ -146,18 +146,21 @@ describe(
       expect(reader?.isFull).to.equal(false);
     });
 
-    it('a client that does not read a large server push is disconnected after the idle timeout', async () => {
-      const client = await start();
-      client.send({ ...get, timeout: 600_000 });
-      await waitForPending(1);
-      client.socket.pause();
-      const reader = service.pending[0]?.responder.client;
-      reader?.push(new Notification({}, new Array<string>(320).fill('x'.repeat(65_536))), 1);
-      await advance(IDLE_TIMEOUT_MS - 100);
-      expect(reader?.isClosed).to.equal(false);
-      await advance(500);
-      expect(reader?.isClosed).to.equal(true);
-    });
+    long.it(
+      'a client that does not read a large server push is disconnected after the idle timeout',
+      async () => {
+        const client = await start();
+        client.send({ ...get, timeout: 600_000 });
+        await waitForPending(1);
+        client.socket.pause();
+        const reader = service.pending[0]?.responder.client;
+        reader?.push(new Notification({}, new Array<string>(320).fill('x'.repeat(65_536))), 1);
+        await advance(IDLE_TIMEOUT_MS - 100);
+        expect(reader?.isClosed).to.equal(false);
+        await advance(500);
+        expect(reader?.isClosed).to.equal(true);
+      },
+    );
 
     it('a second reply to the same request is ignored', async () => {
       const client = await start();

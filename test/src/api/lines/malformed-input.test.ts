@@ -82,19 +82,22 @@ describe(
       expect((await (await connect()).request({ op: 'get', key: '/good' })).value).to.equal('1');
     });
 
-    it('an unterminated line gets LINE_TOO_LONG, and its sender has two seconds to close the connection', async () => {
-      const client = await connect({ halfOpen: true });
-      client.sendBytes(Buffer.alloc(MEBIBYTE + 1, 'x'));
-      expect((await client.readReply()).error).to.include({ code: 'LINE_TOO_LONG', limit: MEBIBYTE });
-      const connections = async () => (await cluster.status('n1')).connections;
-      await advance(1_850);
-      client.sendBytes(Buffer.alloc(10 * MEBIBYTE, 'x'));
-      await advance(50);
-      expect(client.socket.writableLength, 'further input is discarded').to.equal(0);
-      expect(await connections()).to.equal(2);
-      await advance(200);
-      expect(await connections()).to.equal(1);
-    });
+    long.it(
+      'an unterminated line gets LINE_TOO_LONG, and its sender has two seconds to close the connection',
+      async () => {
+        const client = await connect({ halfOpen: true });
+        client.sendBytes(Buffer.alloc(MEBIBYTE + 1, 'x'));
+        expect((await client.readReply()).error).to.include({ code: 'LINE_TOO_LONG', limit: MEBIBYTE });
+        const connections = async () => (await cluster.status('n1')).connections;
+        await advance(1_850);
+        client.sendBytes(Buffer.alloc(10 * MEBIBYTE, 'x'));
+        await advance(50);
+        expect(client.socket.writableLength, 'further input is discarded').to.equal(0);
+        expect(await connections()).to.equal(2);
+        await advance(200);
+        expect(await connections()).to.equal(1);
+      },
+    );
 
     long.it('ten lines of 10 MB on ten connections each get LINE_TOO_LONG', async () => {
       for (let round = 0; round < 10; round += 1) {
@@ -105,7 +108,7 @@ describe(
       }
     });
 
-    it('a line may arrive byte by byte', async () => {
+    long.it('a line may arrive byte by byte', async () => {
       const client = await connect();
       const value = 'é'.repeat(1_000);
       for (const byte of Buffer.from(`{"op":"set","key":"/slow","value":"${value}"}\n`)) {
