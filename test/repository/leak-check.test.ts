@@ -15,7 +15,7 @@ interface Report {
 /** Runs Mocha on the files in `leak-samples`, with the configuration of the project. */
 function runSamples(flags: readonly string[]): Promise<Report> {
   const files = SAMPLES.map(name => `dist/test/repository/leak-samples/${name}.js`);
-  const args = ['node_modules/mocha/bin/mocha.js', '--reporter', 'json', '--exit', ...flags, ...files];
+  const args = ['node_modules/mocha/bin/mocha.js', '--reporter', 'json', ...flags, ...files];
   return new Promise<string>(resolve =>
     execFile(process.execPath, args, { cwd: ROOT }, (_, out) => resolve(out)),
   ).then(JSON.parse);

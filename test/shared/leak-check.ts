@@ -15,6 +15,9 @@ const POLL_INTERVAL_MS = 10;
 /** Files are real in a simulation too. A socket locks a directory, and a timer paces the closing of removed files. */
 const FILE_SYSTEM_FRAME = /\/src\/disk\/(data-directory|file-system)\.js/;
 
+const ADVICE =
+  'Stop what a test starts. In a simulation, use advance() and currentPlatform() for time and sockets.';
+
 let currentFile: string | undefined;
 let isSimulating = (): boolean => false;
 const startedInSimulation: Origin[] = [];
@@ -54,7 +57,7 @@ async function check(isOwner: (file: string | undefined) => boolean): Promise<vo
   tracker.forget(origins);
   findings.push(...origins.map(origin => describeOrigin(origin, 'was left behind')));
   if (findings.length === 0) return;
-  throw new Error(`${currentFile}:\n    ${[...new Set(findings)].join('\n    ')}`);
+  throw new Error([`${currentFile}:`, ...new Set(findings), ADVICE].join('\n    '));
 }
 
 const TITLE = 'the file leaves nothing behind';
