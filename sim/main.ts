@@ -28,6 +28,9 @@ const SEEDS_PER_MUTANT = 150;
 
 const print = (text: string) => process.stdout.write(`${text}\n`);
 
+/** Keys can contain NUL, which would make `grep` treat the trace as binary. */
+const printTrace = (text: string): boolean => print(text.replaceAll('\0', '\\0'));
+
 /** Runs seeds on all cores, and prints its progress. Returns the exit status. */
 async function runMany(count: number, from: number): Promise<number> {
   const summary = new Summary();
@@ -96,7 +99,7 @@ async function main(): Promise<number> {
     print(USAGE);
     return 0;
   }
-  const trace = flags.trace ? print : undefined;
+  const trace = flags.trace ? printTrace : undefined;
   if (flags.planted || flags.plant !== undefined) return runMutants(flags.plant ?? '');
   if (flags.scenarios) return runScenarios();
   if (flags.scenario !== undefined) {
