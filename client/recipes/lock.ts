@@ -242,10 +242,7 @@ export class LockQueue {
   ): Promise<QueueEntry | undefined> {
     const lease = await Lease.grant(this.#context, ttl, signal && { signal });
     // The random key is unique even across clusters, so a guard that names it is valid only for this entry.
-    // It always has 15 digits, so that a simulation writes the same number of bytes in each replay.
-    // `node:crypto` is loaded lazily, to keep CLI start-up fast.
-    const { randomInt } = process.getBuiltinModule('node:crypto');
-    const key = `${this.#directory}${randomInt(2 ** 47, 2 ** 48)}`;
+    const key = `${this.#directory}${Math.floor(this.#context.random() * 2 ** 47)}`;
     const fields = { key, value, lease: lease.id, if: { absent: true } };
     try {
       const { mod } = (await withAnySignal([signal, lease.lost], stopSignal =>

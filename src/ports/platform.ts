@@ -28,11 +28,13 @@ export interface Platform {
   readonly network: Network;
   /** Identifies this process to people, for example as the holder of a lock. */
   processName(): string;
-  /** A number in [0, 1), for jitter and for choosing among equals. Never use it for secrets. */
+  /** A number in [0, 1), for jitter, unique names and choosing among equals. Never use it for secrets. */
   readonly random: () => number;
   /** Derives a key from a password. The real one takes long on purpose, and runs on the thread pool. */
   scrypt(password: string, salt: Buffer, length: number, options: ScryptOptions): Promise<Buffer>;
 }
+
+const RANDOM_STEPS = 2 ** 47;
 
 export const systemPlatform: Platform = {
   clock: systemClock,
@@ -45,10 +47,10 @@ export const systemPlatform: Platform = {
     },
   },
   processName: () => `${hostname()} ${process.pid}`,
-  random: () => Math.random(),
+  // Not `Math.random`, which applications seed or stub. `node:crypto` is loaded lazily, to keep the start of the CLI fast.
+  random: () => process.getBuiltinModule('node:crypto').randomInt(RANDOM_STEPS) / RANDOM_STEPS,
   scrypt: (password, salt, length, options) =>
     new Promise((resolve, reject) => {
-      // Loaded only here, to keep the start of the CLI fast.
       const { scrypt } = process.getBuiltinModule('node:crypto');
       scrypt(password, salt, length, options, (error, key) =>
         error === null ? resolve(key) : reject(error),
