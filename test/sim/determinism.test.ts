@@ -26,7 +26,8 @@ describe('determinism of the simulator', () => {
       process.stdout.write(lines.join('\\n'));`;
     const args = ['--input-type=module', '--eval', script];
     const childOutput = execFileSync(process.execPath, args, { encoding: 'utf8', maxBuffer: 2 ** 28 });
-    expect(childOutput === first).to.equal(true);
+    // A pipe cannot carry the lone surrogates of some generated requests.
+    expect(childOutput === first.toWellFormed()).to.equal(true);
   });
 
   it('a simulation never uses the real clock, timers or random numbers', () => {
