@@ -20,7 +20,17 @@ export function isPassed({ tests, failures, error }: Verdict): boolean {
 }
 
 /** The directories of compiled code that any test of an exercise may need. */
-const COMPILED_DIRECTORIES = ['src', 'stages', 'sim', 'client', 'cli', 'lab', 'tools/shared', 'test/shared'];
+const COMPILED_DIRECTORIES = [
+  'src',
+  'stages',
+  'sim',
+  'client',
+  'cli',
+  'lab',
+  'bin',
+  'tools/shared',
+  'test/shared',
+];
 /** Holds this process's temporary copies of the build. `npm run learn` removes the directory on exit. */
 export const BUILD_COPIES_DIR = join(PROJECT_ROOT, '.raftline', 'learn', String(process.pid));
 const WORKER_URL = new URL('./test-worker.js', import.meta.url);

@@ -53,19 +53,22 @@ function copyWith(target: string, code: string, entry: string): string {
 }
 
 /** Loads a test file without declaring its tests to Mocha, and returns those of the suites that name the exercise. */
-async function loadTests(url: string, name: string): Promise<ReadonlyMap<string, () => Promise<void>>> {
+async function loadTests(url: string, name: string) {
   const tests = new Map<string, () => Promise<void>>();
-  const mochaGlobals = { describe, it };
+  const hooks: Record<'before' | 'after', (() => unknown)[]> = { before: [], after: [] };
+  const mochaGlobals = { describe, it, before, after };
   Object.assign(globalThis, {
-    describe: (title: string, declare: () => void) => title.includes(name) && declare(),
+    describe: (title: string, declare: () => void) => title.includes(name) && declare.call({ ctx: {} }),
     it: (title: string, test: () => Promise<void>) => tests.set(title, test),
+    before: (hook: () => unknown) => hooks.before.push(hook),
+    after: (hook: () => unknown) => hooks.after.push(hook),
   });
   try {
     await import(url);
   } finally {
     Object.assign(globalThis, mochaGlobals);
   }
-  return tests;
+  return { tests, hooks };
 }
 
 /**
@@ -79,10 +82,13 @@ export async function failedReactions(exercise: Exercise, text: string): Promise
   const target = join(DIST_DIR, path.replace(/\.ts$/, '.js'));
   const url = copyWith(target, code, join(DIST_DIR, 'test', `${file}.test.js`));
   const failures: TestResult[] = [];
-  for (const [title, test] of await loadTests(url, exercise.name)) {
+  const { tests, hooks } = await loadTests(url, exercise.name);
+  for (const hook of hooks.before) await hook();
+  for (const [title, test] of tests) {
     await test().catch(({ message, reaction }: TestResult) =>
       failures.push({ title, file, message, reaction, location: undefined }),
     );
   }
+  for (const hook of hooks.after) await hook();
   return failures;
 }

@@ -211,7 +211,8 @@ describe('the store', () => {
     ]);
   });
 
-  long.unless(IS_MUTATION_RUN)('the store behaves like a plain map under random commands', () =>
+  // Exercises of `npm run learn` run this test, so it must not be a long one.
+  it('the store behaves like a plain map under random commands', () =>
     withSeed(random => {
       for (let run = 0; run < 50; run += 1) {
         const store = new Store();
@@ -226,8 +227,7 @@ describe('the store', () => {
           expect([store.rev, store.size]).to.deep.equal([model.rev, model.map.size]);
         }
       }
-    }),
-  );
+    }));
 
   it('copies of a store change independently, and each copy’s hash matches its content', () =>
     withSeed(random => {
