@@ -84,10 +84,12 @@ export class AvailabilityMonitor {
   /** Resolves with the milliseconds until writes succeed again, or with undefined after the timeout. */
   async waitForRecovery(timeoutMs: number): Promise<number | undefined> {
     const startedAt = performance.now();
-    const timedOut = pause(timeoutMs, 'late', { ref: false });
+    const recovered = new AbortController();
+    const timedOut = pause(timeoutMs, 'late', { ref: false, signal: recovered.signal });
     // The first acknowledgement may belong to an earlier request. Only the second proves that service has resumed.
     const nextWrite = () => new Promise<void>(resolve => this.#waiters.push(resolve));
     const outcome = await Promise.race([nextWrite().then(nextWrite), timedOut]);
+    recovered.abort();
     return outcome === 'late' ? undefined : performance.now() - startedAt;
   }
 
