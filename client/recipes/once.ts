@@ -1,5 +1,5 @@
 import { excerpt } from '../../src/wire/text.ts';
-import { ClientError, localError } from '../errors.ts';
+import { ClientError, closedError, localError } from '../errors.ts';
 import type { OnceOptions } from '../options.ts';
 import type { GetReply, LeaseReply } from '../results.ts';
 import { type ClientContext, retryUntilAborted, startWithRetry } from './context.ts';
@@ -105,13 +105,16 @@ class WorkRecord {
   async write(value: string, { guard }: Turn): Promise<void> {
     const fields = { key: this.#key, value, if: guard };
     const lease = await this.#tryRenewLease();
-    if (lease !== undefined) await this.#context.request('set', { ...fields, lease });
-    else {
-      await setWithTtl(this.#context, fields, this.#keepSeconds);
-      // Read the new lease's id so that the next write reuses it: at older feature levels, each lease counts towards a
-      // quota.
-      await this.read();
+    try {
+      if (lease !== undefined) await this.#context.request('set', { ...fields, lease });
+      else await setWithTtl(this.#context, fields, this.#keepSeconds);
+    } catch (error) {
+      // `close` has released the lock, so the guard fails. To the caller, CONFLICT would mean that no attempts are left.
+      const isConflict = error instanceof ClientError && error.code === 'CONFLICT';
+      throw isConflict && this.#context.closing.aborted ? closedError('once') : error;
     }
+    // Read the new lease's id so that the next write reuses it: at older feature levels, each lease counts towards a quota.
+    if (lease === undefined) await this.read();
   }
 
   /** Renews and returns the lease of the last write; undefined if it has expired. */
