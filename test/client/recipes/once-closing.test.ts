@@ -22,7 +22,8 @@ long.describe(
         await client.close();
         outcomes.add(await outcome);
       }
-      expect([...outcomes]).to.have.members(['SHUTTING_DOWN', 'done']);
+      // LEADER_LOST is for a write that was in flight, and may still take effect.
+      expect([...outcomes]).to.have.members(['SHUTTING_DOWN', 'LEADER_LOST', 'done']);
     });
   }),
 );
