@@ -40,6 +40,7 @@ export class Application {
   /** The names of the workloads that are running. */
   readonly pending: string[] = [];
   state: 'running' | 'closed' | 'killed' = 'running';
+  readonly #killListeners: (() => void)[] = [];
   readonly #closeController = new AbortController();
   #pauses = 0;
   #lastValue = 0;
@@ -141,10 +142,16 @@ export class Application {
     const { run, host } = this;
     if (!this.isAwake) return;
     run.count(fault, this.name);
-    if (fault === 'client close') await this.close();
-    else if (fault === 'client kill') {
+    if (fault === 'client close') {
+      // If the process is killed meanwhile, `close` never settles.
+      await new Promise<void>((resolve, reject) => {
+        this.#killListeners.push(resolve);
+        this.close().then(resolve, reject);
+      });
+    } else if (fault === 'client kill') {
       this.state = 'killed';
       host.kill();
+      for (const listener of this.#killListeners) listener();
     } else if (fault === 'client pause') {
       this.#pauses += 1;
       host.pause();
