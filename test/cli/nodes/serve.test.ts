@@ -120,7 +120,8 @@ describe('raftline serve', () => {
       `a start that fails after the sockets are open exits with status 3 and the reason, over ${transport}`,
       async () => {
         const data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-        const fault = 'Math.random=()=>{throw new Error("a planted fault")}';
+        const fault =
+          'process.getBuiltinModule("node:crypto").randomInt=()=>{throw new Error("a planted fault")}';
         const preload = `--import=data:text/javascript,${encodeURI(fault)}`;
         const nodes = ['--nodes', 'n1=127.0.0.1:7001', '--listen', '127.0.0.1:0', '--data', data];
         const args = ['serve', ...nodes, '--transport', transport, '--grpc-listen', '127.0.0.1:0'];
