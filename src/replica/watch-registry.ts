@@ -22,7 +22,6 @@ interface ClientWatches extends ClientListener {
   readonly watchers: Map<number, Watcher | ClusterWatcher>;
   /** The user of each watch, including those that have an id but have not started yet. */
   readonly userByWatchId: Map<number, number>;
-  lastWatchId: number;
 }
 
 /** Delivers events to key watchers. Implemented by `Watches`. */
@@ -44,6 +43,8 @@ export class WatchRegistry {
   readonly #cluster: Pick<ClusterStatus, 'events'>;
   readonly #dispatcher: Dispatcher;
   readonly #watchesByClient = new Map<Client, ClientWatches>();
+  /** Outlives the watches of a client, since a closing connection still gets replies, and their ids must differ. */
+  readonly #lastWatchIdByClient = new WeakMap<Client, number>();
   readonly #clusterWatchers = new Set<ClusterWatcher>();
   readonly #countByUser = new Map<number, number>();
   #count = 0;
@@ -204,7 +205,6 @@ export class WatchRegistry {
       clientWatches = {
         watchers: new Map(),
         userByWatchId: new Map(),
-        lastWatchId: 0,
         onDrain: () => this.#dispatcher.onDrain(),
         onClose: () => this.#removeClient(client),
         onShutDown: () => this.#closeAllOf(client, failure('SHUTTING_DOWN', SHUTDOWN_MESSAGE)),
@@ -212,13 +212,14 @@ export class WatchRegistry {
       this.#watchesByClient.set(client, clientWatches);
       client.setListener(clientWatches);
     }
-    clientWatches.lastWatchId += 1;
+    const watchId = (this.#lastWatchIdByClient.get(client) ?? 0) + 1;
+    this.#lastWatchIdByClient.set(client, watchId);
     // `setListener` may have removed a client that has already disconnected.
     if (user !== undefined && this.#watchesByClient.has(client)) {
-      clientWatches.userByWatchId.set(clientWatches.lastWatchId, user);
+      clientWatches.userByWatchId.set(watchId, user);
       this.#countByUser.set(user, userWatchCount + 1);
     }
-    return clientWatches.lastWatchId;
+    return watchId;
   }
 
   #releaseQuota({ userByWatchId }: ClientWatches, watchId: number): void {

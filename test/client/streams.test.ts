@@ -58,6 +58,21 @@ describe(
 
     const HELLO = { ok: true, rev: 1, leader: { id: 'n1', address: '127.0.0.1:1' } };
 
+    it('every stream ends with its connection, even if the node gave them one id', async () => {
+      const node = await server(({ id }, socket, requestNumber) => {
+        reply(socket, id, { ok: true, rev: 1, watch: 1 });
+        if (requestNumber === 3) socket.end();
+      });
+      const exchange = newExchange(node.address);
+      const streams = [follow(exchange), follow(exchange), follow(exchange)];
+      await advance(100);
+      expect(streams.map(({ ends }) => ends.map(({ retry }) => retry))).to.deep.equal([
+        [true],
+        [true],
+        [true],
+      ]);
+    });
+
     it('a stream gets its reply first, and then only its own pushes', async () => {
       const node = await server((request, socket, requestNumber) => {
         const lines = [

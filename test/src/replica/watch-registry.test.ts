@@ -43,6 +43,11 @@ describe('opening and closing watches', () => {
     ]);
   });
 
+  it('the watches of a closing connection have different ids too', () => {
+    client.isClosed = true;
+    expect([node.watch(client), node.watch(client)].map(({ fields }) => fields.watch)).to.deep.equal([1, 2]);
+  });
+
   it('a forwarded watch is rejected', () => {
     const call = new Call();
     node.watches.watch({ op: 'watch', prefix: '' }, call);
