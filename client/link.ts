@@ -1,6 +1,6 @@
+import { IndexedQueue } from '../src/collections/indexed-queue.ts';
 import type { Address } from '../src/wire/address.ts';
 import { ERRORS, type ErrorCode } from '../src/wire/errors.ts';
-import { IndexedQueue } from '../src/wire/indexed-queue.ts';
 import type { Success } from '../src/wire/reply.ts';
 import type { Call } from './call.ts';
 import { type ClientError, replyError } from './errors.ts';

@@ -1,6 +1,6 @@
+import { readSmallFile } from '../src/files/small-file.ts';
+import { decodeTextFile } from '../src/files/text-file.ts';
 import { describeSystemError, RaftlineError, rejectRequest } from '../src/wire/errors.ts';
-import { readSmallFile } from '../src/wire/small-file.ts';
-import { decodeTextFile } from '../src/wire/text-file.ts';
 
 export interface Login {
   readonly user: string;

@@ -1,6 +1,6 @@
+import { IndexedQueue } from '../src/collections/indexed-queue.ts';
 import type { Clock } from '../src/ports/clock.ts';
 import { FEATURE_LEVEL } from '../src/wire/feature-levels.ts';
-import { IndexedQueue } from '../src/wire/indexed-queue.ts';
 import type { Success } from '../src/wire/reply.ts';
 import { Call } from './call.ts';
 import type { ClusterIdentity } from './cluster-identity.ts';

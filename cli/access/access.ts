@@ -1,8 +1,8 @@
 import { ADDRESS_SEPARATORS } from '../../client/addresses.ts';
 import { parseAddressUser, resolveLogin, setPromptedPassword } from '../../client/login.ts';
 import type { RoleLimits, RoleStatus, UserStatus, WhoamiReply } from '../../client/results.ts';
+import { textLines } from '../../src/files/text-file.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
-import { textLines } from '../../src/wire/text-file.ts';
 import {
   type CommandContext,
   clientCommand,

@@ -1,4 +1,4 @@
-import { readSmallFile } from '../../src/wire/small-file.ts';
+import { readSmallFile } from '../../src/files/small-file.ts';
 import 'reflect-metadata';
 import { type X509Certificate as CheckedCertificate, randomBytes, webcrypto } from 'node:crypto';
 import { chmodSync, existsSync, readdirSync, writeFileSync } from 'node:fs';
@@ -18,14 +18,14 @@ import {
   X509CertificateGenerator,
 } from '@peculiar/x509';
 import { makeDirectory } from '../../src/disk/file-system.ts';
-import { type NodeAddress, nodeDnsName, parseAddress } from '../../src/wire/address.ts';
-import { isSystemError, RaftlineError } from '../../src/wire/errors.ts';
 import {
   describeInvalidPeriod,
   type NamedFile,
   parseCertificates,
   parsePrivateKey,
-} from '../../src/wire/pem.ts';
+} from '../../src/files/pem.ts';
+import { type NodeAddress, nodeDnsName, parseAddress } from '../../src/wire/address.ts';
+import { isSystemError, RaftlineError } from '../../src/wire/errors.ts';
 import { replaceFile } from '../files/atomic-file.ts';
 import { UsageError } from '../program/command-spec.ts';
 import { quoteIfNeeded } from '../program/output.ts';

@@ -1,6 +1,7 @@
 import { createHash, randomBytes } from 'node:crypto';
 import { statSync } from 'node:fs';
 import { basename } from 'node:path';
+import { getOwn } from '../../src/collections/get-own.ts';
 import {
   DataDirectory,
   type DirectoryIdentity,
@@ -17,7 +18,6 @@ import { apply } from '../../src/state/commands.ts';
 import { DEFAULT_HISTORY } from '../../src/state/history.ts';
 import { Store } from '../../src/state/store.ts';
 import { describeSystemError, isSystemError } from '../../src/wire/errors.ts';
-import { getOwn } from '../../src/wire/get-own.ts';
 import { type Command, type Invocation, UsageError } from '../program/command-spec.ts';
 import { exitOnOutputError, formatCount, print, printError } from '../program/output.ts';
 

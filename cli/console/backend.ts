@@ -1,11 +1,11 @@
 import { randomUUID } from 'node:crypto';
 import type { ChangePlan, Client, HistoryEvent, Policy } from '../../client/client.ts';
 import type { PageReply } from '../../client/results.ts';
+import { describePosition, findJsonFault } from '../../src/text/json-fault.ts';
 import { encodeBinaryValue } from '../../src/wire/binary-value.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { isLargeValue } from '../../src/wire/fields.ts';
-import { describePosition, findJsonFault } from '../../src/wire/json-fault.ts';
 import { isSensitive } from '../../src/wire/sensitive.ts';
 import { escapeInvisible, truncateText } from '../../src/wire/text.ts';
 import { policiesOf } from '../changes/sensitive.ts';

@@ -5,8 +5,8 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import type { Client } from '../../client/client.ts';
+import { getOwn } from '../../src/collections/get-own.ts';
 import { RaftlineError, rejectRequest } from '../../src/wire/errors.ts';
-import { getOwn } from '../../src/wire/get-own.ts';
 import { PACKAGE } from '../../src/wire/version.ts';
 import type { ApiFailure, ConsoleApi, KeyFeedEvent } from './api.ts';
 import { createBackend } from './backend.ts';

@@ -1,6 +1,6 @@
 import type { LeaseReply, LeasesReply } from '../../client/results.ts';
+import { closestMatch } from '../../src/text/suggestions.ts';
 import { type LeaseId, parseLeaseId } from '../../src/wire/fields.ts';
-import { closestMatch } from '../../src/wire/suggestions.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 import { clientCommand, pagesOf, type Subcommands, sendRequest } from '../program/command-context.ts';
 import { type Invocation, UsageError } from '../program/command-spec.ts';

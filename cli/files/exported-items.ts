@@ -1,7 +1,7 @@
 import { isUtf8 } from 'node:buffer';
+import { describeJsonFault, findJsonFault, lineAt } from '../../src/text/json-fault.ts';
 import { keyFromBytes } from '../../src/wire/binary-key.ts';
 import { encodeBinaryValue } from '../../src/wire/binary-value.ts';
-import { describeJsonFault, findJsonFault, lineAt } from '../../src/wire/json-fault.ts';
 import { UsageError } from '../program/command-spec.ts';
 import { formatCount, quoteIfNeeded } from '../program/output.ts';
 import { decodeBase64 } from './base64.ts';

@@ -1,4 +1,4 @@
-import { findJsonFault, lineAt } from '../../src/wire/json-fault.ts';
+import { findJsonFault, lineAt } from '../../src/text/json-fault.ts';
 import { LARGE_LIMITS } from '../../src/wire/limits.ts';
 import { UsageError } from '../program/command-spec.ts';
 

@@ -1,9 +1,9 @@
 import { statSync } from 'node:fs';
 import { gunzipIfNeeded } from '../../src/disk/backup-file.ts';
+import { decodeText, textLines } from '../../src/files/text-file.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { key as keyField, value as valueField } from '../../src/wire/fields.ts';
 import { LARGE_LIMITS, LIMITS } from '../../src/wire/limits.ts';
-import { decodeText, textLines } from '../../src/wire/text-file.ts';
 import { directoryPrefix, joinKey } from '../keys/prefix.ts';
 import { UsageError } from '../program/command-spec.ts';
 import { quoteIfNeeded } from '../program/output.ts';

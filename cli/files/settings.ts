@@ -1,4 +1,4 @@
-import { findInvisibleCharacter } from '../../src/wire/json-fault.ts';
+import { findInvisibleCharacter } from '../../src/text/json-fault.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { formatCount, quoteIfNeeded } from '../program/output.ts';
 import {

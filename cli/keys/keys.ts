@@ -2,15 +2,15 @@ import { isUtf8 } from 'node:buffer';
 import { fstatSync } from 'node:fs';
 import type { Client, ClientError, Fields } from '../../client/client.ts';
 import type { Entry, GetReply, PageReply, RemoveReply, SetReply, TxnReply } from '../../client/results.ts';
+import { decodeTextFile } from '../../src/files/text-file.ts';
+import { describeJsonFault } from '../../src/text/json-fault.ts';
 import { decodeBinaryValue, encodeBinaryValue, MAX_BINARY_VALUE_BYTES } from '../../src/wire/binary-value.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { type LeaseId, parseLeaseId } from '../../src/wire/fields.ts';
 import { isObject, parseJson } from '../../src/wire/json.ts';
-import { describeJsonFault } from '../../src/wire/json-fault.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
-import { decodeTextFile } from '../../src/wire/text-file.ts';
 import {
   type CommandContext,
   clientCommand,

@@ -1,11 +1,11 @@
 import type { Client } from '../../client/client.ts';
 import type { PoliciesReply, PolicyChange } from '../../client/recipes/policies.ts';
+import { readSmallFile } from '../../src/files/small-file.ts';
+import { decodeTextFile } from '../../src/files/text-file.ts';
+import { describeJsonFault } from '../../src/text/json-fault.ts';
 import { describeSystemError, isSystemError } from '../../src/wire/errors.ts';
-import { describeJsonFault } from '../../src/wire/json-fault.ts';
 import { MAX_KEPT_VERSIONS } from '../../src/wire/policy-ops.ts';
-import { readSmallFile } from '../../src/wire/small-file.ts';
 import { endsWithName } from '../../src/wire/text.ts';
-import { decodeTextFile } from '../../src/wire/text-file.ts';
 import { parsePatterns } from '../changes/patterns.ts';
 import { printViolations } from '../changes/violations.ts';
 import { commandGroup, pagesOf, printConfirmation, sendRequest } from '../program/command-context.ts';

@@ -1,4 +1,4 @@
-import { decodeTextFile } from '../../src/wire/text-file.ts';
+import { decodeTextFile } from '../../src/files/text-file.ts';
 import { readInput } from '../program/arguments.ts';
 import { UsageError } from '../program/command-spec.ts';
 

@@ -20,6 +20,7 @@ import {
   MIN_SNAPSHOT_INTERVAL_BYTES,
 } from '../../src/replica/compaction.ts';
 import { DEFAULT_HISTORY, type HistoryBounds } from '../../src/state/history.ts';
+import { closestNodeId } from '../../src/text/suggestions.ts';
 import {
   type Address,
   formatAddress,
@@ -32,7 +33,6 @@ import {
 } from '../../src/wire/address.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { OPS } from '../../src/wire/ops.ts';
-import { closestNodeId } from '../../src/wire/suggestions.ts';
 import { FIRST_STAGE_WITH_DATA, STAGES, type Stage } from '../../stages/stages.ts';
 import type { Flag, Invocation } from '../program/command-spec.ts';
 import { LOG_FORMATS, type LogFormat } from './node-log.ts';

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { readSmallFile } from '../../src/wire/small-file.ts';
-import { closestMatch } from '../../src/wire/suggestions.ts';
+import { readSmallFile } from '../../src/files/small-file.ts';
+import { closestMatch } from '../../src/text/suggestions.ts';
 import { parseInvocation, readInput } from '../program/arguments.ts';
 import { type Command, type Invocation, UsageError } from '../program/command-spec.ts';
 import { readConfig } from './config-file.ts';

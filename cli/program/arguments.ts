@@ -1,6 +1,6 @@
 import minimist from 'minimist';
+import { closestMatch } from '../../src/text/suggestions.ts';
 import { describeSystemError, isSystemError, RaftlineError } from '../../src/wire/errors.ts';
-import { closestMatch } from '../../src/wire/suggestions.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 import { currentDate } from './clock.ts';
 import { type Command, type Flag, type Invocation, UsageError } from './command-spec.ts';

@@ -1,8 +1,8 @@
 import { parseTargets, type Targets } from '../../client/addresses.ts';
 import { type Client, ClientError, connect } from '../../client/client.ts';
+import { getOwn } from '../../src/collections/get-own.ts';
+import { closestMatch } from '../../src/text/suggestions.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
-import { getOwn } from '../../src/wire/get-own.ts';
-import { closestMatch } from '../../src/wire/suggestions.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 import { CLIENT_FLAGS, type Command, type Invocation, UsageError } from './command-spec.ts';
 import { defaultAddresses } from './lab-addresses.ts';

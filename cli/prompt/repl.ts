@@ -1,7 +1,7 @@
 import { appendFileSync, mkdirSync } from 'node:fs';
 import { dirname } from 'node:path';
 import type { Client } from '../../client/client.ts';
-import { textLines } from '../../src/wire/text-file.ts';
+import { textLines } from '../../src/files/text-file.ts';
 import { VERSION } from '../../src/wire/version.ts';
 import { LEASE_SUBCOMMANDS } from '../coordination/lease.ts';
 import { loadClientCommands } from '../program/client-commands.ts';

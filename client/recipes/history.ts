@@ -1,8 +1,8 @@
+import { formatIsoTime } from '../../src/text/time.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import { isInitialRevision, NEW_CLUSTER_OFFSET } from '../../src/wire/limits.ts';
 import { explainRenumbering } from '../../src/wire/renumbered-revision.ts';
-import { formatIsoTime } from '../../src/wire/time.ts';
 import { ClientError, localError } from '../errors.ts';
 import type { CallOptions, ChangesOptions, HistoryOptions } from '../options.ts';
 import type {

@@ -1,6 +1,7 @@
 import { join } from 'node:path';
 import { connect } from '../../client/client.ts';
 import { ClientError } from '../../client/errors.ts';
+import { closestNodeId } from '../../src/text/suggestions.ts';
 import {
   formatAddress,
   isNodeId,
@@ -10,7 +11,6 @@ import {
 } from '../../src/wire/address.ts';
 import { OPS } from '../../src/wire/ops.ts';
 import type { ReportRequest, Status } from '../../src/wire/status.ts';
-import { closestNodeId } from '../../src/wire/suggestions.ts';
 import { STAGES, type Stage } from '../../stages/stages.ts';
 import type { LabCluster } from './commands.ts';
 import { LoadGenerator } from './load.ts';

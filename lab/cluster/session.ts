@@ -1,8 +1,8 @@
 import { resolveAlias } from '../../cli/program/command-spec.ts';
 import { formatColumns } from '../../cli/program/layout.ts';
 import { splitWords, withoutComment } from '../../cli/program/split-words.ts';
-import { getOwn } from '../../src/wire/get-own.ts';
-import { closestMatch } from '../../src/wire/suggestions.ts';
+import { getOwn } from '../../src/collections/get-own.ts';
+import { closestMatch } from '../../src/text/suggestions.ts';
 import { COMMANDS, type LabCluster, type LabNode, NoReplyError } from './commands.ts';
 
 /** Slightly longer than the node's own timeout. */

@@ -1,6 +1,6 @@
+import { getOwn } from '../../src/collections/get-own.ts';
 import type { Configuration } from '../../src/raft/configuration.ts';
 import type { Message } from '../../src/raft/messages.ts';
-import { getOwn } from '../../src/wire/get-own.ts';
 import { CoreCluster, type MakeCore } from './core-cluster.ts';
 import { type DurableState, diskWith } from './model-disk.ts';
 

@@ -1,8 +1,8 @@
 import { createReadStream } from 'node:fs';
 import { pipeline, Readable } from 'node:stream';
 import { createGunzip } from 'node:zlib';
+import { decodeText } from '../files/text-file.ts';
 import { RaftlineError } from '../wire/errors.ts';
-import { decodeText } from '../wire/text-file.ts';
 import { DataDirectoryError } from './disk-errors.ts';
 import { peekStream } from './file-system.ts';
 import { type LoadedSnapshot, readSnapshot } from './snapshot-format.ts';

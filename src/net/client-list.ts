@@ -1,11 +1,11 @@
 import type { Clock } from '../ports/clock.ts';
 import type { Client, Identity } from '../ports/requests.ts';
 import type { Access } from '../state/access.ts';
+import { formatIsoTime } from '../text/time.ts';
 import { formatAddress } from '../wire/address.ts';
 import { LIMITS } from '../wire/limits.ts';
 import type { RequestOf } from '../wire/ops.ts';
 import type { Outcome } from '../wire/reply.ts';
-import { formatIsoTime } from '../wire/time.ts';
 
 /** A connection's request rate is averaged over the previous and the current period of this length. */
 export const RATE_PERIOD_MS = 5_000;

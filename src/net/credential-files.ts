@@ -1,9 +1,9 @@
 import { statSync } from 'node:fs';
 import { readFile, stat } from 'node:fs/promises';
+import type { NamedFile } from '../files/pem.ts';
+import { checkFileSize, readSmallFile } from '../files/small-file.ts';
 import { emitEvent } from '../ports/events.ts';
 import { describeSystemError, isSystemError, rejectRequest } from '../wire/errors.ts';
-import type { NamedFile } from '../wire/pem.ts';
-import { checkFileSize, readSmallFile } from '../wire/small-file.ts';
 
 const POLL_INTERVAL_MS = 1_000;
 

@@ -1,5 +1,5 @@
+import { IndexedQueue } from '../collections/indexed-queue.ts';
 import type { Clock } from '../ports/clock.ts';
-import { IndexedQueue } from '../wire/indexed-queue.ts';
 import { type ErrorName, MAX_FRAME_BYTES } from './http2-frames.ts';
 
 export const STREAM_RECEIVE_WINDOW_BYTES = 4_194_304;

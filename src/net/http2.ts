@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
+import { TransientMap } from '../collections/transient-map.ts';
 import type { Clock } from '../ports/clock.ts';
-import { TransientMap } from '../wire/transient-map.ts';
 import { BdpPings } from './bdp-pings.ts';
 import { HeaderDecoder, ReplyHeaderEncoder } from './hpack.ts';
 import { type Headers, hasRequestPseudoHeaders, isPseudoHeader } from './http2-fields.ts';

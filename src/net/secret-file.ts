@@ -6,9 +6,10 @@
  * comments. This parser follows 0.3.0 for the files that 0.3.0 accepts, and 0.2.0 for all others, except that a
  * comment that could be guessed never becomes a secret.
  */
+
+import { type NamedFile, rejectFile } from '../files/pem.ts';
+import { decodeTextFile } from '../files/text-file.ts';
 import { RaftlineError, rejectRequest } from '../wire/errors.ts';
-import { type NamedFile, rejectFile } from '../wire/pem.ts';
-import { decodeTextFile } from '../wire/text-file.ts';
 
 /** A shorter secret could be guessed from a recorded handshake. */
 const MIN_SECRET_CHARS = 16;

@@ -1,9 +1,6 @@
 import { constants, type X509Certificate } from 'node:crypto';
 import type { Socket } from 'node:net';
 import type { PeerCertificate, SecureContext, SecureContextOptions, Server, TLSSocket } from 'node:tls';
-import { logger } from '../ports/events.ts';
-import { certificateNodeIds, certificateUser, nodeDnsName } from '../wire/address.ts';
-import { type Failure, failure } from '../wire/errors.ts';
 import {
   certificateExpiry,
   describeInvalidPeriod,
@@ -17,7 +14,10 @@ import {
   toPem,
   trustChain,
   validationTime,
-} from '../wire/pem.ts';
+} from '../files/pem.ts';
+import { logger } from '../ports/events.ts';
+import { certificateNodeIds, certificateUser, nodeDnsName } from '../wire/address.ts';
+import { type Failure, failure } from '../wire/errors.ts';
 import { CredentialFiles } from './credential-files.ts';
 
 /** The files are in PEM format. */

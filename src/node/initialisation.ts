@@ -1,3 +1,4 @@
+import { getOwn } from '../collections/get-own.ts';
 import type { Founding } from '../disk/data-directory.ts';
 import { lostDataMessage } from '../peers/handshake.ts';
 import { type QueryOptions, queryNode } from '../peers/query-node.ts';
@@ -6,7 +7,6 @@ import { initialConfiguration } from '../raft/configuration.ts';
 import type { Vote } from '../raft/log.ts';
 import { type NodeAddress, parseAddress } from '../wire/address.ts';
 import { type Failure, failure, RaftlineError, rejectRequest } from '../wire/errors.ts';
-import { getOwn } from '../wire/get-own.ts';
 import { type Outcome, outcomeOfError } from '../wire/reply.ts';
 import { hasClientData } from './bootstrap.ts';
 

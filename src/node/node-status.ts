@@ -1,6 +1,7 @@
 import { isIP } from 'node:net';
 import type { LineServer } from '../api/lines/server.ts';
 import type { NodeStatus } from '../api/lines/status.ts';
+import { getOwn } from '../collections/get-own.ts';
 import { diskFullNotice } from '../disk/disk-errors.ts';
 import type { NodeMessage } from '../peers/codec.ts';
 import { removedNodeMessage } from '../peers/handshake.ts';
@@ -9,7 +10,6 @@ import { roleOf } from '../replica/leadership.ts';
 import type { Replica } from '../replica/replica.ts';
 import { featuresAboveLevel, MAX_FEATURE_LEVEL } from '../state/command-levels.ts';
 import { isWildcardHost, type NodeAddress, parseAddress } from '../wire/address.ts';
-import { getOwn } from '../wire/get-own.ts';
 import { EMPTY_LOG } from '../wire/status.ts';
 import type { Bootstrap } from './bootstrap.ts';
 

@@ -1,4 +1,5 @@
 import type { NodeStatus } from '../api/lines/status.ts';
+import { getOwn } from '../collections/get-own.ts';
 import { deriveClusterId, type Founding } from '../disk/data-directory.ts';
 import type { OpenedJournal } from '../disk/journal-open.ts';
 import type { HandshakeResult, PeerAcceptor, PeerConnection, RawFields, Security } from '../net/security.ts';
@@ -22,7 +23,6 @@ import {
   parseAddress,
 } from '../wire/address.ts';
 import { rejectRequest } from '../wire/errors.ts';
-import { getOwn } from '../wire/get-own.ts';
 import { NEW_CLUSTER_OFFSET } from '../wire/limits.ts';
 import { OPS, type RequestOf } from '../wire/ops.ts';
 import { failed, type Outcome } from '../wire/reply.ts';

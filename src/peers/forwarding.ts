@@ -1,3 +1,4 @@
+import { TransientMap } from '../collections/transient-map.ts';
 import type { Clock } from '../ports/clock.ts';
 import { type Responder, type Service, timeoutOutcome } from '../ports/requests.ts';
 import type { Transport } from '../ports/transport.ts';
@@ -8,7 +9,6 @@ import { isObject } from '../wire/json.ts';
 import { isMutating, type OpName, type Request } from '../wire/ops.ts';
 import { failed, type Outcome, outcomeOfError } from '../wire/reply.ts';
 import { checkRequest } from '../wire/request.ts';
-import { TransientMap } from '../wire/transient-map.ts';
 
 /**
  * `forward` carries a request to another node, and `forwarded` carries its outcome back.

@@ -1,9 +1,9 @@
+import { getOwn } from '../collections/get-own.ts';
 import type { RawFields } from '../net/security.ts';
 import { isNonNegativeInteger } from '../raft/log.ts';
 import { type LevelHold, parseLevelHold } from '../state/command-levels.ts';
 import { isNodeId, type NodeAddress, parseAddress } from '../wire/address.ts';
 import { type Failure, failure } from '../wire/errors.ts';
-import { getOwn } from '../wire/get-own.ts';
 import { excerpt } from '../wire/text.ts';
 
 /** The first message on a peer connection. It identifies the caller (the dialling node), its target and the cluster. */

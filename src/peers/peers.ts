@@ -1,10 +1,10 @@
+import { getOwn } from '../collections/get-own.ts';
 import type { HandshakeResult, PeerConnection, PeerSession, RawFields } from '../net/security.ts';
 import { emitEvent, logger } from '../ports/events.ts';
 import type { Codec, Frame, Transport, TransportListener } from '../ports/transport.ts';
 import { MAX_FEATURE_LEVEL } from '../state/command-levels.ts';
 import { isNodeId, type NodeAddress } from '../wire/address.ts';
 import { type Failure, failure } from '../wire/errors.ts';
-import { getOwn } from '../wire/get-own.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
 import { FrameReader, type ReceivedFrame } from './frames.ts';
 import {

@@ -1,6 +1,6 @@
+import { getOwn } from '../collections/get-own.ts';
 import type { State } from '../raft/state.ts';
 import { MAX_FEATURE_LEVEL } from '../state/command-levels.ts';
-import { getOwn } from '../wire/get-own.ts';
 import type { MemberStatus } from '../wire/status.ts';
 import type { ReplicaContext } from './context.ts';
 

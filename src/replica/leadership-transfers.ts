@@ -1,7 +1,7 @@
+import { getOwn } from '../collections/get-own.ts';
 import type { Responder } from '../ports/requests.ts';
 import { bestSuccessor } from '../raft/progress.ts';
 import { failure } from '../wire/errors.ts';
-import { getOwn } from '../wire/get-own.ts';
 import type { RequestOf } from '../wire/ops.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
 import type { ReplicaContext } from './context.ts';

@@ -1,10 +1,10 @@
+import { getOwn } from '../collections/get-own.ts';
 import { removedNodeMessage } from '../peers/handshake.ts';
 import type { Responder } from '../ports/requests.ts';
 import type { Core, Timing } from '../raft/core.ts';
 import type { State } from '../raft/state.ts';
 import type { NodeAddress } from '../wire/address.ts';
 import { type Failure, failure } from '../wire/errors.ts';
-import { getOwn } from '../wire/get-own.ts';
 import type { Role } from '../wire/status.ts';
 
 /** A request waits for a leader for this long or `LEADER_WAIT_ELECTION_TIMEOUTS`, whichever is longer. */

@@ -1,10 +1,10 @@
+import { getOwn } from '../collections/get-own.ts';
 import { featureLevelMismatch, lostDataMessage, otherOriginMessage } from '../peers/handshake.ts';
 import type { Responder } from '../ports/requests.ts';
 import { type Configuration, configurationOf, haveSameVoters, Quorum } from '../raft/configuration.ts';
 import type { MembershipCore } from '../raft/core.ts';
 import type { NodeAddress } from '../wire/address.ts';
 import { type Failure, failure, RaftlineError, rejectRequest, UNKNOWN_OUTCOME } from '../wire/errors.ts';
-import { getOwn } from '../wire/get-own.ts';
 import type { RequestOf } from '../wire/ops.ts';
 import { failed, type Outcome, outcomeOfError } from '../wire/reply.ts';
 import type { ClusterStatus } from './cluster-status.ts';

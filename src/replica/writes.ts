@@ -1,3 +1,5 @@
+import { getOwn } from '../collections/get-own.ts';
+import { IndexedQueue } from '../collections/indexed-queue.ts';
 import { diskFull } from '../disk/disk-errors.ts';
 import type { RequestForwarder } from '../peers/forwarding.ts';
 import { type Clock, TIME_SLICE_MS } from '../ports/clock.ts';
@@ -19,8 +21,6 @@ import { mayHaveLargeResult } from '../state/result-budget.ts';
 import type { Work } from '../state/store.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
-import { getOwn } from '../wire/get-own.ts';
-import { IndexedQueue } from '../wire/indexed-queue.ts';
 import type { WriteRequest } from '../wire/ops.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
 import type { ClusterFeatureLevel } from './cluster-level.ts';

@@ -2,8 +2,9 @@
  * The subset of JSON Schema 2020-12 that a policy accepts. A keyword is either enforced or rejected, never ignored. The
  * subset has no recursion and no remote references, so the work of a validation has a bound that is known in advance.
  */
+
+import { closestMatch } from '../text/suggestions.ts';
 import { isObject } from '../wire/json.ts';
-import { closestMatch } from '../wire/suggestions.ts';
 import { excerpt } from '../wire/text.ts';
 
 export type Schema = boolean | SchemaObject;

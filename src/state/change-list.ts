@@ -1,10 +1,10 @@
 import { rangeOf } from '../kv/key-range.ts';
+import { formatIsoTime, parseIsoTime } from '../text/time.ts';
 import { hasPrefix } from '../wire/binary-key.ts';
 import { jsonBytesOf } from '../wire/json.ts';
 import { LIMITS } from '../wire/limits.ts';
 import type { RequestOf } from '../wire/ops.ts';
 import type { Outcome } from '../wire/reply.ts';
-import { formatIsoTime, parseIsoTime } from '../wire/time.ts';
 import type { AuditRecord } from './access-log.ts';
 import type { Attribution, KeyEvent } from './history.ts';
 import { entryAfter, keptChangesFrom, oldestKnown } from './kept-history.ts';

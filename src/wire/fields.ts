@@ -1,3 +1,4 @@
+import { parseIsoTime } from '../text/time.ts';
 import {
   checkNodes,
   formatAddress,
@@ -12,7 +13,6 @@ import { FEATURE_LEVEL } from './feature-levels.ts';
 import { isObject, jsonStringBytes } from './json.ts';
 import { LARGE_LIMITS, LIMITS, MAX_LEASE_TTL_SECONDS } from './limits.ts';
 import { excerpt, isLongerThan, keyBytes, truncateText } from './text.ts';
-import { parseIsoTime } from './time.ts';
 
 /** A field of a request. `check` returns the value to use, or throws an error that names the field. */
 export interface Field<T> {

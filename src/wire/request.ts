@@ -1,7 +1,8 @@
+import { describeJsonFault } from '../text/json-fault.ts';
+import { closestMatch } from '../text/suggestions.ts';
 import { failure, RaftlineError, rejectRequest } from './errors.ts';
 import { type Field, rejectField, rejectWrongStage } from './fields.ts';
 import { isObject, jsonBytesOf, maxJsonBytesOf } from './json.ts';
-import { describeJsonFault } from './json-fault.ts';
 import { checkAdd, checkRemove, checkSet } from './key-ops.ts';
 import { LARGE_LIMITS, LARGE_MARKER_BYTES, LIMITS } from './limits.ts';
 import {
@@ -16,7 +17,6 @@ import {
   type WriteRequest,
 } from './ops.ts';
 import { checkPurge, checkSetPolicy, checkValidate } from './policy-ops.ts';
-import { closestMatch } from './suggestions.ts';
 import { excerpt, isLongerThan, truncateText } from './text.ts';
 
 /** Words that a person may type without JSON: `ping` means `{"op":"ping"}`. */

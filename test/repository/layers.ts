@@ -6,14 +6,19 @@ const SOURCE_DIRECTORIES = ['src', 'stages', 'sim', 'client', 'cli', 'lab', 'bin
 
 /** The layers of `src`, lowest first. A module imports only from itself and from lower layers. */
 const LAYERS: readonly (readonly string[])[] = [
+  ['collections', 'text'],
   ['wire', 'raft'],
-  ['kv', 'ports', 'schema'],
+  ['document', 'files', 'ports'],
+  ['kv', 'memory', 'schema'],
   ['state'],
   ['disk', 'net'],
   ['peers'],
   ['replica', 'api'],
   ['node'],
 ];
+
+/** The modules of `src` that run outside a node too. The client library ships with them, so they have no dependencies. */
+const SHARED = ['collections', 'text', 'wire', 'document', 'files', 'ports'].map(module => `src/${module}/`);
 
 /** The lab's command language. It uses no processes or sockets, so the page can import it. */
 const LAB_COMMANDS: readonly string[] = ['lab/cluster/commands.ts', 'lab/cluster/session.ts'];
@@ -96,7 +101,7 @@ function mayImport(file: string, imported: string): boolean {
       if (adapterOf(file) && adapterOf(imported)) return adapterOf(file) === adapterOf(imported);
       return to === 'src' && (fromModule === toModule || isBelow(toModule, fromModule));
     case 'client':
-      return to === 'client' || /^src\/(wire|ports)\//.test(imported);
+      return to === 'client' || SHARED.some(module => imported.startsWith(module));
     case 'stages':
       // The stage lists import every stage.
       if (!/^stages\/\d/.test(file)) return ['src', 'stages'].includes(to);
@@ -123,10 +128,10 @@ function adapterOf(file: string): string | undefined {
 
 function mayImportInLab(part: string, imported: string): boolean {
   const allowed: Readonly<Record<string, readonly string[]>> = {
-    cluster: ['lab/cluster/', 'cli/', 'client/', 'src/wire/', 'src/ports/', 'stages/stages.ts'],
+    cluster: ['lab/cluster/', 'cli/', 'client/', ...SHARED, 'stages/stages.ts'],
     web: ['lab/web/', 'sim/', 'src/', 'stages/', ...LAB_COMMANDS],
     exercises: ['lab/exercises/', 'lab/cluster/', 'cli/', 'sim/', 'src/'],
-    judge: ['lab/judge/', 'lab/cluster/', 'cli/', 'sim/', 'src/wire/', 'stages/stages.ts'],
+    judge: ['lab/judge/', 'lab/cluster/', 'cli/', 'sim/', ...SHARED, 'stages/stages.ts'],
   };
   return allowed[part]?.some(prefix => imported.startsWith(prefix)) ?? false;
 }

@@ -1,5 +1,5 @@
 import { visit } from 'jsonc-parser';
-import { describeJsonFault, lineAt } from '../../../src/wire/json-fault.ts';
+import { describeJsonFault, lineAt } from '../../../src/text/json-fault.ts';
 import {
   type ConfigDocument,
   type ConfigMap,

@@ -1,5 +1,5 @@
 import { Properties } from 'properties-file/parser';
-import { lineAt } from '../../../src/wire/json-fault.ts';
+import { lineAt } from '../../../src/text/json-fault.ts';
 import {
   type ConfigDocument,
   type ConfigMap,

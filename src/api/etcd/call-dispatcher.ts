@@ -1,7 +1,7 @@
+import { TransientMap } from '../../collections/transient-map.ts';
 import type { HttpConnection } from '../../net/http-connection.ts';
 import { isLegacyToken } from '../../net/legacy-token.ts';
 import type { Identity } from '../../ports/requests.ts';
-import { TransientMap } from '../../wire/transient-map.ts';
 import type { EtcdNode } from './call.ts';
 import type { Endpoint } from './endpoints.ts';
 import { EtcdError, errorFromFailure, errorFromThrown, invalidToken, noLeader } from './errors.ts';

@@ -1,4 +1,5 @@
 import { createHash } from 'node:crypto';
+import { TransientMap } from '../../collections/transient-map.ts';
 import type { Frontend } from '../../net/frontend.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Client, Identity } from '../../ports/requests.ts';
@@ -7,7 +8,6 @@ import { type Failure, RaftlineError } from '../../wire/errors.ts';
 import { OPS, type Request } from '../../wire/ops.ts';
 import type { Outcome, Success } from '../../wire/reply.ts';
 import type { Status } from '../../wire/status.ts';
-import { TransientMap } from '../../wire/transient-map.ts';
 import { PendingRequest } from '../pending-request.ts';
 import { localStatus } from '../readiness.ts';
 import { type Call, type EtcdNode, withoutCancellation } from './call.ts';

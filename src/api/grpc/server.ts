@@ -20,6 +20,7 @@ import descriptor, {
   type IDescriptorProto,
   type IFileDescriptorProto,
 } from 'protobufjs/ext/descriptor/index.js';
+import { TransientMap } from '../../collections/transient-map.ts';
 import { ALWAYS_SERVED_OPS } from '../../net/client-limits.ts';
 import type { Frontend, ProtocolListener } from '../../net/frontend.ts';
 import type { HttpConnection } from '../../net/http-connection.ts';
@@ -27,7 +28,6 @@ import { openPort } from '../../net/open-port.ts';
 import type { Address } from '../../wire/address.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
 import { CLIENT_SERVICES, METHODS, type Method, RAFT_SERVICE, schema, serviceOf } from '../../wire/grpc.ts';
-import { TransientMap } from '../../wire/transient-map.ts';
 import type { PendingRequest } from '../pending-request.ts';
 import { localStatus, unreadyReason } from '../readiness.ts';
 import {

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
+import { closestMatch, closestNodeId } from '../../../src/text/suggestions.ts';
 import { jsonStringBytes, quoteJson, stringifyLong } from '../../../src/wire/json.ts';
-import { closestMatch, closestNodeId } from '../../../src/wire/suggestions.ts';
 import { escapeInvisible, isLongerThan, truncateText } from '../../../src/wire/text.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
 

@@ -1,6 +1,6 @@
 import type { KeyObject, X509Certificate } from 'node:crypto';
 import type { SecureContext, SecureContextOptions } from 'node:tls';
-import { rejectRequest } from './errors.ts';
+import { rejectRequest } from '../wire/errors.ts';
 import { decodeTextFile } from './text-file.ts';
 
 /** The content of a file, and its path or another name for error messages. */

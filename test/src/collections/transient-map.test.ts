@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { TransientMap } from '../../../src/wire/transient-map.ts';
+import { TransientMap } from '../../../src/collections/transient-map.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
 
 describe('the transient map', () => {

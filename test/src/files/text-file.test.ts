@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { decodeText, decodeTextFile, textLines } from '../../../src/wire/text-file.ts';
+import { decodeText, decodeTextFile, textLines } from '../../../src/files/text-file.ts';
 
 const TEXT = 'name = Größe 🎉\r\nlast';
 

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { describePosition, findJsonFault } from '../../../src/wire/json-fault.ts';
+import { describePosition, findJsonFault } from '../../../src/text/json-fault.ts';
 import { parseRequestLine } from '../../../src/wire/request.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
 import { long } from '../../shared/long.ts';

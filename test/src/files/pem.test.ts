@@ -6,7 +6,7 @@ import {
   parseKeyPair,
   parsePrivateKey,
   trustChain,
-} from '../../../src/wire/pem.ts';
+} from '../../../src/files/pem.ts';
 import { issueCertificate } from '../../shared/issue-certificate.ts';
 
 type IssuedCertificate = Awaited<ReturnType<typeof issueCertificate>>;

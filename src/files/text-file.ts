@@ -1,4 +1,4 @@
-import { rejectRequest } from './errors.ts';
+import { rejectRequest } from '../wire/errors.ts';
 
 /** The encodings that start with a byte-order mark. Editors and PowerShell on Windows write them. */
 const BYTE_ORDER_MARKS: readonly (readonly [encoding: string, ...mark: readonly number[]])[] = [

@@ -1,7 +1,7 @@
 import { truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { readSmallFile } from '../../../src/wire/small-file.ts';
+import { readSmallFile } from '../../../src/files/small-file.ts';
 import { freeAddresses } from '../../../tools/shared/free-ports.ts';
 import { withTempDirectory } from '../../released/release.ts';
 import { runInProcess } from '../../shared/program.ts';

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { IndexedQueue } from '../../../src/wire/indexed-queue.ts';
+import { IndexedQueue } from '../../../src/collections/indexed-queue.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
 import { long } from '../../shared/long.ts';
 
