@@ -65,7 +65,7 @@ export class Streams {
       this.#owner.unwatch(link, watch);
       return;
     }
-    // Nodes before 0.5.1 repeat an id on a connection that they are closing. Nothing else would end the earlier stream.
+    // Nodes before 0.6.0 repeat an id on a connection that they are closing. Nothing else would end the earlier stream.
     if (link.streams.has(watch)) this.endStreamsOn(link, 'is closing the connection');
     link.streams.set(watch, stream);
     this.#attachments.set(stream, { link, watch });

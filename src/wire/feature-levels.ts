@@ -51,4 +51,6 @@ export const FEATURE_LEVEL = {
   binaryKeys: 8,
   /** Prefixes can have policies. */
   policies: 8,
+  /** Nodes keep bulk data apart from control traffic, and accept a log entry of any size from each other. */
+  bulkTransfers: 9,
 } as const;

@@ -1,4 +1,3 @@
-import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { OPS } from '../../../src/wire/ops.ts';
 import type { Reply } from '../../../tools/shared/line-client.ts';
 import { advance } from '../../shared/simulated.ts';
@@ -6,12 +5,9 @@ import { TestCluster } from '../../shared/test-cluster.ts';
 import { allowWarnings } from '../../shared/warnings.ts';
 import { ScriptedPeer } from './scripted-peer.ts';
 
-export const OLD_LEVEL = MAX_FEATURE_LEVEL - 1;
-
-/** A write that needs the highest feature level. */
-export const NEW_REQUEST: { readonly op: string } = JSON.parse(
-  Object.values(OPS).find(op => 'level' in op && op.level === MAX_FEATURE_LEVEL)?.example ?? '',
-);
+/** A write, and a feature level that is too low for it. */
+export const NEW_REQUEST: { readonly op: string } = JSON.parse(OPS['set-policy'].example);
+export const OLD_LEVEL = OPS['set-policy'].level - 1;
 
 /** For each test of a simulated suite: n1 and n2 run this version, and the scripted n3 announces `OLD_LEVEL`. */
 export class MixedCluster {

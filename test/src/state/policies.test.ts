@@ -1,5 +1,4 @@
 import { expect } from 'chai';
-import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { apply } from '../../../src/state/commands.ts';
 import { Store } from '../../../src/state/store.ts';
 import { MAX_MESSAGE_BYTES } from '../../../src/wire/fields.ts';
@@ -34,7 +33,7 @@ describe('policies', () => {
       return reload(copy).level;
     };
     const store = storeAfter(setPolicy('/a/', { keepVersions: 1 }), set('/a/x'));
-    expect(levelOfBackup(store)).to.equal(MAX_FEATURE_LEVEL);
+    expect(levelOfBackup(store)).to.equal(8);
     expect(levelOfBackup(write(store, { op: 'remove-policy', prefix: '/a/' }))).to.equal(1);
   });
 
