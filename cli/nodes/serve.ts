@@ -3,7 +3,7 @@ import { rmSync } from 'node:fs';
 import { isatty } from 'node:tty';
 import { format } from 'node:util';
 import { DataDirectoryError } from '../../src/disk/disk-errors.ts';
-import { disablePretenuring } from '../../src/net/heap.ts';
+import { disablePretenuring } from '../../src/memory/heap.ts';
 import type { MemberState, NodeOptions, RunningNode } from '../../src/node/options.ts';
 import { lostDataMessage, soleFounderHint } from '../../src/peers/handshake.ts';
 import { emitEvent, type NodeEvent } from '../../src/ports/events.ts';

@@ -1,4 +1,6 @@
 import type { Server, Socket } from 'node:net';
+import { boundedByHeap, PROCESS_HEAP } from '../memory/heap.ts';
+import { Ledger } from '../memory/ledger.ts';
 import type { Clock, Timer } from '../ports/clock.ts';
 import { logger } from '../ports/events.ts';
 import type { Platform } from '../ports/platform.ts';
@@ -13,7 +15,6 @@ import {
   OverflowConnections,
 } from './client-limits.ts';
 import { type ConnectedClient, RATE_PERIOD_MS } from './client-list.ts';
-import { boundedByHeap } from './heap.ts';
 import { HttpConnection } from './http-connection.ts';
 import { openPort } from './open-port.ts';
 import { ReplyBacklog } from './output.ts';
@@ -47,6 +48,8 @@ export interface ProtocolListener {
 
 export interface ServerOptions {
   readonly platform: Platform;
+  /** By default, a new ledger for the heap of this process. */
+  readonly ledger?: Ledger;
   /** By default, connections are plaintext and peers are not authenticated. */
   readonly security?: Security;
   /** How long a connection may stall in the middle of a line before it is closed. */
@@ -90,6 +93,7 @@ export abstract class Frontend {
   readonly listeners: ProtocolListener[] = [];
   meter: MetricsRecorder | undefined;
   readonly log = logger('server');
+  readonly ledger: Ledger;
   readonly received: MemoryBudget;
   readonly backlog: ReplyBacklog;
   readonly replies: ReplyBudget;
@@ -114,6 +118,7 @@ export abstract class Frontend {
     this.clock = this.platform.clock;
     this.service = service;
     this.security = options.security ?? NO_SECURITY;
+    this.ledger = options.ledger ?? new Ledger(PROCESS_HEAP);
     const { maxReceivedBytes = boundedByHeap(DEFAULT_MAX_RECEIVED_BYTES) } = options;
     this.received = new MemoryBudget(maxReceivedBytes);
     this.#anonymousClients = new AnonymousClients(this, Math.min(MAX_ANONYMOUS_BYTES, maxReceivedBytes / 2));

@@ -1,10 +1,10 @@
 import { createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
+import { boundedByHeap } from '../memory/heap.ts';
 import { sleep, type Timer } from '../ports/clock.ts';
 import { emitEvent } from '../ports/events.ts';
 import type { Platform } from '../ports/platform.ts';
 import type { Access } from '../state/access.ts';
 import { type Failure, failure } from '../wire/errors.ts';
-import { boundedByHeap } from './heap.ts';
 import { PasswordCache } from './password-cache.ts';
 
 /** 16 MiB and about 0.2 s of CPU time per hash, the minimum that OWASP recommends for scrypt. */

@@ -2,7 +2,8 @@ import { setMaxListeners } from 'node:events';
 import { LineServer } from '../api/lines/server.ts';
 import { deriveClusterId } from '../disk/data-directory.ts';
 import { type OpenedJournal, openJournal } from '../disk/journal-open.ts';
-import { boundedByHeap, Heap } from '../net/heap.ts';
+import { boundedByHeap, Heap, PROCESS_HEAP } from '../memory/heap.ts';
+import { Ledger } from '../memory/ledger.ts';
 import { NO_SECURITY } from '../net/security.ts';
 import { raftCodec } from '../peers/codec.ts';
 import { queryNode } from '../peers/query-node.ts';
@@ -161,7 +162,7 @@ async function drainForwardedRequests(node: RaftNode, clock: Clock): Promise<voi
 
 /** Starts a node of a stage that keeps a log, from its data directory. */
 export async function startRaftNode(options: NodeOptions, stage: RaftStage): Promise<RunningNode> {
-  const { id, nodes, data, platform } = options;
+  const { id, nodes, data, platform, ledger = new Ledger(PROCESS_HEAP) } = options;
   if (data === undefined)
     rejectRequest('BAD_REQUEST', `stage ${stage.number} needs a data directory: pass --data DIR`);
   if (nodes !== undefined && !nodes.some(node => node.id === id)) {
@@ -212,9 +213,10 @@ export async function startRaftNode(options: NodeOptions, stage: RaftStage): Pro
       bootstrapDelayMs: options.bootstrapDelayMs,
       server: () => server,
       memory,
+      ledger,
     };
     const node = new RaftNode(nodeOptions, formatAddress(options.listen));
-    const server: LineServer = new LineServer(node.requests, options);
+    const server: LineServer = new LineServer(node.requests, { ...options, ledger });
     server.peers = node;
     const running = await runNode(node, server, journal, options);
     return {

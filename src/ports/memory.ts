@@ -24,3 +24,11 @@ export const UNLIMITED_MEMORY: MemoryMonitor = {
   sample: () => {},
   capLimit: defaultLimit => defaultLimit,
 };
+
+/** The memory that the runtime gives a node. */
+export interface Heap {
+  readonly capacityBytes: number;
+}
+
+/** A heap without a limit, as for a simulated node. */
+export const UNLIMITED_HEAP: Heap = { capacityBytes: Number.POSITIVE_INFINITY };

@@ -1,3 +1,4 @@
+import type { Ledger } from '../memory/ledger.ts';
 import type { NodeMessage } from '../peers/codec.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { MemoryMonitor } from '../ports/memory.ts';
@@ -28,6 +29,7 @@ export interface ReplicaContext {
   readonly transport: Transport<NodeMessage>;
   readonly clock: Clock;
   readonly memory: MemoryMonitor;
+  readonly ledger: Ledger;
   /** Milliseconds that a request waits for a leader, or for a revision that this node has not applied yet. */
   readonly leaderTimeout: number;
   /** Whether reads can use ReadIndex, which needs heartbeats. Before stage 5 each node serves them locally. */

@@ -1,8 +1,9 @@
+import { Ledger } from '../memory/ledger.ts';
 import type { NodeMessage } from '../peers/codec.ts';
 import { RequestForwarder } from '../peers/forwarding.ts';
 import type { ExtendedHeartbeat, ExtendedHeartbeatResponse } from '../peers/heartbeat-extensions.ts';
 import { type Clock, TIME_SLICE_MS } from '../ports/clock.ts';
-import { type MemoryMonitor, UNLIMITED_MEMORY } from '../ports/memory.ts';
+import { type MemoryMonitor, UNLIMITED_HEAP, UNLIMITED_MEMORY } from '../ports/memory.ts';
 import type { Client, HealthMetrics, Service } from '../ports/requests.ts';
 import type { RecoveredState, Storage, StorageListener } from '../ports/storage.ts';
 import type { Transport, TransportListener } from '../ports/transport.ts';
@@ -77,6 +78,7 @@ export interface ReplicaOptions extends Partial<AdmissionOptions> {
   readonly holds?: LevelHoldStore;
   /** The memory limit; none by default. */
   readonly memory?: MemoryMonitor | undefined;
+  readonly ledger?: Ledger | undefined;
   /** Called before this node stops because its state at this index differs from the majority's. */
   readonly onOutvoted?: (index: number) => void;
   /** Called periodically, for example to update the peer connections. */
@@ -101,6 +103,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
   readonly store: Store;
   readonly requests: RequestRouter;
   readonly health: Health;
+  readonly ledger: Ledger;
   readonly #state: State;
   readonly #storage: Storage<Store>;
   readonly #clock: Clock;
@@ -154,6 +157,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     limits = {},
     history = DEFAULT_HISTORY,
     memory = UNLIMITED_MEMORY,
+    ledger = new Ledger(UNLIMITED_HEAP),
     levelOf = () => undefined,
     isAbsent,
     holds = NO_HOLDS,
@@ -172,6 +176,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     storage.listener = this;
     this.#clock = clock;
     this.#memory = memory;
+    this.ledger = ledger;
     this.#tickMs = timing.tick;
     const initialState: InitialState = { configuration: NO_CONFIGURATION, ...recovered, id };
     const core = stage.makeCore(initialState, timing, random);
@@ -189,6 +194,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
       transport,
       clock,
       memory,
+      ledger,
       leaderTimeout,
       hasHeartbeats: stage.number >= FIRST_STAGE_WITH_HEARTBEATS,
       levelOf,

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { NodeProcess } from '../../../lab/cluster/node-process.ts';
 import { encodeRecord, parseEntry } from '../../../src/disk/record.ts';
-import { Heap } from '../../../src/net/heap.ts';
+import { Heap } from '../../../src/memory/heap.ts';
 import { freePort } from '../../../tools/shared/free-ports.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';

@@ -3,7 +3,7 @@ import { PerformanceObserver } from 'node:perf_hooks';
 import { expect } from 'chai';
 import { findStage } from '../../../lab/cluster/cluster.ts';
 import { openLocked } from '../../../src/disk/journal-open.ts';
-import { Heap } from '../../../src/net/heap.ts';
+import { Heap } from '../../../src/memory/heap.ts';
 import type { Clock, Timer } from '../../../src/ports/clock.ts';
 import { UNLIMITED_MEMORY } from '../../../src/ports/memory.ts';
 import { parseAddress } from '../../../src/wire/address.ts';

@@ -1,7 +1,8 @@
 /** A `ReplicaContext` whose Raft state, clock and ports a test sets by hand, to test one component of a replica. */
 import { encodeProposal } from '../../../src/disk/record.ts';
+import { Ledger } from '../../../src/memory/ledger.ts';
 import type { Clock, Timer } from '../../../src/ports/clock.ts';
-import { UNLIMITED_MEMORY } from '../../../src/ports/memory.ts';
+import { UNLIMITED_HEAP, UNLIMITED_MEMORY } from '../../../src/ports/memory.ts';
 import type { Responder } from '../../../src/ports/requests.ts';
 import { type Configuration, configurationOf, quorumOf } from '../../../src/raft/configuration.ts';
 import type { ChangeBlocker } from '../../../src/raft/core.ts';
@@ -185,6 +186,7 @@ export class FakeNode {
   readonly disconnected = new Set<string>();
   readonly transport = { isUp: (id: string) => !this.disconnected.has(id) };
   readonly memory = { ...UNLIMITED_MEMORY };
+  readonly ledger = new Ledger(UNLIMITED_HEAP);
   readonly levels: Record<string, number | undefined> = { n2: MAX_FEATURE_LEVEL, n3: MAX_FEATURE_LEVEL };
   readonly levelOf = (id: string): number | undefined => this.levels[id];
   readonly absent = new Set<string>();

@@ -1,8 +1,7 @@
 import { PerformanceObserver } from 'node:perf_hooks';
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { Worker } from 'node:worker_threads';
-import type { MemoryMonitor } from '../ports/memory.ts';
-import type { Store } from '../state/store.ts';
+import type { Heap as HeapPort, MemoryMonitor } from '../ports/memory.ts';
 
 const MEBIBYTE = 1_048_576;
 /** The largest default young generation among the supported V8 versions. */
@@ -81,7 +80,7 @@ export class Heap implements MemoryMonitor {
   #isFull = false;
   #isExhausted = false;
   #liveBytes = 0;
-  #store: Pick<Store, 'bytes'> = { bytes: 0 };
+  #store: { readonly bytes: number } = { bytes: 0 };
   /** The store's size at the last few calls of `sample`, oldest first. */
   #recentStoreSizes: number[] = [];
   /**
@@ -129,7 +128,7 @@ export class Heap implements MemoryMonitor {
     return boundedByHeap(defaultBytes);
   }
 
-  sample(store: Pick<Store, 'bytes'>): void {
+  sample(store: { readonly bytes: number }): void {
     this.#store = store;
     this.#recentStoreSizes.push(store.bytes);
     if (this.#recentStoreSizes.length > STORE_SIZE_SAMPLES) this.#recentStoreSizes.shift();
@@ -150,3 +149,10 @@ const GC_KIND_MAJOR = 4;
 export function disablePretenuring(): void {
   setFlagsFromString('--no-allocation-site-pretenuring');
 }
+
+/** The heap of this process. */
+export const PROCESS_HEAP: HeapPort = {
+  get capacityBytes() {
+    return heapCapacity();
+  },
+};

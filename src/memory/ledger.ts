@@ -1,0 +1,81 @@
+/**
+ * The memory ledger of a node. Each consumer of memory has an account, which it charges before it allocates and
+ * releases in the same place. The ledger is local: nothing replicated may depend on it.
+ */
+import type { Heap } from '../ports/memory.ts';
+
+const MEBIBYTE = 1_048_576;
+
+/** The most that an account may hold: this share of the heap, and at most this many bytes. */
+interface Limit {
+  readonly share: number;
+  readonly bytes: number;
+}
+
+/** The replicated state cannot be refused, so admission limits it instead. */
+const UNLIMITED: Limit = { share: 1, bytes: Number.POSITIVE_INFINITY };
+
+const LIMITS = {
+  keys: UNLIMITED,
+  versions: UNLIMITED,
+  leases: UNLIMITED,
+  sessions: UNLIMITED,
+  history: { share: 1 / 4, bytes: Number.POSITIVE_INFINITY },
+  /** Entries that are not applied yet. */
+  log: { share: 1 / 8, bytes: 64 * MEBIBYTE },
+  /** Snapshots and backups in flight. */
+  snapshots: UNLIMITED,
+  /** Messages to and from other nodes. */
+  peers: { share: 1 / 8, bytes: 256 * MEBIBYTE },
+  /** Requests and unread replies of clients that have logged in, or of all clients while access control is off. */
+  clients: { share: 1 / 4, bytes: 512 * MEBIBYTE },
+  /** Connections that have not logged in, while access control is on. */
+  anonymous: { share: 1 / 16, bytes: 64 * MEBIBYTE },
+} satisfies Record<string, Limit>;
+
+export type AccountName = keyof typeof LIMITS;
+
+/** The bytes that one consumer holds. */
+export class Account {
+  readonly maxBytes: number;
+  #bytes = 0;
+
+  constructor(maxBytes: number) {
+    this.maxBytes = maxBytes;
+  }
+
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  /** Charges bytes that are about to be allocated. Returns false, and charges nothing, if they exceed the limit. */
+  reserve(bytes: number): boolean {
+    if (this.#bytes + bytes > this.maxBytes) return false;
+    this.#bytes += bytes;
+    return true;
+  }
+
+  /** Charges bytes that cannot be refused, even beyond the limit. */
+  charge(bytes: number): void {
+    this.#bytes += bytes;
+  }
+
+  release(bytes: number): void {
+    this.#bytes -= bytes;
+  }
+}
+
+export class Ledger {
+  readonly heap: Heap;
+  readonly accounts: { readonly [Name in AccountName]: Account };
+
+  /** `limits` replaces the limits that the accounts derive from the size of the heap. */
+  constructor(heap: Heap, limits: { readonly [Name in AccountName]?: number } = {}) {
+    this.heap = heap;
+    const accounts = Object.entries(LIMITS).map(([name, { share, bytes }]) => {
+      const maxBytes = limits[name as AccountName] ?? Math.min(bytes, Math.floor(share * heap.capacityBytes));
+      return [name, new Account(maxBytes)];
+    });
+    this.accounts = Object.fromEntries(accounts);
+  }
+}
