@@ -4,8 +4,9 @@
  * Rejecting new connections instead would lock users out.
  */
 import type { Socket } from 'node:net';
-import type { Identity, Service } from '../ports/requests.ts';
+import type { Identity } from '../ports/requests.ts';
 import type { MemoryBudget, Reservable } from './client-limits.ts';
+import type { RaftService } from './raft-service.ts';
 
 /** The baseline cost of an idle connection. */
 const IDLE_CONNECTION_COST_BYTES = 4_096;
@@ -24,7 +25,7 @@ export interface MemoryHolder {
 
 /** The part of the `Frontend` that this budget depends on. */
 interface Host {
-  readonly service: Pick<Service, 'isAccessControlOn' | 'recognizes'>;
+  readonly service: Pick<RaftService, 'isAccessControlOn' | 'recognizes'>;
   readonly received: MemoryBudget;
   now(): number;
 }
@@ -43,7 +44,7 @@ export class AnonymousClients {
 
   /** Without access control nobody logs in, and this budget does not apply. */
   get isEnforced(): boolean {
-    return this.#host.service.isAccessControlOn === true;
+    return this.#host.service.isAccessControlOn;
   }
 
   open(socket: Socket): Account {
@@ -63,7 +64,7 @@ export class AnonymousClients {
   /** Treats a client certificate as a login once its user exists, which can happen at any time. */
   checkCertificate(account: Account): void {
     const { identity } = account.holder;
-    if (identity !== undefined && this.#host.service.recognizes?.(identity)) account.logIn();
+    if (identity !== undefined && this.#host.service.recognizes(identity)) account.logIn();
   }
 
   /** Updates a connection's recorded memory use, and evicts connections if the budget is exceeded. */

@@ -4,7 +4,7 @@ import { Ledger } from '../memory/ledger.ts';
 import type { Clock, Timer } from '../ports/clock.ts';
 import { logger } from '../ports/events.ts';
 import type { Platform } from '../ports/platform.ts';
-import type { MetricsRecorder, Responder, Service } from '../ports/requests.ts';
+import type { MetricsRecorder, Responder } from '../ports/requests.ts';
 import type { Address } from '../wire/address.ts';
 import type { Request } from '../wire/ops.ts';
 import { type Account, AnonymousClients } from './anonymous-clients.ts';
@@ -19,7 +19,8 @@ import { HttpConnection } from './http-connection.ts';
 import { openPort } from './open-port.ts';
 import { ReplyBacklog } from './output.ts';
 import { type Protocol, ProtocolSniffer } from './protocol-sniffer.ts';
-import { serveRequest } from './remote-clients.ts';
+import type { RaftService } from './raft-service.ts';
+import { isUnprotectedRemote, rejectRemote } from './remote-clients.ts';
 import { ReplyBudget } from './reply-budget.ts';
 import { NO_SECURITY, type PeerAcceptor, PeerAuthenticator, type Security } from './security.ts';
 import type { Alpn } from './tls.ts';
@@ -86,7 +87,7 @@ const MAX_ANONYMOUS_BYTES = 67_108_864;
 export abstract class Frontend {
   readonly platform: Platform;
   readonly clock: Clock;
-  readonly service: Service;
+  readonly service: RaftService;
   readonly security: Security;
   #peers: PeerAcceptor | undefined;
   /** Must be populated before `listen`. */
@@ -113,7 +114,7 @@ export abstract class Frontend {
   #port: number | undefined;
   #ratePeriodStartedAt = 0;
 
-  constructor(service: Service, options: ServerOptions) {
+  constructor(service: RaftService, options: ServerOptions) {
     this.platform = options.platform;
     this.clock = this.platform.clock;
     this.service = service;
@@ -197,7 +198,9 @@ export abstract class Frontend {
   }
 
   serve(request: Request, responder: Responder): void {
-    serveRequest(this.service, this.security, request, responder);
+    const { service, security } = this;
+    if (isUnprotectedRemote(service, security, request, responder)) rejectRemote(service, request, responder);
+    else service.execute(request, responder);
   }
 
   now(): number {

@@ -2,13 +2,14 @@ import type { IncomingHttpHeaders } from 'node:http';
 import type { Socket } from 'node:net';
 import type { Readable, Writable } from 'node:stream';
 import type { Clock } from '../ports/clock.ts';
-import type { Client, Identity, Service } from '../ports/requests.ts';
+import type { Client, Identity } from '../ports/requests.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import type { Request } from '../wire/ops.ts';
 import type { Account, MemoryHolder } from './anonymous-clients.ts';
 import type { OverflowConnections } from './client-limits.ts';
 import { ClientRecord, type ConnectedClient } from './client-list.ts';
 import type { Recipient, ReplyBacklog } from './output.ts';
+import type { RaftService } from './raft-service.ts';
 import { LARGE_REPLY_BYTES, type Release, type ReplyBudget, ReplyQueue } from './reply-budget.ts';
 import type { Security } from './security.ts';
 
@@ -36,7 +37,7 @@ export interface HttpResponse extends Writable {
 
 /** The part of the `Frontend` that a connection depends on. */
 interface Host {
-  readonly service: Service;
+  readonly service: RaftService;
   readonly security: Security;
   readonly replies: ReplyBudget;
   readonly backlog: ReplyBacklog;
@@ -126,7 +127,7 @@ export class HttpConnection implements Recipient, ConnectedClient, MemoryHolder 
     if (this.account.isAnonymous) return 0;
     let bytes = 0;
     for (const request of requests) {
-      bytes += this.#server.service.estimateReply?.(request, maxBytes) ?? 0;
+      bytes += this.#server.service.estimateReply(request, maxBytes);
       if (maxBytes !== undefined && bytes >= maxBytes) return maxBytes;
     }
     return bytes < LARGE_REPLY_BYTES ? 0 : bytes;
@@ -151,8 +152,7 @@ export class HttpConnection implements Recipient, ConnectedClient, MemoryHolder 
     const isAlreadyAccepted = authorization === this.#acceptedAuthorization;
     // A proxy may send guesses over a legitimate client's connection, so a new credential is always throttled.
     if (!isAlreadyAccepted) this.#acceptedAuthorization = undefined;
-    const result =
-      (await service.authenticate?.(authorization, this.identity.address ?? '', isAlreadyAccepted)) ?? {};
+    const result = await service.authenticate(authorization, this.identity.address ?? '', isAlreadyAccepted);
     if ('code' in result) return result;
     if (result.login !== undefined) {
       this.#acceptedAuthorization = authorization;

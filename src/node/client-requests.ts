@@ -3,19 +3,19 @@ import { handleNodeRequest, type NodeStatus, pong } from '../api/lines/status.ts
 import { listClients } from '../net/client-list.ts';
 import type { Credentials } from '../net/legacy-token.ts';
 import { PasswordVerifier } from '../net/logins.ts';
+import type { RaftService } from '../net/raft-service.ts';
 import { RateLimiter } from '../net/request-rates.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Platform } from '../ports/platform.ts';
-import type { Client, HealthMetrics, Identity, Responder, Service } from '../ports/requests.ts';
+import type { Client, HealthMetrics, Identity, Responder } from '../ports/requests.ts';
 import { noLeader, shuttingDown } from '../replica/leadership.ts';
 import type { Replica } from '../replica/replica.ts';
-import { Access } from '../state/access.ts';
-import { hasForbiddenKeys, ownsLeaseOf } from '../state/lease-permissions.ts';
+import type { RequestRouter } from '../replica/request-router.ts';
 import { estimateReplyBytes } from '../state/reply-size.ts';
+import { Store } from '../state/store.ts';
 import { nodeDnsName } from '../wire/address.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
-import type { LeaseId } from '../wire/fields.ts';
 import { LIMITS } from '../wire/limits.ts';
 import { OPS, type Request, type RequestOf } from '../wire/ops.ts';
 import { failed, type Outcome, outcomeOfError } from '../wire/reply.ts';
@@ -48,7 +48,9 @@ export interface ClientRequestsOptions {
   readonly server: () => LineServer;
 }
 
-const NO_ACCESS = new Access();
+type RequestHandler = Pick<RequestRouter, 'route'>;
+
+const EMPTY_STORE = new Store();
 /** Delays a rate-limit rejection, so that a client that retries immediately cannot keep the node just as busy. */
 const RATE_LIMIT_DELAY_MS = 100;
 
@@ -73,17 +75,21 @@ function basicCredentials(authorization: string): Credentials {
  * The entry point for client requests at a node. It holds them while the node is about to join a cluster,
  * authenticates and rate-limits them, serves those about the node itself, and passes the rest to the replica.
  */
-export class ClientRequests implements Service {
+export class ClientRequests implements RaftService {
   readonly stage: number;
+  readonly tokens: TokenLogins;
   readonly #node: ServedNode;
   readonly #earlyRequests: EarlyRequests;
   readonly #server: () => LineServer;
   readonly #clock: Clock;
   readonly #passwordVerifier: PasswordVerifier;
-  readonly #tokens: TokenLogins;
   readonly #rateLimiter = new RateLimiter();
-  /** The key versions for which a delete was admitted above the rate limit. */
-  readonly #releasedEntries = new WeakSet<object>();
+  readonly #nodeHandler: RequestHandler = {
+    route: (request, responder) => responder.reply(this.#outcomeOf(request, responder)),
+  };
+  readonly #noClusterHandler: RequestHandler = {
+    route: (_, responder) => responder.reply(this.notInitialised),
+  };
 
   constructor(
     node: ServedNode,
@@ -95,8 +101,8 @@ export class ClientRequests implements Service {
     this.#earlyRequests = earlyRequests;
     this.#server = server;
     this.#clock = clock;
-    this.#passwordVerifier = new PasswordVerifier(() => this.#access, platform);
-    this.#tokens = new TokenLogins(
+    this.#passwordVerifier = new PasswordVerifier(() => this.store.access, platform);
+    this.tokens = new TokenLogins(
       { store: () => node.replica?.store, catchUp: () => this.catchUp(), clock },
       tokenTtlMs,
     );
@@ -107,22 +113,17 @@ export class ClientRequests implements Service {
   }
 
   get isAccessControlOn(): boolean {
-    return this.#access.isOn;
+    return this.store.access.isOn;
   }
 
   get term(): number {
     return this.#node.replica?.core.state.term ?? 0;
   }
 
-  get rev(): number {
-    return this.#node.replica?.store.rev ?? 0;
+  get store(): Store {
+    return this.#node.replica?.store ?? EMPTY_STORE;
   }
 
-  get compactedRev(): number {
-    return this.#node.replica?.store.history.compacted ?? 0;
-  }
-
-  /** Why this node serves no clients; undefined while it belongs to a cluster. */
   get notMemberFailure(): Failure | undefined {
     const core = this.#node.replica?.core;
     if (core !== undefined) return core.membership.isRemoved ? noLeader(core) : undefined;
@@ -152,84 +153,88 @@ export class ClientRequests implements Service {
     return this.notMemberFailure ?? this.#node.replica?.requests.catchUpWithLeader();
   }
 
-  /** The users and their permissions, as this node knows them. There are none while it has no cluster. */
-  get #access(): Access {
-    return this.#node.replica?.store.access ?? NO_ACCESS;
+  /**
+   * A request that has to wait enters here again afterwards, with the name of what it has waited for. It waits at most
+   * once for this node to join its `cluster`, and then at most once for new `users` to replicate to this node.
+   */
+  execute(request: Request, responder: Responder, waitedFor?: 'cluster' | 'users'): void {
+    if (waitedFor === undefined && this.#mustWaitForCluster(request, responder)) {
+      this.#earlyRequests.wait(responder.deadline, () => this.execute(request, responder, 'cluster'));
+      return;
+    }
+    if (!this.#admit(request, responder, waitedFor === 'users')) return;
+    const router = this.#node.replica?.requests;
+    if (request.op === 'auth') void this.#logIn(request, responder);
+    else if (request.op === 'init') {
+      void this.#node.initialise(request).then(
+        outcome => responder.reply(outcome),
+        error => responder.reply(outcomeOfError(error)),
+      );
+    } else if (request.op === 'set-user' && request.password !== undefined && router !== undefined) {
+      // Hashing is slow and runs one password at a time, so check the permissions first.
+      router.authorize(request, responder, () => {
+        void this.#hashPassword(request)
+          .then(hashed => this.#handlerOf(hashed).route(hashed, responder))
+          .catch(error => responder.reply(outcomeOfError(error)));
+      });
+    } else if (router?.isBehind(request, responder))
+      router.waitForClientRevision(request, responder, () =>
+        this.#handlerOf(request).route(request, responder),
+      );
+    else this.#handlerOf(request).route(request, responder);
   }
 
-  execute(request: Request, responder: Responder): void {
-    const isNodeRequest = OPS[request.op].kind === 'node' && request.op !== 'auth';
+  #mustWaitForCluster({ op }: Request, { identity }: Responder): boolean {
+    if (!this.#node.mayJoinSoon) return false;
+    const needsCluster = OPS[op].kind === 'node' ? op === 'auth' : op !== 'init';
     // Never hold a request from `localStatus`, which needs its reply synchronously.
-    const isHeld = this.#node.isBootstrapping && responder.identity?.node === undefined;
-    const mustWait = isNodeRequest || request.op === 'init' ? isHeld : this.#node.mayJoinSoon;
-    if (mustWait) this.#earlyRequests.wait(responder.deadline, () => this.#execute(request, responder));
-    else this.#execute(request, responder);
+    return needsCluster || (this.#node.isBootstrapping && identity?.node === undefined);
   }
 
   /**
+   * Attaches the login, and enforces its rate limit and the permissions that this node checks itself. Returns false if
+   * the request is rejected or deferred.
+   *
    * The user named in a client certificate may be too new to have replicated to this node. So the node catches up with
    * the leader once before it rejects such a client or executes that client's `access` request.
    */
-  #execute(request: Request, responder: Responder, hasCaughtUp = false): void {
-    const { replica } = this.#node;
-    const access = this.#access;
-    if (responder.identity !== undefined) {
-      responder.login = access.loginOf(responder.identity);
+  #admit(request: Request, responder: Responder, hasCaughtUp: boolean): boolean {
+    const { access } = this.store;
+    const { identity } = responder;
+    if (identity !== undefined) {
+      responder.login = access.loginOf(identity);
       responder.who = this.#certificateName(responder);
     }
     const rateFailure = this.#checkRateLimit(request, responder);
     if (rateFailure !== undefined) {
       this.#clock.after(RATE_LIMIT_DELAY_MS, () => responder.reply(failed(rateFailure)));
-      return;
+      return false;
     }
     // Only `init` and requests without a login are authorised here. The others are authorised where they execute.
-    const isAuthorizedHere = responder.login === undefined || request.op === 'init';
-    const denial = isAuthorizedHere ? access.checkPermission(responder.login, request) : undefined;
-    const isUnknownUser = responder.login === undefined && responder.identity?.user !== undefined;
-    if (isUnknownUser && !hasCaughtUp && (denial !== undefined || request.op === 'access')) {
-      void this.catchUp().then(() => this.#execute(request, responder, true));
-    } else if (denial !== undefined)
-      responder.reply(failed(this.#explainUnusableCertificate(responder) ?? denial));
-    else if (request.op === 'auth') void this.#logIn(request, responder);
-    else if (request.op === 'set-user' && request.password !== undefined && replica !== undefined) {
-      // Hashing is slow and runs one password at a time, so check the permissions first.
-      replica.requests.authorize(request, responder, () => {
-        void this.#hashPassword(request)
-          .then(hashed => this.#dispatch(hashed, responder))
-          .catch(error => responder.reply(outcomeOfError(error)));
-      });
-    } else if (request.op === 'init') {
-      void this.#node.initialise(request).then(
-        outcome => responder.reply(outcome),
-        error => responder.reply(outcomeOfError(error)),
-      );
-    } else if (replica?.requests.isBehind(request, responder)) {
-      replica.requests.waitForClientRevision(request, responder, () => this.#dispatch(request, responder));
-    } else this.#dispatch(request, responder);
+    if (responder.login !== undefined && request.op !== 'init') return true;
+    const denial = access.checkPermission(responder.login, request);
+    const isUnknownUser = responder.login === undefined && identity?.user !== undefined;
+    if (isUnknownUser && !hasCaughtUp && (denial !== undefined || request.op === 'access'))
+      void this.catchUp().then(() => this.execute(request, responder, 'users'));
+    else if (denial === undefined) return true;
+    else responder.reply(failed(this.#explainUnusableCertificate(responder) ?? denial));
+    return false;
   }
 
   /** Enforces the user's request rate. Each node counts only the requests of its own clients. */
   #checkRateLimit(request: Request, responder: Responder): Failure | undefined {
     const { identity, login } = responder;
-    const access = this.#access;
+    const { access } = this.store;
     if (identity === undefined || access.limitsOf(login)?.rate === undefined) return undefined;
     if (responder.skipsRateLimit === true) return undefined;
     const rateFailure = this.#rateLimiter.checkRate(access, login, request, this.#clock.now());
-    return rateFailure === undefined || this.#admitRelease(responder) ? undefined : rateFailure;
+    return rateFailure === undefined || responder.waiveRateLimit?.() ? undefined : rateFailure;
   }
 
-  /**
-   * Admits the delete of a key of the user's own lease above the rate limit, because etcd clients release a lock that way
-   * and do not retry. Each version of a key gets one attempt, or a delete whose condition fails could repeat without limit.
-   */
-  #admitRelease({ deletedKey, login }: Responder): boolean {
-    const store = this.#node.replica?.store;
-    if (deletedKey === undefined || store === undefined || !ownsLeaseOf(store, login, deletedKey))
-      return false;
-    const entry = store.get(deletedKey);
-    if (entry === undefined || this.#releasedEntries.has(entry)) return false;
-    this.#releasedEntries.add(entry);
-    return true;
+  #handlerOf({ op }: Request): RequestHandler {
+    return OPS[op].kind === 'node'
+      ? this.#nodeHandler
+      : (this.#node.replica?.requests ?? this.#noClusterHandler);
   }
 
   /**
@@ -237,7 +242,7 @@ export class ClientRequests implements Service {
    * that supports it.
    */
   #certificateName({ identity, login }: Responder): string | undefined {
-    if ((this.#node.replica?.store.level ?? 0) < FEATURE_LEVEL.auditLog) return undefined;
+    if (this.store.level < FEATURE_LEVEL.auditLog) return undefined;
     if (identity?.node !== undefined) return nodeDnsName(identity.node);
     return login === undefined ? identity?.user?.slice(0, LIMITS.name) : undefined;
   }
@@ -262,7 +267,7 @@ export class ClientRequests implements Service {
   #recordFailedLogin({ code }: Failure, user: string, { address = '' }: Identity = {}): void {
     if (code !== 'UNAUTHENTICATED') return;
     // An unknown name may be a mistyped password, so it is not recorded.
-    const name = this.#access.user(user) === undefined ? '' : user;
+    const name = this.store.access.user(user) === undefined ? '' : user;
     this.#node.replica?.onFailedLogin(name, address);
   }
 
@@ -294,57 +299,39 @@ export class ClientRequests implements Service {
     address: string,
     isTrusted = false,
   ): Promise<number | Failure> {
-    const access = this.#access;
+    const { access } = this.store;
     const login = await this.#passwordVerifier.logIn(user, password, address, isTrusted);
     if (typeof login === 'number' || login.retry) return login;
     const catchUpFailure = await this.catchUp();
     if (catchUpFailure !== undefined) return catchUpFailure;
-    return this.#access === access ? login : this.#passwordVerifier.logIn(user, password, address, isTrusted);
+    return this.store.access === access
+      ? login
+      : this.#passwordVerifier.logIn(user, password, address, isTrusted);
   }
 
   async authenticate(authorization: string, address: string, isRepeat = false): Promise<Identity | Failure> {
     const [, token] = /^Bearer +(\S+)$/i.exec(authorization) ?? [];
     const credentials =
-      token === undefined ? basicCredentials(authorization) : await this.#tokens.resolve(token);
+      token === undefined ? basicCredentials(authorization) : await this.tokens.resolve(token);
     if (typeof credentials === 'number') return { login: credentials };
-    if ('code' in credentials) return this.#access.isOn ? credentials : {};
+    if ('code' in credentials) return this.store.access.isOn ? credentials : {};
     const { user, password } = credentials;
     // A legacy token is not throttled: forging one needs the password hash, which allows offline guessing.
     const login = await this.#verifyPassword(user, password, address, isRepeat || token !== undefined);
     if (typeof login === 'number') return { login };
     // Without access control a wrong password is ignored, as in the line protocol.
-    if (!this.#access.isOn) return {};
+    if (!this.store.access.isOn) return {};
     this.#recordFailedLogin(login, user, { address });
     return login;
   }
 
   recognizes(credential: Identity | string): boolean {
-    if (typeof credential === 'string') return this.#tokens.use(credential) !== undefined;
-    return this.#access.loginOf(credential) !== undefined;
-  }
-
-  hasForbiddenKeys(identity: Identity, lease: LeaseId): boolean {
-    const store = this.#node.replica?.store;
-    return store !== undefined && hasForbiddenKeys(store, store.access.loginOf(identity), lease, 'write');
-  }
-
-  mayRead(identity: Identity, keys: readonly string[]): boolean {
-    const access = this.#access;
-    const login = access.loginOf(identity);
-    return keys.every(key => access.checkPermission(login, { op: 'get', key }) === undefined);
+    if (typeof credential === 'string') return this.tokens.use(credential) !== undefined;
+    return this.store.access.loginOf(credential) !== undefined;
   }
 
   estimateReply(request: Request, maxBytes?: number): number {
-    const { replica } = this.#node;
-    return replica === undefined ? 0 : estimateReplyBytes(replica.store, request, maxBytes);
-  }
-
-  issueToken(login: number, password: string): Promise<string | Failure | undefined> {
-    return this.#tokens.issue(login, password);
-  }
-
-  extendToken(token: string): boolean {
-    return this.#tokens.extend(token);
+    return estimateReplyBytes(this.store, request, maxBytes);
   }
 
   /** Replaces a request's password with its hash, so that the plaintext never reaches another node or a disk. */
@@ -352,38 +339,24 @@ export class ClientRequests implements Service {
     return { ...request, hash: await this.#passwordVerifier.hash(password) };
   }
 
-  #dispatch(request: Request, responder: Responder): void {
-    const { replica } = this.#node;
-    if (request.op === 'whoami') {
-      responder.reply({ ok: true, rev: replica?.store.rev ?? 0, ...this.#access.describe(responder.login) });
-      return;
-    }
-    const isNodeRequest = OPS[request.op].kind === 'node';
-    const denial = isNodeRequest ? this.#access.checkPermission(responder.login, request) : undefined;
-    if (denial !== undefined) responder.reply(failed(denial));
+  /** Serves a request about the node itself. */
+  #outcomeOf(request: Request, { login, identity }: Responder): Outcome {
+    const { rev, access } = this.store;
+    const denial = access.checkPermission(login, request);
+    if (denial !== undefined) return failed(denial);
+    if (request.op === 'whoami') return { ok: true, rev, ...access.describe(login) };
     // Every new client may send a ping, so reply without the cost of building the status.
-    else if (request.op === 'ping') responder.reply(pong(replica?.store.rev ?? 0));
-    else if (request.op === 'clients') {
-      const listContext = {
-        node: this.#node.id,
-        rev: replica?.store.rev ?? 0,
-        access: this.#access,
-        now: this.#server().now(),
-        watchesOf: (client: Client) => replica?.watchCountOf(client) ?? 0,
-      };
-      responder.reply(listClients(this.#server().clients, request, listContext));
-    } else if (isNodeRequest) {
-      const outcome = handleNodeRequest(request, this.#node.status, this.#server());
-      const isAnonymous =
-        this.isAccessControlOn && responder.identity !== undefined && responder.login === undefined;
-      if (isAnonymous && request.op === 'hello') responder.reply(redactHello(outcome));
-      else if (
-        request.op === 'status' &&
-        this.#access.checkPermission(responder.login, { op: 'hash' }) !== undefined
-      )
-        responder.reply({ ...outcome, hash: undefined } as Outcome);
-      else responder.reply(outcome);
-    } else if (replica === undefined) responder.reply(this.notInitialised);
-    else replica.requests.route(request, responder);
+    if (request.op === 'ping') return pong(rev);
+    const server = this.#server();
+    if (request.op === 'clients') {
+      const { id: node, replica } = this.#node;
+      const watchesOf = (client: Client) => replica?.watchCountOf(client) ?? 0;
+      return listClients(server.clients, request, { node, rev, access, now: server.now(), watchesOf });
+    }
+    const outcome = handleNodeRequest(request, this.#node.status, server);
+    const isAnonymous = access.isOn && identity !== undefined && login === undefined;
+    if (isAnonymous && request.op === 'hello') return redactHello(outcome);
+    const hidesHash = request.op === 'status' && access.checkPermission(login, { op: 'hash' }) !== undefined;
+    return hidesHash ? ({ ...outcome, hash: undefined } as Outcome) : outcome;
   }
 }

@@ -4,6 +4,7 @@ import {
   decodeLegacyToken,
   isLegacyToken,
 } from '../net/legacy-token.ts';
+import type { Tokens } from '../net/raft-service.ts';
 import { SignedTokens } from '../net/signed-tokens.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Store } from '../state/store.ts';
@@ -26,7 +27,7 @@ interface TokenHost {
 }
 
 /** Issues and checks the kind of auth token that the cluster's feature level calls for. */
-export class TokenLogins {
+export class TokenLogins implements Tokens {
   readonly #host: TokenHost;
   readonly #signedTokens: SignedTokens;
 
@@ -35,7 +36,6 @@ export class TokenLogins {
     this.#signedTokens = new SignedTokens(ttlMs);
   }
 
-  /** Resolves with undefined if the login is no longer valid. */
   async issue(login: number, password: string): Promise<string | Failure | undefined> {
     const { clock } = this.#host;
     // The leader proposes the key just after access control is enabled.
@@ -57,7 +57,6 @@ export class TokenLogins {
     return this.#signedTokens.use(store, token, this.#host.clock.date());
   }
 
-  /** Extends a token that this node has accepted before. Returns false if it has expired since. */
   extend(token: string): boolean {
     const store = this.#host.store();
     return store !== undefined && (!signsTokens(store) || this.use(token) !== undefined);

@@ -1,6 +1,7 @@
 import { TransientMap } from '../collections/transient-map.ts';
+import type { RaftService } from '../net/raft-service.ts';
 import type { Clock } from '../ports/clock.ts';
-import { type Responder, type Service, timeoutOutcome } from '../ports/requests.ts';
+import { type Responder, timeoutOutcome } from '../ports/requests.ts';
 import type { Transport } from '../ports/transport.ts';
 import { isLargerThan } from '../state/result-budget.ts';
 import type { NodeAddress } from '../wire/address.ts';
@@ -68,6 +69,9 @@ const MAX_OUTSTANDING_REPLY_BYTES = 4_194_304;
 /** The leader does not send a larger result to a node that can take it from its own log. */
 const MAX_SENT_RESULT_CHARACTERS = 262_144;
 
+/** Executes the requests that other nodes forward, and estimates the replies to those that this node forwards. */
+export type ForwardedService = Pick<RaftService, 'stage' | 'execute' | 'estimateReply'>;
+
 interface ForwardedRequest {
   readonly to: NodeAddress;
   readonly request: Request;
@@ -84,7 +88,7 @@ interface ForwardedRequest {
  */
 export class RequestForwarder {
   readonly #transport: Transport<ForwardMessage>;
-  readonly #service: Service;
+  readonly #service: ForwardedService;
   readonly #clock: Clock;
   readonly #pending = new TransientMap<ForwardedRequest>();
   /** The term of each pending request that has not been sent yet, by request number, in order. */
@@ -102,7 +106,7 @@ export class RequestForwarder {
    */
   constructor(
     transport: Transport<ForwardMessage>,
-    service: Service,
+    service: ForwardedService,
     clock: Clock,
     firstNumber: number,
     deposedTimeoutMs = DEPOSED_LEADER_TIMEOUT_MS,
@@ -129,7 +133,7 @@ export class RequestForwarder {
   #send(number: number, forwarded: ForwardedRequest, term: number): boolean {
     const { to, request, responder } = forwarded;
     const timeoutMs = responder.deadline - this.#clock.now();
-    forwarded.replyBytes = this.#service.estimateReply?.(request) ?? 0;
+    forwarded.replyBytes = this.#service.estimateReply(request);
     this.#outstandingReplyBytes += forwarded.replyBytes;
     const { id, ...requestWithoutId } = request;
     const { login, who } = responder;

@@ -1,5 +1,4 @@
-import { type Failure, failure, timeoutMessage } from '../wire/errors.ts';
-import type { LeaseId } from '../wire/fields.ts';
+import { failure, timeoutMessage } from '../wire/errors.ts';
 import { defaultTimeoutMs } from '../wire/limits.ts';
 import { isMutating, OPS, type Request } from '../wire/ops.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
@@ -42,47 +41,12 @@ export interface HealthMetrics {
   readonly backedUp: number | undefined;
 }
 
-/** Executes the requests that a server receives, and replies to each, synchronously or later. */
+/**
+ * Executes the requests that a server receives, and replies to each, synchronously or later. Every stage has one, and a
+ * Raft node extends it to a `RaftService`.
+ */
 export interface Service {
   readonly stage: number;
-  /** Whether access control is on. Missing in stages without access control. */
-  readonly isAccessControlOn?: boolean;
-  /** The current Raft term. Missing in stages without a log. */
-  readonly term?: number;
-  /** The latest revision that this node has applied. Missing in stages without a log. */
-  readonly rev?: number;
-  /** The last revision that was compacted out of the history; 0 if none. Missing in stages without a log. */
-  readonly compactedRev?: number;
-  /** Why this node cannot serve clients: it has not joined a cluster, or was removed. Undefined for a member. */
-  readonly notMemberFailure?: Failure | undefined;
-  /** Undefined while this node belongs to no cluster. */
-  readonly healthMetrics?: HealthMetrics | undefined;
-  /** Resolves once this node has applied everything committed so far, or with the failure that prevented it. */
-  catchUp?(): Promise<Failure | undefined>;
-  /**
-   * Checks the `authorization` of a gRPC call or an HTTP request ("Basic …", or "Bearer …" with a token), and resolves
-   * with the identity of its user, or with the failure. Missing in stages without access control. `isRepeat`: the same
-   * `authorization` was just accepted on this connection, so it is not throttled as a guess.
-   */
-  authenticate?(authorization: string, address: string, isRepeat?: boolean): Promise<Identity | Failure>;
-  /**
-   * Issues a token that every node accepts instead of a user and password; undefined if the login is no longer
-   * valid. `password` is the one that the client has just logged in with.
-   */
-  issueToken?(login: number, password: string): Promise<string | Failure | undefined>;
-  /** Counts as a use of a token that `authenticate` has accepted. Returns false if it has expired since. */
-  extendToken?(token: string): boolean;
-  /** Whether this node recognises an identity or a token as a user's or a node's, without a password check. */
-  recognizes?(credential: Identity | string): boolean;
-  /** Whether a user lacks write permission for any key of a lease, according to the local state. */
-  hasForbiddenKeys?(identity: Identity, lease: LeaseId): boolean;
-  /** Whether a user may read all these keys, according to the local state. */
-  mayRead?(identity: Identity, keys: readonly string[]): boolean;
-  /**
-   * Estimates the size of the reply to a request. `maxBytes` is its responder's `maxReplyBytes`. Missing in stages
-   * without a log.
-   */
-  estimateReply?(request: Request, maxBytes?: number): number;
   execute(request: Request, responder: Responder): void;
 }
 
@@ -115,10 +79,10 @@ export interface Responder {
   readonly maxReplyBytes?: number | undefined;
   /** Set on a forwarded write whose sender accepts results larger than a line. See `RequestForwarder.onApplied`. */
   readonly ticket?: string | undefined;
-  /** Exempts the request from its user's rate limit. */
+  /** Set on a request that continues work which was already admitted. Its user's rate limit does not count it. */
   readonly skipsRateLimit?: boolean;
-  /** Set on the etcd port if the request only deletes this key, which may be how its client releases a lock. */
-  readonly deletedKey?: string | undefined;
+  /** Called if the request exceeds its user's rate limit. Returns true to admit it nevertheless. */
+  waiveRateLimit?(): boolean;
   /** Set on a forwarded write: only the leader of this term may execute it. */
   readonly term?: number | undefined;
   /** `onSent` is called when the reply has been sent. Notifications that are pushed from then on follow the reply. */

@@ -1,10 +1,10 @@
 import { Ledger } from '../memory/ledger.ts';
 import type { NodeMessage } from '../peers/codec.ts';
-import { RequestForwarder } from '../peers/forwarding.ts';
+import { type ForwardedService, RequestForwarder } from '../peers/forwarding.ts';
 import type { ExtendedHeartbeat, ExtendedHeartbeatResponse } from '../peers/heartbeat-extensions.ts';
 import { type Clock, TIME_SLICE_MS } from '../ports/clock.ts';
 import { type MemoryMonitor, UNLIMITED_HEAP, UNLIMITED_MEMORY } from '../ports/memory.ts';
-import type { Client, HealthMetrics, Service } from '../ports/requests.ts';
+import type { Client, HealthMetrics } from '../ports/requests.ts';
 import type { RecoveredState, Storage, StorageListener } from '../ports/storage.ts';
 import type { Transport, TransportListener } from '../ports/transport.ts';
 import { NO_CONFIGURATION } from '../raft/configuration.ts';
@@ -202,8 +202,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
       holds,
       scheduleReadyCycle,
     };
-    // Handles requests that other nodes have forwarded.
-    const service: Service = {
+    const service: ForwardedService = {
       stage: stage.number,
       estimateReply: request => estimateReplyBytes(this.store, request),
       execute: (request, responder) => this.requests.route(request, responder),

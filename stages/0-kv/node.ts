@@ -1,5 +1,6 @@
 import { LineServer } from '../../src/api/lines/server.ts';
 import { handleNodeRequest, type NodeStatus, STATUS_WITHOUT_LOG } from '../../src/api/lines/status.ts';
+import { withoutRaft } from '../../src/net/raft-service.ts';
 import type { NodeOptions, RunningNode } from '../../src/node/options.ts';
 import { listen } from '../../src/node/transports.ts';
 import type { Responder, Service } from '../../src/ports/requests.ts';
@@ -20,7 +21,7 @@ class SingleNode implements Service {
   constructor(options: NodeOptions, stage: number) {
     this.stage = stage;
     this.#id = options.id;
-    this.#server = new LineServer(this, options);
+    this.#server = new LineServer(withoutRaft(this), options);
   }
 
   async start(options: NodeOptions): Promise<RunningNode> {

@@ -1,6 +1,7 @@
 import { LineServer } from '../../src/api/lines/server.ts';
 import { handleNodeRequest, type NodeStatus, STATUS_WITHOUT_LOG } from '../../src/api/lines/status.ts';
 import { deriveClusterId } from '../../src/disk/data-directory.ts';
+import { withoutRaft } from '../../src/net/raft-service.ts';
 import type { NodeInspector, NodeOptions, RunningNode } from '../../src/node/options.ts';
 import { createDialer, listen } from '../../src/node/transports.ts';
 import { type ForwardMessage, isForwardMessage, RequestForwarder } from '../../src/peers/forwarding.ts';
@@ -64,11 +65,16 @@ class NaiveNode implements Service, TransportListener<Message> {
     this.#nodes = nodes;
     this.#leader = nodes[0] ?? self;
     this.#cluster = deriveClusterId(nodes);
-    this.#server = new LineServer(this, options);
+    this.#server = new LineServer(withoutRaft(this), options);
     this.#peers = new Peers<Message>({ id: self.id, cluster: this.#cluster, dial }, codec, this);
     this.#server.peers = this.#peers;
     const { clock, random } = options.platform;
-    this.#forwarding = new RequestForwarder(this.#peers, this, clock, Math.floor(random() * 2 ** 47));
+    this.#forwarding = new RequestForwarder(
+      this.#peers,
+      this.#server.service,
+      clock,
+      Math.floor(random() * 2 ** 47),
+    );
     const peerIds = nodes.filter(node => node.id !== self.id).map(node => node.id);
     this.#replication = new NaiveReplication({
       store: this.#store,

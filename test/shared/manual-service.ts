@@ -1,5 +1,6 @@
 import { LineServer } from '../../src/api/lines/server.ts';
 import type { ServerOptions } from '../../src/net/frontend.ts';
+import { withoutRaft } from '../../src/net/raft-service.ts';
 import { systemPlatform } from '../../src/ports/platform.ts';
 import type { Responder, Service } from '../../src/ports/requests.ts';
 import { formatAddress } from '../../src/wire/address.ts';
@@ -13,7 +14,7 @@ export class ManualService implements Service {
   readonly pending: { readonly request: Request; readonly responder: Responder }[] = [];
 
   constructor(options: Partial<ServerOptions> = {}) {
-    this.server = new LineServer(this, {
+    this.server = new LineServer(withoutRaft(this), {
       platform: isSimulated() ? simulation().createHost('service') : systemPlatform,
       ...options,
     });

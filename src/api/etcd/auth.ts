@@ -100,7 +100,7 @@ export function createAuthService(node: EtcdNode) {
   /** Waits until this node has applied the write, so that the next call is checked against the new permissions. */
   async function writeAccess(request: AccessRequest, call: Call): Promise<HeaderOnly> {
     const { rev } = await node.send(request, call);
-    await service.catchUp?.();
+    await service.catchUp();
     return { header: node.header(rev) };
   }
 
@@ -133,7 +133,7 @@ export function createAuthService(node: EtcdNode) {
   }
 
   async function catchUp(): Promise<void> {
-    const catchUpFailure = await service.catchUp?.();
+    const catchUpFailure = await service.catchUp();
     if (catchUpFailure !== undefined) throw errorFromFailure(catchUpFailure);
   }
 
@@ -162,13 +162,13 @@ export function createAuthService(node: EtcdNode) {
     call,
   ) => {
     if (!service.isAccessControlOn) await catchUp();
-    if (!service.isAccessControlOn || service.authenticate === undefined) throw authError('notEnabled');
+    if (!service.isAccessControlOn) throw authError('notEnabled');
     const { rev } = await node.send({ op: 'ping' }, call);
     const basicAuth = `Basic ${Buffer.from(`${name}:${password}`).toString('base64')}`;
     const loginResult = await call.connection.identify(basicAuth);
     if ('code' in loginResult && loginResult.code !== 'UNAUTHENTICATED') throw errorFromFailure(loginResult);
     const login = 'code' in loginResult ? undefined : loginResult.login;
-    const token = login === undefined ? undefined : await service.issueToken?.(login, password);
+    const token = login === undefined ? undefined : await service.tokens.issue(login, password);
     if (token === undefined) throw authError('wrongPassword');
     if (typeof token !== 'string') throw errorFromFailure(token);
     return { header: node.header(rev), token };

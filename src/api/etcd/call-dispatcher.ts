@@ -48,7 +48,7 @@ export class CallDispatcher {
     };
     const cached = this.#tokenCache.get(connection);
     if (token === undefined || endpoint.path === AUTHENTICATE_PATH) run(connection.identity);
-    else if (cached?.token === token && this.#node.server.service.extendToken?.(token)) run(cached.identity);
+    else if (cached?.token === token && this.#node.server.service.tokens.extend(token)) run(cached.identity);
     else this.#identify(connection, endpoint, token).then(run, error => call.end(errorFromThrown(error)));
   }
 
@@ -57,7 +57,7 @@ export class CallDispatcher {
     const { service } = this.#node.server;
     const isWatch = path === WATCH_PATH;
     if (isWatch && (message as WatchRequest).createRequest === null) return undefined;
-    if (service.extendToken?.(token) || !service.isAccessControlOn) return undefined;
+    if (service.tokens.extend(token) || !service.isAccessControlOn) return undefined;
     return isWatch ? resumableInvalidToken() : invalidToken();
   }
 
@@ -86,7 +86,7 @@ export class CallDispatcher {
 
   async #identify(connection: HttpConnection, { path }: Endpoint, token: string): Promise<Identity> {
     // Lift the anonymous limit before the slow password check, during which a large request may keep arriving.
-    if (connection.account.isAnonymous && this.#node.server.service.recognizes?.(token))
+    if (connection.account.isAnonymous && this.#node.server.service.recognizes(token))
       connection.account.logIn();
     const identity = await connection.identify(`Bearer ${token}`);
     if ('code' in identity) {

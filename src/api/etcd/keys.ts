@@ -69,7 +69,7 @@ type ByteCounter = (bytes: number) => void;
 /** etcd's KV service: keys, ranges and transactions. */
 export function createKvService(node: EtcdNode) {
   const isCompacted = (rev: number) => {
-    const { compactedRev = 0 } = node.server.service;
+    const compactedRev = node.server.service.store.history.compacted;
     return compactedRev > 0 && rev <= compactedRev;
   };
 

@@ -1,4 +1,5 @@
 import type { Identity } from '../../ports/requests.ts';
+import { hasForbiddenKeys } from '../../state/lease-permissions.ts';
 import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
 import { LIMITS, MAX_LEASE_TTL_SECONDS } from '../../wire/limits.ts';
 import type { RequestOf } from '../../wire/ops.ts';
@@ -32,8 +33,11 @@ export function createLeaseService(node: EtcdNode) {
   const renewals = new RenewalBatcher(node);
   const { service } = node.server;
 
-  const hasForbiddenKeys = (lease: Int64, { identity }: Call) =>
-    service.hasForbiddenKeys?.(identity, lease) === true;
+  const loginOf = ({ identity }: Call) => service.store.access.loginOf(identity);
+  const isForbidden = (lease: Int64, call: Call) =>
+    hasForbiddenKeys(service.store, loginOf(call), lease, 'write');
+  const mayRead = (key: string, call: Call) =>
+    service.store.access.checkPermission(loginOf(call), { op: 'get', key }) === undefined;
 
   /**
    * As in etcd, renewing or revoking a lease needs write permission for all its keys. The state machine enforces that
@@ -41,14 +45,14 @@ export function createLeaseService(node: EtcdNode) {
    * machine reports a missing lease. It uses this node's state, so it catches up with the leader first.
    */
   async function requireWritableKeys(lease: Int64, call: Call): Promise<void> {
-    const catchUpFailure = await service.catchUp?.();
+    const catchUpFailure = await service.catchUp();
     if (catchUpFailure !== undefined) throw errorFromFailure(catchUpFailure);
-    if (hasForbiddenKeys(lease, call)) throw permissionDenied();
+    if (isForbidden(lease, call)) throw permissionDenied();
   }
 
   /** Renewals are frequent, so only one that this node would reject waits for the leader. */
   async function renew(lease: Int64, call: Call): Promise<Renewal> {
-    if (hasForbiddenKeys(lease, call)) await requireWritableKeys(lease, call);
+    if (isForbidden(lease, call)) await requireWritableKeys(lease, call);
     const renewal = await renewals.renew(lease, call);
     // A batch gives a forbidden lease a TTL of 0, which the client would take for an expiry.
     if (renewal.ttl === 0 && service.isAccessControlOn) await requireWritableKeys(lease, call);
@@ -90,7 +94,7 @@ export function createLeaseService(node: EtcdNode) {
       (service.isAccessControlOn && (visible.leases as Lease[] | undefined)?.length === 0);
     const { rev, leases = [], keys = [] } = mayBeHidden ? await node.send(query, asNode(call)) : visible;
     // Check the keys of the reply, since the lease may have others by now.
-    if (mayBeHidden && request.keys && service.mayRead?.(call.identity, keys as readonly string[]) !== true)
+    if (mayBeHidden && request.keys && !(keys as readonly string[]).every(key => mayRead(key, call)))
       throw permissionDenied();
     const [lease] = leases as readonly Lease[];
     const header = node.header(rev);
@@ -184,7 +188,7 @@ class RenewalBatcher {
   async #mayExist(lease: Int64): Promise<boolean> {
     const allowsNegativeIds = () => (this.#node.status.level ?? 1) >= FEATURE_LEVEL.etcdLeaseRanges;
     if (lease === 0) return false;
-    if (!allowsNegativeIds()) await this.#node.server.service.catchUp?.();
+    if (!allowsNegativeIds()) await this.#node.server.service.catchUp();
     return allowsNegativeIds();
   }
 

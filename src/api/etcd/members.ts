@@ -28,7 +28,7 @@ const unimplementedMethod = (method: string, hint: string) => async () => {
 
 export function createClusterService(node: EtcdNode) {
   const MemberList: UnaryMethod<MemberListRequest, MemberListResponse> = async ({ linearizable }, call) => {
-    const catchUpFailure = linearizable ? await node.server.service.catchUp?.() : undefined;
+    const catchUpFailure = linearizable ? await node.server.service.catchUp() : undefined;
     if (catchUpFailure !== undefined) throw errorFromFailure(catchUpFailure);
     try {
       const { rev, members } = await node.send({ op: 'members' }, call);
@@ -69,7 +69,7 @@ function toEtcdMember({ id, address, role, etcd }: MemberStatus): Member {
  */
 function membersForAnonymous(node: EtcdNode, error: unknown): Member[] {
   const isUnauthenticated = error instanceof EtcdError && error.failure?.code === 'UNAUTHENTICATED';
-  if (!isUnauthenticated || node.server.service.isAccessControlOn !== true) throw error;
+  if (!isUnauthenticated || !node.server.service.isAccessControlOn) throw error;
   return node.status.members.map(member => ({ ...toEtcdMember(member), name: '', peerURLs: [] }));
 }
 

@@ -13,6 +13,7 @@ import { localStatus } from '../readiness.ts';
 import { type Call, type EtcdNode, withoutCancellation } from './call.ts';
 import { EtcdError, errorFromFailure, loginError, noLeader } from './errors.ts';
 import { LeaseIds } from './lease-ids.ts';
+import { admitLockRelease } from './lock-releases.ts';
 import { checkEtcdRequest } from './request-size.ts';
 import type { ResponseHeader } from './schema.ts';
 
@@ -53,7 +54,7 @@ export class RequestBridge implements EtcdNode {
     return this.#bootstrapping.then(async () => {
       const reply = await this.#send(request, call, client);
       // Fail a stale read while this node lacks revision 1. Stages without a log are exempt, as they have no leader.
-      const hasLog = this.server.service.rev !== undefined;
+      const hasLog = this.server.service.stage >= OPS.txn.stage;
       if (hasLog && reply.rev === 0 && OPS[request.op].kind !== 'node') throw noLeader();
       return reply;
     });
@@ -74,7 +75,7 @@ export class RequestBridge implements EtcdNode {
         { op: 'remove', key: BOOTSTRAP_KEY, if: [{ mod: 1 }] } as const,
       ];
       if (isEmpty) await this.#send({ op: 'txn', then }, call);
-      this.#hasFirstRevision = (this.server.service.rev ?? 0) > 0;
+      this.#hasFirstRevision = this.server.service.store.rev > 0;
     } catch {
       // Ignore the failure: either the caller's request fails too, or the next request retries the bootstrap.
     }
@@ -113,7 +114,7 @@ export class RequestBridge implements EtcdNode {
   }
 
   get nextRevision(): number | undefined {
-    const { rev = 0 } = this.server.service;
+    const { rev } = this.server.service.store;
     return rev < this.#highestRepliedRev ? undefined : rev + 1;
   }
 
@@ -123,7 +124,7 @@ export class RequestBridge implements EtcdNode {
       const { cluster } = this.status;
       if (cluster !== null) this.#clusterId = numericIdOf(cluster);
     }
-    const raftTerm = this.server.service.term ?? 0;
+    const raftTerm = this.server.service.term;
     return { clusterId: this.#clusterId, memberId: this.#memberId, revision, raftTerm };
   }
 
@@ -139,22 +140,12 @@ export class RequestBridge implements EtcdNode {
 /** Far above the line limit, because etcd clients expect a whole range in one response. */
 export const MAX_REPLY_BYTES = MAX_LARGE_RESULT_CHARACTERS;
 
-/** The key that a request deletes, if it does nothing else but compare that key. */
-function deletedKeyOf(request: Request): string | undefined {
-  if (request.op !== 'txn')
-    return request.op === 'remove' && request.to === undefined ? request.key : undefined;
-  const { if: conditions = [], then: ops, else: otherOps = [] } = request;
-  const [op] = ops;
-  if (op?.op !== 'remove' || op.to !== undefined || ops.length + otherOps.length > 1) return undefined;
-  const comparesOnlyKey = conditions.every(({ key, to }) => key === op.key && to === undefined);
-  return comparesOnlyKey ? op.key : undefined;
-}
-
 class EtcdRequest extends PendingRequest {
   readonly maxReplyBytes = MAX_REPLY_BYTES;
   readonly identity: Identity;
   readonly client?: Client;
   readonly skipsRateLimit: boolean;
+  readonly #server: Frontend;
   readonly #onOutcome: (outcome: Outcome) => void;
 
   constructor(
@@ -165,6 +156,7 @@ class EtcdRequest extends PendingRequest {
     onOutcome: (outcome: Outcome) => void,
   ) {
     super(server, request);
+    this.#server = server;
     this.identity = call.identity;
     this.deadline = Math.min(this.deadline, call.deadline);
     if (client !== undefined) this.client = client;
@@ -172,8 +164,8 @@ class EtcdRequest extends PendingRequest {
     this.skipsRateLimit = call.skipsRateLimit === true;
   }
 
-  get deletedKey(): string | undefined {
-    return deletedKeyOf(this.request as Request);
+  waiveRateLimit(): boolean {
+    return admitLockRelease(this.#server.service.store, this.login, this.request as Request);
   }
 
   protected override sendReply(outcome: Outcome, onSent?: () => void): void {

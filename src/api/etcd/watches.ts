@@ -179,7 +179,7 @@ class WatchStream implements Client {
 
   /** Whether `from` is the oldest retained revision of a compacted history, whose latest revision is `rev`. */
   #isCompactionRev(from: number, rev: number): boolean {
-    const { compactedRev = 0 } = this.#node.server.service;
+    const compactedRev = this.#node.server.service.store.history.compacted;
     return compactedRev > 0 && from === compactedRev + 1 && from <= rev;
   }
 

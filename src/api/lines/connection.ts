@@ -240,7 +240,7 @@ export class Connection
       return;
     }
     this.#pendingChars += size;
-    const replyBytes = this.#account.isAnonymous ? 0 : (this.#server.service.estimateReply?.(request) ?? 0);
+    const replyBytes = this.#account.isAnonymous ? 0 : this.#server.service.estimateReply(request);
     if (replyBytes < LARGE_REPLY_BYTES) this.#start(request, size, this.#lastActiveAt);
     else this.#startWhenReserved(request, size, replyBytes);
   }

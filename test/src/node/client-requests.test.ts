@@ -8,7 +8,6 @@ import type { Platform } from '../../../src/ports/platform.ts';
 import type { Identity, Responder } from '../../../src/ports/requests.ts';
 import { OWNER_LOGIN } from '../../../src/state/access.ts';
 import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
-import { apply } from '../../../src/state/commands.ts';
 import { Store } from '../../../src/state/store.ts';
 import { nodeDnsName } from '../../../src/wire/address.ts';
 import { type Failure, failure, rejectRequest } from '../../../src/wire/errors.ts';
@@ -147,11 +146,8 @@ long.describe(
         expect((await node.send(request)).error?.message).to.equal(
           'n1 belongs to no cluster, try another node: n2 is down',
         );
-      expect(requests).to.include({ stage: 8, term: 0, rev: 0, compactedRev: 0, isAccessControlOn: false });
-      expect([requests.estimateReply(GET as Request), requests.hasForbiddenKeys({}, 1)]).to.deep.equal([
-        0,
-        false,
-      ]);
+      expect(requests).to.include({ stage: 8, term: 0, isAccessControlOn: false });
+      expect([requests.estimateReply(GET as Request), requests.store.rev]).to.deep.equal([0, 0]);
       expect(await requests.catchUp()).to.include({ code: 'NOT_INITIALISED' });
       node.isShuttingDown = true;
       expect((await node.send(GET)).code).to.equal('SHUTTING_DOWN');
@@ -300,19 +296,12 @@ long.describe(
         expect((await node.send(GET, {}, { identity: undefined, ...ann })).code).to.equal('ok');
       });
 
-      it('above the limit, a user may delete each version of a key of their own lease once', async () => {
-        const store = storeWithUsers();
-        const node = new ScriptedNode(store);
-        const ann = node.as('ann');
-        const { lease } = apply(store, { op: 'grant', ttl: 60, by: ann.login } as never) as Reply;
-        const lock = set('/ann/lock', 'x', { lease, by: ann.login });
-        write(store, lock);
-        const mayRemove = async (key: string) =>
-          (await node.send({ op: 'remove', key }, ann, { deletedKey: key })).ok;
-        await node.send(GET, ann);
-        const outcomes = [await mayRemove('/a'), await mayRemove('/ann/lock'), await mayRemove('/ann/lock')];
-        write(store, lock);
-        expect([...outcomes, await mayRemove('/ann/lock')]).to.deep.equal([false, true, false, true]);
+      it('an adapter can waive the limit, and is asked only when it is exceeded', async () => {
+        const node = new ScriptedNode(storeWithUsers());
+        const waivers = [true, false];
+        const send = async () =>
+          (await node.send(GET, node.as('ann'), { waiveRateLimit: () => waivers.shift() === true })).ok;
+        expect([await send(), await send(), await send()]).to.deep.equal([true, true, false]);
       });
     });
 
@@ -365,7 +354,7 @@ long.describe(
       it('wrong passwords delay a new login of their user, but not a token or a header that was just accepted', async () => {
         const node = new ScriptedNode(storeWithUsers(true, FEATURE_LEVEL.signedTokens - 1));
         const header = basic(`ann:${PASSWORD}`);
-        const token = await node.requests.issueToken(node.as('ann').login, PASSWORD);
+        const token = await node.requests.tokens.issue(node.as('ann').login, PASSWORD);
         const isDelayed = async (authorization: string, isRepeat?: boolean) => {
           const startedAt = now();
           await node.requests.authenticate(authorization, ADDRESS, isRepeat);
@@ -396,9 +385,9 @@ long.describe(
             write(store, { op: 'token-key', key: generateTokenKey(), at: 0 });
           const node = new ScriptedNode(store);
           const { requests } = node;
-          const token = String(await requests.issueToken(node.as('ann').login, PASSWORD));
+          const token = String(await requests.tokens.issue(node.as('ann').login, PASSWORD));
           expect(await requests.authenticate(`Bearer ${token}`, ADDRESS)).to.deep.equal(node.as('ann'));
-          expect(requests.extendToken(token)).to.equal(true);
+          expect(requests.tokens.extend(token)).to.equal(true);
           const credentials = [token, { user: 'ann' }, 'forged', { user: 'eve' }];
           expect(credentials.map(credential => requests.recognizes(credential))).to.deep.equal([
             true,
@@ -409,20 +398,11 @@ long.describe(
         });
     });
 
-    it('adapters can ask a member for the permissions of a user and the size of a reply', () => {
-      const store = storeWithUsers(false);
-      const { lease } = apply(store, { op: 'grant', ttl: 60 } as never) as Reply;
-      write(store, set('/a', 'x'.repeat(5_000), { lease }), { op: 'access', on: true });
-      const node = new ScriptedNode(store);
-      const { requests } = node;
-      expect(requests.mayRead(node.as('ann'), ['/ann/1', '/ann/2'])).to.equal(true);
-      expect(requests.mayRead(node.as('ann'), ['/ann/1', '/a'])).to.equal(false);
-      expect(['ann', 'root'].map(user => requests.hasForbiddenKeys(node.as(user), lease))).to.deep.equal([
-        true,
-        false,
-      ]);
+    it('adapters can ask a member for its state and the size of a reply', () => {
+      const store = write(storeWithUsers(false), set('/a', 'x'.repeat(5_000)));
+      const { requests } = new ScriptedNode(store);
       expect(requests.estimateReply(GET as Request)).to.be.at.least(5_000);
-      expect(requests).to.include({ term: 7, rev: store.rev, notMemberFailure: undefined });
+      expect(requests).to.include({ term: 7, store, notMemberFailure: undefined });
     });
   }),
 );

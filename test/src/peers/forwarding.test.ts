@@ -19,6 +19,7 @@ describe('requests that were forwarded to this node', () => {
     };
     const service = {
       stage: 4,
+      estimateReply: () => 0,
       execute: (_request: object, responder: Responder) => void responders.push(responder),
     };
     forwarding = new RequestForwarder(transport, service, { ...systemClock, now: () => 0 }, 0);

@@ -110,8 +110,7 @@ describe(
       beforeEach(() => {
         Object.assign(node.service, {
           isAccessControlOn: true,
-          authenticate: () => {},
-          issueToken: async () => 'token',
+          tokens: { issue: async () => 'token' },
         });
       });
 
@@ -126,15 +125,13 @@ describe(
         for (const _ of [1, 2])
           expect(await logIn({ login: 1 })).to.deep.equal({ header: HEADER, token: 'token' });
         expect(catchUps).to.equal(2);
-        node.service.authenticate = undefined;
-        expect(await logIn({ login: 1 })).to.equal(precondition('authentication is not enabled'));
       });
 
       it('it tells a wrong password from a failure to check it or to issue the token', async () => {
         for (const result of [failure('UNAUTHENTICATED', 'why'), {}])
           expect(await logIn(result)).to.equal(invalid('authentication failed, invalid user ID or password'));
         expect(await logIn(failure('BUSY', 'why'))).to.include('too many requests');
-        node.service.issueToken = async () => failure('NO_LEADER', 'why');
+        node.service.tokens.issue = async () => failure('NO_LEADER', 'why');
         expect(await logIn({ login: 1 })).to.include('no leader');
       });
     });

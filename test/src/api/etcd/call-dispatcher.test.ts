@@ -21,7 +21,7 @@ describe(
 
     beforeEach(() => {
       node = new ScriptedNode();
-      Object.assign(node.service, { isAccessControlOn: true, extendToken: () => true });
+      Object.assign(node.service, { isAccessControlOn: true, tokens: { extend: () => true } });
       dispatcher = new CallDispatcher(node);
       log = [];
       identity = { login: 1 };
@@ -49,7 +49,7 @@ describe(
       for (const header of ['a', 'bearer  a', 'b', 'b'])
         expect((await dispatch(RANGE, header)).identity).to.equal(identity);
       expect(connection.caller).to.equal(identity);
-      node.service.extendToken = () => false;
+      node.service.tokens.extend = () => false;
       await dispatch(RANGE, 'b');
       expect(log).to.deep.equal(['Bearer a', 'Bearer b', 'Bearer b']);
     });
@@ -83,7 +83,7 @@ describe(
       for (const call of [await dispatch(RANGE, 'a'), await dispatch(WATCH)])
         expect(call).to.not.have.property('checkMessage');
       expect(keepAlive.checkMessage({})).to.equal(undefined);
-      node.service.extendToken = () => false;
+      node.service.tokens.extend = () => false;
       expect(textOf(keepAlive.checkMessage({}))).to.equal(`UNAUTHENTICATED: ${INVALID_TOKEN}`);
       expect(textOf(watch.checkMessage({ createRequest: {} }))).to.equal(`UNAVAILABLE: ${INVALID_TOKEN}`);
       expect(watch.checkMessage({ createRequest: null })).to.equal(undefined);

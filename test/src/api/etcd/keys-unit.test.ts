@@ -211,10 +211,10 @@ long.describe(
     });
 
     it('the last compacted revision is readable only while it is the current one', async () => {
-      node.service.compactedRev = 4;
+      node.compactTo(4);
       expect(await kv('Range', { key: 'a', revision: 4 })).to.equal(COMPACTED);
       expect(await kv('Range', { key: 'a', revision: 5 })).to.have.property('kvs');
-      node.service.compactedRev = REV;
+      node.compactTo(REV);
       expect(await kv('Range', { key: 'a', revision: REV })).to.have.property('kvs');
     });
 
@@ -223,7 +223,7 @@ long.describe(
         expect(await kv('Compact', { revision })).to.deep.equal({ header: HEADER });
       expect(await kv('Compact', { revision: REV + 1 })).to.include('future revision');
       expect(await kv('Compact', { revision: -1 })).to.equal(COMPACTED);
-      node.service.compactedRev = 4;
+      node.compactTo(4);
       expect(await kv('Compact', { revision: 5 })).to.equal(COMPACTED);
       expect(node.sent('compact').map(({ rev }) => rev)).to.deep.equal([0, 6]);
     });

@@ -12,6 +12,7 @@ import {
   RecordingCall,
   rejection,
   ScriptedNode,
+  storeWithLeases,
 } from './scripted-node.ts';
 
 const DENIED = 'PERMISSION_DENIED: etcdserver: permission denied';
@@ -81,7 +82,7 @@ describe(
     });
 
     it('a revocation checks the keys of the lease only for a user under access control', async () => {
-      node.service.hasForbiddenKeys = (_: Any, id: number) => id === 2;
+      node.service.store = storeWithLeases();
       expect(await lease('LeaseRevoke')).to.equal('NOT_FOUND: etcdserver: requested lease not found');
       expect(await lease('LeaseRevoke', { ID: 2 })).to.deep.equal({ header: HEADER });
       node.service.isAccessControlOn = true;
@@ -105,11 +106,10 @@ describe(
       expect(await ask(true, { leases: [] }, found)).to.deep.equal({ header: HEADER, ID: 1, TTL: -1 });
       node.service.isAccessControlOn = true;
       expect(await ask(true, found)).to.deep.equal({ ...reply, keys: ['k'] });
+      node.service.store = storeWithLeases();
       for (const hidden of [{ leases: [] }, rejection('DENIED')]) {
-        node.service.mayRead = () => false;
         expect(await ask(false, hidden, found)).to.deep.equal(reply);
-        expect(await ask(true, hidden, found)).to.equal(DENIED);
-        node.service.mayRead = () => true;
+        expect(await ask(true, hidden, { ...found, keys: ['k', 'other'] })).to.equal(DENIED);
         expect(await ask(true, hidden, found)).to.deep.equal({ ...reply, keys: ['k'] });
       }
       expect(await ask(false, rejection('BUSY'), found)).to.include('too many requests');
@@ -172,7 +172,7 @@ describe(
     });
 
     it('a forbidden lease is not renewed, and ends the stream after the earlier replies', async () => {
-      node.service.hasForbiddenKeys = (_: Any, id: number) => id === 2;
+      node.service.store = storeWithLeases();
       const call = keepAlive([1, 2]);
       await advance(1);
       expect(call.endings).to.deep.equal([]);
@@ -183,8 +183,10 @@ describe(
     it('a TTL of 0 is reported as a denial if the lease turns out to be forbidden', async () => {
       node.on('renew', { ttls: [0] });
       node.service.isAccessControlOn = true;
-      node.service.hasForbiddenKeys = () => catchUps > 0;
-      const call = keepAlive([1]);
+      node.service.catchUp = async () => {
+        node.service.store = storeWithLeases();
+      };
+      const call = keepAlive([2]);
       await advance(25);
       expect([call.messages, call.endings]).to.deep.equal([[], [DENIED]]);
     });

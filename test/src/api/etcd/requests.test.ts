@@ -21,9 +21,9 @@ describe(
 
     beforeEach(() => {
       status = { leader: {}, cluster: null };
-      service = { stage: 8, rev: 1, execute: (_: Any, { reply }: Any) => reply(status) };
+      service = { stage: 8, term: 0, store: { rev: 1 }, execute: (_: Any, { reply }: Any) => reply(status) };
       served = [];
-      answer = () => ({ ok: true, rev: service.rev ?? 0 });
+      answer = () => ({ ok: true, rev: service.store.rev });
       const serve = (request: Any, pending: Any) => {
         served.push(pending);
         const outcome = answer(request);
@@ -47,30 +47,30 @@ describe(
     });
 
     it('revision 1 is created only if the leader confirms that the store is empty', async () => {
-      service.rev = 0;
+      service.store.rev = 0;
       answer = ({ op, key }) => ({ ok: true, rev: op === 'ping' || key === 'a' ? 0 : 3 });
       expect(await send(GET), 'a stale read at a lagging node').to.equal(
         'UNAVAILABLE: etcdserver: no leader',
       );
       expect(takeOps()).to.equal('ping get get');
       answer = ({ op }) => {
-        if (op === 'txn') service.rev = 1;
-        return { ok: true, rev: service.rev };
+        if (op === 'txn') service.store.rev = 1;
+        return { ok: true, rev: service.store.rev };
       };
       expect(await send(GET)).to.include({ rev: 1 });
       expect(takeOps()).to.equal('ping get txn get');
     });
 
     it('revision 0 is reported by requests about the node, and by a stage without a log', async () => {
-      service.rev = 0;
+      service.store.rev = 0;
       expect(await send({ op: 'status' })).to.include({ rev: 0 });
       expect(takeOps()).to.equal('ping get txn status');
       status.leader = null;
       await send({ op: 'status' });
       expect(takeOps(), 'without a leader').to.equal('status');
-      service.rev = undefined;
+      service.stage = 0;
       expect(await send(GET)).to.include({ rev: 0 });
-      expect(takeOps()).to.equal('ping get txn get');
+      expect(takeOps()).to.equal('ping get get');
     });
 
     it('an invalid request never reaches the node', async () => {
@@ -155,26 +155,6 @@ describe(
       });
       status.cluster = 'c';
       expect(bridge.header(3).clusterId).to.equal(numericIdOf('c'));
-    });
-
-    it('a request counts as the deletion of a key only if it touches nothing else', async () => {
-      const remove = { op: 'remove', key: 'a' };
-      const range = { ...remove, to: 'b' };
-      const compare = { key: 'a', mod: 1 };
-      for (const [request, key] of [
-        [remove, 'a'],
-        [{ op: 'txn', if: [compare], then: [remove] }, 'a'],
-        [GET],
-        [range],
-        [{ op: 'txn', then: [GET] }],
-        [{ op: 'txn', then: [range] }],
-        [{ op: 'txn', then: [remove], else: [GET] }],
-        [{ op: 'txn', if: [compare, { ...compare, key: 'b' }], then: [remove] }],
-        [{ op: 'txn', if: [{ ...compare, to: 'b' }], then: [remove] }],
-      ]) {
-        expect(await send(request)).to.include({ ok: true });
-        expect(served.at(-1).deletedKey, JSON.stringify(request)).to.equal(key);
-      }
     });
 
     it('only a write above the ordinary size or depth is marked as large, up to etcd’s limit', () => {

@@ -5,9 +5,13 @@
 import { type MessageType, methodsOf } from '../../../../src/api/etcd/codec.ts';
 import { type EtcdError, errorFromFailure } from '../../../../src/api/etcd/errors.ts';
 import { LeaseIds } from '../../../../src/api/etcd/lease-ids.ts';
+import { withoutRaft } from '../../../../src/net/raft-service.ts';
+import { MAX_FEATURE_LEVEL } from '../../../../src/state/command-levels.ts';
+import { Store } from '../../../../src/state/store.ts';
 import { type ErrorCode, failure } from '../../../../src/wire/errors.ts';
 import { GRPC_STATUS } from '../../../../src/wire/grpc-status.ts';
 import { now, simulation } from '../../../shared/simulated.ts';
+import { set, write } from '../../state/stores.ts';
 
 // biome-ignore lint/suspicious/noExplicitAny: a stand-in has only the members that its test needs.
 export type Any = any;
@@ -15,6 +19,25 @@ export type Any = any;
 /** The revision of a reply whose script names none. */
 export const REV = 7;
 export const HEADER = { revision: REV };
+
+/** The login of the user whom a `RecordingCall` acts for. */
+export const ANN = 1;
+
+/** ann may write only `k`, which is attached to her lease 1. The key `other` is attached to lease 2. */
+export function storeWithLeases(): Store {
+  return write(
+    new Store(),
+    { op: 'upgrade', level: MAX_FEATURE_LEVEL, version: 'test' },
+    { op: 'set-role', role: 'app', write: ['k'] },
+    { op: 'set-user', user: 'ann', roles: ['app'] },
+    { op: 'set-user', user: 'root', hash: 'hash', all: true },
+    { op: 'grant', ttl: 60, lease: 2 },
+    set('other', 'x', { lease: 2 }),
+    { op: 'access', on: true },
+    { op: 'grant', ttl: 60, lease: 1, by: ANN },
+    set('k', 'x', { lease: 1, by: ANN }),
+  );
+}
 
 /** The fields of a reply, an error to reject with, or a function that gives either. */
 type Answer = object | ((request: Any, call: Any, client: Any) => unknown);
@@ -24,7 +47,7 @@ export class ScriptedNode {
   readonly requests: Any[] = [];
   readonly calls: Any[] = [];
   readonly clients: Any[] = [];
-  readonly service: Any = {};
+  readonly service: Any = { ...withoutRaft({ stage: 8, execute: () => {} }) };
   readonly server: Any = { service: this.service, now, backlog: { maxBytes: Number.POSITIVE_INFINITY } };
   readonly clock = simulation().main.clock;
   readonly leaseIds = new LeaseIds({ random: () => 0 } as Any);
@@ -49,6 +72,10 @@ export class ScriptedNode {
     return { ok: true, rev: REV, ...reply };
   }
 
+  compactTo(compacted: number): void {
+    this.service.store = { history: { compacted } };
+  }
+
   sent(op: string): Any[] {
     return this.requests.filter(request => request.op === op);
   }
@@ -70,7 +97,7 @@ export class RecordingCall {
   readonly cancelListeners = new Set<() => void>();
   readonly connection: Any = { account: { isAnonymous: false }, receivers: new Set() };
   readonly deadline = Number.POSITIVE_INFINITY;
-  identity: Any = { user: 'ann', login: 1 };
+  identity: Any = { user: 'ann', login: ANN };
   encoding = 'test';
   isFull = false;
   reservation: Promise<void> | undefined;

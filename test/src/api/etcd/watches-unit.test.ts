@@ -203,7 +203,7 @@ describe(
         [6, 7],
         [7, 8],
       ] as const) {
-        node.service.compactedRev = compactedRev;
+        node.compactTo(compactedRev);
         await create({ startRevision, prevKv: true });
         const events = [setEvent('a', startRevision, { prev: entryOf('a') })];
         stream.push({ fields: { rev: startRevision, events } }, node.sent('watch').length);
