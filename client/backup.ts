@@ -3,7 +3,7 @@ import split2 from 'split2';
 import { type Address, formatAddress } from '../src/wire/address.ts';
 import type { Failure } from '../src/wire/errors.ts';
 import { MAX_TIMER_MS } from '../src/wire/limits.ts';
-import type { Success } from '../src/wire/reply.ts';
+import type { ReplyOf } from '../src/wire/replies.ts';
 import type { Targets } from './addresses.ts';
 import {
   describeGrpcFailure,
@@ -26,10 +26,7 @@ const PING_ID = 'alive';
 const MAX_LINE_CHARS = 16_777_216;
 
 /** The last reply, when the backup is complete. */
-export interface BackupReply extends Success {
-  readonly applied: number;
-  readonly hash: string;
-}
+export type BackupReply = ReplyOf<'backup'>;
 
 interface BackupMessage {
   readonly id?: unknown;

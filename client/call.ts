@@ -2,6 +2,7 @@ import type { Clock } from '../src/ports/clock.ts';
 import { LONG_STRING_LENGTH, stringifyLong } from '../src/wire/json.ts';
 import { LARGE_LIMITS, LIMITS } from '../src/wire/limits.ts';
 import { isMutating, OPS, type OpName } from '../src/wire/ops.ts';
+import type { ReplyOf } from '../src/wire/replies.ts';
 import type { Success } from '../src/wire/reply.ts';
 import { isLongerThan } from '../src/wire/text.ts';
 import { type ClientError, localError } from './errors.ts';
@@ -39,6 +40,9 @@ function traitsOf(op: string): OpTraits {
 
 /** The fields of a request, as in the protocol. Undefined fields are omitted. */
 export type Fields = Readonly<Record<string, unknown>>;
+
+/** The reply to an operation, as applications see it. A newer node may have operations that this version lacks. */
+export type ReplyTo<Op extends string> = Op extends OpName ? ReplyOf<Op, number> : Success;
 
 /** The body of a request's line: its fields as JSON, without the opening brace. */
 function encodeBody(op: string, fields: Fields): string {

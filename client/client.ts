@@ -1,10 +1,10 @@
 import { RaftlineError } from '../src/wire/errors.ts';
 import type { LeaseId, ReadMode } from '../src/wire/fields.ts';
 import type { Condition } from '../src/wire/key-ops.ts';
-import type { ReadRequest, WriteRequest } from '../src/wire/ops.ts';
+import type { OpName, ReadRequest, WriteRequest } from '../src/wire/ops.ts';
 import type { Violation } from '../src/wire/policy-ops.ts';
 import type { Success } from '../src/wire/reply.ts';
-import type { Fields } from './call.ts';
+import type { Fields, ReplyTo } from './call.ts';
 import { ClientError } from './errors.ts';
 import type { ClientEvents } from './monitor.ts';
 import { Namespace } from './namespace.ts';
@@ -66,8 +66,6 @@ import type {
   KeyHistory,
   LeaseReply,
   LeaseStatus,
-  LeasesReply,
-  PageReply,
   PingReply,
   RangeReply,
   RemoveReply,
@@ -189,7 +187,7 @@ export class Client implements StoreMethods {
   /** Reads one key. For a key that does not exist `value` is null and `mod` is 0. */
   get(key: string, options: ReadOptions = {}): Promise<GetReply> {
     const { read, ...rest } = options;
-    return this.request('get', { key, read }, rest) as Promise<GetReply>;
+    return this.#send('get', { key, read }, rest);
   }
 
   /**
@@ -213,7 +211,7 @@ export class Client implements StoreMethods {
     const { if: conditions, prev, lease, keep, ttl, message, ...rest } = options;
     const fields = { key, value, if: conditions, prev, lease, keep, message };
     if (ttl !== undefined) return setWithTtl(this.#context, fields, ttl, rest);
-    return this.request('set', fields, rest) as Promise<SetReply>;
+    return this.#send('set', fields, rest);
   }
 
   /** Writes a key only if it does not exist. Resolves with false if it does. */
@@ -241,8 +239,8 @@ export class Client implements StoreMethods {
    */
   async add(key: string, by = 1, options: AddOptions = {}): Promise<AddReply> {
     const { if: conditions, prev, ttl, window, message, ...rest } = options;
-    const reply = await this.request('add', { key, by, if: conditions, prev, ttl, window, message }, rest);
-    return { ...reply, value: Number(reply.value) } as AddReply;
+    const reply = await this.#send('add', { key, by, if: conditions, prev, ttl, window, message }, rest);
+    return { ...reply, value: Number(reply.value) };
   }
 
   /**
@@ -256,11 +254,7 @@ export class Client implements StoreMethods {
     const { if: conditions, prev, message, ...rest } = options;
     const { key, prefix, to } =
       typeof keyOrPrefix === 'string' ? { key: keyOrPrefix } : (keyOrPrefix as Fields);
-    return this.request(
-      'remove',
-      { key, prefix, to, if: conditions, prev, message },
-      rest,
-    ) as Promise<RemoveReply>;
+    return this.#send('remove', { key, prefix, to, if: conditions, prev, message }, rest);
   }
 
   /**
@@ -272,7 +266,7 @@ export class Client implements StoreMethods {
   range(key: string, options: RangeOptions = {}): Promise<RangeReply> {
     const { timeout, signal, ...fields } = options;
     const rest: CallOptions = { ...(timeout !== undefined && { timeout }), ...(signal && { signal }) };
-    return this.request('range', { key, ...fields }, rest) as Promise<RangeReply>;
+    return this.#send('range', { key, ...fields }, rest);
   }
 
   /**
@@ -294,7 +288,7 @@ export class Client implements StoreMethods {
     const rest: CallOptions = { ...(timeout !== undefined && { timeout }), ...(signal && { signal }) };
     let after: string | undefined;
     do {
-      const page = (await this.request('list', { prefix, ...fields, after }, rest)) as PageReply;
+      const page = await this.#send('list', { prefix, ...fields, after }, rest);
       yield* page.entries ?? page.keys ?? [];
       after = page.next ?? undefined;
     } while (after !== undefined);
@@ -312,11 +306,7 @@ export class Client implements StoreMethods {
   // that the parameters of such a function are still inferred.
   txn<const TxnRequest extends Txn>(transaction: TxnRequest, options?: WriteOptions): Promise<TxnReply>;
   txn(transaction: Txn, { message, ...options }: WriteOptions = {}): Promise<TxnReply> {
-    return this.request(
-      'txn',
-      { ...transaction, ...(message !== undefined && { message }) },
-      options,
-    ) as Promise<TxnReply>;
+    return this.#send('txn', { ...transaction, ...(message !== undefined && { message }) }, options);
   }
 
   /**
@@ -463,7 +453,7 @@ export class Client implements StoreMethods {
     options?: CallOptions,
   ): Promise<Success & { readonly purged: number }> {
     const target = typeof keyOrPrefix === 'string' ? { key: keyOrPrefix } : { prefix: keyOrPrefix.prefix };
-    return this.request('purge', target, options) as never;
+    return this.#send('purge', target, options);
   }
 
   /** The policies that apply to any key that the user may read, in the order of their prefixes. */
@@ -520,7 +510,7 @@ export class Client implements StoreMethods {
    * The `lease` option chooses the id. If that lease already exists, this rejects with LEASE_EXISTS.
    */
   grant(ttl: number, { lease, ...options }: GrantOptions = {}): Promise<LeaseReply> {
-    return this.request('grant', { ttl, lease }, options) as Promise<LeaseReply>;
+    return this.#send('grant', { ttl, lease }, options);
   }
 
   /** Resets the TTL of a lease. Rejects with LEASE_NOT_FOUND if it has expired or was revoked. */
@@ -537,7 +527,7 @@ export class Client implements StoreMethods {
   async *leases(options: CallOptions = {}): AsyncGenerator<LeaseStatus, void, void> {
     let from: LeaseId | undefined;
     do {
-      const page = (await this.request('leases', { from }, options)) as LeasesReply;
+      const page = await this.#send('leases', { from }, options);
       yield* page.leases;
       from = page.next ?? undefined;
     } while (from !== undefined);
@@ -652,22 +642,22 @@ export class Client implements StoreMethods {
 
   /** The state of the connected node: its role, the leader, the members, indexes and sizes. */
   status(options?: CallOptions): Promise<StatusReply> {
-    return this.request('status', {}, options) as Promise<StatusReply>;
+    return this.#send('status', {}, options);
   }
 
   /** The name, version, limits and operations of the connected node. */
   hello(options?: CallOptions): Promise<HelloReply> {
-    return this.request('hello', {}, options) as Promise<HelloReply>;
+    return this.#send('hello', {}, options);
   }
 
   /** Resolves when a node responds. */
   ping(options?: CallOptions): Promise<PingReply> {
-    return this.request('ping', {}, options) as Promise<PingReply>;
+    return this.#send('ping', {}, options);
   }
 
   /** The operations of the connected node, each with its fields and an example. */
   help(options?: CallOptions): Promise<HelpReply> {
-    return this.request('help', {}, options) as Promise<HelpReply>;
+    return this.#send('help', {}, options);
   }
 
   /**
@@ -676,6 +666,11 @@ export class Client implements StoreMethods {
    */
   request(op: string, fields: Fields = {}, options: CallOptions = {}): Promise<Success> {
     return this.#context.request(op, fields, options);
+  }
+
+  /** A typed `request`. It goes through the public method, which a subclass may override. */
+  #send<Op extends OpName>(op: Op, fields: Fields, options?: CallOptions): Promise<ReplyTo<Op>> {
+    return this.request(op, fields, options) as Promise<ReplyTo<Op>>;
   }
 
   /** Like `request`, but resolves with the reply as the line of JSON that the node sent. */

@@ -1,8 +1,7 @@
 import type { Clock } from '../src/ports/clock.ts';
 import type { Condition } from '../src/wire/key-ops.ts';
 import { byCodePoint, prefixEnd } from '../src/wire/key-order.ts';
-import type { Success } from '../src/wire/reply.ts';
-import type { Fields } from './call.ts';
+import type { Fields, ReplyTo } from './call.ts';
 import { anchorOf } from './guards.ts';
 import type { Stream, StreamListener } from './link.ts';
 import type { CallOptions } from './options.ts';
@@ -65,13 +64,13 @@ export class Namespace implements ClientContext {
     return this.#parent.closing;
   }
 
-  request(op: string, fields: Fields, options?: CallOptions): Promise<Success> {
+  request<Op extends string>(op: Op, fields: Fields, options?: CallOptions): Promise<ReplyTo<Op>> {
     if (!KEYED_OPS.has(op)) return this.#parent.request(op, fields, options);
     const reply = this.#parent.request(op, this.#prefixFields(op, fields), options);
     return reply.then(replyFields => {
-      const stripped = this.#stripPrefixes(fields, replyFields) as Success;
+      const stripped = this.#stripPrefixes(fields, replyFields);
       // In `changes`, `next` is an opaque cursor rather than a key, so keep it unchanged.
-      return op === 'changes' ? { ...stripped, next: replyFields.next } : stripped;
+      return (op === 'changes' ? { ...stripped, next: replyFields.next } : stripped) as ReplyTo<Op>;
     });
   }
 

@@ -1,10 +1,9 @@
 import { type Clock, sleep } from '../src/ports/clock.ts';
 import { DEFAULT_REQUEST_TIMEOUT_MS, defaultTimeoutMs } from '../src/wire/limits.ts';
-import type { Success } from '../src/wire/reply.ts';
 import { excerpt } from '../src/wire/text.ts';
 import { parseTargets } from './addresses.ts';
 import { AwakeClock } from './awake-clock.ts';
-import { Call, type Fields } from './call.ts';
+import { Call, type Fields, type ReplyTo } from './call.ts';
 import { type ClientError, closedError, localError, rethrowWithCallerStack } from './errors.ts';
 import { Exchange } from './exchange.ts';
 import { resolveAnchors } from './guards.ts';
@@ -107,8 +106,8 @@ export class RootContext implements ClientContext {
     return end;
   }
 
-  request(op: string, fields: Fields, options: CallOptions = {}): Promise<Success> {
-    return this.#submit(op, fields, options, false) as Promise<Success>;
+  request<Op extends string>(op: Op, fields: Fields, options: CallOptions = {}): Promise<ReplyTo<Op>> {
+    return this.#submit(op, fields, options, false) as Promise<ReplyTo<Op>>;
   }
 
   requestLine(op: string, fields: Fields, options: CallOptions = {}): Promise<string> {

@@ -10,7 +10,6 @@ import { matchesKeyPattern } from '../../src/wire/key-pattern.ts';
 import { LARGE_LIMITS, LIMITS } from '../../src/wire/limits.ts';
 import { ClientError, localError } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
-import type { TxnReply } from '../results.ts';
 import type { ClientContext } from './context.ts';
 import {
   alignSelections,
@@ -121,7 +120,7 @@ function planOf(context: ClientContext, target: KeyState, diff: Diff): ChangePla
       if (writes.length === 0) return { rev };
       // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
       const fields = { large: isLarge || undefined, if: conditions, then: nest(writes), message };
-      const reply = (await context.request('txn', fields, options).catch(explainOldNode)) as TxnReply;
+      const reply = await context.request('txn', fields, options).catch(explainOldNode);
       if (reply.succeeded) return { rev: reply.rev };
       const problem = `${base} has changed since it was compared at revision ${rev}, so nothing was written`;
       throw localError('CONFLICT', `${problem}; compare it again`, { op: 'txn' });

@@ -1,7 +1,6 @@
 import { type Clock, sleep } from '../../src/ports/clock.ts';
-import type { Success } from '../../src/wire/reply.ts';
 import { backoffMs } from '../backoff.ts';
-import type { Fields } from '../call.ts';
+import type { Fields, ReplyTo } from '../call.ts';
 import { ClientError, localError } from '../errors.ts';
 import type { Stream, StreamListener } from '../link.ts';
 import type { CallOptions } from '../options.ts';
@@ -26,7 +25,7 @@ export interface ClientContext {
   readonly timeout: number;
   /** Whether long-lived calls also fail at once when no node is reachable. */
   readonly failFast: boolean;
-  request(op: string, fields: Fields, options?: CallOptions): Promise<Success>;
+  request<Op extends string>(op: Op, fields: Fields, options?: CallOptions): Promise<ReplyTo<Op>>;
   open(op: string, fields: Fields, listener: StreamListener): Stream;
   /** Normalises a key. Only in a namespace can two different strings name the same key. */
   canonicalKey(key: string): string;

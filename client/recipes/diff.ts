@@ -3,7 +3,7 @@ import { byCodePoint, ceilingText, prefixEnd } from '../../src/wire/key-order.ts
 import { endsWithName } from '../../src/wire/text.ts';
 import { ClientError, localError } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
-import type { Entry, GetReply, RangeReply } from '../results.ts';
+import type { Entry, RangeReply } from '../results.ts';
 import type { ClientContext } from './context.ts';
 import { revisionAt } from './history.ts';
 
@@ -79,7 +79,7 @@ export async function alignSelections(
 
 async function isKey(context: ClientContext, key: string, options: CallOptions): Promise<boolean> {
   try {
-    return ((await context.request('get', { key }, options)) as GetReply).value !== null;
+    return (await context.request('get', { key }, options)).value !== null;
   } catch (error) {
     // A permission for `/a/` does not cover the key `/a`.
     if (error instanceof ClientError && error.code === 'DENIED') return false;
@@ -104,7 +104,7 @@ export async function readState(
     for (let start: string | undefined = key; start !== undefined; ) {
       let page: RangeReply;
       try {
-        page = (await context.request('range', { key: start, to, rev }, options)) as RangeReply;
+        page = await context.request('range', { key: start, to, rev }, options);
       } catch (error) {
         // A prefix whose last byte is 7F or BF has a binary end, which nodes before 0.5.0 reject. They have only text
         // keys, so the next text selects the same ones.

@@ -5,15 +5,7 @@ import { isInitialRevision, NEW_CLUSTER_OFFSET } from '../../src/wire/limits.ts'
 import { explainRenumbering } from '../../src/wire/renumbered-revision.ts';
 import { ClientError, localError } from '../errors.ts';
 import type { CallOptions, ChangesOptions, HistoryOptions } from '../options.ts';
-import type {
-  Change,
-  ChangesReply,
-  Entry,
-  GetReply,
-  HistoryEvent,
-  KeyHistory,
-  PageReply,
-} from '../results.ts';
+import type { Change, ChangesReply, Entry, HistoryEvent, KeyHistory } from '../results.ts';
 import type { ClientContext } from './context.ts';
 import { entryOf, streamWatch, type WatchTarget } from './watch.ts';
 
@@ -29,7 +21,7 @@ export async function* changePages(
   let after: string | undefined;
   do {
     const fields = { ...target, since: time, from, limit: PAGE_SIZE, after };
-    const page = (await context.request('changes', fields, options)) as ChangesReply;
+    const page = await context.request('changes', fields, options);
     yield page;
     after = page.next ?? undefined;
   } while (after !== undefined);
@@ -105,7 +97,7 @@ export async function getAt(
   rev: number,
   options: CallOptions = {},
 ): Promise<Entry> {
-  const current = (await context.request('get', { key }, options)) as GetReply;
+  const current = await context.request('get', { key }, options);
   if (rev > current.rev) {
     const message = `the store is at revision ${current.rev}; a later revision cannot be read yet`;
     throw localError('FUTURE_REV', message, { op: 'get' }, { rev: current.rev });
@@ -145,7 +137,7 @@ export async function* listAt(
   let after: string | undefined;
   do {
     const fields = { prefix, values: true, limit: PAGE_SIZE, after };
-    const page = (await context.request('list', fields, options)) as PageReply;
+    const page = await context.request('list', fields, options);
     for (const entry of page.entries ?? []) entries.set(entry.key, entry);
     after = page.next ?? undefined;
   } while (after !== undefined);
@@ -176,7 +168,7 @@ export async function revisionAt(
 ): Promise<number> {
   const start = typeof when === 'number' ? { from: when + 1 } : { since: formatIsoTime(when.getTime() + 1) };
   const reply = await context.request('changes', { ...target, ...start, limit: 1 }, options);
-  const { before, oldest, rev } = reply as ChangesReply;
+  const { before, oldest, rev } = reply;
   if (typeof when === 'number') {
     if (when > rev) {
       const message = `the store is at revision ${rev}; a later revision cannot be read yet`;

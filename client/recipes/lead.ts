@@ -1,7 +1,6 @@
 import type { Condition } from '../../src/wire/key-ops.ts';
 import { ClientError, isQuotaExceeded } from '../errors.ts';
 import type { KeepOptions } from '../options.ts';
-import type { GetReply } from '../results.ts';
 import { linkSignals, withAnySignal } from '../signals.ts';
 import { type ClientContext, retryUntilAborted } from './context.ts';
 import { elect, type Leadership, type Lock } from './lock.ts';
@@ -79,5 +78,5 @@ async function isGuardFailure(
 ): Promise<boolean> {
   if (!(error instanceof ClientError && error.code === 'CONFLICT')) return false;
   const reply = await context.request('get', { key: guard.key }).catch(() => undefined);
-  return reply !== undefined && (reply as GetReply).create !== guard.create;
+  return reply !== undefined && reply.create !== guard.create;
 }

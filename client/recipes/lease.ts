@@ -61,7 +61,7 @@ export class Lease {
 
   static async grant(context: ClientContext, ttl: number, options?: CallOptions): Promise<Lease> {
     const sentAt = context.clock.now();
-    const reply = (await context.request('grant', { ttl }, options)) as LeaseReply;
+    const reply = await context.request('grant', { ttl }, options);
     if (!context.closing.aborted) return new Lease(context, reply, sentAt);
     // `close` does not wait for this lease. It has no keys, so it does no harm if it is left to expire.
     context.request('revoke', { lease: reply.lease }).catch(() => {});
@@ -227,10 +227,10 @@ export async function setWithTtl(
   });
   const level = context.clusterLevel || Number((await context.request('status', {}, options)).level);
   if (level >= FEATURE_LEVEL.implicitLeases)
-    return (await context.request('set', { ...fields, ttl }, optionsWithRemainingTimeout())) as SetReply;
-  const { lease } = (await context.request('grant', { ttl }, optionsWithRemainingTimeout())) as LeaseReply;
+    return await context.request('set', { ...fields, ttl }, optionsWithRemainingTimeout());
+  const { lease } = await context.request('grant', { ttl }, optionsWithRemainingTimeout());
   try {
-    return (await context.request('set', { ...fields, lease }, optionsWithRemainingTimeout())) as SetReply;
+    return await context.request('set', { ...fields, lease }, optionsWithRemainingTimeout());
   } catch (error) {
     // Revoke the lease only if the write definitely failed. Otherwise the key may be attached to it.
     if ((error as ClientError).definite) context.request('revoke', { lease }).catch(() => {});

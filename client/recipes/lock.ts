@@ -5,7 +5,7 @@ import { excerpt } from '../../src/wire/text.ts';
 import { ClientError, closedError, localError } from '../errors.ts';
 import { anchor } from '../guards.ts';
 import type { CallOptions, KeepOptions, LockOptions } from '../options.ts';
-import type { Entry, PageReply, SetReply } from '../results.ts';
+import type { Entry } from '../results.ts';
 import { onAbort, withAnySignal } from '../signals.ts';
 import { type ClientContext, interruptedError, retryUntilAborted, startWithRetry } from './context.ts';
 import { Lease } from './lease.ts';
@@ -245,9 +245,9 @@ export class LockQueue {
     const key = `${this.#directory}${Math.floor(this.#context.random() * 2 ** 47)}`;
     const fields = { key, value, lease: lease.id, if: { absent: true } };
     try {
-      const { mod } = (await withAnySignal([signal, lease.lost], stopSignal =>
+      const { mod } = await withAnySignal([signal, lease.lost], stopSignal =>
         this.#context.request('set', fields, { signal: stopSignal }),
-      )) as SetReply;
+      );
       return new QueueEntry(this.#context, lease, key, mod);
     } catch (error) {
       revokeInBackground(lease);
@@ -320,7 +320,7 @@ export class LockQueue {
     let firstRev: number | undefined;
     for (let from = bound; ; ) {
       const fields = { prefix: this.#directory, depth: 1, values: true, limit: 2, ...from };
-      const page = (await this.#context.request('list', fields, options)) as PageReply;
+      const page = await this.#context.request('list', fields, options);
       firstRev ??= page.rev;
       const { entries = [] } = page;
       queued.push(...entries.filter(isQueueEntry));
@@ -337,7 +337,7 @@ export class LockQueue {
     let after: string | undefined;
     do {
       const fields = { prefix: this.#directory, depth: 1, values: true, after };
-      const page = (await this.#context.request('list', fields, options)) as PageReply;
+      const page = await this.#context.request('list', fields, options);
       rev ??= page.rev;
       for (const entry of page.entries ?? []) if (isQueueEntry(entry)) entries.push(entry);
       after = page.next ?? undefined;

@@ -1,7 +1,6 @@
 import { excerpt } from '../../src/wire/text.ts';
 import { ClientError, closedError, localError } from '../errors.ts';
 import type { OnceOptions } from '../options.ts';
-import type { GetReply, LeaseReply } from '../results.ts';
 import { type ClientContext, retryUntilAborted, startWithRetry } from './context.ts';
 import { runWhileHolding, type Turn } from './lead.ts';
 import { setWithTtl } from './lease.ts';
@@ -96,7 +95,7 @@ class WorkRecord {
 
   async read(signal?: AbortSignal): Promise<string | null> {
     const fields = { key: this.#key };
-    const { value, lease } = (await this.#context.request('get', fields, signal && { signal })) as GetReply;
+    const { value, lease } = await this.#context.request('get', fields, signal && { signal });
     this.#lease = lease;
     return value;
   }
@@ -121,7 +120,7 @@ class WorkRecord {
   async #tryRenewLease(): Promise<number | undefined> {
     if (this.#lease === undefined) return undefined;
     try {
-      return ((await this.#context.request('renew', { lease: this.#lease })) as LeaseReply).lease;
+      return (await this.#context.request('renew', { lease: this.#lease })).lease;
     } catch (error) {
       if (error instanceof ClientError && error.code === 'LEASE_NOT_FOUND') return undefined;
       throw error;

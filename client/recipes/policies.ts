@@ -1,4 +1,5 @@
 import { POLICY_SETTINGS, type PolicySettings, type Violation } from '../../src/wire/policy-ops.ts';
+import type { ReplyOf } from '../../src/wire/replies.ts';
 import type { Success } from '../../src/wire/reply.ts';
 import type { CallOptions } from '../options.ts';
 import type { ClientContext } from './context.ts';
@@ -18,11 +19,6 @@ export interface SetPolicyReply extends Success {
   readonly violations?: readonly Violation[];
 }
 
-interface ValidateReply extends Success {
-  readonly violations: readonly Violation[];
-  readonly next: string | null;
-}
-
 /** The policy of a prefix, as `client.policies` lists it. */
 export interface Policy extends PolicySettings {
   readonly prefix: string;
@@ -33,11 +29,7 @@ export interface Policy extends PolicySettings {
   readonly base?: string;
 }
 
-export interface PoliciesReply extends Success {
-  readonly policies: readonly Policy[];
-  /** The value of `after` for the next page, or null after the last one. */
-  readonly next: string | null;
-}
+export type PoliciesReply = ReplyOf<'policies'>;
 
 export async function setPolicy(
   context: ClientContext,
@@ -58,7 +50,7 @@ export async function setPolicy(
     options,
   );
   if (fields.schema === undefined) return reply;
-  const { violations: _, next, ...rest } = reply as Partial<ValidateReply> & Success;
+  const { violations: _, next, ...rest } = reply;
   return { ...rest, violations: await collectViolations(context, prefix, reply, options) };
 }
 
@@ -79,13 +71,13 @@ export async function validate(
 async function collectViolations(
   context: ClientContext,
   prefix: string,
-  firstPage: Partial<ValidateReply>,
+  firstPage: ReplyOf<'set-policy'>,
   options?: CallOptions,
 ): Promise<Violation[]> {
   const violations = [...(firstPage.violations ?? [])];
   for (let after = firstPage.next ?? null; after !== null; ) {
     const fields = { prefix: context.absoluteKey(prefix), after };
-    const page = (await context.request('validate', fields, options)) as ValidateReply;
+    const page = await context.request('validate', fields, options);
     violations.push(...page.violations);
     after = page.next;
   }
@@ -103,7 +95,7 @@ export async function listPolicies(context: ClientContext, options?: CallOptions
   const policies: Policy[] = [];
   let after: string | undefined;
   do {
-    const page = (await context.request('policies', { prefix: namespace, after }, options)) as PoliciesReply;
+    const page = await context.request('policies', { prefix: namespace, after }, options);
     policies.push(...page.policies);
     after = page.next ?? undefined;
   } while (after !== undefined);

@@ -1,7 +1,7 @@
 import { excerpt } from '../../src/wire/text.ts';
 import { ClientError, closedError, isQuotaExceeded, localError } from '../errors.ts';
 import type { CallOptions, KeepOptions } from '../options.ts';
-import type { Entry, PageReply, SetReply, WatchUpdate } from '../results.ts';
+import type { Entry, WatchUpdate } from '../results.ts';
 import { withAnySignal } from '../signals.ts';
 import { Cached } from './cached.ts';
 import { backOff, type ClientContext, startWithRetry } from './context.ts';
@@ -89,7 +89,7 @@ export async function countInstances(
   let after: string | undefined;
   do {
     const fields = { prefix: SERVICES_PREFIX, values: true, after };
-    const page = (await context.request('list', fields, options)) as PageReply;
+    const page = await context.request('list', fields, options);
     for (const entry of page.entries ?? []) {
       const directory = entry.key.slice(0, entry.key.lastIndexOf('/') + 1);
       const service = directory.slice(SERVICES_PREFIX.length, -1);
@@ -272,7 +272,7 @@ export class Registration {
     const { address, meta } = this.instance;
     const value = JSON.stringify({ address, meta });
     const fields = { key: this.key, value, lease: lease.id, ...condition };
-    const { mod } = (await this.#context.request('set', fields, { signal })) as SetReply;
+    const { mod } = await this.#context.request('set', fields, { signal });
     this.#failure = undefined;
     if (mod > this.#rev) this.#setKeyState({ mod, lease: lease.id, value }, mod);
   }

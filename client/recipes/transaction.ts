@@ -2,11 +2,10 @@ import { type Clock, sleep, type Timer } from '../../src/ports/clock.ts';
 import { hasPrefix } from '../../src/wire/binary-key.ts';
 import type { Condition } from '../../src/wire/key-ops.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
-import type { Success } from '../../src/wire/reply.ts';
 import { ClientError, localError } from '../errors.ts';
 import { anchor, anchorOf } from '../guards.ts';
 import type { AddOptions, CallOptions, TxnOp, WriteOptions } from '../options.ts';
-import type { Entry, GetReply, TxnReply } from '../results.ts';
+import type { Entry, TxnReply } from '../results.ts';
 import { type ClientContext, interruptedError } from './context.ts';
 import { Speculation, type SpeculativeReads } from './speculation.ts';
 
@@ -117,11 +116,11 @@ function speculationOf(context: ClientContext): Speculation {
 async function commitUnlessReplaced(
   clusterReplaced: AbortSignal,
   guards: readonly Condition[],
-  send: () => Promise<Success>,
+  send: () => Promise<TxnReply>,
 ): Promise<TxnReply | undefined> {
   try {
     clusterReplaced.throwIfAborted();
-    return (await send()) as TxnReply;
+    return await send();
   } catch (error) {
     if (clusterReplaced.aborted && guards.length === 0 && (error as ClientError).definite === true)
       return undefined;
@@ -247,7 +246,7 @@ class Attempt implements Transaction {
     const speculated = await this.#speculativeReads?.read(key);
     if (speculated === null) return { value: speculated, condition: { key, absent: true } };
     if (speculated !== undefined) return { value: speculated, condition: { key, value: speculated } };
-    const { value, mod } = (await this.#context.request('get', { key }, this.#options())) as GetReply;
+    const { value, mod } = await this.#context.request('get', { key }, this.#options());
     return { value, condition: { key, mod } };
   }
 
@@ -300,7 +299,7 @@ class Attempt implements Transaction {
     return this.#writes.size + this.#removedPrefixes.size === 0 && isConsistent && guards.length === 0;
   }
 
-  commit(guards: readonly Condition[], message: string | undefined): Promise<Success> {
+  commit(guards: readonly Condition[], message: string | undefined): Promise<TxnReply> {
     const request = { ...this.#buildRequest(guards), ...(message !== undefined && { message }) };
     this.#isSent = true;
     const reply = this.#context.request('txn', request, this.#options());

@@ -9,7 +9,6 @@ import type {
   Entry,
   EventsUpdate,
   GetReply,
-  PageReply,
   ResetUpdate,
   WatchEvent,
   WatchUpdate,
@@ -364,7 +363,7 @@ async function readState(
 ): Promise<ResetUpdate> {
   const options = signal === undefined ? {} : { signal };
   if ('key' in target) {
-    const { rev, ...reply } = (await context.request('get', { key: target.key }, options)) as GetReply;
+    const { rev, ...reply } = await context.request('get', { key: target.key }, options);
     return { type: 'reset', rev, entries: reply.value === null ? [] : [entryOf(reply)] };
   }
   const entries: Entry[] = [];
@@ -372,7 +371,7 @@ async function readState(
   let after: string | undefined;
   do {
     const fields = { prefix: target.prefix, values: true, after };
-    const page = (await context.request('list', fields, options)) as PageReply;
+    const page = await context.request('list', fields, options);
     rev ??= page.rev;
     for (const entry of page.entries ?? []) entries.push(entry);
     after = page.next ?? undefined;

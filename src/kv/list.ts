@@ -4,7 +4,8 @@ import { jsonStringBytes, LONG_STRING_LENGTH } from '../wire/json.ts';
 import { byCodePoint, prefixEnd } from '../wire/key-order.ts';
 import { LIMITS } from '../wire/limits.ts';
 import type { RequestOf } from '../wire/ops.ts';
-import { failed, type Outcome, type Success } from '../wire/reply.ts';
+import type { ReplyOf } from '../wire/replies.ts';
+import { failed, type Outcome } from '../wire/reply.ts';
 import type { Entry, KeyReader } from './keyspace.ts';
 import { ABSENT_ENTRY } from './replies.ts';
 
@@ -16,12 +17,20 @@ const ENTRY_OVERHEAD_BYTES = 128;
 const MAX_KEYS_LISTED_BY_AGE = 65_536;
 
 /** One page of the keys with a prefix: in key order, or by age if the query has `since` or `before`. */
-export function list(store: KeyReader, query: RequestOf<'list'>, maxBytes = MAX_PAGE_BYTES): Outcome {
+export function list(
+  store: KeyReader,
+  query: RequestOf<'list'>,
+  maxBytes = MAX_PAGE_BYTES,
+): Outcome<ReplyOf<'list'>> {
   const isByAge = query.since !== undefined || query.before !== undefined;
   return isByAge ? listByAge(store, query) : listByKey(store, query, maxBytes);
 }
 
-export function listByKey(store: KeyReader, query: RequestOf<'list'>, maxBytes = MAX_PAGE_BYTES): Success {
+export function listByKey(
+  store: KeyReader,
+  query: RequestOf<'list'>,
+  maxBytes = MAX_PAGE_BYTES,
+): ReplyOf<'list'> {
   return pageOf(store, query, listNames(store, query), maxBytes);
 }
 
@@ -29,7 +38,7 @@ export function listByKey(store: KeyReader, query: RequestOf<'list'>, maxBytes =
  * Lists the keys created before a revision, newest first, or since a revision, oldest first. A lock or election client
  * thus finds its neighbour in the queue without reading the whole queue.
  */
-function listByAge(store: KeyReader, query: RequestOf<'list'>): Outcome {
+function listByAge(store: KeyReader, query: RequestOf<'list'>): Outcome<ReplyOf<'list'>> {
   const { since = 0, before = Number.POSITIVE_INFINITY } = query;
   const matches: [string, Entry][] = [];
   let count = 0;
@@ -51,7 +60,7 @@ function pageOf(
   { limit = LIMITS.listDefault, values = false }: RequestOf<'list'>,
   candidates: Iterable<[string, Entry | undefined]>,
   maxBytes: number,
-): Success {
+): ReplyOf<'list'> {
   const items: unknown[] = [];
   let next: string | null = null;
   let lastName = '';

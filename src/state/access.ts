@@ -8,6 +8,7 @@ import { type Condition, KEY_OPS, type TxnBranches } from '../wire/key-ops.ts';
 import { OPS, type Permission, type Request, type RequestOf, type WriteRequest } from '../wire/ops.ts';
 import { type Rejection, type RejectionFacts, rejection } from '../wire/rejection.ts';
 import { failureOf } from '../wire/rejection-messages.ts';
+import type { ReplyOf } from '../wire/replies.ts';
 import { truncateText } from '../wire/text.ts';
 import { Digest, fingerprintOf, hashOfNumbers } from './digest.ts';
 
@@ -235,7 +236,7 @@ export class Access {
   }
 
   /** The reply to `whoami`. */
-  describe(login: number | undefined): object {
+  describe(login: number | undefined): AccessRole & Pick<ReplyOf<'whoami'>, 'access' | 'user' | 'roles'> {
     const user = this.nameOf(login) ?? null;
     const roles = user === null ? [] : (this.#users.get(user)?.roles ?? []);
     const limits = Object.entries(this.limitsOf(login) ?? {}).map(([name, { most }]) => [name, most]);

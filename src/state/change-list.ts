@@ -1,10 +1,11 @@
 import { rangeOf } from '../kv/key-range.ts';
 import { formatIsoTime, parseIsoTime } from '../text/time.ts';
 import { hasPrefix } from '../wire/binary-key.ts';
+import type { LeaseId } from '../wire/fields.ts';
 import { jsonBytesOf } from '../wire/json.ts';
 import { LIMITS } from '../wire/limits.ts';
 import type { RequestOf } from '../wire/ops.ts';
-import type { Outcome } from '../wire/reply.ts';
+import type { ReplyOf, RevisionTime, WatchEvent } from '../wire/replies.ts';
 import type { AuditRecord } from './access-log.ts';
 import type { Attribution, KeyEvent } from './history.ts';
 import { entryAfter, keptChangesFrom, oldestKnown } from './kept-history.ts';
@@ -16,6 +17,8 @@ import { runToCompletion, WorkMeter } from './work.ts';
 const MAX_SCANNED_EVENTS = 32_768;
 /** In a cursor, a revision's audit records are numbered from this offset, so that they sort after its events. */
 const AUDIT_ITEM_OFFSET = 1_000_000_000;
+
+type Change = ReplyOf<'changes'>['changes'][number];
 
 /** A revision, and an index into its items. */
 type Cursor = readonly [rev: number, item: number];
@@ -29,7 +32,7 @@ export function fieldsOfAttribution({ date, user }: Attribution): { time?: strin
 }
 
 /** An event as it is sent to a watcher. */
-export function fieldsOfEvent({ key, entry, prev }: KeyEvent, withPrev: boolean): object {
+export function fieldsOfEvent({ key, entry, prev }: KeyEvent, withPrev: boolean): WatchEvent<LeaseId> {
   const prevField = withPrev ? { prev: prev ?? null } : {};
   if (entry === undefined) return { type: 'remove', key, ...prevField };
   const { value, create, mod, version, lease } = entry;
@@ -37,7 +40,7 @@ export function fieldsOfEvent({ key, entry, prev }: KeyEvent, withPrev: boolean)
   return { type: 'set', key, value, create, mod, version, ...leaseField, ...prevField };
 }
 
-function fieldsOfChange(rev: number, attribution: Attribution, event: KeyEvent): object {
+function fieldsOfChange(rev: number, attribution: Attribution, event: KeyEvent): Change {
   const { message } = attribution;
   return {
     rev,
@@ -47,8 +50,9 @@ function fieldsOfChange(rev: number, attribution: Attribution, event: KeyEvent):
   };
 }
 
-function fieldsOfAuditRecord({ rev, date, user, ...record }: AuditRecord): object {
-  return { rev, ...fieldsOfAttribution({ date, user }), type: 'access', ...record };
+function fieldsOfAuditRecord({ rev, date, user, ...record }: AuditRecord): Change {
+  // JSON omits the fields that are undefined.
+  return { rev, ...fieldsOfAttribution({ date, user }), type: 'access', ...record } as Change;
 }
 
 /**
@@ -60,7 +64,7 @@ export function listChanges(
   query: RequestOf<'changes'>,
   login: number | undefined,
   maxBytes: number,
-): Outcome {
+): ReplyOf<'changes'> {
   const { limit = LIMITS.listDefault, after, since } = query;
   const sinceMs = since === undefined ? undefined : parseIsoTime(since);
   const before = sinceMs === undefined ? momentOf(store, (query.from ?? 1) - 1) : lastBefore(store, sinceMs);
@@ -68,7 +72,7 @@ export function listChanges(
   const from = before.rev + 1;
   const canReadAuditLog = store.access.checkPermission(login, { op: 'users' }) === undefined;
   const auditRecords = canReadAuditLog ? auditRecordsFrom(store, query.from ?? 0, sinceMs ?? 0) : [];
-  const items: object[] = [];
+  const items: Change[] = [];
   let bytesLeft = maxBytes;
   let next: string | null = null;
   for (const [cursor, item] of itemsFrom(store, query, from, auditRecords, parseCursor(after))) {
@@ -101,7 +105,7 @@ function lastBefore(store: Store, date: number): Moment {
   return versions.lastBefore(date) ?? { rev: 0 };
 }
 
-function describeRevision({ rev, date }: Moment): object {
+function describeRevision({ rev, date }: Moment): RevisionTime {
   return { rev, ...fieldsOfAttribution({ date, user: undefined }) };
 }
 
@@ -111,7 +115,7 @@ function parseCursor(after = ''): Cursor {
   return [rev, item];
 }
 
-type CursorItem = readonly [cursor: Cursor, item: object | undefined];
+type CursorItem = readonly [cursor: Cursor, item: Change | undefined];
 
 function auditRecordsFrom({ accessLog }: Store, from: number, sinceMs: number): CursorItem[] {
   const auditRecords: CursorItem[] = [];

@@ -6,6 +6,7 @@ import { LIMITS } from '../wire/limits.ts';
 import { type KeyWrite, OPS, type RequestOf, type WriteRequest } from '../wire/ops.ts';
 import { type ApplyResult, rejection } from '../wire/rejection.ts';
 import { renderOutcome } from '../wire/rejection-messages.ts';
+import type { ReplyOf } from '../wire/replies.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
 import { Access, type AccessRequest, clusterFull, quotaExceeded } from './access.ts';
 import {
@@ -368,7 +369,10 @@ function* applyLongWrite(store: Store, command: Exclude<LongCommand, TimeCommand
   return outcome;
 }
 
-function openSession(store: Store, command: RequestOf<'session'> & WithLogin): ApplyResult {
+function openSession(
+  store: Store,
+  command: RequestOf<'session'> & WithLogin,
+): ApplyResult<ReplyOf<'session'>> {
   const { ttl = DEFAULT_SESSION_TTL_SECONDS, by } = command;
   if (store.sessions.size >= MAX_SESSIONS) return clusterFull('sessions', MAX_SESSIONS);
   const user = store.access.idOf(by);

@@ -5,6 +5,7 @@ import type { SingleOp } from '../wire/key-ops.ts';
 import { LIMITS } from '../wire/limits.ts';
 import type { LoggedViolation } from '../wire/policy-ops.ts';
 import { type ApplyResult, type Rejection, rejection } from '../wire/rejection.ts';
+import type { ReplyOf } from '../wire/replies.ts';
 import { quotaExceeded } from './access.ts';
 import { leaseNotFound, newImplicitLease } from './lease-writes.ts';
 import { entriesWithin } from './ranges.ts';
@@ -32,7 +33,7 @@ export function set(
   op: OpOf<'set'>,
   login: number | undefined,
   violations?: readonly LoggedViolation[],
-): ApplyResult {
+): ApplyResult<ReplyOf<'set'>> {
   const { key, lease, ttl, prev, keep } = op;
   const conflictRejection = checkConditions(store, op.if, key);
   if (conflictRejection) return conflictRejection;
@@ -59,7 +60,7 @@ export function add(
   op: OpOf<'add'>,
   login: number | undefined,
   violations?: readonly LoggedViolation[],
-): ApplyResult {
+): ApplyResult<ReplyOf<'add'>> {
   const { key, by, prev } = op;
   const conflictRejection = checkConditions(store, op.if, key);
   if (conflictRejection) return conflictRejection;
@@ -85,7 +86,7 @@ function parseCanonicalInteger(value: string): number | undefined {
   return Number.isSafeInteger(parsed) && String(parsed) === value ? parsed : undefined;
 }
 
-export function remove(store: Store, op: OpOf<'remove'>): ApplyResult {
+export function remove(store: Store, op: OpOf<'remove'>): ApplyResult<ReplyOf<'remove'>> {
   const { key = '', prev } = op;
   const conflictRejection = checkConditions(store, op.if, key);
   if (conflictRejection) return conflictRejection;
@@ -98,7 +99,7 @@ export function* removeAll(
   store: Store,
   op: OpOf<'remove'> & { readonly ticket?: string },
   budget = new ResultBudget(op),
-): Work<ApplyResult> {
+): Work<ApplyResult<ReplyOf<'remove'>>> {
   const maxBytes = budget.bytesLeft;
   const conflictRejection = checkConditions(store, op.if, undefined);
   if (conflictRejection) return conflictRejection;

@@ -3,6 +3,7 @@ import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { LeaseId } from '../wire/fields.ts';
 import type { RequestOf } from '../wire/ops.ts';
 import { type ApplyResult, type Rejection, rejection } from '../wire/rejection.ts';
+import type { ReplyOf } from '../wire/replies.ts';
 import { clusterFull, quotaExceeded } from './access.ts';
 import { checkLeaseUse } from './lease-permissions.ts';
 import type { Store, Work } from './store.ts';
@@ -25,7 +26,7 @@ export function authorizeLease(store: Store, write: object, login: number | unde
   return checkLeaseUse(store, login, write.lease as LeaseId);
 }
 
-export function grant(store: Store, command: RequestOf<'grant'> & WithLogin): ApplyResult {
+export function grant(store: Store, command: RequestOf<'grant'> & WithLogin): ApplyResult<ReplyOf<'grant'>> {
   const { ttl, lease: requestedId, by } = command;
   if (requestedId !== undefined && store.leases.get(requestedId) !== undefined)
     return rejection('LEASE_EXISTS', 'leaseExists', { lease: requestedId }, { lease: requestedId });
@@ -50,7 +51,10 @@ export function newImplicitLease(store: Store, ttl: number, login: number | unde
 }
 
 /** Renews one lease or a batch. In a batch, a missing or forbidden lease is not an error, and gets a TTL of 0. */
-export function renew(store: Store, { lease: id, leases, by }: RequestOf<'renew'> & WithLogin): ApplyResult {
+export function renew(
+  store: Store,
+  { lease: id, leases, by }: RequestOf<'renew'> & WithLogin,
+): ApplyResult<ReplyOf<'renew'>> {
   const { rev, time } = store;
   if (id === undefined) {
     const ttls = (leases ?? []).map(leaseId => {
@@ -64,7 +68,10 @@ export function renew(store: Store, { lease: id, leases, by }: RequestOf<'renew'
   return { ok: true, rev, lease: id, ttl: lease.ttl };
 }
 
-export function* revoke(store: Store, { lease: id }: RequestOf<'revoke'>): Work<ApplyResult> {
+export function* revoke(
+  store: Store,
+  { lease: id }: RequestOf<'revoke'>,
+): Work<ApplyResult<ReplyOf<'revoke'>>> {
   const lease = store.leases.get(id);
   if (lease === undefined) return leaseNotFound(id);
   yield* deleteLease(store, id);

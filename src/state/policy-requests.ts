@@ -7,7 +7,7 @@ import { LIMITS } from '../wire/limits.ts';
 import type { RequestOf } from '../wire/ops.ts';
 import { POLICY_SETTINGS } from '../wire/policy-ops.ts';
 import { type ApplyResult, rejection } from '../wire/rejection.ts';
-import type { Outcome } from '../wire/reply.ts';
+import type { ReplyOf } from '../wire/replies.ts';
 import { clusterFull } from './access.ts';
 import { startOfKeeping } from './kept-history.ts';
 import type { Policy, PolicyRequest } from './policies.ts';
@@ -35,7 +35,7 @@ export function* changePolicy(store: Store, request: PolicyRequest): Work<ApplyR
 }
 
 /** Discards the kept versions of a key or prefix. This is how an operator frees the space of deleted keys. */
-export function* purge(store: Store, request: RequestOf<'purge'>): Work<ApplyResult> {
+export function* purge(store: Store, request: RequestOf<'purge'>): Work<ReplyOf<'purge'>> {
   const { rev, versions, attribution } = store;
   const range = rangeOf(request);
   const purged = yield* versions.trim(range, () => 0);
@@ -73,7 +73,11 @@ function mergeSettings(existing: Policy | undefined, request: RequestOf<'set-pol
 }
 
 /** A page of the policies that apply to some key that has the requested prefix, and that the user may read. */
-export function listPolicies(store: Store, query: RequestOf<'policies'>, login: number | undefined): Outcome {
+export function listPolicies(
+  store: Store,
+  query: RequestOf<'policies'>,
+  login: number | undefined,
+): ReplyOf<'policies'> {
   const { prefix = '', after, limit = LIMITS.listDefault } = query;
   const permissions = store.access.isOn ? store.access.permissionsOf(login) : undefined;
   const readable = permissions?.all === false ? [...permissions.read, ...permissions.write] : [''];

@@ -6,6 +6,7 @@ import type { LeaseId } from '../wire/fields.ts';
 import { jsonBytesOf, jsonStringBytes } from '../wire/json.ts';
 import { LIMITS } from '../wire/limits.ts';
 import type { ReadRequest, RequestOf } from '../wire/ops.ts';
+import type { LeaseStatus, ReplyOf } from '../wire/replies.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
 import { listChanges } from './change-list.ts';
 import { HistoricalKeys } from './historical-keys.ts';
@@ -44,8 +45,9 @@ export function readStore(
     case 'policies':
       return listPolicies(store, query, login);
     case 'users':
+      return listUsers(store, query);
     case 'roles':
-      return listAccounts(store, query);
+      return listRoles(store, query);
   }
 }
 
@@ -94,8 +96,11 @@ export function readLocally(store: Store, query: ReadRequest): Outcome {
   return outcome.ok ? { ...outcome, local: true } : outcome;
 }
 
-function listLeases(store: Store, { from, limit = LIMITS.listDefault }: RequestOf<'leases'>): Outcome {
-  const items: unknown[] = [];
+function listLeases(
+  store: Store,
+  { from, limit = LIMITS.listDefault }: RequestOf<'leases'>,
+): ReplyOf<'leases'> {
+  const items: LeaseStatus<LeaseId>[] = [];
   let next: LeaseId | null = null;
   for (const lease of store.leases.entries(from)) {
     if (items.length === limit || items.length * MAX_LEASE_JSON_BYTES > MAX_PAGE_BYTES) {
@@ -107,12 +112,17 @@ function listLeases(store: Store, { from, limit = LIMITS.listDefault }: RequestO
   return { ok: true, rev: store.rev, leases: items, next };
 }
 
-function fieldsOfLease({ time }: Store, { id, ttl, deadline, keys }: Lease): object {
+function fieldsOfLease({ time }: Store, { id, ttl, deadline, keys }: Lease): LeaseStatus<LeaseId> {
   return { lease: id, ttl, left: Math.max(0, Math.ceil((deadline - time) / 1_000)), keys };
 }
 
 /** One lease, with as many of its key names as fit. A user who can read all keys sees every lease. */
-function leaseWithKeys(store: Store, id: LeaseId, login: number | undefined, maxBytes: number): Outcome {
+function leaseWithKeys(
+  store: Store,
+  id: LeaseId,
+  login: number | undefined,
+  maxBytes: number,
+): Outcome<ReplyOf<'leases'>> {
   const { rev, access } = store;
   const lease = store.leases.get(id);
   const readsAllKeys = access.checkPermission(login, { op: 'leases' }) === undefined;
@@ -131,31 +141,42 @@ function leaseWithKeys(store: Store, id: LeaseId, login: number | undefined, max
   return keyNames.length === 0 ? reply : { ...reply, keys: keyNames };
 }
 
-function listAccounts(
-  { rev, access, quotaUsage }: Store,
-  { op, after = '', limit = LIMITS.listDefault, ...query }: RequestOf<'users'> | RequestOf<'roles'>,
-): Outcome {
-  const items: object[] = [];
+/** Password hashes are never returned. */
+function listUsers({ rev, access, quotaUsage }: Store, query: RequestOf<'users'>): ReplyOf<'users'> {
+  const [users, next] = pageOfAccounts(
+    access.users(query.after),
+    query,
+    (user, { id, roles, all, hash }) => ({
+      ...{ user, roles, all, password: hash !== '' },
+      ...(query.usage && quotaUsage.forUser(id)),
+    }),
+  );
+  return { ok: true, rev, users, next };
+}
+
+function listRoles({ rev, access }: Store, query: RequestOf<'roles'>): ReplyOf<'roles'> {
+  const [roles, next] = pageOfAccounts(access.roles(query.after), query, (role, account) => ({
+    role,
+    ...account,
+  }));
+  return { ok: true, rev, roles, next };
+}
+
+function pageOfAccounts<Account, Item>(
+  accounts: Iterable<readonly [name: string, Account]>,
+  { after, limit = LIMITS.listDefault }: RequestOf<'users' | 'roles'>,
+  toItem: (name: string, account: Account) => Item,
+): [items: Item[], next: string | null] {
+  const items: Item[] = [];
   let bytesLeft = MAX_PAGE_BYTES;
-  let next: string | null = null;
   let lastName = '';
-  for (const [name, account] of op === 'users' ? access.users(after) : access.roles(after)) {
+  for (const [name, account] of accounts) {
     if (name === after) continue;
-    // Password hashes are never returned.
-    const item =
-      'hash' in account
-        ? {
-            ...{ user: name, roles: account.roles, all: account.all, password: account.hash !== '' },
-            ...('usage' in query && query.usage === true && quotaUsage.forUser(account.id)),
-          }
-        : { role: name, ...account };
+    const item = toItem(name, account);
     bytesLeft -= jsonBytesOf(item) + 1;
-    if (items.length === limit || (bytesLeft < 0 && items.length > 0)) {
-      next = lastName;
-      break;
-    }
+    if (items.length === limit || (bytesLeft < 0 && items.length > 0)) return [items, lastName];
     items.push(item);
     lastName = name;
   }
-  return { ok: true, rev, [op]: items, next };
+  return [items, null];
 }

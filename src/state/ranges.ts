@@ -9,7 +9,8 @@ import { byCodePoint } from '../wire/key-order.ts';
 import type { RequestOf } from '../wire/ops.ts';
 import { type ApplyResult, type Rejection, rejection } from '../wire/rejection.ts';
 import { renderOutcome } from '../wire/rejection-messages.ts';
-import { failed, type Outcome, type Success } from '../wire/reply.ts';
+import type { ReplyOf } from '../wire/replies.ts';
+import { failed, type Outcome } from '../wire/reply.ts';
 import { HistoricalKeys } from './historical-keys.ts';
 import { charactersOfEntry, type PageLimit } from './result-budget.ts';
 import type { Store, Work } from './store.ts';
@@ -32,7 +33,7 @@ const ENTRIES_PER_STEP = 32_768;
 type KeyEntryPair = readonly [key: string, entry: Entry];
 
 /** A key as it appears in a reply. */
-export type RangeEntry = { readonly key: string } & Omit<Entry, 'value'> & { readonly value: string | null };
+export type RangeEntry = ReplyOf<'range'>['entries'][number];
 
 interface Page {
   readonly entries: readonly RangeEntry[];
@@ -48,7 +49,11 @@ interface KeySource {
 }
 
 /** Serves a `range`: the keys that fit in `maxBytes`, in the requested order, and the count of the whole range. */
-export function* range(store: Store, query: RequestOf<'range'>, maxBytes: number): Work<Outcome> {
+export function* range(
+  store: Store,
+  query: RequestOf<'range'>,
+  maxBytes: number,
+): Work<Outcome<ReplyOf<'range'>>> {
   const { rev } = query;
   const keyRange = rangeOf(query);
   const meter = new WorkMeter();
@@ -68,7 +73,7 @@ export function* rangeInTransaction(
   query: RangeQuery,
   pageLimit: PageLimit,
   meter: WorkMeter,
-): Work<ApplyResult> {
+): Work<ApplyResult<ReplyOf<'range'>>> {
   const { maxBytes } = pageLimit;
   const keys = currentKeys(store, rangeOf(query));
   const page = yield* pageOfRange(keys, query, pageLimit, meter);
@@ -125,7 +130,7 @@ function resultOf(
   keys: KeySource,
   query: RangeParams,
   { entries, more }: Page,
-): Success & { readonly count: number } {
+): ReplyOf<'range'> {
   const isComplete = !more && !isFiltered(query) && query.only !== 'count';
   return { ok: true, rev, entries, count: isComplete ? entries.length : keys.count, more };
 }

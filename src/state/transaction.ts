@@ -12,6 +12,7 @@ import {
 import type { RequestOf } from '../wire/ops.ts';
 import type { LoggedViolation } from '../wire/policy-ops.ts';
 import { type ApplyResult, type Rejection, rejection } from '../wire/rejection.ts';
+import type { ReplyOf } from '../wire/replies.ts';
 import { add, isRangeRemoval, prepareQuotaCheck, remove, removeAll, set } from './key-writes.ts';
 import { rangeInTransaction } from './ranges.ts';
 import { ResultBudget } from './result-budget.ts';
@@ -29,6 +30,8 @@ const MAX_RANGE_KEYS = 1_048_576;
 const KEY_VISITS_PER_OPERATION = 8;
 /** A `set` with `keep` rehashes the stored value, which costs about this many times as much as comparing it. */
 const HASH_TO_COMPARE_COST_RATIO = 8;
+
+type OpResult = ReplyOf<'txn'>['results'][number];
 
 /** What all operations of a transaction share, including those of inner transactions. */
 interface Context {
@@ -55,7 +58,7 @@ interface TxnPlan {
 export function* transact(
   store: Store,
   request: RequestOf<'txn'> & { readonly by?: number; readonly ticket?: string },
-): Work<ApplyResult> {
+): Work<ApplyResult<ReplyOf<'txn'>>> {
   const tooManyKeysRejection = checkRangeKeyLimit(store, request);
   if (tooManyKeysRejection !== undefined) return tooManyKeysRejection;
   const { lastId } = store.leases;
@@ -66,13 +69,13 @@ export function* transact(
   const plan = yield* planTransaction(context, request);
   if ('code' in plan) return plan;
   const results = yield* executePlan(context, plan);
-  const rejected = 'code' in results ? results : checkQuota?.();
-  if (rejected !== undefined) {
+  const outcome = 'code' in results ? results : (checkQuota?.() ?? results);
+  if ('code' in outcome) {
     yield* rollBack(store, lastId);
-    return rejected;
+    return outcome;
   }
   const rev = store.hasChanged ? yield* store.commitInSteps() : store.rev;
-  return { ok: true, rev, succeeded: plan.succeeded, results };
+  return { ok: true, rev, succeeded: plan.succeeded, results: outcome };
 }
 
 /** Whether a transaction sorts, compares or hashes stored values, which can take long even with few keys. */
@@ -140,11 +143,11 @@ function isSingle(op: KeyOp): op is SingleOp {
 }
 
 /** Returns the results of the operations, or the rejection of the first that fails. */
-function* executePlan(context: Context, { ops }: TxnPlan): Work<object[] | Rejection> {
-  const results: object[] = [];
+function* executePlan(context: Context, { ops }: TxnPlan): Work<OpResult[] | Rejection> {
+  const results: OpResult[] = [];
   const { budget } = context;
   for (const [index, op] of ops.entries()) {
-    let result: object;
+    let result: OpResult;
     if (op.op === 'plan') {
       const nestedResults = yield* executePlan(context, op);
       if ('code' in nestedResults) return withOperationIndex(nestedResults, index);

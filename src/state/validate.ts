@@ -4,7 +4,7 @@ import { checkValue, MAX_WORK_PER_REQUEST, within } from '../schema/write-valida
 import { byCodePoint } from '../wire/key-order.ts';
 import type { RequestOf } from '../wire/ops.ts';
 import type { Violation } from '../wire/policy-ops.ts';
-import type { Outcome } from '../wire/reply.ts';
+import type { ReplyOf } from '../wire/replies.ts';
 import type { Store, Work } from './store.ts';
 
 /** Keeps a reply well below the size of a line. */
@@ -14,7 +14,7 @@ const MAX_WORK_PER_PAGE = 5_000_000;
 const WORK_PER_KEY = 100;
 
 /** Validates one value without writing it, or a page of the stored keys. This read never affects replicated state. */
-export function* validate(store: Store, query: RequestOf<'validate'>): Work<Outcome> {
+export function* validate(store: Store, query: RequestOf<'validate'>): Work<ReplyOf<'validate'>> {
   const validation = query.key === undefined ? validatePage(store, query) : validateKey(store, query);
   for (let step = validation.next(); ; step = validation.next()) {
     if (step.done) return { ok: true, rev: store.rev, ...step.value };
@@ -22,10 +22,7 @@ export function* validate(store: Store, query: RequestOf<'validate'>): Work<Outc
   }
 }
 
-interface Page {
-  readonly violations: readonly Violation[];
-  readonly next: string | null;
-}
+type Page = Pick<ReplyOf<'validate'>, 'violations' | 'next'>;
 
 function* validateKey(store: Store, { key = '', value = '' }: RequestOf<'validate'>): Validation<Page> {
   return {

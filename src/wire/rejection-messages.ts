@@ -2,7 +2,7 @@ import { type Failure, failure } from './errors.ts';
 import type { RoleLimits } from './fields.ts';
 import type { Comparison } from './key-ops.ts';
 import type { Rejection, RejectionMessages, RejectionReason } from './rejection.ts';
-import { failed, type Outcome } from './reply.ts';
+import { failed, type Outcome, type Success } from './reply.ts';
 import { excerpt, truncateText } from './text.ts';
 
 const FIELD_NAMES = { mod: 'mod revision', create: 'create revision', version: 'version', lease: 'lease' };
@@ -97,6 +97,6 @@ export function failureOf<R extends RejectionReason>(rejection: Rejection<R>): F
 }
 
 /** The reply for a result of the state machine. */
-export function renderOutcome(result: Outcome | Rejection): Outcome {
+export function renderOutcome<Reply extends Success>(result: Outcome<Reply> | Rejection): Outcome<Reply> {
   return result.ok || 'error' in result ? result : failed(failureOf(result));
 }

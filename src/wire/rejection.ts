@@ -54,7 +54,7 @@ export interface Rejection<R extends RejectionReason = RejectionReason> {
 }
 
 /** What the state machine returns for a command. */
-export type ApplyResult = Success | Rejection;
+export type ApplyResult<Reply extends Success = Success> = Reply | Rejection;
 
 /** For each rejection reason, a function that formats its message. */
 export type RejectionMessages<R extends RejectionReason = RejectionReason> = {

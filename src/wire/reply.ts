@@ -3,7 +3,9 @@ import { quoteJson } from './json.ts';
 import type { RequestId } from './ops.ts';
 
 /** The result of a request. `rev` is the revision of the store. */
-export type Outcome = Success | { readonly ok: false; readonly error: Failure };
+export type Outcome<Reply extends Success = Success> =
+  | Reply
+  | { readonly ok: false; readonly error: Failure };
 
 export interface Success {
   readonly ok: true;
@@ -11,7 +13,7 @@ export interface Success {
   readonly [field: string]: unknown;
 }
 
-export function failed(error: Failure): Outcome {
+export function failed(error: Failure): Outcome<never> {
   return { ok: false, error };
 }
 

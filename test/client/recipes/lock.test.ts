@@ -1,5 +1,7 @@
 import { expect } from 'chai';
-import type { Client, ClientError, Entry, Success } from '../../../client/client.ts';
+import type { Fields } from '../../../client/call.ts';
+import type { Client, ClientError, Entry } from '../../../client/client.ts';
+import type { CallOptions } from '../../../client/options.ts';
 import { LockQueue, type QueueEntry } from '../../../client/recipes/lock.ts';
 import { RootContext } from '../../../client/root.ts';
 import { eventually } from '../../shared/cluster.ts';
@@ -281,9 +283,9 @@ describe(
     long.it('a released lock wakes only the next waiting client', async () => {
       const requestCounts = { list: 0, watch: 0, entries: 0 };
       class CountingContext extends RootContext {
-        override async request(...args: Parameters<RootContext['request']>): Promise<Success> {
-          if (args[0] === 'list') requestCounts.list += 1;
-          const reply = await super.request(...args);
+        override async request<Op extends string>(op: Op, fields: Fields, options?: CallOptions) {
+          if (op === 'list') requestCounts.list += 1;
+          const reply = await super.request(op, fields, options);
           requestCounts.entries += (reply.entries as readonly Entry[] | undefined)?.length ?? 0;
           return reply;
         }

@@ -1,12 +1,11 @@
 import { expect } from 'chai';
-import type { Fields } from '../../../client/call.ts';
+import type { Fields, ReplyTo } from '../../../client/call.ts';
 import { type ClientError, closedError, localError } from '../../../client/errors.ts';
 import type { Stream, StreamListener } from '../../../client/link.ts';
 import type { CallOptions } from '../../../client/options.ts';
 import { currentPlatform } from '../../../client/platform.ts';
 import { type ClientContext, interruptedError } from '../../../client/recipes/context.ts';
 import type { ErrorCode } from '../../../src/wire/errors.ts';
-import type { Success } from '../../../src/wire/reply.ts';
 import { asSent, flush } from '../outcome.ts';
 
 export function errorOf(code: ErrorCode, details: Record<string, unknown> = {}): ClientError {
@@ -89,7 +88,7 @@ export class ScriptedContext implements ClientContext {
     return this.streams.at(-1) as ScriptedStream;
   }
 
-  request(op: string, fields: Fields, options: CallOptions = {}): Promise<Success> {
+  request<Op extends string>(op: Op, fields: Fields, options: CallOptions = {}): Promise<ReplyTo<Op>> {
     return new Promise((resolve, reject) => {
       const { signal } = options;
       if (signal?.aborted) throw interruptedError(op, signal);
@@ -98,7 +97,7 @@ export class ScriptedContext implements ClientContext {
         fields: asSent(fields) as Fields,
         options,
         succeed: reply => {
-          resolve({ ok: true, rev: 1, ...reply });
+          resolve({ ok: true, rev: 1, ...reply } as ReplyTo<Op>);
           return flush();
         },
         fail: error => {
