@@ -95,11 +95,15 @@ export class ClusterTime {
     return Math.max(store.time, Math.floor(clock.now() + this.#offsetMs));
   }
 
-  /**
-   * The timestamp for the next write; undefined if a recent entry is precise enough. Call only while `canPropose`,
-   * and only for a write that will be proposed.
-   */
+  /** `peekTimeOfDay` for an entry that will certainly be proposed. */
   timeOfDay(clusterTime: number): TimeOfDay | undefined {
+    const timeOfDay = this.peekTimeOfDay(clusterTime);
+    if (timeOfDay !== undefined) this.onLogged(timeOfDay);
+    return timeOfDay;
+  }
+
+  /** The timestamp for the next entry; undefined if a recent one is precise enough. Call only while `canPropose`. */
+  peekTimeOfDay(clusterTime: number): TimeOfDay | undefined {
     const { store, state, clock } = this.#context;
     if (store.level < FEATURE_LEVEL.auditLog) return undefined;
     if (this.#loggedTerm !== state.term) {
@@ -111,10 +115,12 @@ export class ClusterTime {
     const isEpochCurrent =
       this.#loggedEpoch !== undefined && Math.abs(epoch - this.#loggedEpoch) <= MAX_EPOCH_DRIFT_MS;
     if (isEpochCurrent && clusterTime - this.#loggedTime < TIMESTAMP_RESOLUTION_MS) return undefined;
-    this.#loggedTime = clusterTime;
-    if (isEpochCurrent) return { at: clusterTime };
+    return isEpochCurrent ? { at: clusterTime } : { at: clusterTime, epoch };
+  }
+
+  onLogged({ at, epoch = this.#loggedEpoch }: TimeOfDay): void {
+    this.#loggedTime = at;
     this.#loggedEpoch = epoch;
-    return { at: clusterTime, epoch };
   }
 
   /** The time to log if a lease or session has expired or the last time entry is old. Called periodically. */

@@ -21,6 +21,7 @@ import { mayHaveLargeResult } from '../state/result-budget.ts';
 import type { Work } from '../state/store.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
+import { LARGE_LIMITS } from '../wire/limits.ts';
 import type { WriteRequest } from '../wire/ops.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
 import type { ClusterFeatureLevel } from './cluster-level.ts';
@@ -41,6 +42,8 @@ import { ProposalValidator } from './proposal-validator.ts';
 
 /** The limit on the total size of uncommitted entries. A small heap lowers this limit. */
 const MAX_UNCOMMITTED_BYTES = 67_108_864;
+/** The largest write, with room for what the leader adds. Every version since 0.5.0 can replicate this much. */
+const MAX_ENTRY_BYTES = LARGE_LIMITS.entry + 32_768;
 const MAX_LONG_COMMAND_STEPS_PER_CYCLE = 16;
 
 /** A write that this node appended to its log as the leader of `term`. */
@@ -306,12 +309,17 @@ export class Writes {
         rejected.push([responder, verdict.failure]);
         continue;
       }
-      this.#validator.onProposed(request, responder.login, firstIndex + proposals.length);
       const command = this.#commandOf(request, responder, clusterTime);
       if (verdict.type === 'violations') Object.assign(command, { violations: verdict.violations });
-      // `timeOfDay` assumes that its result is logged, so call it only for an accepted write.
-      if (proposals.length === 0) Object.assign(command, this.#time.timeOfDay(clusterTime));
+      const timeOfDay = proposals.length === 0 ? this.#time.peekTimeOfDay(clusterTime) : undefined;
+      Object.assign(command, timeOfDay);
       const proposal = this.#context.storage.encode(firstIndex + proposals.length, state.term, command);
+      if (proposal.size > MAX_ENTRY_BYTES) {
+        rejected.push([responder, entryTooLarge(request)]);
+        continue;
+      }
+      if (timeOfDay !== undefined) this.#time.onLogged(timeOfDay);
+      this.#validator.onProposed(request, responder.login, firstIndex + proposals.length);
       proposals.push(proposal);
       accepted.push({ responder, until, term: state.term, size: proposal.size });
       this.#uncommittedBytes += proposal.size;
@@ -475,4 +483,10 @@ export class Writes {
     for (const { responder } of pending) responder.reply(failed(shuttingDown()));
     for (const [index] of this.#proposed) this.#replyOutcomeUnknown(index, 'this node shut down');
   }
+}
+
+function entryTooLarge({ op }: WriteRequest): Failure {
+  const limit = LARGE_LIMITS.entry;
+  const message = `${op} would exceed ${limit} bytes as a log entry, with its schema violations and its author; split it into several requests`;
+  return failure('TOO_LARGE', message, { limit });
 }

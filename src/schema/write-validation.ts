@@ -3,6 +3,7 @@
  * log entry, and the state machine rejects the operations that they name. Replicated state thus depends on the log
  * alone, and not on the version of the validator.
  */
+import { jsonBytesOf } from '../wire/json.ts';
 import { type KeyOp, operationsOf } from '../wire/key-ops.ts';
 import type { WriteRequest } from '../wire/ops.ts';
 import type { LoggedViolation, Violation } from '../wire/policy-ops.ts';
@@ -22,27 +23,54 @@ export type SchemaLookup = (key: string) => readonly SchemaPolicy[];
 
 /** Later writes wait for the validation of a request. This much work takes up to two seconds. */
 export const MAX_WORK_PER_REQUEST = 20_000_000;
-/** Bounds the size of a log entry. */
-const MAX_LOGGED_VIOLATIONS = 1_024;
+/** Bounds what validation adds to a log entry. Beyond this, one violation rejects the whole write. */
+const MAX_LOGGED_VIOLATION_BYTES = 1_048_576;
 
 /** A policy object is replaced whenever the policy changes. */
 const parsedSchemas = new WeakMap<SchemaPolicy, KeySchema>();
 
-/** The operations of a write that store a new value. A violation names one by its position in this list. */
-export function valueWritesOf(write: WriteRequest): readonly Extract<KeyOp, { op: 'set' | 'add' }>[] {
-  const ops =
-    write.op === 'txn' ? operationsOf(write) : write.op === 'set' || write.op === 'add' ? [write] : [];
-  return ops.filter(op => op.op === 'add' || (op.op === 'set' && (op.keep ?? 'lease') === 'lease')) as never;
+type ValueWrite = Extract<KeyOp, { op: 'set' | 'add' }>;
+
+function storesValue(op: KeyOp | WriteRequest): op is ValueWrite {
+  return op.op === 'add' || (op.op === 'set' && (op.keep ?? 'lease') === 'lease');
 }
 
+/** The operations of a write that store a new value. A violation names one by its position in this list. */
+export function valueWritesOf(write: WriteRequest): readonly ValueWrite[] {
+  return (write.op === 'txn' ? operationsOf(write) : [write]).filter(storesValue);
+}
+
+/** Like `valueWritesOf`, with the branch of each operation. A nested branch fails with the one around it. */
+function* withBranches(
+  ops: readonly (KeyOp | WriteRequest)[],
+  hasFailed = false,
+): Generator<[ValueWrite, { hasFailed: boolean }]> {
+  const branch = { hasFailed };
+  for (const op of ops) {
+    if (storesValue(op)) yield [op, branch];
+    if (op.op !== 'txn') continue;
+    yield* withBranches(op.then, branch.hasFailed);
+    yield* withBranches(op.else ?? [], branch.hasFailed);
+  }
+}
+
+/** A write ends at the first operation that fails, so the rest of that branch is neither validated nor logged. */
 export function* findViolations(lookUp: SchemaLookup, write: WriteRequest): Validation<LoggedViolation[]> {
   const violations: LoggedViolation[] = [];
   const budget = { workLeft: MAX_WORK_PER_REQUEST };
-  for (const [index, op] of valueWritesOf(write).entries()) {
+  let bytes = 0;
+  let index = 0;
+  for (const [op, branch] of withBranches([write])) {
     for (const policy of lookUp(op.key)) {
+      if (branch.hasFailed) break;
       const check = op.op === 'set' ? checkValue(policy, op.key, op.value) : checkCounter(policy, op.key);
-      const found = yield* within(budget, check);
-      if (found === undefined || violations.length + found.length > MAX_LOGGED_VIOLATIONS) {
+      const found: LoggedViolation[] | undefined = yield* within(budget, check);
+      for (const violation of found ?? []) {
+        violations.push({ ...violation, index });
+        bytes += jsonBytesOf(violation);
+        branch.hasFailed ||= violation.from === undefined;
+      }
+      if (found === undefined || bytes > MAX_LOGGED_VIOLATION_BYTES) {
         const reason = 'is part of a request that is too large to be validated';
         const [first = { key: op.key, prefix: policy.prefix, rule: 'limit', reason }] = violations.filter(
           ({ from }) => from === undefined,
@@ -50,8 +78,8 @@ export function* findViolations(lookUp: SchemaLookup, write: WriteRequest): Vali
         const { index: _, ...ofWholeWrite } = first as LoggedViolation;
         return [ofWholeWrite];
       }
-      violations.push(...found.map(violation => ({ ...violation, index })));
     }
+    index += 1;
   }
   return violations;
 }

@@ -149,6 +149,16 @@ describe('writes at the leader', () => {
     expect(node.propose(write(20_000)).result, 'one write always fits').to.equal('pending');
   });
 
+  long.it(
+    'the size limit applies to the final entry, and a rejected write leaves the timestamp to the next',
+    () => {
+      const call = node.submit(set('/a'), { who: 'x'.repeat(11_000_000) });
+      node.propose(set('/b'));
+      expect(call.fields).to.include({ code: 'TOO_LARGE', definite: true });
+      expect(node.commands).to.deep.equal([set('/b', { at: 0, epoch: 1_000_000 })]);
+    },
+  );
+
   it('writes after a policy change wait until it is applied, and keep their order', () => {
     const invalid = node.submit({ op: 'set-policy', prefix: '/p/', schema: '{"type":7}' });
     node.submit(set('/a'));

@@ -1,7 +1,6 @@
 import { expect } from 'chai';
 import { checkSchema, checkValue, findViolations } from '../../../src/schema/write-validation.ts';
 import type { WriteRequest } from '../../../src/wire/ops.ts';
-import { long } from '../../shared/long.ts';
 
 function finish<Result>(steps: Generator<unknown, Result, void>): Result {
   for (;;) {
@@ -154,12 +153,26 @@ describe('the schema of a prefix', function () {
     ]);
   });
 
-  long.it('logs one violation for a whole transaction that has too many', () => {
-    const sets = Array(128).fill({ op: 'set', key: '/p/pageSize', value: 'x' });
-    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-    const write = { op: 'txn', then: Array(9).fill({ op: 'txn', then: sets }) } as WriteRequest;
-    expect(finish(findViolations(() => [policy], write))).to.deep.equal([
-      { key: '/p/pageSize', prefix: '/p/', rule: 'type', reason: 'must be integer' },
-    ]);
+  const txn = (then: object[], otherwise: object[] = []) => ({ op: 'txn', then, else: otherwise });
+  const violationsOf = (write: object, schemaPolicy = policy) =>
+    finish(findViolations(() => [schemaPolicy, schemaPolicy], write as WriteRequest));
+
+  it('logs only the first violation of each branch that can be reached', () => {
+    const [valid, invalid] = ['1', 'x'].map(value => ({ op: 'set', key: '/p/pageSize', value })) as [
+      object,
+      object,
+    ];
+    const write = txn([txn([valid, invalid, invalid], [invalid]), invalid, txn([invalid])], [valid, invalid]);
+    expect(violationsOf(write).map(({ index }) => index)).to.deep.equal([1, 3, 4, 7]);
+  });
+
+  it('logs one violation for a whole transaction whose violations are too large', () => {
+    const key = `/p/${'\udcff'.repeat(1_000)}`;
+    const branches = (count: number) => Array(count).fill(txn([{ op: 'set', key, value: '' }]));
+    const closed = policyWith({ additionalProperties: false });
+    expect(violationsOf(txn(branches(100)), closed)).to.have.length(100);
+    const [violation, ...others] = violationsOf(txn(branches(100), branches(100)), closed);
+    expect(violation).to.include({ key, rule: 'additionalProperties' }).and.not.have.property('index');
+    expect(others).to.deep.equal([]);
   });
 });
