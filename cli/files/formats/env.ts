@@ -1,5 +1,6 @@
 import { parse as parseDotenv } from 'dotenv';
-import { type ConfigDocument, type ConfigMap, rejectDuplicate, rejectLine } from './tree.ts';
+import type { ConfigMap } from '../../../src/document/tree.ts';
+import { type ConfigDocument, rejectDuplicate, rejectLine } from './tree.ts';
 
 /** The first line of a setting: its name, the opening quote of its value, and the rest. */
 const SETTING = /^\s*(?:export\s+)?([\w.-]+)\s*[=:]\s*(["'`]?)(.*)$/s;

@@ -1,7 +1,7 @@
+import type { ConfigMap } from '../../../src/document/tree.ts';
 import { LIMITS } from '../../../src/wire/limits.ts';
 import {
   type ConfigDocument,
-  type ConfigMap,
   hasInvisibleEdge,
   rejectDuplicate,
   rejectInvisibleSpace,

@@ -1,14 +1,7 @@
 import { visit } from 'jsonc-parser';
+import { type ConfigMap, type ConfigNode, checkDepth, Literal } from '../../../src/document/tree.ts';
 import { describeJsonFault, lineAt } from '../../../src/text/json-fault.ts';
-import {
-  type ConfigDocument,
-  type ConfigMap,
-  type ConfigNode,
-  checkDepth,
-  Literal,
-  rejectDuplicate,
-  SettingsError,
-} from './tree.ts';
+import { type ConfigDocument, rejectDuplicate, SettingsError } from './tree.ts';
 
 /**
  * Parses JSON with the comments and trailing commas that .NET and TypeScript allow. `JSON.parse` would reject those,

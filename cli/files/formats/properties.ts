@@ -1,8 +1,8 @@
 import { Properties } from 'properties-file/parser';
+import type { ConfigMap } from '../../../src/document/tree.ts';
 import { lineAt } from '../../../src/text/json-fault.ts';
 import {
   type ConfigDocument,
-  type ConfigMap,
   hasInvisibleEdge,
   type ParseOptions,
   rejectDuplicate,

@@ -1,5 +1,6 @@
 import { parse as parseToml, TomlError } from 'smol-toml';
-import { type ConfigDocument, type ConfigNode, checkDepth, SettingsError, unquotedValue } from './tree.ts';
+import { type ConfigNode, checkDepth, unquotedValue } from '../../../src/document/tree.ts';
+import { type ConfigDocument, SettingsError } from './tree.ts';
 
 /** The tokens of valid TOML, except spaces: a comment, the four kinds of string, bare text, or punctuation. */
 const TOKEN =

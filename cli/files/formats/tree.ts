@@ -1,19 +1,7 @@
+import type { ConfigNode } from '../../../src/document/tree.ts';
 import { quoteIfNeeded } from '../../program/output.ts';
 
-/* The tree that the parser of each configuration format produces, and the errors that they share. */
-
-/** An unquoted number or boolean, in its original spelling. A YAML key without a value has empty text. */
-export class Literal {
-  readonly text: string;
-
-  constructor(text: string) {
-    this.text = text;
-  }
-}
-
-/** YAML aliases share nodes, so a tree is never modified once it is built. */
-export type ConfigNode = string | Literal | null | ConfigNode[] | ConfigMap;
-export type ConfigMap = Map<string, ConfigNode>;
+/* What the parsers of all configuration formats share: their interface, and their errors. */
 
 /** YAML and Spring's properties files can contain several documents. Other formats have one. */
 export interface ConfigDocument {
@@ -35,21 +23,8 @@ export type Parser = (text: string, options: ParseOptions) => ConfigDocument[];
 /** A file that cannot be converted to settings. The message says where and why, and what to do. */
 export class SettingsError extends Error {}
 
-const MAX_NESTING_DEPTH = 128;
-const JSON_LITERAL = /^(?:true|false|-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][-+]?\d+)?)$/;
-
 /** Copying from a web page or joining files leaves these characters, which parsers do not treat as white space. */
 const INVISIBLE_AT_EDGE = /^(?! )[\p{Zs}\u200b\u2060\ufeff]|(?! )[\p{Zs}\u200b\u2060\ufeff]$/u;
-
-/** The node for an unquoted value. Anything that is not a JSON literal, such as `007`, is a string. */
-export function unquotedValue(text: string): string | Literal {
-  return JSON_LITERAL.test(text) ? new Literal(text) : text;
-}
-
-export function checkDepth(depth: number): void {
-  if (depth > MAX_NESTING_DEPTH)
-    throw new SettingsError(`the nesting depth exceeds the limit of ${MAX_NESTING_DEPTH}`);
-}
 
 export function hasInvisibleEdge(text: string): boolean {
   return INVISIBLE_AT_EDGE.test(text);

@@ -15,20 +15,22 @@ import {
   type Scalar,
   type YAMLError,
 } from 'yaml';
+import {
+  type ConfigMap,
+  type ConfigNode,
+  checkDepth,
+  Literal,
+  unquotedValue,
+} from '../../../src/document/tree.ts';
 import { encodeBinaryValue } from '../../../src/wire/binary-value.ts';
 import { decodeBase64 } from '../base64.ts';
 import {
   type ConfigDocument,
-  type ConfigMap,
-  type ConfigNode,
-  checkDepth,
   hasInvisibleEdge,
-  Literal,
   rejectDuplicate,
   rejectInvisibleSpace,
   rejectLine,
   SettingsError,
-  unquotedValue,
 } from './tree.ts';
 
 type ParsedPair = Pair<ParsedNode, ParsedNode | null>;

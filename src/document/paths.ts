@@ -1,0 +1,90 @@
+import { allowsType, type Shape, trimName } from './shape.ts';
+
+/** One level of a path. */
+export interface PathStep {
+  readonly name: string;
+  readonly shape: Shape;
+  /** The length of the path up to the end of this name. */
+  readonly end: number;
+}
+
+export const MAX_NAME_SEGMENTS = 32;
+/** A path can be split in exponentially many ways. */
+const MAX_DEAD_ENDS = 128;
+
+/** The key that holds the document of a prefix if it is stored as one JSON value: `/app` for `/app/`. */
+export function rootKeyOf(prefix: string): string {
+  return prefix.endsWith('/') ? prefix.slice(0, -1) : prefix;
+}
+
+/** The path of a key with a prefix. Under `/app/` and under `/app`, the key `/app/db` has the path `db`. */
+export function pathOf(prefix: string, key: string): string {
+  const hasSeparator = !prefix.endsWith('/') && key[prefix.length] === '/';
+  return key.slice(prefix.length + (hasSeparator ? 1 : 0));
+}
+
+/**
+ * Splits a path into names. Each slash separates two names, unless the shape declares a name that contains it, or has
+ * room for the path only that way: in a map of strings, `example.com/team` is one name.
+ */
+export function splitPath(path: string, root: Shape): PathStep[] {
+  let deadEnds = 0;
+  function search(parent: Shape, start: number): PathStep[] | undefined {
+    for (const step of possibleSteps(path, start, parent)) {
+      const { types } = step.shape;
+      if (step.end === path.length && types?.size !== 0) return [step];
+      const mayContinue = step.end < path.length && allowsType(types, 'object');
+      const rest = mayContinue ? search(step.shape, step.end + 1) : undefined;
+      if (rest !== undefined) return [step, ...rest];
+      deadEnds += 1;
+      if (deadEnds > MAX_DEAD_ENDS) break;
+    }
+    return undefined;
+  }
+  return search(root, 0) ?? firstSplit(path, root);
+}
+
+/** The shape at a path. */
+export function shapeAt(path: string, root: Shape): Shape {
+  return (splitPath(path, root).at(-1) as PathStep).shape;
+}
+
+/** For a path that fits the shape in no way. */
+function firstSplit(path: string, root: Shape): PathStep[] {
+  const steps: PathStep[] = [];
+  for (let last = { shape: root, end: -1 }; last.end < path.length; ) {
+    const [step] = possibleSteps(path, last.end + 1, last.shape);
+    steps.push(step as PathStep);
+    last = step as PathStep;
+  }
+  return steps;
+}
+
+/** The names that a path may have at `start`, the most likely one first. There is at least one. */
+function* possibleSteps(path: string, start: number, parent: Shape): Generator<PathStep> {
+  let isDeclared = false;
+  for (const [text, end] of leadingNames(path, start)) {
+    const name = parent.declaredName(text);
+    if (name === undefined) continue;
+    isDeclared = true;
+    yield { name, shape: parent.member(name), end };
+  }
+  if (isDeclared) return;
+  for (const [text, end] of leadingNames(path, start)) {
+    for (const name of [text, `/${text}`]) {
+      const shape = parent.member(name);
+      // A name with a slash needs a rule that describes it, or it would be a way around the rule for its first part.
+      if (!name.includes('/') || shape.types !== undefined) yield { name, shape, end };
+    }
+  }
+}
+
+/** `a/b/c` starts with `a`, `a/b` and `a/b/c`. */
+function* leadingNames(path: string, start: number): Generator<[name: string, end: number]> {
+  for (let end = start - 1, count = 0; end < path.length && count < MAX_NAME_SEGMENTS; count += 1) {
+    const slash = path.indexOf('/', end + 1);
+    end = slash === -1 ? path.length : slash;
+    const name = path.slice(start, end);
+    if (count === 0 || trimName(name) === name) yield [name, end];
+  }
+}

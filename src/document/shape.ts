@@ -1,0 +1,64 @@
+import { isObject, parseJson } from '../wire/json.ts';
+
+/** The types of JSON Schema. Every `integer` is also a `number`. */
+export type JsonType = 'string' | 'integer' | 'number' | 'boolean' | 'null' | 'array' | 'object';
+
+/**
+ * What a schema or the defaults of an application say about one place in a document. Keys alone are ambiguous: `50`
+ * may be a number or a string, and `a/b` one name or two. A shape decides.
+ */
+export interface Shape {
+  /** The types that are expected here; undefined if nothing is known. Empty if nothing may be here. */
+  readonly types: ReadonlySet<JsonType> | undefined;
+  /** The member that is declared under this name, as it is spelled there. See `trimName`. */
+  declaredName(trimmedName: string): string | undefined;
+  member(name: string): Shape;
+  /** What becomes of a null or an empty object here. It needs a key only if a rule can tell it from a missing one. */
+  whenEmpty(type: 'null' | 'object'): 'omit' | 'store' | 'reject';
+}
+
+/** The shape of a document about which nothing is known. */
+export const ANY_SHAPE: Shape = {
+  types: undefined,
+  declaredName: () => undefined,
+  member: () => ANY_SHAPE,
+  whenEmpty: () => 'omit',
+};
+
+/** The shape of documents that have the types of an example, such as the defaults of an application. */
+export function shapeOfExample(example: unknown): Shape {
+  if (example === null || example === undefined) return ANY_SHAPE;
+  const members = new Map(isObject(example) ? Object.entries(example) : []);
+  const names = new Map([...members.keys()].map(name => [trimName(name), name]));
+  return {
+    ...ANY_SHAPE,
+    types: new Set([typeof example === 'number' ? 'number' : jsonTypeOf(example)]),
+    declaredName: trimmedName => names.get(trimmedName),
+    member: name => shapeOfExample(members.get(name)),
+  };
+}
+
+/** A key does not record the slashes at the ends of a name. */
+export function trimName(name: string): string {
+  return name.replace(/^\/+|(?<!\/)\/+$/g, '');
+}
+
+export function jsonTypeOf(value: unknown): JsonType {
+  if (value === null) return 'null';
+  if (Array.isArray(value)) return 'array';
+  return Number.isInteger(value) ? 'integer' : (typeof value as JsonType);
+}
+
+export function allowsType(types: Shape['types'], type: JsonType): boolean {
+  return types === undefined || types.has(type) || (type === 'integer' && types.has('number'));
+}
+
+/** Spares most strings the exception that `JSON.parse` would throw. */
+const START_OF_JSON = /^\s*(?:[-\d[{]|true|false|null)/;
+
+/** A stored text is read as JSON if that gives it one of the expected types. Otherwise it is a string. */
+export function readValue(text: string, types: Shape['types']): unknown {
+  if ((types?.size === 1 && types.has('string')) || !START_OF_JSON.test(text)) return text;
+  const value = parseJson(text);
+  return value !== undefined && allowsType(types, jsonTypeOf(value)) ? value : text;
+}

@@ -1,0 +1,47 @@
+/* A document as a file has it: names keep their order, and numbers their digits. */
+
+/** An unquoted number or boolean, in its original spelling. A YAML key without a value has empty text. */
+export class Literal {
+  readonly text: string;
+
+  constructor(text: string) {
+    this.text = text;
+  }
+}
+
+/** YAML aliases share nodes, so a tree is never modified once it is built. */
+export type ConfigNode = string | Literal | null | ConfigNode[] | ConfigMap;
+export type ConfigMap = Map<string, ConfigNode>;
+
+/** A document that cannot be stored as keys. The message says why, and what to do. */
+export class DocumentError extends Error {
+  /** If set, the message is the rest of a sentence about this path. */
+  readonly path: string | undefined;
+
+  constructor(message: string, path?: string) {
+    super(message);
+    this.path = path;
+  }
+}
+
+const MAX_NESTING_DEPTH = 128;
+const JSON_LITERAL = /^(?:true|false|-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][-+]?\d+)?)$/;
+
+/** The node for an unquoted value. Anything that is not a JSON literal, such as `007`, is a string. */
+export function unquotedValue(text: string): string | Literal {
+  return JSON_LITERAL.test(text) ? new Literal(text) : text;
+}
+
+export function checkDepth(depth: number): void {
+  if (depth > MAX_NESTING_DEPTH)
+    throw new DocumentError(`the nesting depth exceeds the limit of ${MAX_NESTING_DEPTH}`);
+}
+
+/** The tree of a parsed JSON value. Throws a `DocumentError` if it is nested too deeply. */
+export function treeOf(value: unknown, depth = 0): ConfigNode {
+  checkDepth(depth);
+  if (value === null || typeof value === 'string') return value;
+  if (typeof value !== 'object') return new Literal(String(value));
+  if (Array.isArray(value)) return value.map(item => treeOf(item, depth + 1));
+  return new Map(Object.entries(value).map(([name, member]) => [name, treeOf(member, depth + 1)]));
+}
