@@ -1,9 +1,8 @@
 import { TIME_SLICE_MS } from '../ports/clock.ts';
 import type { Client, Responder } from '../ports/requests.ts';
-import { readRangeInSteps } from '../state/queries.ts';
+import { readRangeInSteps, type ScanQuery } from '../state/queries.ts';
 import { Store, type Work } from '../state/store.ts';
 import { failure } from '../wire/errors.ts';
-import type { RequestOf } from '../wire/ops.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
 import type { ReplicaContext } from './context.ts';
 import { shuttingDown } from './leadership.ts';
@@ -13,6 +12,9 @@ type Context = Pick<ReplicaContext, 'store' | 'clock'>;
 /** Each queued read may pin a copy of the store. The limit exceeds what one line-protocol connection can queue. */
 export const MAX_QUEUED_READS = 2_048;
 
+/** A read that has run for this long lets the other clients go first, and then continues. */
+const MAX_TURN_MS = 500;
+
 interface LongRead {
   readonly store: Store;
   readonly work: Work<Outcome>;
@@ -20,21 +22,23 @@ interface LongRead {
 }
 
 /**
- * Serves `range` and `validate` requests. A request that filters, sorts or reads a past revision can take seconds, which would delay
- * heartbeats and cause an election. So such a request runs in time slices on a copy of the store, while writes and
- * other reads continue. These long reads run one at a time, round-robin across clients.
+ * Serves ranges, read-only transactions and `validate`. A request that filters, sorts or reads a past revision can take
+ * seconds, which would delay heartbeats and cause an election. So such a request runs in time slices on a copy of the
+ * store, while writes and other reads continue. These long reads run one at a time, round-robin across clients.
  */
 export class RangeReads {
   readonly #context: Context;
   #queue: LongRead[] = [];
   #isScheduled = false;
+  /** When the first read of the queue began its turn. */
+  #turnStartedAt: number | undefined;
 
   constructor(context: Context) {
     this.#context = context;
   }
 
   /** Replies, synchronously or later, with the keys as of this call. */
-  execute(request: RequestOf<'range'> | RequestOf<'validate'>, responder: Responder): void {
+  execute(request: ScanQuery, responder: Responder): void {
     const readFrom = (store: Store) =>
       readRangeInSteps(store, request, responder.login, responder.maxReplyBytes);
     const liveStore = this.#context.store;
@@ -68,20 +72,23 @@ export class RangeReads {
 
   #runSlice(): void {
     const { clock } = this.#context;
-    const deadline = clock.now() + TIME_SLICE_MS;
-    for (let read = this.#queue[0]; read !== undefined && clock.now() < deadline; read = this.#queue[0]) {
-      const step = isAwaited(read, clock.now()) ? read.work.next() : undefined;
-      if (step !== undefined && step.done !== true) continue;
-      this.#dequeue(read);
-      if (step !== undefined) read.responder.reply(step.value);
+    let now = clock.now();
+    const deadline = now + TIME_SLICE_MS;
+    for (let read = this.#queue[0]; read !== undefined && now < deadline; read = this.#queue[0]) {
+      this.#turnStartedAt ??= now;
+      const step = isAwaited(read, now) ? read.work.next() : undefined;
+      now = clock.now();
+      if (step?.done === true) this.#queue.shift();
+      if (step?.done !== false || now - this.#turnStartedAt >= MAX_TURN_MS)
+        this.#endTurn(clientOf(read), now);
+      if (step?.done === true) read.responder.reply(step.value);
     }
   }
 
-  /** Removes a read and all abandoned ones, and moves the other reads of its client to the back. */
-  #dequeue(finished: LongRead): void {
-    const now = this.#context.clock.now();
-    const client = clientOf(finished);
-    const rest = this.#queue.filter(read => read !== finished && isAwaited(read, now));
+  /** Removes all abandoned reads, and moves those of this client to the back. */
+  #endTurn(client: ReturnType<typeof clientOf>, now: number): void {
+    this.#turnStartedAt = undefined;
+    const rest = this.#queue.filter(read => isAwaited(read, now));
     const others = rest.filter(read => clientOf(read) !== client);
     this.#queue = others.concat(rest.filter(read => clientOf(read) === client));
   }

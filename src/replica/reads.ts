@@ -3,8 +3,7 @@ import type { Responder } from '../ports/requests.ts';
 import type { Core } from '../raft/core.ts';
 import type { ReadGrant } from '../raft/messages.ts';
 import type { State } from '../raft/state.ts';
-import { readStore } from '../state/queries.ts';
-import type { ReadRequest } from '../wire/ops.ts';
+import { isScanQuery, type Query, readStore } from '../state/queries.ts';
 import { failed } from '../wire/reply.ts';
 import type { ReplicaContext } from './context.ts';
 import {
@@ -27,7 +26,7 @@ interface ReadBarrier {
   readonly run: () => void;
 }
 
-type PendingRead = PendingRequest<ReadRequest | ReadBarrier>;
+type PendingRead = PendingRequest<Query | ReadBarrier>;
 
 /** A callback that runs when this node has applied a revision, or at the time `until` at the latest. */
 interface RevisionWait {
@@ -92,7 +91,7 @@ export class Reads {
     return this.#batches.length > 0 || this.#revisionWaits.length > 0;
   }
 
-  read(request: ReadRequest, responder: Responder): void {
+  read(request: Query, responder: Responder): void {
     if (request.read === 'stale') {
       this.#readStale(request, responder);
       return;
@@ -108,7 +107,7 @@ export class Reads {
    * Serves a stale read immediately, unless stale reads have used up their time slice, since one packet can carry
    * hundreds of expensive reads. In that case this read and all later ones are queued, which preserves their order.
    */
-  #readStale(request: ReadRequest, responder: Responder): void {
+  #readStale(request: Query, responder: Responder): void {
     const { clock } = this.#context;
     if (this.#isServeScheduled || this.#staleReadMs >= TIME_SLICE_MS) {
       this.#readyReads.push({ request, responder, until: responder.deadline });
@@ -121,8 +120,8 @@ export class Reads {
     }
   }
 
-  #serveRead(request: ReadRequest, responder: Responder): void {
-    if (request.op === 'range' || request.op === 'validate') this.#ranges.execute(request, responder);
+  #serveRead(request: Query, responder: Responder): void {
+    if (isScanQuery(request)) this.#ranges.execute(request, responder);
     else responder.reply(readStore(this.#context.store, request, responder.login, responder.maxReplyBytes));
   }
 
@@ -149,7 +148,7 @@ export class Reads {
     for (const wait of waits) if (isDue(wait)) wait.run();
   }
 
-  #enqueue(request: ReadRequest | ReadBarrier, responder: Responder): void {
+  #enqueue(request: Query | ReadBarrier, responder: Responder): void {
     const { clock, leaderTimeout } = this.#context;
     // The clock is read once per batch.
     if (this.#newReads.length === 0) this.#batchStartedAt = clock.now();

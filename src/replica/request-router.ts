@@ -1,6 +1,6 @@
 import type { RequestForwarder } from '../peers/forwarding.ts';
 import { type Responder, routeOf } from '../ports/requests.ts';
-import { readLocally } from '../state/queries.ts';
+import { isQuery, readLocally } from '../state/queries.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { type ClusterRequest, isOfKind, OPS, type Request } from '../wire/ops.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
@@ -83,17 +83,17 @@ export class RequestRouter {
   route(request: Request, responder: Responder): void {
     const { store, clock, hasHeartbeats } = this.#context;
     const { writes, reads, watches, compaction } = this.#handlers;
+    if (isQuery(request)) {
+      if (hasHeartbeats) reads.read(request, responder);
+      else responder.reply(readLocally(store, request, responder.maxReplyBytes));
+      return;
+    }
     if (isOfKind(request, 'change')) {
       const setsSchema = request.op === 'set-policy' && request.schema !== undefined;
       writes.submit(
         request,
         setsSchema ? withViolations(responder, request.prefix, reads, clock) : responder,
       );
-      return;
-    }
-    if (isOfKind(request, 'read')) {
-      if (hasHeartbeats) reads.read(request, responder);
-      else responder.reply(readLocally(store, request));
       return;
     }
     if (isOfKind(request, 'watch')) {

@@ -1,34 +1,41 @@
-import type { KeyRange } from '../kv/key-range.ts';
 import { list, MAX_PAGE_BYTES } from '../kv/list.ts';
 import { get } from '../kv/replies.ts';
-import { type Failure, failure } from '../wire/errors.ts';
+import { failure } from '../wire/errors.ts';
 import type { LeaseId } from '../wire/fields.ts';
 import { jsonBytesOf, jsonStringBytes } from '../wire/json.ts';
 import { LIMITS } from '../wire/limits.ts';
-import type { ReadRequest, RequestOf } from '../wire/ops.ts';
+import { isOfKind, type ReadRequest, type Request, type RequestOf } from '../wire/ops.ts';
 import type { LeaseStatus, ReplyOf } from '../wire/replies.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
 import { listChanges } from './change-list.ts';
-import { HistoricalKeys } from './historical-keys.ts';
 import { checkLeaseKeys, isLeaseVisible } from './lease-permissions.ts';
 import type { Lease } from './leases.ts';
 import { listPolicies } from './policy-requests.ts';
-import { range } from './ranges.ts';
+import { authorizeRange, range } from './ranges.ts';
+import { isReadTxn, type ReadTxn, readTransaction } from './read-transaction.ts';
 import type { Store, Work } from './store.ts';
 import { validate } from './validate.ts';
 import { runToCompletion, WorkMeter } from './work.ts';
 
 const MAX_LEASE_JSON_BYTES = 128;
 
-/** Authorises a read, and serves it from the current state. `maxBytes` limits the size of a page. */
-export function readStore(
-  store: Store,
-  query: ReadRequest,
-  login?: number,
-  maxBytes = MAX_PAGE_BYTES,
-): Outcome {
-  if (query.op === 'range' || query.op === 'validate')
-    return runToCompletion(readRangeInSteps(store, query, login, maxBytes));
+/** A request that is served from the store, without a log entry. */
+export type Query = ReadRequest | ReadTxn;
+/** A query that may scan any number of keys, and so runs in steps. */
+export type ScanQuery = RequestOf<'range'> | RequestOf<'validate'> | ReadTxn;
+
+export function isQuery(request: Request): request is Query {
+  return isOfKind(request, 'read') || isReadTxn(request);
+}
+
+export function isScanQuery(query: Query): query is ScanQuery {
+  return query.op === 'range' || query.op === 'validate' || query.op === 'txn';
+}
+
+/** Authorises a read, and serves it from the current state. `maxReplyBytes` replaces the size limit of a line. */
+export function readStore(store: Store, query: Query, login?: number, maxReplyBytes?: number): Outcome {
+  if (isScanQuery(query)) return runToCompletion(readRangeInSteps(store, query, login, maxReplyBytes));
+  const maxBytes = maxReplyBytes ?? MAX_PAGE_BYTES;
   const denial = store.access.checkPermission(login, query);
   if (denial !== undefined) return failed(denial);
   switch (query.op) {
@@ -51,48 +58,33 @@ export function readStore(
   }
 }
 
-/** A `range` or `validate` in steps, since it may scan any number of keys. The store must not change between two steps. */
+/** Like `readStore`, in steps. The store must not change between two of them. */
 export function* readRangeInSteps(
   store: Store,
-  query: RequestOf<'range'> | RequestOf<'validate'>,
+  query: ScanQuery,
   login?: number,
-  maxBytes = MAX_PAGE_BYTES,
+  maxReplyBytes?: number,
 ): Work<Outcome> {
+  if (query.op === 'txn') return yield* readTransaction(store, query, login, maxReplyBytes);
+  const meter = new WorkMeter();
   const denial =
-    query.op === 'range' && query.rev !== undefined
-      ? yield* authorizePastRange(store, query, query.rev, login)
+    query.op === 'range'
+      ? yield* authorizeRange(store, query, login, meter)
       : store.access.checkPermission(login, query, store);
   if (denial !== undefined) return failed(denial);
-  return yield* query.op === 'range' ? range(store, query, maxBytes) : validate(store, query);
-}
-
-/** What a range has beyond the permitted prefix must have been empty at the requested revision. */
-function* authorizePastRange(
-  store: Store,
-  query: RequestOf<'range'>,
-  rev: number,
-  login: number | undefined,
-): Work<Failure | undefined> {
-  const overhangs: KeyRange[] = [];
-  const isEmpty = (overhang: KeyRange): boolean => {
-    overhangs.push(overhang);
-    return false;
-  };
-  const denial = store.access.checkPermission(login, query, { isEmpty });
-  const [overhang] = overhangs;
-  if (denial === undefined || overhang === undefined) return denial;
-  const keys = yield* HistoricalKeys.atRevision(store, overhang, rev, new WorkMeter());
-  if ('code' in keys) return keys;
-  return keys.count === 0 ? undefined : denial;
+  if (query.op === 'validate') return yield* validate(store, query);
+  const maxBytes = maxReplyBytes ?? MAX_PAGE_BYTES;
+  // Only protocols that do not send JSON lines ask for more than a line.
+  return yield* range(store, query, { maxBytes, isJson: maxBytes <= MAX_PAGE_BYTES }, meter);
 }
 
 /** Serves a read before stage 5. The node's own store may be stale, so the reply has `"local": true`. */
-export function readLocally(store: Store, query: ReadRequest): Outcome {
+export function readLocally(store: Store, query: Query, maxReplyBytes?: number): Outcome {
   if (query.read === 'linearizable') {
     const message = 'linearizable reads require stage 5 or later; this node serves only local reads';
     return failed(failure('WRONG_STAGE', message, { stage: 5 }));
   }
-  const outcome = readStore(store, query);
+  const outcome = readStore(store, query, undefined, maxReplyBytes);
   return outcome.ok ? { ...outcome, local: true } : outcome;
 }
 

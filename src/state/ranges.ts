@@ -1,8 +1,8 @@
 import { BTree } from '../kv/b-tree.ts';
 import { type KeyRange, rangeOf } from '../kv/key-range.ts';
 import type { Entry } from '../kv/keyspace.ts';
-import { MAX_PAGE_BYTES } from '../kv/list.ts';
 import { bytesOfValue, type ValueBytes } from '../wire/data-url.ts';
+import type { Failure } from '../wire/errors.ts';
 import { jsonBytesOf, maxJsonBytesOf } from '../wire/json.ts';
 import type { SingleOp } from '../wire/key-ops.ts';
 import { byCodePoint } from '../wire/key-order.ts';
@@ -14,10 +14,11 @@ import { failed, type Outcome } from '../wire/reply.ts';
 import { HistoricalKeys } from './historical-keys.ts';
 import { charactersOfEntry, type PageLimit } from './result-budget.ts';
 import type { Store, Work } from './store.ts';
-import { DECODE_TO_COMPARE_COST_RATIO, WorkMeter } from './work.ts';
+import { DECODE_TO_COMPARE_COST_RATIO, type WorkMeter } from './work.ts';
 
 type RangeQuery = Extract<SingleOp, { op: 'range' }>;
 type RangeParams = Omit<RangeQuery, 'op'>;
+type SortField = Exclude<RangeParams['by'], 'key' | undefined>;
 
 /** The maximum number of keys that a range can sort. It does not apply to key order, which needs no sorting. */
 const MAX_SORTED_KEYS = 65_536;
@@ -26,7 +27,7 @@ const MIN_ENTRY_BYTES = 48;
 /** Placing a key in a sorted selection takes about as long as visiting this many keys. */
 const VISITS_PER_SORTED_KEY = 4;
 /** Counting this many keys costs about as much as visiting one. This value determines which transactions fail. */
-const KEYS_COUNTED_PER_VISIT = 16;
+export const KEYS_COUNTED_PER_VISIT = 16;
 /** More than fit on a line, so that only larger pages take several steps. */
 const ENTRIES_PER_STEP = 32_768;
 
@@ -48,23 +49,44 @@ interface KeySource {
   entries(isReversed: boolean): Iterable<KeyEntryPair>;
 }
 
-/** Serves a `range`: the keys that fit in `maxBytes`, in the requested order, and the count of the whole range. */
+/** Serves a `range`: the keys that fit on the page, in the requested order, and the count of the whole range. */
 export function* range(
   store: Store,
   query: RequestOf<'range'>,
-  maxBytes: number,
+  pageLimit: PageLimit,
+  meter: WorkMeter,
 ): Work<Outcome<ReplyOf<'range'>>> {
   const { rev } = query;
   const keyRange = rangeOf(query);
-  const meter = new WorkMeter();
   const keys =
     rev === undefined || rev === store.rev
       ? currentKeys(store, keyRange)
       : yield* HistoricalKeys.atRevision(store, keyRange, rev, meter);
   if ('code' in keys) return failed(keys);
-  // Only protocols that do not send JSON lines ask for more than a line.
-  const page = yield* pageOfRange(keys, query, { maxBytes, isJson: maxBytes <= MAX_PAGE_BYTES }, meter);
+  // Protocols that take a whole range in one reply can also sort all of it.
+  const page = yield* pageOfRange(keys, query, pageLimit, meter, pageLimit.isJson);
   return renderOutcome('code' in page ? page : resultOf(store, keys, query, page));
+}
+
+/** What a range has beyond the permitted prefix must be empty at the requested revision. */
+export function* authorizeRange(
+  store: Store,
+  query: RequestOf<'range'>,
+  login: number | undefined,
+  meter: WorkMeter,
+): Work<Failure | undefined> {
+  if (query.rev === undefined) return store.access.checkPermission(login, query, store);
+  const overhangs: KeyRange[] = [];
+  const isEmpty = (overhang: KeyRange): boolean => {
+    overhangs.push(overhang);
+    return false;
+  };
+  const denial = store.access.checkPermission(login, query, { isEmpty });
+  const [overhang] = overhangs;
+  if (denial === undefined || overhang === undefined) return denial;
+  const keys = yield* HistoricalKeys.atRevision(store, overhang, query.rev, meter);
+  if ('code' in keys) return keys;
+  return keys.count === 0 ? undefined : denial;
 }
 
 /** In a transaction, a truncated range is an error, since the rest could not be read at the same revision. */
@@ -76,7 +98,7 @@ export function* rangeInTransaction(
 ): Work<ApplyResult<ReplyOf<'range'>>> {
   const { maxBytes } = pageLimit;
   const keys = currentKeys(store, rangeOf(query));
-  const page = yield* pageOfRange(keys, query, pageLimit, meter);
+  const page = yield* pageOfRange(keys, query, pageLimit, meter, true);
   if ('code' in page) return page;
   if (page.isTruncatedBySize)
     return rejection('TOO_LARGE', 'rangeTooLarge', { limit: maxBytes }, { limit: maxBytes });
@@ -101,6 +123,7 @@ function* pageOfRange(
   query: RangeParams,
   { maxBytes, isJson }: PageLimit,
   meter: WorkMeter,
+  limitsSort: boolean,
 ): Work<Page | Rejection> {
   const { only, limit = Number.POSITIVE_INFINITY, by = 'key', desc = false } = query;
   if (only === 'count') return { entries: [], more: false, isTruncatedBySize: false };
@@ -112,17 +135,25 @@ function* pageOfRange(
   const neededCount = Math.min(limit, Math.floor(maxBytes / MIN_ENTRY_BYTES) + 1) + 1;
   if (by === 'key')
     return yield* pageOf(yield* firstMatches(keys.entries(desc), query, neededCount, meter), options);
+  const candidates = limitsSort ? yield* sortableMatches(keys, query, by, meter) : keys.entries(false);
+  if ('code' in candidates) return candidates;
+  return yield* pageOf(yield* firstSorted(candidates, query, by, neededCount, meter), options);
+}
+
+/** The keys that pass the filters of a query, unless sorting them exceeds a limit. */
+function* sortableMatches(
+  keys: KeySource,
+  query: RangeParams,
+  by: SortField,
+  meter: WorkMeter,
+): Work<KeyEntryPair[] | Rejection> {
   const matches = yield* firstMatches(keys.entries(false), query, MAX_SORTED_KEYS + 1, meter);
   if (matches.length > MAX_SORTED_KEYS) {
     const details = { field: 'by', limit: MAX_SORTED_KEYS };
     return rejection('TOO_LARGE', 'tooManyKeysToSort', { by, limit: MAX_SORTED_KEYS }, details);
   }
   const characters = by === 'value' ? matches.reduce((sum, [, { value }]) => sum + value.length, 0) : 0;
-  const decodesValues = by === 'value' && query.bytes === true;
-  const rejected = meter.chargeCharacters(characters * (decodesValues ? DECODE_TO_COMPARE_COST_RATIO : 1));
-  if (rejected !== undefined) return rejected;
-  const valueBytes = decodesValues ? yield* decodeValues(matches, meter) : undefined;
-  return yield* pageOf(yield* firstSorted(matches, by, desc, neededCount, meter, valueBytes), options);
+  return meter.chargeCharacters(characters * (query.bytes ? DECODE_TO_COMPARE_COST_RATIO : 1)) ?? matches;
 }
 
 function resultOf(
@@ -188,6 +219,11 @@ function isFiltered({ minMod, maxMod, minCreate, maxCreate }: RangeParams): bool
   return (minMod ?? maxMod ?? minCreate ?? maxCreate) !== undefined;
 }
 
+function passesFilters(query: RangeParams, { mod, create }: Entry): boolean {
+  const { minMod = 0, minCreate = 0, maxMod = mod, maxCreate = create } = query;
+  return mod >= minMod && mod <= maxMod && create >= minCreate && create <= maxCreate;
+}
+
 /** The first `count` keys that pass the filters of a query. */
 function* firstMatches(
   keys: Iterable<KeyEntryPair>,
@@ -195,61 +231,60 @@ function* firstMatches(
   count: number,
   meter: WorkMeter,
 ): Work<KeyEntryPair[]> {
-  const { minMod = 0, minCreate = 0 } = query;
-  const { maxMod = Number.POSITIVE_INFINITY, maxCreate = Number.POSITIVE_INFINITY } = query;
   const matches: KeyEntryPair[] = [];
   for (const pair of keys) {
-    const { mod, create } = pair[1];
-    if (mod >= minMod && mod <= maxMod && create >= minCreate && create <= maxCreate) matches.push(pair);
+    if (passesFilters(query, pair[1])) matches.push(pair);
     if (matches.length === count) break;
     if (meter.endsStep(1, pair[0].length)) yield;
   }
   return matches;
 }
 
-function* decodeValues(keys: readonly KeyEntryPair[], meter: WorkMeter): Work<ValueBytes[]> {
-  const values: ValueBytes[] = [];
-  for (const [, { value }] of keys) {
-    values.push(bytesOfValue(value));
-    if (meter.endsStep(1, DECODE_TO_COMPARE_COST_RATIO * value.length)) yield;
-  }
-  return values;
+interface SortedKey {
+  readonly pair: KeyEntryPair;
+  readonly sortKey: number | string | ValueBytes;
+  /** Breaks ties, which makes the sort stable. */
+  readonly position: number;
+}
+
+function compareSortKeys({ sortKey: a }: SortedKey, { sortKey: b }: SortedKey): number {
+  if (typeof a === 'number') return a - (b as number);
+  return typeof a === 'string' ? byCodePoint(a, b as string) : a.compare(b as ValueBytes);
 }
 
 /**
- * A stable top-k selection. Unlike `sort`, inserting into a tree can yield between two keys, and most keys take one
- * comparison if `count` is small. With `valueBytes`, the keys are sorted by these.
+ * A stable top-k selection among the keys that pass the filters. Unlike `sort`, inserting into a tree can yield between
+ * two keys. If `count` is small, most keys take one comparison, and none is retained.
  */
 function* firstSorted(
-  keys: readonly KeyEntryPair[],
-  sortField: Exclude<RangeParams['by'], 'key' | undefined>,
-  isDescending: boolean,
+  keys: Iterable<KeyEntryPair>,
+  query: RangeParams,
+  by: SortField,
   count: number,
   meter: WorkMeter,
-  valueBytes: readonly ValueBytes[] | undefined,
 ): Work<KeyEntryPair[]> {
-  const compare = (a: number, b: number): number => {
-    if (a === b) return 0;
-    const entryA = (keys[a] as KeyEntryPair)[1];
-    const entryB = (keys[b] as KeyEntryPair)[1];
-    const order =
-      valueBytes?.[a]?.compare(valueBytes[b] as ValueBytes) ??
-      (sortField === 'value'
-        ? byCodePoint(entryA.value, entryB.value)
-        : entryA[sortField] - entryB[sortField]);
-    return (isDescending ? -order : order) || a - b;
-  };
-  const selected = new BTree<number, undefined>(undefined, compare);
-  for (const [index, [, { value }]] of keys.entries()) {
+  const direction = query.desc ? -1 : 1;
+  const compare = (a: SortedKey, b: SortedKey) =>
+    a === b ? 0 : direction * compareSortKeys(a, b) || a.position - b.position;
+  const decodesValues = by === 'value' && query.bytes === true;
+  const costPerCharacter = VISITS_PER_SORTED_KEY + (decodesValues ? DECODE_TO_COMPARE_COST_RATIO : 0);
+  const selected = new BTree<SortedKey, undefined>(undefined, compare);
+  let position = 0;
+  for (const pair of keys) {
+    const entry = pair[1];
+    if (!passesFilters(query, entry)) {
+      if (meter.endsStep(1)) yield;
+      continue;
+    }
+    position += 1;
+    const key = { pair, sortKey: decodesValues ? bytesOfValue(entry.value) : entry[by], position };
     const last = selected.size === count ? selected.maxKey() : undefined;
-    if (last === undefined || compare(index, last) < 0) {
-      selected.set(index, undefined);
+    if (last === undefined || compare(key, last) < 0) {
+      selected.set(key, undefined);
       if (last !== undefined) selected.delete(last);
     }
-    if (
-      meter.endsStep(VISITS_PER_SORTED_KEY, sortField === 'value' ? VISITS_PER_SORTED_KEY * value.length : 0)
-    )
+    if (meter.endsStep(VISITS_PER_SORTED_KEY, by === 'value' ? costPerCharacter * entry.value.length : 0))
       yield;
   }
-  return selected.keysArray().map(index => keys[index] as KeyEntryPair);
+  return selected.keysArray().map(({ pair }) => pair);
 }

@@ -6,7 +6,7 @@ import { listen } from '../../src/node/transports.ts';
 import type { Responder, Service } from '../../src/ports/requests.ts';
 import { apply } from '../../src/state/commands.ts';
 import { NO_HISTORY } from '../../src/state/history.ts';
-import { readStore } from '../../src/state/queries.ts';
+import { isQuery, readStore } from '../../src/state/queries.ts';
 import { Store } from '../../src/state/store.ts';
 import { isOfKind, type Request } from '../../src/wire/ops.ts';
 
@@ -31,7 +31,7 @@ class SingleNode implements Service {
   }
 
   execute(request: Request, responder: Responder): void {
-    if (isOfKind(request, 'read')) responder.reply(readStore(this.#store, request));
+    if (isQuery(request)) responder.reply(readStore(this.#store, request));
     else if (isOfKind(request, 'change')) responder.reply(apply(this.#store, request));
     else responder.reply(handleNodeRequest(request, this.#status(), this.#server));
   }

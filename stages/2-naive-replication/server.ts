@@ -12,11 +12,11 @@ import type { Codec, TransportListener } from '../../src/ports/transport.ts';
 import { notLeader } from '../../src/replica/leadership.ts';
 import { keysView } from '../../src/replica/view.ts';
 import { NO_HISTORY } from '../../src/state/history.ts';
-import { readLocally } from '../../src/state/queries.ts';
+import { isQuery, readLocally } from '../../src/state/queries.ts';
 import { Store } from '../../src/state/store.ts';
 import type { NodeAddress } from '../../src/wire/address.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
-import { isKeyWrite, isOfKind, type KeyWrite, type Request } from '../../src/wire/ops.ts';
+import { isKeyWrite, type KeyWrite, type Request } from '../../src/wire/ops.ts';
 import { failed } from '../../src/wire/reply.ts';
 import { checkRequest } from '../../src/wire/request.ts';
 import { type NaiveMessage, NaiveReplication } from './naive-replication.ts';
@@ -113,7 +113,7 @@ class NaiveNode implements Service, TransportListener<Message> {
   }
 
   execute(request: Request, responder: Responder): void {
-    if (isOfKind(request, 'read')) responder.reply(readLocally(this.#store, request));
+    if (isQuery(request)) responder.reply(readLocally(this.#store, request));
     else if (isKeyWrite(request)) this.#handleWrite(request, responder);
     else responder.reply(handleNodeRequest(request, this.#status(), this.#server));
   }

@@ -4,7 +4,7 @@ import { type Clock, yieldToEventLoop } from '../../ports/clock.ts';
 import type { Client, Identity } from '../../ports/requests.ts';
 import type { Work } from '../../state/store.ts';
 import type { Request } from '../../wire/ops.ts';
-import type { Success } from '../../wire/reply.ts';
+import type { ReplyOf } from '../../wire/replies.ts';
 import type { Status } from '../../wire/status.ts';
 import type { EtcdError } from './errors.ts';
 import type { LeaseIds } from './lease-ids.ts';
@@ -84,7 +84,7 @@ export interface EtcdNode {
    * Validates and executes a request of the line protocol. Rejects with an `EtcdError` if it fails or the call is
    * cancelled. `client` receives the notifications of a watch.
    */
-  send(request: Request, call: Call, client?: Client): Promise<Success>;
+  send<Sent extends Request>(request: Sent, call: Call, client?: Client): Promise<ReplyOf<Sent['op']>>;
   /** The node's status, read without authentication. It must not be exposed to anonymous clients. */
   readonly status: Status;
   /**

@@ -46,7 +46,7 @@ export function createElectionService(node: EtcdNode) {
       },
       call,
     );
-    return { header: node.header(rev), isLeader: succeeded === true };
+    return { header: node.header(rev), isLeader: succeeded };
   }
 
   const Proclaim = async ({ leader, value }: ProclaimRequest, call: Call): Promise<HeaderOnly> => {

@@ -1,17 +1,11 @@
 import { isUtf8 } from 'node:buffer';
 import { isBinaryKey, keyFromBytes, keyToBytes } from '../../wire/binary-key.ts';
 import { decodeBinaryValue } from '../../wire/binary-value.ts';
+import type { Entry as ReplyEntry } from '../../wire/replies.ts';
 import type { Bytes, Int64, KeyValue } from './schema.ts';
 
 /** A key with its value and metadata, in the format of the line protocol. */
-export interface Entry {
-  readonly key: string;
-  readonly value: string | null;
-  readonly create: number;
-  readonly mod: number;
-  readonly version: number;
-  readonly lease?: Int64;
-}
+export type Entry = ReplyEntry<Int64>;
 
 export function keyValueOf({ key, value, create, mod, version, lease }: Entry): KeyValue {
   const keyValue = {

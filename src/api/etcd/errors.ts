@@ -30,15 +30,15 @@ export function unimplemented(feature: string, hint: string): EtcdError {
 
 /** Clients retry on this error. */
 export function noLeader(): EtcdError {
-  return new EtcdError('UNAVAILABLE', 'etcdserver: no leader');
+  return etcdErrorOf('NO_LEADER');
 }
 
 export function requestTooLarge(): EtcdError {
-  return new EtcdError('INVALID_ARGUMENT', 'etcdserver: request is too large');
+  return etcdErrorOf('TOO_LARGE');
 }
 
 export function permissionDenied(): EtcdError {
-  return new EtcdError('PERMISSION_DENIED', 'etcdserver: permission denied');
+  return etcdErrorOf('DENIED');
 }
 
 export function invalidToken(failure?: Failure): EtcdError {
@@ -103,6 +103,17 @@ const ETCD_ERRORS: Readonly<Record<ErrorCode, readonly [code: CodeName, text?: s
   DENIED: ['PERMISSION_DENIED', 'etcdserver: permission denied'],
   LIMIT_REACHED: ['RESOURCE_EXHAUSTED'],
 };
+
+/** etcd's error for a condition that the adapter detects itself. */
+export function etcdErrorOf(code: ErrorCode): EtcdError {
+  const [name, text = code] = ETCD_ERRORS[code];
+  return new EtcdError(name, text);
+}
+
+/** The code with which the node rejected a request; undefined for any other error. */
+export function failureCodeOf(error: unknown): ErrorCode | undefined {
+  return error instanceof EtcdError ? error.failure?.code : undefined;
+}
 
 /** Converts a raftline failure to the equivalent etcd error. */
 export function errorFromFailure(failure: Failure): EtcdError {

@@ -1,6 +1,8 @@
 import { encodeBinaryValue } from '../../wire/binary-value.ts';
 import type { KeyOp } from '../../wire/key-ops.ts';
-import { decodeKey, type Entry, keyValueOf } from './entries.ts';
+import type { RequestOf } from '../../wire/ops.ts';
+import type { ReplyOf } from '../../wire/replies.ts';
+import { decodeKey, keyValueOf } from './entries.ts';
 import { invalidArgument } from './errors.ts';
 import type { EntryConverter } from './large-replies.ts';
 import { clampToStoreRange, toKeyRange } from './ranges.ts';
@@ -21,7 +23,17 @@ export type Writable<Fields> = { -readonly [Name in keyof Fields]: Fields[Name] 
 
 const SORT_TARGETS = [undefined, 'version', 'create', 'mod', 'value'] as const;
 
-/** Converts a RangeRequest to a `range` operation. The caller adds the read mode and the revision. */
+export type KeyQuery = RequestOf<'get'> | RequestOf<'range'>;
+export type QueryReply = ReplyOf<KeyQuery['op']>;
+
+/** Converts a Range that is served as a read. Most are for the current value of one key, for which `get` is fastest. */
+export function toQuery(request: RangeRequest): KeyQuery {
+  if (isGet(request)) return { op: 'get', key: decodeKey(request.key) };
+  const rev = clampToStoreRange(request.revision);
+  return rev > 0 ? Object.assign(toRangeOp(request), { rev }) : toRangeOp(request);
+}
+
+/** Converts a Range for a log entry, which cannot have a revision. */
 export function toRangeOp(request: RangeRequest): Op<'range'> {
   const { limit, sortTarget, sortOrder } = request;
   const op: Writable<Op<'range'>> = { op: 'range', ...toKeyRange(request.key, request.rangeEnd) };
@@ -59,42 +71,38 @@ export function toRemoveOp({ key, rangeEnd, prevKv }: DeleteRangeRequest): Op<'r
   return op;
 }
 
-export interface RangeResult {
-  readonly entries: readonly Entry[];
-  readonly count: number;
-  readonly more: boolean;
-}
-/** The reply to a `set`. `prev` is null if the key was absent. */
-export interface SetResult {
-  readonly prev?: Omit<Entry, 'key'> | null;
-}
-export interface RemoveResult {
-  readonly removed: number;
-  readonly entries?: readonly Entry[];
-}
-
 export function rangeResponse(
   header: ResponseHeader,
-  { entries, count, more }: RangeResult,
+  reply: QueryReply,
   converter: EntryConverter,
 ): RangeResponse {
-  return { header, kvs: converter.convert(entries), more, count };
+  if (isRangeReply(reply))
+    return { header, kvs: converter.convert(reply.entries), more: reply.more, count: reply.count };
+  return reply.value === null ? { header } : { header, kvs: converter.convert([reply]), count: 1 };
 }
 
-export function putResponse(header: ResponseHeader, { key }: PutRequest, { prev }: SetResult): PutResponse {
+function isRangeReply(reply: QueryReply): reply is ReplyOf<'range'> {
+  return 'entries' in reply;
+}
+
+export function putResponse(
+  header: ResponseHeader,
+  { key }: PutRequest,
+  { prev }: ReplyOf<'set'>,
+): PutResponse {
   return prev == null ? { header } : { header, prevKv: keyValueOf({ key: decodeKey(key), ...prev }) };
 }
 
 export function deleteResponse(
   header: ResponseHeader,
-  { removed, entries = [] }: RemoveResult,
+  { removed, entries = [] }: ReplyOf<'remove'>,
   converter: EntryConverter,
 ): DeleteRangeResponse {
   return { header, deleted: removed, prevKvs: converter.convert(entries) };
 }
 
 /** Whether a Range only reads the current value of one key. */
-export function isGet(request: RangeRequest): boolean {
+function isGet(request: RangeRequest): boolean {
   return (
     request.key.length > 0 &&
     request.rangeEnd.length === 0 &&

@@ -1,5 +1,4 @@
 /* A reply with many keys or long values is built and encoded in steps, so that the node keeps serving other requests. */
-import { charactersOfEntry } from '../../state/result-budget.ts';
 import type { Work } from '../../state/store.ts';
 import { type Entry, keyValueOf } from './entries.ts';
 import type { DeleteRangeResponse, KeyValue, PutResponse, RangeResponse, TxnResponse } from './schema.ts';
@@ -74,9 +73,4 @@ export class EntryConverter {
       }
     }
   }
-}
-
-/** The size of entries, as it counts against the limit for a reply. */
-export function sizeOfEntries(entries: readonly (Entry | KeyValue)[]): number {
-  return entries.reduce((sum, entry) => sum + charactersOfEntry(entry as Entry), 0);
 }

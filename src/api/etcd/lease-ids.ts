@@ -8,8 +8,8 @@
  */
 import type { Platform } from '../../ports/platform.ts';
 import type { RequestOf } from '../../wire/ops.ts';
-import type { Success } from '../../wire/reply.ts';
-import { EtcdError } from './errors.ts';
+import type { ReplyOf } from '../../wire/replies.ts';
+import { failureCodeOf } from './errors.ts';
 
 const MIN_ID = 2 ** 52;
 
@@ -29,12 +29,15 @@ export class LeaseIds {
   }
 
   /** Grants a lease with an unused id. */
-  async grant(ttl: number, send: (request: RequestOf<'grant'>) => Promise<Success>): Promise<Success> {
+  async grant(
+    ttl: number,
+    send: (request: RequestOf<'grant'>) => Promise<ReplyOf<'grant'>>,
+  ): Promise<ReplyOf<'grant'>> {
     for (;;) {
       try {
         return await send({ op: 'grant', ttl, lease: this.#next() });
       } catch (error) {
-        const code = error instanceof EtcdError ? error.failure?.code : undefined;
+        const code = failureCodeOf(error);
         // The feature level is too low for chosen ids. It is then also too low for etcd clients to renew any lease.
         if (code === 'CHANGE_IN_PROGRESS') return send({ op: 'grant', ttl });
         if (code !== 'LEASE_EXISTS') throw error;

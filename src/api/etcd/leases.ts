@@ -2,9 +2,16 @@ import type { Identity } from '../../ports/requests.ts';
 import { hasForbiddenKeys } from '../../state/lease-permissions.ts';
 import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
 import { LIMITS, MAX_LEASE_TTL_SECONDS } from '../../wire/limits.ts';
-import type { RequestOf } from '../../wire/ops.ts';
+import type { ReplyOf } from '../../wire/replies.ts';
 import { asNode, type Call, type EtcdNode, type StreamCall, withoutCancellation } from './call.ts';
-import { EtcdError, errorFromFailure, errorFromThrown, permissionDenied } from './errors.ts';
+import {
+  EtcdError,
+  errorFromFailure,
+  errorFromThrown,
+  etcdErrorOf,
+  failureCodeOf,
+  permissionDenied,
+} from './errors.ts';
 import type {
   Empty,
   HeaderOnly,
@@ -20,14 +27,6 @@ import type {
 
 /** etcd's minimum TTL. Its clients rely on it: on a busy machine, they would renew a one-second lease too late. */
 const MIN_TTL_SECONDS = 2;
-
-/** A lease in the reply to the `leases` operation. */
-interface Lease {
-  readonly lease: Int64;
-  readonly ttl: number;
-  /** The remaining TTL in seconds. */
-  readonly left: number;
-}
 
 export function createLeaseService(node: EtcdNode) {
   const renewals = new RenewalBatcher(node);
@@ -66,11 +65,11 @@ export function createLeaseService(node: EtcdNode) {
     const { rev, lease } = await (ID === 0
       ? node.leaseIds.grant(ttl, request => node.send(request, call))
       : node.send({ op: 'grant', ttl, lease: ID }, call));
-    return { header: node.header(rev), ID: lease as Int64, TTL: ttl };
+    return { header: node.header(rev), ID: lease, TTL: ttl };
   };
 
   const LeaseRevoke = async ({ ID }: LeaseRequest, call: Call): Promise<HeaderOnly> => {
-    if (ID === 0) throw new EtcdError('NOT_FOUND', 'etcdserver: requested lease not found');
+    if (ID === 0) throw etcdErrorOf('LEASE_NOT_FOUND');
     if (service.isAccessControlOn && !call.connection.account.isAnonymous)
       await requireWritableKeys(ID, call);
     const { rev } = await node.send({ op: 'revoke', lease: ID }, call);
@@ -83,35 +82,33 @@ export function createLeaseService(node: EtcdNode) {
     call: Call,
   ): Promise<LeaseTimeToLiveResponse> => {
     const { ID } = request;
-    const query = ID !== 0 ? ({ op: 'leases', lease: ID } as const) : ({ op: 'ping' } as const);
+    if (ID === 0) return { header: node.header((await node.send({ op: 'ping' }, call)).rev), ID, TTL: -1 };
+    const query = { op: 'leases', lease: ID } as const;
     // The first request authenticates the caller, but hides the leases of other users and those with forbidden keys.
     const visible = await node.send(query, call).catch(error => {
-      if (error instanceof EtcdError && error.failure?.code === 'DENIED') return undefined;
+      if (failureCodeOf(error) === 'DENIED') return undefined;
       throw error;
     });
-    const mayBeHidden =
-      visible === undefined ||
-      (service.isAccessControlOn && (visible.leases as Lease[] | undefined)?.length === 0);
-    const { rev, leases = [], keys = [] } = mayBeHidden ? await node.send(query, asNode(call)) : visible;
+    const mayBeHidden = visible === undefined || (service.isAccessControlOn && visible.leases.length === 0);
+    const { rev, leases, keys = [] } = mayBeHidden ? await node.send(query, asNode(call)) : visible;
     // Check the keys of the reply, since the lease may have others by now.
-    if (mayBeHidden && request.keys && !(keys as readonly string[]).every(key => mayRead(key, call)))
-      throw permissionDenied();
-    const [lease] = leases as readonly Lease[];
+    if (mayBeHidden && request.keys && !keys.every(key => mayRead(key, call))) throw permissionDenied();
+    const [lease] = leases;
     const header = node.header(rev);
     if (lease === undefined) return { header, ID, TTL: -1 };
     const reply = { header, ID, TTL: lease.left, grantedTTL: lease.ttl };
-    return request.keys ? { ...reply, keys: keys as readonly string[] } : reply;
+    return request.keys ? { ...reply, keys } : reply;
   };
 
   const LeaseLeases = async (_request: Empty, call: Call): Promise<LeaseLeasesResponse> => {
     const leases: { ID: Int64 }[] = [];
     for (let from: Int64 | null = null; ; ) {
-      const page = await node.send(
+      const page: ReplyOf<'leases'> = await node.send(
         { op: 'leases', ...(from !== null && { from }), limit: LIMITS.list },
         call,
       );
-      for (const { lease } of page.leases as readonly Lease[]) leases.push({ ID: lease });
-      from = page.next as Int64 | null;
+      for (const { lease } of page.leases) leases.push({ ID: lease });
+      from = page.next;
       if (from === null) return { header: node.header(page.rev), leases };
     }
   };
@@ -147,7 +144,7 @@ interface Renewal {
 /** The leases that one user renews together. */
 interface RenewalBatch {
   readonly leases: Map<Int64, number>;
-  readonly outcome: Promise<{ readonly rev: number; readonly ttls: readonly number[] }>;
+  readonly outcome: Promise<ReplyOf<'renew'>>;
   readonly endWindow: () => void;
 }
 
@@ -182,7 +179,7 @@ class RenewalBatcher {
     // Deferred, so that the other renewals of this event-loop iteration join the batch.
     if (leases.size === EARLY_BATCH_RENEWALS) this.#node.clock.soon(endWindow);
     const { rev, ttls } = await outcome;
-    return { rev, ttl: ttls[index] ?? 0 };
+    return { rev, ttl: ttls?.[index] ?? 0 };
   }
 
   async #mayExist(lease: Int64): Promise<boolean> {
@@ -199,12 +196,10 @@ class RenewalBatcher {
       endWindow = resolve;
     });
     const timer = this.#node.clock.after(RENEWAL_BATCH_WINDOW_MS, endWindow);
-    const outcome = window.then(async () => {
+    const outcome = window.then(() => {
       timer.stop();
       if (this.#batches.get(batchKey)?.leases === leases) this.#batches.delete(batchKey);
-      const request: RequestOf<'renew'> = { op: 'renew', leases: [...leases.keys()] };
-      const { rev, ttls } = await this.#node.send(request, withoutCancellation(call));
-      return { rev, ttls: ttls as readonly number[] };
+      return this.#node.send({ op: 'renew', leases: [...leases.keys()] }, withoutCancellation(call));
     });
     return { leases, outcome, endWindow };
   }

@@ -1,7 +1,6 @@
-import type { Success } from '../../wire/reply.ts';
-import type { MemberStatus, Status } from '../../wire/status.ts';
+import type { MemberStatus } from '../../wire/status.ts';
 import type { Call, EtcdNode, StreamingMethod, UnaryMethod } from './call.ts';
-import { EtcdError, errorFromFailure, unimplemented } from './errors.ts';
+import { EtcdError, errorFromFailure, failureCodeOf, unimplemented } from './errors.ts';
 import { heldLevelProblem } from './held-level.ts';
 import { numericIdOf } from './requests.ts';
 import {
@@ -32,7 +31,7 @@ export function createClusterService(node: EtcdNode) {
     if (catchUpFailure !== undefined) throw errorFromFailure(catchUpFailure);
     try {
       const { rev, members } = await node.send({ op: 'members' }, call);
-      return { header: node.header(rev), members: (members as MemberStatus[]).map(toEtcdMember) };
+      return { header: node.header(rev), members: members.map(toEtcdMember) };
     } catch (error) {
       return { header: node.header(0), members: membersForAnonymous(node, error) };
     }
@@ -68,14 +67,12 @@ function toEtcdMember({ id, address, role, etcd }: MemberStatus): Member {
  * URLs. Any error other than a missing login is rethrown.
  */
 function membersForAnonymous(node: EtcdNode, error: unknown): Member[] {
-  const isUnauthenticated = error instanceof EtcdError && error.failure?.code === 'UNAUTHENTICATED';
-  if (!isUnauthenticated || !node.server.service.isAccessControlOn) throw error;
+  if (failureCodeOf(error) !== 'UNAUTHENTICATED' || !node.server.service.isAccessControlOn) throw error;
   return node.status.members.map(member => ({ ...toEtcdMember(member), name: '', peerURLs: [] }));
 }
 
 export function createMaintenanceService(node: EtcdNode) {
-  const fetchStatus = async (call: Call) =>
-    (await node.send({ op: 'status' }, call)) as unknown as Status & Success;
+  const fetchStatus = (call: Call) => node.send({ op: 'status' }, call);
 
   const Status: UnaryMethod<Empty, StatusResponse> = async (_request, call) => {
     const status = await fetchStatus(call);
@@ -118,7 +115,7 @@ export function createMaintenanceService(node: EtcdNode) {
   /** The first 32 bits of the state hash, which is all that etcd's response can hold. */
   const Hash: UnaryMethod<Empty, HashResponse> = async (_request, call) => {
     const { rev, hash } = await node.send({ op: 'hash' }, call);
-    return { header: node.header(rev), hash: Number.parseInt(String(hash).slice(0, 8), 16) };
+    return { header: node.header(rev), hash: Number.parseInt(hash.slice(0, 8), 16) };
   };
 
   /** A no-op: raftline rewrites its files with each snapshot. */

@@ -1,33 +1,58 @@
 /*
- * Ranges at a past revision in a Txn that goes through the log. Nodes retain different history, so the log entry cannot
- * read it. But the past never changes, so this node reads such ranges beforehand, for all branches.
+ * Ranges at a past revision. Nodes retain different history, so a log entry cannot read it. But the past never changes,
+ * so for a Txn that writes, this node reads such ranges beforehand, for all branches.
  *
  * As in etcd, a compacted or future revision fails the Txn only if its branch is taken, and then nothing is written.
  */
 
-import { GRPC_STATUS } from '../../wire/grpc-status.ts';
 import { type KeyOp, operationsOf } from '../../wire/key-ops.ts';
 import type { RequestOf } from '../../wire/ops.ts';
-import { EtcdError } from './errors.ts';
+import type { ReplyOf } from '../../wire/replies.ts';
+import type { Outcome } from '../../wire/reply.ts';
+import type { Call, EtcdNode } from './call.ts';
+import { EtcdError, errorFromFailure, etcdErrorOf, failureCodeOf } from './errors.ts';
+import { type QueryReply, toQuery, toRangeOp } from './key-ops.ts';
 import { clampToStoreRange } from './ranges.ts';
-import type { RangeRequest, RangeResponse, RequestOp, TxnRequest } from './schema.ts';
-import { NO_OP, type TxnResult, toTxnOp } from './transactions.ts';
+import { readTxn } from './reads.ts';
+import type { RangeRequest, TxnRequest } from './schema.ts';
+import { sendWithTextFallback } from './text-fallback.ts';
+import { type ResultOfRange, type TxnResult, toTxnOp } from './transactions.ts';
 
 /** Another attempt is needed only if a concurrent write changes the branch, or creates the future revision. */
 const MAX_ATTEMPTS = 8;
 
-type TxnReply = TxnResult & { readonly rev: number };
+// biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+const NO_OP: KeyOp = { op: 'txn', then: [] };
 
-export interface TxnExecutor {
-  read(range: RangeRequest): Promise<RangeResponse>;
-  write(txn: RequestOf<'txn'>): Promise<TxnReply>;
+/** etcd cannot read at the last compacted revision, as raftline can, nor at the older ones that a policy keeps. */
+export function isCompacted(node: EtcdNode, rev: number): boolean {
+  const { compacted } = node.server.service.store.history;
+  return compacted > 0 && rev <= compacted;
+}
+
+/** Why etcd would not have read the revision of a Range; undefined if it would. */
+function revisionErrorOf(
+  node: EtcdNode,
+  { revision }: RangeRequest,
+  outcome: Outcome,
+): EtcdError | undefined {
+  if (!outcome.ok) return errorFromFailure(outcome.error);
+  const rev = clampToStoreRange(revision);
+  return rev > 0 && rev !== outcome.rev && isCompacted(node, rev) ? etcdErrorOf('COMPACTED') : undefined;
+}
+
+/** The reply to the query of a Range. Throws if its revision is unavailable. */
+export function requireRevision(node: EtcdNode, range: RangeRequest, outcome: object): QueryReply {
+  const error = revisionErrorOf(node, range, outcome as Outcome);
+  if (error !== undefined) throw error;
+  return outcome as QueryReply;
 }
 
 /** The ranges at a given revision, in all branches or, with a result, in those that were taken. */
 export function pastRangesOf({ success, failure }: TxnRequest, result?: TxnResult): RangeRequest[] {
   const ranges: RangeRequest[] = [];
   for (const ops of result === undefined ? [success, failure] : [result.succeeded ? success : failure]) {
-    for (const [index, { requestRange, requestTxn }] of (ops as readonly RequestOp[]).entries()) {
+    for (const [index, { requestRange, requestTxn }] of ops.entries()) {
       if (requestTxn !== null) ranges.push(...pastRangesOf(requestTxn, result?.results[index] as TxnResult));
       else if (requestRange !== null && clampToStoreRange(requestRange.revision) > 0)
         ranges.push(requestRange);
@@ -36,37 +61,39 @@ export function pastRangesOf({ success, failure }: TxnRequest, result?: TxnResul
   return ranges;
 }
 
-/** Executes a Txn, and resolves with its reply and the responses to its past ranges. */
-export async function executeWithPastRanges(
+/** Executes a Txn that writes and has past ranges. Resolves with its reply, and with the results of its ranges. */
+export async function writeWithPastRanges(
+  node: EtcdNode,
   request: TxnRequest,
-  executor: TxnExecutor,
-): Promise<readonly [reply: TxnReply, responses: ReadonlyMap<RangeRequest, RangeResponse>]> {
+  call: Call,
+): Promise<readonly [ReplyOf<'txn'>, ResultOfRange]> {
   const abortOp = abortOpFor(toTxnOp(request));
-  const responses = new Map<RangeRequest, RangeResponse>();
+  const ranges = pastRangesOf(request);
   for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
-    const errors = new Map<RangeRequest, EtcdError>();
-    for (const range of pastRangesOf(request)) {
-      try {
-        if (!responses.has(range)) responses.set(range, await executor.read(range));
-      } catch (error) {
-        if (!(error instanceof EtcdError) || error.code !== GRPC_STATUS.OUT_OF_RANGE) throw error;
-        errors.set(range, error);
-      }
-    }
-    const txn = toTxnOp(request, range => (errors.has(range) ? abortOp : NO_OP));
+    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+    const { results } = await readTxn(node, { op: 'txn', then: ranges.map(toQuery) }, call);
+    const outcomes = new Map(ranges.map((range, index) => [range, results[index] as Outcome]));
+    const errors = new Map(
+      [...outcomes].map(([range, outcome]) => [range, revisionErrorOf(node, range, outcome)]),
+    );
+    const txn = toTxnOp(request, range => {
+      if (!outcomes.has(range)) return toRangeOp(range);
+      return errors.get(range) === undefined ? NO_OP : abortOp;
+    });
     let wasAborted = false;
-    const reply = await executor.write(txn).catch(error => {
-      wasAborted = errors.size > 0 && (error as EtcdError).failure?.code === 'CONFLICT';
+    const reply = await sendWithTextFallback(node, txn, call).catch(error => {
+      wasAborted = failureCodeOf(error) === 'CONFLICT' && ranges.some(range => errors.get(range));
       if (!wasAborted) throw error;
       // The rejection does not say which branches were taken.
-      return executor.write(withoutOperations(txn));
+      return sendWithTextFallback(node, withoutOperations(txn), call);
     });
-    const failedRange = pastRangesOf(request, reply).find(range => errors.has(range));
-    const error = failedRange && errors.get(failedRange);
-    if (failedRange === undefined && !wasAborted) return [reply, responses];
-    const hasArrived =
-      error?.failure?.code === 'FUTURE_REV' && clampToStoreRange(failedRange?.revision ?? 0) <= reply.rev;
-    if (error !== undefined && !hasArrived) throw error;
+    const failedRange = pastRangesOf(request, reply).find(range => errors.get(range));
+    if (failedRange !== undefined) {
+      const error = errors.get(failedRange);
+      const hasArrived =
+        failureCodeOf(error) === 'FUTURE_REV' && clampToStoreRange(failedRange.revision) <= reply.rev;
+      if (!hasArrived) throw error;
+    } else if (!wasAborted) return [reply, (range, result) => (outcomes.get(range) ?? result) as QueryReply];
   }
   throw new EtcdError(
     'ABORTED',
@@ -76,12 +103,10 @@ export async function executeWithPastRanges(
 
 /**
  * An operation that always fails, which rolls the transaction back. It names keys that the transaction writes, so it
- * needs no further permission. A transaction without writes has nothing to roll back.
+ * needs no further permission.
  */
 function abortOpFor(txn: RequestOf<'txn'>): KeyOp {
-  const write = operationsOf(txn).find(op => op.op === 'set' || op.op === 'remove');
-  if (write?.key === undefined) return NO_OP;
-  const { key } = write;
+  const key = operationsOf(txn).find(op => op.op === 'set' || op.op === 'remove')?.key ?? '';
   return { op: 'remove', key, if: [{ key, absent: true, exists: true }] };
 }
 

@@ -1,10 +1,10 @@
 import { type Clock, sleep } from '../../ports/clock.ts';
 import { GRPC_STATUS } from '../../wire/grpc-status.ts';
 import type { Request } from '../../wire/ops.ts';
-import type { Success } from '../../wire/reply.ts';
+import type { ReplyOf } from '../../wire/replies.ts';
 import { asFollowUp, asNode, type Call, type EtcdNode, withoutCancellation } from './call.ts';
 import type { Entry } from './entries.ts';
-import { EtcdError } from './errors.ts';
+import { EtcdError, failureCodeOf } from './errors.ts';
 import { KeyEvents } from './key-events.ts';
 import type { Int64 } from './schema.ts';
 
@@ -21,6 +21,8 @@ const LEADERLESS_CODES: ReadonlySet<string | undefined> = new Set([
   'LEADER_LOST',
   'TIMEOUT',
 ]);
+
+type Send = <Sent extends Request>(request: Sent) => Promise<ReplyOf<Sent['op']>>;
 
 export interface QueueEntry {
   readonly key: string;
@@ -61,7 +63,7 @@ export class WaitQueue {
     // Only the first request counts against the rate limit. A client that could join the queue but not leave it would
     // become the holder without knowing.
     let caller = withoutCancellation(call);
-    const send = (request: Request) => {
+    const send: Send = request => {
       const reply = this.#node.send(request, caller);
       caller = asFollowUp(call);
       return reply;
@@ -72,7 +74,7 @@ export class WaitQueue {
     try {
       let leaseId = lease;
       if (leaseId === 0) {
-        leaseId = (await this.#node.leaseIds.grant(DEFAULT_TTL_SECONDS, send)).lease as Int64;
+        leaseId = (await this.#node.leaseIds.grant(DEFAULT_TTL_SECONDS, send)).lease;
         leaveRequest = { op: 'revoke', lease: leaseId };
       }
       const key = `${this.#keyRange.key}${BigInt(leaseId).toString(16)}`;
@@ -87,9 +89,8 @@ export class WaitQueue {
           { op: 'range', ...this.#keyRange, by: 'create', limit: 1, only: 'keys' },
         ],
       });
-      const [existing, , { entries }] = results as [Entry, object, { entries: [Entry] }];
-      const [first] = entries;
-      const isFirst = first.key === key;
+      const [existing, , { entries }] = results as [ReplyOf<'get'>, ReplyOf<'set'>, ReplyOf<'range'>];
+      const isFirst = entries[0]?.key === key;
       // A client that was already at the front stays there, even if this call fails.
       if (!isFirst || existing.create === 0) leaveRequest ??= { op: 'remove', key, if: [{ mod: rev }] };
       const queueEntry = { key, lease: leaseId, create: existing.create || rev };
@@ -110,7 +111,7 @@ export class WaitQueue {
   #leave(request: Request, call: Call): Promise<void> {
     return leaveWithRetries(this.#node.clock, () =>
       this.#node.send(request, asFollowUp(call)).catch(error => {
-        if (!(error instanceof EtcdError) || error.failure?.code !== 'UNAUTHENTICATED') throw error;
+        if (failureCodeOf(error) !== 'UNAUTHENTICATED') throw error;
         return this.#node.send(request, asNode(call));
       }),
     );
@@ -120,7 +121,7 @@ export class WaitQueue {
   async #waitUntilFirst(
     { key, create }: Pick<QueueEntry, 'key' | 'create'>,
     events: KeyEvents,
-    send: (request: Request) => Promise<Success>,
+    send: Send,
   ): Promise<number> {
     for (let isWatchingOwnKey = false; ; isWatchingOwnKey = true) {
       const newestKeyOptions = { by: 'create', desc: true, limit: 1, only: 'keys' } as const;
@@ -129,7 +130,7 @@ export class WaitQueue {
         Promise.all([send({ op: 'get', key }), send({ op: 'range', ...predecessorQuery })]),
       );
       if (ownKey.create !== create) throw new EtcdError('UNKNOWN', this.#keyLostMessage);
-      const [predecessor] = entries as readonly Entry[];
+      const [predecessor] = entries;
       if (predecessor === undefined) return ownKey.rev;
       if (!isWatchingOwnKey)
         await retryWhileLeaderless(this.#node.clock, events, () => events.watch({ key }, ownKey.rev + 1));
@@ -144,7 +145,7 @@ export class WaitQueue {
   async first(call: Call): Promise<{ readonly rev: number; readonly entry: Entry | undefined }> {
     const request = { op: 'range', ...this.#keyRange, by: 'create', limit: 1 } as const;
     const { rev, entries } = await this.#node.send(request, call);
-    return { rev, entry: (entries as readonly Entry[])[0] };
+    return { rev, entry: entries[0] };
   }
 }
 
@@ -158,7 +159,7 @@ async function retryWhileLeaderless<Result>(
     try {
       return await read();
     } catch (error) {
-      if (!(error instanceof EtcdError) || !LEADERLESS_CODES.has(error.failure?.code)) throw error;
+      if (!LEADERLESS_CODES.has(failureCodeOf(error))) throw error;
     }
     await sleep(clock, RETRY_DELAY_MS);
     events.throwIfFailed();

@@ -1,5 +1,6 @@
+import { isReadTxn } from '../../state/read-transaction.ts';
 import { RaftlineError } from '../../wire/errors.ts';
-import { KEY_OPS, operationsOf, type TxnBranches } from '../../wire/key-ops.ts';
+import type { TxnBranches } from '../../wire/key-ops.ts';
 import { LIMITS } from '../../wire/limits.ts';
 import type { Request } from '../../wire/ops.ts';
 import { checkRequest } from '../../wire/request.ts';
@@ -17,6 +18,10 @@ const MAX_ORDINARY_TXN_DEPTH = Math.floor((LIMITS.nesting - 3) / 2);
  */
 export function checkEtcdRequest(request: Request, call: Call, stage: number): void {
   const fields = request as unknown as Record<string, unknown>;
+  if (isReadTxn(request)) {
+    checkReads(request, stage);
+    return;
+  }
   if (request.op === 'txn' && depthOf(request) > MAX_ORDINARY_TXN_DEPTH) fields.large = true;
   else {
     try {
@@ -28,11 +33,18 @@ export function checkEtcdRequest(request: Request, call: Call, stage: number): v
       fields.large = true;
     }
   }
-  // etcd does not propose a read-only transaction, so only the limit of a gRPC message applies to it.
-  const isWrite =
-    request.op === 'set' || operationsOf(request).some(({ op }) => KEY_OPS[op].right === 'write');
-  if (isWrite && (call.requestBytes ?? 0) > MAX_WRITE_BYTES) throw requestTooLarge();
+  if ((call.requestBytes ?? 0) > MAX_WRITE_BYTES) throw requestTooLarge();
   checkRequest(fields, stage);
+}
+
+/** A read-only transaction becomes no log entry, so only its keys are limited, like those of separate reads. */
+function checkReads({ if: conditions = [], then, else: elseOps = [] }: TxnBranches, stage: number): void {
+  for (const { key, to } of conditions)
+    checkRequest(to === undefined ? { op: 'get', key } : { op: 'range', key, to }, stage);
+  for (const op of [...then, ...elseOps]) {
+    if (op.op === 'txn') checkReads(op, stage);
+    else checkRequest(op, stage);
+  }
 }
 
 function depthOf({ then, else: elseOps = [] }: TxnBranches): number {

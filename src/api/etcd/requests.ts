@@ -3,10 +3,12 @@ import { TransientMap } from '../../collections/transient-map.ts';
 import type { Frontend } from '../../net/frontend.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Client, Identity } from '../../ports/requests.ts';
+import { isReadTxn } from '../../state/read-transaction.ts';
 import { MAX_LARGE_RESULT_CHARACTERS } from '../../state/result-budget.ts';
 import { type Failure, RaftlineError } from '../../wire/errors.ts';
 import { OPS, type Request } from '../../wire/ops.ts';
-import type { Outcome, Success } from '../../wire/reply.ts';
+import type { ReplyOf } from '../../wire/replies.ts';
+import type { Outcome } from '../../wire/reply.ts';
 import type { Status } from '../../wire/status.ts';
 import { PendingRequest } from '../pending-request.ts';
 import { localStatus } from '../readiness.ts';
@@ -45,7 +47,7 @@ export class RequestBridge implements EtcdNode {
     this.#memberId = numericIdOf(id);
   }
 
-  send(request: Request, call: Call, client?: Client): Promise<Success> {
+  send<Sent extends Request>(request: Sent, call: Call, client?: Client): Promise<ReplyOf<Sent['op']>> {
     // Bootstrapping needs a leader, but status requests matter most when there is none.
     const skipsBootstrap =
       !this.#hasFirstRevision && OPS[request.op].kind === 'node' && this.status.leader === null;
@@ -82,12 +84,12 @@ export class RequestBridge implements EtcdNode {
     this.#bootstrapping = undefined;
   }
 
-  #send(request: Request, call: Call, client?: Client): Promise<Success> {
+  #send<Sent extends Request>(request: Sent, call: Call, client?: Client): Promise<ReplyOf<Sent['op']>> {
     return new Promise((resolve, reject) => {
       const pending = new EtcdRequest(this.server, request, call, client, outcome => {
         this.#pending.delete(id);
         removeCancelListener();
-        if (outcome.ok) resolve(outcome);
+        if (outcome.ok) resolve(outcome as ReplyOf<Sent['op']>);
         else reject(this.#toEtcdError(outcome.error, call));
       });
       try {
@@ -141,7 +143,7 @@ export class RequestBridge implements EtcdNode {
 export const MAX_REPLY_BYTES = MAX_LARGE_RESULT_CHARACTERS;
 
 class EtcdRequest extends PendingRequest {
-  readonly maxReplyBytes = MAX_REPLY_BYTES;
+  readonly maxReplyBytes: number;
   readonly identity: Identity;
   readonly client?: Client;
   readonly skipsRateLimit: boolean;
@@ -157,6 +159,11 @@ class EtcdRequest extends PendingRequest {
   ) {
     super(server, request);
     this.#server = server;
+    // With a small heap, the node would disconnect a client whose unread reply has `MAX_REPLY_BYTES`.
+    const canBeTruncated = request.op === 'range' || isReadTxn(request);
+    this.maxReplyBytes = canBeTruncated
+      ? Math.min(MAX_REPLY_BYTES, server.backlog.maxBytes)
+      : MAX_REPLY_BYTES;
     this.identity = call.identity;
     this.deadline = Math.min(this.deadline, call.deadline);
     if (client !== undefined) this.client = client;

@@ -8,17 +8,21 @@ import { isDataUrl } from '../../wire/binary-value.ts';
 import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
 import type { Condition, KeyOp } from '../../wire/key-ops.ts';
 import { ceilingText } from '../../wire/key-order.ts';
-import type { Request } from '../../wire/ops.ts';
-import type { Success } from '../../wire/reply.ts';
+import type { RequestOf } from '../../wire/ops.ts';
+import type { ReplyOf } from '../../wire/replies.ts';
 import type { Call, EtcdNode } from './call.ts';
 import type { EtcdError } from './errors.ts';
 
 /** The leader's rejection decides, since this node may not have applied the latest upgrade yet. */
-export function sendWithTextFallback(node: EtcdNode, request: Request, call: Call): Promise<Success> {
+export function sendWithTextFallback<Write extends RequestOf<'remove'> | RequestOf<'txn'>>(
+  node: EtcdNode,
+  request: Write,
+  call: Call,
+): Promise<ReplyOf<Write['op']>> {
   return node.send(request, call).catch((error: EtcdError) => {
     if (error.failure?.code !== 'CHANGE_IN_PROGRESS' || error.failure.level !== FEATURE_LEVEL.binaryKeys)
       throw error;
-    return node.send(toTextOp(request as KeyOp), call);
+    return node.send(toTextOp(request) as Write, call);
   });
 }
 

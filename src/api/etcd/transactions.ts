@@ -2,14 +2,13 @@ import { encodeBinaryValue } from '../../wire/binary-value.ts';
 import { type Comparison, type Condition, type KeyOp, operationsOf } from '../../wire/key-ops.ts';
 import { LIMITS } from '../../wire/limits.ts';
 import type { RequestOf } from '../../wire/ops.ts';
+import type { ReplyOf } from '../../wire/replies.ts';
 import { invalidArgument } from './errors.ts';
 import {
   deleteResponse,
   putResponse,
-  type RangeResult,
-  type RemoveResult,
+  type QueryReply,
   rangeResponse,
-  type SetResult,
   toRangeOp,
   toRemoveOp,
   toSetOp,
@@ -20,7 +19,6 @@ import { clampToStoreRange, toKeyRange } from './ranges.ts';
 import type {
   Compare,
   RangeRequest,
-  RangeResponse,
   RequestOp,
   ResponseHeader,
   ResponseOp,
@@ -31,15 +29,23 @@ import type {
 /** The limit for a whole transaction, including nested ones. etcd limits only each individual list. */
 const MAX_TOTAL_OPERATIONS = 1_024;
 
-// biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-export const NO_OP: KeyOp = { op: 'txn', then: [] };
+type ConvertRange = (range: RangeRequest) => KeyOp;
 
-/** Gives the operation that takes the place of a Range at a past revision (see `past-ranges.ts`). */
-type ReplacePastRange = (range: RangeRequest) => KeyOp;
+export function isReadOnly({ success, failure }: TxnRequest): boolean {
+  const isRead = ({ requestRange, requestTxn }: RequestOp) =>
+    requestTxn === null ? requestRange !== null : isReadOnly(requestTxn);
+  return success.every(isRead) && failure.every(isRead);
+}
+
+/** Whether a read-only Txn may see a stale state. Unlike in etcd, one with comparisons never does. */
+export function isSerializable({ compare, success, failure }: TxnRequest): boolean {
+  if (compare.length + failure.length > 0 || success.length === 0) return false;
+  return success.every(({ requestRange }) => requestRange?.serializable);
+}
 
 /** Converts a Txn, after etcd's static checks. In particular, no path through it may write a key twice. */
-export function toTxnOp(request: TxnRequest, replace: ReplacePastRange = () => NO_OP): RequestOf<'txn'> {
-  const txn = convertTxn(request, LIMITS.operations, replace);
+export function toTxnOp(request: TxnRequest, convertRange: ConvertRange = toRangeOp): RequestOf<'txn'> {
+  const txn = convertTxn(request, LIMITS.operations, convertRange);
   if (operationsOf(txn).length > MAX_TOTAL_OPERATIONS) throw tooManyOpsError();
   checkDuplicateWrites(request.success);
   checkDuplicateWrites(request.failure);
@@ -52,7 +58,7 @@ const tooManyOpsError = () => invalidArgument('etcdserver: too many operations i
 function convertTxn(
   { compare, success, failure }: TxnRequest,
   maxOps: number,
-  replace: ReplacePastRange,
+  convertRange: ConvertRange,
 ): RequestOf<'txn'> {
   const remainingOps = maxOps - Math.max(compare.length, success.length, failure.length);
   if (remainingOps < 0) throw tooManyOpsError();
@@ -61,20 +67,19 @@ function convertTxn(
     op: 'txn',
     ...(conditions.length > 0 && { if: conditions }),
     // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-    then: success.map(op => toKeyOp(op, remainingOps, replace)),
-    ...(failure.length > 0 && { else: failure.map(op => toKeyOp(op, remainingOps, replace)) }),
+    then: success.map(op => toKeyOp(op, remainingOps, convertRange)),
+    ...(failure.length > 0 && { else: failure.map(op => toKeyOp(op, remainingOps, convertRange)) }),
   };
 }
 
-function toKeyOp(op: RequestOp, remainingOps: number, replace: ReplacePastRange): KeyOp {
+function toKeyOp(op: RequestOp, remainingOps: number, convertRange: ConvertRange): KeyOp {
   const { requestRange, requestPut, requestDeleteRange, requestTxn } = op;
   if (requestPut !== null) return toSetOp(requestPut);
   if (requestDeleteRange !== null) return toRemoveOp(requestDeleteRange);
-  if (requestTxn !== null) return convertTxn(requestTxn, remainingOps, replace);
+  if (requestTxn !== null) return convertTxn(requestTxn, remainingOps, convertRange);
   // This is etcd's message for an empty operation.
   if (requestRange === null) throw invalidArgument('etcdserver: key not found');
-  const range = toRangeOp(requestRange);
-  return clampToStoreRange(requestRange.revision) > 0 ? replace(requestRange) : range;
+  return convertRange(requestRange);
 }
 
 /** Indexed by etcd's `CompareResult` enum. */
@@ -151,13 +156,16 @@ export interface TxnResult {
   readonly results: readonly object[];
 }
 
+/** Gives what a Range has read, from the result of its operation. It may throw, which fails the call. */
+export type ResultOfRange = (range: RangeRequest, result: object) => QueryReply;
+
 /** `header` has the revision after the transaction. */
 export function txnResponse(
   request: TxnRequest,
   result: TxnResult,
   header: ResponseHeader,
   converter: EntryConverter,
-  pastResponses?: ReadonlyMap<RangeRequest, RangeResponse>,
+  resultOfRange: ResultOfRange = (_, result) => result as QueryReply,
 ): TxnResponse {
   // Each operation has its own header. Those before the first write carry the previous revision.
   const headerBeforeWrites = { ...header };
@@ -173,15 +181,14 @@ export function txnResponse(
     return { header: currentHeader, succeeded, responses };
   };
   const responseOf = (op: RequestOp, opResult: object): ResponseOp => {
-    if (op.requestRange !== null) {
-      const past = pastResponses?.get(op.requestRange);
-      if (past !== undefined) return { responseRange: { ...past, header: currentHeader } };
-      return { responseRange: rangeResponse(currentHeader, opResult as RangeResult, converter) };
-    }
+    if (op.requestRange !== null)
+      return {
+        responseRange: rangeResponse(currentHeader, resultOfRange(op.requestRange, opResult), converter),
+      };
     if (op.requestPut !== null)
-      return { responsePut: putResponse(markWritten(), op.requestPut, opResult as SetResult) };
+      return { responsePut: putResponse(markWritten(), op.requestPut, opResult as ReplyOf<'set'>) };
     if (op.requestTxn !== null) return { responseTxn: branchResponse(op.requestTxn, opResult as TxnResult) };
-    const deletion = opResult as RemoveResult;
+    const deletion = opResult as ReplyOf<'remove'>;
     const deleteHeader = deletion.removed > 0 ? markWritten() : currentHeader;
     return { responseDeleteRange: deleteResponse(deleteHeader, deletion, converter) };
   };

@@ -100,6 +100,14 @@ describe('expensive reads', () => {
     expect(node.results).to.deep.equal([1, 4, 2, 5, 3]);
   });
 
+  it('a read that has run for half a second lets another client go first, and then continues', () => {
+    const node = new Node(100);
+    node.sort({ isClosed: false }, 1);
+    node.read({ ...ALL, to: '/k2', minMod: 1e9 });
+    node.runLoop();
+    expect(node.results).to.deep.equal([0, 1]);
+  });
+
   long.unless(IS_MUTATION_RUN)(
     'a full queue rejects long ranges with BUSY, and drops those of a client that has disconnected',
     () => {

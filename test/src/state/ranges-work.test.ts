@@ -11,7 +11,7 @@ import {
   WorkMeter,
 } from '../../../src/state/work.ts';
 import { IS_MUTATION_RUN, long } from '../../shared/long.ts';
-import { fill, read, storeAfter, yieldsOf } from './stores.ts';
+import { fill, read, set, storeAfter, yieldsOf } from './stores.ts';
 
 const RANGE = { op: 'range', key: '/', to: '0' } as const;
 const LINE: PageLimit = { maxBytes: MAX_PAGE_BYTES, isJson: true };
@@ -105,11 +105,11 @@ describe('the pages of a large range', () => {
     ).to.equal(0);
   });
 
-  it('decoding values to sort them by their bytes takes steps of its own', () => {
+  it('decoding values to sort them by their bytes shortens the steps', () => {
     const store = storeRepeating(4, 'x'.repeat(2 ** 17));
     const yieldsFor = (bytes: boolean) =>
       yieldsOf(readRangeInSteps(store, { ...RANGE, by: 'value', only: 'keys', bytes }));
-    expect([false, true].map(yieldsFor)).to.deep.equal([1, 3]);
+    expect([false, true].map(yieldsFor)).to.deep.equal([1, 2]);
   });
 
   it('long values do not shorten the steps of a sort by revision', () => {
@@ -121,6 +121,20 @@ describe('the pages of a large range', () => {
     const yieldsFor = (count: number) =>
       yieldsOf(readRangeInSteps(storeRepeating(count), RANGE, undefined, UNLIMITED));
     expect([32_767, 32_768].map(yieldsFor)).to.deep.equal([0, 1]);
+  });
+
+  long.unless(IS_MUTATION_RUN)('a range whose reply is not a line sorts any number of keys', () => {
+    const query = { ...RANGE, by: 'mod', limit: 1 };
+    expect(read(storeRepeating(65_537), query, undefined, UNLIMITED)).to.include({ ok: true, count: 65_537 });
+  });
+
+  it('a range whose reply is not a line is filtered and sorted like any other', () => {
+    const store = storeAfter(...[...'cabdb'].map((value, index) => set(`/${index}`, value)));
+    for (const by of ['version', 'mod', 'value'])
+      for (const desc of [false, true]) {
+        const query = { ...RANGE, by, desc, bytes: true, minMod: 2, limit: 3 };
+        expect(read(store, query, undefined, UNLIMITED)).to.deep.equal(read(store, query));
+      }
   });
 
   long.unless(IS_MUTATION_RUN)('a range sorts at most 65,536 keys, and is not limited in key order', () => {

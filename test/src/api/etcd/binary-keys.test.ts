@@ -131,13 +131,17 @@ describe(
         expect(rejected.error).to.include('requires feature level 8');
         const range = { key: '\xd0\xbf', rangeEnd: '\xd0\xc0' };
         await client.outcome('Put', { key: range.key, value: 'b' });
-        const isGreater = (value: string) =>
-          client.outcome('Txn', { compare: [{ ...range, target: 3, result: 1, value }] });
+        // Only a Txn that can write goes through the log.
+        const write = [{ requestDeleteRange: { key: 'absent' } }];
+        const isGreater = (value: string, success = write) =>
+          client.outcome('Txn', { compare: [{ ...range, target: 3, result: 1, value }], success });
+        expect(await isGreater('\x01\xff', [])).to.include({ succeeded: true });
         expect(await isGreater('a')).to.include({ succeeded: true });
         expect(await isGreater('\xff')).to.include({ code: GRPC_STATUS.FAILED_PRECONDITION });
         const comparesWithNegativeLease = async (result: number) => {
           const reply = await client.outcome('Txn', {
             compare: [{ ...range, target: 4, result, lease: -1 }],
+            success: write,
           });
           expect(reply).not.to.have.property('error');
           return (reply as { succeeded?: boolean }).succeeded === true;

@@ -1,9 +1,7 @@
 import { expect } from 'chai';
-import { methodsOf } from '../../../../src/api/etcd/codec.ts';
-import { createKvService } from '../../../../src/api/etcd/keys.ts';
 import { withSeed } from '../../../../tools/shared/random.ts';
 import { long } from '../../../shared/long.ts';
-import { simulated, simulation } from '../../../shared/simulated.ts';
+import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 import { sendHttp } from '../http/http-client.ts';
 import { EtcdClient } from './etcd-client.ts';
@@ -274,68 +272,6 @@ describe(
       };
       expect(rejected.code).to.equal(8);
       expect(rejected.error).to.include('read them separately');
-    });
-
-    it('a Range request without a limit is rejected if its reply would be too large', async () => {
-      const reply = { rev: 1, entries: [], count: 2, more: true };
-      const truncatingNode = {
-        send: async () => reply,
-        header: () => ({}),
-        clock: simulation().main.clock,
-        server: { backlog: { maxBytes: 67_108_864 } },
-      } as unknown as Parameters<typeof createKvService>[0];
-      const range = methodsOf('etcdserverpb.KV').get('Range');
-      const read = (...bytes: number[]) =>
-        createKvService(truncatingNode).Range(
-          range?.decode(Buffer.from(bytes)) as never,
-          { reserveReply: () => undefined } as never,
-        );
-      const [key, limit] = [
-        [10, 1, 97, 18, 1, 98],
-        [24, 1],
-      ];
-      expect((await read(...key, ...limit)).more).to.equal(true);
-      expect(await read(...key).catch(error => error.message)).to.include('with a limit');
-    });
-
-    it('a Txn of compares and gets reads its keys only after memory is reserved for the reply', async () => {
-      const steps: unknown[] = [];
-      const node = {
-        send: async ({ key }: { key: string }) => {
-          steps.push(key);
-          return { rev: 1, key, value: null };
-        },
-        header: () => ({}),
-        clock: simulation().main.clock,
-        server: { backlog: { maxBytes: 67_108_864 } },
-      } as unknown as Parameters<typeof createKvService>[0];
-      // A TxnRequest that compares the version of `a` with 0, and then gets `b`.
-      const bytes = Buffer.from([10, 5, 26, 1, 97, 32, 0, 18, 5, 10, 3, 10, 1, 98]);
-      const request = methodsOf('etcdserverpb.KV').get('Txn')?.decode(bytes) as never;
-      const reserveReply = (requests: unknown) => Promise.resolve().then(() => steps.push(requests));
-      await createKvService(node).Txn(request, { reserveReply } as never);
-      expect(steps).to.deep.equal([[{ op: 'get', key: 'b' }], 'a', 'b']);
-    });
-
-    it('a sorted Range reply with a key limit is truncated at the maximum reply size', async () => {
-      const value = 'v'.repeat(1_000_000);
-      const entries = Array.from({ length: 100 }, (_, index) => ({ key: `k${index}`, value }));
-      const node = {
-        send: async ({ by }: { by?: string }) =>
-          by === undefined
-            ? { rev: 1, entries, count: 100, more: false }
-            : { rev: 1, entries: entries.slice(0, 60), count: 100, more: true },
-        header: () => ({}),
-        clock: simulation().main.clock,
-        server: { backlog: { maxBytes: 67_108_864 } },
-      } as unknown as Parameters<typeof createKvService>[0];
-      // A RangeRequest for the keys from `k` to `l`, with limit 100, sorted by mod revision.
-      const bytes = Buffer.from([10, 1, 107, 18, 1, 108, 24, 100, 40, 1, 48, 3]);
-      const request = methodsOf('etcdserverpb.KV').get('Range')?.decode(bytes) as never;
-      const { kvs, more } = await createKvService(node).Range(request, {
-        reserveReply: () => undefined,
-      } as never);
-      expect([kvs?.length, more]).to.deep.equal([60, true]);
     });
   }),
 );

@@ -1,8 +1,6 @@
 import { expect } from 'chai';
 import { EntryConverter, isLargeReply, stepsOf } from '../../../../src/api/etcd/large-replies.ts';
-import { sortInSteps } from '../../../../src/api/etcd/sorting.ts';
 import { splitIntoFragments } from '../../../../src/api/etcd/watch-events.ts';
-import { runToCompletion } from '../../../../src/state/work.ts';
 import { entryOf } from './scripted-node.ts';
 
 /** Two of these fill a step exactly. */
@@ -45,37 +43,5 @@ describe('the steps of a large etcd reply', () => {
       [2, 1],
       [1, 1],
     ]);
-  });
-
-  it('a sort handles 2,048 keys in a step, and keeps the order of equal keys', () => {
-    const keys = Array.from({ length: 4_096 }, (_, index) => ({
-      version: index < 2_048 ? 1 : index % 2,
-      lease: index,
-    }));
-    expect([...sortInSteps(keys, 'version', false)]).to.have.length(4);
-    const sorted = runToCompletion(sortInSteps(keys, 'version', false));
-    expect(sorted.map(({ lease }) => lease).join()).to.equal(
-      keys
-        .toSorted((a, b) => a.version - b.version)
-        .map(({ lease }) => lease)
-        .join(),
-    );
-  });
-
-  it('keys are sorted by each field in both directions, and values as bytes', () => {
-    const keys = [2, 3, 1].map(n => ({
-      version: n,
-      createRevision: n,
-      modRevision: n,
-      value: ['', 'a', Buffer.from('b'), 'c'][n] ?? '',
-    }));
-    for (const field of ['version', 'create', 'mod', 'value'] as const) {
-      const order = (isReversed: boolean) =>
-        runToCompletion(sortInSteps(keys, field, isReversed)).map(({ version }) => version);
-      expect([order(false), order(true)], field).to.deep.equal([
-        [1, 2, 3],
-        [3, 2, 1],
-      ]);
-    }
   });
 });

@@ -1,7 +1,5 @@
 import { expect } from 'chai';
 import { toKeyRange } from '../../../../src/api/etcd/ranges.ts';
-import { sortInSteps } from '../../../../src/api/etcd/sorting.ts';
-import { withSeed } from '../../../../tools/shared/random.ts';
 
 describe('etcd byte ranges as string ranges', () => {
   it('the range end of a prefix may split a UTF-8 character', () => {
@@ -16,21 +14,4 @@ describe('etcd byte ranges as string ranges', () => {
     expect(toKeyRange(Buffer.from('a'), Buffer.of(0))).to.deep.equal({ key: 'a', to: '' });
     expect(toKeyRange(Buffer.from('a'), Buffer.of(0xff))).to.deep.equal({ key: 'a', to: '\udcff' });
   });
-});
-
-describe('the order of a range', () => {
-  it('many keys are sorted incrementally, and the sort is stable', () =>
-    withSeed(random => {
-      const keys = Array.from({ length: 7_000 }, (_, index) => ({
-        key: `${index}`,
-        version: random.below(50),
-      }));
-      for (const isReversed of [false, true]) {
-        const work = sortInSteps(keys, 'version', isReversed);
-        let step = work.next();
-        for (; step.done !== true; step = work.next());
-        const sign = isReversed ? -1 : 1;
-        expect(step.value).to.deep.equal([...keys].sort((a, b) => sign * (a.version - b.version)));
-      }
-    }));
 });

@@ -1,7 +1,7 @@
 // biome-ignore-all lint/suspicious/noThenProperty: a field of the protocol
 import { expect } from 'chai';
 import { checkEtcdRequest, MAX_WRITE_BYTES } from '../../../../src/api/etcd/request-size.ts';
-import { numericIdOf, RequestBridge } from '../../../../src/api/etcd/requests.ts';
+import { MAX_REPLY_BYTES, numericIdOf, RequestBridge } from '../../../../src/api/etcd/requests.ts';
 import { type ErrorCode, failure } from '../../../../src/wire/errors.ts';
 import { advance, now, simulated } from '../../../shared/simulated.ts';
 import { type Any, outcomeOf, RecordingCall } from './scripted-node.ts';
@@ -29,7 +29,7 @@ describe(
         const outcome = answer(request);
         if (outcome !== undefined) pending.reply(outcome);
       };
-      bridge = new RequestBridge({ service, serve, now } as Any, 'n1');
+      bridge = new RequestBridge({ service, serve, now, backlog: { maxBytes: 9 } } as Any, 'n1');
     });
 
     const send = (request: Any, fields = {}) =>
@@ -125,6 +125,17 @@ describe(
       expect(order).to.deep.equal(['reply', 'notification']);
     });
 
+    it('only reads that can be truncated are limited to what the node holds for one client', async () => {
+      const txn = { op: 'txn', then: [] };
+      for (const request of [{ op: 'range', key: 'a' }, { ...txn, isReadOnly: true }, txn])
+        await send(request);
+      expect(served.slice(1).map(({ maxReplyBytes }) => maxReplyBytes)).to.deep.equal([
+        9,
+        9,
+        MAX_REPLY_BYTES,
+      ]);
+    });
+
     it('a client is told to log in only if that can help', async () => {
       answer = () => failed('UNAUTHENTICATED');
       for (const [isAccessControlOn, identity, error] of [
@@ -169,7 +180,7 @@ describe(
       expect([
         check(set(1_000_001), MAX_WRITE_BYTES),
         check(nest(1, set(1_000_001))),
-        check(nest(7, GET), 2e6),
+        check(nest(7, GET)),
       ]).to.deep.equal([true, true, true]);
       expect(() => check(nest(7, set(1)), MAX_WRITE_BYTES + 1)).to.throw('request is too large');
       expect(() => check(nest(7, { op: 'get' }))).to.throw('key');

@@ -9,7 +9,7 @@ const VALUE_TARGET = 3;
 const get = (key: string) => ({ requestRange: { key } });
 const isNew = { key: 'k', target: VALUE_TARGET, value: 'new' };
 
-/** Each takes another path through the adapter. With the part of its reply that shows the latest write. */
+/** Each read, with the part of its reply that shows the latest write. */
 const READS: Readonly<Record<string, readonly [method: string, request: object, latest: object]>> = {
   'a Txn of compares and gets': [
     'Txn',

@@ -3,11 +3,12 @@ import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 import { EtcdClient } from './etcd-client.ts';
 import { addUsers, asRoot, base64, JsonGateway, ONE_NODE } from './etcd-cluster.ts';
+import type { Any } from './scripted-node.ts';
 
 const get = (key: string) => ({ requestRange: { key } });
 
 describe(
-  'an etcd Txn that only compares and gets keys',
+  'an etcd Txn that only reads',
   simulated(() => {
     const cluster = TestCluster.forSuite(ONE_NODE);
     const gateway = new JsonGateway(cluster);
@@ -34,15 +35,15 @@ describe(
       for (const key of ['a', 'absent']) {
         for (const [index, target] of targets.entries()) {
           for (const result of [index % 4, (index + 1) % 4]) {
-            const compare = [{ key, result, ...target }];
-            const branches = { success: [get('a'), get('absent')], failure: [get(key)] };
-            const reply = await client.outcome('Txn', { compare, ...branches });
-            // A comparison of a range, which holds here, sends the transaction through the log.
-            const always = { key: 'x', rangeEnd: 'y', target: 0, result: 0, version: 0 };
-            expect(reply).to.deep.equal(
-              await client.outcome('Txn', { compare: [...compare, always], ...branches }),
-            );
-            outcomes.add((reply as { succeeded?: boolean }).succeeded === true);
+            const compare = [{ key, rangeEnd: index % 2 === 0 ? '' : 'b', result, ...target }];
+            const range = { requestRange: { key, rangeEnd: 'b', sortTarget: 3 } };
+            const branches = { success: [get('a'), get('absent')], failure: [get(key), range] };
+            const send = (failure: object[]) =>
+              client.outcome('Txn', { success: [{ requestTxn: { compare, ...branches } }], failure });
+            const reply = await send([]);
+            // A write, even in a branch that is never taken, sends the transaction through the log.
+            expect(reply).to.deep.equal(await send([{ requestPut: { key: 'x' } }]));
+            outcomes.add((reply as Any).responses[0].responseTxn.succeeded === true);
           }
         }
       }
@@ -51,10 +52,22 @@ describe(
 
     it('it needs no log entry', async () => {
       const before = await commitIndex();
-      const txn = { compare: [{ key: 'a', target: 0, result: 0, version: 2 }], failure: [get('a')] };
+      const txn = {
+        compare: [{ key: 'a', target: 0, result: 0, version: 2 }],
+        failure: [{ requestRange: { key: 'a', rangeEnd: 'b' } }],
+      };
       const replies = await Promise.all(Array.from({ length: 20 }, () => client.outcome('Txn', txn)));
       for (const reply of replies) expect(reply).to.include({ succeeded: true });
       expect(await commitIndex()).to.equal(before);
+    });
+
+    it('a key that is too long is an invalid request, in a comparison or a nested read', async () => {
+      const key = 'k'.repeat(2_000);
+      for (const txn of [{ compare: [{ key }] }, { failure: [{ requestTxn: { success: [get(key)] } }] }])
+        expect(await client.outcome('Txn', txn)).to.include({
+          code: 3,
+          error: 'etcdserver: request is too large',
+        });
     });
 
     it('it needs permission for the compared keys and for both branches', async () => {
