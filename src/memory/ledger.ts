@@ -27,9 +27,15 @@ const LIMITS = {
   snapshots: UNLIMITED,
   /** Messages to and from other nodes. */
   peers: { share: 1 / 8, bytes: 256 * MEBIBYTE },
-  /** Requests and unread replies of clients that have logged in, or of all clients while access control is off. */
-  clients: { share: 1 / 4, bytes: 512 * MEBIBYTE },
-  /** Connections that have not logged in, while access control is on. */
+  /** The connections of clients, and their unread input. The connection limit bounds them. */
+  connections: UNLIMITED,
+  /** The state of open calls and streams. */
+  calls: { share: 1 / 4, bytes: Number.POSITIVE_INFINITY },
+  /** The content of partially received and pending requests. */
+  requests: { share: 1 / 8, bytes: 256 * MEBIBYTE },
+  /** Replies and notifications that clients have not read. */
+  replies: { share: 1 / 8, bytes: 256 * MEBIBYTE },
+  /** Replaces the four accounts above for connections that have not logged in, while access control is on. */
   anonymous: { share: 1 / 16, bytes: 64 * MEBIBYTE },
 } satisfies Record<string, Limit>;
 

@@ -6,10 +6,10 @@ const MEBIBYTE = 1_048_576;
 
 describe('an account of the ledger', () => {
   it('grants reservations up to its limit, and again after a release', () => {
-    const { clients } = new Ledger(UNLIMITED_HEAP, { clients: 100 }).accounts;
-    expect([clients.reserve(60), clients.reserve(41), clients.reserve(40)]).to.eql([true, false, true]);
-    clients.release(60);
-    expect(clients.reserve(60)).to.equal(true);
+    const { requests } = new Ledger(UNLIMITED_HEAP, { requests: 100 }).accounts;
+    expect([requests.reserve(60), requests.reserve(41), requests.reserve(40)]).to.eql([true, false, true]);
+    requests.release(60);
+    expect(requests.reserve(60)).to.equal(true);
   });
 
   it('takes a charge beyond its limit, and then grants no reservation', () => {
