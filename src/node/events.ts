@@ -20,43 +20,43 @@ const ALL_UP: Connections = { isUp: () => true, isRejected: () => false };
 
 /** Derives log events from the differences between consecutive statuses of a node. */
 export class EventDetector {
-  #lastStatus: NodeStatus | undefined;
+  #lastCheck: { readonly status: NodeStatus; readonly at: number } | undefined;
   /** The leader and term that were last reported. */
-  #leader: { readonly id: string | null; readonly term: number } = { id: null, term: 0 };
-  /** When the leader was lost: Infinity while there is one, and NaN once the loss has been reported. */
-  #leaderlessSince = Number.POSITIVE_INFINITY;
-  #snapshotReportedAt = Number.NEGATIVE_INFINITY;
+  #leader: { readonly id: string; readonly term: number } | undefined;
+  /** Set while this member has no leader. */
+  #outage: { readonly since: number; isReported: boolean } | undefined;
+  #snapshotReportedAt: number | undefined;
   /** The reported problems that are still unresolved, and when each was last observed. */
   readonly #problems = new Map<string, number>();
-  #lastCheckAt = Number.NaN;
   /** Leader only: when each unresponsive member went silent. */
   readonly #silentSince = new Map<string, number>();
 
   /** `now`: milliseconds on any clock. */
   detect(status: NodeStatus, now: number, connections: Connections = ALL_UP): NodeEvent[] {
-    const previous = this.#lastStatus;
-    this.#lastStatus = status;
+    const previous = this.#lastCheck?.status;
     const isSameCluster = previous !== undefined && previous.cluster === status.cluster;
     const hasLostLeadership = previous?.role === 'leader' && status.role !== 'leader';
-    return [
+    const events = [
       ...this.#leadershipEvents(status, now, connections),
       ...(isSameCluster ? membershipEvents(previous, status) : []),
       ...(isSameCluster ? this.#snapshotEvents(previous, status, now) : []),
       ...this.#problemEvents(status, now, connections, hasLostLeadership),
     ];
+    this.#lastCheck = { status, at: now };
+    return events;
   }
 
   *#leadershipEvents(status: NodeStatus, now: number, connections: Connections): Generator<NodeEvent> {
     const { node, role, term, leader, cluster, removed, members } = status;
     const details = { node, term, leader: leader?.id ?? null };
-    if (this.#leader.id === node && role !== 'leader') {
+    if (this.#leader?.id === node && role !== 'leader') {
       const message = `${node} is no longer the leader (term ${this.#leader.term})`;
       yield { event: 'lead-lost', level: 'info', message, ...details };
-      this.#leader = { id: null, term: 0 };
+      this.#leader = undefined;
     }
-    if (leader !== null || cluster === null || removed) this.#leaderlessSince = Number.POSITIVE_INFINITY;
-    else this.#leaderlessSince = Math.min(this.#leaderlessSince, now);
-    if (now - this.#leaderlessSince >= NO_LEADER_WARNING_MS) {
+    if (leader !== null || cluster === null || removed) this.#outage = undefined;
+    else this.#outage ??= { since: now, isReported: false };
+    if (this.#outage?.isReported === false && now - this.#outage.since >= NO_LEADER_WARNING_MS) {
       const disconnected = members.map(({ id }) => id).filter(id => id !== node && !connections.isUp(id));
       const unreachable = disconnected.filter(id => !connections.isRejected(id));
       const rejected = disconnected.filter(id => connections.isRejected(id));
@@ -66,10 +66,10 @@ export class EventDetector {
         reason += `; ${rejected.join(', ')} ${verbs[0]}, but ${verbs[1]} not participate (see raftline status)`;
       const message = `${node} has had no leader for ${NO_LEADER_WARNING_MS / 1_000} s${reason}: writes and linearizable reads are blocked`;
       yield { event: 'no-leader', level: 'warn', message, ...details, away: unreachable, rejected };
-      this.#leader = { id: null, term: 0 };
-      this.#leaderlessSince = Number.NaN;
+      this.#leader = undefined;
+      this.#outage.isReported = true;
     }
-    if (leader === null || (leader.id === this.#leader.id && term === this.#leader.term)) return;
+    if (leader === null || (leader.id === this.#leader?.id && term === this.#leader.term)) return;
     this.#leader = { id: leader.id, term };
     const summary = leader.id === node ? `${node} leads` : `${node} follows ${leader.id}`;
     yield { event: 'leader', level: 'info', message: `${summary} (term ${term})`, ...details };
@@ -77,8 +77,8 @@ export class EventDetector {
 
   *#snapshotEvents(previous: NodeStatus, { node, snapshot }: NodeStatus, now: number): Generator<NodeEvent> {
     const { index, bytes } = snapshot;
-    if (index <= previous.snapshot.index || now - this.#snapshotReportedAt < SNAPSHOT_EVENT_INTERVAL_MS)
-      return;
+    if (index <= previous.snapshot.index) return;
+    if (this.#snapshotReportedAt !== undefined && now - this.#snapshotReportedAt < SNAPSHOT_EVENT_INTERVAL_MS) return;
     this.#snapshotReportedAt = now;
     const message = `${node} saved a snapshot up to entry ${index} (${bytes} bytes)`;
     yield { event: 'snapshot', level: 'info', message, node, index, bytes };
@@ -103,13 +103,12 @@ export class EventDetector {
     for (const [problem, lastSeenAt] of this.#problems) {
       if (currentProblems.has(problem)) continue;
       // Only a leader sees other members' problems. Drop them silently; the next leader reports any that persist.
-      if (hasLostLeadership && lastSeenAt === this.#lastCheckAt) this.#problems.delete(problem);
+      if (hasLostLeadership && lastSeenAt === this.#lastCheck?.at) this.#problems.delete(problem);
       else if (now - lastSeenAt >= PROBLEM_SOLVED_AFTER_MS) {
         this.#problems.delete(problem);
         yield { event: 'solved', level: 'info', message: `solved: ${problem}`, node };
       }
     }
-    this.#lastCheckAt = now;
   }
 
   /** Returns a problem for each member that has not responded to this leader for a while. */

@@ -92,10 +92,18 @@ function supportsMembershipChanges({ number }: RaftStage): boolean {
   return number >= OPS['add-learner'].stage;
 }
 
-/**
- * A node's lifecycle, independent of sockets and files. It is either waiting for a cluster, or a member with a
- * replica and peer connections.
- */
+type Phase =
+  | { readonly is: 'starting' }
+  /** The node has no cluster. While it is `initialising`, it serves an `init` request. */
+  | { readonly is: 'waiting' | 'initialising'; readonly bootstrap: Bootstrap }
+  | ({ readonly is: 'member' } & JoinedCluster)
+  /**
+   * The node really belongs to the cluster of the member `by`. If it has only just found out, its replica runs until it
+   * has cancelled its watches and the fence is durable.
+   */
+  | { readonly is: 'fenced'; readonly by: NodeAddress; readonly replica?: Replica };
+
+/** A node's lifecycle, independent of sockets and files. */
 export class RaftNode implements ServedNode, PeerAcceptor {
   readonly id: string;
   readonly stage: number;
@@ -103,18 +111,11 @@ export class RaftNode implements ServedNode, PeerAcceptor {
   readonly #options: RaftNodeOptions;
   #address: string;
   #etcdAddress: string | undefined;
-  #isInitialising = false;
-  #joined: JoinedCluster | undefined;
+  #phase: Phase;
   readonly #metadata: NodeMetadata;
-  /** Set while this node has no cluster. */
-  #bootstrap: Bootstrap | undefined;
   /** Rejects `waitForBootstrap`. Set only while that call is pending. */
   #rejectBootstrapWait: ((error: unknown) => void) | undefined;
   readonly #splitBrainGuard: SplitBrainGuard;
-  /** Set once this node is fenced: a member of the original cluster, to which this node really belongs. */
-  #fencedBy: NodeAddress | undefined;
-  /** A newly fenced node's replica. It runs until it has cancelled its watches and the fence is durable. */
-  #fencedReplica: Replica | undefined;
   readonly #earlyRequests: EarlyRequests;
   isShuttingDown = false;
   #onMemberState: (state: MemberState) => void = () => {};
@@ -131,7 +132,8 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     this.#address = address;
     this.#earlyRequests = new EarlyRequests(options.clock, leaderTimeoutOf(options.timing ?? DEFAULT_TIMING));
     this.requests = new ClientRequests(this, this.#earlyRequests, options);
-    this.#fencedBy = options.journal.fencedBy;
+    const { fencedBy } = options.journal;
+    this.#phase = fencedBy === undefined ? { is: 'starting' } : { is: 'fenced', by: fencedBy };
     this.#splitBrainGuard = new SplitBrainGuard({
       id: options.id,
       instance: options.journal.instance,
@@ -140,6 +142,14 @@ export class RaftNode implements ServedNode, PeerAcceptor {
       local: () => this.#localCluster,
       fence: peer => this.#fence(peer),
     });
+  }
+
+  get #joined(): JoinedCluster | undefined {
+    return this.#phase.is === 'member' ? this.#phase : undefined;
+  }
+
+  get #bootstrap(): Bootstrap | undefined {
+    return 'bootstrap' in this.#phase ? this.#phase.bootstrap : undefined;
   }
 
   get replica(): Replica | undefined {
@@ -161,7 +171,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     this.#etcdAddress = etcdAddress;
     const { journal } = this.#options;
     const { recovered, cluster, isLost } = journal;
-    if (this.#fencedBy !== undefined) this.#logFence(this.#fencedBy);
+    if (this.#phase.is === 'fenced') this.#logFence(this.#phase.by);
     else if (recovered.entries.length > 0 || recovered.snapshot !== undefined) {
       this.#joinCluster(recovered, cluster);
       journal.recovered = { ...recovered, entries: [] };
@@ -176,7 +186,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     const { id, stage, journal, queryStatus, clock } = this.#options;
     const { timing = DEFAULT_TIMING, bootstrapDelayMs = 0 } = this.#options;
     const soleFounder = nodes?.length === 1;
-    this.#bootstrap = new Bootstrap({
+    const bootstrap = new Bootstrap({
       id,
       instance: journal.instance,
       nodes,
@@ -195,12 +205,13 @@ export class RaftNode implements ServedNode, PeerAcceptor {
         if (this.#bootstrap?.isOverdue === true && !this.#bootstrap.isLost) this.#emitEvents();
       },
     });
-    this.#bootstrap.start();
+    this.#phase = { is: 'waiting', bootstrap };
+    bootstrap.start();
   }
 
   /** Whether this node is about to bootstrap a cluster alone, and only waits for its delay to pass. */
   get isBootstrapping(): boolean {
-    return this.mayJoinSoon && this.#bootstrap?.isAlone === true && !this.#isInitialising;
+    return this.#phase.is === 'waiting' && this.#phase.bootstrap.isAlone && this.mayJoinSoon;
   }
 
   /** Resolves when a node that bootstraps alone has done so, or has learned that it must not. */
@@ -239,9 +250,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
   #fence(peer: NodeAddress): void {
     if (this.#joined === undefined) return;
     const { replica, peers } = this.#joined;
-    this.#joined = undefined;
-    this.#fencedBy = peer;
-    this.#fencedReplica = replica;
+    this.#phase = { is: 'fenced', by: peer, replica };
     peers.close();
     replica.core.membership.markRemoved();
     replica.abortPendingRequests();
@@ -267,16 +276,16 @@ export class RaftNode implements ServedNode, PeerAcceptor {
   }
 
   stop(): void {
-    this.#joined?.replica.stop();
+    if ('replica' in this.#phase) this.#phase.replica.stop();
     this.#joined?.peers.close();
-    this.#fencedReplica?.stop();
     this.requests.stop();
   }
 
   /** Whether this node is about to become a member, so that requests should wait for that. */
   get mayJoinSoon(): boolean {
-    if (this.#joined !== undefined || this.isShuttingDown) return false;
-    return this.#isInitialising || this.#bootstrap?.mayJoinSoon === true;
+    const phase = this.#phase;
+    if (this.isShuttingDown) return false;
+    return phase.is === 'initialising' || (phase.is === 'waiting' && phase.bootstrap.mayJoinSoon);
   }
 
   /** Bootstraps a cluster of these nodes. Every founding node does the same. */
@@ -295,13 +304,11 @@ export class RaftNode implements ServedNode, PeerAcceptor {
   }
 
   get #memberState(): MemberState {
-    if (this.#fencedBy !== undefined) return 'fenced';
-    const { replica } = this.#joined ?? {};
-    if (replica === undefined) {
-      if (this.#bootstrap?.isLost !== true) return 'waiting';
-      return this.#bootstrap.mayRejoin ? 'released' : 'lost';
-    }
-    return replica.core.membership.isRemoved ? 'removed' : 'member';
+    const phase = this.#phase;
+    if (phase.is === 'fenced') return 'fenced';
+    if (phase.is === 'member') return phase.replica.core.membership.isRemoved ? 'removed' : 'member';
+    if (phase.is === 'starting' || !phase.bootstrap.isLost) return 'waiting';
+    return phase.bootstrap.mayRejoin ? 'released' : 'lost';
   }
 
   #reportMemberState(): void {
@@ -313,9 +320,8 @@ export class RaftNode implements ServedNode, PeerAcceptor {
 
   /** Handles a peer's handshake, which may make a waiting node a member. */
   accept(handshake: RawFields, connection: PeerConnection): HandshakeResult {
-    if (this.#fencedBy !== undefined) return { outcome: this.requests.notInitialised };
     try {
-      if (this.#joined === undefined && !this.#isInitialising) this.#onBootstrapHandshake(handshake);
+      if (this.#phase.is === 'waiting') this.#onBootstrapHandshake(handshake, this.#phase.bootstrap);
       const reply = this.#joined?.peers.accept(handshake, connection);
       if (reply?.outcome.ok === false) this.#splitBrainGuard.inspect(handshake);
       return reply ?? { outcome: this.requests.notInitialised };
@@ -332,14 +338,14 @@ export class RaftNode implements ServedNode, PeerAcceptor {
    * the node was added to that cluster: it joins with an empty log, and gets the entries from the leader. It also joins
    * if its data directory already names that cluster but has no entries yet.
    */
-  #onBootstrapHandshake(handshake: RawFields): void {
+  #onBootstrapHandshake(handshake: RawFields, bootstrap: Bootstrap): void {
     const { id, stage, journal } = this.#options;
     const { recovered, instance, cluster: storedCluster } = journal;
     const { cluster, from, to, expects, founder } = handshake;
     if (typeof cluster !== 'string' || typeof from !== 'string' || to !== id) return;
     const expectedInstance = expects ?? founder;
     if (cluster !== storedCluster || expectedInstance !== undefined)
-      this.#bootstrap?.onHandshake({
+      bootstrap.onHandshake({
         cluster,
         from,
         expectedInstance: typeof expectedInstance === 'string' ? expectedInstance : undefined,
@@ -348,7 +354,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     if (expects !== instance && cluster !== storedCluster) return;
     const membershipView = { ...NOT_A_MEMBER, address: this.#address, instance };
     if (targetMismatch(handshake, { id, cluster, membershipView }) !== undefined) return;
-    this.#metadata.joinCluster(cluster, this.#bootstrap?.cluster);
+    this.#metadata.joinCluster(cluster, bootstrap.cluster);
     this.#joinCluster(recovered, cluster);
   }
 
@@ -402,8 +408,8 @@ export class RaftNode implements ServedNode, PeerAcceptor {
       },
       onOutvoted: index => this.#metadata.tryWrite(() => journal.directory.setOutvoted(index)),
       onSweep: () => {
-        if (this.#fencedBy !== undefined) {
-          if (this.#persistFence(this.#fencedBy)) replica.stop();
+        if (this.#phase.is === 'fenced') {
+          if (this.#persistFence(this.#phase.by)) replica.stop();
           return;
         }
         if (supportsMembershipChanges(stage)) syncPeers();
@@ -434,9 +440,8 @@ export class RaftNode implements ServedNode, PeerAcceptor {
       if (isRemoved) this.#metadata.saveRemoval();
       this.#reportMemberState();
     };
-    this.#joined = { cluster, replica, peers };
     this.#bootstrap?.stop();
-    this.#bootstrap = undefined;
+    this.#phase = { is: 'member', cluster, replica, peers };
     const movedNotice = addressMismatchNotice(this.#self, replica);
     if (movedNotice !== undefined)
       emitEvent({ event: 'attention', level: 'warn', message: movedNotice, node: id });
@@ -446,7 +451,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
   }
 
   #emitEvents(): void {
-    if (!hasListeners() || this.#fencedBy !== undefined) return;
+    if (!hasListeners() || this.#phase.is === 'fenced') return;
     const { status } = this;
     // Notices about certificates come from the server.
     const notice = joinNotices(status.notice, this.#options.server().notice);
@@ -459,18 +464,16 @@ export class RaftNode implements ServedNode, PeerAcceptor {
   async initialise({ nodes, forward, force = false, instances }: RequestOf<'init'>): Promise<Outcome> {
     const { id } = this;
     const cluster = deriveClusterId(nodes);
-    if (this.#fencedBy !== undefined) rejectRequest('CLUSTER_MISMATCH', fencedNotice(id, this.#fencedBy));
+    const phase = this.#phase;
+    if (phase.is === 'fenced') rejectRequest('CLUSTER_MISMATCH', fencedNotice(id, phase.by));
     checkOwnEntry(nodes, { id, address: this.#address });
-    if (this.#joined !== undefined && (forward !== false || this.#joined.cluster !== cluster)) {
-      const message = `${id} already belongs to cluster ${this.#joined.cluster}`;
+    if (phase.is === 'member' && (forward !== false || phase.cluster !== cluster)) {
+      const message = `${id} already belongs to cluster ${phase.cluster}`;
       const hint = 'to create another, give it another data directory, and keep this one';
       rejectRequest('ALREADY_INITIALISED', `${message}; ${hint}`);
     }
-    if (this.#isInitialising)
-      rejectRequest(
-        'CHANGE_IN_PROGRESS',
-        `${id} is already initialising a cluster; wait for that request to finish`,
-      );
+    if (phase.is === 'starting' || phase.is === 'initialising')
+      rejectRequest('CHANGE_IN_PROGRESS', `${id} is still ${phase.is}; wait for that to finish`);
     const { journal, stage, platform, security, peerProxy: proxy, signal } = this.#options;
     const ownInstance = { [id]: journal.instance };
     const directoryIds = this.#metadata.directoryIds;
@@ -483,10 +486,10 @@ export class RaftNode implements ServedNode, PeerAcceptor {
       if (this.#joined === undefined) this.startCluster(nodes, founding);
       else if (this.#joined.cluster === cluster) this.#metadata.joinCluster(cluster, undefined, founding);
     };
-    if (this.#joined !== undefined) bootstrap(instances);
+    if (phase.is === 'member') bootstrap(instances);
     else {
-      if (this.#bootstrap?.isLost === true && !force) rejectLostNode(id);
-      this.#isInitialising = true;
+      if (phase.bootstrap.isLost && !force) rejectLostNode(id);
+      this.#phase = { is: 'initialising', bootstrap: phase.bootstrap };
       try {
         const peerNodes = nodes.filter(node => node.id !== id);
         const newCluster = { id: cluster, nodes, force, instances: ownInstance };
@@ -496,7 +499,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
             : await initialisePeers(peerNodes, newCluster, { platform, security, proxy, signal }),
         );
       } finally {
-        this.#isInitialising = false;
+        if (this.#phase.is === 'initialising') this.#phase = phase;
         if (!this.mayJoinSoon) this.#earlyRequests.release();
       }
     }
@@ -525,13 +528,12 @@ export class RaftNode implements ServedNode, PeerAcceptor {
   }
 
   get status(): NodeStatus {
-    if (this.#fencedBy !== undefined) {
-      const notice = fencedNotice(this.id, this.#fencedBy);
-      return { ...bootstrapStatus(this.#self, undefined), lost: true, notice };
-    }
-    if (this.#joined === undefined) return bootstrapStatus(this.#self, this.#bootstrap);
+    const phase = this.#phase;
+    if (phase.is === 'fenced')
+      return { ...bootstrapStatus(this.#self, undefined), lost: true, notice: fencedNotice(this.id, phase.by) };
+    if (phase.is !== 'member') return bootstrapStatus(this.#self, this.#bootstrap);
     const { journal, server } = this.#options;
-    const status = memberStatus(this.#self, this.#joined, journal.storage.isFull, server());
+    const status = memberStatus(this.#self, phase, journal.storage.isFull, server());
     return { ...status, notice: joinNotices(status.notice, this.#splitBrainGuard.notice) };
   }
 }
