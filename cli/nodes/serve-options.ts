@@ -229,7 +229,8 @@ export const SERVE_FLAGS: Readonly<Record<string, Flag>> = {
   },
   'token-ttl': {
     type: 'duration',
-    about: 'how long an unused auth token of an etcd client stays valid (default: 5m)',
+    about: 'how long an unused auth token of an etcd client stays valid; 0 disables expiry (default: 5m)',
+    min: 0,
   },
   'log-format': { type: 'string', value: LOG_FORMATS.join('|'), about: 'the log format (default: text)' },
   'peer-proxy': {

@@ -1,8 +1,9 @@
 import { createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
 import type { Store } from '../state/store.ts';
+import { decodeLegacyToken } from './legacy-token.ts';
 
 /** As in etcd. */
-export const DEFAULT_TOKEN_TTL_MS = 300_000;
+const DEFAULT_TOKEN_TTL_MS = 300_000;
 const KEY_BYTES = 32;
 /** Further tokens are valid only until their signed expiry. */
 const MAX_ACTIVE_TOKENS = 100_000;
@@ -16,8 +17,9 @@ interface ActiveToken {
   expiresAt: number;
 }
 
-export function generateTokenKey(): string {
-  return randomBytes(KEY_BYTES).toString('base64url');
+/** A key of the form `CREATED.RANDOM`. Its date tells all nodes, across restarts, when legacy tokens expire. */
+export function generateTokenKey(now: number): string {
+  return `${Math.ceil(now)}.${randomBytes(KEY_BYTES).toString('base64url')}`;
 }
 
 /**
@@ -30,11 +32,14 @@ export function generateTokenKey(): string {
  */
 export class SignedTokens {
   readonly #ttlMs: number;
+  readonly #enforcesExpiry: boolean;
   readonly #activeTokens = new Map<string, ActiveToken>();
   #prunedAt = 0;
 
+  /** With a TTL of 0, this node ignores expiry. Its tokens still have one, so that the choice can be reversed. */
   constructor(ttlMs = DEFAULT_TOKEN_TTL_MS) {
-    this.#ttlMs = ttlMs;
+    this.#ttlMs = ttlMs || DEFAULT_TOKEN_TTL_MS;
+    this.#enforcesExpiry = ttlMs > 0;
   }
 
   /** Undefined if the login is no longer valid, or the cluster has no key yet. `now` is in Unix milliseconds. */
@@ -47,12 +52,19 @@ export class SignedTokens {
   /** Returns the login of a valid token, and extends the token. */
   use(state: TokenState, token: string, now: number): number | undefined {
     const known = this.#activeTokens.get(token);
-    const active = known ?? verify(state, token);
-    if (active === undefined || active.expiresAt <= now) return undefined;
+    const active = known ?? verify(state, token) ?? this.#carryOver(state, token);
+    if (active === undefined || (this.#enforcesExpiry && active.expiresAt <= now)) return undefined;
     if (state.access.nameOf(active.login) === undefined) return undefined;
     active.expiresAt = Math.max(active.expiresAt, now + this.#ttlMs);
     if (known === undefined) this.#track(token, active, now);
     return active.login;
+  }
+
+  /** A legacy token counts as issued when the key was created. The keys of 0.5.0 have no date. */
+  #carryOver({ access, tokenKey = '' }: TokenState, token: string): ActiveToken | undefined {
+    if (decodeLegacyToken(access, token) === undefined) return undefined;
+    const [, createdAt = 0] = /^(\d+)\./.exec(tokenKey) ?? [];
+    return { login: Number.parseInt(token, 10), expiresAt: Number(createdAt) + this.#ttlMs };
   }
 
   #track(token: string, active: ActiveToken, now: number): void {

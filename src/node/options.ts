@@ -42,7 +42,7 @@ export interface NodeOptions extends ServerOptions {
   readonly history?: HistoryBounds;
   /** From stage 8: pins the feature level (see `ClusterFeatureLevel`) if the data is from an earlier version. */
   readonly holdsLevel?: boolean;
-  /** How long an unused auth token stays valid; five minutes by default. */
+  /** How long an unused auth token stays valid: five minutes by default, and forever if 0. */
   readonly tokenTtlMs?: number;
   /**
    * From stage 8: how long an empty node waits before it bootstraps the cluster of `nodes`. The delay gives members

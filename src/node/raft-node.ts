@@ -390,7 +390,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
   #joinCluster(recovered: RecoveredState, storedCluster: string | null): void {
     const { id, stage, journal, dial, codec, clock } = this.#options;
     const replica = new Replica({
-      newTokenKey: generateTokenKey,
+      newTokenKey: () => generateTokenKey(clock.date()),
       ...this.#options,
       recovered,
       store: journal.state,

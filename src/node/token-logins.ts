@@ -42,7 +42,7 @@ export class TokenLogins implements Tokens {
     for (const deadline = clock.now() + DEFAULT_REQUEST_TIMEOUT_MS; clock.now() < deadline; ) {
       const store = this.#host.store();
       if (store === undefined) return undefined;
-      if (!signsTokens(store)) return createLegacyToken(store.access, login, password);
+      if (store.level < FEATURE_LEVEL.signedTokens) return createLegacyToken(store.access, login, password);
       if (store.tokenKey !== undefined) return this.#signedTokens.issue(store, login, clock.date());
       await new Promise<void>(resolve => clock.after(KEY_POLL_INTERVAL_MS, resolve));
     }
@@ -53,13 +53,15 @@ export class TokenLogins implements Tokens {
   use(token: string): number | Credentials | undefined {
     const store = this.#host.store();
     if (store === undefined) return undefined;
-    if (!signsTokens(store)) return decodeLegacyToken(store.access, token);
+    if (isLegacyToken(token)) return this.extend(token) ? decodeLegacyToken(store.access, token) : undefined;
     return this.#signedTokens.use(store, token, this.#host.clock.date());
   }
 
   extend(token: string): boolean {
     const store = this.#host.store();
-    return store !== undefined && (!signsTokens(store) || this.use(token) !== undefined);
+    // Tokens begin to expire when the cluster has a key.
+    if (store?.tokenKey === undefined) return store !== undefined;
+    return this.#signedTokens.use(store, token, this.#host.clock.date()) !== undefined;
   }
 
   /** Like `use`, but catches up with the leader first if the token's login or key may not have replicated here yet. */
@@ -72,8 +74,4 @@ export class TokenLogins implements Tokens {
     const mayLag = login > (store?.access.lastId ?? 0) || (login > 0 && lacksKey);
     return (mayLag ? await this.#host.catchUp() : undefined) ?? this.use(token) ?? INVALID_TOKEN;
   }
-}
-
-function signsTokens({ level }: Store): boolean {
-  return level >= FEATURE_LEVEL.signedTokens;
 }

@@ -9,12 +9,36 @@ import { storeAfter, write } from '../state/stores.ts';
 const TTL_MS = 1_000;
 
 describe('signed tokens', () => {
-  const newKey = () => ({ op: 'token-key', key: generateTokenKey(), at: 0 });
+  const newKey = () => ({ op: 'token-key', key: generateTokenKey(0), at: 0 });
   const setUser = (user: string) => ({ op: 'set-user', user, hash: cheapHash('secret') });
   const store = storeAfter(setUser('ann'), setUser('bob'), newKey());
   const [login = 0, otherLogin] = ['ann', 'bob'].map(user => store.access.user(user)?.login);
   const newNode = () => new SignedTokens(TTL_MS);
   const token = newNode().issue(store, login, 0) ?? '';
+  const legacyToken = createLegacyToken(store.access, login, 'secret') ?? '';
+
+  it('a legacy token counts as issued when the key was created', () => {
+    const node = newNode();
+    for (const now of [900, 1_800]) expect(node.use(reload(store), legacyToken, now)).to.equal(login);
+    expect(newNode().use(store, legacyToken, TTL_MS)).to.equal(undefined);
+  });
+
+  it('a key without a date revives no legacy token', () => {
+    const undated = storeAfter(setUser('ann'), { ...newKey(), key: '9999999999999999999-of-0_5_0' });
+    const earlier = createLegacyToken(undated.access, login, 'secret') ?? '';
+    expect(newNode().use(undated, earlier, TTL_MS)).to.equal(undefined);
+  });
+
+  it('with a TTL of 0 no token expires, until the node gets a TTL again or the password changes', () => {
+    const [node, year] = [new SignedTokens(0), 31_536_000_000];
+    const tokens = [token, legacyToken, node.issue(store, login, 0) ?? ''];
+    const changed = write(new Store(store), setUser('ann'));
+    for (const each of tokens) {
+      expect(node.use(store, each, year)).to.equal(login);
+      expect(newNode().use(store, each, year)).to.equal(undefined);
+      expect(node.use(changed, each, year)).to.equal(undefined);
+    }
+  });
 
   it('every node accepts a token until it expires, also after loading a snapshot', () => {
     expect(newNode().use(reload(store), token, TTL_MS - 1)).to.equal(login);
@@ -37,7 +61,7 @@ describe('signed tokens', () => {
     }
   });
 
-  it('an altered, malformed or legacy token is rejected', () => {
+  it('an altered or malformed token is rejected', () => {
     const signature = token.split('.')[2];
     for (const invalid of [
       `${otherLogin}.${TTL_MS}.${signature}`,
@@ -46,7 +70,7 @@ describe('signed tokens', () => {
       `${login}.${TTL_MS}.${'ä'.repeat(43)}`,
       token.slice(0, -1),
       '',
-      createLegacyToken(store.access, login, 'secret') ?? '',
+      `${legacyToken.slice(0, -4)}AAAA`,
     ])
       expect(newNode().use(store, invalid, 0), invalid).to.equal(undefined);
   });

@@ -382,7 +382,7 @@ long.describe(
         it(`a token stands for its user at feature level ${level}`, async () => {
           const store = storeWithUsers(true, level);
           if (level >= FEATURE_LEVEL.signedTokens)
-            write(store, { op: 'token-key', key: generateTokenKey(), at: 0 });
+            write(store, { op: 'token-key', key: generateTokenKey(0), at: 0 });
           const node = new ScriptedNode(store);
           const { requests } = node;
           const token = String(await requests.tokens.issue(node.as('ann').login, PASSWORD));

@@ -6,7 +6,7 @@ import { failure } from '../../../src/wire/errors.ts';
 import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
 import { DEFAULT_REQUEST_TIMEOUT_MS } from '../../../src/wire/limits.ts';
 import { cheapHash } from '../../shared/passwords.ts';
-import { advance, now, simulated, simulation } from '../../shared/simulated.ts';
+import { advance, date, now, simulated, simulation } from '../../shared/simulated.ts';
 import { write } from '../state/stores.ts';
 
 describe(
@@ -14,7 +14,7 @@ describe(
   simulated(() => {
     const upgrade = (level: number) => ({ op: 'upgrade', level, version: 'test' });
     const raise = upgrade(FEATURE_LEVEL.signedTokens);
-    const setKey = { op: 'token-key', key: generateTokenKey(), at: 0 };
+    const setKey = { op: 'token-key', key: generateTokenKey(0), at: 0 };
     const setUser = { op: 'set-user', user: 'ann', hash: cheapHash('secret') };
 
     /** A node at the level before signed tokens, which applies `backlog` when it catches up. */
@@ -25,12 +25,18 @@ describe(
       return { store, tokens, login: store.access.user('ann')?.login ?? 0 };
     }
 
-    it('a legacy token is valid until the feature level rises', async () => {
+    it('a legacy token stays valid after the feature level rises, until it is idle for its TTL', async () => {
       const { store, tokens, login } = startNode();
       const token = String(await tokens.issue(login, 'secret'));
       expect(await tokens.resolve(token)).to.deep.equal({ user: 'ann', password: 'secret' });
       expect(tokens.extend(token)).to.equal(true);
-      write(store, raise);
+      await advance(600_000);
+      write(store, raise, { ...setKey, key: generateTokenKey(date()) });
+      for (const _ of [1, 2]) {
+        await advance(299_000);
+        expect(await tokens.resolve(token)).to.deep.equal({ user: 'ann', password: 'secret' });
+      }
+      await advance(301_000);
       expect(await tokens.resolve(token)).to.include({ code: 'UNAUTHENTICATED' });
       expect(tokens.extend(token)).to.equal(false);
     });
