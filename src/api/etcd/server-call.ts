@@ -23,8 +23,6 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
   readonly connection: HttpConnection;
   /** etcd's `hasleader` metadata: the call fails if this node has no leader. */
   readonly needsLeader: boolean;
-  /** Runs before each message of a stream is delivered. An error aborts the call. */
-  checkMessage: ((message: object) => EtcdError | undefined) | undefined;
   /** Set once the caller is authenticated. */
   protected endpoint: Endpoint | undefined;
   #unaryRequest: object | undefined;
@@ -132,9 +130,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
 
   protected deliver(message: object): void {
     if (this.endpoint?.isStreaming) this.connection.chargeMessage(ANONYMOUS_MESSAGE_COST_BYTES);
-    const error = this.checkMessage?.(message);
-    if (error !== undefined) this.abort(error);
-    else if (!this.connection.socket.destroyed) this.#onMessage?.(message);
+    if (!this.connection.socket.destroyed) this.#onMessage?.(message);
   }
 
   protected deliverEnd(): void {

@@ -222,6 +222,9 @@ class WatchStream implements Client {
       const reason = { canceled: true, cancelReason: error.message };
       this.#sender.send({ header, watchId: NO_WATCH_ID, created: true, ...reason });
     }
+    // A stream without a login has no watches, and can get none. After a rejection, the npm client etcd3 requests its
+    // other watches only on a new stream.
+    if (code === 'UNAUTHENTICATED') this.#end(new EtcdError('UNAVAILABLE', error.message));
   }
 
   async #fetchHeader(): Promise<ResponseHeader> {

@@ -37,7 +37,7 @@ describe(
     });
 
     async function dispatch(endpoint: object, header?: string, needsLeader = false): Promise<Any> {
-      const call: Any = { connection, needsLeader, states: [] };
+      const call: Any = { connection, needsLeader, encoding: 'protobuf', states: [] };
       call.run = () => call.states.push('running');
       call.end = call.abort = (error: Any) => call.states.push(textOf(error));
       dispatcher.dispatch(call, endpoint as Any, header);
@@ -54,9 +54,9 @@ describe(
       expect(log).to.deep.equal(['Bearer a', 'Bearer b', 'Bearer b']);
     });
 
-    it('a token that was ignored is checked again by the next call, and never by its stream', async () => {
+    it('a token that was ignored is checked again by the next call', async () => {
       identity = {};
-      for (const _ of [1, 2]) expect(await dispatch(WATCH, 'a')).to.not.have.property('checkMessage');
+      for (const _ of [1, 2]) await dispatch(WATCH, 'a');
       expect(log).to.have.length(2);
     });
 
@@ -68,27 +68,25 @@ describe(
       expect(log).to.deep.equal(['Bearer a', 'Bearer b', 'limit lifted', 'Bearer c']);
     });
 
-    it('a rejected token is reported as resumable only to a watch with a legacy token', async () => {
+    it('a rejected token fails every call except a watch stream, which rejects its watches', async () => {
       identity = failure('UNAUTHENTICATED', 'why');
-      expect((await dispatch(WATCH, '1.a')).states).to.deep.equal([`UNAVAILABLE: ${INVALID_TOKEN}`]);
-      for (const call of [await dispatch(WATCH, 'a'), await dispatch(RANGE, '1.a')])
+      expect(await dispatch(WATCH, 'a')).to.deep.include({ states: ['running'], identity: { login: -1 } });
+      for (const call of [await dispatch(KEEP_ALIVE, 'a'), await dispatch(RANGE, 'a')])
         expect(call.states).to.deep.equal([`UNAUTHENTICATED: ${INVALID_TOKEN}`]);
       identity = failure('BUSY', 'why');
-      expect((await dispatch(RANGE, 'a')).states[0]).to.include('too many requests');
+      expect((await dispatch(WATCH, 'a')).states[0]).to.include('too many requests');
     });
 
-    it('under access control, renewals and new watches need the token of their stream to be valid', async () => {
-      const [watch, keepAlive] = [await dispatch(WATCH, 'a'), await dispatch(KEEP_ALIVE, 'a')];
-      connection.identity = { login: 2 };
-      for (const call of [await dispatch(RANGE, 'a'), await dispatch(WATCH)])
-        expect(call).to.not.have.property('checkMessage');
-      expect(keepAlive.checkMessage({})).to.equal(undefined);
-      node.service.tokens.extend = () => false;
-      expect(textOf(keepAlive.checkMessage({}))).to.equal(`UNAUTHENTICATED: ${INVALID_TOKEN}`);
-      expect(textOf(watch.checkMessage({ createRequest: {} }))).to.equal(`UNAVAILABLE: ${INVALID_TOKEN}`);
-      expect(watch.checkMessage({ createRequest: null })).to.equal(undefined);
-      node.service.isAccessControlOn = false;
-      expect(keepAlive.checkMessage({})).to.equal(undefined);
+    it('only the tokens of open streams with a login are extended', async () => {
+      await dispatch(WATCH, 'open');
+      await dispatch(RANGE, 'unary');
+      (await dispatch(KEEP_ALIVE, 'finished')).isFinished = true;
+      identity = {};
+      await dispatch(WATCH, 'ignored');
+      const extended: string[] = [];
+      node.service.tokens.extend = (token: string) => extended.push(token);
+      dispatcher.sweep(now() + 500);
+      expect(extended).to.deep.equal(['open']);
     });
 
     it('calls that require a leader fail after 3 s without one, which is checked twice a second', async () => {

@@ -225,11 +225,11 @@ long.describe(
       expect([methods.requests, methods.events, connection.requestBytes]).to.deep.equal([[], ['cancel'], 0]);
     });
 
-    it('a message that fails the check of its token is not delivered, nor is any later one', async () => {
+    it('no message is delivered after its call is aborted', async () => {
       await open('/v3/watch');
-      const errors = [undefined, rejection('DENIED')];
-      methods.call.checkMessage = () => errors.shift();
-      await write('{}{}{}');
+      await write('{}');
+      methods.call.abort(rejection('DENIED'));
+      await write('{}{}');
       methods.call.abort(rejection('BUSY'));
       expect([
         methods.requests.length,

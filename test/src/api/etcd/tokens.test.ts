@@ -1,13 +1,14 @@
 import { once } from 'node:events';
 import { expect } from 'chai';
 import { GRPC_STATUS } from '../../../../src/wire/grpc-status.ts';
-import { long } from '../../../shared/long.ts';
+import { cheapHash } from '../../../shared/passwords.ts';
 import { advance, simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 import { EtcdClient } from './etcd-client.ts';
 import { addUsers, asRoot, base64, JsonGateway, ONE_NODE } from './etcd-cluster.ts';
+import { WatchStream } from './watch-stream.ts';
 
-const TOKEN_TTL_MS = 20_000;
+const TOKEN_TTL_MS = 4_000;
 const INVALID_TOKEN = 'etcdserver: invalid auth token';
 
 describe(
@@ -25,59 +26,54 @@ describe(
 
     const read = (credential: string) => gateway.call('kv/range', { key: base64('/ann/db') }, credential);
 
-    /** Returns a function that sends an optional message, and resolves with the next response or the error. */
-    function openStream(method: string, credential = token) {
-      const stream = new EtcdClient(cluster.etcdAddress('n1'), credential).stream(method);
-      return (message?: Record<string, unknown>) => {
-        if (message !== undefined) stream.write(message);
-        return once(stream, 'data').then(
-          ([response]) => response,
-          ({ code, details }) => ({ code, details }),
-        );
-      };
-    }
+    const create = { key: Buffer.from('/ann/db') };
 
-    it('renewals keep a token valid, and an idle token gets etcd’s error', async () => {
-      const ID = Number((await gateway.call('lease/grant', { TTL: 3_600 }, token)).ID);
-      const renew = openStream('LeaseKeepAlive');
+    it('calls keep a token valid, and an idle token gets etcd’s error', async () => {
       for (let count = 0; count < 3; count += 1) {
         await advance(TOKEN_TTL_MS / 2);
-        expect(await renew({ ID })).to.include({ TTL: 3_600 });
+        expect(await read(token)).to.have.property('header');
       }
-      expect(await read(token)).to.have.property('header');
-      await advance(TOKEN_TTL_MS);
-      expect(await renew({ ID })).to.deep.equal({
-        code: GRPC_STATUS.UNAUTHENTICATED,
-        details: INVALID_TOKEN,
-      });
+      await advance(TOKEN_TTL_MS + 1);
       expect(await read(token)).to.include({ code: GRPC_STATUS.UNAUTHENTICATED, message: INVALID_TOKEN });
       expect(await read(await gateway.logIn('ann'))).to.have.property('header');
     });
 
-    long.it(
-      'a watch outlives its token, and a new watch on its stream makes the client reconnect',
-      async () => {
-        const next = openStream('Watch');
-        const create = { createRequest: { key: Buffer.from('/ann/db') } };
-        expect(await next(create)).to.include({ created: true });
-        await advance(TOKEN_TTL_MS);
-        const [response] = await Promise.all([
-          next(),
-          asRoot(cluster, { op: 'set', key: '/ann/db', value: 'x' }),
-        ]);
-        expect(response.events).to.have.length(1);
-        expect(await next(create)).to.deep.equal({ code: GRPC_STATUS.UNAVAILABLE, details: INVALID_TOKEN });
-      },
-    );
+    it('a stream renews a lease however rarely it does so, until the password changes', async () => {
+      const ID = Number((await gateway.call('lease/grant', { TTL: 3_600 }, token)).ID);
+      const stream = new EtcdClient(cluster.etcdAddress('n1'), token).stream('LeaseKeepAlive');
+      const renew = async () => {
+        stream.write({ ID });
+        const [response] = await once(stream, 'data').catch(error => [error]);
+        return response;
+      };
+      expect(await renew()).to.include({ TTL: 3_600 });
+      await advance(2 * TOKEN_TTL_MS);
+      expect(await renew()).to.include({ TTL: 3_600 });
+      await asRoot(cluster, { op: 'set-user', user: 'ann', hash: cheapHash('new') });
+      expect(await renew()).to.include({ code: GRPC_STATUS.UNAUTHENTICATED, details: INVALID_TOKEN });
+    });
 
-    it('a token of an earlier version gets the errors on which clients log in again', async () => {
-      const legacyToken = `${Number.parseInt(token, 10)}.${'A'.repeat(123)}`;
-      expect(await read(legacyToken)).to.include({
-        code: GRPC_STATUS.UNAUTHENTICATED,
-        message: INVALID_TOKEN,
-      });
-      const next = openStream('Watch', legacyToken);
-      expect(await next()).to.deep.equal({ code: GRPC_STATUS.UNAVAILABLE, details: INVALID_TOKEN });
+    it('an open watch keeps its token valid for new watches, and for a reconnect', async () => {
+      const stream = new WatchStream(cluster.etcdAddress('n1'), token);
+      stream.create(create);
+      await stream.next();
+      await advance(2 * TOKEN_TTL_MS);
+      stream.create(create);
+      expect(await stream.next()).to.include({ created: true, watchId: 1 });
+      await asRoot(cluster, { op: 'set', key: '/ann/db', value: 'x' });
+      for (const _ of [1, 2]) expect((await stream.next()).events).to.have.length(1);
+      stream.close();
+      expect(await read(token)).to.have.property('header');
+    });
+
+    it('a watch with an expired token is rejected, and the client gets a new stream for its other watches', async () => {
+      await advance(TOKEN_TTL_MS + 1);
+      const stream = new WatchStream(cluster.etcdAddress('n1'), token);
+      stream.create(create);
+      expect(await stream.next()).to.include({ created: true, canceled: true, cancelReason: INVALID_TOKEN });
+      expect(await stream.ending()).to.include({ code: GRPC_STATUS.UNAVAILABLE, details: INVALID_TOKEN });
+      const { code, error } = await gateway.call('watch', { create_request: { key: base64('/ann/db') } }, token);
+      expect(code ?? error.code ?? error.grpc_code, 'over HTTP').to.equal(GRPC_STATUS.UNAUTHENTICATED);
     });
   }),
 );
