@@ -123,6 +123,8 @@ const HTTP_STATUS: { readonly [Code in ErrorCode]?: number } = {
   INTERNAL: 500,
 };
 
+const LOGIN_REQUIRED = failed(failure('UNAUTHENTICATED', 'this request has no login: use HTTP Basic authentication, as in curl --user NAME'));
+
 /** Serves the key routes. Each maps to an operation of the line protocol, with the same permissions and limits. */
 export class KeyRoutes {
   readonly #server: Frontend;
@@ -140,7 +142,10 @@ export class KeyRoutes {
   ): Promise<void> {
     const outcome = await this.#handle(url, request, response, connection).catch(outcomeOfError);
     if (response.destroyed || connection.socket.destroyed) return;
-    const [status, headers, content] = toHttpResponse(outcome);
+    const { user, ignoredUser } = connection.identity;
+    const hasCredentials = Boolean(request.headers.authorization || user || ignoredUser);
+    const needsLogin = !outcome.ok && outcome.error.code === 'UNAUTHENTICATED' && !hasCredentials && this.#server.service.isAccessControlOn;
+    const [status, headers, content] = toHttpResponse(needsLogin ? LOGIN_REQUIRED : outcome);
     const body = Buffer.from(content);
     connection.addUnread(body.length);
     response.once('close', () => connection.addUnread(-body.length));

@@ -270,6 +270,7 @@ describe(
         const anonymous = await get('/keys/app/db');
         expect(anonymous.status).to.equal(401);
         expect(anonymous.headers['www-authenticate']).to.match(/^Basic /);
+        expect(anonymous.text).to.include('curl --user').and.not.include('"op"');
         expect((await get('/keys/app/db', basic('stranger'))).status).to.equal(401);
         expect((await get('/keys/app/db', basic('app'))).status).to.equal(200);
         expect((await get('/keys/wait/a', basic('app'))).status).to.equal(403);
