@@ -3,6 +3,7 @@ import type { LineServer } from '../api/lines/server.ts';
 import type { NodeStatus } from '../api/lines/status.ts';
 import { getOwn } from '../collections/get-own.ts';
 import { diskFullNotice } from '../disk/disk-errors.ts';
+import type { Security } from '../net/security.ts';
 import type { NodeMessage } from '../peers/codec.ts';
 import { removedNodeMessage } from '../peers/handshake.ts';
 import type { Peers } from '../peers/peers.ts';
@@ -88,7 +89,7 @@ export function memberStatus(
           peers.notice,
           replica.notice,
           leader === null && addressMismatchNotice(self, replica),
-          replica.store.access.isOn && !server.security.authenticatesPeers && unauthenticatedPeersNotice(id),
+          replica.store.access.isOn && !server.security.authenticatesPeers && unauthenticatedPeersNotice(server.security, id),
           isDiskFull && diskFullNotice(id),
           replica.isFallingBehind
             ? memoryExhaustedNotice(id)
@@ -129,9 +130,9 @@ function isDifferentAddress(advertised: string, listening: string): boolean {
 }
 
 /** Warns that access control is ineffective while peers are not authenticated. */
-function unauthenticatedPeersNotice(node: string): string {
+function unauthenticatedPeersNotice({ isInsecure }: Security, node: string): string {
   const message = `access control is on, but anyone who can reach ${node} can impersonate a node, and gain all permissions`;
-  return `${message}: start every node with the same --secret-file or with certificates, and without --insecure`;
+  return `${message}: start every node with the same --secret-file or with certificates${isInsecure ? ', and without --insecure' : ''}`;
 }
 
 /** Joins operator notices with "; "; undefined if there are none. `EventDetector` logs each part separately. */

@@ -13,6 +13,7 @@ const HEALTHY = {
   ...{
     isAccessOn: false,
     authenticatesPeers: false,
+    isInsecure: false,
     isDiskFull: false,
     ancestors: [] as string[],
     replica: {},
@@ -36,7 +37,7 @@ function statusOf(changes: Partial<typeof HEALTHY> = {}) {
   };
   const peers = { etcdUrlOf: (id: string) => (id === 'n2' ? 'http://n2:2379' : undefined) };
   const joined = { cluster: 'c', replica, peers } as unknown as JoinedCluster;
-  const server = { security: { authenticatesPeers } } as LineServer;
+  const server = { security: { authenticatesPeers, isInsecure: changes.isInsecure } } as LineServer;
   return memberStatus({ ...SELF, address: listening }, joined, isDiskFull, server);
 }
 
@@ -88,6 +89,11 @@ describe('the status of a node', () => {
   it('access control comes with a warning unless peers are authenticated', () => {
     expect(statusOf({ isAccessOn: true }).notice).to.match(/can impersonate a node.*--secret-file/);
     expect(statusOf({ isAccessOn: true, authenticatesPeers: true }).notice).to.equal(undefined);
+  });
+
+  it('the warning mentions --insecure only to a node that has the flag', () => {
+    expect(statusOf({ isAccessOn: true }).notice).not.to.include('--insecure');
+    expect(statusOf({ isAccessOn: true, isInsecure: true }).notice).to.include('without --insecure');
   });
 
   it('a node without a leader warns if its cluster certainly knows it at another address', () => {
