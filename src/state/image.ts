@@ -30,7 +30,7 @@ import { equalOr, StringPool } from './string-pool.ts';
  *    `{set: [key, …]}` or `{removed: key}`, each followed by `{prev: […]}` if the key existed.
  *    With `includeAuditLog` (from level 4 on, and in every backup), `history` also has `epoch`, its `date`, the last
  *    revision of a predecessor cluster (`inherited`) and the `AccessLog`, and a revision has `date`, `user` and
- *    `message` where they change. Older versions ignore these fields.
+ *    `message` where they change, or `anonymous` if they change to none. Older versions ignore these fields.
  *    From level 7 on, no value is written twice: `{set: key}` refers to the key's current entry, and `{prev: true}` to
  *    the entry of its last event in the image.
  */
@@ -76,8 +76,9 @@ export function* serializeStore(
   let previousAttribution = UNATTRIBUTED;
   for (let historyRev = historyBaseRev + 1; historyRev <= history.lastRev; historyRev += 1) {
     const attribution = history.attributionOf(historyRev);
+    const isAnonymous = attribution.date === undefined && attribution.user === undefined;
     yield includeAuditLog && attribution !== previousAttribution
-      ? { revision: historyRev, ...attribution }
+      ? { revision: historyRev, ...attribution, anonymous: isAnonymous || undefined }
       : { revision: historyRev };
     previousAttribution = attribution;
     for (const { key, entry, prev } of history.at(historyRev) ?? []) {

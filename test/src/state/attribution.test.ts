@@ -63,6 +63,19 @@ describe('the time and author of a revision', () => {
     expect(store.history.attributionOf(3), 'shared').to.equal(store.history.attributionOf(4));
   });
 
+  it('below feature level 4, an anonymous revision does not inherit the user of its predecessor from a backup', () => {
+    const store = new Store();
+    for (const command of [
+      { op: 'upgrade', level: 3, version: '0.2.0' },
+      { op: 'set-user', user: 'ann', hash: cheapHash('ann') },
+      { op: 'set', key: '/a', value: 'x', by: 2 },
+      { op: 'set', key: '/b', value: 'x' },
+    ] as Command[])
+      apply(store, command);
+    for (const { history, rev } of [store, read(serializeStore(store, true))])
+      expect([rev - 1, rev].map(each => history.attributionOf(each).user)).to.deep.equal(['ann', undefined]);
+  });
+
   it('a snapshot keeps the times and users from feature level 4 on, and omits them for older versions', () => {
     const store = storeWithHistory();
     const copy = read(serializeStore(store));
