@@ -78,7 +78,8 @@ export class EventDetector {
   *#snapshotEvents(previous: NodeStatus, { node, snapshot }: NodeStatus, now: number): Generator<NodeEvent> {
     const { index, bytes } = snapshot;
     if (index <= previous.snapshot.index) return;
-    if (this.#snapshotReportedAt !== undefined && now - this.#snapshotReportedAt < SNAPSHOT_EVENT_INTERVAL_MS) return;
+    if (this.#snapshotReportedAt !== undefined && now - this.#snapshotReportedAt < SNAPSHOT_EVENT_INTERVAL_MS)
+      return;
     this.#snapshotReportedAt = now;
     const message = `${node} saved a snapshot up to entry ${index} (${bytes} bytes)`;
     yield { event: 'snapshot', level: 'info', message, node, index, bytes };

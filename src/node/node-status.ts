@@ -89,7 +89,9 @@ export function memberStatus(
           peers.notice,
           replica.notice,
           leader === null && addressMismatchNotice(self, replica),
-          replica.store.access.isOn && !server.security.authenticatesPeers && unauthenticatedPeersNotice(server.security, id),
+          replica.store.access.isOn &&
+            !server.security.authenticatesPeers &&
+            unauthenticatedPeersNotice(server.security, id),
           isDiskFull && diskFullNotice(id),
           replica.isFallingBehind
             ? memoryExhaustedNotice(id)

@@ -530,7 +530,11 @@ export class RaftNode implements ServedNode, PeerAcceptor {
   get status(): NodeStatus {
     const phase = this.#phase;
     if (phase.is === 'fenced')
-      return { ...bootstrapStatus(this.#self, undefined), lost: true, notice: fencedNotice(this.id, phase.by) };
+      return {
+        ...bootstrapStatus(this.#self, undefined),
+        lost: true,
+        notice: fencedNotice(this.id, phase.by),
+      };
     if (phase.is !== 'member') return bootstrapStatus(this.#self, this.#bootstrap);
     const { journal, server } = this.#options;
     const status = memberStatus(this.#self, phase, journal.storage.isFull, server());

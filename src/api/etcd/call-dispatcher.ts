@@ -42,7 +42,8 @@ export class CallDispatcher {
         call.end(noLeader());
         return;
       }
-      if (endpoint.isStreaming) this.#streams.add({ call, token: identity.login === undefined ? undefined : token });
+      if (endpoint.isStreaming)
+        this.#streams.add({ call, token: identity.login === undefined ? undefined : token });
       call.run(endpoint);
     };
     const cached = this.#tokenCache.get(connection);
@@ -77,7 +78,11 @@ export class CallDispatcher {
       call.abort(new EtcdError('UNAVAILABLE', 'etcdserver: server stopped'));
   }
 
-  async #identify({ connection, encoding }: ServerCall, { path }: Endpoint, token: string): Promise<Identity> {
+  async #identify(
+    { connection, encoding }: ServerCall,
+    { path }: Endpoint,
+    token: string,
+  ): Promise<Identity> {
     // Lift the anonymous limit before the slow password check, during which a large request may keep arriving.
     if (connection.account.isAnonymous && this.#node.server.service.recognizes(token))
       connection.account.logIn();
@@ -85,7 +90,8 @@ export class CallDispatcher {
     if ('code' in identity) {
       if (identity.code !== 'UNAUTHENTICATED') throw errorFromFailure(identity);
       // As in etcd, the watches fail, not their stream: the npm client etcd3 would silently reopen it forever.
-      if (path === WATCH_PATH && encoding === 'protobuf') return { ...connection.identity, login: INVALID_LOGIN };
+      if (path === WATCH_PATH && encoding === 'protobuf')
+        return { ...connection.identity, login: INVALID_LOGIN };
       throw invalidToken();
     }
     // Without access control, a token is ignored. Do not cache that result: access control may be enabled later.

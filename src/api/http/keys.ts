@@ -123,7 +123,12 @@ const HTTP_STATUS: { readonly [Code in ErrorCode]?: number } = {
   INTERNAL: 500,
 };
 
-const LOGIN_REQUIRED = failed(failure('UNAUTHENTICATED', 'this request has no login: use HTTP Basic authentication, as in curl --user NAME'));
+const LOGIN_REQUIRED = failed(
+  failure(
+    'UNAUTHENTICATED',
+    'this request has no login: use HTTP Basic authentication, as in curl --user NAME',
+  ),
+);
 
 /** Serves the key routes. Each maps to an operation of the line protocol, with the same permissions and limits. */
 export class KeyRoutes {
@@ -144,7 +149,11 @@ export class KeyRoutes {
     if (response.destroyed || connection.socket.destroyed) return;
     const { user, ignoredUser } = connection.identity;
     const hasCredentials = Boolean(request.headers.authorization || user || ignoredUser);
-    const needsLogin = !outcome.ok && outcome.error.code === 'UNAUTHENTICATED' && !hasCredentials && this.#server.service.isAccessControlOn;
+    const needsLogin =
+      !outcome.ok &&
+      outcome.error.code === 'UNAUTHENTICATED' &&
+      !hasCredentials &&
+      this.#server.service.isAccessControlOn;
     const [status, headers, content] = toHttpResponse(needsLogin ? LOGIN_REQUIRED : outcome);
     const body = Buffer.from(content);
     connection.addUnread(body.length);

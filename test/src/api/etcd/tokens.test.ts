@@ -72,7 +72,11 @@ describe(
       stream.create(create);
       expect(await stream.next()).to.include({ created: true, canceled: true, cancelReason: INVALID_TOKEN });
       expect(await stream.ending()).to.include({ code: GRPC_STATUS.UNAVAILABLE, details: INVALID_TOKEN });
-      const { code, error } = await gateway.call('watch', { create_request: { key: base64('/ann/db') } }, token);
+      const { code, error } = await gateway.call(
+        'watch',
+        { create_request: { key: base64('/ann/db') } },
+        token,
+      );
       expect(code ?? error.code ?? error.grpc_code, 'over HTTP').to.equal(GRPC_STATUS.UNAUTHENTICATED);
     });
   }),
