@@ -1,25 +1,17 @@
 import type { Clock } from '../src/ports/clock.ts';
 import type { Condition } from '../src/wire/key-ops.ts';
 import { byCodePoint, prefixEnd } from '../src/wire/key-order.ts';
+import type { Op } from '../src/wire/op-traits.ts';
+import { OPS } from '../src/wire/ops.ts';
 import type { Fields, ReplyTo } from './call.ts';
 import { anchorOf } from './guards.ts';
 import type { Stream, StreamListener } from './link.ts';
 import type { CallOptions } from './options.ts';
 import type { ClientContext } from './recipes/context.ts';
 
-/** The operations that name keys. The others are about the cluster, its leases and its users. */
-const KEYED_OPS = new Set([
-  'get',
-  'set',
-  'add',
-  'remove',
-  'list',
-  'range',
-  'txn',
-  'watch',
-  'changes',
-  'purge',
-]);
+const NAMESPACED_OPS: ReadonlyMap<unknown, Op> = new Map(
+  Object.entries<Op>(OPS).filter(([, row]) => 'isNamespaced' in row && row.isNamespaced),
+);
 
 /**
  * A context that adds a prefix to the keys in requests and strips it from replies, so that every recipe works unchanged
@@ -65,7 +57,7 @@ export class Namespace implements ClientContext {
   }
 
   request<Op extends string>(op: Op, fields: Fields, options?: CallOptions): Promise<ReplyTo<Op>> {
-    if (!KEYED_OPS.has(op)) return this.#parent.request(op, fields, options);
+    if (!NAMESPACED_OPS.has(op)) return this.#parent.request(op, fields, options);
     const reply = this.#parent.request(op, this.#prefixFields(op, fields), options);
     return reply.then(replyFields => {
       const stripped = this.#stripPrefixes(fields, replyFields);
@@ -107,8 +99,9 @@ export class Namespace implements ClientContext {
   #prefixFields(op: unknown, fields: Fields): Fields {
     if (anchorOf(fields) !== undefined) return fields;
     const prefixed: Record<string, unknown> = { ...fields };
-    // Default the prefix, or the list would return keys outside the namespace.
-    if (op === 'list') prefixed.prefix ??= '';
+    const row = NAMESPACED_OPS.get(op);
+    // Without a key or prefix, a read would return keys outside the namespace.
+    if (row?.kind === 'read' && 'prefix' in row.optional && fields.key === undefined) prefixed.prefix ??= '';
     for (const name of op === 'changes' ? ['key', 'prefix'] : ['key', 'prefix', 'after'])
       if (typeof prefixed[name] === 'string') prefixed[name] = this.#addPrefix(prefixed[name]);
     if (typeof prefixed.to === 'string') prefixed.to = this.#prefixRangeEnd(String(fields.key), prefixed.to);

@@ -1,5 +1,5 @@
 import type { LeaseId, ReadMode } from '../src/wire/fields.ts';
-import type { Condition } from '../src/wire/key-ops.ts';
+import type { Condition, KeyOp } from '../src/wire/key-ops.ts';
 import { excerpt } from '../src/wire/text.ts';
 import { localError } from './errors.ts';
 
@@ -319,6 +319,9 @@ export interface OnceOptions extends KeepOptions {
   /** The maximum number of attempts across all instances. Default: 3. */
   readonly attempts?: number;
 }
+
+// Does not compile while `TxnOp` lacks an operation that transactions support.
+true satisfies KeyOp['op'] extends TxnOp['op'] ? true : 'add the new operation to TxnOp';
 
 /** The options of `connect` and of all calls together. */
 type AnyOptions = ClientOptions &

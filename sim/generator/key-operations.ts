@@ -1,7 +1,7 @@
 import { requiredFeatureLevel } from '../../src/state/command-levels.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import type { LeaseId } from '../../src/wire/fields.ts';
-import type { Condition, KeyOp } from '../../src/wire/key-ops.ts';
+import type { Condition, KeyOp, SingleWrite } from '../../src/wire/key-ops.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import type { Rng } from '../core/rng.ts';
 import { DATA_URL_HEADER } from '../model/keys.ts';
@@ -105,6 +105,16 @@ export class KeyOperations {
 
   ttl(): number {
     return this.#rng.chance(0.02) ? LIMITS.ttl : this.#rng.between(1, 8);
+  }
+
+  /** Each write to a key, with its weight. */
+  writes(): (readonly [weight: number, make: () => SingleWrite])[] {
+    const writes: Record<SingleWrite['op'], readonly [number, () => SingleWrite]> = {
+      set: [8, () => this.set()],
+      add: [2, () => this.add()],
+      remove: [2, () => this.remove()],
+    };
+    return Object.values(writes);
   }
 
   set(): OpOf<'set'> {
@@ -252,9 +262,7 @@ export class KeyOperations {
   #operation(depth: number): KeyOp {
     const make = (): KeyOp =>
       weighted<KeyOp>(this.#rng, [
-        [8, () => this.set()],
-        [2, () => this.add()],
-        [2, () => this.remove()],
+        ...this.writes(),
         [2, () => ({ op: 'get', key: this.key() })],
         [2, () => this.list()],
         [3, () => this.range()],

@@ -54,9 +54,9 @@ export class RequestGenerator {
     if (rng.chance(bulkShare)) return keys.retryUntilSupported(() => keys.widestTxn());
     return keys.retryUntilSupported(() =>
       weighted<WriteRequest>(rng, [
-        [24, () => ({ ...keys.set(), ...this.#policies.message() })],
-        [6, () => ({ ...keys.add(), ...this.#policies.message() })],
-        [6, () => ({ ...keys.remove(), ...this.#policies.message() })],
+        ...keys
+          .writes()
+          .map(([weight, make]) => [3 * weight, () => ({ ...make(), ...this.#policies.message() })] as const),
         [24, () => ({ ...keys.txn(), ...this.#policies.message() })],
         [0.5, () => keys.deepestTxn()],
         [0.5, () => ({ ...keys.set(), large: true })],

@@ -112,13 +112,9 @@ export class Accounts {
       case 'get':
       case 'list':
       case 'range':
+      case 'changes':
+      case 'validate':
         requireKeyPermission('read', request);
-        return;
-      case 'set':
-      case 'add':
-      case 'remove':
-        requireKeyPermission('write', request);
-        for (const { key = request.key } of request.if ?? []) requireKeyPermission('read', { key });
         return;
       case 'txn':
         for (const condition of request.if ?? []) requireKeyPermission('read', condition);
@@ -130,8 +126,22 @@ export class Accounts {
           roles.some(({ backup }) => backup),
         );
         return;
-      default:
+      case 'set-user':
+      case 'remove-user':
+      case 'set-role':
+      case 'remove-role':
+      case 'access':
+      case 'users':
+      case 'roles':
+      case 'set-policy':
+      case 'remove-policy':
+      case 'purge':
+      case 'compact':
         requirePermission('all', false);
+        return;
+      default:
+        requireKeyPermission('write', request);
+        for (const { key = request.key } of request.if ?? []) requireKeyPermission('read', { key });
     }
   }
 

@@ -22,8 +22,8 @@ export const APPLICATION_MUTANTS: readonly Mutant[] = [
     name: 'a failed transaction is applied in part',
     file: 'src/state/transaction.js',
     find: `yield* rollBack(store, lastId);
-        return rejected;`,
-    replace: 'if (store.hasChanged)\n            store.commit();\n        return rejected;',
+        return outcome;`,
+    replace: 'if (store.hasChanged)\n            store.commit();\n        return outcome;',
     caughtBy: 'a transaction is applied completely or not at all',
   },
   {

@@ -2,9 +2,9 @@ import { TIME_SLICE_MS } from '../ports/clock.ts';
 import type { Validation } from '../schema/key-schema.ts';
 import { checkSchema, findViolations, valueWritesOf } from '../schema/write-validation.ts';
 import type { AccessRequest } from '../state/access.ts';
-import type { Policies } from '../state/policies.ts';
+import type { Policies, PolicyRequest } from '../state/policies.ts';
 import { type Failure, failure } from '../wire/errors.ts';
-import type { WriteRequest } from '../wire/ops.ts';
+import type { OpName, WriteRequest } from '../wire/ops.ts';
 import type { LoggedViolation } from '../wire/policy-ops.ts';
 import type { ReplicaContext } from './context.ts';
 
@@ -24,13 +24,16 @@ const NOT_VALIDATED: Verdict = {
   violations: [{ key: '', prefix: '', rule: 'limit', reason: 'was not validated' }],
 };
 
-const ACCESS_OPS: Readonly<Record<AccessRequest['op'], true>> = {
-  'set-user': true,
-  'remove-user': true,
-  'set-role': true,
-  'remove-role': true,
-  access: true,
-};
+/** The writes that change how later writes are validated. */
+const RULE_CHANGES: Readonly<Partial<Record<OpName, 'access' | 'policy'>>> = {
+  'set-user': 'access',
+  'remove-user': 'access',
+  'set-role': 'access',
+  'remove-role': 'access',
+  access: 'access',
+  'set-policy': 'policy',
+  'remove-policy': 'policy',
+} satisfies Record<AccessRequest['op'], 'access'> & Record<PolicyRequest['op'], 'policy'>;
 
 interface LogPosition {
   readonly term: number;
@@ -80,10 +83,10 @@ export class ProposalValidator {
   onProposed(request: WriteRequest, login: number | undefined, index: number): void {
     const { op } = request;
     if (op === 'set') return;
-    const isPolicyChange = op === 'set-policy' || op === 'remove-policy';
-    if (!(isPolicyChange || op in ACCESS_OPS) || this.#willBeDenied(request, login)) return;
+    const change = RULE_CHANGES[op];
+    if (change === undefined || this.#willBeDenied(request, login)) return;
     const position = { term: this.#context.state.term, index };
-    if (isPolicyChange) this.#policyChange = position;
+    if (change === 'policy') this.#policyChange = position;
     else this.#accessChange = position;
   }
 

@@ -5,7 +5,7 @@
  */
 import { jsonBytesOf } from '../wire/json.ts';
 import { type KeyOp, operationsOf } from '../wire/key-ops.ts';
-import type { WriteRequest } from '../wire/ops.ts';
+import { type ValueWrite, type WriteRequest, writesValue } from '../wire/ops.ts';
 import type { LoggedViolation, Violation } from '../wire/policy-ops.ts';
 import { truncateText } from '../wire/text.ts';
 import { invalidIntegers } from './counters.ts';
@@ -29,10 +29,8 @@ const MAX_LOGGED_VIOLATION_BYTES = 1_048_576;
 /** A policy object is replaced whenever the policy changes. */
 const parsedSchemas = new WeakMap<SchemaPolicy, KeySchema>();
 
-type ValueWrite = Extract<KeyOp, { op: 'set' | 'add' }>;
-
 function storesValue(op: KeyOp | WriteRequest): op is ValueWrite {
-  return op.op === 'add' || (op.op === 'set' && (op.keep ?? 'lease') === 'lease');
+  return op.op === 'set' ? (op.keep ?? 'lease') === 'lease' : writesValue(op);
 }
 
 /** The operations of a write that store a new value. A violation names one by its position in this list. */
@@ -63,8 +61,7 @@ export function* findViolations(lookUp: SchemaLookup, write: WriteRequest): Vali
   for (const [op, branch] of withBranches([write])) {
     for (const policy of lookUp(op.key)) {
       if (branch.hasFailed) break;
-      const check = op.op === 'set' ? checkValue(policy, op.key, op.value) : checkCounter(policy, op.key);
-      const found: LoggedViolation[] | undefined = yield* within(budget, check);
+      const found: LoggedViolation[] | undefined = yield* within(budget, checkWrite(policy, op));
       for (const violation of found ?? []) {
         violations.push({ ...violation, index });
         bytes += jsonBytesOf(violation);
@@ -105,9 +102,14 @@ export function checkValue(policy: SchemaPolicy, key: string, value: string): Va
   });
 }
 
-/** The sum of an `add` is known only when it is applied, so its violations are ranges of sums. */
-function checkCounter(policy: SchemaPolicy, key: string): Validation<LoggedViolation[]> {
-  return checkKey(policy, key, invalidIntegers);
+function checkWrite(policy: SchemaPolicy, op: ValueWrite): Validation<LoggedViolation[]> {
+  switch (op.op) {
+    case 'set':
+      return checkValue(policy, op.key, op.value);
+    case 'add':
+      // The sum is known only when the write is applied, so its violations are ranges of sums.
+      return checkKey(policy, op.key, invalidIntegers);
+  }
 }
 
 function* checkKey<Broken extends BrokenRule>(

@@ -11,7 +11,8 @@ import {
 } from '../wire/fields.ts';
 import { CONDITION_FIELDS, KEY_OPS } from '../wire/key-ops.ts';
 import { LIMITS } from '../wire/limits.ts';
-import { OPS, type Op, type RequestOf, type WriteRequest } from '../wire/ops.ts';
+import type { LoggedOp, Op } from '../wire/op-traits.ts';
+import { OPS, type RequestOf, type WriteRequest } from '../wire/ops.ts';
 import { truncateText } from '../wire/text.ts';
 import type { FailedLogins } from './access-log.ts';
 
@@ -121,7 +122,7 @@ for (const [op, spec] of Object.entries<Op>(OPS)) {
   if (spec.kind !== 'change') continue;
   const levels = levelsOfOp(spec).set('at', 1).set(loginField(op), logins);
   if (op === 'txn' || op === 'remove') levels.set('ticket', FEATURE_LEVEL.largeResults);
-  if (op === 'txn' || op === 'set' || op === 'add') levels.set('violations', FEATURE_LEVEL.policies);
+  if (spec.writesValue) levels.set('violations', FEATURE_LEVEL.policies);
   writeLevels.set(op, levels.set('epoch', auditLog).set('who', auditLog));
 }
 const commandLevels: ReadonlyMap<unknown, FieldLevels> = new Map([
@@ -131,7 +132,7 @@ const commandLevels: ReadonlyMap<unknown, FieldLevels> = new Map([
   ),
 ]);
 
-function levelsOfOp(spec: Pick<Extract<Op, { kind: 'change' }>, 'level' | 'required' | 'optional'>) {
+function levelsOfOp(spec: LoggedOp) {
   return levelsOfFields({ ...spec.required, ...spec.optional }).set('op', spec.level);
 }
 
@@ -142,8 +143,7 @@ function levelsOfFields(fields: LoggedFields): Map<unknown, number> {
 /** Whether a log entry is for the state machine rather than for Raft itself. */
 export function isCommand(command: unknown): command is Command {
   if (typeof command !== 'object' || command === null || !('op' in command)) return false;
-  const { op } = command;
-  return writeLevels.has(op) || op === 'time' || op === 'refused' || op === 'upgrade' || op === 'token-key';
+  return command.op !== 'configure' && commandLevels.has(command.op);
 }
 
 /** The highest feature level that this version supports. */

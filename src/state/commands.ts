@@ -1,24 +1,17 @@
 import { type KeyRange, rangeOf } from '../kv/key-range.ts';
 import { ERRORS, type Failure, failure } from '../wire/errors.ts';
 import { LONG_STRING_LENGTH } from '../wire/json.ts';
-import { operationsOf, type TxnBranches } from '../wire/key-ops.ts';
+import { operationsOf, type SingleWrite, type TxnBranches } from '../wire/key-ops.ts';
 import { LIMITS } from '../wire/limits.ts';
-import { type KeyWrite, OPS, type RequestOf, type WriteRequest } from '../wire/ops.ts';
+import { OPS, type RequestOf, type WriteRequest } from '../wire/ops.ts';
 import { type ApplyResult, rejection } from '../wire/rejection.ts';
 import { renderOutcome } from '../wire/rejection-messages.ts';
 import type { ReplyOf } from '../wire/replies.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
 import { Access, type AccessRequest, clusterFull, quotaExceeded } from './access.ts';
-import {
-  type Command,
-  type FailedLoginsCommand,
-  loginField,
-  type TimeCommand,
-  type TokenKeyCommand,
-  type UpgradeCommand,
-} from './command-levels.ts';
+import { type Command, loginField, type TimeCommand, type UpgradeCommand } from './command-levels.ts';
 import { fingerprintOf, type Hash } from './digest.ts';
-import { add, isRangeRemoval, prepareQuotaCheck, remove, removeAll, set } from './key-writes.ts';
+import { isRangeRemoval, prepareQuotaCheck, removeAll, writeKey } from './key-writes.ts';
 import { authorizeLease, deleteLease, grant, renew, revoke, type WithLogin } from './lease-writes.ts';
 import { retainedForm } from './legacy-messages.ts';
 import { changePolicy, purge, visitsManyVersions } from './policy-requests.ts';
@@ -117,23 +110,13 @@ function recordTimeAndUser(store: Store, command: Exclude<Command, UpgradeComman
 }
 
 /** Commands that may change any number of keys or kept versions. */
-type LongCommand = Extract<
-  Command,
-  { op: 'remove' | 'txn' | 'revoke' | 'time' | 'set-policy' | 'remove-policy' | 'purge' }
->;
+const LONG_OPS = ['remove', 'txn', 'revoke', 'time', 'set-policy', 'remove-policy', 'purge'] as const;
+type LongCommand = Extract<Command, { op: (typeof LONG_OPS)[number] }>;
 
 function mayBeLong(command: Command): command is LongCommand {
   const { op } = command;
   if (op === 'set') return false;
-  if (op === 'remove') return isRangeRemoval(command);
-  return (
-    op === 'txn' ||
-    op === 'revoke' ||
-    op === 'time' ||
-    op === 'set-policy' ||
-    op === 'remove-policy' ||
-    op === 'purge'
-  );
+  return op === 'remove' ? isRangeRemoval(command) : LONG_OPS.some(longOp => longOp === op);
 }
 
 function isLong(store: Store, command: LongCommand): boolean {
@@ -286,26 +269,9 @@ function seqReused(session: number, seq: number): Outcome {
 
 function applyWrite(
   store: Store,
-  command: Exclude<Command, LongCommand | UpgradeCommand | FailedLoginsCommand | TokenKeyCommand> | KeyWrite,
+  command: Exclude<WriteCommand, LongCommand> | RequestOf<'remove'>,
 ): ApplyResult {
   switch (command.op) {
-    case 'set':
-    case 'add':
-    case 'remove': {
-      const login = loginOf(command);
-      const { lastId } = store.leases;
-      const checkQuota = prepareQuotaCheck(store, login);
-      const outcome = applyKeyWrite(store, command, login);
-      const quotaRejection = checkQuota?.();
-      if (quotaRejection !== undefined) {
-        store.rollback();
-        store.leases.rollBackTo(lastId);
-        return quotaRejection;
-      }
-      if (store.hasChanged) store.commit();
-      store.leases.deleteVacated();
-      return outcome;
-    }
     case 'grant':
       return grant(store, command);
     case 'renew':
@@ -323,6 +289,8 @@ function applyWrite(
     case 'remove-role':
     case 'access':
       return applyAccessChange(store, command);
+    default:
+      return applyKeyWrite(store, command);
   }
 }
 
@@ -333,13 +301,21 @@ function compact(store: Store, { rev }: RequestOf<'compact'>): ApplyResult {
   return { ok: true, rev: store.rev };
 }
 
-function applyKeyWrite(
-  store: Store,
-  command: (KeyWrite | RequestOf<'add'>) & ValidatedWrite,
-  login?: number,
-): ApplyResult {
-  if (command.op === 'set') return set(store, command, login, command.violations);
-  return command.op === 'add' ? add(store, command, login, command.violations) : remove(store, command);
+/** Applies a write to one key in a revision of its own, unless it exceeds a quota. */
+function applyKeyWrite(store: Store, command: SingleWrite & WriteCommand & ValidatedWrite): ApplyResult {
+  const login = loginOf(command);
+  const { lastId } = store.leases;
+  const checkQuota = prepareQuotaCheck(store, login);
+  const outcome = writeKey(store, command, login, command.violations);
+  const quotaRejection = checkQuota?.();
+  if (quotaRejection !== undefined) {
+    store.rollback();
+    store.leases.rollBackTo(lastId);
+    return quotaRejection;
+  }
+  if (store.hasChanged) store.commit();
+  store.leases.deleteVacated();
+  return outcome;
 }
 
 function applyAccessChange(store: Store, command: AccessRequest & WithLogin): ApplyResult {

@@ -1,7 +1,7 @@
 import { checkConditions } from '../kv/conditions.ts';
 import { rangeOf } from '../kv/key-range.ts';
 import { removeReply, setReply } from '../kv/replies.ts';
-import type { SingleOp } from '../wire/key-ops.ts';
+import type { SingleOp, SingleWrite } from '../wire/key-ops.ts';
 import { LIMITS } from '../wire/limits.ts';
 import type { LoggedViolation } from '../wire/policy-ops.ts';
 import { type ApplyResult, type Rejection, rejection } from '../wire/rejection.ts';
@@ -22,23 +22,44 @@ export function isRangeRemoval({ key, to }: Omit<OpOf<'remove'>, 'op'>): boolean
   return key === undefined || to !== undefined;
 }
 
-/*
- * Each function below applies one operation as part of a write, which the caller commits or rolls back. An operation
- * that fails has changed nothing. `login` identifies the requesting user, and `violations` are those that the leader
- * has found in this operation.
+/**
+ * Applies one operation as part of a write, which the caller commits or rolls back. An operation that fails has changed
+ * nothing. `login` identifies the requesting user, and `violations` are those that the leader has found in this
+ * operation.
  */
-
-export function set(
+export function writeKey(
   store: Store,
-  op: OpOf<'set'>,
+  op: SingleWrite,
   login: number | undefined,
-  violations?: readonly LoggedViolation[],
-): ApplyResult<ReplyOf<'set'>> {
-  const { key, lease, ttl, prev, keep } = op;
-  const conflictRejection = checkConditions(store, op.if, key);
+  violations: readonly LoggedViolation[] | undefined,
+): ApplyResult {
+  const conflictRejection = checkConditions(store, op.if, op.key);
   if (conflictRejection) return conflictRejection;
+  // The violations of an `add` depend on its sum.
+  if (op.op === 'add') return add(store, op, login, violations);
   const schemaRejection = checkViolations(violations);
   if (schemaRejection) return schemaRejection;
+  switch (op.op) {
+    case 'set':
+      return set(store, op, login);
+    case 'remove':
+      return remove(store, op);
+  }
+}
+
+/** Whether a write stores an existing value again. Hashing that value counts towards the work of a transaction. */
+export function keepsValue(op: SingleWrite): boolean {
+  switch (op.op) {
+    case 'set':
+      return op.keep === 'value' || op.keep === 'both';
+    case 'add':
+    case 'remove':
+      return false;
+  }
+}
+
+function set(store: Store, op: OpOf<'set'>, login: number | undefined): ApplyResult<ReplyOf<'set'>> {
+  const { key, lease, ttl, prev, keep } = op;
   if (lease !== undefined && store.leases.get(lease) === undefined) return leaseNotFound(lease);
   const existing = prev || keep !== undefined ? store.get(key) : undefined;
   if (keep !== undefined && existing === undefined)
@@ -55,15 +76,13 @@ export function set(
  * Increments a counter. The key keeps its lease, so the counter resets when the TTL of the first `add` expires, however
  * often it is incremented meanwhile. `ttl` applies only to a new key, and `window` to any key without a lease.
  */
-export function add(
+function add(
   store: Store,
   op: OpOf<'add'>,
   login: number | undefined,
-  violations?: readonly LoggedViolation[],
+  violations: readonly LoggedViolation[] | undefined,
 ): ApplyResult<ReplyOf<'add'>> {
   const { key, by, prev } = op;
-  const conflictRejection = checkConditions(store, op.if, key);
-  if (conflictRejection) return conflictRejection;
   const previous = store.get(key);
   const parsed = previous === undefined ? 0 : parseCanonicalInteger(previous.value);
   if (parsed === undefined) return rejection('BAD_REQUEST', 'notAnInteger', { key }, { field: 'key', key });
@@ -86,10 +105,8 @@ function parseCanonicalInteger(value: string): number | undefined {
   return Number.isSafeInteger(parsed) && String(parsed) === value ? parsed : undefined;
 }
 
-export function remove(store: Store, op: OpOf<'remove'>): ApplyResult<ReplyOf<'remove'>> {
+function remove(store: Store, op: OpOf<'remove'>): ApplyResult<ReplyOf<'remove'>> {
   const { key = '', prev } = op;
-  const conflictRejection = checkConditions(store, op.if, key);
-  if (conflictRejection) return conflictRejection;
   const previous = prev ? store.get(key) : undefined;
   return removeReply(store, store.delete(key) ? 1 : 0, previous && [{ key, ...previous }]);
 }

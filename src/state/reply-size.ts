@@ -1,9 +1,9 @@
 import { type KeyRange, rangeOf } from '../kv/key-range.ts';
 import { MAX_PAGE_BYTES } from '../kv/list.ts';
-import { type KeyOp, operationsOf } from '../wire/key-ops.ts';
+import { type KeyOp, operationsOf, SINGLE_OPS, type SingleOp } from '../wire/key-ops.ts';
 import { byCodePoint } from '../wire/key-order.ts';
 import { LIMITS } from '../wire/limits.ts';
-import type { Request } from '../wire/ops.ts';
+import { isOfKind, type Request } from '../wire/ops.ts';
 import type { Store } from './store.ts';
 
 /** The bytes that a key takes in a reply besides its name and value. */
@@ -12,7 +12,7 @@ const ENTRY_OVERHEAD_BYTES = 64;
 const SMALL_VALUE_LENGTH = 4_096;
 /** At most this many keys are measured, and the size of the rest is extrapolated. */
 const MAX_SAMPLED_KEYS = 1_024;
-/** The assumed size of a page of leases, users, roles or clients. */
+/** The assumed size of any other page, such as one of leases or clients. */
 const ASSUMED_LISTING_BYTES = 65_536;
 
 /**
@@ -20,35 +20,22 @@ const ASSUMED_LISTING_BYTES = 65_536;
  * executed, so this is good for backpressure only. `maxBytes`: the limit for a reply in the client's protocol.
  */
 export function estimateReplyBytes(store: Store, request: Request, maxBytes = MAX_PAGE_BYTES): number {
-  switch (request.op) {
-    case 'get':
-    case 'set':
-    case 'remove':
-    case 'list':
-    case 'range':
-      return Math.min(maxBytes, resultBytes(store, request, MAX_SAMPLED_KEYS, maxBytes));
-    case 'txn': {
-      const operations = operationsOf(request);
-      const samples = Math.ceil(MAX_SAMPLED_KEYS / operations.length);
-      let bytes = 0;
-      for (const operation of operations) {
-        bytes += resultBytes(store, operation, samples, maxBytes - bytes);
-        if (bytes >= maxBytes) return maxBytes;
-      }
-      return bytes;
-    }
-    case 'changes':
-      return MAX_PAGE_BYTES;
-    case 'leases':
-    case 'users':
-    case 'roles':
-    case 'policies':
-    case 'validate':
-    case 'clients':
-      return ASSUMED_LISTING_BYTES;
-    default:
-      return 0;
+  if (isSingleOp(request)) return Math.min(maxBytes, resultBytes(store, request, MAX_SAMPLED_KEYS, maxBytes));
+  if (request.op === 'changes') return MAX_PAGE_BYTES;
+  if (request.op !== 'txn')
+    return isOfKind(request, 'read') || request.op === 'clients' ? ASSUMED_LISTING_BYTES : 0;
+  const operations = operationsOf(request);
+  const samples = Math.ceil(MAX_SAMPLED_KEYS / operations.length);
+  let bytes = 0;
+  for (const operation of operations) {
+    bytes += resultBytes(store, operation, samples, maxBytes - bytes);
+    if (bytes >= maxBytes) return maxBytes;
   }
+  return bytes;
+}
+
+function isSingleOp(request: Request): request is Request & SingleOp {
+  return request.op === 'get' || request.op === 'set' || Object.hasOwn(SINGLE_OPS, request.op);
 }
 
 function resultBytes(store: Store, op: KeyOp, samples: number, maxBytes: number): number {
@@ -57,8 +44,6 @@ function resultBytes(store: Store, op: KeyOp, samples: number, maxBytes: number)
       // Fast path: if all values are small, the most frequent request needs no second lookup.
       if (store.maxValueLength < SMALL_VALUE_LENGTH) return store.maxValueLength;
       return store.get(op.key)?.value.length ?? 0;
-    case 'set':
-      return op.prev ? (store.get(op.key)?.value.length ?? 0) : 0;
     case 'remove':
       return op.prev ? rangeBytes(store, rangeOf(op), { samples, maxBytes }) : 0;
     case 'list': {
@@ -72,8 +57,10 @@ function resultBytes(store: Store, op: KeyOp, samples: number, maxBytes: number)
       if (only === 'count') return 0;
       return rangeBytes(store, rangeOf(op), { samples, maxBytes, limit, values: only !== 'keys', desc });
     }
-    default:
+    case 'txn':
       return 0;
+    default:
+      return op.prev ? (store.get(op.key)?.value.length ?? 0) : 0;
   }
 }
 

@@ -13,7 +13,7 @@ import type { RequestOf } from '../wire/ops.ts';
 import type { LoggedViolation } from '../wire/policy-ops.ts';
 import { type ApplyResult, type Rejection, rejection } from '../wire/rejection.ts';
 import type { ReplyOf } from '../wire/replies.ts';
-import { add, isRangeRemoval, prepareQuotaCheck, remove, removeAll, set } from './key-writes.ts';
+import { isRangeRemoval, keepsValue, prepareQuotaCheck, removeAll, writeKey } from './key-writes.ts';
 import { rangeInTransaction } from './ranges.ts';
 import { ResultBudget } from './result-budget.ts';
 import type { Store, Work } from './store.ts';
@@ -82,13 +82,12 @@ export function* transact(
 export function processesValues(txn: TxnBranches): boolean {
   const hasValueRange = ({ if: conditions = [] }: TxnBranches) =>
     conditions.some(({ to, value, bytes }) => bytes || (to !== undefined && value !== undefined));
-  const processesValue = (op: KeyOp) =>
-    op.op === 'txn' ? hasValueRange(op) : op.op === 'range' ? op.by === 'value' : keepsValue(op);
+  const processesValue = (op: KeyOp): boolean => {
+    if (op.op === 'txn') return hasValueRange(op);
+    if (op.op === 'range') return op.by === 'value';
+    return op.op !== 'get' && op.op !== 'list' && keepsValue(op);
+  };
   return hasValueRange(txn) || operationsOf(txn).some(processesValue);
-}
-
-function keepsValue(op: SingleOp): boolean {
-  return op.op === 'set' && (op.keep === 'value' || op.keep === 'both');
 }
 
 /** The ranges that a transaction reads or tests, in either branch. */
@@ -183,16 +182,13 @@ function* applyOperation(context: Context, op: SingleOp): Work<ApplyResult> {
       return listByKey(store, op, Math.min(budget.bytesLeft, MAX_PAGE_BYTES));
     case 'range':
       return yield* rangeInTransaction(store, op, budget.pageLimit, meter);
-    case 'set': {
-      const applied = set(store, op, login, violations?.get(op));
+    default: {
+      if (op.op === 'remove' && isRangeRemoval(op)) return yield* removeAll(store, op, budget);
+      const applied = writeKey(store, op, login, violations?.get(op));
       if (!applied.ok || !keepsValue(op)) return applied;
-      const characters = HASH_TO_COMPARE_COST_RATIO * (store.get(op.key)?.value.length ?? 0);
+      const characters = HASH_TO_COMPARE_COST_RATIO * (store.get(op.key ?? '')?.value.length ?? 0);
       if (meter.endsStep(0, characters)) yield;
       return meter.chargeCharacters(characters) ?? applied;
     }
-    case 'add':
-      return add(store, op, login, violations?.get(op));
-    case 'remove':
-      return isRangeRemoval(op) ? yield* removeAll(store, op, budget) : remove(store, op);
   }
 }

@@ -460,13 +460,3 @@ export function rejectWrongStage(name: string, firstStage: number, stage: number
     stage: firstStage,
   });
 }
-
-/** An operation that may be written to the log. */
-export interface LoggedOp {
-  /** The lowest feature level at which it may be written to the log (see `state/command-levels.ts`). */
-  readonly level: number;
-  /** While memory is full, only writes that add no data are accepted. */
-  readonly addsData: boolean;
-  readonly required: LoggedFields;
-  readonly optional: LoggedFields;
-}

@@ -217,23 +217,8 @@ const OMITTED_WHEN_UNSET: ReadonlySet<string> = new Set([
   'StatusReply.stalled',
   'StatusReply.ancestors',
 ]);
-/** Messages whose variants have no tag in JSON. Each variant is recognised by a field that the others lack. */
-const UNTAGGED_VARIANTS: ReadonlyMap<string, readonly (readonly [field: string, variant: string])[]> =
-  new Map([
-    [
-      'TxnResult',
-      [
-        ['removed', 'remove'],
-        ['succeeded', 'txn'],
-        ['count', 'range'],
-        ['keys', 'keys'],
-        ['entries', 'entries'],
-        ['key', 'get'],
-        ['value', 'add'],
-        ['mod', 'set'],
-      ],
-    ],
-  ]);
+/** The message whose variants have no tag in JSON. */
+const UNTAGGED_MESSAGE = 'TxnResult';
 /** Repeated name-value pairs that are JSON objects with user-defined keys. */
 const MAP_FIELDS: ReadonlyMap<string, readonly [name: string, content: string]> = new Map([
   ['InitRequest.nodes', ['id', 'address']],
@@ -256,11 +241,14 @@ export class BinaryKeyError extends RaftlineError {
 export function toMessage(messageType: MessageType, fields: Readonly<Fields>): Message {
   if (messageType.discriminator !== undefined) {
     const { [messageType.discriminator]: tag, ...rest } = fields;
-    const variantName =
-      UNTAGGED_VARIANTS.get(messageType.name)?.find(([field]) => field in fields)?.[1] ?? tag;
-    const variant = messageType.variants.get(String(variantName));
+    const variant =
+      messageType.name === UNTAGGED_MESSAGE
+        ? smallestVariantWith(messageType, Object.keys(rest))
+        : messageType.variants.get(String(tag));
     if (variant?.messageType === undefined)
-      throw new Error(`${messageType.name} has no ${messageType.discriminator} ${variantName}`);
+      throw new Error(
+        `${messageType.name} has no ${messageType.discriminator} ${tag ?? `with ${Object.keys(rest).join(', ')}`}`,
+      );
     return { [variant.name]: toMessage(variant.messageType, rest) };
   }
   const message: Message = {};
@@ -276,6 +264,22 @@ export function toMessage(messageType: MessageType, fields: Readonly<Fields>): M
     else if (field.messageType !== undefined) message[field.name] = {};
   }
   return message;
+}
+
+function smallestVariantWith(
+  { fields: variants }: MessageType,
+  names: readonly string[],
+): SchemaField | undefined {
+  let smallest: SchemaField | undefined;
+  let size = Number.POSITIVE_INFINITY;
+  for (const variant of variants) {
+    const type = variant.messageType;
+    if (type === undefined || type.fields.length >= size || !names.every(name => type.byJsonName.has(name)))
+      continue;
+    smallest = variant;
+    size = type.fields.length;
+  }
+  return smallest;
 }
 
 function toPairs([name, content]: readonly [string, string], pairs: unknown): Message[] {
@@ -297,7 +301,7 @@ export function fromMessage(messageType: MessageType, message: Readonly<Message>
     const variant = messageType.fields.find(field => message[field.name] !== undefined);
     if (variant?.messageType === undefined) return {};
     const content = fromMessage(variant.messageType, message[variant.name] as Message);
-    if (UNTAGGED_VARIANTS.has(messageType.name)) return content;
+    if (messageType.name === UNTAGGED_MESSAGE) return content;
     return { [messageType.discriminator]: variant.name.replaceAll('_', '-'), ...content };
   }
   const isRequest = /(?:Request|Step)$/.test(messageType.name);

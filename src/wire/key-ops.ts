@@ -10,7 +10,6 @@ import {
   keyCount,
   type LeaseId,
   type LoggedField,
-  type LoggedOp,
   leaseId,
   leaseOrNone,
   literalTrue,
@@ -20,15 +19,19 @@ import {
   prefix,
   rangeEnd,
   rangeStart,
+  readMode,
   rejectField,
   rejectFieldType,
   rejectWrongStage,
   revision,
+  SESSION_FIELDS,
   seconds,
   value,
+  writeMessage,
 } from './fields.ts';
 import { isObject } from './json.ts';
 import { LIMITS } from './limits.ts';
+import type { KeyOpRow, LoggedOp } from './op-traits.ts';
 import { excerpt, truncateText } from './text.ts';
 
 /** The operator with which a condition compares the key's state to its operand. */
@@ -130,13 +133,32 @@ export const txnConditions: Field<readonly Condition[]> = conditionListField(
   },
 );
 
-/** The operations on keys, with the fields that they have in a transaction. */
-const SINGLE_OPS = {
-  get: { right: 'read', level: 1, addsData: false, required: { key: fromLevel(1, key) }, optional: {} },
+/** The operations on keys. Each is a request in `OPS`, and a step of a transaction in `KEY_OPS`. */
+export const SINGLE_OPS = {
+  get: {
+    kind: 'read',
+    stage: 0,
+    right: 'read',
+    isNamespaced: true,
+    level: 1,
+    about: 'get key [read]: one key with its revisions; value null when absent',
+    example: '{"op":"get","key":"/app/db"}',
+    required: { key: fromLevel(1, key) },
+    optional: {},
+    standalone: { read: readMode },
+  },
   set: {
+    kind: 'change',
+    stage: 0,
     right: 'write',
+    isNamespaced: true,
     level: 1,
     addsData: true,
+    writesValue: true,
+    needsTime: false,
+    about:
+      'set key value [if, lease, ttl, prev, keep, message, large]: writes one key if all conditions hold; ttl expires it; keep leaves its value or lease',
+    example: '{"op":"set","key":"/app/db","value":"pg","if":{"absent":true}}',
     required: { key: fromLevel(1, key), value: fromLevel(1, value) },
     optional: {
       if: fromLevel(1, conditions),
@@ -145,11 +167,20 @@ const SINGLE_OPS = {
       ttl: fromStage(6, fromLevel(7, seconds)),
       keep: fromStage(4, fromLevel(5, oneOf('value', 'lease', 'both'))),
     },
+    standalone: { message: writeMessage, large: fromStage(4, fromLevel(8, flag)), ...SESSION_FIELDS },
   },
   add: {
+    kind: 'change',
+    stage: 4,
     right: 'write',
+    isNamespaced: true,
     level: 4,
     addsData: true,
+    writesValue: true,
+    needsTime: false,
+    about:
+      'add key by [ttl, window, if, prev, message]: adds to the number in a key (0 if absent); ttl expires a new key, window any without a lease',
+    example: '{"op":"add","key":"/limits/ann","by":1}',
     required: { key: fromLevel(4, key), by: fromLevel(4, amount) },
     optional: {
       if: fromLevel(4, conditions),
@@ -157,11 +188,20 @@ const SINGLE_OPS = {
       ttl: fromStage(6, fromLevel(4, seconds)),
       window: fromStage(6, fromLevel(7, seconds)),
     },
+    standalone: { message: writeMessage, ...SESSION_FIELDS },
   },
   remove: {
+    kind: 'change',
+    stage: 0,
     right: 'write',
+    isNamespaced: true,
     level: 1,
     addsData: false,
+    writesValue: false,
+    needsTime: false,
+    about:
+      'remove key or prefix [to, if, prev, message]: removes one key, all from key up to (but without) to, or all that begin with the prefix',
+    example: '{"op":"remove","key":"/app/db"}',
     required: {},
     optional: {
       key: fromLevel(1, key),
@@ -170,11 +210,17 @@ const SINGLE_OPS = {
       to: fromStage(4, fromLevel(5, rangeEnd)),
       prev: fromStage(4, fromLevel(5, flag)),
     },
+    standalone: { message: writeMessage, ...SESSION_FIELDS },
   },
   list: {
+    kind: 'read',
+    stage: 0,
     right: 'read',
+    isNamespaced: true,
     level: 1,
-    addsData: false,
+    about:
+      'list [prefix, depth, values, limit, after, since, before, read]: keys in order, page by page (after = next), or by age',
+    example: '{"op":"list","prefix":"/app/","depth":1}',
     required: {},
     optional: {
       prefix: fromLevel(1, prefix),
@@ -183,11 +229,17 @@ const SINGLE_OPS = {
       limit: fromLevel(1, pageSize),
       after: fromLevel(1, prefix),
     },
+    standalone: { since: revision, before: revision, read: readMode },
   },
   range: {
+    kind: 'read',
+    stage: 4,
     right: 'read',
+    isNamespaced: true,
     level: 5,
-    addsData: false,
+    about:
+      'range key [to, limit, by, bytes, desc, only, minMod, maxMod, minCreate, maxCreate, rev, read]: the keys from key up to (but without) to, in any order, and their number; with rev as they were then',
+    example: '{"op":"range","key":"/app/","to":"/app0","by":"mod","desc":true,"limit":1}',
     required: { key: fromLevel(5, rangeStart) },
     optional: {
       to: fromLevel(5, rangeEnd),
@@ -201,13 +253,21 @@ const SINGLE_OPS = {
       maxCreate: fromLevel(5, revision),
       bytes: fromLevel(8, flag),
     },
+    // A transaction must not read past revisions, since nodes retain different history.
+    standalone: { rev: revision, read: readMode },
   },
-} as const satisfies Record<string, LoggedOp & { readonly right: 'read' | 'write' }>;
+} as const satisfies Record<string, KeyOpRow>;
 
 /** Any operation in a transaction, except a nested transaction. */
 export type SingleOp = {
   [Name in keyof typeof SINGLE_OPS]: { readonly op: Name } & CheckedFields<(typeof SINGLE_OPS)[Name]>;
 }[keyof typeof SINGLE_OPS];
+
+type WriteName = {
+  [Name in SingleOp['op']]: (typeof SINGLE_OPS)[Name]['kind'] extends 'change' ? Name : never;
+}[SingleOp['op']];
+
+export type SingleWrite = Extract<SingleOp, { readonly op: WriteName }>;
 
 /** The conditions and operations of a transaction. */
 export interface TxnBranches {
@@ -232,14 +292,12 @@ export const keyOps: Field<readonly KeyOp[]> = {
   },
 };
 
-/** The operations allowed in a transaction, with their fields. As standalone requests they have a few more. */
+/** The operations allowed in a transaction, with their fields. */
 export const KEY_OPS = {
   ...SINGLE_OPS,
   txn: {
     right: 'parts',
     level: 5,
-    // Depends on its operations (see `addsData` in ops.ts).
-    addsData: false,
     // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
     required: { then: fromLevel(5, keyOps) },
     optional: { if: fromLevel(5, txnConditions), else: fromLevel(5, keyOps) },
@@ -280,14 +338,21 @@ function checkKeyOp(input: unknown, name: string, stage: number, isLarge?: boole
     if (checked[fieldName] === undefined)
       rejectField(`${name}.${fieldName}`, `"${name}": ${op} needs "${fieldName}"`);
   }
-  if (op === 'remove') checkRemove(checked as { readonly op: 'remove' }, name);
-  if (op === 'set') checkSet(checked as CheckedFields<typeof KEY_OPS.set>, name);
-  if (op === 'add') checkAdd(checked as CheckedFields<typeof KEY_OPS.add>, name);
-  return checked as unknown as KeyOp;
+  const keyOp = checked as unknown as KeyOp;
+  KEY_OP_CHECKS[keyOp.op]?.(keyOp as never, name);
+  return keyOp;
 }
 
-/** `name` identifies the operation in error messages. */
-export function checkRemove(op: CheckedFields<typeof KEY_OPS.remove>, name: string): void {
+type OpOf<Name extends KeyOp['op']> = Extract<KeyOp, { readonly op: Name }>;
+
+/** The rules that involve several fields, for steps and requests alike. `name` identifies the operation in errors. */
+export const KEY_OP_CHECKS: { readonly [Name in KeyOp['op']]?: (op: OpOf<Name>, name: string) => void } = {
+  set: checkSet,
+  add: checkAdd,
+  remove: checkRemove,
+};
+
+function checkRemove(op: OpOf<'remove'>, name: string): void {
   if ((op.key === undefined) === (op.prefix === undefined))
     rejectField('key', `${name} requires exactly one of "key" and "prefix"`);
   if (op.to !== undefined && op.key === undefined)
@@ -300,7 +365,7 @@ export function checkRemove(op: CheckedFields<typeof KEY_OPS.remove>, name: stri
 }
 
 /** A `set` cannot both keep and provide a value or a lease. */
-export function checkSet(op: CheckedFields<typeof KEY_OPS.set>, name: string): void {
+function checkSet(op: OpOf<'set'>, name: string): void {
   const { keep, lease, ttl } = op;
   if (ttl !== undefined && lease !== undefined)
     rejectField('ttl', `${name}: "ttl" and "lease" are mutually exclusive`);
@@ -312,7 +377,7 @@ export function checkSet(op: CheckedFields<typeof KEY_OPS.set>, name: string): v
   if (ttl !== undefined) rejectField('ttl', `${name} keeps the lease, so it cannot have a "ttl"`);
 }
 
-export function checkAdd({ ttl, window }: CheckedFields<typeof KEY_OPS.add>, name: string): void {
+function checkAdd({ ttl, window }: OpOf<'add'>, name: string): void {
   if (ttl !== undefined && window !== undefined)
     rejectField('window', `${name}: "ttl" and "window" are mutually exclusive`);
 }

@@ -3,13 +3,10 @@ import {
   accountNames,
   type CheckedFields,
   changesCursor,
-  type Fields,
   type FieldValue,
   flag,
   fromLevel,
-  fromStage,
   key,
-  type LoggedOp,
   leaseId,
   leaseIds,
   leaseSeconds,
@@ -33,61 +30,31 @@ import {
   time,
   writeMessage,
 } from './fields.ts';
-import { KEY_OPS, keyOps, operationsOf, txnConditions } from './key-ops.ts';
+import { type KeyOp, keyOps, operationsOf, SINGLE_OPS, txnConditions } from './key-ops.ts';
+import type { KeyOpRow, Op, OpKind } from './op-traits.ts';
 import { POLICY_OPS } from './policy-ops.ts';
-
-/**
- * - `node`: about the node that receives it.
- * - `read`: reads the store.
- * - `change`: writes to the store, through the log from stage 4 on.
- * - `watch`: manages watches, which last as long as the connection.
- * - `backup`: streams the whole store.
- * - `cluster`: administers the cluster.
- */
-export type OpKind = 'node' | 'read' | 'change' | 'watch' | 'backup' | 'cluster';
-
-/**
- * What an operation requires while access control is on:
- * - `none`: nothing.
- * - `login`: any authenticated user.
- * - `read`, `write`: that permission on the request's `key` or `prefix` (all keys if it has neither), and read
- *   permission on the keys of its conditions.
- * - `parts`: the permissions of its operations and conditions.
- * - `cluster`, `backup`: that permission.
- * - `all`: every permission.
- */
-export type Permission = 'none' | 'login' | 'read' | 'write' | 'parts' | 'cluster' | 'backup' | 'all';
-
-interface OpBase {
-  /** The first stage that supports the operation. */
-  readonly stage: number;
-  readonly right: Permission;
-  /** A one-line description for `help`. */
-  readonly about: string;
-  /** An example request line for `help`. */
-  readonly example: string;
-}
-
-interface WriteOp extends OpBase, LoggedOp {
-  readonly kind: 'change';
-  /** Whether the leader must always timestamp the operation's log entry, for example because it starts a TTL. */
-  readonly needsTime: boolean;
-}
-
-interface NonWriteOp extends OpBase {
-  readonly kind: Exclude<OpKind, 'change'>;
-  readonly required: Fields;
-  readonly optional: Fields;
-}
-
-export type Op = WriteOp | NonWriteOp;
 
 /** Fields that any request may carry, beside `op` and `id`. `timeout` is in milliseconds. */
 export const COMMON_FIELDS = { timeout: positive, forward: flag };
 
+type AsRequests<Rows extends Record<string, KeyOpRow>> = {
+  readonly [Name in keyof Rows]: Omit<Rows[Name], 'optional'> & {
+    readonly optional: Rows[Name]['optional'] & Rows[Name]['standalone'];
+  };
+};
+
+/** Gives operations on keys the fields that they have outside a transaction. */
+function asRequests<Rows extends Record<string, KeyOpRow>>(rows: Rows): AsRequests<Rows> {
+  const requests = Object.entries(rows).map(([name, row]) => [
+    name,
+    { ...row, optional: { ...row.optional, ...row.standalone } },
+  ]);
+  return Object.fromEntries(requests);
+}
+
 /**
- * The table of all line-protocol operations. It drives request validation, `help`, the request types, and the tests
- * that generate invalid requests.
+ * The table of all line-protocol operations. `op-traits.ts` explains its columns, and `replies.ts` has the type of
+ * each reply.
  */
 export const OPS = {
   help: {
@@ -154,87 +121,15 @@ export const OPS = {
     required: {},
     optional: {},
   },
-  get: {
-    kind: 'read',
-    stage: 0,
-    right: 'read',
-    about: 'get key [read]: one key with its revisions; value null when absent',
-    example: '{"op":"get","key":"/app/db"}',
-    required: KEY_OPS.get.required,
-    optional: { ...KEY_OPS.get.optional, read: readMode },
-  },
-  set: {
-    kind: 'change',
-    stage: 0,
-    right: 'write',
-    level: 1,
-    addsData: true,
-    needsTime: false,
-    about:
-      'set key value [if, lease, ttl, prev, keep, message, large]: writes one key if all conditions hold; ttl expires it; keep leaves its value or lease',
-    example: '{"op":"set","key":"/app/db","value":"pg","if":{"absent":true}}',
-    required: KEY_OPS.set.required,
-    optional: {
-      ...KEY_OPS.set.optional,
-      message: writeMessage,
-      large: fromStage(4, fromLevel(8, flag)),
-      ...SESSION_FIELDS,
-    },
-  },
-  add: {
-    kind: 'change',
-    stage: 4,
-    right: 'write',
-    level: 4,
-    addsData: true,
-    needsTime: false,
-    about:
-      'add key by [ttl, window, if, prev, message]: adds to the number in a key (0 if absent); ttl expires a new key, window any without a lease',
-    example: '{"op":"add","key":"/limits/ann","by":1}',
-    required: KEY_OPS.add.required,
-    optional: { ...KEY_OPS.add.optional, message: writeMessage, ...SESSION_FIELDS },
-  },
-  remove: {
-    kind: 'change',
-    stage: 0,
-    right: 'write',
-    level: 1,
-    addsData: false,
-    needsTime: false,
-    about:
-      'remove key or prefix [to, if, prev, message]: removes one key, all from key up to (but without) to, or all that begin with the prefix',
-    example: '{"op":"remove","key":"/app/db"}',
-    required: KEY_OPS.remove.required,
-    optional: { ...KEY_OPS.remove.optional, message: writeMessage, ...SESSION_FIELDS },
-  },
-  list: {
-    kind: 'read',
-    stage: 0,
-    right: 'read',
-    about:
-      'list [prefix, depth, values, limit, after, since, before, read]: keys in order, page by page (after = next), or by age',
-    example: '{"op":"list","prefix":"/app/","depth":1}',
-    required: KEY_OPS.list.required,
-    // `since` and `before` order keys by age. They are not in `KEY_OPS`, so transactions cannot use them.
-    optional: { ...KEY_OPS.list.optional, since: revision, before: revision, read: readMode },
-  },
-  range: {
-    kind: 'read',
-    stage: 4,
-    right: 'read',
-    about:
-      'range key [to, limit, by, bytes, desc, only, minMod, maxMod, minCreate, maxCreate, rev, read]: the keys from key up to (but without) to, in any order, and their number; with rev as they were then',
-    example: '{"op":"range","key":"/app/","to":"/app0","by":"mod","desc":true,"limit":1}',
-    required: KEY_OPS.range.required,
-    // `rev` is not in `KEY_OPS`: a transaction must not read past revisions, since nodes retain different history.
-    optional: { ...KEY_OPS.range.optional, rev: revision, read: readMode },
-  },
+  ...asRequests(SINGLE_OPS),
   txn: {
     kind: 'change',
     stage: 4,
     right: 'parts',
+    isNamespaced: true,
     level: 1,
     addsData: true,
+    writesValue: true,
     needsTime: false,
     about:
       'txn then [if, else, message, large]: several operations in one step: those of then if all conditions hold, otherwise those of else',
@@ -254,6 +149,7 @@ export const OPS = {
     kind: 'watch',
     stage: 4,
     right: 'read',
+    isNamespaced: true,
     about:
       'watch key or prefix [from, prev, who], or cluster: pushes each change of these keys, or of the leader and the members',
     example: '{"op":"watch","prefix":"/app/","from":1}',
@@ -264,6 +160,7 @@ export const OPS = {
     kind: 'read',
     stage: 4,
     right: 'read',
+    isNamespaced: true,
     about:
       'changes [key or prefix, since, from, limit, after, read]: what has happened to keys, when, and who did it, page by page (after = next)',
     example: '{"op":"changes","prefix":"/app/","since":"2026-12-22T18:00:00Z"}',
@@ -282,8 +179,10 @@ export const OPS = {
     kind: 'change',
     stage: 4,
     right: 'all',
+    isNamespaced: false,
     level: 5,
     addsData: false,
+    writesValue: false,
     needsTime: false,
     about: 'compact rev: forgets what has happened up to a revision, before the limits of the history say so',
     example: '{"op":"compact","rev":1}',
@@ -294,6 +193,7 @@ export const OPS = {
     kind: 'watch',
     stage: 4,
     right: 'none',
+    isNamespaced: false,
     about: 'unwatch watch: ends a watch of this connection',
     example: '{"op":"unwatch","watch":1}',
     required: { watch: positive },
@@ -303,6 +203,7 @@ export const OPS = {
     kind: 'watch',
     stage: 4,
     right: 'none',
+    isNamespaced: false,
     about:
       'progress: answers when all watches of this connection have sent every change up to the rev of the reply',
     example: '{"op":"progress"}',
@@ -313,8 +214,10 @@ export const OPS = {
     kind: 'change',
     stage: 6,
     right: 'login',
+    isNamespaced: false,
     level: 1,
     addsData: true,
+    writesValue: false,
     needsTime: true,
     about:
       'grant ttl [lease]: makes a lease for ttl seconds, with this number or the next one; keys that are set with it are removed when it ends',
@@ -326,8 +229,10 @@ export const OPS = {
     kind: 'change',
     stage: 6,
     right: 'login',
+    isNamespaced: false,
     level: 1,
     addsData: false,
+    writesValue: false,
     needsTime: true,
     about: 'renew lease or leases: restarts the time of a lease, or of several',
     example: '{"op":"renew","lease":1}',
@@ -338,8 +243,10 @@ export const OPS = {
     kind: 'change',
     stage: 6,
     right: 'login',
+    isNamespaced: false,
     level: 1,
     addsData: false,
+    writesValue: false,
     needsTime: false,
     about: 'revoke lease: ends a lease now, and removes its keys',
     example: '{"op":"revoke","lease":1}',
@@ -350,6 +257,7 @@ export const OPS = {
     kind: 'read',
     stage: 6,
     right: 'read',
+    isNamespaced: false,
     about:
       'leases [from, limit, lease, read]: the leases and the seconds that each has left, page by page (from = next); or one lease with its keys',
     example: '{"op":"leases"}',
@@ -360,9 +268,11 @@ export const OPS = {
     kind: 'change',
     stage: 6,
     right: 'login',
+    isNamespaced: false,
     level: 1,
     // A session does use memory, but clients need one before they can remove keys from a full store.
     addsData: false,
+    writesValue: false,
     needsTime: true,
     about:
       'session [ttl]: opens a session; a change with its session and seq is applied once, however often it is sent',
@@ -392,9 +302,11 @@ export const OPS = {
     kind: 'change',
     stage: 5,
     right: 'all',
+    isNamespaced: false,
     level: 3,
     // This uses a little memory, but an operator must be able to change permissions while the store is full.
     addsData: false,
+    writesValue: false,
     needsTime: false,
     about:
       'set-user user [password, roles, all, seen]: makes or changes a user; omitted fields stay unchanged; with seen, only if no user or role has changed after that revision',
@@ -414,8 +326,10 @@ export const OPS = {
     kind: 'change',
     stage: 5,
     right: 'all',
+    isNamespaced: false,
     level: 3,
     addsData: false,
+    writesValue: false,
     needsTime: false,
     about: 'remove-user user: removes a user, and ends the logins of that user on every node',
     example: '{"op":"remove-user","user":"app"}',
@@ -426,8 +340,10 @@ export const OPS = {
     kind: 'change',
     stage: 5,
     right: 'all',
+    isNamespaced: false,
     level: 3,
     addsData: false,
+    writesValue: false,
     needsTime: false,
     about:
       'set-role role [read, write, cluster, backup, all, limits, seen]: sets the rights of a role: to keys by prefix, to nodes and members, to backups, or all; and what each of its users may hold and do at most; seen as in set-user',
@@ -448,8 +364,10 @@ export const OPS = {
     kind: 'change',
     stage: 5,
     right: 'all',
+    isNamespaced: false,
     level: 3,
     addsData: false,
+    writesValue: false,
     needsTime: false,
     about: 'remove-role role: removes a role, and takes it from its users',
     example: '{"op":"remove-role","role":"web"}',
@@ -460,8 +378,10 @@ export const OPS = {
     kind: 'change',
     stage: 5,
     right: 'all',
+    isNamespaced: false,
     level: 3,
     addsData: false,
+    writesValue: false,
     needsTime: false,
     about: 'access on: turns access control on or off; this needs a user with all rights',
     example: '{"op":"access","on":true}',
@@ -472,6 +392,7 @@ export const OPS = {
     kind: 'read',
     stage: 5,
     right: 'all',
+    isNamespaced: false,
     about:
       'users [after, limit, read, usage]: the users and their roles, page by page (after = next); with usage also what each holds',
     example: '{"op":"users"}',
@@ -482,6 +403,7 @@ export const OPS = {
     kind: 'read',
     stage: 5,
     right: 'all',
+    isNamespaced: false,
     about: 'roles [after, limit, read]: the roles and what they allow, page by page (after = next)',
     example: '{"op":"roles"}',
     required: {},
@@ -540,8 +462,10 @@ export const OPS = {
     kind: 'change',
     stage: 7,
     right: 'backup',
+    isNamespaced: false,
     level: 4,
     addsData: false,
+    writesValue: false,
     needsTime: true,
     about: 'note-backup: tells the cluster that a backup was stored completely, so that metrics show its age',
     example: '{"op":"note-backup"}',
@@ -622,23 +546,24 @@ export type RequestOf<Name extends OpName> = { readonly op: Name; readonly id?: 
 /** A checked request. */
 export type Request = { [Name in OpName]: RequestOf<Name> }[OpName];
 
-/** A checked request of any operation of a kind. */
-type RequestOfKind<Kind extends OpKind> = {
-  [Name in OpName]: (typeof OPS)[Name]['kind'] extends Kind ? RequestOf<Name> : never;
+/** A checked request of any operation whose row has these traits. */
+export type RequestWith<Traits> = {
+  [Name in OpName]: (typeof OPS)[Name] extends Traits ? RequestOf<Name> : never;
 }[OpName];
 
-export type ReadRequest = RequestOfKind<'read'>;
-export type WriteRequest = RequestOfKind<'change'>;
+export type ReadRequest = RequestWith<{ kind: 'read' }>;
+export type WriteRequest = RequestWith<{ kind: 'change' }>;
 /** The writes that exist before stage 4. */
-export type KeyWrite = {
-  [Name in OpName]: (typeof OPS)[Name] extends { kind: 'change'; stage: 0 | 1 | 2 | 3 }
-    ? RequestOf<Name>
-    : never;
-}[OpName];
-export type WatchRequest = RequestOfKind<'watch'>;
-export type ClusterRequest = RequestOfKind<'cluster'>;
+export type KeyWrite = RequestWith<{ kind: 'change'; stage: 0 | 1 | 2 | 3 }>;
+export type WatchRequest = RequestWith<{ kind: 'watch' }>;
+export type ClusterRequest = RequestWith<{ kind: 'cluster' }>;
+/** A request, or a step of a transaction, that stores a value. */
+export type ValueWrite = Exclude<RequestWith<{ writesValue: true }>, { op: 'txn' }>;
 
-export function isOfKind<Kind extends OpKind>(request: Request, kind: Kind): request is RequestOfKind<Kind> {
+export function isOfKind<Kind extends OpKind>(
+  request: Request,
+  kind: Kind,
+): request is RequestWith<{ kind: Kind }> {
   return OPS[request.op].kind === kind;
 }
 
@@ -650,5 +575,15 @@ export function isKeyWrite(request: Request): request is KeyWrite {
 /** Whether a write may add data. A transaction does if any of its operations does. */
 export function addsData(request: WriteRequest): boolean {
   if (request.op !== 'txn') return OPS[request.op].addsData;
-  return operationsOf(request).some(({ op }) => KEY_OPS[op].addsData);
+  return operationsOf(request).some(op => hasTrait(op, 'addsData'));
+}
+
+export function writesValue(op: WriteRequest | KeyOp): op is ValueWrite {
+  return hasTrait(op, 'writesValue');
+}
+
+/** False for a transaction, whose operations decide. */
+function hasTrait({ op }: WriteRequest | KeyOp, trait: 'addsData' | 'writesValue'): boolean {
+  const row = OPS[op];
+  return row.kind === 'change' && op !== 'txn' && row[trait];
 }

@@ -84,15 +84,20 @@ const globs: Field<readonly string[]> = {
 const versionCount = integer(`an integer from 1 to ${MAX_KEPT_VERSIONS}`, 1, MAX_KEPT_VERSIONS);
 const settingNames = listOf(oneOf(...POLICY_SETTINGS), 'a list of setting names');
 
-/** The operations on policies, as part of `OPS`. */
+/**
+ * The operations on policies, as part of `OPS`. A policy may enclose a client's namespace, so the client converts their
+ * prefixes itself.
+ */
 export const POLICY_OPS = {
   'set-policy': {
     kind: 'change',
     stage: 5,
     right: 'all',
+    isNamespaced: false,
     level: 8,
     // An operator must be able to lower `keepVersions` while the store is full.
     addsData: false,
+    writesValue: false,
     needsTime: false,
     about:
       'set-policy prefix [keepVersions, schema, sensitive, unset]: creates or changes the policy of a prefix; omitted settings stay unchanged',
@@ -110,8 +115,10 @@ export const POLICY_OPS = {
     kind: 'change',
     stage: 5,
     right: 'all',
+    isNamespaced: false,
     level: 8,
     addsData: false,
+    writesValue: false,
     needsTime: false,
     about: 'remove-policy prefix: removes the policy of a prefix, and the versions that only it kept',
     example: '{"op":"remove-policy","prefix":"/app/"}',
@@ -123,8 +130,10 @@ export const POLICY_OPS = {
     stage: 5,
     // Kept versions show what a writer did, so a writer must not be able to erase them.
     right: 'all',
+    isNamespaced: true,
     level: 8,
     addsData: false,
+    writesValue: false,
     needsTime: false,
     about:
       'purge key or prefix: discards the versions that policies keep for these keys, to free their space',
@@ -136,6 +145,7 @@ export const POLICY_OPS = {
     kind: 'read',
     stage: 5,
     right: 'login',
+    isNamespaced: false,
     about:
       'policies [prefix, after, limit, read]: the policies that apply to any readable key with the prefix, page by page (after = next)',
     example: '{"op":"policies"}',
@@ -146,6 +156,7 @@ export const POLICY_OPS = {
     kind: 'read',
     stage: 5,
     right: 'read',
+    isNamespaced: false,
     about:
       'validate key value, or prefix [after, read]: the schema violations of a value without writing it, or of the stored keys (after = next)',
     example: '{"op":"validate","prefix":"/app/"}',

@@ -1,22 +1,20 @@
 import { describeJsonFault } from '../text/json-fault.ts';
 import { closestMatch } from '../text/suggestions.ts';
+import { checkCrossFields } from './cross-field-checks.ts';
 import { failure, RaftlineError, rejectRequest } from './errors.ts';
 import { type Field, rejectField, rejectWrongStage } from './fields.ts';
 import { isObject, jsonBytesOf, maxJsonBytesOf } from './json.ts';
-import { checkAdd, checkRemove, checkSet } from './key-ops.ts';
 import { LARGE_LIMITS, LARGE_MARKER_BYTES, LIMITS } from './limits.ts';
+import type { Op } from './op-traits.ts';
 import {
   COMMON_FIELDS,
   OP_ALIASES,
   OPS,
-  type Op,
   opsOfStage,
   type Request,
   type RequestId,
-  type RequestOf,
   type WriteRequest,
 } from './ops.ts';
-import { checkPurge, checkSetPolicy, checkValidate } from './policy-ops.ts';
 import { excerpt, isLongerThan, truncateText } from './text.ts';
 
 /** Words that a person may type without JSON: `ping` means `{"op":"ping"}`. */
@@ -166,7 +164,7 @@ export function checkRequest(input: Input, stage: number): Request {
     if (input[name] === undefined) rejectField(name, `${op} requires "${name}", as in ${spec.example}`);
   }
   const request = input as unknown as Request;
-  CROSS_FIELD_CHECKS[request.op]?.(request);
+  checkCrossFields(request);
   if (spec.kind === 'change') {
     checkSessionFields(request as WriteRequest);
     checkSize(request as WriteRequest, isLarge ? LARGE_LIMITS.entry : LIMITS.line);
@@ -204,47 +202,6 @@ function rejectUnknownField(op: string, spec: Op, name: string): never {
   const hint =
     suggestion === undefined ? `its fields are ${names.join(', ')}` : `did you mean "${suggestion}"?`;
   rejectField(truncateText(name), `${op} has no field ${excerpt(name)}: ${hint}`);
-}
-
-const CROSS_FIELD_CHECKS: { readonly [Name in Request['op']]?: (request: Request) => void } = {
-  set: request => checkSet(request as RequestOf<'set'>, 'set'),
-  add: request => checkAdd(request as RequestOf<'add'>, 'add'),
-  remove: request => checkRemove(request as RequestOf<'remove'>, 'remove'),
-  renew: request => checkRenew(request as RequestOf<'renew'>),
-  list: request => checkList(request as RequestOf<'list'>),
-  changes: request => checkChanges(request as RequestOf<'changes'>),
-  validate: request => checkValidate(request as RequestOf<'validate'>),
-  'set-policy': request => checkSetPolicy(request as RequestOf<'set-policy'>),
-  purge: request => checkPurge(request as RequestOf<'purge'>),
-  watch: request => checkWatch(request as RequestOf<'watch'>),
-};
-
-function checkList({ after, since, before }: RequestOf<'list'>): void {
-  if ([after, since, before].filter(cursor => cursor !== undefined).length < 2) return;
-  const message = 'list: "after", "since" and "before" are mutually exclusive';
-  rejectField(since === undefined ? 'before' : 'since', message);
-}
-
-function checkRenew({ lease, leases }: RequestOf<'renew'>): void {
-  if ((lease === undefined) === (leases === undefined))
-    rejectField('lease', 'renew requires exactly one of "lease" and "leases"');
-}
-
-function checkChanges({ key, prefix, since, from }: RequestOf<'changes'>): void {
-  if (key !== undefined && prefix !== undefined)
-    rejectField('prefix', 'changes: "key" and "prefix" are mutually exclusive');
-  if (since !== undefined && from !== undefined)
-    rejectField('from', 'changes: "since" and "from" are mutually exclusive');
-}
-
-function checkWatch({ key, prefix, cluster, from, prev }: RequestOf<'watch'>): void {
-  const targets = [key, prefix, cluster].filter(target => target !== undefined);
-  if (targets.length !== 1)
-    rejectField('key', 'watch requires exactly one of "key", "prefix" and "cluster": true');
-  if (cluster !== undefined && (from ?? prev) !== undefined) {
-    const message = 'a cluster watch starts with the current state, and does not accept "from" or "prev"';
-    rejectField(from === undefined ? 'prev' : 'from', message);
-  }
 }
 
 function checkSessionFields({ op, session, seq, answered }: WriteRequest): void {

@@ -27,6 +27,18 @@ describe('a namespace', () => {
       expect(requests.pop(), `${key} to ${to}`).to.include({ key: from, to: end });
     }
   });
+
+  it('a read without a key or prefix is confined to the namespace, and a removal gets no default', async () => {
+    const requests: Fields[] = [];
+    const request = async (_op: string, fields: Fields) => {
+      requests.push(fields);
+      return { ok: true, rev: 1 };
+    };
+    const namespace = new Namespace({ request } as unknown as ClientContext, '/app/');
+    for (const op of ['list', 'changes', 'remove']) await namespace.request(op, {});
+    await namespace.request('changes', { key: 'a' });
+    expect(requests).to.deep.equal([{ prefix: '/app/' }, { prefix: '/app/' }, {}, { key: '/app/a' }]);
+  });
 });
 
 describe(

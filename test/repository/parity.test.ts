@@ -3,6 +3,7 @@ import { status } from '@grpc/grpc-js';
 import { expect } from 'chai';
 import { ERRORS, type ErrorCode, failure } from '../../src/wire/errors.ts';
 import {
+  fromMessage,
   METHODS,
   type MessageType,
   type Method,
@@ -10,12 +11,14 @@ import {
   statusOf,
   toMessage,
 } from '../../src/wire/grpc.ts';
-import { CONDITION_FIELDS, KEY_OPS } from '../../src/wire/key-ops.ts';
+import { CONDITION_FIELDS, KEY_OPS, SINGLE_OPS } from '../../src/wire/key-ops.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
-import { COMMON_FIELDS, OPS, type Op } from '../../src/wire/ops.ts';
+import type { Op } from '../../src/wire/op-traits.ts';
+import { COMMON_FIELDS, OPS } from '../../src/wire/ops.ts';
 import { LineClient } from '../../tools/shared/line-client.ts';
 import { simulated } from '../shared/simulated.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
+import { txn } from '../src/state/stores.ts';
 
 /**
  * Operations that gRPC itself provides: cancelling a watch call, closing the channel, and call metadata. `progress`
@@ -170,6 +173,18 @@ describe(
       }
       expect(missing, 'fields that proto/raftline.proto lacks').to.deep.equal([]);
       expect(failed.sort(), 'operations whose example fails').to.deep.equal(OPS_NEEDING_SETUP);
+      await client.close();
+    });
+
+    it('the result of each operation in a transaction survives the conversion to gRPC', async () => {
+      const client = await LineClient.connect(cluster.address('n1'));
+      const shape = messageTypeOf('TxnResult');
+      for (const [op, { example }] of Object.entries(SINGLE_OPS)) {
+        const { results } = await client.request(txn(JSON.parse(example)));
+        const message = toMessage(shape, results[0]);
+        expect(Object.keys(message), op).to.deep.equal([op === 'list' ? 'keys' : op]);
+        expect(fromMessage(shape, message), op).to.deep.equal(results[0]);
+      }
       await client.close();
     });
   }),

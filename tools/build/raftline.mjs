@@ -411,13 +411,14 @@ async function check() {
   await tool('@biomejs/biome/bin/biome', 'ci', '.');
   exitOnFailure(await run(process.execPath, [at('dist/tools/docs/main.js'), '--check']));
   // What the compiler does not check: the direction of imports, whether proto/ and PROTOCOL.md describe every operation,
-  // whether an older node could get a command that it does not know, whether the simulator generates every command, and
-  // whether each mutant still applies.
+  // whether its traits agree with its fields, whether an older node could get a command that it does not know, whether
+  // the simulator generates every command, and whether each mutant still applies.
   await tool(
     'mocha/bin/mocha.js',
     'dist/test/repository/layers.test.js',
     'dist/test/repository/links.test.js',
     'dist/test/repository/parity.test.js',
+    'dist/test/src/wire/ops.test.js',
     'dist/test/released/levels.test.js',
     'dist/test/sim/generator.test.js',
     'dist/test/sim/mutants.test.js',

@@ -1,7 +1,8 @@
 import { Metadata } from '@grpc/grpc-js';
 import { expect } from 'chai';
 import { fromMessage, METHODS, type Message } from '../../../src/wire/grpc.ts';
-import { OPS, type OpName, type Permission } from '../../../src/wire/ops.ts';
+import type { Permission } from '../../../src/wire/op-traits.ts';
+import { OPS, type OpName } from '../../../src/wire/ops.ts';
 import { checkRequest } from '../../../src/wire/request.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { TestCertificates } from '../../shared/certificates.ts';

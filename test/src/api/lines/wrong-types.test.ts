@@ -1,5 +1,6 @@
 import { expect } from 'chai';
-import { COMMON_FIELDS, OPS, type Op } from '../../../../src/wire/ops.ts';
+import type { Op } from '../../../../src/wire/op-traits.ts';
+import { COMMON_FIELDS, OPS } from '../../../../src/wire/ops.ts';
 import type { Reply } from '../../../../tools/shared/line-client.ts';
 import { RUNS_LONG_TESTS } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';

@@ -1,0 +1,59 @@
+import { expect } from 'chai';
+import { loginField } from '../../../src/state/command-levels.ts';
+import { key, prefix, rangeEnd, rangeStart, textPrefix, value } from '../../../src/wire/fields.ts';
+import type { Op } from '../../../src/wire/op-traits.ts';
+import { OPS } from '../../../src/wire/ops.ts';
+
+const ROWS = Object.entries<Op>(OPS).map(([op, row]) => ({
+  op,
+  row,
+  fields: Object.entries({ ...row.required, ...row.optional }),
+}));
+const KEY_CHECKS = new Set<unknown>(
+  [key, prefix, textPrefix, rangeStart, rangeEnd].map(({ check }) => check),
+);
+
+/** The fields of all operations that hold a key, a prefix or the bound of a range. */
+const KEY_FIELDS = ROWS.flatMap(({ op, row, fields }) =>
+  fields.filter(([, { check }]) => KEY_CHECKS.has(check)).map(([name]) => ({ op, row, name })),
+);
+
+describe('the operation table', () => {
+  it('a field that holds a key has a name that permissions, namespaces and feature levels look for', () => {
+    expect([...new Set(KEY_FIELDS.map(({ name }) => name))]).to.have.members([
+      'key',
+      'prefix',
+      'to',
+      'after',
+    ]);
+  });
+
+  it('every operation that names keys is namespaced, except those on policies', () => {
+    const absolute = KEY_FIELDS.filter(({ row }) => !('isNamespaced' in row && row.isNamespaced));
+    expect([...new Set(absolute.map(({ op }) => op))]).to.have.members([
+      'set-policy',
+      'remove-policy',
+      'policies',
+      'validate',
+    ]);
+  });
+
+  it('a write with a value is validated against the schemas, and is rejected while memory is full', () => {
+    for (const { op, row, fields } of ROWS) {
+      if (row.kind !== 'change') continue;
+      if (fields.some(([, { check }]) => check === value.check)) expect(row.writesValue, op).to.equal(true);
+      if (row.writesValue) expect(row.addsData, op).to.equal(true);
+    }
+  });
+
+  it('no write has a field that the leader adds to its log entry', () => {
+    for (const { op, row, fields } of ROWS) {
+      if (row.kind !== 'change') continue;
+      const added = [loginField(op), 'at', 'epoch', 'who', 'ticket', 'violations'];
+      expect(
+        fields.filter(([name]) => added.includes(name)),
+        op,
+      ).to.deep.equal([]);
+    }
+  });
+});
