@@ -141,7 +141,8 @@ export const SINGLE_OPS = {
     right: 'read',
     isNamespaced: true,
     level: 1,
-    about: 'get key [read]: one key with its revisions; value null when absent',
+    about:
+      'get key [read]: returns the value and revisions of a key; the value is null if the key does not exist',
     example: '{"op":"get","key":"/app/db"}',
     required: { key: fromLevel(1, key) },
     optional: {},
@@ -157,7 +158,7 @@ export const SINGLE_OPS = {
     writesValue: true,
     needsTime: false,
     about:
-      'set key value [if, lease, ttl, prev, keep, message, large]: writes one key if all conditions hold; ttl expires it; keep leaves its value or lease',
+      'set key value [if, lease, ttl, prev, keep, message, large]: writes a key if all conditions hold; ttl expires it after that many seconds, and keep preserves its current value or lease',
     example: '{"op":"set","key":"/app/db","value":"pg","if":{"absent":true}}',
     required: { key: fromLevel(1, key), value: fromLevel(1, value) },
     optional: {
@@ -179,7 +180,7 @@ export const SINGLE_OPS = {
     writesValue: true,
     needsTime: false,
     about:
-      'add key by [ttl, window, if, prev, message]: adds to the number in a key (0 if absent); ttl expires a new key, window any without a lease',
+      'add key by [ttl, window, if, prev, message]: atomically increments the integer in a key, starting from 0; ttl sets the TTL of a new key, and window that of any key without a lease',
     example: '{"op":"add","key":"/limits/ann","by":1}',
     required: { key: fromLevel(4, key), by: fromLevel(4, amount) },
     optional: {
@@ -200,7 +201,7 @@ export const SINGLE_OPS = {
     writesValue: false,
     needsTime: false,
     about:
-      'remove key or prefix [to, if, prev, message]: removes one key, all from key up to (but without) to, or all that begin with the prefix',
+      'remove key or prefix [to, if, prev, message]: deletes a key, a range of keys (to is exclusive), or all keys with a prefix',
     example: '{"op":"remove","key":"/app/db"}',
     required: {},
     optional: {
@@ -219,7 +220,7 @@ export const SINGLE_OPS = {
     isNamespaced: true,
     level: 1,
     about:
-      'list [prefix, depth, values, limit, after, since, before, read]: keys in order, page by page (after = next), or by age',
+      'list [prefix, depth, values, limit, after, since, before, read]: lists keys in order, or by create revision with since or before; pass next as after to get the next page',
     example: '{"op":"list","prefix":"/app/","depth":1}',
     required: {},
     optional: {
@@ -238,7 +239,7 @@ export const SINGLE_OPS = {
     isNamespaced: true,
     level: 5,
     about:
-      'range key [to, limit, by, bytes, desc, only, minMod, maxMod, minCreate, maxCreate, rev, read]: the keys from key up to (but without) to, in any order, and their number; with rev as they were then',
+      'range key [to, limit, by, bytes, desc, only, minMod, maxMod, minCreate, maxCreate, rev, read]: returns and counts the keys in a range (to is exclusive), optionally sorted and filtered; rev reads at a past revision',
     example: '{"op":"range","key":"/app/","to":"/app0","by":"mod","desc":true,"limit":1}',
     required: { key: fromLevel(5, rangeStart) },
     optional: {

@@ -100,7 +100,7 @@ export const POLICY_OPS = {
     writesValue: false,
     needsTime: false,
     about:
-      'set-policy prefix [keepVersions, schema, sensitive, unset]: creates or changes the policy of a prefix; omitted settings stay unchanged',
+      'set-policy prefix [keepVersions, schema, sensitive, unset]: creates or updates the policy of a prefix; omitted settings stay unchanged',
     example: '{"op":"set-policy","prefix":"/app/","keepVersions":50}',
     required: { prefix: fromLevel(8, textPrefix) },
     optional: {
@@ -120,7 +120,8 @@ export const POLICY_OPS = {
     addsData: false,
     writesValue: false,
     needsTime: false,
-    about: 'remove-policy prefix: removes the policy of a prefix, and the versions that only it kept',
+    about:
+      'remove-policy prefix: deletes the policy of a prefix, and the old versions that no other policy retains',
     example: '{"op":"remove-policy","prefix":"/app/"}',
     required: { prefix: fromLevel(8, prefix) },
     optional: SESSION_FIELDS,
@@ -136,7 +137,7 @@ export const POLICY_OPS = {
     writesValue: false,
     needsTime: false,
     about:
-      'purge key or prefix: discards the versions that policies keep for these keys, to free their space',
+      'purge key or prefix: discards the old versions that policies retain for these keys, to free their space',
     example: '{"op":"purge","prefix":"/app/old/"}',
     required: {},
     optional: { key: fromLevel(8, key), prefix: fromLevel(8, prefix), ...SESSION_FIELDS },
@@ -147,7 +148,7 @@ export const POLICY_OPS = {
     right: 'login',
     isNamespaced: false,
     about:
-      'policies [prefix, after, limit, read]: the policies that apply to any readable key with the prefix, page by page (after = next)',
+      'policies [prefix, after, limit, read]: lists the policies that apply to readable keys with a prefix; pass next as after to get the next page',
     example: '{"op":"policies"}',
     required: {},
     optional: { prefix, after: prefix, limit: pageSize, read: readMode },
@@ -158,7 +159,7 @@ export const POLICY_OPS = {
     right: 'read',
     isNamespaced: false,
     about:
-      'validate key value, or prefix [after, read]: the schema violations of a value without writing it, or of the stored keys (after = next)',
+      'validate key value, or prefix [after, read]: checks a value without writing it, or the stored keys with a prefix, against their schemas; pass next as after to get the next page',
     example: '{"op":"validate","prefix":"/app/"}',
     required: {},
     optional: { key, value, prefix, after: prefix, read: readMode },
