@@ -18,7 +18,7 @@ import type { RangeRequest, TxnRequest } from './schema.ts';
 import { sendWithTextFallback } from './text-fallback.ts';
 import { type ResultOfRange, type TxnResult, toTxnOp } from './transactions.ts';
 
-/** Another attempt is needed only if a concurrent write changes the branch, or creates the future revision. */
+/** A rollback is followed by another write only if a concurrent one changes the branch, or creates the future revision. */
 const MAX_ATTEMPTS = 8;
 
 // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
@@ -67,33 +67,29 @@ export async function writeWithPastRanges(
   request: TxnRequest,
   call: Call,
 ): Promise<readonly [ReplyOf<'txn'>, ResultOfRange]> {
-  const abortOp = abortOpFor(toTxnOp(request));
   const ranges = pastRangesOf(request);
+  const template = toTxnOp(request);
+  const abortOp = abortOpFor(template);
+  // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+  const reads: RequestOf<'txn'> = { op: 'txn', then: [...ranges.map(toQuery), withoutOperations(template)] };
   for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
-    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-    const { results } = await readTxn(node, { op: 'txn', then: ranges.map(toQuery) }, call);
+    const { results } = await readTxn(node, reads, call);
     const outcomes = new Map(ranges.map((range, index) => [range, results[index] as Outcome]));
-    const errors = new Map(
-      [...outcomes].map(([range, outcome]) => [range, revisionErrorOf(node, range, outcome)]),
-    );
+    // A rollback does not say which branches were taken, so the read evaluates the conditions again. The write goes
+    // first, because a missing permission takes precedence over an unavailable revision.
+    const takenRanges = attempt === 0 ? [] : pastRangesOf(request, results.at(-1) as ReplyOf<'txn'>);
+    for (const range of takenRanges) requireRevision(node, range, outcomes.get(range) as Outcome);
     const txn = toTxnOp(request, range => {
-      if (!outcomes.has(range)) return toRangeOp(range);
-      return errors.get(range) === undefined ? NO_OP : abortOp;
+      const outcome = outcomes.get(range);
+      if (outcome === undefined) return toRangeOp(range);
+      return revisionErrorOf(node, range, outcome) === undefined ? NO_OP : abortOp;
     });
-    let wasAborted = false;
-    const reply = await sendWithTextFallback(node, txn, call).catch(error => {
-      wasAborted = failureCodeOf(error) === 'CONFLICT' && ranges.some(range => errors.get(range));
-      if (!wasAborted) throw error;
-      // The rejection does not say which branches were taken.
-      return sendWithTextFallback(node, withoutOperations(txn), call);
-    });
-    const failedRange = pastRangesOf(request, reply).find(range => errors.get(range));
-    if (failedRange !== undefined) {
-      const error = errors.get(failedRange);
-      const hasArrived =
-        failureCodeOf(error) === 'FUTURE_REV' && clampToStoreRange(failedRange.revision) <= reply.rev;
-      if (!hasArrived) throw error;
-    } else if (!wasAborted) return [reply, (range, result) => (outcomes.get(range) ?? result) as QueryReply];
+    try {
+      const reply = await sendWithTextFallback(node, txn, call);
+      return [reply, (range, result) => (outcomes.get(range) ?? result) as QueryReply];
+    } catch (error) {
+      if (failureCodeOf(error) !== 'CONFLICT') throw error;
+    }
   }
   throw new EtcdError(
     'ABORTED',

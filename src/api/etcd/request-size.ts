@@ -17,7 +17,7 @@ const MAX_ORDINARY_TXN_DEPTH = Math.floor((LIMITS.nesting - 3) / 2);
  * that all others work below the feature level of that field.
  */
 export function checkEtcdRequest(request: Request, call: Call, stage: number): void {
-  const fields = request as unknown as Record<string, unknown>;
+  const fields: Record<string, unknown> = request;
   if (isReadTxn(request)) {
     checkReads(request, stage);
     return;

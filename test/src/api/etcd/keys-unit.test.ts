@@ -175,8 +175,9 @@ long.describe(
     describe('a transaction that writes and has a range at a past revision', () => {
       const past = get('p', { revision: 5, serializable: true });
       const NO_OP = JSON.parse('{"op":"txn","then":[]}');
-      const taken = (succeeded: boolean, fields = {}) => ({ succeeded, results: [{}, {}], ...fields });
-      const reads = (...results: object[]) => ({ succeeded: true, results });
+      const taken = (succeeded: boolean) => ({ succeeded, results: [{}, {}] });
+      /** The reply to the read of one range, and of the conditions. */
+      const reads = (outcome: object, succeeded = true) => ({ results: [outcome, taken(succeeded)] });
       const compacted = reads(unavailable('COMPACTED'));
 
       it('the range is read beforehand, linearizably, and an error other than its revision fails the call', async () => {
@@ -186,8 +187,8 @@ long.describe(
         expect(node.requests).to.have.length(1);
       });
 
-      it('an unavailable revision rolls back the writes of its branch, which a second request identifies', async () => {
-        node.on('txn', compacted, rejection('CONFLICT'), taken(true));
+      it('an unavailable revision rolls back the writes of its branch, which a second read identifies', async () => {
+        node.on('txn', compacted, rejection('CONFLICT'), compacted);
         const nested = { requestTxn: { compare: [{ key: 'n' }], success: [put('b')] } };
         const txn = {
           compare: [{ key: 'c' }],
@@ -195,7 +196,8 @@ long.describe(
           failure: [nested],
         };
         expect(await opsOf(txn)).to.equal(COMPACTED);
-        const [, write, probe] = node.sent('txn');
+        const [, write, { then: queries }] = node.requests;
+        const probe = queries.at(-1);
         expect(write.then[0]).to.deep.equal({
           op: 'remove',
           key: 'a',
@@ -205,30 +207,26 @@ long.describe(
         expect([probe.else[0].if, probe.else[0].then]).to.deep.equal([write.else[0].if, [NO_OP]]);
       });
 
-      it('only a rollback leads to a second request', async () => {
-        node.on('txn', reads(read('p')), rejection('CONFLICT'), taken(true));
-        expect(await opsOf({ success: [put('a'), past] })).to.equal('ABORTED: why');
-        node.on('txn', compacted, rejection('BUSY'), taken(true));
-        expect(await opsOf({ success: [put('a'), past] })).to.include('too many requests');
+      it('any other failure of the write takes precedence over the revision', async () => {
+        node.on('txn', compacted, rejection('DENIED'));
+        expect(await opsOf({ success: [put('a'), past] })).to.include('permission denied');
       });
 
       it('it is repeated if its future revision has arrived meanwhile', async () => {
         const txn = { success: [put('a'), past] };
-        const rollback = [reads(unavailable('FUTURE_REV')), rejection('CONFLICT')];
-        node.on('txn', ...rollback, taken(true, { rev: 5 }), reads(read('p')), taken(true));
-        expect(await opsOf(txn)).to.equal('read txn txn read txn');
+        const future = reads(unavailable('FUTURE_REV'));
+        node.on('txn', future, rejection('CONFLICT'), reads(read('p')), taken(true));
+        expect(await opsOf(txn)).to.equal('read txn read txn');
         expect(node.requests.at(-1).then[1]).to.deep.equal(NO_OP);
-        node.on('txn', ...rollback, taken(true, { rev: 4 }));
+        node.on('txn', future, rejection('CONFLICT'), future);
         expect(await opsOf(txn)).to.include('future revision');
       });
 
       it('it is given up after eight rollbacks whose branch is no longer taken', async () => {
-        node.on('txn', ({ isReadOnly, then }: Any) => {
-          if (isReadOnly) return compacted;
-          return then[0].op === 'set' ? rejection('CONFLICT') : taken(false);
-        });
+        const otherBranch = reads(unavailable('COMPACTED'), false);
+        node.on('txn', ({ isReadOnly }: Any) => (isReadOnly ? otherBranch : rejection('CONFLICT')));
         expect(await opsOf({ success: [put('a'), past] })).to.include('its comparisons kept changing');
-        expect(node.sent('txn').filter(({ then }) => then[0].op === 'set')).to.have.length(8);
+        expect(node.requests.filter(({ isReadOnly }) => !isReadOnly)).to.have.length(8);
       });
     });
   }),
