@@ -8,7 +8,7 @@ import { KeptVersions } from './model/kept-versions.ts';
 import { execute } from './model/key-writes.ts';
 import { type KeyEntry, VersionedKeys } from './model/keys.ts';
 import { Policies } from './model/policies.ts';
-import { MAX_PAYLOAD_BYTES, readKeys } from './model/reads.ts';
+import { MAX_PAYLOAD_BYTES, range, readKeys } from './model/reads.ts';
 import { atIndex, type ExpectedReply, type Fields, Rejection, replyOf } from './model/replies.ts';
 import { ResultSizes } from './model/result-sizes.ts';
 import { type Expiring, ReplyCache } from './model/sessions.ts';
@@ -28,7 +28,7 @@ const EXPIRY_GRACE_MS = 250;
 const DEFAULT_SESSION_TTL_SECONDS = 3_600;
 const DEFAULT_PAGE_LIMIT = 1_000;
 /** The feature levels that change what existing commands do. */
-const FEATURE_LEVEL = { keyOwners: 4, seen: 6, workBudget: 7, implicitLeases: 7, leasePermissions: 8 };
+const FEATURE_LEVEL = { keyOwners: 4, seen: 6, workBudget: 7, implicitLeases: 7, leasePermissions: 8, unkeptLeasedKeys: 9 };
 /** Fields that a node adds to a request, or strips from it, before appending it to the log. */
 const ENVELOPE_FIELDS = ['id', 'timeout', 'forward', 'at', 'epoch', 'who', 'login', 'violations', 'ticket'];
 
@@ -100,6 +100,11 @@ export class Model {
       if (request.rev > rev) throw new Rejection('FUTURE_REV');
       const oldest = request.rev < compacted ? Math.min(compacted, this.kept.oldestRev(request)) : 0;
       if (request.rev < oldest) throw new Rejection('COMPACTED', { compacted: oldest });
+      if (request.rev < compacted) {
+        const entries = this.keys.select(request, request.rev);
+        const known = entries.filter(entry => entry.lease === undefined || this.kept.knows(entry));
+        return range(known, request, MAX_PAYLOAD_BYTES);
+      }
     }
     return readKeys(this.keys, request, rev, MAX_PAYLOAD_BYTES);
   }
@@ -144,6 +149,7 @@ export class Model {
   #upgrade(level: number): void {
     if (this.level < FEATURE_LEVEL.seen && level >= FEATURE_LEVEL.seen) this.#permissionsRev = this.rev;
     this.level = Math.max(this.level, level);
+    this.kept.ignoresLeased = this.level >= FEATURE_LEVEL.unkeptLeasedKeys;
   }
 
   /** Applies a write, or returns the cached reply if the write is a retry within its session. */

@@ -1,8 +1,8 @@
 import { formatIsoTime } from '../../src/text/time.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
-import { isInitialRevision, NEW_CLUSTER_OFFSET } from '../../src/wire/limits.ts';
-import { explainRenumbering } from '../../src/wire/renumbered-revision.ts';
+import { isInitialRevision } from '../../src/wire/limits.ts';
+import { explainRenumbering, wasWrittenBy } from '../../src/wire/renumbered-revision.ts';
 import { ClientError, localError } from '../errors.ts';
 import type { CallOptions, ChangesOptions, HistoryOptions } from '../options.ts';
 import type { Change, ChangesReply, Entry, HistoryEvent, KeyHistory } from '../results.ts';
@@ -115,14 +115,6 @@ export async function getAt(
 }
 
 /**
- * Whether an entry with this mod revision was written at or before `rev`. A restore adds `NEW_CLUSTER_OFFSET` to the
- * revisions of the history but not to those of entries, so they are also compared without the offsets.
- */
-function wasWrittenBy(mod: number, rev: number): boolean {
-  return mod <= rev && mod % NEW_CLUSTER_OFFSET <= rev % NEW_CLUSTER_OFFSET;
-}
-
-/**
  * Yields the keys with a prefix, in order, as of a revision or time. It lists the current keys and undoes later
  * changes: the first later change of a key carries its previous value.
  */
@@ -156,7 +148,11 @@ export async function* listAt(
       else entries.delete(key);
     }
   }
-  for (const key of [...entries.keys()].sort(byCodePoint)) yield entries.get(key) as Entry;
+  for (const key of [...entries.keys()].sort(byCodePoint)) {
+    const entry = entries.get(key) as Entry;
+    // Policies do not keep the changes of leased keys.
+    if (entry.lease === undefined || wasWrittenBy(entry.mod, rev)) yield entry;
+  }
 }
 
 /** Resolves a time to the last revision at or before it. Rejects if that revision is no longer retained. */

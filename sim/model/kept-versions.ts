@@ -3,6 +3,7 @@ import {
   bytesOfKey,
   compareStrings,
   type KeyChange,
+  type KeyEntry,
   type Selector,
   startsWithBytes,
   type VersionedKeys,
@@ -16,12 +17,14 @@ interface KeptChange extends KeyChange {
 
 interface KeptKey {
   readonly changes: readonly KeptChange[];
-  /** The revision of the last change that is not kept; 0 if there is none. */
+  /** The revision of the last dropped change that counts as a loss; 0 if there is none. */
   readonly droppedRev: number;
 }
 
 /** The changes that policies keep. No simulation reaches the number of purges at which a store merges them. */
 export class KeptVersions {
+  /** Whether changes that involve only leased entries neither start a key's versions nor count as a loss. */
+  ignoresLeased = false;
   readonly #keys: VersionedKeys;
   readonly #policies: Policies;
   #byKey = new Map<string, KeptKey>();
@@ -73,6 +76,12 @@ export class KeptVersions {
     );
   }
 
+  /** Whether an entry is still known without the history: it is the current one, or a kept change replaced it. */
+  knows({ key, mod }: KeyEntry): boolean {
+    const replaced = this.#byKey.get(key)?.changes.map(({ before }) => before) ?? [];
+    return [this.#keys.get(key), ...replaced].some(state => state.mod === mod);
+  }
+
   /** What a user's previous values and deleted keys add to the quota usage, including the uncommitted changes. */
   usageOf(user: number): { readonly keys: number; readonly bytes: number } {
     const usage = { keys: 0, bytes: 0 };
@@ -91,11 +100,16 @@ export class KeptVersions {
     const byKey = new Map(this.#byKey);
     for (const change of this.#keys.uncommittedChanges) {
       if (change.before.value === null && change.after.value === null) continue;
+      if (!byKey.has(change.key) && this.#isIgnored(change)) continue;
       const { changes = [], droppedRev = 0 } = byKey.get(change.key) ?? {};
       const kept = { ...change, rev: this.#keys.rev + 1, message: message || undefined };
       this.#keep(byKey, change.key, { changes: [...changes, kept], droppedRev });
     }
     return byKey;
+  }
+
+  #isIgnored({ before, after }: KeyChange): boolean {
+    return this.ignoresLeased && [before, after].every(({ value, lease }) => value === null || lease !== undefined);
   }
 
   /** Stores as many changes of a key as its policy keeps. */
@@ -105,7 +119,7 @@ export class KeptVersions {
     else
       byKey.set(key, {
         changes: changes.slice(-limit),
-        droppedRev: changes.at(-limit - 1)?.rev ?? droppedRev,
+        droppedRev: changes.slice(0, -limit).findLast(change => !this.#isIgnored(change))?.rev ?? droppedRev,
       });
   }
 }

@@ -3,7 +3,7 @@ import type { KeyRange } from '../kv/key-range.ts';
 import type { Entry } from '../kv/keyspace.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { byCodePoint } from '../wire/key-order.ts';
-import { explainRenumbering } from '../wire/renumbered-revision.ts';
+import { explainRenumbering, wasWrittenBy } from '../wire/renumbered-revision.ts';
 import { oldestKnown } from './kept-history.ts';
 import type { Store, Work } from './store.ts';
 import type { WorkMeter } from './work.ts';
@@ -35,13 +35,20 @@ export class HistoricalKeys {
     }
   }
 
+  /** A leased key may have changed without a kept version, and then counts as absent before that change. */
   *#readKeptVersionsAfter(rev: number, meter: WorkMeter): Work<void> {
+    const isLaterLeased = ({ lease, mod }: Entry) => lease !== undefined && !wasWrittenBy(mod, rev);
     for (const [key, { changes, isDeleted }] of this.#store.versions.inRange(this.#range)) {
       if (meter.endsStep(changes.length, key.length)) yield;
       const next = changes.find(change => change.rev > rev);
       if (next === undefined) continue;
-      this.#changed.set(key, next.prev);
-      this.#countDelta += Number(next.prev !== undefined) - Number(!isDeleted);
+      const entry = next.prev === undefined || isLaterLeased(next.prev) ? undefined : next.prev;
+      this.#changed.set(key, entry);
+      this.#countDelta += Number(entry !== undefined) - Number(!isDeleted);
+    }
+    for (const [key, entry] of this.#store.entriesInRange(this.#range)) {
+      if (meter.endsStep(1, key.length)) yield;
+      if (isLaterLeased(entry) && this.#changed.setIfNotPresent(key, undefined)) this.#countDelta -= 1;
     }
   }
 

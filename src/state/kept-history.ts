@@ -30,6 +30,31 @@ export function* oldestKnown(store: Store, range: KeyRange, meter: WorkMeter): W
   return oldest.rev < compacted.rev ? oldest : compacted;
 }
 
+/**
+ * The first part of a range that a policy covers, but whose versions at a revision were dropped or purged. It ends
+ * before `to`, or is the single `key`. A client can read around it.
+ */
+export function* firstLostPart(
+  store: Store,
+  range: KeyRange,
+  rev: number,
+  meter: WorkMeter,
+): Work<{ readonly key: string; readonly to?: string } | undefined> {
+  const { versions } = store;
+  if ((startOfKeeping(store, range)?.rev ?? Number.POSITIVE_INFINITY) > rev) return undefined;
+  const purge = versions.purges.find(purge => purge.rev > rev && overlap(purge, range));
+  if (purge !== undefined) {
+    // The user may not be allowed to know of keys outside the range.
+    const key = byCodePoint(purge.from, range.from) > 0 ? purge.from : range.from;
+    return { key, to: (purge.to !== undefined && isBeforeEnd(purge.to, range) ? purge.to : range.to) ?? '' };
+  }
+  for (const [key, { trimmed }] of versions.inRange(range)) {
+    if (trimmed !== undefined && trimmed.rev > rev) return { key };
+    if (meter.endsStep(1, key.length)) yield;
+  }
+  return undefined;
+}
+
 function overlap(a: KeyRange, b: KeyRange): boolean {
   return isBeforeEnd(a.from, b) && isBeforeEnd(b.from, a);
 }

@@ -4,6 +4,10 @@
  *
  * For each key, this is an undo log: a change holds the entry that it replaced. The entry that it wrote is the `prev` of
  * the key's next change, or else the current entry. Setting a policy therefore copies nothing.
+ *
+ * Locks and rate limiters write leased keys without end, and no rollback restores those. With `ignoresLeased`, the log
+ * of a key therefore starts only when it involves an entry without a lease, and dropping a change that involves none
+ * does not count as a loss. Once started, the log has every change, since a gap would break the chain of entries.
  */
 import { BTree, type Tree } from '../kv/b-tree.ts';
 import type { KeyRange } from '../kv/key-range.ts';
@@ -54,7 +58,7 @@ export interface KeyVersions {
   readonly changes: readonly HashedChange[];
   /** Whether the last change is a deletion. */
   readonly isDeleted: boolean;
-  /** The last change that was dropped. The key is unknown before that revision. */
+  /** The last change that was lost. The key is unknown before that revision. */
   readonly trimmed: Moment | undefined;
 }
 
@@ -79,6 +83,8 @@ export class KeptVersions {
   #bytes: number;
   /** What the keys of the current write had before it, for a rollback. */
   readonly #beforeWrite = new Map<string, KeyVersions>();
+  /** The first step of each key that the current write has ignored, in case a later step removes its lease. */
+  readonly #ignoredInWrite = new Map<string, KeptChange>();
 
   /** Creates an empty table, or a copy of `source` in O(1). */
   constructor(quotaUsage: QuotaUsage, source?: KeptVersions) {
@@ -143,17 +149,24 @@ export class KeptVersions {
     return found;
   }
 
-  /** Records a `put` or `delete` of the current write, and keeps the last `limit` changes of its key. */
-  record(change: KeptChange, isDeleted: boolean, limit: number): void {
-    const { key, rev } = change;
+  /** Records a `put` of `entry`, or a `delete`, of the current write, and keeps the last `limit` changes of its key. */
+  record(step: KeptChange, entry: Entry | undefined, limit: number, ignoresLeased = false): void {
+    const { key, rev } = step;
+    const isDeleted = entry === undefined;
     const current = this.#byKey.get(key);
     const last = current?.changes.at(-1);
-    if (current === undefined || last?.rev !== rev) {
-      if (current !== undefined) this.#beforeWrite.set(key, current);
+    // A transaction may write a key several times, and its first step has the entry from before the revision.
+    const change = last?.rev === rev ? last : (this.#ignoredInWrite.get(key) ?? step);
+    if (current !== undefined && change !== last) this.#beforeWrite.set(key, current);
+    const isIgnored = ignoresLeased && !this.#beforeWrite.has(key) && isEphemeral(change.prev, entry);
+    if (isIgnored) this.#ignoredInWrite.set(key, change);
+    if (isIgnored || (isDeleted && change.prev === undefined)) this.rollBack(key, rev);
+    else if (current !== undefined && change === last) this.#replace(key, current, { ...current, isDeleted });
+    else {
       const changes = [...(current?.changes ?? []), withHash(change)];
-      this.#replace(key, current, withLast({ changes, isDeleted, trimmed: current?.trimmed }, limit));
-    } else if (isDeleted && last.prev === undefined) this.rollBack(key, rev);
-    else this.#replace(key, current, { ...current, isDeleted });
+      const versions = { changes, isDeleted, trimmed: current?.trimmed };
+      this.#replace(key, current, withLast(versions, limit, ignoresLeased));
+    }
   }
 
   /** Undoes what the current write, which would get the revision `rev`, has recorded for a key. */
@@ -165,16 +178,17 @@ export class KeptVersions {
   /** Called when the current write is committed or rolled back. */
   endWrite(): void {
     if (this.#beforeWrite.size > 0) this.#beforeWrite.clear();
+    if (this.#ignoredInWrite.size > 0) this.#ignoredInWrite.clear();
   }
 
   /** Keeps the last `limitOf(key)` changes of each key in a range, which may be 0. Returns how many were dropped. */
-  *trim(range: KeyRange, limitOf: (key: string) => number): Generator<void, number, void> {
+  *trim(range: KeyRange, limitOf: (key: string) => number, ignoresLeased = false): Generator<void, number, void> {
     let dropped = 0;
     let visitsInStep = 0;
     for (const [key, current] of pairsInRange(this.#byKey.clone(), range)) {
       const limit = limitOf(key);
       const excess = Math.max(0, current.changes.length - limit);
-      if (excess > 0) this.#replace(key, current, limit === 0 ? undefined : withLast(current, limit));
+      if (excess > 0) this.#replace(key, current, limit === 0 ? undefined : withLast(current, limit, ignoresLeased));
       dropped += excess;
       visitsInStep += 1 + excess;
       if (visitsInStep < VISITS_PER_STEP) continue;
@@ -292,11 +306,18 @@ function withHash({ key, rev, item, prev, owner, attribution }: KeptChange): Has
   return { key, rev, item, prev, owner, attribution, hash };
 }
 
-function withLast(versions: KeyVersions, limit: number): KeyVersions {
-  const { changes, isDeleted } = versions;
-  const lastDropped = changes.at(-limit - 1);
-  if (lastDropped === undefined) return versions;
-  return { changes: changes.slice(-limit), isDeleted, trimmed: momentOf(lastDropped) };
+/** Whether a key has a lease or is absent, both before and after a change. */
+function isEphemeral(before: Entry | undefined, after: Entry | undefined): boolean {
+  return (before === undefined || before.lease !== undefined) && (after === undefined || after.lease !== undefined);
+}
+
+function withLast(versions: KeyVersions, limit: number, ignoresLeased: boolean): KeyVersions {
+  const { changes, isDeleted, trimmed } = versions;
+  if (changes.length <= limit) return versions;
+  const lastLost = changes
+    .slice(0, -limit)
+    .findLast(({ prev }, index) => !(ignoresLeased && isEphemeral(prev, changes[index + 1]?.prev)));
+  return { changes: changes.slice(-limit), isDeleted, trimmed: lastLost ? momentOf(lastLost) : trimmed };
 }
 
 function encloses(outer: KeyRange, inner: KeyRange): boolean {

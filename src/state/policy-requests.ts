@@ -1,6 +1,7 @@
 import { rangeOf } from '../kv/key-range.ts';
 import { MAX_PAGE_BYTES } from '../kv/list.ts';
 import { hasPrefix } from '../wire/binary-key.ts';
+import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import { jsonBytesOf } from '../wire/json.ts';
 import { byCodePoint } from '../wire/key-order.ts';
 import { LIMITS } from '../wire/limits.ts';
@@ -29,7 +30,8 @@ export function* changePolicy(store: Store, request: PolicyRequest): Work<ApplyR
   store.policies = store.policies.with(prefix, policy);
   if (policy?.keepVersions !== existing?.keepVersions) {
     store.versions.setStart(prefix, policy?.keepVersions === undefined ? undefined : start);
-    yield* store.versions.trim(range, key => store.policies.keepVersionsOf(key));
+    const ignoresLeased = store.level >= FEATURE_LEVEL.unkeptLeasedKeys;
+    yield* store.versions.trim(range, key => store.policies.keepVersionsOf(key), ignoresLeased);
   }
   return { ok: true, rev: commitAudited(store, request) };
 }

@@ -12,6 +12,7 @@ import { renderOutcome } from '../wire/rejection-messages.ts';
 import type { ReplyOf } from '../wire/replies.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
 import { HistoricalKeys } from './historical-keys.ts';
+import { firstLostPart } from './kept-history.ts';
 import { charactersOfEntry, type PageLimit } from './result-budget.ts';
 import type { Store, Work } from './store.ts';
 import { DECODE_TO_COMPARE_COST_RATIO, type WorkMeter } from './work.ts';
@@ -62,7 +63,7 @@ export function* range(
     rev === undefined || rev === store.rev
       ? currentKeys(store, keyRange)
       : yield* HistoricalKeys.atRevision(store, keyRange, rev, meter);
-  if ('code' in keys) return failed(keys);
+  if ('code' in keys) return failed({ ...keys, ...(yield* firstLostPart(store, keyRange, rev ?? 0, meter)) });
   // Protocols that take a whole range in one reply can also sort all of it.
   const page = yield* pageOfRange(keys, query, pageLimit, meter, pageLimit.isJson);
   return renderOutcome('code' in page ? page : resultOf(store, keys, query, page));

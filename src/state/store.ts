@@ -393,7 +393,7 @@ export class Store {
       owner,
       attribution: this.#attribution,
     };
-    this.versions.record(change, entry === undefined, limit);
+    this.versions.record(change, entry, limit, this.level >= FEATURE_LEVEL.unkeptLeasedKeys);
   }
 
   #replaceEntry(key: string, before: HashedEntry | undefined, after: HashedEntry | undefined): void {

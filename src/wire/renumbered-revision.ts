@@ -1,6 +1,14 @@
 import { NEW_CLUSTER_OFFSET } from './limits.ts';
 
 /**
+ * Whether an entry with this mod revision was written at or before `rev`. A restore adds `NEW_CLUSTER_OFFSET` to the
+ * revisions of the history but not to those of entries, so they are also compared without the offsets.
+ */
+export function wasWrittenBy(mod: number, rev: number): boolean {
+  return mod <= rev && mod % NEW_CLUSTER_OFFSET <= rev % NEW_CLUSTER_OFFSET;
+}
+
+/**
  * The message for an unavailable revision that an earlier cluster issued; undefined for one of this cluster. The new
  * number is only a hint: if the revision was later than the restored state, that number belongs to an unrelated write.
  */

@@ -51,7 +51,7 @@ describe('the oldest revision at which a range is known', () => {
     expect(yieldsOf(oldestKnown(store, range, new WorkMeter()))).to.equal(0);
     compacted(store);
     expect(yieldsOf(oldestKnown(store, range, new WorkMeter()))).to.equal(1);
-    expect(yieldsOf(HistoricalKeys.atRevision(store, range, 1, new WorkMeter()))).to.equal(2);
+    expect(yieldsOf(HistoricalKeys.atRevision(store, range, 1, new WorkMeter()))).to.equal(3);
   });
 
   it('a key or prefix without kept versions has no changes to scan', () => {

@@ -4,6 +4,7 @@ import { QuotaUsage } from '../../../src/state/quota-usage.ts';
 
 const ALL = { from: '', to: undefined };
 const OWNER = 7;
+const ENTRY = { value: 'new', create: 1, mod: 2, version: 2 };
 
 /** A change that was made at the time `10 * rev`, and replaced this value. */
 function changeOf(key: string, rev: number, value?: string, fields: Partial<KeptChange> = {}): KeptChange {
@@ -14,7 +15,7 @@ function changeOf(key: string, rev: number, value?: string, fields: Partial<Kept
 function tableOf(changes: readonly KeptChange[], limit = 9, usage = new QuotaUsage()): KeptVersions {
   const versions = new KeptVersions(usage);
   for (const change of changes) {
-    versions.record(change, false, limit);
+    versions.record(change, ENTRY, limit);
     versions.endWrite();
   }
   return versions;
@@ -46,8 +47,8 @@ describe('the accounting of kept versions', () => {
     const changes = [changeOf('/ä', 1, 'x'), changeOf('/ä', 2, '€', { owner: OWNER })];
     const versions = tableOf(changes, 9, usage);
     expect(usage.forUser(OWNER)).to.include({ keys: 0, bytes: 6 });
-    versions.record(changeOf('/ä', 3, 'x', { owner: OWNER }), true, 9);
-    versions.record(changeOf('/b', 3, 'x', { item: 1 }), true, 9);
+    versions.record(changeOf('/ä', 3, 'x', { owner: OWNER }), undefined, 9);
+    versions.record(changeOf('/b', 3, 'x', { item: 1 }), undefined, 9);
     expect(usage.forUser(OWNER)).to.include({ keys: 1, bytes: 10 });
     expect(usage.forUser(0), 'no user').to.include({ keys: 0, bytes: 0 });
     trim(versions, 0);
@@ -95,7 +96,7 @@ describe('the accounting of kept versions', () => {
   it('a write records one change for each key, which ends as a deletion only if the key does', () => {
     const versions = tableOf([]);
     const isDeletedAfter = (isDeleted: boolean) => {
-      versions.record(changeOf('/a', 2, 'x'), isDeleted, 9);
+      versions.record(changeOf('/a', 2, 'x'), isDeleted ? undefined : ENTRY, 9);
       return versions.get('/a')?.isDeleted;
     };
     expect([false, true, false].map(isDeletedAfter)).to.deep.equal([false, true, false]);
@@ -109,7 +110,7 @@ describe('the accounting of kept versions', () => {
   it('a rollback restores the changes that the write has trimmed, and leaves earlier writes alone', () => {
     const versions = tableOf([changeOf('/a', 1), changeOf('/a', 2, 'x'), changeOf('/b', 3)], 2);
     const before = stateOf(versions);
-    versions.record(changeOf('/a', 4, 'y'), true, 2);
+    versions.record(changeOf('/a', 4, 'y'), undefined, 2);
     expect(positionsOf(versions)).to.equal('/a2 /b3 /a4');
     for (const key of ['/a', '/a', '/b', '/c']) versions.rollBack(key, 4);
     expect(stateOf(versions)).to.deep.equal(before);
@@ -118,7 +119,7 @@ describe('the accounting of kept versions', () => {
   it('a rollback does not bring back versions that were purged before the write', () => {
     const versions = tableOf([changeOf('/a', 1), changeOf('/a', 2, 'x')]);
     trim(versions, 0);
-    versions.record(changeOf('/a', 3, 'y'), false, 9);
+    versions.record(changeOf('/a', 3, 'y'), ENTRY, 9);
     versions.rollBack('/a', 3);
     expect(stateOf(versions)).to.deep.equal(stateOf(tableOf([])));
   });
@@ -126,7 +127,7 @@ describe('the accounting of kept versions', () => {
   it('trimming reports the dropped changes, and remembers the last one across later writes', () => {
     const versions = tableOf([1, 2, 3, 4].map(rev => changeOf(rev < 4 ? '/a' : '/b', rev, 'x')));
     expect([3, 2, 2].map(limit => trim(versions, limit).dropped)).to.deep.equal([0, 1, 0]);
-    versions.record(changeOf('/a', 5, 'x'), false, 9);
+    versions.record(changeOf('/a', 5, 'x'), ENTRY, 9);
     expect(positionsOf(versions)).to.equal('/a2 /a3 /b4 /a5');
     expect(['/a', '/b'].map(key => versions.get(key)?.trimmed)).to.deep.equal([
       { rev: 1, date: 10 },

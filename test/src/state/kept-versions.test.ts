@@ -149,6 +149,16 @@ describe('kept versions', () => {
     expect(resultOf(set('/p/b'))).to.equal('ok');
   });
 
+  it('a compacted range names the key that lost its version, or its part that was purged', () => {
+    const writes = [set('/p/a'), set('/p/b', '1'), set('/p/b', '2'), set('/p/b', '3')];
+    const store = compacted(storeAfter(set('/other'), keep('/p/', 1), ...writes));
+    const errorAt = (rev: number, key = '/p/') => read(store, { op: 'range', key, to: '/p0', rev }).error;
+    expect(errorAt(4)).to.include({ code: 'COMPACTED', key: '/p/b' }).and.not.have.property('to');
+    expect(errorAt(0), 'before the policy').not.to.have.property('key');
+    compacted(write(store, { op: 'purge', prefix: '/' }));
+    expect(errorAt(5, '/p/a')).to.include({ key: '/p/a', to: '/p0' });
+  });
+
   it('the writes that free kept versions are accepted while the memory is full', () => {
     for (const op of ['purge', 'set-policy', 'remove-policy'] as const)
       expect(addsData({ op, prefix: '/p/' }), op).to.equal(false);
@@ -192,8 +202,12 @@ describe('kept versions', () => {
         model.apply(command);
         for (const store of [full, bare]) applyLikeNode(store, command);
         const query = { ...generator.requests.keyRead(), rev: Math.max(0, full.rev - 1 - (index % 5)) };
-        const reply = query.op === 'range' ? read(bare, query, 0) : undefined;
-        if (reply?.ok !== true) continue;
+        if (query.op !== 'range') continue;
+        const reply = read(bare, query, 0);
+        if (!reply.ok) continue;
+        // Only the history has every leased entry.
+        const { entries } = read(full, { op: 'range', key: query.key, to: query.to, rev: query.rev }, 0);
+        if (entries.some(({ lease }: { lease?: number }) => lease !== undefined)) continue;
         expect(reply).to.deep.equal(read(full, query, 0));
         comparedReads += 1;
       }

@@ -1,0 +1,66 @@
+import { expect } from 'chai';
+import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
+import { Store } from '../../../src/state/store.ts';
+import { NEW_CLUSTER_OFFSET } from '../../../src/wire/limits.ts';
+import { reload } from './reload.ts';
+import { ANN, attempt, read, set, storeAfter, storeWithAnn, txn, write } from './stores.ts';
+
+const keep = (keepVersions: number) => ({ op: 'set-policy', prefix: '/p/', keepVersions });
+const upgrade = (level: number) => ({ op: 'upgrade', level, version: 'test' });
+const leased = (key: string, value = 'x', fields: object = {}) => set(key, value, { ttl: 60, ...fields });
+const calls = (count: number) => Array(count).fill({ op: 'add', key: '/p/rate', by: 1, window: 60 });
+
+/** The keys at a revision according to the kept versions, or the error code. */
+function keptStateAt(store: Store, rev: number): string {
+  write(store, { op: 'compact', rev: store.rev });
+  const { entries, count, error } = read(store, { op: 'range', key: '/p/', to: '/p0', rev });
+  if (error !== undefined) return error.code;
+  expect(count).to.equal(entries.length);
+  return entries.map(({ key, value }: { key: string; value: string }) => `${key}=${value}`).join(' ');
+}
+
+describe('kept versions and leased keys', () => {
+  it('locks use neither memory nor quota once they are released', () => {
+    const store = storeWithAnn({ write: ['/p/'], limits: { keys: 2 } }, keep(5));
+    for (let index = 0; index < 5; index += 1) {
+      const key = `/p/lock/${index}`;
+      write(store, leased(key, 'me', { by: ANN }), { op: 'remove', key, by: ANN });
+    }
+    expect(store.memory.versions).to.equal(0);
+    expect(store.quotaUsage.forUser(ANN)).to.include({ keys: 0, bytes: 0 });
+  });
+
+  it('a past state omits the leased keys that changed since, also after a restore', () => {
+    const store = storeAfter(keep(2), set('/p/a', '1'), leased('/p/held'), ...calls(1));
+    const { rev } = store;
+    write(store, ...calls(60), set('/p/a', '2'), leased('/p/new'), set('/p/new'));
+    expect(keptStateAt(store, rev)).to.equal('/p/a=1 /p/held=x');
+    store.rebaseForNewCluster();
+    expect(keptStateAt(reload(store), NEW_CLUSTER_OFFSET + rev)).to.equal('/p/a=1 /p/held=x');
+  });
+
+  it('a value that a leased one replaces is kept', () => {
+    const store = storeAfter(set('/p/a', '1'), keep(3), leased('/p/a', '2'), { op: 'remove', key: '/p/a' });
+    expect([2, 3].map(rev => keptStateAt(store, rev))).to.deep.equal(['/p/a=1', '/p/a=2']);
+  });
+
+  it('only the entries before and after a transaction decide whether it is kept', () => {
+    const store = storeAfter(keep(3), leased('/p/a', '1'), txn(set('/p/b'), leased('/p/b')));
+    expect(attempt(store, txn(set('/p/a'), set('/p/c', '', { keep: 'both' }))).ok).to.equal(false);
+    expect(store.memory.versions).to.equal(0);
+    write(store, txn(leased('/p/a', '2'), set('/p/a', '3')));
+    expect(store.versions.get('/p/a')?.changes.map(({ prev }) => prev?.value)).to.deep.equal(['1']);
+  });
+
+  it('versions of leased keys from an earlier level stay, and no longer hide the past', () => {
+    const store = write(new Store(), upgrade(FEATURE_LEVEL.policies), keep(3), set('/p/a', '1'), ...calls(5));
+    write(store, leased('/p/lock'), { op: 'remove', key: '/p/lock' });
+    expect(store.hash, 'as in release 0.5.0').to.equal('b58bc2d8d8f2054e-9');
+    expect(keptStateAt(store, 2)).to.equal('COMPACTED');
+    const { rev, memory } = store;
+    expect(write(store, upgrade(FEATURE_LEVEL.unkeptLeasedKeys)).memory.versions).to.equal(memory.versions);
+    write(store, ...calls(60), set('/p/a', '2'), keep(2));
+    expect(keptStateAt(store, rev)).to.equal('/p/a=1');
+    expect(store.versions.get('/p/lock')?.changes).to.have.length(2);
+  });
+});
