@@ -28,7 +28,14 @@ const EXPIRY_GRACE_MS = 250;
 const DEFAULT_SESSION_TTL_SECONDS = 3_600;
 const DEFAULT_PAGE_LIMIT = 1_000;
 /** The feature levels that change what existing commands do. */
-const FEATURE_LEVEL = { keyOwners: 4, seen: 6, workBudget: 7, implicitLeases: 7, leasePermissions: 8, unkeptLeasedKeys: 9 };
+const FEATURE_LEVEL = {
+  keyOwners: 4,
+  seen: 6,
+  workBudget: 7,
+  implicitLeases: 7,
+  leasePermissions: 8,
+  unkeptLeasedKeys: 9,
+};
 /** Fields that a node adds to a request, or strips from it, before appending it to the log. */
 const ENVELOPE_FIELDS = ['id', 'timeout', 'forward', 'at', 'epoch', 'who', 'login', 'violations', 'ticket'];
 

@@ -5,12 +5,15 @@ import { currentPlatform } from '../../client/platform.ts';
 import { readSmallFile } from '../../src/files/small-file.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { promptSecret } from '../access/access.ts';
+import { describeUnprotected } from '../changes/lost-protection.ts';
+import { policiesOf } from '../changes/sensitive.ts';
 import { keyPrefix } from '../keys/prefix.ts';
 import { readInput } from '../program/arguments.ts';
 import { currentDate } from '../program/clock.ts';
 import {
   type CommandContext,
   clientCommand,
+  printNote,
   reportNoResult,
   runUntilStopped,
 } from '../program/command-context.ts';
@@ -35,6 +38,7 @@ cluster unless --overwrite is given.
 
 Keys with a lease, such as locks and services, are not copied, because nothing would remove their copies while the mirror is down.
 A key that gets a lease is removed from the copy. A leased key never removes a key that the target has written itself.
+Policies are not copied either. A warning says which of their settings the target lacks.
 
 Treat the copy as read-only: the mirror does not detect other writes to it. The position is stored under /mirrors/ in the target
 cluster. If several mirrors run for the same copy, one is active and the others stand by. Keys that already exist under the target
@@ -115,6 +119,7 @@ async function runMirror(
 ): Promise<number> {
   const { client: source } = context;
   const name = `mirror ${quoteIfNeeded(mapping.from)}`;
+  let hasComparedPolicies = false;
   const printEvent = async (
     event: 'continues' | 'compared' | 'progress',
     report: Readonly<Record<string, unknown>>,
@@ -123,6 +128,9 @@ async function runMirror(
     if (invocation.flags.json)
       await print(JSON.stringify({ time: currentDate().toISOString(), event, ...report }));
     else if (!invocation.flags.quiet) await print(`${currentDate().toISOString()} ${message}`);
+    // This waits for a report, since a mirror may be started while a cluster is down.
+    if (!hasComparedPolicies)
+      hasComparedPolicies = await comparePolicies(invocation, source, target, mapping);
   };
   const runner = new Mirror({
     source,
@@ -158,6 +166,26 @@ async function runMirror(
     return 0;
   } finally {
     timer.stop();
+  }
+}
+
+/** Warns if the copy is less protected than the source. Resolves with false if a cluster does not answer. */
+async function comparePolicies(
+  invocation: Invocation,
+  source: Client,
+  target: Client,
+  { from, to }: PrefixMapping,
+): Promise<boolean> {
+  try {
+    const loss = await describeUnprotected(
+      { prefix: from, policies: await policiesOf(source) },
+      { prefix: to, policies: await policiesOf(target) },
+    );
+    if (loss !== undefined) printNote(invocation, `mirror ${quoteIfNeeded(from)}: warning: ${loss}`);
+    return true;
+  } catch (error) {
+    if (error instanceof ClientError) return false;
+    throw error;
   }
 }
 

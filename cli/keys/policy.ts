@@ -6,9 +6,17 @@ import { describeJsonFault } from '../../src/text/json-fault.ts';
 import { describeSystemError, isSystemError } from '../../src/wire/errors.ts';
 import { MAX_KEPT_VERSIONS } from '../../src/wire/policy-ops.ts';
 import { endsWithName } from '../../src/wire/text.ts';
+import { describeDiscarded } from '../changes/lost-protection.ts';
 import { parsePatterns } from '../changes/patterns.ts';
+import { policiesOf } from '../changes/sensitive.ts';
 import { printViolations } from '../changes/violations.ts';
-import { commandGroup, pagesOf, printConfirmation, sendRequest } from '../program/command-context.ts';
+import {
+  commandGroup,
+  pagesOf,
+  printConfirmation,
+  printNote,
+  sendRequest,
+} from '../program/command-context.ts';
 import { type Flag, type Invocation, UsageError } from '../program/command-spec.ts';
 import { formatCount, print, printError, printTable, quoteIfNeeded } from '../program/output.ts';
 import { containsName, keyPrefix } from './prefix.ts';
@@ -28,6 +36,9 @@ const SETTING_FLAGS: Readonly<Record<string, Flag>> = {
   },
 };
 
+const PURGE_NOTE =
+  'policy purge: this does not erase the values. The current ones stay, and the recent history shows old ones, also in new backups, until later writes or a "compact" request displace them. Earlier backups and the files of the nodes may keep them, so replace a secret that has leaked';
+
 export const policy = commandGroup(
   {
     name: 'policy',
@@ -40,6 +51,7 @@ says so. With access control, "set", "remove" and "purge" require all permission
 
 Kept versions are not subject to the limits of the history, and count toward memory and quotas even after their key is removed.
 "policy purge" discards them for a key and all keys under it. Lowering or removing --keep-versions discards the excess at once.
+None of this erases a value from the recent history, or from backups.
 
 The properties of the schema are the key paths below PREFIX. A write must meet the schemas of all policies above its key. Stored
 keys that violate a new schema are reported and left unchanged, and the exit status is still 0.
@@ -59,7 +71,7 @@ the fields of a JSON value: db/password also masks the whole key db, but */passw
     async set(invocation, { client }) {
       const change = parseSettings(invocation);
       const prefix = await resolvePrefix(invocation, client);
-      const reply = await client.setPolicy(prefix, change);
+      const reply = await notingLosses(invocation, client, prefix, () => client.setPolicy(prefix, change));
       if (invocation.flags.json) await print(JSON.stringify(reply));
       await printConfirmation(invocation, `the policy of ${quoteIfNeeded(prefix)} is set`);
       const { violations = [] } = reply;
@@ -73,7 +85,9 @@ the fields of a JSON value: db/password also masks the whole key db, but */passw
     async remove(invocation, context) {
       rejectSettings(invocation);
       const prefix = await resolvePrefix(invocation, context.client);
-      await sendRequest(context, 'remove-policy', { prefix });
+      await notingLosses(invocation, context.client, prefix, () =>
+        sendRequest(context, 'remove-policy', { prefix }),
+      );
       await printConfirmation(invocation, `the policy of ${quoteIfNeeded(prefix)} is removed`);
       return 0;
     },
@@ -90,6 +104,7 @@ the fields of a JSON value: db/password also masks the whole key db, but */passw
       let purged = await purgeTarget({ prefix: keyPrefix(name) });
       if (endsWithName(name)) purged += await purgeTarget({ key: name });
       await printConfirmation(invocation, `${formatCount(purged, 'kept version')} discarded`);
+      printNote(invocation, PURGE_NOTE);
       return 0;
     },
     async list(invocation, context) {
@@ -109,6 +124,20 @@ the fields of a JSON value: db/password also masks the whole key db, but */passw
     },
   },
 );
+
+/** Changes the policy of a prefix, and says if that has discarded versions. */
+async function notingLosses<Reply>(
+  invocation: Invocation,
+  client: Client,
+  prefix: string,
+  change: () => Promise<Reply>,
+): Promise<Reply> {
+  const before = await policiesOf(client);
+  const reply = await change();
+  const loss = describeDiscarded(prefix, before, await policiesOf(client));
+  if (loss !== undefined) printNote(invocation, `policy ${invocation.args[0]}: ${loss}`);
+  return reply;
+}
 
 /** `/app` means `/app/`, unless a client has created a policy for exactly `/app`. */
 async function resolvePrefix({ args: [subcommand, prefix] }: Invocation, client: Client): Promise<string> {

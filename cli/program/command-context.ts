@@ -136,9 +136,14 @@ export async function printConfirmation({ flags }: Invocation, message: string):
   if (!flags.json && !flags.quiet) await print(message);
 }
 
-/** Prints on standard error why the command has no result, and returns exit status 1. */
-export function reportNoResult({ flags }: Invocation, message: string): number {
+/** Prints on standard error, which leaves piped output as it is, unless `--quiet` is set. */
+export function printNote({ flags }: Invocation, message: string): void {
   if (!flags.quiet) printError(message);
+}
+
+/** Prints on standard error why the command has no result, and returns exit status 1. */
+export function reportNoResult(invocation: Invocation, message: string): number {
+  printNote(invocation, message);
   return 1;
 }
 

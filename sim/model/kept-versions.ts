@@ -109,7 +109,9 @@ export class KeptVersions {
   }
 
   #isIgnored({ before, after }: KeyChange): boolean {
-    return this.ignoresLeased && [before, after].every(({ value, lease }) => value === null || lease !== undefined);
+    return (
+      this.ignoresLeased && [before, after].every(({ value, lease }) => value === null || lease !== undefined)
+    );
   }
 
   /** Stores as many changes of a key as its policy keeps. */

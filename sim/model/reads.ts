@@ -75,7 +75,11 @@ export function filtered(entries: readonly KeyEntry[], request: RequestOf<'range
     .filter(({ create }) => create >= minCreate && create <= (maxCreate ?? create));
 }
 
-export function range(allEntries: readonly KeyEntry[], request: RequestOf<'range'>, maxBytes: number): Fields {
+export function range(
+  allEntries: readonly KeyEntry[],
+  request: RequestOf<'range'>,
+  maxBytes: number,
+): Fields {
   const { by = 'key', desc, only, limit } = request;
   if (only === 'count') return { entries: [], count: allEntries.length, more: false };
   const compare = by === 'value' && request.bytes ? compareValueBytes : compareStrings;

@@ -182,13 +182,18 @@ export class KeptVersions {
   }
 
   /** Keeps the last `limitOf(key)` changes of each key in a range, which may be 0. Returns how many were dropped. */
-  *trim(range: KeyRange, limitOf: (key: string) => number, ignoresLeased = false): Generator<void, number, void> {
+  *trim(
+    range: KeyRange,
+    limitOf: (key: string) => number,
+    ignoresLeased = false,
+  ): Generator<void, number, void> {
     let dropped = 0;
     let visitsInStep = 0;
     for (const [key, current] of pairsInRange(this.#byKey.clone(), range)) {
       const limit = limitOf(key);
       const excess = Math.max(0, current.changes.length - limit);
-      if (excess > 0) this.#replace(key, current, limit === 0 ? undefined : withLast(current, limit, ignoresLeased));
+      if (excess > 0)
+        this.#replace(key, current, limit === 0 ? undefined : withLast(current, limit, ignoresLeased));
       dropped += excess;
       visitsInStep += 1 + excess;
       if (visitsInStep < VISITS_PER_STEP) continue;
@@ -308,7 +313,9 @@ function withHash({ key, rev, item, prev, owner, attribution }: KeptChange): Has
 
 /** Whether a key has a lease or is absent, both before and after a change. */
 function isEphemeral(before: Entry | undefined, after: Entry | undefined): boolean {
-  return (before === undefined || before.lease !== undefined) && (after === undefined || after.lease !== undefined);
+  return (
+    (before === undefined || before.lease !== undefined) && (after === undefined || after.lease !== undefined)
+  );
 }
 
 function withLast(versions: KeyVersions, limit: number, ignoresLeased: boolean): KeyVersions {

@@ -30,6 +30,26 @@ describe(
       expect(await run('policy', 'list')).to.equal('');
     });
 
+    it('a change of policy says on standard error if it discards versions', async () => {
+      const noteOf = async (...args: string[]) => (await cluster.run('policy', ...args)).err;
+      await admin.setPolicy('/app/', { keepVersions: 5 });
+      await admin.setPolicy('/app/db/', { keepVersions: 3 });
+      expect(await noteOf('remove', '/app/db/'), 'the outer policy keeps them').to.equal('');
+      expect(await noteOf('set', '/app/', '--keep-versions', '2')).to.include('all but the last 2 versions');
+      expect(await noteOf('remove', '/app/')).to.include('under /app/ are discarded (up to 2 of each key)');
+    });
+
+    it('policy purge says where the values remain, and its advice removes them from the history', async () => {
+      await admin.setPolicy('/app/', { keepVersions: 5 });
+      for (const value of ['leaked', 'new']) await admin.set('/app/token', value);
+      const { out, err } = await cluster.run('policy', 'purge', '/app/token');
+      expect(out).to.equal('2 kept versions discarded\n');
+      expect(err).to.include('"compact" request').and.include('backups');
+      expect(await run('history', '/app/token')).to.include('leaked');
+      await admin.request('compact', { rev: (await admin.get('/app/token')).rev });
+      expect((await cluster.run('history', '/app/token')).out).to.equal('');
+    });
+
     it('a wrong invocation is rejected with its cause', async () => {
       for (const [args, message] of [
         [['set', '/app/'], 'give at least one of'],

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
-import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
 import { Store } from '../../../src/state/store.ts';
+import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
 import { NEW_CLUSTER_OFFSET } from '../../../src/wire/limits.ts';
 import { reload } from './reload.ts';
 import { ANN, attempt, read, set, storeAfter, storeWithAnn, txn, write } from './stores.ts';

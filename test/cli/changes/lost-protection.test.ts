@@ -1,0 +1,51 @@
+import { expect } from 'chai';
+import { describeUnprotected } from '../../../cli/changes/lost-protection.ts';
+import type { Policy } from '../../../client/client.ts';
+import { eventually } from '../../shared/cluster.ts';
+import { simulated } from '../../shared/simulated.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
+
+describe('the protection that a copy loses', () => {
+  const flagsOf = async (source: Policy[], target: Policy[]) =>
+    (
+      await describeUnprotected({ prefix: '/a/', policies: source }, { prefix: '/b/', policies: target })
+    )?.match(/--[\w-]+/g);
+
+  it('each setting of a policy at, above or below the source is looked for in the target', async () => {
+    const settings = { schema: '{}', sensitive: ['*password'], keepVersions: 2 };
+    for (const prefix of ['/', '/a/', '/a/db/'])
+      expect(await flagsOf([{ prefix, ...settings }], [])).to.deep.equal([
+        '--schema',
+        '--sensitive',
+        '--keep-versions',
+      ]);
+    expect(await flagsOf([{ prefix: '/a/db/', ...settings }], [{ prefix: '/b/', ...settings }])).to.equal(
+      undefined,
+    );
+    expect(await flagsOf([{ prefix: '/other/', ...settings }], [])).to.equal(undefined);
+  });
+
+  it('a pattern that names the old place does not protect the new one', async () => {
+    const policies = [{ prefix: '/', sensitive: ['a/password'], keepVersions: 2 }];
+    expect(await flagsOf(policies, policies)).to.deep.equal(['--sensitive']);
+  });
+});
+
+describe(
+  'a mirror of a prefix with a policy',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest({ nodes: 1 });
+
+    it('warns that the copy has none', async () => {
+      const client = cluster.client();
+      await client.setPolicy('/a/', { sensitive: ['password'] });
+      await client.set('/a/password', 'secret');
+      const mirror = cluster.launch('mirror', '/a/', '--to', cluster.address('n1'), '--as', '/b/');
+      await eventually('the mirror warns', () =>
+        mirror.errors.includes('under /b/, sensitive values are not masked'),
+      );
+      expect((await client.get('/b/password')).value).to.equal('secret');
+      await mirror.terminate();
+    });
+  }),
+);
