@@ -202,6 +202,11 @@ export class Call {
     this.#reject(error);
   }
 
+  /** Ends an internal call whose result is no longer needed. */
+  cancel(): void {
+    this.#settle();
+  }
+
   #settle(): void {
     this.#isSettled = true;
     this.#onSettled?.();

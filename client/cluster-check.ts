@@ -23,16 +23,8 @@ export interface ClusterConflict {
   readonly message: string;
 }
 
-interface HeldReply {
-  readonly call: Call;
-  readonly reply: Reply;
-  readonly line: string;
-}
-
 /** Before the client adopts the connected node's cluster, checks that no other address leads to a different cluster. */
 export class ClusterCheck {
-  /** Read replies that are held back until the check completes. */
-  readonly heldReplies: HeldReply[] = [];
   readonly #clock: Clock;
   readonly #addresses: AddressList;
   readonly #dial: Dial;
@@ -96,11 +88,9 @@ export class ClusterCheck {
     return isSameCluster(known, own) ? [] : this.#addresses.except([link.name]);
   }
 
-  /** Cancels the check. Returns the reads whose replies were held back, which must be resent. */
-  cancel(): Call[] {
+  cancel(): void {
     this.#survey?.cancel();
     this.#survey = undefined;
-    return this.heldReplies.splice(0).map(({ call }) => call);
   }
 
   /** The next connection needs a check of its own. */

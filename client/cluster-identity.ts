@@ -2,6 +2,7 @@ import { setMaxListeners } from 'node:events';
 import { FEATURE_LEVEL } from '../src/wire/feature-levels.ts';
 import type { Success } from '../src/wire/reply.ts';
 import type { ClientError } from './errors.ts';
+import type { Reply } from './link.ts';
 
 /** From this stage on, every cluster has an `origin`, so a node that reports none has not learned it yet. */
 export const FIRST_STAGE_WITH_ORIGIN = 8;
@@ -22,6 +23,14 @@ export function isSameCluster(a: ClusterId, b: ClusterId): boolean {
   const isSameOrigin = a.origin === b.origin || a.origin === undefined || b.origin === undefined;
   return a.cluster === b.cluster && isSameOrigin;
 }
+
+/**
+ * - `same`: the node is the first one, or belongs to the same cluster as earlier nodes.
+ * - `replaced`: it belongs to another cluster.
+ * - `uninitialised`: it belongs to no cluster.
+ * - `unknown`: it cannot tell yet.
+ */
+export type ClusterVerdict = 'same' | 'replaced' | 'uninitialised' | 'unknown';
 
 /** The highest feature level that matters to this client. */
 const MAX_USED_FEATURE_LEVEL = FEATURE_LEVEL.implicitLeases;
@@ -60,18 +69,17 @@ export class ClusterIdentity {
     return this.#clusterReplaced.signal;
   }
 
-  /**
-   * Handles a node's reply to `status`. True if the node is the first one, or belongs to the same cluster as
-   * earlier nodes. False if it belongs to another cluster. Undefined if the node does not know its cluster yet.
-   */
-  observeStatus({ cluster, origin, role, stage, level }: Success): boolean | undefined {
-    if (role === 'uninitialised') return undefined;
-    if (origin === undefined && Number(stage) >= FIRST_STAGE_WITH_ORIGIN) return undefined;
+  /** Handles a node's reply to `status`. A node that denies it for good is trusted, since nothing more can be learned. */
+  observeStatus(reply: Reply): ClusterVerdict {
+    if (!reply.ok) return (reply.error as { retry?: unknown } | null)?.retry === true ? 'unknown' : 'same';
+    const { cluster, origin, role, stage, level } = reply;
+    if (role === 'uninitialised') return 'uninitialised';
+    if (origin === undefined && Number(stage) >= FIRST_STAGE_WITH_ORIGIN) return 'unknown';
     this.#featureLevel = Number(level ?? 0);
     const previous = this.#identity;
     const isSame = previous === undefined || isSameCluster(previous, { cluster, origin });
     this.#identity = { cluster, origin: origin ?? (isSame ? previous?.origin : undefined) };
-    return isSame;
+    return isSame ? 'same' : 'replaced';
   }
 
   /** Aborts the `clusterReplaced` signal with `reason`, and creates a fresh signal. */

@@ -1,12 +1,11 @@
 import type { Clock, Timer } from '../src/ports/clock.ts';
 import type { Platform } from '../src/ports/platform.ts';
 import type { Address } from '../src/wire/address.ts';
-import type { Success } from '../src/wire/reply.ts';
 import { AddressList, type Lookup } from './addresses.ts';
 import { backoffMs } from './backoff.ts';
-import { Call, type Fields } from './call.ts';
-import { ClusterCheck, type ClusterConflict } from './cluster-check.ts';
-import { ClusterIdentity } from './cluster-identity.ts';
+import type { Call, Fields } from './call.ts';
+import type { ClusterConflict } from './cluster-check.ts';
+import { ClusterIdentity, type ClusterVerdict } from './cluster-identity.ts';
 import {
   abortError,
   type ClientError,
@@ -27,7 +26,8 @@ import {
 } from './errors.ts';
 import type { Dial, Link, LinkOwner, Reply, Stream, StreamListener } from './link.ts';
 import { ConnectionMonitor } from './monitor.ts';
-import { isDiscardable, Outbox } from './outbox.ts';
+import { NodeVerifier, type VerifierOwner } from './node-verifier.ts';
+import { Outbox } from './outbox.ts';
 import { Session, type SessionOwner } from './session.ts';
 import { onAbort } from './signals.ts';
 import { Streams, type StreamsOwner } from './streams.ts';
@@ -48,12 +48,6 @@ const READ_FLUSH_BATCH_SIZE = 64;
  */
 const SILENCE_TIMEOUT_MS = 2_000;
 const MIN_SILENCE_TIMEOUT_MS = 250;
-/** A connection that was idle this long may be dead, so it is probed before a write that cannot be retried. */
-const IDLE_PROBE_AFTER_MS = 5_000;
-
-/** The feature level is polled with exponential backoff. */
-const LEVEL_POLL_INTERVAL_MS = 1_000;
-const MAX_LEVEL_POLL_INTERVAL_MS = 60_000;
 
 /** The pause before the client checks again whether its addresses still lead to different clusters. */
 const CLUSTER_CONFLICT_REDIAL_DELAY_MS = 250;
@@ -62,6 +56,16 @@ const FAILOVER_CODES = new Set(['NOT_LEADER', 'NO_LEADER', 'NO_QUORUM', 'NOT_INI
 
 /** Errors that last until an operator acts: `init` is missing, or an address is wrong. */
 const NEEDS_OPERATOR_CODES: ReadonlySet<string> = new Set(['NOT_INITIALISED', 'NODE_UNREACHABLE']);
+
+/** The connection that new requests use. A `link` is open or still opening. */
+type Connection =
+  | { readonly is: 'none'; readonly dialAt: number }
+  | { readonly is: 'resolving' }
+  | { readonly is: 'linked'; readonly link: Link };
+
+type Lifecycle =
+  | { readonly is: 'open' }
+  | { readonly is: 'closed'; readonly allLinksClosed: Promise<void>; readonly onAllLinksClosed: () => void };
 
 export interface ExchangeOptions {
   readonly platform: Platform;
@@ -83,7 +87,7 @@ export interface ExchangeOptions {
  * read; or it is a write in a session, which the cluster deduplicates. Any other write without a reply may have been
  * applied. It is not retried, because only the caller knows whether applying it twice is harmful.
  */
-export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
+export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, VerifierOwner {
   readonly #clock: Clock;
   readonly #random: () => number;
   readonly #addresses: AddressList;
@@ -92,27 +96,15 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   readonly #session: Session | undefined;
   readonly #streams: Streams;
   readonly #monitor: ConnectionMonitor;
-  /** The connection that new requests use, open or still opening. */
-  #link: Link | undefined;
   readonly #cluster = new ClusterIdentity();
-  /** Whether the connected node has reported its cluster id in reply to a status probe. */
-  #isClusterVerified = false;
-  #statusProbe: Call | undefined;
-  readonly #clusterCheck: ClusterCheck;
+  readonly #verifier: NodeVerifier;
+  readonly #outbox = new Outbox();
   /** The current connection, and earlier ones, which stay open until their last reply has arrived. */
   readonly #links = new Set<Link>();
-  readonly #outbox = new Outbox();
-  #nextLevelPollAt = 0;
-  #levelPollIntervalMs = LEVEL_POLL_INTERVAL_MS;
-  #nextDialAt = 0;
-  /** A wall-clock time, since a firewall also drops an idle connection while this process is paused. */
-  #lastReplyDate = 0;
-  #isResolvingHosts = false;
+  #connection: Connection;
+  #lifecycle: Lifecycle = { is: 'open' };
   #isFlushScheduled = false;
   #sweepTimer: Timer | undefined;
-  #isClosed = false;
-  #closing: Promise<void> | undefined;
-  #onAllLinksClosed: (() => void) | undefined;
 
   constructor(addresses: readonly Address[], options: ExchangeOptions) {
     const { platform, dial, failFast, session, monitor = new ConnectionMonitor(platform.clock) } = options;
@@ -122,9 +114,20 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     this.#streams = new Streams(this.#clock, this);
     this.#addresses = new AddressList(addresses, options);
     this.#dial = dial;
-    this.#clusterCheck = new ClusterCheck(this.#clock, this.#addresses, dial);
+    this.#verifier = new NodeVerifier(this, {
+      clock: this.#clock,
+      addresses: this.#addresses,
+      dial,
+      cluster: this.#cluster,
+      outbox: this.#outbox,
+    });
+    this.#connection = this.#dialIn(0);
     this.#failFast = failFast;
     this.#session = session && new Session(this.#clock, this, session.ttl, this.#cluster);
+  }
+
+  get #link(): Link | undefined {
+    return this.#connection.is === 'linked' ? this.#connection.link : undefined;
   }
 
   /** The address of the open connection, or the next one to dial. */
@@ -141,7 +144,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   }
 
   submit(call: Call, signal: AbortSignal | undefined): void {
-    if (this.#isClosed) {
+    if (this.#lifecycle.is === 'closed') {
       call.fail(clientClosedError(call, undefined));
     } else if (signal?.aborted) {
       call.fail(abortError(call, signal, false, undefined));
@@ -175,19 +178,21 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
 
   /** Rejects the pending requests, and resolves once every connection is closed. */
   close(): Promise<void> {
-    this.#closing ??= new Promise(resolve => {
-      this.#onAllLinksClosed = resolve;
-      this.#shutDown();
-      if (this.#links.size === 0) resolve();
+    if (this.#lifecycle.is === 'closed') return this.#lifecycle.allLinksClosed;
+    let onAllLinksClosed = (): void => {};
+    const allLinksClosed = new Promise<void>(resolve => {
+      onAllLinksClosed = resolve;
     });
-    return this.#closing;
+    this.#lifecycle = { is: 'closed', allLinksClosed, onAllLinksClosed };
+    this.#shutDown();
+    if (this.#links.size === 0) onAllLinksClosed();
+    return allLinksClosed;
   }
 
   #shutDown(): void {
-    this.#isClosed = true;
     this.#sweepTimer?.stop();
     this.#streams.shutDown();
-    this.#cancelClusterCheck();
+    this.#verifier.reset();
     const unsent = [...this.#outbox.takeAll(), ...(this.#session?.waitingCalls ?? [])];
     for (const call of unsent) if (!call.isSettled) call.fail(clientClosedError(call, call.unansweredBy));
     for (const link of this.#links) {
@@ -208,66 +213,23 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   }
 
   #flush(): void {
-    if (this.#outbox.isEmpty || this.#isClosed) return;
-    const link = this.#link;
-    if (link === undefined) this.#dialWhenDue(this.#clock.now());
-    else if (link.isOpen && this.#ensureVerified(link)) this.#outbox.sendTo(link, this.#clock.now());
+    if (this.#outbox.isEmpty || this.#lifecycle.is === 'closed') return;
+    const connection = this.#connection;
+    if (connection.is === 'linked') {
+      const { link } = connection;
+      if (link.isOpen && this.#verifier.admitQueuedCalls(link)) this.#outbox.sendTo(link, this.#clock.now());
+    } else if (connection.is === 'none' && this.#clock.now() >= connection.dialAt) this.#connect();
   }
 
-  /**
-   * Sends a status probe if necessary, and returns whether the queued requests may be sent to this node now. Each new
-   * connection is probed for its cluster id. An idle connection may be dead, so it is probed before a non-retryable
-   * write, and that write waits for the probe's reply. Requests that refer to revisions, leases or a session also wait,
-   * because the cluster may have been replaced. All other requests are pipelined with the probe.
-   */
-  #ensureVerified(link: Link): boolean {
-    if (this.#clusterCheck.isSurveying) return false;
-    const mayBeDead =
-      link.lastReceivedAt === 0 || this.#clock.date() - this.#lastReplyDate > IDLE_PROBE_AFTER_MS;
-    if (this.#isClusterVerified && (!mayBeDead || this.#outbox.isRepeatable)) return true;
-    this.#isClusterVerified = false;
-    if (this.#statusProbe === undefined) this.#sendStatusProbe(link);
-    if (this.#cluster.isKnown && !this.#outbox.isClusterIndependent) return false;
-    if (this.#clusterCheck.isPending && !this.#outbox.isDiscardable) return false;
-    return !mayBeDead || this.#outbox.isRepeatable;
-  }
-
-  #sendStatusProbe(link: Link): void {
-    // Use the waiting requests' timeouts for the probe, so that it does not delay their failover from a silent node.
-    const waiting = this.#clusterCheck.isPending ? this.#outbox.calls : [];
-    const timeout = waiting.reduce((min, call) => Math.min(min, call.timeout), SILENCE_TIMEOUT_MS);
-    this.#statusProbe = new Call(this.#clock, { op: 'status', fields: {}, timeout, isOwn: true });
-    this.#outbox.sendImmediately(this.#statusProbe, link, this.#clock.now());
-  }
-
-  /** Refreshes the feature level, which rises after bootstrap or an upgrade while the connection stays open. */
-  #pollFeatureLevel(now: number): void {
-    const link = this.#link;
-    if (!this.#cluster.canLevelRise || now < this.#nextLevelPollAt || this.#statusProbe !== undefined) return;
-    if (link === undefined || !link.isOpen || !this.#isClusterVerified) return;
-    this.#nextLevelPollAt = now + this.#levelPollIntervalMs;
-    this.#levelPollIntervalMs = Math.min(2 * this.#levelPollIntervalMs, MAX_LEVEL_POLL_INTERVAL_MS);
-    this.#sendStatusProbe(link);
-  }
-
-  #checkCluster(link: Link, status: Reply): void {
-    const knownCluster = () => this.#cluster.current;
-    this.#clusterCheck.run(link, status, knownCluster, this.#outbox.calls, conflict => {
-      if (conflict === undefined) this.#handleStatusReply(link, status);
-      else this.#leaveSecondCluster(link, conflict);
-    });
-  }
-
-  #leaveSecondCluster(link: Link, { kind, otherAddress, message }: ClusterConflict): void {
+  onConflict(link: Link, { kind, otherAddress, message }: ClusterConflict): void {
     const reason = 'belongs to a second cluster';
-    this.#abandonLink(link, reason);
+    this.#abandonLink(link, reason, kind === 'return' ? 0 : CLUSTER_CONFLICT_REDIAL_DELAY_MS);
     link.destroy(reason);
     if (kind === 'return') {
       this.#addresses.preferLeader(otherAddress);
       this.#scheduleFlush();
       return;
     }
-    this.#nextDialAt = this.#clock.now() + CLUSTER_CONFLICT_REDIAL_DELAY_MS;
     const details = { addresses: [link.name, otherAddress] };
     for (const call of [...this.#takeWaitingCalls(), ...link.inFlight.values()]) {
       if (call.isSettled) continue;
@@ -279,22 +241,12 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     this.#session?.advance();
   }
 
-  #cancelClusterCheck(): void {
-    for (const call of this.#clusterCheck.cancel()) this.#outbox.push(call);
-  }
-
-  /** Handles the reply to the status probe, which may be an error. */
-  #handleStatusReply(link: Link, reply: Reply): void {
-    this.#statusProbe = undefined;
-    const isRetryable = !reply.ok && (reply.error as { retry?: unknown } | null)?.retry === true;
-    const isSameCluster = reply.ok ? this.#cluster.observeStatus(reply) : isRetryable ? undefined : true;
-    this.#isClusterVerified = isSameCluster !== undefined;
-    if (isSameCluster !== undefined && link === this.#link) this.#monitor.reportConnected(link.name);
-    if (isSameCluster === false) this.#handleClusterReplaced(link);
-    const isUninitialised = reply.ok && reply.role === 'uninitialised';
-    if (isSameCluster === undefined && this.#cluster.isKnown)
-      this.#rejectClusterBoundCalls(link, isUninitialised);
-    for (const { call, reply, line } of this.#clusterCheck.heldReplies.splice(0))
+  onVerdict(link: Link, verdict: ClusterVerdict): void {
+    if (verdict === 'same' || verdict === 'replaced') {
+      this.#monitor.reportConnected(link.name);
+      if (verdict === 'replaced') this.#handleClusterReplaced(link);
+    } else if (this.#cluster.isKnown) this.#rejectClusterBoundCalls(link, verdict === 'uninitialised');
+    for (const { call, reply, line } of this.#verifier.takeHeldReplies())
       if (!call.isSettled) this.onReply(link, call, reply, line);
     this.#scheduleFlush();
   }
@@ -343,20 +295,25 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     this.#cluster.markReplaced(clusterReplacedError('status', link.name));
   }
 
-  #dialWhenDue(now: number): void {
-    if (now < this.#nextDialAt || this.#isResolvingHosts) return;
+  /** Dials the next address, after resolving the host names if that is due. */
+  #connect(): void {
     const lookup = this.#addresses.resolveIfStale();
     if (lookup !== undefined) {
-      this.#isResolvingHosts = true;
+      this.#connection = { is: 'resolving' };
       void lookup.then(() => {
-        this.#isResolvingHosts = false;
+        this.#connection = this.#dialIn(0);
         this.#flush();
       });
       return;
     }
-    this.#link = this.#dial(this.#addresses.next, this);
-    this.#links.add(this.#link);
-    this.#monitor.reportDial(this.#link.name);
+    const link = this.#dial(this.#addresses.next, this);
+    this.#connection = { is: 'linked', link };
+    this.#links.add(link);
+    this.#monitor.reportDial(link.name);
+  }
+
+  #dialIn(delayMs: number): Connection {
+    return { is: 'none', dialAt: this.#clock.now() + delayMs };
   }
 
   onOpen(link: Link): void {
@@ -369,20 +326,21 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
 
   onReply(link: Link, call: Call, reply: Reply, line: string): void {
     this.#addresses.recordReply();
-    if (link === this.#link) this.#lastReplyDate = this.#clock.date();
-    if (call === this.#statusProbe) this.#checkCluster(link, reply);
-    else if (reply.ok && link === this.#link && this.#clusterCheck.isPending && isDiscardable(call))
-      this.#clusterCheck.heldReplies.push({ call, reply, line });
-    else if (!reply.ok) {
-      const error = withUpgradeHint(replyError(reply.error, call.op, link.name, line));
-      this.#handleErrorReply(link, call, withTotalTimeout(call, error));
-    } else {
-      if (call.attempts > 1) this.#removeFromInFlight(call);
-      call.succeed(reply as Success, line);
-      this.#streams.handleAccepted(link, call, reply as Success);
-    }
+    const isIntercepted = link === this.#link && this.#verifier.interceptReply(link, call, reply, line);
+    if (!isIntercepted) this.#handleReply(link, call, reply, line);
     this.#session?.advance();
     this.#closeLinkIfIdle(link);
+  }
+
+  #handleReply(link: Link, call: Call, reply: Reply, line: string): void {
+    if (!reply.ok) {
+      const error = withUpgradeHint(replyError(reply.error, call.op, link.name, line));
+      this.#handleErrorReply(link, call, withTotalTimeout(call, error));
+      return;
+    }
+    if (call.attempts > 1) this.#removeFromInFlight(call);
+    call.succeed(reply, line);
+    this.#streams.handleAccepted(link, call, reply);
   }
 
   /** Removes a retried call from all connections, so that a reply to another attempt is ignored. */
@@ -441,21 +399,15 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   }
 
   /** Fails over. Replies may still arrive on this connection, but its streams resume elsewhere. */
-  #abandonLink(link: Link, reason: string): void {
+  #abandonLink(link: Link, reason: string, dialDelayMs = 0): void {
     this.#monitor.reportDisconnected(link.name, reason);
-    this.#detachCurrentLink();
+    this.#detachCurrentLink(dialDelayMs);
     this.#streams.endStreamsOn(link, reason);
   }
 
-  /** Resets the per-connection state, since the next node may run another stage or belong to another cluster. */
-  #detachCurrentLink(): void {
-    this.#link = undefined;
-    this.#isClusterVerified = false;
-    this.#clusterCheck.reset();
-    this.#cancelClusterCheck();
-    // The next connection sends its own probe.
-    this.#statusProbe?.succeed({ ok: true, rev: 0 }, '');
-    this.#statusProbe = undefined;
+  #detachCurrentLink(dialDelayMs: number): void {
+    this.#connection = this.#dialIn(dialDelayMs);
+    this.#verifier.reset();
     this.#session?.handleDisconnect();
   }
 
@@ -468,7 +420,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   }
 
   unwatch(link: Link, watch: number): void {
-    if (link.isOpen && !this.#isClosed)
+    if (link.isOpen && this.#lifecycle.is === 'open')
       link.write(`{"id":${this.#outbox.nextInternalId()},"op":"unwatch","watch":${watch}}\n`);
   }
 
@@ -479,17 +431,16 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
 
   onClose(link: Link, reason: string): void {
     this.#links.delete(link);
-    if (this.#isClosed) {
-      if (this.#links.size === 0) this.#onAllLinksClosed?.();
+    if (this.#lifecycle.is === 'closed') {
+      if (this.#links.size === 0) this.#lifecycle.onAllLinksClosed();
       return;
     }
     const unanswered = [...link.inFlight.values()];
     link.inFlight.clear();
     if (link === this.#link) {
-      this.#detachCurrentLink();
       // Losing an established connection with no requests in flight does not count as a failure of the address.
       if (unanswered.length > 0 || !link.wasOpen) this.#addresses.recordFailure(link.name, reason);
-      this.#nextDialAt = this.#clock.now() + this.#addresses.dialDelayMs();
+      this.#detachCurrentLink(this.#addresses.dialDelayMs());
       this.#monitor.reportDisconnected(link.name, reason, this.#addresses.isExhausted);
     }
     if (unanswered.length > 0)
@@ -513,7 +464,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     for (const call of this.#takeWaitingCalls()) if (!call.isSettled) call.fail(this.#unreachableError(call));
     this.#session?.advance();
     this.#addresses.resetFailures();
-    this.#nextDialAt = 0;
+    if (this.#connection.is === 'none') this.#connection = this.#dialIn(0);
   }
 
   #sweep(): void {
@@ -524,7 +475,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     for (const link of this.#links) this.#sweepLink(link, now);
     this.#outbox.dropSettled();
     this.#session?.advance();
-    this.#pollFeatureLevel(now);
+    if (this.#link?.isOpen) this.#verifier.pollFeatureLevel(this.#link, now);
     this.#flush();
     if (this.#outbox.isIdle && this.#isIdle()) {
       this.#sweepTimer?.stop();
@@ -533,7 +484,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   }
 
   #isIdle(): boolean {
-    if (this.#session?.isIdle === false || this.#clusterCheck.isSurveying) return false;
+    if (this.#session?.isIdle === false || this.#verifier.isSurveying) return false;
     for (const link of this.#links) if (!link.isOpen || !link.inFlight.isIdle) return false;
     return true;
   }
@@ -562,10 +513,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
       if (isOverdue || call.isOwn || call.op === 'watch') link.inFlight.delete(id);
       else link.inFlight.markResent(id, call);
       if (!call.isSafe) call.unansweredBy = link.name;
-      if (call === this.#statusProbe) {
-        this.#statusProbe = undefined;
-        this.#cancelClusterCheck();
-      }
+      this.#verifier.handleUnanswered(call);
       if (isOverdue) call.fail(timeoutError(call, link.name));
       else this.#outbox.push(call);
     }
@@ -594,7 +542,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   #failOverdueUnsent(call: Call): void {
     if (call.lastError) call.fail(errorForCall(call, call.lastError));
     else if (this.#link?.isOpen) {
-      const reason = this.#isClusterVerified ? 'is not reading requests' : 'does not respond';
+      const reason = this.#verifier.isVerified ? 'is not reading requests' : 'does not respond';
       const message = `${this.#link.name} ${reason}: nothing was sent within ${call.timeout} ms; try again`;
       const errorContext = { op: call.op, address: this.#link.name };
       call.fail(withUncertainOutcome(call, localError('TIMEOUT', message, errorContext, { definite: true })));

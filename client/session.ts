@@ -21,6 +21,13 @@ const NO_SESSION_SUPPORT_CODES: ReadonlySet<string> = new Set(['WRONG_STAGE', 'U
 /** The delay before trying again after the session limit was reached. */
 const SESSION_LIMIT_RETRY_MS = 10_000;
 
+/** Writes wait while the session is `none` or `opening`, and are sent without one while it is `unsupported` or `limited`. */
+type SessionState =
+  | { readonly is: 'none' | 'unsupported' }
+  | { readonly is: 'opening'; readonly request: Call }
+  | { readonly is: 'open'; readonly id: number }
+  | { readonly is: 'limited'; readonly until: number };
+
 export interface SessionOwner {
   submit(call: Call, signal: undefined): void;
   /** Sends a call that has its sequence number, or needs none. */
@@ -47,16 +54,13 @@ export class Session {
   /** The idle TTL in seconds. */
   readonly #ttl: number | undefined;
   readonly #cluster: Pick<ClusterIdentity, 'level'>;
-  #id: number | undefined;
+  #state: SessionState = { is: 'none' };
   #seq = 0;
   /** The client has acknowledged all replies up to this sequence number. */
   #lastAcked = 0;
   #reopenAfterIdleMs = 0;
   /** A wall-clock time, since a session also expires while this process is paused. */
   #lastUsedAt = 0;
-  /** Until when writes are sent without a session: while the node does not support sessions, or the limit is reached. */
-  #disabledUntil = 0;
-  #openRequest: Call | undefined;
   /** Writes that wait for a sequence number: there is no session yet, or `MAX_UNACKED_WRITES` is reached. */
   readonly #waitingWrites = new IndexedQueue<Call>();
   /** Writes by sequence number. Settled ones stay until all earlier ones are settled. */
@@ -84,7 +88,7 @@ export class Session {
 
   /** The node's error from the last attempt to open a session. */
   get openError(): ClientError | undefined {
-    return this.#openRequest?.lastError;
+    return this.#state.is === 'opening' ? this.#state.request.lastError : undefined;
   }
 
   /** Dispatches a write as soon as it can get a sequence number. */
@@ -99,23 +103,23 @@ export class Session {
       if (!call.isSettled && !this.#isReady(call)) return;
       this.#waitingWrites.shift();
       if (call.isSettled) continue;
-      if (this.#id !== undefined) this.#assignSeq(call, this.#id);
+      if (this.#state.is === 'open') this.#assignSeq(call, this.#state.id);
       this.#owner.dispatch(call);
     }
   }
 
   #isReady(call: Call): boolean {
-    if (this.#clock.now() < this.#disabledUntil) return true;
+    const state = this.#state;
+    if (state.is === 'unsupported' || (state.is === 'limited' && this.#clock.now() < state.until))
+      return true;
     while (this.#writesBySeq.first?.isSettled) this.#writesBySeq.shift();
     const lowestSeq = this.#writesBySeq.first?.sessionStamp?.seq;
     // An idle session may have expired. Opening a new one avoids a rejection.
-    if (lowestSeq === undefined && this.#clock.date() - this.#lastUsedAt > this.#reopenAfterIdleMs)
-      this.#id = undefined;
-    if (this.#id === undefined) {
-      this.#requestSession(call.timeout);
-      return false;
-    }
-    return lowestSeq === undefined || this.#seq + 1 - lowestSeq < MAX_UNACKED_WRITES;
+    const isIdle = lowestSeq === undefined && this.#clock.date() - this.#lastUsedAt > this.#reopenAfterIdleMs;
+    if (state.is === 'open' && !isIdle)
+      return lowestSeq === undefined || this.#seq + 1 - lowestSeq < MAX_UNACKED_WRITES;
+    if (state.is !== 'opening') this.#requestSession(call.timeout);
+    return false;
   }
 
   #assignSeq(call: Call, session: number): void {
@@ -130,28 +134,28 @@ export class Session {
   }
 
   #requestSession(timeout: number): void {
-    if (this.#openRequest !== undefined) return;
     const sentAt = this.#clock.date();
     const finishOpen = (handleResult: () => void) => {
-      this.#openRequest = undefined;
+      this.#state = { is: 'none' };
       handleResult();
       this.advance();
     };
-    this.#openRequest = new Call(
+    const request = new Call(
       this.#clock,
       { op: 'session', fields: { ttl: this.#ttl }, timeout, isOwn: true },
       reply => finishOpen(() => this.#handleOpened(reply as Success, sentAt)),
       error => finishOpen(() => this.#handleOpenError(error)),
     );
-    this.#owner.submit(this.#openRequest, undefined);
+    this.#state = { is: 'opening', request };
+    this.#owner.submit(request, undefined);
   }
 
   #handleOpened({ session, ttl }: Success, sentAt: number): void {
     if (!Number.isSafeInteger(session)) {
-      this.#disabledUntil = Number.POSITIVE_INFINITY;
+      this.#state = { is: 'unsupported' };
       return;
     }
-    this.#id = session as number;
+    this.#state = { is: 'open', id: session as number };
     this.#seq = 0;
     this.#lastAcked = 0;
     this.#writesBySeq.clear();
@@ -161,13 +165,13 @@ export class Session {
 
   #handleOpenError(error: ClientError): void {
     if (NO_SESSION_SUPPORT_CODES.has(error.code)) {
-      this.#disabledUntil = Number.POSITIVE_INFINITY;
+      this.#state = { is: 'unsupported' };
       return;
     }
     const now = this.#clock.now();
     // Fall back to sessionless writes. A session matters only if a reply is lost, and waiting for one could time out.
     if (isQuotaExceeded(error)) {
-      this.#disabledUntil = now + SESSION_LIMIT_RETRY_MS;
+      this.#state = { is: 'limited', until: now + SESSION_LIMIT_RETRY_MS };
       return;
     }
     // If the error is retryable, writes whose deadline has not passed keep waiting. The others fail with this error.
@@ -183,15 +187,15 @@ export class Session {
 
   /** Handles a session that the cluster has expired or never knew. */
   handleExpired(session: number): void {
-    if (this.#id === session) this.#id = undefined;
+    if (this.#state.is === 'open' && this.#state.id === session) this.invalidate();
   }
 
   invalidate(): void {
-    this.#id = undefined;
+    if (this.#state.is === 'open') this.#state = { is: 'none' };
   }
 
   /** The next node may run a stage that supports sessions, so try to open one again. */
   handleDisconnect(): void {
-    if (this.#disabledUntil === Number.POSITIVE_INFINITY) this.#disabledUntil = 0;
+    if (this.#state.is === 'unsupported') this.#state = { is: 'none' };
   }
 }
