@@ -237,11 +237,6 @@ export class Model {
 
   #execute(write: WriteRequest, login: Login): Fields {
     switch (write.op) {
-      case 'set':
-      case 'add':
-      case 'remove':
-      case 'txn':
-        return this.#writeKeys(write, login);
       case 'grant':
         return { lease: this.#grant(write.ttl, login, write.lease), ttl: write.ttl };
       case 'renew':
@@ -270,8 +265,14 @@ export class Model {
       }
       case 'note-backup':
         return {};
-      default:
+      case 'set-user':
+      case 'remove-user':
+      case 'set-role':
+      case 'remove-role':
+      case 'access':
         return this.#changeAccounts(write, login);
+      default:
+        return this.#writeKeys(write, login);
     }
   }
 
