@@ -1,8 +1,9 @@
 import { expect } from 'chai';
+import { GRPC_STATUS } from '../../../../src/wire/grpc-status.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 import { EtcdClient } from './etcd-client.ts';
-import { addUsers, asRoot, base64, JsonGateway, ONE_NODE } from './etcd-cluster.ts';
+import { addUsers, asRoot, base64, JsonGateway, ONE_NODE, WITH_ETCD } from './etcd-cluster.ts';
 import type { Any } from './scripted-node.ts';
 
 const get = (key: string) => ({ requestRange: { key } });
@@ -99,3 +100,26 @@ describe(
     });
   }),
 );
+
+for (const stage of [0, 2])
+  describe(
+    `an etcd Txn at stage ${stage}, which has no log`,
+    simulated(() => {
+      const cluster = TestCluster.forEachTest();
+
+      it('it can compare and get keys, but not write them', async () => {
+        const nodes = [{ id: 'n1', address: '127.0.0.1:7001' }];
+        await cluster.start('n1', { ...WITH_ETCD, stage, nodes });
+        const client = new EtcdClient(cluster.etcdAddress('n1'));
+        await client.outcome('Put', { key: 'a', value: '1' });
+        const compare = [{ key: 'a', version: 1 }];
+        expect(await client.outcome('Txn', { compare, success: [get('a')] })).to.nested.include({
+          'responses[0].responseRange.kvs[0].value': '1',
+        });
+        const success = [{ requestPut: { key: 'a' } }];
+        expect(await client.outcome('Txn', { compare, success })).to.include({
+          code: GRPC_STATUS.UNIMPLEMENTED,
+        });
+      });
+    }),
+  );
