@@ -1,6 +1,6 @@
 import { ADDRESS_SEPARATORS } from '../../client/addresses.ts';
 import { parseAddressUser, resolveLogin, setPromptedPassword } from '../../client/login.ts';
-import type { RoleLimits, RoleStatus, UserStatus, WhoamiReply } from '../../client/results.ts';
+import type { RoleLimits, RoleStatus } from '../../client/results.ts';
 import { textLines } from '../../src/files/text-file.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 import {
@@ -48,7 +48,7 @@ revokes access immediately, and changing a password does so for clients that log
       const shouldPrompt = !invocation.flags['no-password'] && !context.isPrompt;
       const password = shouldPrompt ? await readNewPassword(name, '(Enter: none, or unchanged)') : '';
       const fields = { user: name, ...(password !== '' && { password }), ...permissions };
-      const reply = await sendRequest<{ readonly password: boolean }>(context, 'set-user', fields);
+      const reply = await sendRequest(context, 'set-user', fields);
       const passwordNote = reply.password
         ? ''
         : ', without a password: only a certificate can name this user';
@@ -222,7 +222,7 @@ and sessions.`,
   flags: { usage: { type: 'boolean', about: 'also show the keys, bytes, leases and sessions of each user' } },
   async perform(invocation, context) {
     const fields = invocation.flags.usage ? { usage: true } : {};
-    const pages = pagesOf<{ users: UserStatus[]; next: unknown }>(context, 'users', 'after', fields);
+    const pages = pagesOf(context, 'users', 'after', fields);
     for await (const page of pages) {
       for (const { user: name, roles, all, password, ...usage } of context.isJson ? [] : page.users) {
         const cells = [name, all ? 'all' : roles.join(',') || 'no role'];
@@ -241,7 +241,7 @@ export const roles = clientCommand({
   about: 'lists the roles and what they allow',
   usage: 'roles',
   async perform(_invocation, context) {
-    for await (const page of pagesOf<{ roles: RoleStatus[]; next: unknown }>(context, 'roles', 'after')) {
+    for await (const page of pagesOf(context, 'roles', 'after')) {
       for (const { limits, ...permissions } of context.isJson ? [] : page.roles) {
         const limitCells = limits === undefined ? [] : [describeLimits(limits)];
         await print([permissions.role, describePermissions(permissions), ...limitCells].join('\t'));
@@ -256,7 +256,7 @@ export const whoami = clientCommand({
   about: 'shows the current user and its permissions',
   usage: 'whoami',
   async perform(invocation, context) {
-    const reply = await sendRequest<WhoamiReply>(context, 'whoami', {});
+    const reply = await sendRequest(context, 'whoami', {});
     if (invocation.flags.json) return 0;
     if (reply.user !== null) await print(`${reply.user} may ${describePermissions(reply)}`);
     else {

@@ -10,12 +10,6 @@ const MEMBER_TIMEOUT_MS = 1_500;
 
 type ClientRow = ConnectedClient & { readonly node: string };
 
-interface ClientsPage {
-  readonly node: string;
-  readonly clients: readonly ConnectedClient[];
-  readonly next: number | null;
-}
-
 export const clients = clientCommand({
   name: 'clients',
   about: 'lists the connected clients, busiest first',
@@ -67,7 +61,7 @@ async function fetchClientsAt(address: string, { flags }: Invocation, context: C
 
 async function fetchClients(context: CommandContext) {
   const connected: ClientRow[] = [];
-  for await (const { node, clients } of pagesOf<ClientsPage>(context, 'clients', 'from'))
+  for await (const { node, clients } of pagesOf(context, 'clients', 'from'))
     connected.push(...clients.map(client => ({ ...client, node })));
   return connected;
 }

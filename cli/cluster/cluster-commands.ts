@@ -1,13 +1,5 @@
 import { ADDRESS_SEPARATORS } from '../../client/addresses.ts';
 import { ClientError, type Fields } from '../../client/client.ts';
-import type {
-  HelloReply,
-  HoldLevelReply,
-  MembersReply,
-  PingReply,
-  SnapshotReply,
-  TransferReply,
-} from '../../client/results.ts';
 import { parseNodes } from '../../src/wire/address.ts';
 import { readInput } from '../program/arguments.ts';
 import { monotonicNow } from '../program/clock.ts';
@@ -65,7 +57,7 @@ grows. A large store may need a longer timeout:
 
   raftline snapshot --address 10.0.0.1:7001 --timeout 60000`,
   async perform(invocation, context) {
-    const { index, term } = await sendRequest<SnapshotReply>(context, 'snapshot', {});
+    const { index, term } = await sendRequest(context, 'snapshot', {});
     const message = `a snapshot replaces the log up to entry ${index} of term ${term}`;
     if (!invocation.flags.json) await print(`${context.client.address}: ${message}`);
     return 0;
@@ -83,7 +75,7 @@ over. If that takes longer than an election timeout, the transfer is aborted and
   arity: [0, 1],
   async perform(invocation, context) {
     const [to] = invocation.args;
-    const { leader } = await sendRequest<TransferReply>(context, 'transfer-leader', { to });
+    const { leader } = await sendRequest(context, 'transfer-leader', { to });
     if (!invocation.flags.json) await print(`${leader.id} at ${leader.address} leads`);
     return 0;
   },
@@ -111,13 +103,11 @@ A single node is upgraded in one step, so start it with RAFTLINE_HOLD_LEVEL=yes.
 );
 
 async function setLevelHold(isOn: boolean, invocation: Invocation, context: CommandContext): Promise<number> {
-  const { level } = await sendRequest<HoldLevelReply>(context, 'hold-level', { on: isOn }).catch(
-    (error: unknown) => {
-      if (!(error instanceof ClientError) || error.code !== 'UNKNOWN_OP') throw error;
-      const message = `${context.client.address} runs an earlier version`;
-      throw new UsageError(`hold-level: ${message}: send this to an upgraded node (--address)`);
-    },
-  );
+  const { level } = await sendRequest(context, 'hold-level', { on: isOn }).catch((error: unknown) => {
+    if (!(error instanceof ClientError) || error.code !== 'UNKNOWN_OP') throw error;
+    const message = `${context.client.address} runs an earlier version`;
+    throw new UsageError(`hold-level: ${message}: send this to an upgraded node (--address)`);
+  });
   const message = isOn
     ? `is held at ${level}: raftline hold-level off releases it`
     : `is ${level}, and nobody holds it`;
@@ -136,11 +126,11 @@ const FORCE_FLAG: Flag = {
 /** Sends a request, and prints the member list from its reply. */
 async function requestMembers(
   context: CommandContext,
-  op: string,
+  op: 'add-learner' | 'change-membership' | 'remove-node' | 'members' | 'init',
   fields: Fields,
   timeout?: number,
 ): Promise<number> {
-  const reply = await sendRequest<MembersReply>(context, op, fields, timeout);
+  const reply = await sendRequest(context, op, fields, timeout);
   const rows = reply.members.map(({ id, address, role }) => [id, address, role]);
   if (!context.isJson) await printTable(['MEMBER', 'ADDRESS', 'ROLE'], rows);
   return 0;
@@ -235,7 +225,7 @@ export const ping = clientCommand({
   details: `  raftline ping --address 127.0.0.1:7001`,
   async perform(invocation, context) {
     const startedAt = monotonicNow();
-    await sendRequest<PingReply>(context, 'ping', {});
+    await sendRequest(context, 'ping', {});
     const elapsedMs = (monotonicNow() - startedAt).toFixed(1);
     if (!invocation.flags.json) await print(`pong from ${context.client.address} after ${elapsedMs} ms`);
     return 0;
@@ -247,7 +237,7 @@ export const hello = clientCommand({
   about: 'prints the identity, version and operations of a node',
   usage: 'hello',
   async perform(invocation, context) {
-    const node = await sendRequest<HelloReply>(context, 'hello', {});
+    const node = await sendRequest(context, 'hello', {});
     if (invocation.flags.json) return 0;
     const { client } = context;
     if (node.node === undefined) {

@@ -29,7 +29,7 @@ With --json, prints only the first node's reply, and exits with 0 if there is on
 async function printStatus(context: CommandContext, prefix: string): Promise<number> {
   let seedStatus: StatusReply;
   try {
-    seedStatus = await sendRequest<StatusReply>(context, 'status', {});
+    seedStatus = await sendRequest(context, 'status', {});
   } catch (error) {
     if (!(error instanceof ClientError) || error.code !== 'CLUSTER_MISMATCH') throw error;
     // Report a cluster mismatch as a cluster fault, not as a usage error.

@@ -1,4 +1,3 @@
-import type { LeaseReply, LeasesReply } from '../../client/results.ts';
 import { closestMatch } from '../../src/text/suggestions.ts';
 import { type LeaseId, parseLeaseId } from '../../src/wire/fields.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
@@ -9,12 +8,12 @@ import { parseSeconds } from '../program/times.ts';
 
 const SUBCOMMANDS: Subcommands = {
   async grant(invocation, context) {
-    const { lease, ttl } = await sendRequest<LeaseReply>(context, 'grant', { ttl: parseTtlArg(invocation) });
+    const { lease, ttl } = await sendRequest(context, 'grant', { ttl: parseTtlArg(invocation) });
     if (!invocation.flags.json) await print(`lease ${lease}, ${ttl} s`);
     return 0;
   },
   async renew(invocation, context) {
-    const { lease, ttl } = await sendRequest<LeaseReply>(context, 'renew', {
+    const { lease, ttl } = await sendRequest(context, 'renew', {
       lease: parseLeaseIdArg(invocation),
     });
     if (!invocation.flags.json) await print(`lease ${lease} is renewed, ${ttl} s`);
@@ -28,7 +27,7 @@ const SUBCOMMANDS: Subcommands = {
   },
   async list(invocation, context) {
     if (invocation.args.length > 1) throw new UsageError('lease list: takes no arguments');
-    for await (const page of pagesOf<LeasesReply>(context, 'leases', 'from')) {
+    for await (const page of pagesOf(context, 'leases', 'from')) {
       const rows = page.leases.map(({ lease, ttl, left, keys }) => [
         String(lease),
         `${ttl} s`,

@@ -1,7 +1,7 @@
 import { isUtf8 } from 'node:buffer';
 import { fstatSync } from 'node:fs';
 import type { Client, ClientError, Fields } from '../../client/client.ts';
-import type { Entry, GetReply, PageReply, RemoveReply, SetReply, TxnReply } from '../../client/results.ts';
+import type { Entry, PageReply, SetReply } from '../../client/results.ts';
 import { decodeTextFile } from '../../src/files/text-file.ts';
 import { describeJsonFault } from '../../src/text/json-fault.ts';
 import { decodeBinaryValue, encodeBinaryValue, MAX_BINARY_VALUE_BYTES } from '../../src/wire/binary-value.ts';
@@ -80,7 +80,7 @@ A binary value is printed as a data URL. --bytes writes the original bytes that 
     if (typeof rev === 'number') {
       entry = await client.getAt(key, rev, signal && { signal });
       if (json) await print(JSON.stringify(entry));
-    } else entry = await sendRequest<GetReply>(context, 'get', { key, read: readMode(stale) });
+    } else entry = await sendRequest(context, 'get', { key, read: readMode(stale) });
     const value = entry.value ?? fallback;
     if (value === undefined) {
       const notFoundMessage =
@@ -176,7 +176,7 @@ With --ttl, the key expires after that time unless it is set again.
     }
     const condition = mod !== undefined ? { mod } : absent ? { absent: true } : undefined;
     const write = (expiry: Fields) =>
-      sendRequest<SetReply>(context, 'set', {
+      sendRequest(context, 'set', {
         key,
         value,
         if: condition,
@@ -280,7 +280,7 @@ or stays without one. --window also makes an existing key expire, which is what 
     if (!Number.isSafeInteger(delta))
       throw new UsageError(`add: BY must be an integer within ±(2^53-1), not ${quoteIfNeeded(arg)}`);
     const { ttl, window } = invocation.flags;
-    const { value } = await sendRequest<Entry>(context, 'add', {
+    const { value } = await sendRequest(context, 'add', {
       key,
       by: delta,
       ttl,
@@ -314,7 +314,7 @@ such as "" or "/" requires --yes, because it may come from an unset variable.
     const { prefix, yes } = invocation.flags;
     if (prefix && !yes && !(await confirmPrefixRemoval(key, context)))
       return reportNoResult(invocation, 'remove: nothing was removed');
-    const reply = await sendRequest<RemoveReply>(context, 'remove', {
+    const reply = await sendRequest(context, 'remove', {
       ...(prefix ? { prefix: key } : { key }),
       ...messageOf(invocation),
     });
@@ -371,7 +371,7 @@ verbatim. With --depth, deeper keys are collapsed into their directory, which en
     const { depth, values, stale, json } = invocation.flags;
     const fields = { depth, values, read: readMode(stale) };
     let isEmpty = true;
-    for await (const page of pagesOf<PageReply>(context, 'list', 'after', { prefix, ...fields })) {
+    for await (const page of pagesOf(context, 'list', 'after', { prefix, ...fields })) {
       if (!json) await printPage(page);
       isEmpty &&= (page.entries ?? page.keys ?? []).length === 0;
     }
@@ -431,7 +431,7 @@ in one revision; otherwise the "else" operations do. Prints each result as a lin
       );
     }
     const fields = parseTxn(arg ?? decodeTextFile(await readStdin('txn', LIMITS.line), 'standard input'));
-    const reply = await sendRequest<TxnReply>(context, 'txn', { ...fields, ...messageOf(invocation) });
+    const reply = await sendRequest(context, 'txn', { ...fields, ...messageOf(invocation) });
     if (!invocation.flags.json) {
       for (const result of reply.results) await print(JSON.stringify(result));
       const outcome = fields.else === undefined ? ', and nothing was done' : '; "else" was done';

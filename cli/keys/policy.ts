@@ -1,5 +1,5 @@
 import type { Client } from '../../client/client.ts';
-import type { PoliciesReply, PolicyChange } from '../../client/recipes/policies.ts';
+import type { PolicyChange } from '../../client/recipes/policies.ts';
 import { readSmallFile } from '../../src/files/small-file.ts';
 import { decodeTextFile } from '../../src/files/text-file.ts';
 import { describeJsonFault } from '../../src/text/json-fault.ts';
@@ -100,7 +100,7 @@ the fields of a JSON value: db/password also masks the whole key db, but */passw
           `policy purge: add --yes to purge ${quoteIfNeeded(name)} (is a shell variable unset?)`,
         );
       const purgeTarget = async (target: { key: string } | { prefix: string }) =>
-        (await sendRequest<{ readonly purged: number }>(context, 'purge', target)).purged;
+        (await sendRequest(context, 'purge', target)).purged;
       let purged = await purgeTarget({ prefix: keyPrefix(name) });
       if (endsWithName(name)) purged += await purgeTarget({ key: name });
       await printConfirmation(invocation, `${formatCount(purged, 'kept version')} discarded`);
@@ -110,7 +110,7 @@ the fields of a JSON value: db/password also masks the whole key db, but */passw
     async list(invocation, context) {
       rejectSettings(invocation);
       const [, prefix] = invocation.args;
-      for await (const { policies } of pagesOf<PoliciesReply>(context, 'policies', 'after', { prefix })) {
+      for await (const { policies } of pagesOf(context, 'policies', 'after', { prefix })) {
         const rows = policies.map(({ prefix, keepVersions, sensitive, schema }) => [
           quoteIfNeeded(prefix),
           String(keepVersions ?? ''),

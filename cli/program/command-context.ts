@@ -1,8 +1,10 @@
 import { parseTargets, type Targets } from '../../client/addresses.ts';
+import type { ReplyTo } from '../../client/call.ts';
 import { type Client, ClientError, connect } from '../../client/client.ts';
 import { getOwn } from '../../src/collections/get-own.ts';
 import { closestMatch } from '../../src/text/suggestions.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
+import type { OpName } from '../../src/wire/ops.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 import { CLIENT_FLAGS, type Command, type Invocation, UsageError } from './command-spec.ts';
 import { defaultAddresses } from './lab-addresses.ts';
@@ -96,12 +98,12 @@ function withAddresses<T>({ flags: { address } }: Invocation, use: (addresses: s
  * Sends a request, and resolves with the reply. With `--json`, prints the reply line, even if it is an error.
  * `defaultTimeout` is in milliseconds.
  */
-export async function sendRequest<Reply>(
+export async function sendRequest<Op extends OpName>(
   { client, signal, isJson }: CommandContext,
-  op: string,
+  op: Op,
   fields: Readonly<Record<string, unknown>>,
   defaultTimeout?: number,
-): Promise<Reply> {
+): Promise<ReplyTo<Op>> {
   const options = {
     ...(signal && { signal }),
     ...(defaultTimeout !== undefined && { timeout: defaultTimeout }),
@@ -109,7 +111,7 @@ export async function sendRequest<Reply>(
   try {
     const line = await client.requestLine(op, fields, options);
     if (isJson) await print(line);
-    return JSON.parse(line) as Reply;
+    return JSON.parse(line);
   } catch (error) {
     if (isJson && error instanceof ClientError && error.line !== undefined) await print(error.line);
     throw error;
@@ -117,15 +119,15 @@ export async function sendRequest<Reply>(
 }
 
 /** Yields each page of a list. The request field named by `cursor` is set to the previous page's `next`. */
-export async function* pagesOf<Page extends { readonly next: unknown }>(
+export async function* pagesOf<Op extends OpName>(
   context: CommandContext,
-  op: string,
+  op: Op,
   cursor: 'after' | 'from',
   fields: object = {},
-): AsyncGenerator<Page> {
+): AsyncGenerator<ReplyTo<Op>> {
   let next: unknown;
   do {
-    const page = await sendRequest<Page>(context, op, { ...fields, [cursor]: next });
+    const page = await sendRequest(context, op, { ...fields, [cursor]: next });
     yield page;
     next = page.next ?? undefined;
   } while (next !== undefined && !context.signal?.aborted);

@@ -29,8 +29,6 @@ export interface Policy extends PolicySettings {
   readonly base?: string;
 }
 
-export type PoliciesReply = ReplyOf<'policies'>;
-
 export async function setPolicy(
   context: ClientContext,
   prefix: string,

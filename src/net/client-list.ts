@@ -5,7 +5,7 @@ import { formatIsoTime } from '../text/time.ts';
 import { formatAddress } from '../wire/address.ts';
 import { LIMITS } from '../wire/limits.ts';
 import type { RequestOf } from '../wire/ops.ts';
-import type { Outcome } from '../wire/reply.ts';
+import type { ReplyOf } from '../wire/replies.ts';
 
 /** A connection's request rate is averaged over the previous and the current period of this length. */
 export const RATE_PERIOD_MS = 5_000;
@@ -74,7 +74,7 @@ export function listClients(
   connected: readonly ConnectedClient[],
   { from = 0, limit = LIMITS.listDefault }: RequestOf<'clients'>,
   { node, rev, access, now, watchesOf }: ListContext,
-): Outcome {
+): ReplyOf<'clients'> {
   const matching = connected
     .filter(({ record }) => record.number >= from)
     .sort((a, b) => a.record.number - b.record.number);

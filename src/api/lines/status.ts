@@ -1,6 +1,7 @@
 import { failure } from '../../wire/errors.ts';
 import { LIMITS } from '../../wire/limits.ts';
 import { isOfKind, OPS, opsOfStage, type Request } from '../../wire/ops.ts';
+import type { ReplyOf } from '../../wire/replies.ts';
 import { failed, type Outcome } from '../../wire/reply.ts';
 import { type AllFields, EMPTY_LOG, type Status } from '../../wire/status.ts';
 import { VERSION } from '../../wire/version.ts';
@@ -38,7 +39,7 @@ export function helpText(stage: number): string {
     .join('\n');
 }
 
-export function pong(rev: number): Outcome {
+export function pong(rev: number): ReplyOf<'ping'> {
   return { ok: true, rev, pong: true };
 }
 
@@ -55,11 +56,12 @@ export function handleNodeRequest(request: Request, status: NodeStatus, server: 
   switch (request.op) {
     case 'help': {
       const entries = ops.map(op => [op, `${OPS[op].about} — ${OPS[op].example}`]);
-      return { ok: true, rev, ops: Object.fromEntries(entries) };
+      return { ok: true, rev, ops: Object.fromEntries(entries) } satisfies ReplyOf<'help'>;
     }
     case 'hello': {
       const software = { name: 'raftline', version: VERSION, protocol: 1 };
-      return { ok: true, rev, ...software, node, cluster, stage, role, leader, limits: LIMITS, ops };
+      const identity = { node, cluster, stage, role, leader };
+      return { ok: true, rev, ...software, ...identity, limits: LIMITS, ops } satisfies ReplyOf<'hello'>;
     }
     case 'ping':
       return pong(rev);
@@ -70,9 +72,9 @@ export function handleNodeRequest(request: Request, status: NodeStatus, server: 
       return { ...header, ...details, notice, keys, bytes, connections, watches, uptime, members };
     }
     case 'members':
-      return { ok: true, rev, members };
+      return { ok: true, rev, members } satisfies ReplyOf<'members'>;
     case 'hash':
-      return { ok: true, rev, applied, hash };
+      return { ok: true, rev, applied, hash } satisfies ReplyOf<'hash'>;
     case 'quit':
       return { ok: true, rev };
   }
