@@ -24,6 +24,9 @@ export class NetworkPath {
   #lastUnreliableArrival = 0;
   /** The arrival time of the last reliable message. Reliable messages arrive once and in order, as over TCP. */
   #lastReliableArrival = 0;
+  /** The bandwidth that all connections on this path share. */
+  bitsPerSecond = Number.POSITIVE_INFINITY;
+  #busyUntil = 0;
   /** Breaks the connection that uses this path, if there is one. */
   breakConnection: () => void = () => {};
 
@@ -43,6 +46,13 @@ export class NetworkPath {
     const callbacks = this.#held ?? [];
     this.#held = undefined;
     for (const resend of callbacks) resend();
+  }
+
+  /** Queues a packet at the bottleneck of this path, and calls `onSent` when its last byte has passed. */
+  queuePacket(bytes: number, onSent: () => void): void {
+    const { now } = this.#timeline;
+    this.#busyUntil = Math.max(this.#busyUntil, now) + (8_000_000 * bytes) / this.bitsPerSecond;
+    this.#timeline.after(this.#busyUntil - now, onSent);
   }
 
   /** An unreliable message may be lost, duplicated or reordered, according to the network conditions. */

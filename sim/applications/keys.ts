@@ -4,6 +4,7 @@ import type { Action, Result } from '../register.ts';
 import type { Application, Workload } from './application.ts';
 
 const REGISTER_KEY = '/register';
+const LARGE_VALUE_BYTES = 150_000;
 
 /** Performs an action on the key that native and etcd clients share, and adds it to the history. */
 export async function useRegister(
@@ -35,6 +36,11 @@ export function keyWorkloads(): Record<string, Workload> {
   return {
     'get or set': application =>
       useRegister(application, (key, action) => call(application.client, key, action)),
+    async 'large set'({ client, run, name }) {
+      const { mod } = await client.set('/large', name.padEnd(LARGE_VALUE_BYTES));
+      const read = await client.get('/large');
+      run.check('no acknowledged write is lost', read.mod >= mod, `${name} read ${read.mod} after ${mod}`);
+    },
     async add(application) {
       const { client, run, name } = application;
       const counter = counters.get(application) ?? { min: 0, max: 0 };

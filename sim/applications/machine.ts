@@ -5,7 +5,16 @@ import type { Run } from './run.ts';
 
 const PRODUCTION_STAGE = STAGES.at(-1) as Stage;
 
-export const NODE_FAULTS = ['node kill', 'power loss', 'node restart', 'node pause', 'partition'] as const;
+export const NODE_FAULTS = [
+  'node kill',
+  'power loss',
+  'node restart',
+  'node pause',
+  'partition',
+  'slow link',
+] as const;
+/** A large write of the workloads then takes longer than an election timeout. */
+const SLOW_LINK_BITS_PER_SECOND = 1_000_000;
 
 /** A machine with a disk and a node of the production server. */
 export class Machine {
@@ -41,7 +50,7 @@ export class Machine {
     await this.#node?.close();
   }
 
-  /** Resolves when the fault has been repaired. A partition cuts the machine off from `others`. */
+  /** Resolves when the fault has been repaired. A partition or a slow link is between it and `others`. */
   async suffer(fault: (typeof NODE_FAULTS)[number], durationMs: number, others: string[]): Promise<void> {
     const [run, node, { id }] = [this.#run, this.#node, this.options];
     if (node === undefined || this.isFaulty) return;
@@ -49,7 +58,11 @@ export class Machine {
     this.isFaulty = true;
     run.isHealthy = false;
     run.count(fault, id);
-    if (fault === 'partition') network.partition([[id], others]);
+    const throttle = (bitsPerSecond: number): void => {
+      for (const other of others) network.throttle(id, other, bitsPerSecond);
+    };
+    if (fault === 'slow link') throttle(SLOW_LINK_BITS_PER_SECOND);
+    else if (fault === 'partition') network.partition([[id], others]);
     else if (fault === 'node pause') node.host.pause();
     else if (fault === 'node restart') await node.close();
     else if (fault === 'node kill') node.kill();
@@ -59,7 +72,8 @@ export class Machine {
       this.#disk.losePower();
     }
     await run.sleep(durationMs);
-    if (fault === 'partition') network.heal();
+    if (fault === 'slow link') throttle(Number.POSITIVE_INFINITY);
+    else if (fault === 'partition') network.heal();
     else if (fault === 'node pause') node.host.resume();
     else await this.start();
     this.isFaulty = false;

@@ -78,7 +78,13 @@ export class SimNetwork {
     this.path(from, to).conditions = milliseconds === 0 ? HEALTHY_NETWORK : slowed;
   }
 
-  /** Ends all cuts. Delays remain. */
+  /** Limits the bandwidth between two machines, in each direction. Infinity lifts the limit. */
+  throttle(name: string, other: string, bitsPerSecond: number): void {
+    this.path(name, other).bitsPerSecond = bitsPerSecond;
+    this.path(other, name).bitsPerSecond = bitsPerSecond;
+  }
+
+  /** Ends all cuts. Delays and bandwidth limits remain. */
   heal(): void {
     for (const path of this.#paths.values()) path.heal();
   }

@@ -9,6 +9,10 @@ const WINDOW_BYTES = 1_048_576;
 /** The largest chunk that libuv reads at once. */
 const MAX_READ_BYTES = 65_536;
 
+/** On a throttled path, a connection has this much queued at the bottleneck. The rest waits in its send buffer. */
+const MAX_BURST_BYTES = 16_384;
+
+type Arrival = (peer: SimSocket) => void;
 type WriteCallback = (error?: Error | null) => void;
 
 /** An error as `node:net` reports it, such as `connect ECONNREFUSED 127.0.0.1:7001`. */
@@ -40,6 +44,8 @@ export class SimSocket extends Duplex {
   #blockedWrite: { bytes: Buffer; readonly done: WriteCallback } | undefined;
   #blockedEnd: (() => void) | undefined;
   #unreadByPeer = 0;
+  /** What waits for a throttled path, in order. The first item is at the bottleneck. */
+  readonly #sendBuffer: { readonly bytes: number; readonly onArrival: Arrival }[] = [];
   #isSilent = false;
   #idleTimer: Timer | undefined;
 
@@ -188,7 +194,35 @@ export class SimSocket extends Duplex {
     });
   }
 
-  #send(onArrival: (peer: SimSocket) => void): void {
+  #sendSegment(segment: Buffer): void {
+    const step = this.#isThrottled ? MAX_BURST_BYTES : segment.length;
+    for (let start = 0; start < segment.length; start += step) {
+      const burst = segment.subarray(start, start + step);
+      this.#send(peer => peer.#onSegment(burst), burst.length);
+    }
+  }
+
+  get #isThrottled(): boolean {
+    return this.#sendBuffer.length > 0 || Number.isFinite(this.#link?.path.bitsPerSecond);
+  }
+
+  /** Sends something after all that this socket has sent before. */
+  #send(onArrival: Arrival, bytes = 0): void {
+    if (!this.#isThrottled) this.#transmit(onArrival);
+    else if (this.#sendBuffer.push({ bytes, onArrival }) === 1) this.#drainSendBuffer();
+  }
+
+  #drainSendBuffer(): void {
+    const [next] = this.#sendBuffer;
+    if (next === undefined) return;
+    this.#link?.path.queuePacket(next.bytes, () => {
+      this.#sendBuffer.shift();
+      this.#transmit(next.onArrival);
+      this.#drainSendBuffer();
+    });
+  }
+
+  #transmit(onArrival: Arrival): void {
     if (this.#link === undefined || this.#isSilent) return;
     const { peer, path } = this.#link;
     path.transmit(false, () => onArrival(peer));
@@ -202,7 +236,7 @@ export class SimSocket extends Duplex {
       write.bytes = write.bytes.subarray(segment.length);
       this.#unreadByPeer += segment.length;
       this.bytesWritten += segment.length;
-      this.#send(peer => peer.#onSegment(segment));
+      this.#sendSegment(segment);
       this.#restartIdleTimer();
     }
     if (write.bytes.length > 0) return;
@@ -248,7 +282,7 @@ export class SimSocket extends Duplex {
     if (this.#isReading && this.#received.length > 0) {
       const chunk = this.#takeChunk();
       this.bytesRead += chunk.length;
-      this.#send(peer => peer.#onWindowUpdate(chunk.length));
+      this.#transmit(peer => peer.#onWindowUpdate(chunk.length));
       this.#restartIdleTimer();
       this.#scheduleRead();
       this.#isReading = this.push(chunk);
