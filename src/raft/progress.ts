@@ -5,7 +5,7 @@ export interface PendingSnapshot {
   readonly snapshot: Position;
   /** Bytes that the follower has acknowledged. */
   offset: number;
-  /** The offset of the next chunk to send. Undefined while the host reads a chunk, and after the last one. */
+  /** The offset of the next chunk to send. Undefined while the host reads one, during a stall, and after the last. */
   next: number | undefined;
   /** Restarts of the transfer since it last made progress. */
   retries: number;
@@ -65,6 +65,10 @@ export class Progress {
     this.nextIndex = nextIndex;
   }
 
+  get isReachable(): boolean {
+    return this.isActive || this.wasActive;
+  }
+
   get inFlightBytes(): number {
     return this.#inFlightBytes;
   }
@@ -99,6 +103,12 @@ export class Progress {
       this.#inFlightBytes -= oldest.size;
     }
     this.nextIndex = Math.max(this.nextIndex, this.matchIndex + 1);
+  }
+
+  /** Restarts the timeout. A snapshot transfer pauses until the follower has caught up with what was sent. */
+  onStalled(): void {
+    this.ticksWithoutProgress = 0;
+    if (this.pendingSnapshot !== undefined) this.pendingSnapshot.next = undefined;
   }
 
   becomeProbe(nextIndex: number): void {

@@ -112,6 +112,23 @@ export class Replication {
     progress?.becomeProbe(progress.mode === 'probe' ? progress.nextIndex : progress.matchIndex + 1);
   }
 
+  /**
+   * A follower has acknowledged nothing for a while. If it is alive, its messages may be slow rather than lost, and
+   * sending them again would only slow them further. So an empty AppendEntries follows them, and its response shows
+   * where to continue.
+   */
+  checkForLoss(id: string, progress: Progress): void {
+    const { log, term, commitIndex: commit } = this.#state;
+    const prevIndex = progress.mode === 'snapshot' ? log.last.index : progress.nextIndex - 1;
+    const prevTerm = log.termAt(prevIndex);
+    if (!progress.isReachable || prevTerm === undefined) {
+      this.restartProbe(id);
+      return;
+    }
+    progress.onStalled();
+    this.#state.send(id, { type: 'append', term, prevIndex, prevTerm, commit, entries: [] });
+  }
+
   /** Searches for the last common entry, with one message at a time. */
   #probe(id: string, progress: Progress): void {
     if (progress.isWaiting) return;

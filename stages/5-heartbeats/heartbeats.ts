@@ -108,7 +108,8 @@ export class Heartbeats {
     for (const [id, progress] of this.#state.progress) {
       if (!progress.isWaiting && progress.inFlight === 0) continue;
       progress.ticksWithoutProgress += 1;
-      if (progress.ticksWithoutProgress >= this.#timing.electionTicks) this.#replication.restartProbe(id);
+      if (progress.ticksWithoutProgress >= this.#timing.electionTicks)
+        this.#replication.checkForLoss(id, progress);
     }
   }
 
@@ -197,7 +198,10 @@ export class Heartbeats {
     this.#state.send(from, { type: 'read-index-answer', term, number, index: commitIndex });
   }
 
-  #onReadIndexResponse({ number, index }: ReadIndexResponse): void {
+  #onReadIndexResponse({ term, number, index }: ReadIndexResponse): void {
+    // The read index is committed, and the AppendEntries that says so may be queued behind large entries. If this node
+    // has the leader's entry at that index, it has all earlier ones too (Log Matching).
+    if (this.#state.log.termAt(index) === term) this.#state.commitTo(index);
     this.#state.grantRead({ number, index });
   }
 

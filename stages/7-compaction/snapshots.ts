@@ -114,8 +114,7 @@ export class Snapshots {
       case 'appended':
         return this.#onAppendAccepted(from, message);
       case 'append-refused':
-        // A stale rejection must not abort the transfer.
-        return this.#state.progress.get(from)?.mode === 'snapshot';
+        return this.#onAppendRejected(from);
       default:
         return false;
     }
@@ -131,6 +130,14 @@ export class Snapshots {
       progress.acknowledge(matchIndex);
       this.startSending(progress);
     }
+    return true;
+  }
+
+  /** A rejection never aborts a transfer. After a stall it resumes it, since no chunk is still on its way. */
+  #onAppendRejected(from: string): boolean {
+    const progress = this.#state.progress.get(from);
+    if (progress?.mode !== 'snapshot') return false;
+    if (progress.pendingSnapshot?.next === undefined) this.startSending(progress);
     return true;
   }
 

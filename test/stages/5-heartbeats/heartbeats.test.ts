@@ -38,6 +38,37 @@ describe('stage 5: what a node learns from heartbeats', () => {
     expect(node.state.progress.get('n2')?.isFull).to.equal(false);
   });
 
+  it('unacknowledged entries are sent again only to a follower that has missed them, or is silent', () => {
+    const node = start('n1');
+    node.acknowledge('n2', 'n3');
+    node.propose();
+    node.raft.onDurable(node.raft.ready().mark);
+    node.runReady();
+    const afterTimeout = (peer: string) => {
+      for (let ticks = 0; ticks < electionTicks; ticks += 1) node.raft.tick();
+      node.receive('n2', { type: 'heartbeat-answer', round: 1 });
+      return node
+        .sent('append', peer)
+        .map(({ prevIndex, entries }) => `${entries.length} after ${prevIndex}`);
+    };
+    expect(afterTimeout('n2')).to.deep.equal(['0 after 1']);
+    node.receive('n2', { type: 'append-refused', prevIndex: 1, hint: 0, hintTerm: 0 });
+    expect(node.sent('append', 'n2').map(({ entries }) => entries.length)).to.deep.equal([1]);
+    afterTimeout('n3');
+    expect(afterTimeout('n3')).to.deep.equal(['1 after 0']);
+  });
+
+  it('a read index commits an entry of the current term, but not one that the leader may have replaced', () => {
+    const node = start('n2');
+    const entries = [0, 1].map((term, offset) => ({ index: offset + 1, term, command: null, size: 1 }));
+    node.receive('n2', { type: 'append', prevIndex: 0, prevTerm: 0, commit: 0, entries });
+    const commitIndexAfter = (index: number) => {
+      node.receive('n2', { type: 'read-index-answer', number: index, index });
+      return node.state.commitIndex;
+    };
+    expect([1, 3, 2].map(commitIndexAfter)).to.deep.equal([0, 0, 2]);
+  });
+
   it('a leader knows which followers were active in the last election timeout', () => {
     const node = start('n1');
     node.tick(2 * electionTicks, ['n2']);

@@ -169,6 +169,16 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
       expect(progressOfN3(node).ticksWithoutProgress).to.equal(0);
     });
 
+    it('a stalled transfer pauses, and resumes once an empty AppendEntries has followed its chunks', () => {
+      const node = sendingLeader();
+      node.raft.snapshots.onChunksSent('n3', 5, WINDOW_BYTES);
+      node.tick(DEFAULT_TIMING.electionTicks, ['n2', 'n3']);
+      acknowledgeOffset(node, 50);
+      expect(chunks(node)).to.deep.equal([]);
+      node.receive('n3', { type: 'append-refused', prevIndex: 5, hint: 0, hintTerm: 0 });
+      expect(chunks(node)).to.deep.equal(['5 from 50']);
+    });
+
     it('a transfer of the newest snapshot resumes at the acknowledged offset, however often it stalls', () => {
       const node = sendingLeader();
       acknowledgeOffset(node, 50);
