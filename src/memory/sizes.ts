@@ -19,3 +19,12 @@ export function stringBytes(text: string): number {
   if (bytes > MAX_PAGED_OBJECT_BYTES) return PAGE_HEADER_BYTES + bytes;
   return Math.ceil(PAGE_BYTES / Math.floor((PAGE_BYTES - PAGE_HEADER_BYTES) / bytes));
 }
+
+/** A parsed JSON value, such as a request. */
+export function valueBytes(value: unknown): number {
+  if (typeof value === 'string') return stringBytes(value);
+  if (typeof value !== 'object' || value === null) return 0;
+  let bytes = 3 * WORD_BYTES;
+  for (const name in value) bytes += WORD_BYTES + valueBytes(value[name as keyof typeof value]);
+  return bytes;
+}

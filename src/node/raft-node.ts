@@ -432,7 +432,8 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     const level = () => replica.store.level;
     const fixedMembership = { founderOf: (peer: string) => this.#metadata.directoryIds.get(peer) };
     const membership = supportsMembershipChanges(stage) ? dynamicMembership : fixedMembership;
-    const peers = new Peers({ id, cluster, dial, level, ...membership }, codec, replica);
+    const account = replica.ledger.accounts.peers;
+    const peers = new Peers({ id, cluster, dial, account, level, ...membership }, codec, replica);
     peers.onSend = this.#onSend;
     const syncPeers = () => {
       const { isRemoved, peerAddresses } = replica.core.membership;

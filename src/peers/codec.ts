@@ -54,7 +54,8 @@ export const raftCodec: Codec<NodeMessage> = {
       const { piece: lines, ...header } = message;
       return { header, lines };
     }
-    if (message.type !== 'append') return { header: { ...message }, lines: [] };
+    if (message.type !== 'append')
+      return { header: { ...message }, lines: [], isControl: isControl(message) };
     const { entries, ...header } = message;
     // An empty AppendEntries mainly carries the commit index.
     if (entries.length === 0) return { header, lines: [], payloadKind: 'commit' };
@@ -92,6 +93,12 @@ export const raftCodec: Codec<NodeMessage> = {
     return { type, term, prevIndex, prevTerm, commit, entries };
   },
 };
+
+/** Of the messages without entries or chunks, only forwarded requests and their replies can be large or need order. */
+function isControl(message: NodeMessage): boolean {
+  if (message.type === 'forward') return message.overtakes === true;
+  return message.type !== 'forwarded' || message.op === 'renew';
+}
 
 /** An AppendEntries frame with long entries. They are encoded lazily, in the form that the transport needs. */
 class LazyAppendFrame implements Frame {

@@ -2,6 +2,9 @@ import type { LookupFunction, Socket } from 'node:net';
 import type { Network } from '../ports/platform.ts';
 import { parseAddress } from '../wire/address.ts';
 
+/** Heartbeats have their own connection, so only keep-alives stop a firewall from forgetting an idle one. */
+const SOCKET_OPTIONS = { noDelay: true, keepAlive: true, keepAliveInitialDelay: 15_000 } as const;
+
 /**
  * Rotates through the addresses of a host name, which may have one per IP family, or one per node as with a headless
  * service in Kubernetes. Without rotation, an address that accepts connections but never responds would be retried
@@ -60,7 +63,7 @@ export function connectToNode(
   onError: (error: Error) => void,
 ): PendingConnection {
   if (proxy !== undefined) return openTunnel(network, proxy, address, onOpen, onError);
-  const socket = network.connect({ ...parseAddress(address), lookup, noDelay: true, keepAlive: true });
+  const socket = network.connect({ ...parseAddress(address), lookup, ...SOCKET_OPTIONS });
   socket.once('connect', () => onOpen(socket));
   socket.on('error', onError);
   return socket;
@@ -80,7 +83,7 @@ function openTunnel(
   const address = { host: proxy.hostname.replace(/^\[(.*)\]$/, '$1'), port: Number(proxy.port || 80) };
   const connectRequest = request({
     ...address,
-    createConnection: () => network.connect({ ...address, noDelay: true }),
+    createConnection: () => network.connect({ ...address, ...SOCKET_OPTIONS }),
     method: 'CONNECT',
     path: target,
     headers: { 'proxy-authorization': `Basic ${user}` },

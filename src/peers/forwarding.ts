@@ -1,4 +1,5 @@
 import { TransientMap } from '../collections/transient-map.ts';
+import { valueBytes } from '../memory/sizes.ts';
 import type { RaftService } from '../net/raft-service.ts';
 import type { Clock } from '../ports/clock.ts';
 import { type Responder, timeoutOutcome } from '../ports/requests.ts';
@@ -19,6 +20,7 @@ import { checkRequest } from '../wire/request.ts';
  * - `login`: the login id of the requesting user (see `state/access.ts`). The receiver checks its permissions.
  * - `who`: the name in the certificate of a client without a user.
  * - `largeResult`: the sender takes a large result from its own log (see `RequestForwarder.onApplied`).
+ * - `overtakes`: the request renews leases, and need not wait for the sender's earlier requests.
  * - `op`: the operation of the request, since gRPC has a reply type for each.
  */
 export type ForwardMessage =
@@ -31,6 +33,7 @@ export type ForwardMessage =
       readonly login?: number | undefined;
       readonly who?: string | undefined;
       readonly largeResult?: true;
+      readonly overtakes?: true;
     }
   | { readonly type: 'forwarded'; readonly number: number; readonly op: OpName; readonly outcome: Outcome };
 
@@ -62,10 +65,10 @@ function ticketOf(node: string, number: number): string {
 
 const DEPOSED_LEADER_TIMEOUT_MS = 1_000;
 /**
- * Requests queue while the estimated size of outstanding replies exceeds this. The leader cannot hold back a reply,
- * and large replies share a connection with its heartbeats.
+ * Flow control: requests queue while the unanswered ones and their estimated replies exceed this size. It protects the
+ * leader, which can neither stop reading nor hold back a reply.
  */
-const MAX_OUTSTANDING_REPLY_BYTES = 4_194_304;
+const MAX_INFLIGHT_BYTES = 4_194_304;
 /** The leader does not send a larger result to a node that can take it from its own log. */
 const MAX_SENT_RESULT_CHARACTERS = 262_144;
 
@@ -76,10 +79,11 @@ interface ForwardedRequest {
   readonly to: NodeAddress;
   readonly request: Request;
   readonly responder: Responder;
+  readonly overtakes: boolean;
   /** When this node noticed that the target is no longer the leader. */
   deposedAt: number | undefined;
-  /** The estimated reply size, set when the request is sent. */
-  replyBytes: number;
+  /** The size of the request and its estimated reply, set when the request is sent. */
+  bytes: number;
 }
 
 /**
@@ -93,7 +97,7 @@ export class RequestForwarder {
   readonly #pending = new TransientMap<ForwardedRequest>();
   /** The term of each pending request that has not been sent yet, by request number, in order. */
   readonly #unsent = new Map<number, number>();
-  #outstandingReplyBytes = 0;
+  #inFlightBytes = 0;
   /** Requests from other nodes that this node has yet to reply to. */
   readonly #inboundRequests = new TransientMap<Responder>();
   readonly #deposedTimeoutMs: number;
@@ -119,11 +123,11 @@ export class RequestForwarder {
   }
 
   /** `term`: the leader's term, from stage 4 on. */
-  forward(request: Request, responder: Responder, to: NodeAddress, term = 0): void {
+  forward(request: Request, responder: Responder, to: NodeAddress, term = 0, overtakes = false): void {
     this.#lastRequestNumber += 1;
-    const forwarded = { to, request, responder, deposedAt: undefined, replyBytes: 0 };
+    const forwarded = { to, request, responder, overtakes, deposedAt: undefined, bytes: 0 };
     this.#pending.set(this.#lastRequestNumber, forwarded);
-    if (this.#unsent.size > 0 || this.#outstandingReplyBytes >= MAX_OUTSTANDING_REPLY_BYTES)
+    if (!overtakes && (this.#unsent.size > 0 || this.#inFlightBytes >= MAX_INFLIGHT_BYTES))
       this.#unsent.set(this.#lastRequestNumber, term);
     else if (!this.#send(this.#lastRequestNumber, forwarded, term))
       this.#removePending(this.#lastRequestNumber)?.responder.reply(leaderUnreachable(to));
@@ -133,8 +137,8 @@ export class RequestForwarder {
   #send(number: number, forwarded: ForwardedRequest, term: number): boolean {
     const { to, request, responder } = forwarded;
     const timeoutMs = responder.deadline - this.#clock.now();
-    forwarded.replyBytes = this.#service.estimateReply(request);
-    this.#outstandingReplyBytes += forwarded.replyBytes;
+    forwarded.bytes = valueBytes(request) + this.#service.estimateReply(request);
+    this.#inFlightBytes += forwarded.bytes;
     const { id, ...requestWithoutId } = request;
     const { login, who } = responder;
     const message = {
@@ -146,16 +150,17 @@ export class RequestForwarder {
       login,
       ...(who !== undefined && { who }),
       ...(responder.maxReplyBytes !== undefined && { largeResult: true as const }),
+      ...(forwarded.overtakes && { overtakes: true as const }),
     } as const;
     return this.#transport.send(to.id, message);
   }
 
-  /** Sends queued requests while their replies fit within `MAX_OUTSTANDING_REPLY_BYTES`. */
+  /** Sends queued requests while they fit within `MAX_INFLIGHT_BYTES`. */
   #sendWaiting(): void {
     if (this.#unsent.size === 0) return;
     for (const [number, term] of this.#unsent) {
       const forwarded = this.#pending.get(number);
-      if (forwarded === undefined || this.#outstandingReplyBytes >= MAX_OUTSTANDING_REPLY_BYTES) return;
+      if (forwarded === undefined || this.#inFlightBytes >= MAX_INFLIGHT_BYTES) return;
       if (!this.#send(number, forwarded, term)) break;
       this.#unsent.delete(number);
     }
@@ -169,13 +174,13 @@ export class RequestForwarder {
     const forwarded = this.#pending.get(number);
     this.#pending.delete(number);
     this.#unsent.delete(number);
-    this.#outstandingReplyBytes -= forwarded?.replyBytes ?? 0;
+    this.#inFlightBytes -= forwarded?.bytes ?? 0;
     return forwarded;
   }
 
   /**
    * Replies to a forwarded write that this node, `selfId`, has just applied. Every node computes the same outcome, so a
-   * large one need not cross the network, where it would delay heartbeats.
+   * large one need not cross the network, where it would delay entries.
    */
   onApplied(selfId: string, ticket: string, outcome: Outcome): void {
     const number = Number(ticket.slice(selfId.length + 1));
@@ -205,6 +210,7 @@ export class RequestForwarder {
       login,
       who,
       ticket,
+      isOrdered: message.overtakes !== true,
       reply,
     };
     const inboundId = this.#inboundRequests.add(responder);

@@ -1,9 +1,13 @@
+import type { Account } from '../memory/ledger.ts';
 import type { Frame } from '../ports/transport.ts';
 import { hasLongValue, stringifyLong } from '../wire/json.ts';
 
 const MAX_FRAME_LINES = 65_536;
-/** Far larger than a leader's batch of entries, unless the batch contains a maximum-length entry. */
-const MAX_FRAME_CHARS = 16_777_216;
+/**
+ * The only limit on the size of a message between nodes. It admits every entry that a log may contain: with their
+ * schema violations, those of version 0.5.0 reach 25 MB.
+ */
+export const MAX_PEER_MESSAGE_BYTES = 33_554_432;
 
 /** Serialises a frame without the final newline. The first line is the header, which counts the lines that follow. */
 export function frameText({ header, lines, text }: Frame): string {
@@ -30,11 +34,17 @@ export interface ReceivedFrame extends Pick<Frame, 'header' | 'lines'> {
 }
 
 export class FrameReader {
+  readonly #account: Account | undefined;
   #header: Frame['header'] | undefined;
   #expectedLines = 0;
   #lines: string[] = [];
   #bytes: (Buffer | undefined)[] | undefined;
-  #frameChars = 0;
+  #frameBytes = 0;
+
+  /** The lines of an incomplete frame are charged to `account`. */
+  constructor(account?: Account) {
+    this.#account = account;
+  }
 
   /**
    * Returns the frame if this line completes it, and throws if the line is invalid. `bytes` is the raw line with its
@@ -48,16 +58,23 @@ export class FrameReader {
         this.#bytes[this.#lines.length] = bytes;
       }
       this.#lines.push(line);
+      const size = bytes?.length ?? Buffer.byteLength(line);
+      this.#frameBytes += size;
+      this.#account?.charge(size);
+      if (this.#frameBytes > MAX_PEER_MESSAGE_BYTES) throw new Error('frame too large');
     }
-    this.#frameChars += line.length;
-    if (this.#frameChars > MAX_FRAME_CHARS) throw new Error('frame too large');
     if (this.#header === undefined || this.#lines.length < this.#expectedLines) return undefined;
     const frame = { header: this.#header, lines: this.#lines, ...(this.#bytes && { received: this.#bytes }) };
+    this.clear();
+    return frame;
+  }
+
+  clear(): void {
+    this.#account?.release(this.#frameBytes);
     this.#header = undefined;
     this.#lines = [];
     this.#bytes = undefined;
-    this.#frameChars = 0;
-    return frame;
+    this.#frameBytes = 0;
   }
 
   #readHeader(line: string): void {

@@ -18,6 +18,8 @@ export interface Handshake {
   /** From stage 8: the feature level to which an operator has pinned the cluster, and since when (see `LevelHold`). */
   readonly held?: number | undefined;
   readonly since?: number | undefined;
+  /** Set on the caller's second connection, which carries only control traffic (see `Link`). */
+  readonly control?: true;
   /** Before stage 8: the called node's data-directory id, as the caller recorded it at bootstrap. */
   readonly founder?: string;
   /** From stage 8: the address of the caller, for a node that does not know it yet. */
@@ -104,6 +106,11 @@ export function memberHandshake(
       return membershipView().hold?.since;
     },
   };
+}
+
+/** The handshake of a control connection. It keeps the getters of the main one. */
+export function controlHandshake(main: Handshake): Handshake {
+  return Object.defineProperties({ ...main, control: true }, Object.getOwnPropertyDescriptors(main));
 }
 
 export interface LocalNode {

@@ -2,10 +2,7 @@
 
 import type { Socket } from 'node:net';
 import type { Clock, Timer } from '../ports/clock.ts';
-import { LARGE_LIMITS } from '../wire/limits.ts';
 
-/** The largest write, plus room for the log record or message that wraps it. */
-export const MAX_PEER_LINE_BYTES = LARGE_LIMITS.entry + 65_536;
 const RECEIPT_DELAY_MS = 250;
 
 /**

@@ -1,14 +1,15 @@
+import type { Account } from '../memory/ledger.ts';
 import { HandshakeInitiator, type Security } from '../net/security.ts';
 import type { Tls } from '../net/tls.ts';
-import type { Clock, Timer } from '../ports/clock.ts';
+import type { Timer } from '../ports/clock.ts';
 import { emitEvent, logger } from '../ports/events.ts';
 import type { Platform } from '../ports/platform.ts';
 import type { Frame } from '../ports/transport.ts';
 import type { NodeAddress } from '../wire/address.ts';
 import { AddressRotation } from './dialling.ts';
-import type { Handshake } from './handshake.ts';
+import { controlHandshake, type Handshake } from './handshake.ts';
 import { Outbox, type WriteBatch } from './outbox.ts';
-import type { LinkEvents, PeerLink } from './peers.ts';
+import type { Dial, LinkEvents, PeerLink } from './peers.ts';
 
 /** The timeout for opening a connection, including the handshake. */
 const CONNECT_TIMEOUT_MS = 2_000;
@@ -59,6 +60,9 @@ export interface OutgoingConnection {
   destroy(): void;
 }
 
+/** Why a connection ended. `refused`: nothing listens at the address. `rejected`: one side rejects the other. */
+export type BreakCode = 'refused' | 'rejected' | 'lost';
+
 /** The callbacks of an outgoing connection. Events after `destroy` are ignored. */
 export interface OutgoingEvents<Encoded> {
   /** The handshake can begin. */
@@ -67,7 +71,8 @@ export interface OutgoingEvents<Encoded> {
   onRejected(rejection: HandshakeRejection): void;
   /** The peer's certificate failed verification. */
   onUntrusted(reason: string): void;
-  onBroken(reason: string): void;
+  /** The code is `lost` by default. */
+  onBroken(reason: string, code?: BreakCode): void;
   /** The peer sent a reply on this connection instead of its own outbound one. Only gRPC does that. */
   onReply(frame: Frame): void;
 }
@@ -87,21 +92,35 @@ export interface HandshakeRejection {
   readonly error: Readonly<Record<string, unknown>>;
 }
 
+interface Route<Encoded> extends LinkOptions {
+  readonly peer: NodeAddress;
+  readonly addresses: AddressRotation;
+  readonly connector: Connector<Encoded>;
+  readonly account: Account;
+}
+
+export function dialWith<Encoded>(connector: Connector<Encoded>, options: LinkOptions): Dial {
+  return (peer, handshake, events, account) => {
+    const addresses = new AddressRotation(options.platform.network.lookup);
+    return new Link({ ...options, peer, addresses, connector, account }, handshake, events);
+  };
+}
+
 /**
  * The outbound connection to one peer. It starts with a handshake, and reconnects with backoff whenever it breaks.
  * The wire format is left to the transport: `OutgoingLines` or `OutgoingCall`.
+ *
+ * Nothing can overtake the megabytes that a slow connection has handed to the kernel. So if the peer offers it, a second
+ * link carries the control traffic. The two share their fate: when either breaks, both reconnect.
  */
-export class Link<Encoded> implements PeerLink {
-  readonly #peer: NodeAddress;
+class Link<Encoded> implements PeerLink {
+  readonly #route: Route<Encoded>;
   readonly #handshake: Handshake;
   readonly #events: LinkEvents;
-  readonly #clock: Clock;
-  readonly #security: Security;
-  readonly #connector: Connector<Encoded>;
-  readonly #addresses: AddressRotation;
   readonly #backoff: Backoff;
   #connection: OutgoingConnection | undefined;
   #outbox: Outbox<Encoded>;
+  #controlLink: Link<Encoded> | undefined;
   /** Identifies the current attempt, so that events of earlier ones can be ignored. */
   #attemptId = 0;
   #connectTimer: Timer | undefined;
@@ -113,23 +132,18 @@ export class Link<Encoded> implements PeerLink {
   #queuesWhileConnecting = true;
   #isClosed = false;
 
-  constructor(
-    peer: NodeAddress,
-    handshake: Handshake,
-    events: LinkEvents,
-    { platform, security }: LinkOptions,
-    connector: Connector<Encoded>,
-  ) {
-    this.#peer = peer;
+  constructor(route: Route<Encoded>, handshake: Handshake, events: LinkEvents) {
+    this.#route = route;
     this.#handshake = handshake;
     this.#events = events;
-    this.#clock = platform.clock;
-    this.#security = security;
-    this.#connector = connector;
-    this.#outbox = new Outbox(connector.encode, this.#clock);
-    this.#addresses = new AddressRotation(platform.network.lookup);
-    this.#backoff = new Backoff(peer, platform, () => this.#dial());
+    this.#outbox = this.#createOutbox();
+    this.#backoff = new Backoff(route.peer, route.platform, () => this.#dial());
     this.#dial();
+  }
+
+  #createOutbox(): Outbox<Encoded> {
+    const { connector, platform, account } = this.#route;
+    return new Outbox(connector.encode, platform.clock, account);
   }
 
   get isUp(): boolean {
@@ -141,6 +155,7 @@ export class Link<Encoded> implements PeerLink {
    * during the handshake, since the peer may already have accepted this node and sent requests to it.
    */
   send(frame: Frame): boolean {
+    if (frame.isControl && this.#controlLink?.isUp) return this.#controlLink.send(frame);
     const canQueue = this.#isUp || this.#queuesWhileConnecting || this.#connection?.isReached === true;
     return canQueue && this.#outbox.send(frame);
   }
@@ -162,27 +177,29 @@ export class Link<Encoded> implements PeerLink {
     this.#isClosed = true;
     this.#isUp = false;
     this.#backoff.stop();
+    this.#outbox.close();
     this.#destroyConnection();
   }
 
   #dial(): void {
+    const { peer, addresses, connector, security } = this.#route;
     const attempt = this.#attemptId;
     const ifCurrentAttempt =
-      <Value>(handler: (value: Value) => void) =>
-      (value: Value) => {
-        if (attempt === this.#attemptId) handler(value);
+      <Args extends unknown[]>(handler: (...args: Args) => void) =>
+      (...args: Args) => {
+        if (attempt === this.#attemptId) handler(...args);
       };
-    const tls = this.#isPlaintext ? undefined : this.#security.tls;
+    const tls = this.#isPlaintext ? undefined : security.tls;
     let initiator: HandshakeInitiator | undefined;
     let connection: OpenConnection<Encoded> | undefined;
     let isUntrusted = false;
     this.#startConnectTimer();
-    this.#connection = this.#connector.open(
-      { peer: this.#peer, addresses: this.#addresses, tls },
+    this.#connection = connector.open(
+      { peer, addresses, tls },
       {
         onOpen: ifCurrentAttempt(opened => {
           connection = opened;
-          initiator = new HandshakeInitiator(this.#handshake, this.#security, tls !== undefined);
+          initiator = new HandshakeInitiator(this.#handshake, security, tls !== undefined);
           connection.sendHandshake(initiator.firstMessage);
         }),
         onHandshakeReply: ifCurrentAttempt(reply => {
@@ -191,30 +208,31 @@ export class Link<Encoded> implements PeerLink {
             next = initiator?.nextMessage(reply);
           } catch (error) {
             this.#reportUntrusted((error as Error).message);
-            this.#onBroken((error as Error).message, true);
+            this.#onBroken((error as Error).message, 'rejected');
             return;
           }
           if (next !== undefined) connection?.sendHandshake(next);
-          else if (connection !== undefined) this.#onAccepted(connection.finishHandshake(reply));
+          else if (connection !== undefined)
+            this.#onAccepted(connection.finishHandshake(reply), reply.control === true);
         }),
         onRejected: ifCurrentAttempt(({ reason, error }) => {
           if (error.retry !== true && !this.#isPlaintext)
             this.#backoff.onRejected(`rejected this node: ${reason}`);
-          this.#onBroken(reason, true);
+          this.#onBroken(reason, 'rejected');
           this.#events.onRejected?.(initiator?.verifyRejection(error) ?? error);
         }),
         onUntrusted: ifCurrentAttempt(reason => {
           isUntrusted = true;
           if (tls?.isOptional !== true) this.#reportUntrusted(reason);
         }),
-        onBroken: ifCurrentAttempt(reason => this.#onBroken(reason, isUntrusted)),
+        onBroken: ifCurrentAttempt((reason, code) => this.#onBroken(reason, isUntrusted ? 'rejected' : code)),
         onReply: ifCurrentAttempt(frame => this.#events.onReply(frame)),
       },
     );
   }
 
   #startConnectTimer(): void {
-    this.#connectTimer = this.#clock.after(CONNECT_TIMEOUT_MS, () => {
+    this.#connectTimer = this.#route.platform.clock.after(CONNECT_TIMEOUT_MS, () => {
       if (this.#connection?.isStuck) this.#startConnectTimer();
       else this.#onBroken('connection timed out');
     });
@@ -223,17 +241,26 @@ export class Link<Encoded> implements PeerLink {
   /** The peer failed to authenticate. */
   #reportUntrusted(reason: string): void {
     this.#backoff.onRejected(`is not trusted: ${reason}`);
-    const { id, address } = this.#peer;
+    const { id, address } = this.#route.peer;
     this.#events.onRejected?.({ message: `${id} at ${address} is not trusted: ${reason}` });
   }
 
-  #onAccepted(write: WriteBatch<Encoded>): void {
+  #onAccepted(write: WriteBatch<Encoded>, offersControl: boolean): void {
     this.#connectTimer?.stop();
-    log('up: %s at %s', this.#peer.id, this.#peer.address);
+    log('up: %s at %s', this.#route.peer.id, this.#route.peer.address);
     this.#isUp = true;
     this.#backoff.onSuccess();
     this.#outbox.open(write);
+    if (offersControl) this.#openControlLink();
     this.#events.onUp();
+  }
+
+  #openControlLink(): void {
+    this.#controlLink = new Link(this.#route, controlHandshake(this.#handshake), {
+      onUp: () => {},
+      onDown: () => this.#onBroken('the control connection was lost'),
+      onReply: frame => this.#events.onReply(frame),
+    });
   }
 
   #destroyConnection(): void {
@@ -241,25 +268,27 @@ export class Link<Encoded> implements PeerLink {
     this.#connectTimer?.stop();
     this.#connection?.destroy();
     this.#connection = undefined;
+    this.#controlLink?.close();
+    this.#controlLink = undefined;
   }
 
-  #onBroken(reason: string, isRejected = false): void {
+  #onBroken(reason: string, code: BreakCode = 'lost'): void {
+    const { peer, addresses, security } = this.#route;
     const wasUp = this.#isUp;
     const hasLostMessages = wasUp || !this.#outbox.isEmpty;
     const mayLackTls = this.#connection?.mayLackTls === true;
     this.#isUp = false;
-    this.isRejected = isRejected;
+    this.isRejected = code === 'rejected';
     this.#queuesWhileConnecting = false;
-    this.#outbox = new Outbox(this.#connector.encode, this.#clock);
+    this.#outbox.close();
+    this.#outbox = this.#createOutbox();
     this.#destroyConnection();
-    if (wasUp) log('down: %s (%s)', this.#peer.id, reason);
+    if (wasUp) log('down: %s (%s)', peer.id, reason);
     // While TLS is optional, attempts with and without TLS alternate until one succeeds.
-    const isOptional = this.#security.tls?.isOptional === true;
+    const isOptional = security.tls?.isOptional === true;
     this.#isPlaintext = isOptional && mayLackTls && !wasUp && !this.#isPlaintext;
-    if (!wasUp && !this.#isPlaintext) this.#addresses.advance();
-    this.#backoff.retryLater(
-      reason.includes('ECONNREFUSED') ? MAX_CONNECTION_REFUSED_BACKOFF_MS : MAX_BACKOFF_MS,
-    );
+    if (!wasUp && !this.#isPlaintext) addresses.advance();
+    this.#backoff.retryLater(code === 'refused' ? MAX_CONNECTION_REFUSED_BACKOFF_MS : MAX_BACKOFF_MS);
     if (hasLostMessages) this.#events.onDown(wasUp);
   }
 }

@@ -1,13 +1,10 @@
+import type { Account } from '../memory/ledger.ts';
 import type { Clock, Timer } from '../ports/clock.ts';
 import { logger } from '../ports/events.ts';
 import type { Frame } from '../ports/transport.ts';
 import { jsonBytesOf } from '../wire/json.ts';
 import { utf8Bytes } from '../wire/text.ts';
 
-/** Once this many bytes are waiting for a slow peer, further messages are dropped. Raft retransmits them. */
-const MAX_WAITING_BYTES = 16_777_216;
-/** Nothing retransmits a forwarded request or its reply, so these have a higher limit. */
-const MAX_WAITING_BYTES_FOR_FORWARDS = 134_217_728;
 /** The size limit of one write; only a single larger message exceeds it. Over gRPC, a batch is one message. */
 const MAX_BATCH_BYTES = 1_048_576;
 /** An upper estimate for the header of a frame that has lines. */
@@ -30,13 +27,15 @@ export type WriteBatch<Encoded> = (messages: Encoded[], done: () => void) => voi
 export class Outbox<Encoded> {
   readonly #encode: (frame: Frame) => Encoded;
   readonly #clock: Clock;
+  readonly #account: Account;
   /** Undefined until the connection is ready. */
   #write: WriteBatch<Encoded> | undefined;
   #queue: Encoded[] = [];
   #queuedBytes = 0;
   #batchesBeforeOpen: { readonly messages: Encoded[]; readonly size: number }[] = [];
-  /** Bytes that are queued, or written but not yet sent. */
+  /** Bytes that are queued, or written but not yet sent. They are charged to the account. */
   #waitingBytes = 0;
+  #isClosed = false;
   #isFlushScheduled = false;
   #heldCommitUpdate: Frame | undefined;
   #commitUpdateTimer: Timer | undefined;
@@ -44,9 +43,10 @@ export class Outbox<Encoded> {
   /** The latest entries closely followed a commit-index update, so the next ones probably will too. */
   #expectsMoreEntries = false;
 
-  constructor(encode: (frame: Frame) => Encoded, clock: Clock) {
+  constructor(encode: (frame: Frame) => Encoded, clock: Clock, account: Account) {
     this.#encode = encode;
     this.#clock = clock;
+    this.#account = account;
   }
 
   /** Whether no message is queued, or written but not yet sent. */
@@ -62,10 +62,34 @@ export class Outbox<Encoded> {
     this.#flush();
   }
 
+  /** Called when the connection is gone. Whatever is waiting is lost. */
+  close(): void {
+    this.#heldCommitUpdate = undefined;
+    this.#commitUpdateTimer?.stop();
+    this.#release(this.#waitingBytes);
+    this.#isClosed = true;
+  }
+
+  #release(bytes: number): void {
+    if (this.#isClosed) return;
+    this.#waitingBytes -= bytes;
+    this.#account.release(bytes);
+  }
+
+  /**
+   * A slow peer may hold no more than the account has left, so that it leaves room for the others. One batch is always
+   * allowed, which admits control traffic, and a message of any size.
+   */
+  #hasRoomFor({ header }: Frame): boolean {
+    const { bytes, maxBytes } = this.#account;
+    // Raft retransmits its messages, but nothing retransmits a forwarded request or its reply.
+    const isForward = header.type === 'forward' || header.type === 'forwarded';
+    return this.#waitingBytes <= Math.max(MAX_BATCH_BYTES, isForward ? maxBytes : maxBytes - bytes);
+  }
+
   /** Queues a frame. Returns false if too much is waiting for the peer, or the transport cannot encode the frame. */
   send(frame: Frame): boolean {
-    const isForward = frame.header.type === 'forward' || frame.header.type === 'forwarded';
-    if (this.#waitingBytes > (isForward ? MAX_WAITING_BYTES_FOR_FORWARDS : MAX_WAITING_BYTES)) return false;
+    if (this.#isClosed || !this.#hasRoomFor(frame)) return false;
     if (frame.payloadKind === 'commit') {
       this.#holdCommitUpdate(frame);
       return true;
@@ -112,6 +136,7 @@ export class Outbox<Encoded> {
     this.#queue.push(message);
     this.#queuedBytes += size;
     this.#waitingBytes += size;
+    this.#account.charge(size);
     return true;
   }
 
@@ -135,9 +160,7 @@ export class Outbox<Encoded> {
   }
 
   #writeBatch(write: WriteBatch<Encoded>, messages: Encoded[], size: number): void {
-    write(messages, () => {
-      this.#waitingBytes -= size;
-    });
+    write(messages, () => this.#release(size));
   }
 }
 

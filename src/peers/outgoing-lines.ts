@@ -3,15 +3,15 @@ import split2 from 'split2';
 import { WholeLineStream } from '../net/line-input.ts';
 import type { RawFields } from '../net/security.ts';
 import { describeTrustError } from '../net/tls.ts';
-import type { Clock } from '../ports/clock.ts';
+import type { Clock, Timer } from '../ports/clock.ts';
 import type { Platform } from '../ports/platform.ts';
 import { connectToNode, type PendingConnection } from './dialling.ts';
 import { type EncodedFrame, encodeFrame } from './frames.ts';
 import {
   type Connector,
   type Destination,
+  dialWith,
   type HandshakeRejection,
-  Link,
   type LinkOptions,
   type OutgoingConnection,
   type OutgoingEvents,
@@ -30,7 +30,7 @@ export function dialLines(options: LinkOptions): Dial {
     encode: encodeFrame,
     open: (destination, events) => new OutgoingLines(destination, events, platform, url),
   };
-  return (peer, handshake, events) => new Link(peer, handshake, events, options, connector);
+  return dialWith(connector, options);
 }
 
 /** A connection to another node that carries messages as lines. */
@@ -65,7 +65,8 @@ class OutgoingLines implements OutgoingConnection {
         events.onBroken(error.message);
       });
     };
-    const onError = (error: Error) => events.onBroken(error.message);
+    const onError = ({ message, code }: NodeJS.ErrnoException): void =>
+      events.onBroken(message, code === 'ECONNREFUSED' ? 'refused' : 'lost');
     this.#socketOrTunnel = connectToNode(
       peer.address,
       { network, lookup: addresses.lookup, proxy },
@@ -95,10 +96,10 @@ class OutgoingLines implements OutgoingConnection {
       finishHandshake: ({ receipts }) => {
         lines.removeAllListeners('data');
         const onTimeout = () => events.onBroken(`received nothing for ${RECEIPT_TIMEOUT_MS} ms`);
-        const watchdog = receipts === true ? new ReceiptWatchdog(socket, this.#clock, onTimeout) : undefined;
+        const expectReceipt = receipts === true ? watchReceipts(socket, this.#clock, onTimeout) : undefined;
         return (messages, done) => {
           writeFrames(socket, messages, done);
-          watchdog?.expectReceipt();
+          expectReceipt?.();
         };
       },
     });
@@ -124,29 +125,27 @@ function writeFrames(socket: Socket, messages: readonly EncodedFrame[], done: ()
   socket.uncork();
 }
 
-/** Detects a peer that has stopped acknowledging data (see `sendReceipts` in incoming-lines.ts). */
-class ReceiptWatchdog {
-  #isAwaitingReceipt = false;
-  /** Checks are counted rather than timed, so that a suspended process does not blame its own pause on the peer. */
-  #missedChecks = 0;
-
-  constructor(socket: Socket, clock: Clock, onTimeout: () => void) {
-    socket.on('data', () => {
-      this.#isAwaitingReceipt = false;
-      this.#missedChecks = 0;
-    });
-    const timer = clock.every(RECEIPT_CHECK_INTERVAL_MS, () => {
-      if (!this.#isAwaitingReceipt) return;
-      this.#missedChecks += 1;
-      if (this.#missedChecks * RECEIPT_CHECK_INTERVAL_MS >= RECEIPT_TIMEOUT_MS) onTimeout();
-    });
-    socket.once('close', () => timer.stop());
-  }
-
-  /** Called after each write. */
-  expectReceipt(): void {
-    this.#isAwaitingReceipt = true;
-  }
+/**
+ * Detects a peer that has stopped acknowledging data (see `sendReceipts` in incoming-lines.ts). Returns the function to
+ * call after each write.
+ */
+function watchReceipts(socket: Socket, clock: Clock, onTimeout: () => void): () => void {
+  let timer: Timer | undefined;
+  // Checks are counted rather than timed, so that a suspended process does not blame its own pause on the peer.
+  let missedChecks = 0;
+  const check = (): void => {
+    missedChecks += 1;
+    if (missedChecks * RECEIPT_CHECK_INTERVAL_MS >= RECEIPT_TIMEOUT_MS) onTimeout();
+  };
+  const stop = (): void => {
+    timer?.stop();
+    timer = undefined;
+    missedChecks = 0;
+  };
+  socket.on('data', stop).once('close', stop);
+  return () => {
+    if (!socket.destroyed) timer ??= clock.every(RECEIPT_CHECK_INTERVAL_MS, check);
+  };
 }
 
 function parseHandshakeReply(line: string): HandshakeRejection | { readonly welcome: RawFields } {

@@ -1,6 +1,8 @@
 import { getOwn } from '../collections/get-own.ts';
+import { type Account, Ledger } from '../memory/ledger.ts';
 import type { HandshakeResult, PeerConnection, PeerSession, RawFields } from '../net/security.ts';
 import { emitEvent, logger } from '../ports/events.ts';
+import { UNLIMITED_HEAP } from '../ports/memory.ts';
 import type { Codec, Frame, Transport, TransportListener } from '../ports/transport.ts';
 import { MAX_FEATURE_LEVEL } from '../state/command-levels.ts';
 import { isNodeId, type NodeAddress } from '../wire/address.ts';
@@ -54,12 +56,19 @@ export interface LinkEvents {
 }
 
 /** Opens a link to another node. Each transport (`lines`, `grpc`) provides an implementation. */
-export type Dial = (peer: NodeAddress, handshake: Handshake, events: LinkEvents) => PeerLink;
+export type Dial = (
+  peer: NodeAddress,
+  handshake: Handshake,
+  events: LinkEvents,
+  account: Account,
+) => PeerLink;
 
 export interface PeersOptions {
   readonly id: string;
   readonly cluster: string;
   readonly dial: Dial;
+  /** The ledger's account for messages that wait to be sent, or have arrived in part. */
+  readonly account?: Account;
   /** From stage 4: the cluster's feature level. Peers that do not support it are rejected. */
   readonly level?: () => number;
   /** Before stage 8: the data-directory id that a peer had when it bootstrapped the cluster with this node. */
@@ -74,6 +83,8 @@ export interface PeersOptions {
 
 interface InboundConnection {
   readonly connection: PeerConnection;
+  /** The connection for the peer's control traffic. It ends with the main one. */
+  control?: PeerConnection;
   /** The log index of the configuration that made the peer a member, from its handshake; 0 if absent. */
   readonly member: number;
   /** The data-directory id from the peer's handshake. Undefined once the peer is re-added with a different id. */
@@ -83,13 +94,14 @@ interface InboundConnection {
 /**
  * Manages peer connections: accepts inbound ones, dials each peer, and routes received messages to the local node.
  *
- * Each pair of nodes has one connection for each direction, on the same port as clients. With every transport, a
- * connection begins with a handshake.
+ * Each pair of nodes has a connection for each direction, on the same port as clients, and from stage 4 a second one
+ * for control traffic. With every transport, a connection begins with a handshake.
  */
 export class Peers<Message> implements Transport<Message> {
   /** Called with every outgoing message (see `NodeInspector`). */
   onSend: ((to: string, message: Message) => void) | undefined;
   readonly #options: PeersOptions;
+  readonly #account: Account;
   readonly #codec: Codec<Message>;
   readonly #listener: TransportListener<Message>;
   readonly #links = new Map<string, { readonly address: string; readonly link: PeerLink }>();
@@ -109,6 +121,7 @@ export class Peers<Message> implements Transport<Message> {
 
   constructor(options: PeersOptions, codec: Codec<Message>, listener: TransportListener<Message>) {
     this.#options = options;
+    this.#account = options.account ?? new Ledger(UNLIMITED_HEAP).accounts.peers;
     this.#codec = codec;
     this.#listener = listener;
   }
@@ -165,7 +178,7 @@ export class Peers<Message> implements Transport<Message> {
       outbound.link.close();
       this.#listener.onLinkDown(id, true);
     }
-    if ((address === undefined && !mayStayConnected) || this.#isOutdated(id)) inbound?.connection.destroy();
+    if ((address === undefined && !mayStayConnected) || this.#isOutdated(id)) disconnect(inbound);
   }
 
   #mayBeMember(from: string, member: number): boolean {
@@ -188,7 +201,7 @@ export class Peers<Message> implements Transport<Message> {
         : memberHandshake(base, membershipView, () => this.#inbound.get(peer.id)?.instance());
     let session: PeerSession | undefined;
     let directoryId = this.#directoryIdOf(peer.id);
-    const link = dial(peer, handshake, {
+    const events: LinkEvents = {
       onUp: () => {
         this.#rejections.delete(peer.id);
         directoryId = this.#directoryIdOf(peer.id);
@@ -201,7 +214,8 @@ export class Peers<Message> implements Transport<Message> {
           this.#rejections.set(peer.id, error.message);
       },
       onReply: frame => session?.receive(frame),
-    });
+    };
+    const link = dial(peer, handshake, events, this.#account);
     const resettable = { destroy: () => link.reset() };
     session = this.#createSession(peer.id, resettable, () => this.#isReplaced(peer.id, directoryId));
     this.#links.set(peer.id, { address: peer.address, link });
@@ -211,7 +225,9 @@ export class Peers<Message> implements Transport<Message> {
     if (this.#isOutdated(to)) return false;
     this.onSend?.(to, message);
     const frame = this.#codec.encode(message);
-    if (this.#inbound.get(to)?.connection.sendReply?.(frame) === true) return true;
+    const inbound = this.#inbound.get(to);
+    const replyConnection = (frame.isControl && inbound?.control) || inbound?.connection;
+    if (replyConnection?.sendReply?.(frame) === true) return true;
     return this.#links.get(to)?.link.send(frame) === true;
   }
 
@@ -231,7 +247,7 @@ export class Peers<Message> implements Transport<Message> {
 
   close(): void {
     for (const { link } of this.#links.values()) link.close();
-    for (const { connection } of this.#inbound.values()) connection.destroy();
+    for (const inbound of this.#inbound.values()) disconnect(inbound);
   }
 
   /** Handles a peer's handshake, and returns a session if it is accepted. A new connection replaces the old one. */
@@ -244,13 +260,21 @@ export class Peers<Message> implements Transport<Message> {
       log('rejected a peer: %s', rejection.message);
       return { outcome: failed(rejection) };
     }
+    const directoryId = this.#directoryIdOf(from);
+    const isReplaced = () => this.#isReplaced(from, directoryId, instance);
+    const outcome: Outcome = { ok: true, rev: 0, node: id, cluster, protocol };
+    if (handshake.control === true) {
+      const inbound = this.#inbound.get(from);
+      if (inbound === undefined) return { outcome: failed(noMainConnection(from)) };
+      inbound.control?.destroy();
+      inbound.control = connection;
+      return { outcome, session: this.#createSession(from, connection, isReplaced) };
+    }
     storeAnnouncedHold(handshake, this.#localNode);
     const etcd = etcdUrlOf(handshake);
     if (etcd === undefined) this.#etcdUrls.delete(from);
     else this.#etcdUrls.set(from, etcd);
-    this.#inbound.get(from)?.connection.destroy();
-    const directoryId = this.#directoryIdOf(from);
-    const isReplaced = () => this.#isReplaced(from, directoryId, instance);
+    disconnect(this.#inbound.get(from));
     this.#inbound.set(from, {
       connection,
       member: typeof member === 'number' ? member : 0,
@@ -260,14 +284,16 @@ export class Peers<Message> implements Transport<Message> {
     if (!this.#links.has(from)) this.#dial({ id: from, address: String(handshake.address) });
     this.#links.get(from)?.link.redial();
     const onClosed = () => {
-      if (this.#inbound.get(from)?.connection !== connection) return;
+      const inbound = this.#inbound.get(from);
+      if (inbound?.connection !== connection) return;
+      inbound.control?.destroy();
       this.#inbound.delete(from);
       this.#closeStaleConnections(from);
     };
-    const outcome: Outcome = { ok: true, rev: 0, node: id, cluster, protocol };
     // Replies that the peer sent while its connection was down are lost, so the listener must resend.
     this.#listener.onLinkUp(from);
-    return { outcome, session: this.#createSession(from, connection, isReplaced, onClosed) };
+    const welcome = this.#options.level === undefined ? outcome : { ...outcome, control: true };
+    return { outcome: welcome, session: this.#createSession(from, connection, isReplaced, onClosed) };
   }
 
   #checkHandshake(handshake: RawFields): Failure | undefined {
@@ -316,7 +342,7 @@ export class Peers<Message> implements Transport<Message> {
     isReplaced: () => boolean,
     onClosed = () => {},
   ): PeerSession {
-    const reader = new FrameReader();
+    const reader = new FrameReader(this.#account);
     const onInvalid = (error: unknown): void => {
       log('%s sent an invalid message (%s); closing its connection', from, error);
       connection.destroy();
@@ -347,8 +373,22 @@ export class Peers<Message> implements Transport<Message> {
       }
       if (frame !== undefined) receive(frame);
     };
-    return { receiveLine, receive, onClosed };
+    const close = (): void => {
+      reader.clear();
+      onClosed();
+    };
+    return { receiveLine, receive, onClosed: close };
   }
+}
+
+function disconnect(inbound: InboundConnection | undefined): void {
+  inbound?.connection.destroy();
+  inbound?.control?.destroy();
+}
+
+function noMainConnection(from: string): Failure {
+  const message = `${from} has opened a control connection without a main one`;
+  return failure('CLUSTER_MISMATCH', message, { retry: true });
 }
 
 /** Why this node cannot connect to an unknown caller; undefined if it can. */

@@ -85,6 +85,8 @@ export interface Responder {
   waiveRateLimit?(): boolean;
   /** Set on a forwarded write: only the leader of this term may execute it. */
   readonly term?: number | undefined;
+  /** Set on a forwarded write that must take effect after the earlier ones from its node. */
+  readonly isOrdered?: boolean;
   /** `onSent` is called when the reply has been sent. Notifications that are pushed from then on follow the reply. */
   reply(outcome: Outcome, onSent?: () => void): void;
 }

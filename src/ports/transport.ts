@@ -32,6 +32,8 @@ export interface Frame {
   readonly size?: number;
   /** `entries`: urgent, since clients are waiting. `commit`: only a commit index, which the next append supersedes. */
   readonly payloadKind?: 'entries' | 'commit';
+  /** Set on a small message that may overtake earlier ones, and must not wait for them. */
+  readonly isControl?: boolean;
 }
 
 /** Encodes messages for a transport, and decodes them. */

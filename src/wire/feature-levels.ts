@@ -51,8 +51,8 @@ export const FEATURE_LEVEL = {
   binaryKeys: 8,
   /** Prefixes can have policies. */
   policies: 8,
-  /** Nodes keep bulk data apart from control traffic, and accept a log entry of any size from each other. */
-  bulkTransfers: 9,
   /** Policies keep no versions of a key that has only had a lease (see `state/kept-versions.ts`). */
   unkeptLeasedKeys: 9,
+  /** A forwarded renewal can overtake the other requests of its node. */
+  overtakingRenewals: 9,
 } as const;

@@ -107,7 +107,7 @@ export function unknownPeerTests(stage: number, { takesLines }: { takesLines: bo
       expect(JSON.parse(await client.readLine())).to.include({ ok: true });
       client.send('{"type":"replicate","lines":60000}');
       const line = 'x'.repeat(1_000_000);
-      for (let count = 0; count < 20; count += 1) client.send(line);
+      for (let count = 0; count < 35; count += 1) client.send(line);
       await client.waitForClose();
       await expectHealthy();
     });

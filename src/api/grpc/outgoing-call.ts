@@ -8,11 +8,12 @@ import {
   logVerbosity,
   type ServiceError,
   setLogVerbosity,
+  status,
 } from '@grpc/grpc-js';
 import {
   type Connector,
   type Destination,
-  Link,
+  dialWith,
   type LinkOptions,
   type OutgoingConnection,
   type OutgoingEvents,
@@ -24,6 +25,7 @@ import { failureFromTrailers, type Message } from '../../wire/grpc.ts';
 import {
   CONVERSE_METHOD,
   decodeFrame,
+  encodeBatch,
   encodeFrame,
   MAX_MESSAGE_BYTES,
   type PeerMessages,
@@ -36,7 +38,8 @@ const KEEP_ALIVE_TIMEOUT_MS = 2_000;
 // `Link` reports connection errors itself.
 setLogVerbosity(logVerbosity.NONE);
 
-const FLOW_CONTROL_WINDOW_BYTES = 4_194_304;
+/** The reply to a keep-alive ping waits behind up to this much data, and must be in time on a slow link. */
+const FLOW_CONTROL_WINDOW_BYTES = 262_144;
 
 /** The `grpc` transport, optionally through an HTTP proxy. */
 export function dialGrpc(options: LinkOptions): Dial {
@@ -45,7 +48,7 @@ export function dialGrpc(options: LinkOptions): Dial {
     encode: encodeFrame,
     open: (destination, events) => new OutgoingCall(destination, events, url),
   };
-  return (peer, handshake, events) => new Link(peer, handshake, events, options, connector);
+  return dialWith(connector, options);
 }
 
 /**
@@ -59,7 +62,7 @@ class OutgoingCall implements OutgoingConnection {
   readonly #events: OutgoingEvents<Message>;
   readonly #proxy: URL | undefined;
   #client: Client | undefined;
-  #stream: ClientDuplexStream<PeerMessages, PeerMessages> | undefined;
+  #stream: ClientDuplexStream<Buffer, PeerMessages> | undefined;
   #isAccepted = false;
   #isDestroyed = false;
 
@@ -94,7 +97,7 @@ class OutgoingCall implements OutgoingConnection {
     this.#client = new Client(`dns:${address}`, this.#credentials, this.#channelOptions);
     const stream = this.#client.makeBidiStreamRequest(
       CONVERSE_METHOD.path,
-      CONVERSE_METHOD.requestSerialize as (messages: PeerMessages) => Buffer,
+      (bytes: Buffer) => bytes,
       CONVERSE_METHOD.responseDeserialize as (bytes: Buffer) => PeerMessages,
     );
     this.#stream = stream;
@@ -103,13 +106,17 @@ class OutgoingCall implements OutgoingConnection {
     });
     stream.on('error', (error: ServiceError) => this.#onError(error));
     stream.on('end', () => this.#events.onBroken('closed'));
+    const write = (messages: readonly Message[], done?: () => void): void => {
+      const parts = encodeBatch(messages);
+      for (const part of parts) stream.write(part, part === parts.at(-1) ? done : undefined);
+    };
     this.#events.onOpen({
       sendHandshake({ op, ...greeting }: { readonly op?: unknown }) {
-        stream.write({ messages: [{ greeting }] });
+        write([{ greeting }]);
       },
       finishHandshake: () => {
         this.#isAccepted = true;
-        return (messages, done) => stream.write({ messages }, done);
+        return write;
       },
     });
   }
@@ -168,9 +175,11 @@ class OutgoingCall implements OutgoingConnection {
     this.#events.onReply(frame);
   }
 
-  #onError({ details, metadata }: ServiceError): void {
+  #onError({ code, details, metadata }: ServiceError): void {
     const error = failureFromTrailers(details, name => metadata.get(name)[0]?.toString());
-    if (error === undefined) this.#events.onBroken(details);
+    // gRPC has one code for every failure to connect.
+    const isRefused = code === status.UNAVAILABLE && !this.#isAccepted;
+    if (error === undefined) this.#events.onBroken(details, isRefused ? 'refused' : 'lost');
     else this.#events.onRejected({ reason: error.message, error: { ...error } });
   }
 

@@ -1,7 +1,9 @@
 import type { Socket } from 'node:net';
 import type { ServerDuplexStream } from '@grpc/grpc-js';
+import type { Account } from '../../memory/ledger.ts';
 import type { HttpConnection } from '../../net/http-connection.ts';
 import type { PeerAcceptor, PeerConnection, PeerSession } from '../../net/security.ts';
+import { MAX_PEER_MESSAGE_BYTES } from '../../peers/frames.ts';
 import { Outbox } from '../../peers/outbox.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { logger } from '../../ports/events.ts';
@@ -25,14 +27,18 @@ import type { Outcome } from '../../wire/reply.ts';
 import { serviceErrorOf } from './calls.ts';
 
 /**
- * Larger than any peer message. It also exceeds the request limit, so that an oversized request gets raftline's own
- * error rather than gRPC's.
+ * Exceeds the request limit, so that an oversized request gets raftline's own error rather than gRPC's. It applies to
+ * anonymous clients too, so a peer sends anything larger in parts.
  */
 export const MAX_MESSAGE_BYTES = LARGE_LIMITS.entry + 1_048_576;
+const PART_BYTES = 4_194_304;
 
 /** A batch of Raft messages in one gRPC message. */
 export interface PeerMessages {
-  readonly messages: readonly Message[];
+  readonly messages?: readonly Message[];
+  /** Instead of messages: the next bytes of a batch that exceeds `MAX_MESSAGE_BYTES`. */
+  readonly part?: Buffer;
+  readonly last?: boolean;
 }
 
 const converseMethod = serviceOf(RAFT_SERVICE).Converse;
@@ -59,13 +65,27 @@ const REPLY_TYPES: ReadonlySet<unknown> = new Set([
   'replicated',
 ]);
 
+/** Encodes a batch as one gRPC message, or as several if it is too large. */
+export function encodeBatch(messages: readonly Message[]): Buffer[] {
+  const bytes = CONVERSE_METHOD.requestSerialize({ messages });
+  if (bytes.length <= MAX_MESSAGE_BYTES) return [bytes];
+  const parts: Buffer[] = [];
+  for (let start = 0; start < bytes.length; start += PART_BYTES) {
+    const end = start + PART_BYTES;
+    parts.push(
+      CONVERSE_METHOD.requestSerialize({ part: bytes.subarray(start, end), last: end >= bytes.length }),
+    );
+  }
+  return parts;
+}
+
 /**
  * Decodes a peer's messages. The protobuf decoder skips unknown fields, but in a request forwarded by a newer
  * version, such a field could be a write condition. Such requests are therefore rejected, as on the line transport.
  */
 export function readMessages(bytes: Buffer): PeerMessages {
   const decoded = CONVERSE_METHOD.requestDeserialize(bytes) as PeerMessages;
-  if (!decoded.messages.some(({ forward }) => forward !== undefined)) return decoded;
+  if (!decoded.messages?.some(({ forward }) => forward !== undefined)) return decoded;
   const parts = [...lengthDelimitedFields(bytes)];
   const messages = decoded.messages.map((message, index) => {
     const decodeError = message.forward === undefined ? undefined : findDecodeError(parts[index]?.content);
@@ -153,13 +173,20 @@ export class RaftCall implements PeerConnection {
   readonly #connection: HttpConnection | undefined;
   readonly #outbox: Outbox<Message>;
   #session: PeerSession | undefined;
+  readonly #parts: Buffer[] = [];
   #isClosed = false;
 
-  constructor(stream: Stream, acceptor: PeerAcceptor, connection: HttpConnection | undefined, clock: Clock) {
+  constructor(
+    stream: Stream,
+    acceptor: PeerAcceptor,
+    connection: HttpConnection | undefined,
+    clock: Clock,
+    account: Account,
+  ) {
     this.#stream = stream;
     this.#acceptor = acceptor;
     this.#connection = connection;
-    this.#outbox = new Outbox(encodeFrame, clock);
+    this.#outbox = new Outbox(encodeFrame, clock, account);
     stream.on('data', (messages: PeerMessages) => this.#receiveAll(messages));
     stream.on('error', () => {});
     stream.once('cancelled', () => this.#markClosed());
@@ -181,7 +208,8 @@ export class RaftCall implements PeerConnection {
     this.#reject({ ok: false, error: failure('CLUSTER_MISMATCH', 'the peer stream is closed; reconnect') });
   }
 
-  #receiveAll({ messages = [] }: PeerMessages): void {
+  #receiveAll({ messages = [], part, last = false }: PeerMessages): void {
+    if (part !== undefined) this.#receivePart(part, last);
     for (const message of messages) {
       if (this.#isClosed) return;
       if (this.#session === undefined) this.#handleHandshake(message);
@@ -189,16 +217,31 @@ export class RaftCall implements PeerConnection {
     }
   }
 
+  #receivePart(part: Buffer, isLast: boolean): void {
+    const batch = this.#decode(() => {
+      if (this.#session === undefined || this.#isClosed) throw new Error('a part outside a session');
+      const count = this.#parts.push(part);
+      if (part.length > PART_BYTES || count * PART_BYTES > MAX_PEER_MESSAGE_BYTES)
+        throw new Error('too large');
+      return isLast ? readMessages(Buffer.concat(this.#parts.splice(0))) : undefined;
+    });
+    if (batch !== undefined) this.#receiveAll({ messages: batch.messages ?? [] });
+  }
+
   #receive(session: PeerSession, message: Message): void {
-    let frame: Frame;
+    const frame = this.#decode(() => decodeFrame(message));
+    if (frame !== undefined) session.receive(frame);
+  }
+
+  /** Ends the call if `decode` throws. */
+  #decode<Result>(decode: () => Result): Result | undefined {
     try {
-      frame = decodeFrame(message);
+      return decode();
     } catch (error) {
       log('a peer sent an invalid message (%s); ending its call', error);
       this.destroy();
-      return;
+      return undefined;
     }
-    session.receive(frame);
   }
 
   #handleHandshake({ greeting }: Message): void {
@@ -212,11 +255,11 @@ export class RaftCall implements PeerConnection {
       this.#reject(outcome);
       return;
     }
-    const { node, cluster, protocol, statement, mac } = outcome;
+    const { node, cluster, protocol, control, statement, mac } = outcome;
     this.#session = session;
     this.#connection?.becomePeer();
     // The handshake reply (`welcome`) must precede any queued messages.
-    this.#stream.write({ messages: [{ welcome: { node, cluster, protocol, statement, mac } }] });
+    this.#stream.write({ messages: [{ welcome: { node, cluster, protocol, control, statement, mac } }] });
     this.#outbox.open((messages, done) => this.#stream.write({ messages }, done));
   }
 
@@ -230,6 +273,7 @@ export class RaftCall implements PeerConnection {
   #markClosed(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
+    this.#outbox.close();
     this.#session?.onClosed();
   }
 }

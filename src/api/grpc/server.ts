@@ -120,9 +120,9 @@ export class GrpcServer implements ProtocolListener {
   }
 
   #acceptPeerCall(call: ServerDuplexStream<PeerMessages, PeerMessages>): void {
-    const { peers, clock } = this.#server;
+    const { peers, clock, ledger } = this.#server;
     if (peers === undefined) call.destroy();
-    else new RaftCall(call, peers, this.#connectionOf(call), clock);
+    else new RaftCall(call, peers, this.#connectionOf(call), clock, ledger.accounts.peers);
   }
 
   accept(connection: HttpConnection): void {

@@ -12,7 +12,8 @@ import { type InputFault, type LineHandler, LineInput } from '../../net/line-inp
 import { type FlushThreshold, type Recipient, ReplyWriter } from '../../net/output.ts';
 import { afterWrites, LARGE_REPLY_BYTES, type Release, ReplyQueue } from '../../net/reply-budget.ts';
 import type { PeerSession } from '../../net/security.ts';
-import { MAX_PEER_LINE_BYTES, parseHandshake, sendReceipts } from '../../peers/incoming-lines.ts';
+import { MAX_PEER_MESSAGE_BYTES } from '../../peers/frames.ts';
+import { parseHandshake, sendReceipts } from '../../peers/incoming-lines.ts';
 import {
   type Client,
   type ClientListener,
@@ -219,7 +220,7 @@ export class Connection
       this.#peerSession = session;
       this.#server.overflowConnections.release(this.socket);
       sendReceipts(this.socket, this.#server.clock);
-      this.#input.trustSender(MAX_PEER_LINE_BYTES);
+      this.#input.trustSender(MAX_PEER_MESSAGE_BYTES);
       this.socket.once('close', () => session.onClosed());
     }
     this.#updateFlowControl();

@@ -1,6 +1,7 @@
 import type { AddressInfo, Server, Socket } from 'node:net';
 import { expect } from 'chai';
 import { currentPlatform } from '../../../client/platform.ts';
+import { Account } from '../../../src/memory/ledger.ts';
 import { NO_SECURITY } from '../../../src/net/security.ts';
 import { Outbox } from '../../../src/peers/outbox.ts';
 import { dialLines } from '../../../src/peers/outgoing-lines.ts';
@@ -10,10 +11,17 @@ import { eventually } from '../../shared/cluster.ts';
 import { advance, now, simulated, simulation } from '../../shared/simulated.ts';
 import { allowWarnings } from '../../shared/warnings.ts';
 
+let account: Account;
+
+function resetAccount(): void {
+  account = new Account(32 * 1_048_576);
+}
+
 describe(
   'a link to another node',
   simulated(() => {
     allowWarnings('refused');
+    beforeEach(resetAccount);
     let server: Server;
     let link: PeerLink | undefined;
     let sockets: Socket[] = [];
@@ -56,6 +64,7 @@ describe(
           },
           onReply: () => {},
         },
+        account,
       );
     }
 
@@ -147,6 +156,42 @@ describe(
       expect(downCount).to.equal(0);
     });
 
+    /** Accepts the link with the offer of a control connection, and waits until that is dialled. */
+    async function offerControl(): Promise<void> {
+      await waitForHandshake();
+      sockets[0]?.write('{"ok":true,"control":true}\n');
+      await eventually('the control connection is dialled', () => lines.length === 2);
+    }
+
+    it('control traffic takes the main connection until the control connection is open', async () => {
+      await offerControl();
+      expect(lines[1]).to.equal(lines[0]?.replace('}', ',"control":true}'));
+      const received = sockets.map(socket => {
+        const chunks: string[] = [];
+        socket.on('data', chunk => chunks.push(String(chunk).trim()));
+        return chunks;
+      });
+      link?.send({ header: { n: 1 }, lines: [], isControl: true });
+      sockets[1]?.write('{"ok":true}\n');
+      await advance(50);
+      link?.send({ header: { n: 2 }, lines: [], isControl: true });
+      link?.send({ header: { n: 3 }, lines: [] });
+      await advance(50);
+      expect(received).to.deep.equal([['{"n":1}', '{"n":3}'], ['{"n":2}']]);
+      expect(upCount).to.equal(1);
+    });
+
+    for (const [broken, name] of ['main', 'control'].entries())
+      it(`the loss of the ${name} connection closes both, and is reported once`, async () => {
+        await offerControl();
+        sockets[1]?.write('{"ok":true}\n');
+        await advance(50);
+        sockets[broken]?.destroy();
+        await advance(500);
+        expect(sockets.map(({ destroyed }) => destroyed)).to.deep.equal([true, true, false]);
+        expect([downCount, wasUpBefore]).to.deep.equal([1, true]);
+      });
+
     it('a link whose handshake gets no reply dials again after two seconds', async () => {
       await advance(1_990);
       expect(sockets).to.have.length(1);
@@ -179,11 +224,13 @@ describe(
   'the send queue of a peer',
   simulated(() => {
     allowWarnings('refused');
+    beforeEach(resetAccount);
+    const newOutbox = () => new Outbox(({ text = '' }) => text, currentPlatform().clock, account);
     const frame = (text = ''): Frame => ({ header: { n: 1 }, lines: [text], text });
 
     it('messages wait until the connection is open, and those of one event-loop iteration are sent in one write', async () => {
       const writes: string[][] = [];
-      const outbox = new Outbox(({ text = '' }) => text, currentPlatform().clock);
+      const outbox = newOutbox();
       expect(outbox.send(frame('a'))).to.equal(true);
       outbox.open(messages => writes.push(messages));
       expect(writes).to.deep.equal([['a']]);
@@ -194,7 +241,7 @@ describe(
 
     it('entries are sent at once, and a queued commit index is dropped if the next entries carry it', async () => {
       const writes: string[][] = [];
-      const outbox = new Outbox(({ text = '' }) => text, currentPlatform().clock);
+      const outbox = newOutbox();
       outbox.open(messages => writes.push(messages));
       outbox.send({ ...frame('commit 1'), payloadKind: 'commit' });
       await advance(1);
@@ -216,7 +263,7 @@ describe(
     });
 
     it('entries sent before the connection opens count as queued, so that their loss is detected', () => {
-      const outbox = new Outbox(({ text = '' }) => text, currentPlatform().clock);
+      const outbox = newOutbox();
       expect(outbox.isEmpty).to.equal(true);
       outbox.send(frame('a request'));
       outbox.send({ ...frame('entry 1'), payloadKind: 'entries' });
@@ -224,7 +271,7 @@ describe(
     });
 
     it('the backlog from before the connection opened is flushed in writes of the usual maximum size', () => {
-      const outbox = new Outbox(({ text = '' }) => text, currentPlatform().clock);
+      const outbox = newOutbox();
       for (let count = 0; count < 12; count += 1) outbox.send(frame('x'.repeat(500_000)));
       const sizes: number[] = [];
       outbox.open(messages => sizes.push(messages.join('').length));
@@ -233,14 +280,28 @@ describe(
 
     it('the outbox rejects messages while too many bytes are unsent, and accepts them again once it drains', () => {
       const done: (() => void)[] = [];
-      const outbox = new Outbox(({ text = '' }) => text, currentPlatform().clock);
+      const outbox = newOutbox();
       outbox.open((_, remaining) => done.push(remaining));
       const largeFrame = frame('x'.repeat(1_048_576));
       let count = 0;
       while (count < 100 && outbox.send(largeFrame)) count += 1;
-      expect(count, 'about 16 MiB').to.be.within(10, 20);
+      expect(count, 'half of the account').to.be.within(10, 20);
       for (const remaining of done) remaining();
+      expect(account.bytes).to.be.at.most(2 * 1_048_576);
       expect(outbox.send(largeFrame)).to.equal(true);
+    });
+
+    it('a full account still admits one message of any size, and closing releases it once', async () => {
+      const done: (() => void)[] = [];
+      const outbox = newOutbox();
+      outbox.open((_, onSent) => done.push(onSent));
+      account.charge(account.maxBytes);
+      expect([1, 2].map(() => outbox.send(frame('€'.repeat(400_000))))).to.deep.equal([true, false]);
+      expect(account.bytes - account.maxBytes).to.equal(1_200_000);
+      await advance(1);
+      outbox.close();
+      for (const onSent of done) onSent();
+      expect(account.bytes).to.equal(account.maxBytes);
     });
   }),
 );

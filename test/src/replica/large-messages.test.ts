@@ -1,3 +1,5 @@
+import { appendFileSync, readdirSync } from 'node:fs';
+import { join } from 'node:path';
 import { expect } from 'chai';
 import {
   encodeEntryBytes,
@@ -82,6 +84,33 @@ function largeMessageTests(transport: TransportName): void {
   });
 }
 
+/** Declares the test in the current suite. */
+function oversizedEntryTest(transport: TransportName): void {
+  const cluster = TestCluster.forEachTest({ nodes: 3, transport });
+
+  it('a cluster whose log has the largest entry that 0.5.0 could write commits again with one node down', async () => {
+    const [leader = '', follower = ''] = await cluster.idsFromLeader();
+    for (const id of cluster.ids) if (id !== leader) await cluster.stop(id);
+    const { term, log } = await cluster.status(leader);
+    await cluster.stop(leader);
+    const key = '\udcff'.repeat(1_024);
+    const violations = Array(2_000).fill({ key, prefix: key, rule: 'type', reason: 'must be integer' });
+    const record = encodeRecord([log.last + 1, term, { op: 'set', key: '/a', value: '', violations }]);
+    expect(record.length).to.be.above(24_000_000);
+    const directory = join(cluster.node(leader).directory, 'log');
+    appendFileSync(join(directory, readdirSync(directory).sort().at(-1) ?? ''), `${record}\n`);
+    for (const id of [leader, follower]) await cluster.node(id).start();
+    expect(await cluster.leader()).to.equal(leader);
+    expect(await cluster.set(follower, '/b', '1')).to.include({ ok: true, mod: 1 });
+    await cluster.waitForEqualState(leader, follower);
+  });
+}
+
+long.describe(
+  'an oversized entry over lines',
+  simulated(() => oversizedEntryTest('lines')),
+);
+long.describe('an oversized entry over grpc', () => oversizedEntryTest('grpc'));
 long.describe(
   'large messages between nodes over lines',
   simulated(() => largeMessageTests('lines')),

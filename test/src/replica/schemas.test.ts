@@ -42,6 +42,24 @@ describe(
       expect((await client.get('/p/other')).value).to.equal('1');
     });
 
+    long.it('a transaction with many violations of long keys is logged without growing', async () => {
+      await client.setPolicy('/closed/', { schema: { additionalProperties: false } });
+      const sets = Array.from({ length: 120 }, (_, index) =>
+        set(`/closed/${'\udcff'.repeat(1_000)}${index}`, ''),
+      );
+      const before = (await cluster.status(follower)).log.bytes;
+      // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+      const write = { op: 'txn', then: sets };
+      expect((await cluster.request(follower, write)).error).to.include({
+        rule: 'additionalProperties',
+        index: 0,
+      });
+      expect((await cluster.status(follower)).log.bytes - before).to.be.closeTo(
+        JSON.stringify(write).length,
+        10_000,
+      );
+    });
+
     long.it('concurrent increments stop exactly at the maximum', async () => {
       await client.set('/p/size', '490');
       const outcomes = await Promise.allSettled(Array.from({ length: 30 }, () => client.add('/p/size')));

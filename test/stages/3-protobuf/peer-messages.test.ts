@@ -18,7 +18,7 @@ const OTHER_MESSAGE_TYPES = ['greeting', 'welcome', 'forward', 'forwarded', 'rep
 /** The message after encoding and decoding. */
 function roundTrip(message: NodeMessage): NodeMessage {
   const bytes = CONVERSE_METHOD.requestSerialize({ messages: [encodeFrame(raftCodec.encode(message))] });
-  const { messages } = CONVERSE_METHOD.requestDeserialize(bytes) as PeerMessages;
+  const { messages = [] } = CONVERSE_METHOD.requestDeserialize(bytes) as PeerMessages;
   const { header, lines } = decodeFrame(messages[0] ?? {});
   return raftCodec.decode(header, lines);
 }
@@ -62,7 +62,9 @@ describe('peer messages in protobuf', () => {
     const forwarded = (set: Buffer[]) => part(1, part(15, part(3, part(2, Buffer.concat(set)))));
     const validFields = [part(1, '/a'), part(2, '1')];
     const withUnknownField = [...validFields, part(15, 'a guard of a later version')];
-    const { messages } = readMessages(Buffer.concat([forwarded(validFields), forwarded(withUnknownField)]));
+    const { messages = [] } = readMessages(
+      Buffer.concat([forwarded(validFields), forwarded(withUnknownField)]),
+    );
     const [first, second] = messages.map(message => decodeFrame(message).header.request as object);
     const check = (request: object | undefined) => () => checkRequest({ ...request }, 8);
     expect(check(first)()).to.deep.equal({ op: 'set', key: '/a', value: '1' });

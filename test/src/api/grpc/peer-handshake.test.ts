@@ -6,6 +6,7 @@ import { expect } from 'chai';
 import { dialGrpc } from '../../../../src/api/grpc/outgoing-call.ts';
 import { CONVERSE_METHOD, type PeerMessages } from '../../../../src/api/grpc/peer-stream.ts';
 import { deriveClusterId } from '../../../../src/disk/data-directory.ts';
+import { Account } from '../../../../src/memory/ledger.ts';
 import { NO_SECURITY } from '../../../../src/net/security.ts';
 import type { RunningNode } from '../../../../src/node/options.ts';
 import { systemPlatform } from '../../../../src/ports/platform.ts';
@@ -23,6 +24,7 @@ const NODES = [
   { id: 'n1', address: '127.0.0.1:1' },
   { id: 'n2', address: '127.0.0.1:2' },
 ];
+const ACCOUNT = new Account(Number.POSITIVE_INFINITY);
 const GREETING = { protocol: 1, cluster: deriveClusterId(NODES), from: 'n2', to: 'n1' };
 
 describe('peer calls over gRPC', () => {
@@ -52,7 +54,9 @@ describe('peer calls over gRPC', () => {
       CONVERSE_METHOD.responseDeserialize as (bytes: Buffer) => PeerMessages,
     );
     const received: object[] = [];
-    stream.on('data', ({ messages }: PeerMessages) => received.push(...(messages.map(toPlain) as object[])));
+    stream.on('data', ({ messages = [] }: PeerMessages) =>
+      received.push(...(messages.map(toPlain) as object[])),
+    );
     const closed = new Promise<ServiceError | null>(resolve => {
       stream.on('error', resolve).on('end', () => resolve(null));
     });
@@ -217,7 +221,7 @@ describe('a gRPC link to another node', () => {
       },
       onReply: () => {},
     };
-    const validLink = dial(peer, { op: 'peer', ...GREETING } as never, listener);
+    const validLink = dial(peer, { op: 'peer', ...GREETING } as never, listener, ACCOUNT);
     try {
       await eventually('it is up', () => validLink.isUp);
       expect(events).to.deep.equal({ ups: 1, downs: 0 });
@@ -247,7 +251,7 @@ describe('a gRPC link to another node', () => {
       });
       const peer = { id: 'n1', address: node.address };
       const events = { onUp: () => {}, onDown: () => {}, onReply: () => {} };
-      const link = viaProxy(peer, { op: 'peer', ...GREETING } as never, events);
+      const link = viaProxy(peer, { op: 'peer', ...GREETING } as never, events, ACCOUNT);
       try {
         await eventually('the link contacts the proxy', () => proxySockets.length > 0);
         // Wait longer than the timeout of a direct connection attempt.
@@ -276,15 +280,20 @@ describe('a gRPC link to another node', () => {
     let node = await startNode(3, { nodes: NODES, listen });
     let upCount = 0;
     let downCount = 0;
-    const link = dial({ id: 'n1', address: node.address }, { op: 'peer', ...GREETING } as never, {
-      onUp: () => {
-        upCount += 1;
+    const link = dial(
+      { id: 'n1', address: node.address },
+      { op: 'peer', ...GREETING } as never,
+      {
+        onUp: () => {
+          upCount += 1;
+        },
+        onDown: () => {
+          downCount += 1;
+        },
+        onReply: () => {},
       },
-      onDown: () => {
-        downCount += 1;
-      },
-      onReply: () => {},
-    });
+      ACCOUNT,
+    );
     try {
       await eventually('it is up', () => upCount === 1);
       await node.close();

@@ -1,5 +1,6 @@
 import type { lookup } from 'node:dns';
 import { dialGrpc } from '../../../../src/api/grpc/outgoing-call.ts';
+import { Account } from '../../../../src/memory/ledger.ts';
 import { NO_SECURITY } from '../../../../src/net/security.ts';
 import type { PeerLink } from '../../../../src/peers/peers.ts';
 import { systemPlatform } from '../../../../src/ports/platform.ts';
@@ -40,6 +41,7 @@ describe('a link over gRPC to a host name with several addresses', function () {
           rejections += 1;
         },
       },
+      new Account(Number.POSITIVE_INFINITY),
     );
     await eventually('the node was reached again and again', () => rejections >= 3);
   });
