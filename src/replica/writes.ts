@@ -1,6 +1,7 @@
 import { getOwn } from '../collections/get-own.ts';
 import { IndexedQueue } from '../collections/indexed-queue.ts';
 import { diskFull } from '../disk/disk-errors.ts';
+import { valueBytes } from '../memory/sizes.ts';
 import type { RequestForwarder } from '../peers/forwarding.ts';
 import { type Clock, TIME_SLICE_MS } from '../ports/clock.ts';
 import type { Pipeline, Responder } from '../ports/requests.ts';
@@ -23,6 +24,7 @@ import { type Failure, failure } from '../wire/errors.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import { LARGE_LIMITS } from '../wire/limits.ts';
 import type { WriteRequest } from '../wire/ops.ts';
+import type { LoggedViolation } from '../wire/policy-ops.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
 import type { ClusterFeatureLevel } from './cluster-level.ts';
 import type { ClusterTime } from './cluster-time.ts';
@@ -35,21 +37,31 @@ import {
   noLeader,
   noQuorum,
   notLeader,
-  type PendingRequest,
   shuttingDown,
 } from './leadership.ts';
+import { advanceRenewal, type PendingWrite, ProposalQueue } from './proposal-queue.ts';
 import { ProposalValidator } from './proposal-validator.ts';
 
-/** The limit on the total size of uncommitted entries. A small heap lowers this limit. */
+/** The limit on the total size of queued and uncommitted writes. A small heap lowers this limit. */
 const MAX_UNCOMMITTED_BYTES = 67_108_864;
 /** The largest write, with room for what the leader adds. Every version since 0.5.0 can replicate this much. */
 const MAX_ENTRY_BYTES = LARGE_LIMITS.entry + 32_768;
 const MAX_LONG_COMMAND_STEPS_PER_CYCLE = 16;
 
 /** A write that this node appended to its log as the leader of `term`. */
-interface ProposedWrite extends Omit<PendingRequest<WriteRequest>, 'request'> {
+interface ProposedWrite extends Omit<PendingWrite, 'request'> {
   readonly term: number;
   readonly size: number;
+  readonly loggedAt: number;
+}
+
+/** What one Ready cycle proposes and rejects. */
+interface Batch {
+  readonly clusterTime: number;
+  readonly firstIndex: number;
+  readonly proposals: Proposal[];
+  readonly accepted: ProposedWrite[];
+  readonly rejected: [Responder, Failure][];
 }
 
 /** The writes of one pipeline that were forwarded to the leader of one term, and those queued behind them. */
@@ -58,13 +70,24 @@ interface ForwardQueue {
   term: number;
   /** Forwarded writes without a reply. */
   inFlight: number;
-  /** Writes that the leader rejected, or that arrived after the leader had changed. */
-  readonly held: { readonly sequence: number; readonly pending: PendingRequest<WriteRequest> }[];
+  /** Those are renewals that travel apart from other writes, so no other write may follow them yet. */
+  isOvertaking: boolean;
+  /** Writes that the leader rejected, or that could not be sent yet. */
+  readonly held: { readonly sequence: number; readonly pending: PendingWrite }[];
+  hasRejection: boolean;
 }
 
 type Context = Pick<
   ReplicaContext,
-  'store' | 'core' | 'state' | 'storage' | 'clock' | 'memory' | 'leaderTimeout' | 'scheduleReadyCycle'
+  | 'store'
+  | 'core'
+  | 'state'
+  | 'storage'
+  | 'clock'
+  | 'memory'
+  | 'leaderTimeout'
+  | 'levelOf'
+  | 'scheduleReadyCycle'
 >;
 
 /**
@@ -87,10 +110,9 @@ export class Writes {
   readonly #time: ClusterTime;
   readonly #featureLevel: ClusterFeatureLevel;
   readonly #validator: ProposalValidator;
-  /** Writes to propose in the next Ready cycle. */
-  #toPropose: PendingRequest<WriteRequest>[] = [];
+  readonly #toPropose: ProposalQueue;
   /** Writes that are waiting for a leader, or for a leadership transfer to finish. */
-  #awaitingLeader: PendingRequest<WriteRequest>[] = [];
+  #awaitingLeader: PendingWrite[] = [];
   readonly #forwardQueues = new WeakMap<Pipeline, ForwardQueue>();
   /** The number of unanswered forwarded writes, across all pipelines. */
   #forwardsInFlight = 0;
@@ -99,7 +121,6 @@ export class Writes {
   /** The forward queues whose `held` list is not empty. */
   readonly #blockedQueues = new Set<ForwardQueue>();
   readonly #proposed = new IndexedQueue<ProposedWrite>();
-  #uncommittedBytes = 0;
   readonly #maxUncommittedBytes: number;
   /** Cached at each sweep, since `isMemoryFull` is too slow to call for every write. */
   #isMemoryFull = false;
@@ -121,6 +142,7 @@ export class Writes {
     this.#featureLevel = featureLevel;
     this.#validator = new ProposalValidator(context);
     this.#maxUncommittedBytes = context.memory.capLimit(MAX_UNCOMMITTED_BYTES);
+    this.#toPropose = new ProposalQueue(context.leaderTimeout / 4, this.#maxUncommittedBytes);
   }
 
   /** Accepts a write from a client, or one that a peer has forwarded. */
@@ -140,8 +162,9 @@ export class Writes {
   }
 
   /** Whether the next write of a pipeline can be sent without waiting for the earlier replies. */
-  #canSendNow({ inFlight, held, leader, term }: ForwardQueue): boolean {
+  #canSendNow({ inFlight, isOvertaking, held, leader, term }: ForwardQueue, { op }: WriteRequest): boolean {
     if (inFlight === 0) return true;
+    if (isOvertaking && op !== 'renew') return false;
     // Joining `#awaitingLeader` now would put this write ahead of in-flight writes that are later rejected.
     if (held.length > 0 || this.#awaitingLeader.length > 0) return false;
     return leader === this.#state.leader && term === this.#state.term;
@@ -152,16 +175,16 @@ export class Writes {
     return this.#lastSequence;
   }
 
-  #hold(queue: ForwardQueue, sequence: number, pending: PendingRequest<WriteRequest>): void {
+  #hold(queue: ForwardQueue, sequence: number, pending: PendingWrite): void {
     queue.held.push({ sequence, pending });
     this.#blockedQueues.add(queue);
   }
 
   /** Accepts a write if this node is the leader, and otherwise forwards or queues it. */
-  #route(pending: PendingRequest<WriteRequest>): void {
+  #route(pending: PendingWrite): void {
     const { request, responder } = pending;
     const queue = this.#forwardsInFlight === 0 ? undefined : this.#forwardQueueOf(responder);
-    if (queue !== undefined && !this.#canSendNow(queue)) {
+    if (queue !== undefined && !this.#canSendNow(queue, request)) {
       this.#hold(queue, this.#nextSequence(), pending);
       return;
     }
@@ -178,28 +201,40 @@ export class Writes {
     else this.#awaitingLeader.push(pending);
   }
 
-  #accept(pending: PendingRequest<WriteRequest>): void {
-    const rejection = this.#checkAdmission(pending.request);
+  #accept(pending: PendingWrite): void {
+    const size = valueBytes(pending.request);
+    const rejection = this.#checkAdmission(pending.request, size);
     if (rejection === undefined) {
-      this.#toPropose.push(pending);
+      this.#toPropose.add(pending, size);
       this.#context.scheduleReadyCycle();
     } else pending.responder.reply(failed(rejection));
   }
 
-  #forward(pending: PendingRequest<WriteRequest>, leader: string): void {
+  #forward(pending: PendingWrite, leader: string): void {
     const { request, responder } = pending;
     const { configuration, term } = this.#state;
     const rejection = this.#featureLevel.checkLeaderSupport(leader, request);
-    if (rejection === undefined) {
-      const address = getOwn(configuration.nodes, leader) ?? 'an unknown address';
-      this.#forwarding.forward(request, this.#forwardResponder(pending), { id: leader, address }, term);
-    } else responder.reply(failed(rejection));
+    if (rejection !== undefined) {
+      responder.reply(failed(rejection));
+      return;
+    }
+    const to = { id: leader, address: getOwn(configuration.nodes, leader) ?? 'an unknown address' };
+    let overtakes = false;
+    if (request.op === 'renew' && (this.#context.levelOf(leader) ?? 0) >= FEATURE_LEVEL.overtakingRenewals) {
+      const queue = this.#forwardQueueOf(responder);
+      overtakes = queue === undefined || queue.inFlight === 0 || queue.isOvertaking;
+      if (!overtakes) {
+        const copy = advanceRenewal(request, responder);
+        this.#forwarding.forward(copy.request, copy.responder, to, term, true);
+      }
+    }
+    this.#forwarding.forward(request, this.#forwardResponder(pending, overtakes), to, term, overtakes);
   }
 
   /** Relays the reply to a forwarded write, or queues the write for a retry if its target was not the leader. */
-  #forwardResponder(pending: PendingRequest<WriteRequest>): Responder {
+  #forwardResponder(pending: PendingWrite, overtakes: boolean): Responder {
     const { responder } = pending;
-    const queue = this.#trackForward(responder.pipeline);
+    const queue = this.#trackForward(responder.pipeline, overtakes);
     const sequence = this.#nextSequence();
     return {
       deadline: responder.deadline,
@@ -214,7 +249,10 @@ export class Writes {
         const shouldRetry = hasNoLeader && outcome.error.definite && this.#clock.now() <= pending.until;
         if (!shouldRetry) responder.reply(outcome);
         else if (queue === undefined) this.#awaitingLeader.push(pending);
-        else this.#hold(queue, sequence, pending);
+        else {
+          queue.hasRejection = true;
+          this.#hold(queue, sequence, pending);
+        }
         if (queue !== undefined) this.#onForwardReply(queue);
       },
     };
@@ -226,16 +264,17 @@ export class Writes {
     return this.#context.store.level >= FEATURE_LEVEL.largeResults && mayHaveLargeResult(request);
   }
 
-  #trackForward(pipeline: Pipeline | undefined): ForwardQueue | undefined {
+  #trackForward(pipeline: Pipeline | undefined, overtakes: boolean): ForwardQueue | undefined {
     if (pipeline === undefined) return undefined;
     let queue = this.#forwardQueues.get(pipeline);
     if (queue === undefined) {
-      queue = { leader: null, term: 0, inFlight: 0, held: [] };
+      queue = { leader: null, term: 0, inFlight: 0, isOvertaking: false, held: [], hasRejection: false };
       this.#forwardQueues.set(pipeline, queue);
     }
     // `#canSendNow` has ensured that any writes in flight went to the same leader and term.
     queue.leader = this.#state.leader;
     queue.term = this.#state.term;
+    queue.isOvertaking = overtakes;
     queue.inFlight += 1;
     this.#forwardsInFlight += 1;
     return queue;
@@ -249,21 +288,26 @@ export class Writes {
     const held = queue.held.splice(0).sort((a, b) => a.sequence - b.sequence);
     const { leader, term } = this.#state;
     // The same leader would reject the held writes again, so they wait for the next sweep.
-    const isSameLeader = leader === queue.leader && term === queue.term;
+    const mustWait = queue.hasRejection && leader === queue.leader && term === queue.term;
+    queue.hasRejection = false;
     for (const { pending } of held) {
       if (pending.responder.deadline <= this.#clock.now()) continue; // the client has timed out
-      if (isSameLeader) this.#awaitingLeader.push(pending);
+      if (mustWait) this.#awaitingLeader.push(pending);
       else this.#route(pending);
     }
   }
 
   /** Why this leader rejects a write; undefined if it accepts it. */
-  #checkAdmission(request: WriteRequest): Failure | undefined {
+  #checkAdmission(request: WriteRequest, size: number): Failure | undefined {
     if (this.#context.storage.isFull) return diskFull("the leader's disk");
     const { store, memory } = this.#context;
     if (this.#isMemoryFull && needsMemory(request, store, memory)) return memoryFullFailure(store, memory);
     if (!this.#state.hasQuorum) return noQuorum();
-    return undefined;
+    const { bytes } = this.#toPropose;
+    // One write always fits. Renewals have extra room, so that other writes cannot make a lease expire.
+    const maxBytes = this.#maxUncommittedBytes * (request.op === 'renew' ? 1.25 : 1);
+    if (bytes === 0 || bytes + size <= maxBytes) return undefined;
+    return failure('BUSY', 'the leader has too many uncommitted writes; retry in a moment');
   }
 
   /** Routes the writes that were waiting for a leader. */
@@ -275,75 +319,75 @@ export class Writes {
   /** Reroutes accepted writes if this node is no longer the leader. Must run before any later write is routed. */
   #rerouteIfNotLeading(): void {
     const { role, transfer } = this.#state;
-    if (this.#toPropose.length === 0 || (role === 'leader' && transfer === undefined)) return;
-    for (const pending of this.#toPropose.splice(0)) this.#route(pending);
+    if (this.#toPropose.isEmpty || (role === 'leader' && transfer === undefined)) return;
+    for (const pending of this.#toPropose.takeAll()) this.#route(pending);
   }
 
   /** Appends this cycle's writes to the log as one batch. */
   propose(): void {
     this.#rerouteIfNotLeading();
-    const toPropose = this.#toPropose;
-    if (toPropose.length === 0) return;
-    const state = this.#state;
     // Until its no-op is applied, a new leader may have a stale cluster time, feature level and user table.
-    if (!this.#time.canPropose) return;
-    this.#toPropose = [];
-    const clusterTime = this.#time.now();
-    const firstIndex = state.log.last.index + 1;
-    const proposals: Proposal[] = [];
-    const rejected: [Responder, Failure][] = [];
-    const accepted: ProposedWrite[] = [];
+    if (this.#toPropose.isEmpty || !this.#time.canPropose) return;
+    const firstIndex = this.#state.log.last.index + 1;
+    const batch: Batch = {
+      clusterTime: this.#time.now(),
+      firstIndex,
+      proposals: [],
+      accepted: [],
+      rejected: [],
+    };
     this.#validator.startBatch();
-    for (const { request, responder, until } of toPropose) {
-      const rejection = this.#checkProposal(request);
-      if (rejection !== undefined) {
-        rejected.push([responder, rejection]);
-        continue;
-      }
-      const verdict = this.#validator.check(request, responder.login);
-      if (verdict.type === 'wait') {
-        this.#toPropose = toPropose.slice(accepted.length + rejected.length);
-        break;
-      }
-      if (verdict.type === 'rejected') {
-        rejected.push([responder, verdict.failure]);
-        continue;
-      }
-      const command = this.#commandOf(request, responder, clusterTime);
-      if (verdict.type === 'violations') Object.assign(command, { violations: verdict.violations });
-      const timeOfDay = proposals.length === 0 ? this.#time.peekTimeOfDay(clusterTime) : undefined;
-      Object.assign(command, timeOfDay);
-      const proposal = this.#context.storage.encode(firstIndex + proposals.length, state.term, command);
-      if (proposal.size > MAX_ENTRY_BYTES) {
-        rejected.push([responder, entryTooLarge(request)]);
-        continue;
-      }
-      if (timeOfDay !== undefined) this.#time.onLogged(timeOfDay);
-      this.#validator.onProposed(request, responder.login, firstIndex + proposals.length);
-      proposals.push(proposal);
-      accepted.push({ responder, until, term: state.term, size: proposal.size });
-      this.#uncommittedBytes += proposal.size;
-    }
+    this.#toPropose.drain(pending => this.#checkAndAdd(batch, pending));
     // The encoded entries already contain their indexes, so append them before replying: a reply could trigger another
     // append.
-    if (proposals.length > 0) this.#core.propose(proposals);
+    if (batch.proposals.length > 0) this.#core.propose(batch.proposals);
     let index = firstIndex;
-    for (const proposed of accepted) {
+    for (const proposed of batch.accepted) {
       this.#replyOutcomeUnknown(index, 'the leader changed');
       this.#proposed.set(index, proposed);
       index += 1;
     }
-    for (const [responder, rejection] of rejected) responder.reply(failed(rejection));
+    for (const [responder, rejection] of batch.rejected) responder.reply(failed(rejection));
   }
 
-  /** Why a write cannot be proposed now; undefined if it can. */
-  #checkProposal(request: WriteRequest): Failure | undefined {
-    if (!this.#featureLevel.allows(request)) return this.#featureLevel.rejectionFor(request);
-    // Measuring a write's size costs a second encoding, so skip the check until half of the limit is used.
-    const freeBytes = this.#maxUncommittedBytes - this.#uncommittedBytes;
-    if (freeBytes > this.#uncommittedBytes) return undefined;
-    if (this.#context.storage.encode(0, 0, request).size <= freeBytes) return undefined;
-    return failure('BUSY', 'the leader has too many uncommitted writes; retry in a moment');
+  /** Adds a write to the batch or rejects it. Returns false if it has to wait for a later cycle. */
+  #checkAndAdd(batch: Batch, pending: PendingWrite): boolean {
+    const { request, responder } = pending;
+    if (!this.#featureLevel.allows(request)) {
+      batch.rejected.push([responder, this.#featureLevel.rejectionFor(request)]);
+      return true;
+    }
+    // No policy concerns a renewal.
+    const verdict = request.op === 'renew' ? undefined : this.#validator.check(request, responder.login);
+    if (verdict?.type === 'wait') return false;
+    if (verdict?.type === 'rejected') batch.rejected.push([responder, verdict.failure]);
+    else this.#add(batch, pending, verdict?.type === 'violations' ? verdict.violations : undefined);
+    return true;
+  }
+
+  /** Encodes a write as the next entry of the batch, or rejects it. */
+  #add(
+    batch: Batch,
+    { request, responder, until }: PendingWrite,
+    violations?: readonly LoggedViolation[],
+  ): void {
+    const { clusterTime, firstIndex, proposals, accepted, rejected } = batch;
+    const { term } = this.#state;
+    const index = firstIndex + proposals.length;
+    const command = this.#commandOf(request, responder, clusterTime);
+    if (violations !== undefined) Object.assign(command, { violations });
+    const timeOfDay = proposals.length === 0 ? this.#time.peekTimeOfDay(clusterTime) : undefined;
+    const proposal = this.#context.storage.encode(index, term, Object.assign(command, timeOfDay));
+    const { size } = proposal;
+    if (size > MAX_ENTRY_BYTES) {
+      rejected.push([responder, entryTooLarge(request)]);
+      return;
+    }
+    if (timeOfDay !== undefined) this.#time.onLogged(timeOfDay);
+    this.#validator.onProposed(request, responder.login, index);
+    this.#toPropose.onLogged(size);
+    proposals.push(proposal);
+    accepted.push({ responder, until, term, size, loggedAt: this.#toPropose.sweptAt });
   }
 
   /** Applies an entry and replies to its client. Returns false if it is unfinished and needs another call. */
@@ -414,18 +458,17 @@ export class Writes {
     }
   }
 
-  #removeProposal(index: number, { size }: ProposedWrite): void {
+  #removeProposal(index: number, { size, loggedAt }: ProposedWrite): void {
     this.#proposed.delete(index);
-    this.#uncommittedBytes -= size;
+    this.#toPropose.onSettled(size, loggedAt);
+    if (!this.#toPropose.isEmpty) this.#context.scheduleReadyCycle();
   }
 
   /** Refreshes `#isMemoryFull`, and fails writes that have waited too long. */
   sweep(): void {
     const now = this.#clock.now();
     this.#isMemoryFull = isMemoryFull(this.#state);
-    // While a new leader's no-op is uncommitted, nothing else bounds this queue.
-    if (this.#toPropose.length > 0)
-      this.#toPropose = this.#toPropose.filter(({ responder }) => responder.deadline > now);
+    this.#toPropose.sweep(now);
     this.#sweepAwaitingLeader(now);
     this.#sweepProposed(now);
   }
@@ -476,8 +519,7 @@ export class Writes {
   /** Writes that are not in the log yet definitely fail. The outcome of the others is unknown. */
   shutDown(): void {
     const held = [...this.#blockedQueues].flatMap(queue => queue.held.splice(0).map(item => item.pending));
-    const pending = [...this.#toPropose, ...this.#awaitingLeader, ...held];
-    this.#toPropose = [];
+    const pending = [...this.#toPropose.takeAll(), ...this.#awaitingLeader, ...held];
     this.#awaitingLeader = [];
     this.#blockedQueues.clear();
     for (const { responder } of pending) responder.reply(failed(shuttingDown()));

@@ -32,7 +32,7 @@ describe('a leader that cannot commit', () => {
         }
         const pending = writes.filter(({ outcome }) => outcome === undefined);
         expect(pending.length * VALUE.length).to.be.within(
-          MAX_BUFFERED_BYTES - 2 * VALUE.length,
+          MAX_BUFFERED_BYTES - 3 * VALUE.length,
           MAX_BUFFERED_BYTES,
         );
         const rejected = driver.set(leader, '/more', VALUE);

@@ -14,21 +14,28 @@ import { Call, FakeNode, type Fields, ROOT } from './fake-node.ts';
 const MAX_UNCOMMITTED_BYTES = 10_000;
 const OK = { ok: true, rev: 1 } as const;
 const LARGE_RESULT = { op: 'remove', key: '/a', to: '/b', prev: true };
+const RENEWAL = { op: 'renew', lease: 1 };
 const REMOVE_POLICY = { op: 'remove-policy', prefix: '/p/' };
 const error = (code: ErrorCode, details = {}) => failed(failure(code, '', details));
 const set = (key: string, fields = {}) => ({ op: 'set', key, value: '', ...fields });
 
 class WritingNode extends FakeNode {
   readonly writes: Writes;
-  readonly forwarded: { request: Fields; responder: Responder; to: Fields; term: number }[] = [];
+  readonly forwarded: {
+    request: Fields;
+    responder: Responder;
+    to: Fields;
+    term: number;
+    overtakes: boolean;
+  }[] = [];
   readonly tickets: string[] = [];
 
   constructor(level?: number) {
     super(level);
     this.memory.capLimit = () => MAX_UNCOMMITTED_BYTES;
     const forwarding = {
-      forward: (request: Fields, responder: Responder, to: Fields, term: number) =>
-        this.forwarded.push({ request, responder, to, term }),
+      forward: (request: Fields, responder: Responder, to: Fields, term: number, overtakes: boolean) =>
+        this.forwarded.push({ request, responder, to, term, overtakes }),
       onApplied: (_: string, ticket: string) => this.tickets.push(ticket),
     } as unknown as RequestForwarder;
     const { context } = this;
@@ -142,9 +149,10 @@ describe('writes at the leader', () => {
     const write = (bytes: number) => set('/a', { value: 'x'.repeat(bytes) });
     expect(node.propose(write(6_000)).result).to.equal('pending');
     const free = MAX_UNCOMMITTED_BYTES - (node.proposed[0]?.size ?? 0);
-    const fitting = free - node.storage.encode(0, 0, write(0)).size;
-    expect(node.propose(write(fitting + 1)).result).to.equal('BUSY');
-    expect(node.propose(write(fitting)).result).to.equal('pending');
+    expect(node.submit(write(free)).result).to.equal('BUSY');
+    expect(node.submit(write(free - 200)).result).to.equal('pending');
+    expect(node.submit(write(200)).result, 'queued writes count too').to.equal('BUSY');
+    expect(node.propose(RENEWAL).result, 'renewals have extra room').to.equal('pending');
     node.applyProposed();
     expect(node.propose(write(20_000)).result, 'one write always fits').to.equal('pending');
   });
@@ -176,6 +184,15 @@ describe('writes at the leader', () => {
     ]);
     node.applyProposed();
     expect(violating.outcomes[0]?.ok).to.equal(false);
+  });
+
+  it('a renewal does not wait for a policy change, but still needs its feature level', () => {
+    node.submit(REMOVE_POLICY);
+    node.submit(set('/a'));
+    node.propose(RENEWAL);
+    expect(node.commands.map(({ op }) => op)).to.deep.equal(['remove-policy', 'renew']);
+    node = new WritingNode(4);
+    expect(node.propose({ op: 'renew', leases: [1] }).result).to.equal('CHANGE_IN_PROGRESS');
   });
 
   it('a new leader proposes nothing before its no-op is applied, and drops the writes that time out meanwhile', () => {
@@ -328,6 +345,34 @@ describe('writes at a follower', () => {
   beforeEach(() => {
     node = new WritingNode();
     node.follow('n2');
+  });
+
+  const lanes = () => node.forwarded.map(({ request, overtakes }) => `${request.op}${overtakes ? '!' : ''}`);
+
+  it('a renewal overtakes the writes of others, and the rest of its pipeline waits for it', () => {
+    node.submit(set('/other'));
+    node.submit(RENEWAL, { pipeline });
+    node.submit(RENEWAL, { pipeline });
+    pipelined('/a');
+    reply(1, OK);
+    expect(lanes()).to.deep.equal(['set', 'renew!', 'renew!']);
+    reply(2, OK);
+    expect(lanes().slice(3)).to.deep.equal(['set']);
+  });
+
+  it('a renewal keeps its place in a pipeline, and a copy goes ahead', () => {
+    pipelined('/a');
+    const call = node.submit(RENEWAL, { pipeline, login: 1 });
+    expect(lanes()).to.deep.equal(['set', 'renew!', 'renew']);
+    expect(node.forwarded[1]?.responder.login).to.equal(1);
+    reply(1, OK);
+    expect(call.result).to.equal('pending');
+  });
+
+  it('a renewal does not overtake on its way to a leader of an earlier version', () => {
+    node.levels.n2 = 8;
+    node.submit(RENEWAL);
+    expect(lanes()).to.deep.equal(['renew']);
   });
 
   it('a write is forwarded with its term and user, and the reply is relayed', () => {

@@ -1,0 +1,126 @@
+import type { Responder } from '../ports/requests.ts';
+import type { RequestOf, WriteRequest } from '../wire/ops.ts';
+import type { PendingRequest } from './leadership.ts';
+
+export type PendingWrite = PendingRequest<WriteRequest>;
+
+interface QueuedWrite {
+  readonly pending: PendingWrite;
+  readonly size: number;
+}
+
+/** This much may always be uncommitted. A link of 5 Mbit/s carries it within the default election timeout. */
+const MIN_WINDOW_BYTES = 262_144;
+
+/**
+ * The writes that the leader has accepted, but not yet logged. They wait here while an earlier one is validated, and
+ * while the log is a full window ahead of its commit. Nothing can overtake an entry once it is in the log, so the window
+ * holds only what the cluster has recently committed within `targetMs`.
+ *
+ * Lease renewals do not wait, because expiry does not either.
+ */
+export class ProposalQueue {
+  readonly #targetMs: number;
+  readonly #maxWindowBytes: number;
+  #writes: QueuedWrite[] = [];
+  /** How many of the writes have waited through a `drain`. */
+  #waitingCount = 0;
+  #queuedBytes = 0;
+  #uncommittedBytes = 0;
+  /** The bytes that were committed in time. The sum decays, and so covers about the last `targetMs`. */
+  #recentBytes = 0;
+  /** The time of the last sweep, which is precise enough to time a commit. */
+  sweptAt = 0;
+
+  constructor(targetMs: number, maxWindowBytes: number) {
+    this.#targetMs = targetMs;
+    this.#maxWindowBytes = maxWindowBytes;
+  }
+
+  get isEmpty(): boolean {
+    return this.#writes.length === 0;
+  }
+
+  /** The size of all writes that are queued or uncommitted. */
+  get bytes(): number {
+    return this.#queuedBytes + this.#uncommittedBytes;
+  }
+
+  add(pending: PendingWrite, size: number): void {
+    this.#writes.push({ pending, size });
+    this.#queuedBytes += size;
+  }
+
+  takeAll(): PendingWrite[] {
+    const writes = this.#writes.map(({ pending }) => pending);
+    this.#retain([]);
+    return writes;
+  }
+
+  /** Passes writes to `propose` until the window is full or it returns false. Then passes the renewals among the rest. */
+  drain(propose: (pending: PendingWrite) => boolean): void {
+    const windowBytes = Math.min(MIN_WINDOW_BYTES + this.#recentBytes, this.#maxWindowBytes);
+    let count = 0;
+    for (const { pending, size } of this.#writes) {
+      if (this.#uncommittedBytes >= windowBytes || !propose(pending)) break;
+      this.#queuedBytes -= size;
+      count += 1;
+    }
+    const arrivals = this.#writes.splice(Math.max(count, this.#waitingCount));
+    this.#writes.splice(0, count);
+    for (const write of arrivals) {
+      const { request, responder, until } = write.pending;
+      if (request.op === 'renew' && this.#mayOvertake(responder)) {
+        this.#queuedBytes -= write.size;
+        propose(write.pending);
+        continue;
+      }
+      if (request.op === 'renew') propose({ ...advanceRenewal(request, responder), until });
+      this.#writes.push(write);
+    }
+    this.#waitingCount = this.#writes.length;
+  }
+
+  #mayOvertake({ pipeline, isOrdered = false }: Responder): boolean {
+    if (pipeline === undefined) return !isOrdered;
+    return this.#writes.findLast(({ pending }) => pending.responder.pipeline === pipeline) === undefined;
+  }
+
+  onLogged(size: number): void {
+    this.#uncommittedBytes += size;
+  }
+
+  /** Called when a logged write is applied or abandoned, with `sweptAt` as it was when the write was logged. */
+  onSettled(size: number, loggedAt: number): void {
+    this.#uncommittedBytes -= size;
+    if (this.sweptAt - loggedAt < this.#targetMs) this.#recentBytes += size;
+  }
+
+  /** Drops the writes whose clients have timed out. */
+  sweep(now: number): void {
+    this.#recentBytes *= Math.exp((this.sweptAt - now) / this.#targetMs);
+    this.sweptAt = now;
+    const isLive = ({ pending }: QueuedWrite): boolean => pending.responder.deadline > now;
+    this.#retain(
+      this.#writes.filter(isLive),
+      this.#writes.slice(0, this.#waitingCount).filter(isLive).length,
+    );
+  }
+
+  #retain(writes: QueuedWrite[], waitingCount = 0): void {
+    this.#writes = writes;
+    this.#waitingCount = waitingCount;
+    this.#queuedBytes = writes.reduce((sum, { size }) => sum + size, 0);
+  }
+}
+
+/**
+ * A renewal that must take effect after earlier writes cannot overtake them. This copy goes ahead instead, and keeps the
+ * leases alive meanwhile. Nobody receives its reply.
+ */
+export function advanceRenewal(
+  { session, seq, answered, ...request }: RequestOf<'renew'>,
+  { deadline, login, who }: Responder,
+): Omit<PendingWrite, 'until'> {
+  return { request, responder: { deadline, login, who, reply: () => {} } };
+}
