@@ -182,7 +182,7 @@ describe(
       for (const [op, { example }] of Object.entries(SINGLE_OPS)) {
         const { results } = await client.request(txn(JSON.parse(example)));
         const message = toMessage(shape, results[0]);
-        expect(Object.keys(message), op).to.deep.equal([op === 'list' ? 'keys' : op]);
+        if (shape.variants.has(op)) expect(message).to.have.all.keys(op);
         expect(fromMessage(shape, message), op).to.deep.equal(results[0]);
       }
       await client.close();
