@@ -63,8 +63,8 @@ export const NEXT_VERSION_PATCHES: readonly Patch[] = [
         level: ${MAX_FEATURE_LEVEL + 1},
         addsData: true,
         needsTime: false,
-        required: KEY_OPS.set.required,
-        optional: { ...KEY_OPS.set.optional, ...SESSION_FIELDS },
+        required: SINGLE_OPS.set.required,
+        optional: { ...SINGLE_OPS.set.optional, ...SESSION_FIELDS },
     },`,
   },
   {
