@@ -34,10 +34,9 @@ nothing is lost. The node becomes the only member of a new cluster, with everyth
   3. Choose the log whose last entry has the highest term, and among equal
      terms the longest. Run this there with --yes.
   4. Start that node again, with the same flags as before.
-  5. Nodes that run with --nodes and have lost their data now join it by
-     themselves. Let the others join it with new, empty data directories (serve
-     --join). They can keep their ids. Keep the old directories until you have
-     checked the data.
+  5. Start the other nodes with empty data directories, and keep the old ones
+     until you have checked the data. A node whose --nodes lists the survivor
+     joins it automatically. Start any other with --join in place of --nodes.
 
 A single node with corrupt files has no other copy. Run this on its directory too: it reports what is readable and what is lost,
 and with --yes the node continues with what is left. The corrupt log files are kept, with names that end in .damaged.

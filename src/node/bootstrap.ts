@@ -3,6 +3,7 @@ import { lostDataMessage, soleFounderHint } from '../peers/handshake.ts';
 import type { Clock, Timer } from '../ports/clock.ts';
 import type { StatusQuery } from '../replica/membership.ts';
 import type { NodeAddress } from '../wire/address.ts';
+import { NEW_CLUSTER_OFFSET } from '../wire/limits.ts';
 import type { Outcome } from '../wire/reply.ts';
 import type { MemberStatus, Status } from '../wire/status.ts';
 
@@ -32,6 +33,8 @@ type PeerObservation =
       readonly hasData: boolean;
       readonly hasLeader: boolean;
       readonly members: readonly string[] | undefined;
+      /** Whether `recover` or `restore` created its cluster. */
+      readonly isSuccessor?: boolean;
     };
 
 export interface BootstrapOptions {
@@ -68,8 +71,8 @@ export interface BootstrapOptions {
  *   node is a founder of the same cluster.
  * - A majority of the nodes are members that have never met this node, so this node cannot outvote existing data.
  *
- * If a member knows this node by another data-directory id, this node has lost its data, and must not vote until a
- * cluster has added it again.
+ * If a member knows this node by another data-directory id, or the cluster has continued without it, this node has lost
+ * its data, and must not vote until a cluster has added it again.
  *
  * Members that joined later are not in `--nodes`, so this node cannot poll them. Instead it waits `delayMs` for them to
  * connect. If they connect later than that, `SplitBrainGuard` handles the conflict.
@@ -154,6 +157,7 @@ export class Bootstrap {
         const observation = this.#classifyPeer(node, status);
         this.#observations.set(node.id, observation);
         if (observation.is === 'member' && observation.hasData) this.#peersThatHadData.add(node.id);
+        if (this.#hasContinuedWithoutThisNode(observation)) this.#markDataLost();
         pendingCount -= 1;
         if (pendingCount === 0) this.#onPollDone();
       });
@@ -200,6 +204,7 @@ export class Bootstrap {
         hasData: hasClientData(status),
         hasLeader: leader !== null,
         members: members.map(member => member.id),
+        isSuccessor: status.rev >= NEW_CLUSTER_OFFSET,
       };
     }
     if (lost === true || this.#peersThatHadData.has(id)) return { is: 'lost' };
@@ -208,6 +213,14 @@ export class Bootstrap {
     const reason =
       members.length === 0 ? 'was started without --nodes' : 'was started with a different --nodes list';
     return { is: 'idle', reason: `${id} ${reason}` };
+  }
+
+  /** Whether the cluster of `--nodes` has removed this node, or was replaced by one without it. */
+  #hasContinuedWithoutThisNode(peer: PeerObservation): boolean {
+    if (peer.is !== 'member' || !peer.hasLeader || !this.#options.comparesDirectories) return false;
+    // A peer that has only just been added lists no members yet.
+    const isAbsent = Boolean(peer.members?.length) && !peer.members?.includes(this.#options.id);
+    return isAbsent && (peer.cluster === this.cluster || peer.isSuccessor === true);
   }
 
   get #canStartCluster(): boolean {
@@ -296,7 +309,8 @@ export class Bootstrap {
     const lost = peersInState('lost').map(peer => peer.id);
     const members = peersInState('member').map(peer => peer.id);
     const isMember = members.some(peer => this.#isListedBy(peer));
-    if (unreachable.length > 0) {
+    // Once a cluster exists, bootstrapping is bad advice.
+    if (unreachable.length > 0 && members.length === 0) {
       const [pronoun, their] = unreachable.length === 1 ? ['it', 'its'] : ['them', 'their'];
       const message = `${id} has no data, and waits for ${unreachable.join(', ')}, since a new cluster could outvote ${their} data`;
       yield `${message}: start ${pronoun}, or bootstrap without ${pronoun} (see raftline init --help)`;

@@ -3,6 +3,7 @@ import { deriveClusterId } from '../../../src/disk/data-directory.ts';
 import { Bootstrap, type BootstrapOptions, hasClientData } from '../../../src/node/bootstrap.ts';
 import { lostDataMessage, soleFounderHint } from '../../../src/peers/handshake.ts';
 import { failure } from '../../../src/wire/errors.ts';
+import { NEW_CLUSTER_OFFSET } from '../../../src/wire/limits.ts';
 import { failed, type Outcome } from '../../../src/wire/reply.ts';
 import { long } from '../../shared/long.ts';
 import { advance, now, simulated, simulation } from '../../shared/simulated.ts';
@@ -301,6 +302,22 @@ long.describe(
       expect(alone.bootstrap.notice).to.equal(`${lostDataMessage('n1')}; ${soleFounderHint('n1')}`);
     });
 
+    it('an empty node has lost its data if its cluster, or a successor, has a leader and does not list it', () => {
+      const removed = { ...FOLLOWER, ...WITHOUT_N1 };
+      const recovered = { ...removed, cluster: 'other', rev: NEW_CLUSTER_OFFSET };
+      for (const n2 of [removed, recovered]) {
+        const node = start({ n2 }).handshake('n2', 'disk-n1');
+        expect([node.bootstrap.mayRejoin, node.saveAttempts, node.starts]).to.deep.equal([true, 1, []]);
+      }
+      for (const change of [{ cluster: 'other' }, { leader: null }, { members: [] }, { members: NODES }])
+        expect(start({ n2: { ...removed, ...change } }).bootstrap.isLost, JSON.stringify(change)).to.equal(false);
+      expect(start({ n2: removed }, { comparesDirectories: false }).bootstrap.isLost).to.equal(false);
+    });
+
+    it('a node does not advise bootstrapping while a peer is a member', () => {
+      expect(start({ n2: MEMBER }).bootstrap.notice).to.equal('n1 has no data, and waits until n2 can reach it');
+    });
+
     it('a lost node may rejoin once no follower of a leader lists it, even after it is listed again', async () => {
       const removed = { ...FOLLOWER, ...WITHOUT_N1 };
       const mayRejoin = (statuses: Record<string, object>, isLost = true) =>
@@ -308,7 +325,7 @@ long.describe(
       expect(mayRejoin({}), 'no peer responds').to.equal(false);
       expect(mayRejoin({ n2: { ...MEMBER, ...WITHOUT_N1 } }), 'no leader').to.equal(false);
       expect(mayRejoin({ n2: removed, n3: FOLLOWER }), 'still listed').to.equal(false);
-      expect(mayRejoin({ n2: removed }, false), 'not lost').to.equal(false);
+      expect(mayRejoin({ n2: { ...removed, cluster: 'other' } }, false), 'not lost').to.equal(false);
       const node = start({ n2: removed, n3: MEMBER }, { isLost: true });
       expect(node.bootstrap.mayRejoin).to.equal(true);
       node.statuses = { n2: FOLLOWER, n3: FOLLOWER };
