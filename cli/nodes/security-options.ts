@@ -24,7 +24,7 @@ export const SECURITY_FLAGS: Readonly<Record<string, Flag>> = {
   'secret-file': {
     type: 'string',
     value: 'FILE',
-    about: 'a shared secret with which nodes authenticate each other without TLS',
+    about: 'a shared secret with which nodes authenticate each other; ignored once TLS is mandatory',
   },
   insecure: { type: 'boolean', about: 'let other machines connect without a certificate or secret' },
 };
@@ -49,17 +49,13 @@ export function readSecurity({ flags }: Invocation, { id, listen, hasPeers }: Li
   const secretFile = flags['secret-file'] === undefined ? undefined : String(flags['secret-file']);
   if (secretFile !== undefined && !hasPeers)
     rejectOption('--secret-file has no effect at this stage, which runs a single node: remove it');
-  if (secretFile !== undefined && tls !== undefined && !tls.isOptional) {
-    const message = '--secret-file has no effect with TLS, where certificates authenticate the nodes';
-    rejectOption(`${message}: remove it, or add --tls-optional while the cluster migrates to TLS`);
-  }
   if (isInsecure && tls?.clientAuth) rejectOption('--insecure and --tls-client-auth are mutually exclusive');
-  const authenticatesPeers = (tls !== undefined && !tls.isOptional) || secretFile !== undefined;
-  if (!isLoopback(listen.host) && !authenticatesPeers && !isInsecure)
+  const isEncrypted = tls !== undefined && !tls.isOptional;
+  if (!isLoopback(listen.host) && !isEncrypted && secretFile === undefined && !isInsecure)
     rejectUnprotectedListener(formatAddress(listen), hasPeers);
   return new Security(id, {
     ...(tls && { tls }),
-    ...(secretFile !== undefined && { secretFile }),
+    ...(secretFile !== undefined && !isEncrypted && { secretFile }),
     isInsecure,
   });
 }
