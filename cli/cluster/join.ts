@@ -7,10 +7,10 @@ import type { MemberStatus, MembersReply, StatusReply } from '../../client/resul
 import type { Security } from '../../src/net/security.ts';
 import { removedNodeMessage } from '../../src/peers/handshake.ts';
 import { queryNode } from '../../src/peers/query-node.ts';
-import { formatAddress, type NodeAddress } from '../../src/wire/address.ts';
+import { type Address, formatAddress, isWildcardHost, type NodeAddress, parseAddress } from '../../src/wire/address.ts';
 import { failure, RaftlineError } from '../../src/wire/errors.ts';
 import { NEW_CLUSTER_OFFSET } from '../../src/wire/limits.ts';
-import { outcomeOfError, type Success } from '../../src/wire/reply.ts';
+import { type Outcome, outcomeOfError, type Success } from '../../src/wire/reply.ts';
 import { sleep } from '../program/clock.ts';
 
 const RETRY_DELAY_MS = 500;
@@ -74,6 +74,41 @@ export async function joinCluster(options: JoinOptions): Promise<void> {
   }
 }
 
+/**
+ * The address at which other nodes reach this one. A node that listens on all interfaces, and was given none, uses the
+ * local address of a connection to a seed. It waits until a seed accepts one.
+ */
+export async function advertisedAddress(
+  given: Address | undefined,
+  { self, seeds, log, signal }: Pick<JoinOptions, 'self' | 'seeds' | 'log' | 'signal'>,
+): Promise<NodeAddress> {
+  const { host, port } = given ?? parseAddress(self.address);
+  const at = (ownHost: string) => ({ id: self.id, address: formatAddress({ host: ownHost, port }) });
+  if (!isWildcardHost(host)) return at(host);
+  for (let round = 0; ; round += 1) {
+    for (const seed of parseTargets(seeds).addresses) {
+      signal.throwIfAborted();
+      const ownHost = await localHostTowards(seed);
+      if (ownHost !== undefined) return at(ownHost);
+    }
+    if (round === 0) log(`cannot join yet, and tries again: ${seeds} does not respond`);
+    await sleep(RETRY_DELAY_MS, signal);
+  }
+}
+
+function localHostTowards(address: Address): Promise<string | undefined> {
+  const { clock, network } = currentPlatform();
+  return new Promise(resolve => {
+    const finish = (host?: string) => {
+      timer.stop();
+      socket.destroy();
+      resolve(host);
+    };
+    const timer = clock.after(STATUS_TIMEOUT_MS, finish);
+    const socket = network.connect(address, () => finish(socket.localAddress)).on('error', () => finish());
+  });
+}
+
 /** Like `joinCluster`, but also retries after a rejection, and resolves if `signal` is aborted. */
 export async function rejoinCluster(options: JoinOptions): Promise<void> {
   let lastMessage = '';
@@ -108,25 +143,26 @@ function createUserSender(client: Client, { signal }: JoinOptions): SendRequest 
 
 const TRY_NEXT_MEMBER_CODES: ReadonlySet<string> = new Set(['NODE_UNREACHABLE', 'NOT_INITIALISED']);
 
+/** Sends one request as this node, or else as the user set in the environment. */
+function query(address: string, request: object, timeoutMs: number, options: JoinOptions): Promise<Outcome> {
+  const { seeds, security, signal, self } = options;
+  const user = hasNodeCredentials(options) ? undefined : parseTargets(seeds).login;
+  const login = user && { user: user.user, password: user.password() };
+  const proxy = address === self.address ? undefined : options.proxy;
+  const queryOptions = { platform: currentPlatform(), security, proxy, login, signal };
+  return queryNode({ address }, request, timeoutMs, queryOptions).catch(outcomeOfError);
+}
+
 function createNodeSender(options: JoinOptions): SendRequest {
-  const { seeds, security, proxy, signal } = options;
-  const targets = parseTargets(seeds);
-  const user = hasNodeCredentials(options) ? undefined : targets.login;
+  const addresses = parseTargets(options.seeds).addresses.map(formatAddress);
   return async (op, fields = {}, timeout = REQUEST_TIMEOUT_MS) => {
     let lastError: unknown;
-    const login = user && { user: user.user, password: user.password() };
-    const request = { op, ...fields, timeout };
-    const connectionOptions = { platform: currentPlatform(), security, proxy, login, signal };
-    for (const address of targets.addresses.map(formatAddress)) {
-      try {
-        const outcome = await queryNode({ address }, request, timeout + REPLY_GRACE_MS, connectionOptions);
-        if (outcome.ok) return outcome;
-        throw new RaftlineError(outcome.error);
-      } catch (error) {
-        // This seed may itself be uninitialised, so try the next one.
-        if (!(error instanceof RaftlineError) || !TRY_NEXT_MEMBER_CODES.has(error.code)) throw error;
-        lastError = error;
-      }
+    for (const address of addresses) {
+      const outcome = await query(address, { op, ...fields, timeout }, timeout + REPLY_GRACE_MS, options);
+      if (outcome.ok) return outcome;
+      lastError = new RaftlineError(outcome.error);
+      // This seed may itself be uninitialised, so try the next one.
+      if (!TRY_NEXT_MEMBER_CODES.has(outcome.error.code)) break;
     }
     throw lastError;
   };
@@ -151,14 +187,7 @@ async function assertSeedsInOneCluster(options: JoinOptions): Promise<void> {
 
 /** The status of the node at an address; undefined if the status is unavailable. */
 async function statusAt(address: string, options: JoinOptions): Promise<Success | undefined> {
-  const { security, signal, self } = options;
-  const user = hasNodeCredentials(options) ? undefined : parseTargets(options.seeds).login;
-  const login = user && { user: user.user, password: user.password() };
-  const proxy = address === self.address ? undefined : options.proxy;
-  const connectionOptions = { platform: currentPlatform(), security, proxy, login, signal };
-  const status = await queryNode({ address }, { op: 'status' }, STATUS_TIMEOUT_MS, connectionOptions).catch(
-    outcomeOfError,
-  );
+  const status = await query(address, { op: 'status' }, STATUS_TIMEOUT_MS, options);
   return status.ok ? status : undefined;
 }
 

@@ -3,6 +3,8 @@ import { existsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join as joinPath } from 'node:path';
 import { currentPlatform } from '../../client/platform.ts';
+import { DataDirectory } from '../../src/disk/data-directory.ts';
+import { REAL_FILE_SYSTEM } from '../../src/disk/file-system.ts';
 import { DEFAULT_SEGMENT_BYTES } from '../../src/disk/segmented-log.ts';
 import {
   BOOTSTRAP_DELAY_MS,
@@ -25,7 +27,6 @@ import {
   type Address,
   formatAddress,
   isNodeId,
-  isWildcardHost,
   NODE_ID_RULE,
   type NodeAddress,
   parseAddress,
@@ -187,6 +188,11 @@ export const SERVE_FLAGS: Readonly<Record<string, Flag>> = {
     about: 'all nodes of the cluster, including this one; use the same list on every node',
   },
   join: { type: 'string', value: 'A[,B…]', about: 'members of the cluster that this node should join' },
+  advertise: {
+    type: 'string',
+    value: 'ADDRESS',
+    about: 'with --join or --discovery: the address at which other nodes reach this one (default: --listen, or with 0.0.0.0 the local address of its connection to the cluster)',
+  },
   discovery: {
     type: 'string',
     value: 'A[,B…]/TOKEN',
@@ -264,23 +270,23 @@ export function readStage({ flags }: Invocation): Stage {
   rejectOption(`--stage ${flags.stage}: unknown stage; the stages are ${stageNumbers}`);
 }
 
+function parseFlag<T>(flags: Invocation['flags'], name: string, read: (value: string) => T): T | undefined {
+  try {
+    return flags[name] === undefined ? undefined : read(String(flags[name]));
+  } catch (error) {
+    if (error instanceof RaftlineError) rejectOption(`--${name}: ${error.message}`);
+    throw error;
+  }
+}
+
 export function readOptions(invocation: Invocation, stage: Stage): NodeOptions {
   const { flags } = invocation;
   const flagText = (name: string) => (flags[name] === undefined ? undefined : String(flags[name]));
-  const parseFlag = <T>(name: string, read: (value: string) => T): T | undefined => {
-    const value = flagText(name);
-    try {
-      return value === undefined ? undefined : read(value);
-    } catch (error) {
-      if (error instanceof RaftlineError) rejectOption(`--${name}: ${error.message}`);
-      throw error;
-    }
-  };
-  const nodes = parseFlag('nodes', parseNodes);
+  const nodes = parseFlag(flags, 'nodes', parseNodes);
   const id = readId(flagText('id'), nodes);
   const ownAddress = nodes?.find(node => node.id === id)?.address ?? '127.0.0.1:7001';
-  const listen = parseFlag('listen', parseAddress) ?? parseAddress(ownAddress);
-  const peerProxy = parseFlag('peer-proxy', readProxy);
+  const listen = parseFlag(flags, 'listen', parseAddress) ?? parseAddress(ownAddress);
+  const peerProxy = parseFlag(flags, 'peer-proxy', readProxy);
   if (flags.temporary === true && flagText('data') !== undefined)
     rejectOption('--data and --temporary are mutually exclusive');
   const data =
@@ -288,11 +294,11 @@ export function readOptions(invocation: Invocation, stage: Stage): NodeOptions {
   const timing = readTiming(invocation);
   const envTransport = process.env.RAFTLINE_TRANSPORT || undefined;
   const transport =
-    parseFlag('transport', name => readTransport(name, stage)) ??
+    parseFlag(flags, 'transport', name => readTransport(name, stage)) ??
     (envTransport === undefined || stage.number === 3 ? undefined : readTransport(envTransport, stage));
-  const grpcListen = parseFlag('grpc-listen', parseAddress);
-  const http = parseFlag('http', parseAddress);
-  const etcd = parseFlag('etcd', value => parseAddress(value, 2_379));
+  const grpcListen = parseFlag(flags, 'grpc-listen', parseAddress);
+  const http = parseFlag(flags, 'http', parseAddress);
+  const etcd = parseFlag(flags, 'etcd', value => parseAddress(value, 2_379));
   assertDistinctAddresses({ listen, 'grpc-listen': grpcListen, http, etcd });
   const limits = readLimits(invocation);
   const history = readHistory(invocation);
@@ -342,7 +348,7 @@ export type ClusterBootstrap = (
 export async function readClusterBootstrap(
   { flags }: Invocation,
   stage: Stage,
-  { listen, data, nodes, security, peerProxy: proxy }: NodeOptions,
+  { data, nodes, security, peerProxy: proxy }: NodeOptions,
 ): Promise<ClusterBootstrap | undefined> {
   const { join, discovery, size } = flags;
   const temporary = flags.temporary === true || undefined;
@@ -360,25 +366,23 @@ export async function readClusterBootstrap(
   if (stage.number < minStage || data === undefined) {
     rejectOption(`${names[0]}: members are fixed before stage ${minStage}; this is ${stage.number}`);
   }
-  if (isWildcardHost(listen.host)) {
-    const message = `--listen ${formatAddress(listen)} is not an address to which other nodes can connect`;
-    rejectOption(`${message}: give the address that they should use`);
-  }
+  const { advertisedAddress, joinCluster } = await import('../cluster/join.ts');
+  const advertised = parseFlag(flags, 'advertise', parseAddress);
   if (join !== undefined) {
-    return async (self, log, signal) => {
-      const { joinCluster } = await import('../cluster/join.ts');
-      const { DataDirectory } = await import('../../src/disk/data-directory.ts');
-      const { REAL_FILE_SYSTEM } = await import('../../src/disk/file-system.ts');
+    const seeds = String(join);
+    return async (node, log, signal) => {
+      const self = await advertisedAddress(advertised, { self: node, seeds, log, signal });
       const cluster = new DataDirectory(REAL_FILE_SYSTEM, data).readIdentity()?.cluster;
-      const seeds = String(join);
       await joinCluster({ self, seeds, cluster, wantsVote: true, log, signal, security, proxy });
     };
   }
   if (size === undefined) rejectOption('missing option --size: give the number of initial voters');
   const { formCluster, parseDiscoveryTarget } = await import('../cluster/discovery.ts');
   const discoveryTarget = parseDiscoveryTarget(String(discovery));
-  return (self, log, signal) =>
-    formCluster({ discoveryTarget, size: Number(size), self, data, log, signal, security, proxy });
+  return async (node, log, signal) => {
+    const self = await advertisedAddress(advertised, { self: node, seeds: discoveryTarget.addresses, log, signal });
+    await formCluster({ discoveryTarget, size: Number(size), self, data, log, signal, security, proxy });
+  };
 }
 
 const INIT_TIMEOUT_MS = 5_000;
