@@ -10,7 +10,7 @@ import { queryNode } from '../../src/peers/query-node.ts';
 import { type Address, formatAddress, isWildcardHost, type NodeAddress, parseAddress } from '../../src/wire/address.ts';
 import { failure, RaftlineError } from '../../src/wire/errors.ts';
 import { NEW_CLUSTER_OFFSET } from '../../src/wire/limits.ts';
-import { type Outcome, outcomeOfError, type Success } from '../../src/wire/reply.ts';
+import { failed, type Outcome, outcomeOfError, type Success } from '../../src/wire/reply.ts';
 import { sleep } from '../program/clock.ts';
 
 const RETRY_DELAY_MS = 500;
@@ -138,7 +138,18 @@ function hasNodeCredentials({ security }: JoinOptions): boolean {
 }
 
 function createUserSender(client: Client, { signal }: JoinOptions): SendRequest {
-  return (op, fields = {}, timeout = REQUEST_TIMEOUT_MS) => client.request(op, fields, { timeout, signal });
+  return async (op, fields = {}, timeout = REQUEST_TIMEOUT_MS) => {
+    const reply = await client.request(op, fields, { timeout, signal });
+    const outcome = op === 'status' ? requireMember(reply) : reply;
+    if (outcome.ok) return outcome;
+    throw new RaftlineError(outcome.error);
+  };
+}
+
+/** A seed may be joining too. Its status then lists the nodes of its `--nodes`, or none, instead of the members. */
+function requireMember(status: Outcome): Outcome {
+  if (!status.ok || (status.cluster !== null && (status.members as unknown[]).length > 0)) return status;
+  return failed(failure('NOT_INITIALISED', `${status.node} is not a member of a cluster yet`));
 }
 
 const TRY_NEXT_MEMBER_CODES: ReadonlySet<string> = new Set(['NODE_UNREACHABLE', 'NOT_INITIALISED']);
@@ -158,7 +169,8 @@ function createNodeSender(options: JoinOptions): SendRequest {
   return async (op, fields = {}, timeout = REQUEST_TIMEOUT_MS) => {
     let lastError: unknown;
     for (const address of addresses) {
-      const outcome = await query(address, { op, ...fields, timeout }, timeout + REPLY_GRACE_MS, options);
+      const reply = await query(address, { op, ...fields, timeout }, timeout + REPLY_GRACE_MS, options);
+      const outcome = op === 'status' ? requireMember(reply) : reply;
       if (outcome.ok) return outcome;
       lastError = new RaftlineError(outcome.error);
       // This seed may itself be uninitialised, so try the next one.
@@ -224,10 +236,11 @@ class JoinProcedure {
   async advance(): Promise<boolean> {
     const { self, wantsVote } = this.#options;
     const { id, address } = self;
-    const { members } = (await this.#send('members')) as unknown as MembersReply;
+    const status = (await this.#send('status')) as unknown as StatusReply;
+    const { members } = status;
     const ownMember = members.find(member => member.id === id);
     if (this.#pendingStep?.isDone(ownMember) === true) this.#completeStep();
-    if (ownMember === undefined) await assertNotRemoved(this.#send, this.#options);
+    if (ownMember === undefined) await assertNotRemoved(status, this.#send, this.#options);
     if (ownMember?.address !== address) {
       const message =
         ownMember === undefined ? 'is a learner now, and catches up' : `has the address ${address} now`;
@@ -273,10 +286,9 @@ async function assertNotWipedMember(responder: StatusReply, options: JoinOptions
   throw new RaftlineError(failure('CLUSTER_MISMATCH', message, { retry: true }));
 }
 
-async function assertNotRemoved(send: SendRequest, options: JoinOptions): Promise<void> {
+async function assertNotRemoved(status: StatusReply, send: SendRequest, options: JoinOptions): Promise<void> {
   const { self, cluster } = options;
   if (cluster == null) return;
-  const status = (await send('status')) as unknown as StatusReply;
   await assertNotWipedMember(status, options);
   if (status.cluster !== cluster) return;
   const voters = status.members.filter(member => member.role === 'voter').map(member => member.id);
