@@ -217,28 +217,7 @@ async function serveUntilStopped(
     emitEvent({ event: 'insecure', level: 'warn', node: options.id, message });
   }
   const shutdownController = new AbortController();
-  const self = { id, address: node.address };
-  let previousState: MemberState = 'member';
-  let isFenced = false;
-  let rejoining: Promise<void> | undefined;
-  const logJoining = (text: string) => log.announce('joining', text);
-  node.onMemberState?.(state => {
-    // Bootstrapping, rejoining and `--nodes` log these states themselves, unless the node had been removed.
-    const isJoinStep = state === 'waiting' || state === 'member';
-    const isLoggedElsewhere = (bootstrap ?? rejoining ?? options.nodes) !== undefined && isJoinStep;
-    const isAlreadyLogged = isLoggedElsewhere && previousState !== 'removed';
-    if (state !== previousState && !isAlreadyLogged)
-      log.announce(state, describeMemberState(state, stage, options));
-    previousState = state;
-    isFenced = state === 'fenced';
-    if (state !== 'released') return;
-    rejoining ??= rejoin(options, logJoining, shutdownController.signal).finally(() => {
-      rejoining = undefined;
-    });
-  });
-  // A fenced data directory belongs to another cluster, so the node must not join or bootstrap one.
-  const joinOrBootstrap = isFenced ? undefined : bootstrap;
-  const bootstrapping = joinOrBootstrap?.(self, logJoining, shutdownController.signal) ?? Promise.resolve();
+  const bootstrapping = manageMembership(node, { stage, options, bootstrap, log, signal: shutdownController.signal });
   // If the cluster rejects the node permanently, exit as for an invalid option.
   const rejection = await Promise.race([stopRequested, bootstrapping.then(() => stopRequested)]).then(
     reason => logEvent('stopping', 'info', `is shutting down: ${reason}`),
@@ -249,8 +228,32 @@ async function serveUntilStopped(
   const giveUp = () => forceExit(`did not shut down within ${seconds} s; exiting`);
   // This timer keeps the process alive while the node closes. The node's timers do not, nor does a half-closed socket.
   const timer = setTimeout(giveUp, SHUTDOWN_TIMEOUT_MS);
-  await Promise.all([node.close(), bootstrapping.catch(() => {}), rejoining]).finally(() => timer.unref());
+  await Promise.all([node.close(), bootstrapping.catch(() => {})]).finally(() => timer.unref());
   if (rejection !== undefined) throw rejection;
+}
+
+interface MembershipOptions {
+  readonly stage: Stage;
+  readonly options: NodeOptions;
+  readonly bootstrap: ClusterBootstrap | undefined;
+  readonly log: Pick<NodeLog, 'announce'>;
+  readonly signal: AbortSignal;
+}
+
+/** Makes a running node a member as its flags say, logs its state, and lets it rejoin. Settles as `bootstrap` does. */
+export async function manageMembership(node: RunningNode, { stage, options, bootstrap, log, signal }: MembershipOptions): Promise<void> {
+  let previousState = 'member' as MemberState;
+  const logJoining = (text: string) => log.announce('joining', text);
+  node.onMemberState?.(state => {
+    // Bootstrapping, rejoining and `--nodes` log these states themselves, unless the node had been removed.
+    const isJoinStep = (bootstrap ?? options.nodes) !== undefined && (state === 'waiting' || state === 'member');
+    if (state !== previousState && (!isJoinStep || previousState === 'removed'))
+      log.announce(state, describeMemberState(state, stage, options));
+    previousState = state;
+    if (state === 'released') void rejoin(options, logJoining, signal);
+  });
+  // A fenced data directory belongs to another cluster, so the node must not join or bootstrap one.
+  if (previousState !== 'fenced') await bootstrap?.({ id: options.id, address: node.address }, logJoining, signal);
 }
 
 /** Rejoins the cluster after this node has lost its data and an operator has removed it from the membership. */

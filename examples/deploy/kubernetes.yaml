@@ -87,6 +87,7 @@ spec:
           ports:
             - { name: raftline, containerPort: 7001 }
             - { name: http, containerPort: 7080 }
+          # With TLS, add `scheme: HTTPS` to each probe.
           # A large log takes a while to read: ten minutes.
           startupProbe:
             httpGet: { path: /livez, port: http }

@@ -5,6 +5,7 @@ import type { Readable, Writable } from 'node:stream';
 import { STANDALONE_COMMANDS } from '../../bin/commands.ts';
 import { runProgram } from '../../cli/program/program.ts';
 import { PROGRAM } from '../../lab/cluster/node-process.ts';
+import type { SimHost } from '../../sim/system/host.ts';
 import { eventually } from './cluster.ts';
 import { type Exit, VirtualProcess } from './virtual-process.ts';
 
@@ -156,8 +157,8 @@ export class ProgramRun {
  * It has no terminal, and a command that it starts writes to the real standard output.
  */
 export class InProcessProgram extends ProgramRun {
-  constructor(args: readonly string[], env: Env = {}) {
-    const virtual = new VirtualProcess(() => runProgram(args, STANDALONE_COMMANDS), environmentWith(env));
+  constructor(args: readonly string[], env: Env = {}, host?: SimHost) {
+    const virtual = new VirtualProcess(() => runProgram(args, STANDALONE_COMMANDS), environmentWith(env), host);
     super(virtual, virtual.exit);
   }
 }

@@ -17,7 +17,7 @@ const living = new Set<VirtualProcess>();
 
 /**
  * Runs a function as if it were a process. Within it, `process` has its own standard streams, environment and signal
- * handlers. In a simulation it also has its own timers and sockets, on the machine `cli`.
+ * handlers. In a simulation it also has its own timers and sockets, by default on the machine `cli`.
  */
 export class VirtualProcess {
   readonly stdin = new PassThrough();
@@ -30,12 +30,12 @@ export class VirtualProcess {
   readonly exit: Promise<Exit>;
   #end: (exit: Exit) => void = () => {};
 
-  constructor(main: () => Promise<number>, env: NodeJS.ProcessEnv) {
+  constructor(main: () => Promise<number>, env: NodeJS.ProcessEnv, host?: SimHost) {
     this.env = env;
     virtualiseProcess();
     if (isSimulated()) {
       virtualisePlatform(simulation().main);
-      this.host = simulation().createHost('cli');
+      this.host = host ?? simulation().createHost('cli');
     }
     living.add(this);
     this.exit = new Promise<Exit>((resolve, reject) => {

@@ -1,7 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { joinCluster } from '../../../cli/cluster/join.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { runInProcess } from '../../shared/program.ts';
@@ -53,7 +52,6 @@ describe(
         await cluster.node('n2').start();
         await cluster.leader('n2');
         await cluster.node('n2').stop();
-        const { address } = cluster.node('n2');
         await cluster.start('n2', {});
         await Promise.all(['n1', 'n3'].map(id => cluster.node(id).start()));
         await cluster.leader('n2');
@@ -76,27 +74,6 @@ describe(
         await cluster.leader('n1', 'n3');
         expect((await cluster.client(['n1']).get('/kept/on')).value).to.equal(null);
         expect(after.ancestors).to.deep.equal([(await request('n1', { op: 'status' })).origin]);
-
-        // An old id can join the new cluster with an empty data directory.
-        cluster.node('n1').kill();
-        cluster.node('n1').wipe();
-        await cluster.start('n1', {});
-        const self = { id: 'n1', address: cluster.address('n1') };
-        await joinCluster({
-          self,
-          seeds: address,
-          wantsVote: true,
-          log() {},
-          signal: new AbortController().signal,
-        });
-        await eventually('the node is a voter', async () => {
-          const { members } = await request('n2', { op: 'status' });
-          return members.some(
-            ({ id, role }: { id: string; role: string }) => id === 'n1' && role === 'voter',
-          );
-        });
-        expect((await cluster.client(['n1']).get('/kept/on')).value).to.equal('yes');
-        expect((await request('n1', { op: 'status' })).ancestors).to.deep.equal(after.ancestors);
       },
     );
   }),

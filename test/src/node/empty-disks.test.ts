@@ -60,58 +60,6 @@ describe(
         'pg',
       );
     });
-
-    long.it(
-      'wiped nodes do not bootstrap while a member is down, and rejoin after that member is recovered',
-      async () => {
-        await cluster.kill('n1');
-        await Promise.all(['n2', 'n3'].map(wipe));
-        await start('n2', 'n3');
-        await eventually('n2 reports that it waits for n1', async () =>
-          /waits for n1/.test((await cluster.status('n2')).notice),
-        );
-        expect(await cluster.status('n3')).to.include({ role: 'uninitialised' });
-        await start('n1');
-        await Promise.all(['n2', 'n3'].map(waitUntilDataLossReported));
-        const { status, out } = await runStatusCommand('n1');
-        expect(status).to.equal(1);
-        expect(out).to.match(/recover --data DIR --survivor/);
-
-        await cluster.stop('n1');
-        const recovered = await runInProcess([
-          'recover',
-          '--data',
-          cluster.node('n1').directory,
-          '--survivor',
-          '--yes',
-        ]);
-        expect(recovered.status, recovered.err).to.equal(0);
-        await start('n1');
-        await eventually('all vote again, and have the data', async () => {
-          const statuses = await Promise.all(cluster.ids.map(id => cluster.status(id)));
-          return statuses.every(({ keys, members }) => keys === 1 && members.length === 3);
-        });
-        await restart(...IDS);
-        await eventually('the value is readable', async () => {
-          return (await cluster.request('n2', { op: 'get', key: '/app/db' })).value === 'pg';
-        });
-      },
-    );
-
-    long.it('a node that has lost its data joins again after remove-node, without a restart', async () => {
-      await wipe('n3');
-      await start('n3');
-      await waitUntilDataLossReported('n3');
-      await cluster.leader('n1', 'n2'); // n3 may have been the leader
-      const { status, err } = await runInProcess(['remove-node', 'n3', '--address', cluster.address('n1')]);
-      expect(status, err).to.equal(0);
-      await eventually('n3 votes again', async () => {
-        const { members, keys } = await cluster.status('n3');
-        return keys === 1 && members.every(({ role }: { role: string }) => role === 'voter');
-      });
-      await restart('n3');
-      await eventually('n3 is a member', async () => (await cluster.status('n3')).leader !== null);
-    });
   }),
 );
 

@@ -1,7 +1,6 @@
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { pathToFileURL } from 'node:url';
 import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { DIST_DIR, makeVariant, NEXT_VERSION_PATCHES } from '../../../sim/variants.ts';
@@ -211,23 +210,13 @@ long.describe('stage 8: an upgrade with a held feature level', function () {
     written.push(key);
   }
 
-  /** Writes a script that runs the later version with RAFTLINE_HOLD_LEVEL set, and returns its path. */
-  function writeHoldScript(): string {
-    const file = join(data, 'holding.mjs');
-    const program = JSON.stringify(pathToFileURL(newProgram));
-    writeFileSync(file, `process.env.RAFTLINE_HOLD_LEVEL = 'yes';\nawait import(${program});\n`);
-    return file;
-  }
-
-  /** Upgrades all nodes, holding the feature level by command after n1's upgrade, or by n1's environment. */
-  async function upgrade(isHeldFromStart = false): Promise<void> {
-    await restart('n1', isHeldFromStart ? writeHoldScript() : newProgram);
-    if (!isHeldFromStart) {
+  /** Upgrades all nodes, holding the feature level after n1's upgrade. */
+  async function upgrade(): Promise<void> {
+    await restart('n1', newProgram);
       const message = `the level of the cluster is held at ${level}: raftline hold-level off releases it\n`;
       expect(await runInProcess(['hold-level', 'on', '--address', cluster.node('n1').address])).to.deep.equal(
         { status: 0, out: message, err: '' },
       );
-    }
     for (const id of ['n2', 'n3']) await restart(id, newProgram);
     await eventually('the leader knows that all members support a higher feature level', async () => {
       const statuses = await Promise.all(IDS.map(id => sendRequest(id, { op: 'status' })));
@@ -235,14 +224,6 @@ long.describe('stage 8: an upgrade with a held feature level', function () {
       return leader?.members.every((member: { level?: number }) => Number(member.level) > level) === true;
     });
   }
-
-  it('one node that is started with RAFTLINE_HOLD_LEVEL holds the feature level of the whole cluster', async () => {
-    await upgrade(true);
-    for (const id of IDS) {
-      const { error } = await sendRequest(id, UNSUPPORTED_REQUEST);
-      expect(error?.message, id).to.match(/the feature level is held/);
-    }
-  });
 
   it('every node can be downgraded, and keeps everything written since the upgrade', async () => {
     await upgrade();

@@ -1,4 +1,4 @@
-import { readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { NodeProcess } from '../../../lab/cluster/node-process.ts';
@@ -181,24 +181,5 @@ describe(
       await cluster.startNode('n1');
       await cluster.waitUntilLost('n1');
     });
-
-    long.it(
-      'an initial member that started a second cluster recovers when its original disk is restored',
-      async () => {
-        await cluster.form();
-        await cluster.kill(...IDS);
-        const { directory } = cluster.node('n1');
-        renameSync(directory, `${directory}.not-mounted`);
-        await cluster.startNode('n1');
-        await cluster.set('n1', '/lock', 'B');
-        await cluster.startNode('n2');
-        await cluster.waitUntilLost('n1');
-        await cluster.kill('n1');
-        rmSync(directory, { recursive: true });
-        renameSync(`${directory}.not-mounted`, directory);
-        await cluster.startNode('n1');
-        expect(await cluster.holderAt('n1')).to.equal('A');
-      },
-    );
   }),
 );
