@@ -42,7 +42,7 @@ export const TARGETS: readonly Target[] = [
   {
     name: 'node',
     sources: /^src\/node\//,
-    testFiles: /^test\/(src\/(node|api\/http)|stages\/[4-8]-[^/]+|cli\/cluster)\//,
+    testFiles: /^test\/(src\/(node|api\/http)|stages\/[4-8]-[^/]+|cli\/cluster|examples\/runbooks)\//,
     includesSimulated: true,
     minPercent: 80,
   },
