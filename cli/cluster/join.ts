@@ -7,7 +7,13 @@ import type { MemberStatus, MembersReply, StatusReply } from '../../client/resul
 import type { Security } from '../../src/net/security.ts';
 import { removedNodeMessage } from '../../src/peers/handshake.ts';
 import { queryNode } from '../../src/peers/query-node.ts';
-import { type Address, formatAddress, isWildcardHost, type NodeAddress, parseAddress } from '../../src/wire/address.ts';
+import {
+  type Address,
+  formatAddress,
+  isWildcardHost,
+  type NodeAddress,
+  parseAddress,
+} from '../../src/wire/address.ts';
 import { failure, RaftlineError } from '../../src/wire/errors.ts';
 import { NEW_CLUSTER_OFFSET } from '../../src/wire/limits.ts';
 import { failed, type Outcome, outcomeOfError, type Success } from '../../src/wire/reply.ts';

@@ -191,7 +191,8 @@ export const SERVE_FLAGS: Readonly<Record<string, Flag>> = {
   advertise: {
     type: 'string',
     value: 'ADDRESS',
-    about: 'with --join or --discovery: the address at which other nodes reach this one (default: --listen, or with 0.0.0.0 the local address of its connection to the cluster)',
+    about:
+      'with --join or --discovery: the address at which other nodes reach this one (default: --listen, or with 0.0.0.0 the local address of its connection to the cluster)',
   },
   discovery: {
     type: 'string',
@@ -380,7 +381,12 @@ export async function readClusterBootstrap(
   const { formCluster, parseDiscoveryTarget } = await import('../cluster/discovery.ts');
   const discoveryTarget = parseDiscoveryTarget(String(discovery));
   return async (node, log, signal) => {
-    const self = await advertisedAddress(advertised, { self: node, seeds: discoveryTarget.addresses, log, signal });
+    const self = await advertisedAddress(advertised, {
+      self: node,
+      seeds: discoveryTarget.addresses,
+      log,
+      signal,
+    });
     await formCluster({ discoveryTarget, size: Number(size), self, data, log, signal, security, proxy });
   };
 }

@@ -217,7 +217,13 @@ async function serveUntilStopped(
     emitEvent({ event: 'insecure', level: 'warn', node: options.id, message });
   }
   const shutdownController = new AbortController();
-  const bootstrapping = manageMembership(node, { stage, options, bootstrap, log, signal: shutdownController.signal });
+  const bootstrapping = manageMembership(node, {
+    stage,
+    options,
+    bootstrap,
+    log,
+    signal: shutdownController.signal,
+  });
   // If the cluster rejects the node permanently, exit as for an invalid option.
   const rejection = await Promise.race([stopRequested, bootstrapping.then(() => stopRequested)]).then(
     reason => logEvent('stopping', 'info', `is shutting down: ${reason}`),
@@ -241,19 +247,24 @@ interface MembershipOptions {
 }
 
 /** Makes a running node a member as its flags say, logs its state, and lets it rejoin. Settles as `bootstrap` does. */
-export async function manageMembership(node: RunningNode, { stage, options, bootstrap, log, signal }: MembershipOptions): Promise<void> {
+export async function manageMembership(
+  node: RunningNode,
+  { stage, options, bootstrap, log, signal }: MembershipOptions,
+): Promise<void> {
   let previousState = 'member' as MemberState;
   const logJoining = (text: string) => log.announce('joining', text);
   node.onMemberState?.(state => {
     // Bootstrapping, rejoining and `--nodes` log these states themselves, unless the node had been removed.
-    const isJoinStep = (bootstrap ?? options.nodes) !== undefined && (state === 'waiting' || state === 'member');
+    const isJoinStep =
+      (bootstrap ?? options.nodes) !== undefined && (state === 'waiting' || state === 'member');
     if (state !== previousState && (!isJoinStep || previousState === 'removed'))
       log.announce(state, describeMemberState(state, stage, options));
     previousState = state;
     if (state === 'released') void rejoin(options, logJoining, signal);
   });
   // A fenced data directory belongs to another cluster, so the node must not join or bootstrap one.
-  if (previousState !== 'fenced') await bootstrap?.({ id: options.id, address: node.address }, logJoining, signal);
+  if (previousState !== 'fenced')
+    await bootstrap?.({ id: options.id, address: node.address }, logJoining, signal);
 }
 
 /** Rejoins the cluster after this node has lost its data and an operator has removed it from the membership. */

@@ -158,7 +158,11 @@ export class ProgramRun {
  */
 export class InProcessProgram extends ProgramRun {
   constructor(args: readonly string[], env: Env = {}, host?: SimHost) {
-    const virtual = new VirtualProcess(() => runProgram(args, STANDALONE_COMMANDS), environmentWith(env), host);
+    const virtual = new VirtualProcess(
+      () => runProgram(args, STANDALONE_COMMANDS),
+      environmentWith(env),
+      host,
+    );
     super(virtual, virtual.exit);
   }
 }

@@ -18,7 +18,11 @@ describe(
 
     it('a node advertises the given address, else the one it listens on, else its own end of a connection to a seed', async () => {
       cluster = await startScriptedServer(() => {});
-      const options = { seeds: `127.0.0.1:1,${cluster.address}`, log() {}, signal: new AbortController().signal };
+      const options = {
+        seeds: `127.0.0.1:1,${cluster.address}`,
+        log() {},
+        signal: new AbortController().signal,
+      };
       const advertised = async (address: string, given?: Address) =>
         (await advertisedAddress(given, { ...options, self: { id: 'n2', address } })).address;
       expect(await advertised('0.0.0.0:7002', { host: 'n2.example', port: 80 })).to.equal('n2.example:80');
@@ -29,7 +33,11 @@ describe(
     it('a node waits while its seed is itself still joining', async () => {
       const self = { id: 'n2', address: '127.0.0.1:7002' };
       const members = [{ ...self, role: 'voter' }];
-      const statuses = [{ cluster: null, members }, { cluster: 'c', members: [] }, { cluster: 'c', members }];
+      const statuses = [
+        { cluster: null, members },
+        { cluster: 'c', members: [] },
+        { cluster: 'c', members },
+      ];
       cluster = await startScriptedServer(({ id, op }, socket) =>
         reply(socket, id, { ok: true, rev: 0, ...(op === 'status' && statuses.shift()) }),
       );

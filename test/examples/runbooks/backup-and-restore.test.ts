@@ -33,7 +33,8 @@ long.describe(
       await backUpThenChange();
       const restore = new Runbook(GUIDE, 'Restore a cluster').next({ '…': NODES });
       for (const machine of site.founders) await machine.wipe();
-      for (const [index, machine] of site.founders.entries()) await machine.run(restore.replace('--id n1', `--id n${index + 1}`));
+      for (const [index, machine] of site.founders.entries())
+        await machine.run(restore.replace('--id n1', `--id n${index + 1}`));
       for (const machine of site.founders) await machine.start();
       await site.expectCluster([1, 2, 3]);
       expect(await n1.run('raftline users')).to.match(/^me\t/);

@@ -45,7 +45,9 @@ long.describe(
         await site.waitForVoters(1, 2, 3);
 
         const registry = site.machine(4);
-        await registry.start(withoutNodes(registry.serveCommand, `--nodes n4=${registry.address} --insecure`));
+        await registry.start(
+          withoutNodes(registry.serveCommand, `--nodes n4=${registry.address} --insecure`),
+        );
         const target = { ADDRESS: registry.address, TOKEN: 'orders' };
         const flags = steps.quote('--discovery', target);
         for (const machine of site.founders) await machine.wipe();
@@ -59,7 +61,8 @@ long.describe(
       Runbook.follow([GUIDE, 'Membership changes'], async steps => {
         await site.setUp();
         const [n1, n4] = [site.machine(1), site.machine(4)];
-        const addressOfN4 = async () => (await site.status(2)).members?.find(({ id }) => id === 'n4')?.address;
+        const addressOfN4 = async () =>
+          (await site.status(2)).members?.find(({ id }) => id === 'n4')?.address;
         await n1.stop();
         await n4.start(steps.next());
         await advance(1_000); // it waits for the member
@@ -69,7 +72,9 @@ long.describe(
 
         simulation().network.names.set('n4.example', [n4.ip]);
         await n4.stop();
-        await n4.start(`${n4.serveCommand} ${steps.quote('--advertise', { HOST: 'n4.example', PORT: '7001' })}`);
+        await n4.start(
+          `${n4.serveCommand} ${steps.quote('--advertise', { HOST: 'n4.example', PORT: '7001' })}`,
+        );
         await advance(1_000);
         expect(await addressOfN4()).to.equal('n4.example:7001');
 
@@ -99,10 +104,15 @@ long.describe(
 
     /** The variables that the image sets. */
     const imageEnv = () =>
-      Object.fromEntries([...readProjectFile('examples/deploy/Dockerfile').matchAll(/^ENV (\w+)=(\S+)$/gm)].map(([, name, value]) => [name, value]));
+      Object.fromEntries(
+        [...readProjectFile('examples/deploy/Dockerfile').matchAll(/^ENV (\w+)=(\S+)$/gm)].map(
+          ([, name, value]) => [name, value],
+        ),
+      );
 
     it('the systemd unit and its config file form a cluster, which a further node joins', async () => {
-      const [, command = ''] = /^ExecStart=\S+ (.*)$/m.exec(readProjectFile('examples/deploy/raftline.service')) ?? [];
+      const [, command = ''] =
+        /^ExecStart=\S+ (.*)$/m.exec(readProjectFile('examples/deploy/raftline.service')) ?? [];
       const config = readProjectFile('examples/deploy/raftline.conf');
       site.distribute(SECRET_FILE, SECRET);
       for (const number of [1, 2, 3, 4]) {
@@ -147,7 +157,10 @@ long.describe(
       for (const [index, machine] of site.founders.entries()) {
         const pod = `raftline-${index}`;
         simulation().network.names.set(`${pod}.${spec.serviceName}`, [machine.ip]);
-        machine.env = { ...imageEnv(), ...Object.fromEntries(variables.map(({ name, value = pod }) => [name, value])) };
+        machine.env = {
+          ...imageEnv(),
+          ...Object.fromEntries(variables.map(({ name, value = pod }) => [name, value])),
+        };
         machine.serveCommand = 'raftline serve';
       }
       await site.startFounders();

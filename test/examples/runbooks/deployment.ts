@@ -52,7 +52,9 @@ export class Deployment implements Site {
   }
 
   machine(number: number): Machine {
-    const machine = this.#machines.get(number) ?? new Machine(`10.0.0.${number}`, join(this.#directory, `m${number}`), this);
+    const machine =
+      this.#machines.get(number) ??
+      new Machine(`10.0.0.${number}`, join(this.#directory, `m${number}`), this);
     this.#machines.set(number, machine);
     return machine;
   }
@@ -118,7 +120,8 @@ export class Deployment implements Site {
       applied === statuses[0]?.applied &&
       members.filter(({ role }) => role === 'voter').length === numbers.length;
     await eventually(
-      () => `the voters are on ${numbers}: ${JSON.stringify(statuses.map(({ notice, members }) => ({ notice, members })))}`,
+      () =>
+        `the voters are on ${numbers}: ${JSON.stringify(statuses.map(({ notice, members }) => ({ notice, members })))}`,
       async () => {
         statuses = await Promise.all(numbers.map(number => this.status(number)));
         return statuses.every(isSettled);
@@ -130,7 +133,8 @@ export class Deployment implements Site {
   /** Expects a cluster of these machines, in which each node has this value for `/app/db`. */
   async expectCluster(numbers: readonly number[], value = 'pg'): Promise<void> {
     await this.waitForVoters(...numbers);
-    for (const number of numbers) expect(await this.machine(number).run('raftline get /app/db')).to.equal(`${value}\n`);
+    for (const number of numbers)
+      expect(await this.machine(number).run('raftline get /app/db')).to.equal(`${value}\n`);
   }
 
   /** Follows the upgrade guide, and calls `change` while each node is stopped. */

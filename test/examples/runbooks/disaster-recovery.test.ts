@@ -22,7 +22,8 @@ long.describe(
       [n1, n2, n3] = site.founders;
     });
 
-    const joinFlag = (member: Machine) => new Runbook(GUIDE, 'Rejoining').quote('--join', { MEMBER: member.address });
+    const joinFlag = (member: Machine) =>
+      new Runbook(GUIDE, 'Rejoining').quote('--join', { MEMBER: member.address });
 
     async function restartEmpty(...machines: Machine[]): Promise<void> {
       for (const machine of machines) await machine.wipe();
@@ -44,7 +45,11 @@ long.describe(
     }
 
     /** Steps 1 to 6. `startOthers` is step 5. */
-    function recoverQuorum(survivor: Machine, voters: number[], startOthers: () => Promise<void>): Promise<void> {
+    function recoverQuorum(
+      survivor: Machine,
+      voters: number[],
+      startOthers: () => Promise<void>,
+    ): Promise<void> {
       return Runbook.follow([GUIDE, 'Quorum loss'], async steps => {
         await survivor.stop();
         expect(await survivor.run(steps.next())).to.include('Nothing was changed');
@@ -82,7 +87,8 @@ long.describe(
         await site.waitForVoters(1, 2, 3, 4);
         for (const machine of site.founders) await machine.wipe();
         await recoverQuorum(n4, [2, 3, 4], async () => {
-          for (const machine of [n2, n3]) await machine.start(withoutNodes(machine.serveCommand, joinFlag(n4)));
+          for (const machine of [n2, n3])
+            await machine.start(withoutNodes(machine.serveCommand, joinFlag(n4)));
         });
       });
 
@@ -155,7 +161,8 @@ long.describe(
       beforeEach(async () => {
         await site.install();
         n1.serveCommand = withoutNodes(n1.serveCommand, `--nodes n1=${n1.address}`);
-        for (const machine of [n2, n3]) machine.serveCommand = withoutNodes(machine.serveCommand, joinFlag(n1));
+        for (const machine of [n2, n3])
+          machine.serveCommand = withoutNodes(machine.serveCommand, joinFlag(n1));
         await site.startFounders();
         await site.waitForVoters(1, 2, 3);
         await site.stop(1, 2, 3);
@@ -165,7 +172,12 @@ long.describe(
         for (const machine of [n2, n3]) await machine.start();
       });
 
-      const follow = (row: string, voters: number[], value: string, resolve: (steps: Runbook) => Promise<void>) =>
+      const follow = (
+        row: string,
+        voters: number[],
+        value: string,
+        resolve: (steps: Runbook) => Promise<void>,
+      ) =>
         Runbook.follow([GUIDE, 'Split brain', row], async steps => {
           await waitForFinding(n1, steps.next(), /n1 has stopped serving/);
           await resolve(steps);

@@ -47,7 +47,8 @@ export class Machine {
     this.ip = ip;
     this.#root = root;
     this.#site = site;
-    for (const directory of ['/etc/raftline', '/var/lib', '/run/secrets']) mkdirSync(this.path(directory), { recursive: true });
+    for (const directory of ['/etc/raftline', '/var/lib', '/run/secrets'])
+      mkdirSync(this.path(directory), { recursive: true });
   }
 
   get address(): string {
@@ -113,7 +114,9 @@ export class Machine {
     const directory = process.cwd();
     let result: RunResult = { status: 0, out: '', err: '' };
     try {
-      for (const pipeline of withoutComment(line).trim().split(/; | && /)) {
+      for (const pipeline of withoutComment(line)
+        .trim()
+        .split(/; | && /)) {
         result = { ...result, out: input };
         for (const command of pipeline.split(' | ')) {
           result = await this.#execute(command, result.out);
@@ -132,7 +135,11 @@ export class Machine {
     if (variable !== undefined) this.env[variable] = value;
     else if (command.startsWith('cd ')) process.chdir(words.slice('cd '.length));
     else if (command.startsWith('raftline ')) {
-      const program = new InProcessProgram(splitWords(words).slice(1), this.#processEnv, isSimulated() ? this.createHost() : undefined);
+      const program = new InProcessProgram(
+        splitWords(words).slice(1),
+        this.#processEnv,
+        isSimulated() ? this.createHost() : undefined,
+      );
       return program.finish(inputFile === undefined ? input : readFileSync(inputFile));
       // The tests have no user raftline.
     } else if (!command.startsWith('chown ')) return runInShell(this.#localise(command), input);
@@ -155,12 +162,18 @@ export class Machine {
     const stopping = new AbortController();
     const { signal } = stopping;
     const main = async () => {
-      await manageMembership(node, { stage, options, bootstrap, log: { announce() {} }, signal }).catch(error => {
-        if (!signal.aborted) throw error;
-      });
+      await manageMembership(node, { stage, options, bootstrap, log: { announce() {} }, signal }).catch(
+        error => {
+          if (!signal.aborted) throw error;
+        },
+      );
       return 0;
     };
-    const { exit } = new VirtualProcess(main, this.#processEnv, isSimulated() ? this.createHost() : undefined);
+    const { exit } = new VirtualProcess(
+      main,
+      this.#processEnv,
+      isSimulated() ? this.createHost() : undefined,
+    );
     this.node = node;
     this.#stop = async () => {
       stopping.abort();
@@ -189,7 +202,9 @@ export class Machine {
 
 function runInShell(command: string, input: string): Promise<RunResult> {
   return new Promise(resolve => {
-    const child = execFile('sh', ['-c', command], (_error, out, err) => resolve({ status: child.exitCode, out, err }));
+    const child = execFile('sh', ['-c', command], (_error, out, err) =>
+      resolve({ status: child.exitCode, out, err }),
+    );
     // A program that needs no input may exit before it reads any.
     child.stdin?.on('error', () => {}).end(input);
   });

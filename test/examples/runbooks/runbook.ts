@@ -27,7 +27,9 @@ export class Runbook {
     const sections = readProjectFile(`docs/guides/${guide}.md`).split(/^#{2,} /m);
     const section = sections.find(text => text.startsWith(`${heading}\n`));
     if (section === undefined) throw new Error(`${guide}.md has no section ${heading}`);
-    const lines = section.split('\n').filter(line => !line.startsWith('|') || line.startsWith(`| ${row ?? ''}`));
+    const lines = section
+      .split('\n')
+      .filter(line => !line.startsWith('|') || line.startsWith(`| ${row ?? ''}`));
     if (row !== undefined) expect(section).to.include(`| ${row}`);
     for (const [, block, quote] of lines.join('\n').matchAll(/```\n([^`]*)```|`([^`]+)`/g)) {
       if (block !== undefined) this.#commands.push(...block.trim().split(/\s*\n\s*/));

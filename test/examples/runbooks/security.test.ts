@@ -15,9 +15,13 @@ const IDS = ['n1', 'n2', 'n3'];
 /** Changes the credential files, and waits until every node has logged the reload. */
 async function reloadAfter(change: () => void): Promise<void> {
   const reloaded = new Set<string | undefined>();
-  const removeListener = addEventsListener(({ event, node }) => event === 'credentials' && reloaded.add(node));
+  const removeListener = addEventsListener(
+    ({ event, node }) => event === 'credentials' && reloaded.add(node),
+  );
   change();
-  await eventually('every node has reloaded its files', () => IDS.every(id => reloaded.has(id))).finally(removeListener);
+  await eventually('every node has reloaded its files', () => IDS.every(id => reloaded.has(id))).finally(
+    removeListener,
+  );
 }
 
 long.describe(
@@ -37,7 +41,11 @@ long.describe(
         expect(await n1.run(steps.next())).to.include('/locks/web/');
         await n1.run(steps.next());
       });
-      application.env = { RAFTLINE_ADDRESS: n1.address, RAFTLINE_USER: 'web-server', RAFTLINE_PASSWORD_FILE: 'password' };
+      application.env = {
+        RAFTLINE_ADDRESS: n1.address,
+        RAFTLINE_USER: 'web-server',
+        RAFTLINE_PASSWORD_FILE: 'password',
+      };
       expect((await application.attempt('raftline set /app/db mysql')).err).to.include('DENIED');
       await Runbook.follow([GUIDE, 'Change a password'], async steps => {
         await n1.run(steps.next({ NAME: 'web-server' }), 'second');
@@ -64,7 +72,9 @@ long.describe(
         await n1.run(new Runbook(GUIDE, 'Shared secret').next());
         const [old, next] = [n1.read(SECRET_FILE), n1.read('secret')];
         for (const content of [old + next, next + old, next])
-          await reloadAfter(() => site.distribute(SECRET_FILE, content)).then(() => site.restartRolling(() => {}, [1]));
+          await reloadAfter(() => site.distribute(SECRET_FILE, content)).then(() =>
+            site.restartRolling(() => {}, [1]),
+          );
         await site.expectCluster([1, 2, 3]);
       }));
   }),
@@ -74,7 +84,8 @@ long.describe(
 long.describe('the TLS steps of the security guide', function () {
   this.timeout(120_000);
   const site = new Deployment();
-  const tlsFlags = (id: string) => `--tls-cert /etc/raftline/${id}.crt --tls-key /etc/raftline/${id}.key --tls-ca /etc/raftline/ca.crt`;
+  const tlsFlags = (id: string) =>
+    `--tls-cert /etc/raftline/${id}.crt --tls-key /etc/raftline/${id}.key --tls-ca /etc/raftline/ca.crt`;
 
   function copyCertificates(directory: string, names: readonly string[]): void {
     for (const file of names.flatMap(name => [`${name}.crt`, `${name}.key`]))
@@ -94,13 +105,13 @@ long.describe('the TLS steps of the security guide', function () {
     await Runbook.follow([GUIDE, 'TLS certificates'], async steps => {
       await createCertificates(steps);
       const config = readProjectFile('examples/deploy/raftline.conf').replace(/^# tls-/gm, 'tls-');
-      const exportCa = steps.next();
       for (const [index, machine] of site.founders.entries()) {
         machine.write('/etc/raftline/raftline.conf', config.replace(/n1(?!=)/g, `n${index + 1}`));
         machine.serveCommand = 'raftline serve --config /etc/raftline/raftline.conf';
-        await machine.run(exportCa);
+        machine.env.RAFTLINE_TLS_CA = '/etc/raftline/ca.crt';
       }
       await site.startFounders();
+      await n1.run(steps.next());
       expect(await n1.run(steps.next())).to.equal('pg\n');
       expect(await n1.run(steps.next(), '{"op":"get","key":"/app/db"}\nquit\n')).to.include('"pg"');
       expect(await n1.run(steps.next())).to.include('pong');
@@ -111,7 +122,9 @@ long.describe('the TLS steps of the security guide', function () {
     });
     await Runbook.follow([GUIDE, ROTATION, 'the CA'], async steps => {
       await n1.run(steps.next({ '…': NODES }));
-      const [oldCa = '', newCa = ''] = ['certs', 'new-certs'].map(name => readFileSync(`${name}/ca.crt`, 'utf8'));
+      const [oldCa = '', newCa = ''] = ['certs', 'new-certs'].map(name =>
+        readFileSync(`${name}/ca.crt`, 'utf8'),
+      );
       for (const machine of site.founders) machine.env.RAFTLINE_TLS_CA = '/etc/raftline/ca.crt';
       await reloadAfter(() => site.distribute('/etc/raftline/ca.crt', oldCa + newCa));
       await reloadAfter(() => copyCertificates('new-certs', IDS));
@@ -122,11 +135,16 @@ long.describe('the TLS steps of the security guide', function () {
   });
 
   /** Starts a cluster with these flags, and performs the two rolling restarts of a row of the guide. */
-  function migrateToTls(row: string, initialFlags: string, whileOptional: () => Promise<void>): Promise<void> {
+  function migrateToTls(
+    row: string,
+    initialFlags: string,
+    whileOptional: () => Promise<void>,
+  ): Promise<void> {
     return Runbook.follow([GUIDE, 'Securing a running cluster', row], async steps => {
       await site.install();
       const base = site.founders.map(({ serveCommand }) => serveCommand.replace(/--secret-file \S+/, ''));
-      for (const [index, machine] of site.founders.entries()) machine.serveCommand = `${base[index]} ${initialFlags}`;
+      for (const [index, machine] of site.founders.entries())
+        machine.serveCommand = `${base[index]} ${initialFlags}`;
       await site.startFounders();
       await createCertificates();
       const restartWith = (flags: string) =>
@@ -158,14 +176,19 @@ long.describe('the TLS steps of the security guide', function () {
         await n1.run('raftline role set web --read /app/');
         await n1.run(steps.next());
         for (const machine of site.founders)
-          Object.assign(machine.env, { RAFTLINE_TLS_CERT: 'certs/admin.crt', RAFTLINE_TLS_KEY: 'certs/admin.key' });
+          Object.assign(machine.env, {
+            RAFTLINE_TLS_CERT: 'certs/admin.crt',
+            RAFTLINE_TLS_KEY: 'certs/admin.key',
+          });
         const flag = steps.quote('--tls-client-auth');
         await site.restartRolling(machine => {
           machine.serveCommand += ` ${flag}`;
         });
         const application = site.machine(4);
         application.env = { RAFTLINE_ADDRESS: n1.address, RAFTLINE_TLS_CA: 'certs/ca.crt' };
-        expect(await application.run('raftline get /app/db --tls-cert certs/app.crt --tls-key certs/app.key')).to.equal('pg\n');
+        expect(
+          await application.run('raftline get /app/db --tls-cert certs/app.crt --tls-key certs/app.key'),
+        ).to.equal('pg\n');
       });
 
       await n1.run(backupSteps.next());

@@ -25,9 +25,12 @@ long.describe(
     before(async () => {
       const tree = makeVariant(nextRoot, ['src', 'stages', 'sim/system'], NEXT_VERSION_PATCHES);
       const load = (file: string) => import(pathToFileURL(join(tree, file)).href);
-      const [{ STAGES }, nodes, events] = await Promise.all(['stages/stages.js', 'sim/system/node.js', 'src/ports/events.js'].map(load));
+      const [{ STAGES }, nodes, events] = await Promise.all(
+        ['stages/stages.js', 'sim/system/node.js', 'src/ports/events.js'].map(load),
+      );
       events.addEventsListener(() => {}); // or it would print the warnings of each restart
-      nextVersion = (simulation, _stage, options) => nodes.startHostedNode(simulation, STAGES.at(-1), options);
+      nextVersion = (simulation, _stage, options) =>
+        nodes.startHostedNode(simulation, STAGES.at(-1), options);
     });
     after(() => rmSync(nextRoot, { recursive: true, force: true }));
 
@@ -85,7 +88,9 @@ long.describe(
       const n1 = site.machine(1);
       await n1.start(n1.serveCommand.replace(/,n2=\S+/, ''));
       await expectLevel(MAX_FEATURE_LEVEL);
-      await n1.run(`export ${new Runbook(GUIDE, 'Keep the option to roll back').quote('RAFTLINE_HOLD_LEVEL')}`);
+      await n1.run(
+        `export ${new Runbook(GUIDE, 'Keep the option to roll back').quote('RAFTLINE_HOLD_LEVEL')}`,
+      );
       await site.restartRolling(upgrade, [1]);
       await expectLevel(MAX_FEATURE_LEVEL);
     });

@@ -310,12 +310,16 @@ long.describe(
         expect([node.bootstrap.mayRejoin, node.saveAttempts, node.starts]).to.deep.equal([true, 1, []]);
       }
       for (const change of [{ cluster: 'other' }, { leader: null }, { members: [] }, { members: NODES }])
-        expect(start({ n2: { ...removed, ...change } }).bootstrap.isLost, JSON.stringify(change)).to.equal(false);
+        expect(start({ n2: { ...removed, ...change } }).bootstrap.isLost, JSON.stringify(change)).to.equal(
+          false,
+        );
       expect(start({ n2: removed }, { comparesDirectories: false }).bootstrap.isLost).to.equal(false);
     });
 
     it('a node does not advise bootstrapping while a peer is a member', () => {
-      expect(start({ n2: MEMBER }).bootstrap.notice).to.equal('n1 has no data, and waits until n2 can reach it');
+      expect(start({ n2: MEMBER }).bootstrap.notice).to.equal(
+        'n1 has no data, and waits until n2 can reach it',
+      );
     });
 
     it('a lost node may rejoin once no follower of a leader lists it, even after it is listed again', async () => {

@@ -213,10 +213,12 @@ long.describe('stage 8: an upgrade with a held feature level', function () {
   /** Upgrades all nodes, holding the feature level after n1's upgrade. */
   async function upgrade(): Promise<void> {
     await restart('n1', newProgram);
-      const message = `the level of the cluster is held at ${level}: raftline hold-level off releases it\n`;
-      expect(await runInProcess(['hold-level', 'on', '--address', cluster.node('n1').address])).to.deep.equal(
-        { status: 0, out: message, err: '' },
-      );
+    const message = `the level of the cluster is held at ${level}: raftline hold-level off releases it\n`;
+    expect(await runInProcess(['hold-level', 'on', '--address', cluster.node('n1').address])).to.deep.equal({
+      status: 0,
+      out: message,
+      err: '',
+    });
     for (const id of ['n2', 'n3']) await restart(id, newProgram);
     await eventually('the leader knows that all members support a higher feature level', async () => {
       const statuses = await Promise.all(IDS.map(id => sendRequest(id, { op: 'status' })));
