@@ -176,6 +176,8 @@ scenario('a new entry in the place of a replaced one is not durable before it is
     if (isWritten) driver.waitUntil(() => leader.durable.last === lost, 'its disk has all of it');
     driver.establishLeader(other);
     driver.healNetwork();
+    // A new connection makes the other leader send its entry again, even if a stalled disk delays every response.
+    driver.world.machines.closeConnectionsOf(leader);
     driver.waitUntil(() => lastIndexOf(leader) < lost, 'the other leader replaces it');
     leader.disk.unstall();
     driver.waitForConvergence();

@@ -119,7 +119,9 @@ scenario('a node does not install a snapshot that it already has', driver => {
   driver.world.start(node);
   driver.waitUntil(() => node.raft?.state.snapshot.index === index, 'the snapshot is installed');
   const firstTransferChunks = chunks.length;
-  driver.waitUntil(() => chunks.length > firstTransferChunks + 1, 'it is sent again and again');
+  driver.world.machines.closeConnectionsOf(node);
+  driver.waitUntil(() => chunks.length > firstTransferChunks, 'a new connection resumes the transfer');
+  driver.elapse(100);
   driver.clearFilters();
   writeKeys(driver, leader, 1);
   driver.waitForConvergence();
