@@ -199,6 +199,21 @@ describe(
       expect(sockets).to.have.length(2);
     });
 
+    it('a link that is refused keeps dialling often, since the node may restart at any moment', async () => {
+      const { port } = server.address() as AddressInfo;
+      server.close();
+      for (const socket of sockets) socket.destroy();
+      for (let round = 0; round < 5; round += 1) {
+        await advance(5_000);
+        sockets = [];
+        server.listen(port, '127.0.0.1');
+        await advance(250);
+        expect(sockets).to.have.length(1);
+        server.close();
+        sockets[0]?.destroy();
+      }
+    });
+
     it('a link tries each address of a host name in turn', async () => {
       link?.close();
       simulation().network.names.set('nodes.test', ['127.0.0.2', '127.0.0.1']);

@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { Account } from '../../../src/memory/ledger.ts';
 import type { Handshake, MembershipView } from '../../../src/peers/handshake.ts';
 import { type Dial, Peers, type PeersOptions } from '../../../src/peers/peers.ts';
 import type { Frame } from '../../../src/ports/transport.ts';
@@ -32,6 +33,9 @@ function peersWithLog(options: Partial<PeersOptions>) {
   const hello = { op: 'peer', protocol: 1, cluster: 'c', from: 'n2', to: 'n1', instance: 'two' };
   const { outcome, session } = peers.accept(hello, connection);
   return {
+    peers,
+    hello,
+    session,
     outcome,
     heard: received,
     isClosed: () => isClosed,
@@ -87,5 +91,45 @@ describe('stage 8: connections from nodes that were added again', () => {
     directoryId = 'anew';
     expect(node.isClosed()).to.equal(false);
     expect(node.expected()).to.equal('anew');
+  });
+});
+
+describe('the connections from a peer', () => {
+  function connectControl({ peers, hello }: ReturnType<typeof peersWithLog>) {
+    const connection = {
+      isClosed: false,
+      destroy: () => {
+        connection.isClosed = true;
+      },
+    };
+    return { connection, ...peers.accept({ ...hello, control: true }, connection) };
+  }
+
+  it('only a node with a log offers a control connection', () => {
+    expect(peersWithLog({ level: () => 1 }).outcome).to.include({ control: true });
+    expect(peersWithLog({}).outcome).not.to.have.property('control');
+  });
+
+  it('a control connection delivers messages beside the main one, and ends with it', () => {
+    const node = peersWithLog({ level: () => 1 });
+    const [replaced, control] = [connectControl(node), connectControl(node)];
+    control.session?.receiveLine('{"message":"urgent"}');
+    expect([node.heard, node.isClosed()]).to.deep.equal([['urgent'], false]);
+    expect([replaced.connection.isClosed, control.connection.isClosed]).to.deep.equal([true, false]);
+    node.session?.onClosed();
+    expect(control.connection.isClosed).to.equal(true);
+    expect(connectControl(node).outcome).to.nested.include({ ok: false, 'error.retry': true });
+  });
+
+  it('an incomplete message is charged in bytes until it is complete, or its connection ends', () => {
+    const account = new Account(100);
+    const { session } = peersWithLog({ account });
+    const chargeAfter = (line: string) => {
+      session?.receiveLine(line);
+      return account.bytes;
+    };
+    expect(['{"lines":2}', '€', 'a', '{"lines":2}', 'ab'].map(chargeAfter)).to.deep.equal([0, 3, 0, 0, 2]);
+    session?.onClosed();
+    expect(account.bytes).to.equal(0);
   });
 });
