@@ -30,7 +30,7 @@ describe('the memory of a node', () => {
 describe('the memory limit for the data of a node', () => {
   /** The memory limit in MiB that a process with these flags detects. */
   function heapLimitWith(...flags: string[]): number {
-    const heap = new URL('../../../src/net/heap.js', import.meta.url);
+    const heap = new URL('../../../src/memory/heap.js', import.meta.url);
     const script = `import(${JSON.stringify(heap)}).then(({ heapCapacity }) => console.log(heapCapacity() / 2 ** 20))`;
     const { status, stdout, stderr } = spawnSync(process.execPath, [...flags, '-e', script], {
       encoding: 'utf8',
