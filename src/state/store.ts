@@ -45,6 +45,23 @@ export const TIMESTAMP_RESOLUTION_MS = 100;
 const DELETE = { delete: true };
 const STOP = { break: true };
 
+/** The private state of a `Store`. A copy shares every part that the constructor does not clone. */
+interface StoreParts {
+  keys: Keyspace<HashedEntry>;
+  digest: Digest;
+  time: number;
+  epoch: number | undefined;
+  featureLevel: number;
+  fastHashAfterRev: number;
+  /** Whether any key has ever been hashed with the fast hash. */
+  hasFastHashedKeys: boolean;
+  maxValueLength: number;
+  /** The total length of all keys and values. */
+  characters: number;
+  /** The time and the user of the current write. */
+  attribution: Attribution;
+}
+
 /**
  * The replicated state: the key-value core plus leases, client sessions, users, and the cluster time, which only a log
  * entry can advance. Cloning is O(1), because the trees are copy-on-write.
@@ -53,50 +70,52 @@ const STOP = { break: true };
  * `rollback`.
  */
 export class Store {
-  #keys: Keyspace<HashedEntry>;
-  #maxValueLength: number;
-  /** Collects the keys while a snapshot is loaded. */
-  #restoreBuilder: TreeBuilder<string, HashedEntry> | undefined;
-  #digest: Digest;
-  quotaUsage: QuotaUsage;
-  leases: Leases;
+  readonly quotaUsage: QuotaUsage;
+  readonly leases: Leases;
   sessions: Sessions;
+  readonly versions: KeptVersions;
+  readonly history: History;
   /** Users, roles and permissions. Immutable: each change replaces the object. */
-  access: Access;
+  access = new Access();
   /** Immutable, like `access`. */
-  policies: Policies;
-  versions: KeptVersions;
-  history: History;
+  policies = new Policies();
   /** The audit log of permission changes and failed logins. Immutable, like `access`. */
-  accessLog: AccessLog;
-  #time: number;
-  #epoch: number | undefined;
+  accessLog = new AccessLog();
   /** When the last backup completed, in Unix milliseconds. */
-  lastBackupAt: number | undefined;
+  lastBackupAt: number | undefined = undefined;
   /**
    * The origins of the clusters that this state was restored or recovered from, oldest first. No command reads or
    * changes it, and it is not hashed, because older versions drop it.
    */
-  ancestors: readonly string[];
+  ancestors: readonly string[] = [];
   /** Whether a key or the history may hold a value above `LIMITS.value`. Only backups depend on it. */
-  mayHaveLargeValues: boolean;
+  mayHaveLargeValues = false;
   /**
    * The secret that signs auth tokens. Backups omit it, so it is not hashed. A successor cluster gets its own, since it
    * may give a login id to another user.
    */
-  tokenKey: string | undefined;
-  /** The time and the user of the current write. */
-  #attribution = UNATTRIBUTED;
-  /** The inputs from which `#attribution` was computed. Consecutive writes usually share them. */
+  tokenKey: string | undefined = undefined;
+  #parts: StoreParts = {
+    keys: new Keyspace(),
+    digest: new Digest(),
+    time: 0,
+    epoch: undefined,
+    featureLevel: 1,
+    fastHashAfterRev: Number.POSITIVE_INFINITY,
+    hasFastHashedKeys: false,
+    maxValueLength: 0,
+    characters: 0,
+    attribution: UNATTRIBUTED,
+  };
+
+  // The remaining fields serve one write or one restore, and are never copied.
+
+  /** Collects the keys while a snapshot is loaded. */
+  #restoreBuilder: TreeBuilder<string, HashedEntry> | undefined;
+  /** The inputs from which the attribution was computed. Consecutive writes usually share them. */
   #attributionTime = -1;
   #attributionLogin: number | undefined;
   #attributionAccess: Access | undefined;
-  #featureLevel: number;
-  #fastHashAfterRev: number;
-  /** Whether any key has ever been hashed with the fast hash. */
-  #hasFastHashedKeys: boolean;
-  /** The total length of all keys and values. */
-  #characters: number;
   /** The `put` and `delete` calls since the last `commit`. */
   #pendingEvents: KeyEvent[] = [];
   /** Running totals for the pending events, so that `commit` need not iterate over them. */
@@ -107,28 +126,28 @@ export class Store {
 
   /** Creates an empty store, or an independent copy of `source` in O(1). */
   constructor(source?: Store, history: HistoryBounds = source?.history.bounds ?? DEFAULT_HISTORY) {
-    this.#keys = source === undefined ? new Keyspace() : source.#keys.clone();
-    this.#maxValueLength = source === undefined ? 0 : source.#maxValueLength;
-    this.#digest = new Digest(source === undefined ? undefined : source.#digest);
+    if (source !== undefined) {
+      Object.assign(this, source);
+      const { keys, digest } = source.#parts;
+      this.#parts = { ...source.#parts, keys: keys.clone(), digest: new Digest(digest) };
+    }
     this.quotaUsage = new QuotaUsage(source?.quotaUsage);
     this.leases = new Leases(this.#keys.order, this.quotaUsage, source?.leases);
     this.sessions = new Sessions(this.quotaUsage, source?.sessions);
-    this.access = source?.access ?? new Access();
-    this.policies = source?.policies ?? new Policies();
     this.versions = new KeptVersions(this.quotaUsage, source?.versions);
     this.history = new History(history, source?.history);
-    this.accessLog = source?.accessLog ?? new AccessLog();
-    this.#time = source?.time ?? 0;
-    this.#epoch = source?.epoch;
-    this.lastBackupAt = source?.lastBackupAt;
-    this.ancestors = source?.ancestors ?? [];
-    this.tokenKey = source?.tokenKey;
-    this.mayHaveLargeValues = source?.mayHaveLargeValues ?? false;
-    this.#attribution = source === undefined ? UNATTRIBUTED : source.#attribution;
-    this.#featureLevel = source === undefined ? 1 : source.#featureLevel;
-    this.#fastHashAfterRev = source === undefined ? Number.POSITIVE_INFINITY : source.#fastHashAfterRev;
-    this.#hasFastHashedKeys = source === undefined ? false : source.#hasFastHashedKeys;
-    this.#characters = source === undefined ? 0 : source.#characters;
+  }
+
+  /** Takes over the contents of `other`, which must not be used afterwards. References to this store stay valid. */
+  replaceWith(other: Store): void {
+    other.history.setBounds(this.history.bounds);
+    Object.assign(this, other);
+    this.#parts = other.#parts;
+    this.#attributionTime = -1;
+  }
+
+  get #keys(): Keyspace<HashedEntry> {
+    return this.#parts.keys;
   }
 
   /** The revision of the last write; 0 before the first. */
@@ -139,7 +158,7 @@ export class Store {
   /** Estimated memory use in bytes. */
   get memory(): { readonly [Kind in 'keys' | 'versions' | 'history' | 'leases' | 'sessions']: number } {
     return {
-      keys: this.#characters + this.#keys.tree.size * KEY_OVERHEAD_BYTES + this.policies.bytes,
+      keys: this.#parts.characters + this.#keys.tree.size * KEY_OVERHEAD_BYTES + this.policies.bytes,
       versions: this.versions.bytes,
       history: this.history.characters,
       leases: this.leases.size * LEASE_OVERHEAD_BYTES,
@@ -158,21 +177,21 @@ export class Store {
 
   /** The cluster time in milliseconds, from the last log entry that had a time. */
   get time(): number {
-    return this.#time;
+    return this.#parts.time;
   }
 
   /** The wall-clock time at which cluster time was 0, in Unix milliseconds; undefined until a log entry sets it. */
   get epoch(): number | undefined {
-    return this.#epoch;
+    return this.#parts.epoch;
   }
 
   set epoch(epoch: number | undefined) {
-    this.#epoch = epoch;
+    this.#parts.epoch = epoch;
     this.#attributionTime = -1;
   }
 
   get attribution(): Attribution {
-    return this.#attribution;
+    return this.#parts.attribution;
   }
 
   /**
@@ -182,48 +201,48 @@ export class Store {
   setAttribution(login: number | undefined, certificateName: string | undefined, message?: string): void {
     const { access } = this;
     const isCacheable = certificateName === undefined && !message;
-    const isSame = login === this.#attributionLogin && this.#time === this.#attributionTime;
+    const isSame = login === this.#attributionLogin && this.time === this.#attributionTime;
     if (isSame && isCacheable && access === this.#attributionAccess) return;
-    const date = this.#epoch === undefined ? undefined : this.#epoch + this.#time;
+    const date = this.#parts.epoch === undefined ? undefined : this.#parts.epoch + this.time;
     const rounded = date === undefined ? undefined : date - (date % TIMESTAMP_RESOLUTION_MS);
     const user = access.nameOf(login) ?? certificateName;
-    const { date: lastDate, user: lastUser, message: lastMessage } = this.#attribution;
-    if (message) this.#attribution = { date: rounded, user, message };
+    const { date: lastDate, user: lastUser, message: lastMessage } = this.attribution;
+    if (message) this.#parts.attribution = { date: rounded, user, message };
     else if (rounded !== lastDate || user !== lastUser || lastMessage !== undefined)
-      this.#attribution = { date: rounded, user };
-    this.#attributionTime = isCacheable ? this.#time : -1;
+      this.#parts.attribution = { date: rounded, user };
+    this.#attributionTime = isCacheable ? this.time : -1;
     this.#attributionLogin = login;
     this.#attributionAccess = access;
   }
 
   recordBackup(): void {
-    this.lastBackupAt = this.#attribution.date;
+    this.lastBackupAt = this.attribution.date;
   }
 
   /** Cluster time never moves backwards. */
   advanceTime(time: number): void {
-    if (time > this.#time) this.#time = time;
+    if (time > this.time) this.#parts.time = time;
   }
 
   /** The cluster's feature level (see `command-levels.ts`). */
   get level(): number {
-    return this.#featureLevel;
+    return this.#parts.featureLevel;
   }
 
   raiseFeatureLevel(featureLevel: number): void {
-    if (featureLevel <= this.#featureLevel) return;
-    this.#featureLevel = featureLevel;
-    if (this.usesFastHash) this.#fastHashAfterRev = Math.min(this.#fastHashAfterRev, this.#keys.rev);
+    if (featureLevel <= this.level) return;
+    this.#parts.featureLevel = featureLevel;
+    if (this.usesFastHash) this.#parts.fastHashAfterRev = Math.min(this.#parts.fastHashAfterRev, this.#keys.rev);
   }
 
   /** Whether long strings written from now on use the fast hash. */
   get usesFastHash(): boolean {
-    return this.#featureLevel >= FEATURE_LEVEL.fastHash;
+    return this.#parts.featureLevel >= FEATURE_LEVEL.fastHash;
   }
 
   /** Long values written after this revision use the fast hash. Infinite below `FEATURE_LEVEL.fastHash`. */
   get fastHashAfterRev(): number {
-    return this.#fastHashAfterRev;
+    return this.#parts.fastHashAfterRev;
   }
 
   /**
@@ -231,7 +250,7 @@ export class Store {
    * not have recorded earlier changes, so the result is at least the revision at which the cluster reached that level.
    */
   get permissionsRev(): number {
-    return Math.max(this.#fastHashAfterRev, this.accessLog.rights.at(-1)?.rev ?? 0);
+    return Math.max(this.#parts.fastHashAfterRev, this.accessLog.rights.at(-1)?.rev ?? 0);
   }
 
   /**
@@ -249,10 +268,10 @@ export class Store {
       this.leases.hasImplicitLeases ? FEATURE_LEVEL.implicitLeases : 1,
       this.mayHaveLargeValues ? FEATURE_LEVEL.largeValues : 1,
       this.#keys.order.hasBinaryKeys ? FEATURE_LEVEL.binaryKeys : 1,
-      this.#hasFastHashedKeys ? FEATURE_LEVEL.fastHash : 1,
+      this.#parts.hasFastHashedKeys ? FEATURE_LEVEL.fastHash : 1,
     ];
-    this.#featureLevel = Math.min(this.#featureLevel, Math.max(...requiredLevels));
-    if (!this.usesFastHash) this.#fastHashAfterRev = Number.POSITIVE_INFINITY;
+    this.#parts.featureLevel = Math.min(this.level, Math.max(...requiredLevels));
+    if (!this.usesFastHash) this.#parts.fastHashAfterRev = Number.POSITIVE_INFINITY;
   }
 
   get(key: string): Entry | undefined {
@@ -261,7 +280,7 @@ export class Store {
 
   /** An upper bound for the length of any value. It depends on when this node started, so it is not replicated state. */
   get maxValueLength(): number {
-    return this.#maxValueLength;
+    return this.#parts.maxValueLength;
   }
 
   entries(from: string): Generator<[string, Entry]> {
@@ -298,7 +317,7 @@ export class Store {
 
   /** Writes a key as part of the current write. From `FEATURE_LEVEL.keyOwners` on, `userId` becomes its owner. */
   put(key: string, value: string, lease?: LeaseId, userId = 0): Entry {
-    const owner = this.#featureLevel < FEATURE_LEVEL.keyOwners ? 0 : userId;
+    const owner = this.level < FEATURE_LEVEL.keyOwners ? 0 : userId;
     return this.#keys.put(key, value, lease, (entry, before) => {
       const after = this.#hashEntry(key, entry, owner);
       this.#updateIndexes(key, before, after);
@@ -337,7 +356,7 @@ export class Store {
       }
       skippedKeys = 0;
       keyIndex += 1;
-      this.#digest.toggle(before);
+      this.#parts.digest.toggle(before);
       this.#adjustUsage(key, before, -1);
       this.#recordEvent({ key, entry: undefined, prev: before.entry }, before);
       return DELETE;
@@ -365,9 +384,9 @@ export class Store {
   }
 
   #hashEntry(key: string, entry: Entry, owner: number): HashedEntry {
-    if (entry.value.length > this.#maxValueLength) this.#maxValueLength = entry.value.length;
-    const useFastHash = entry.mod > this.#fastHashAfterRev;
-    if (useFastHash && isFastHashLength(entry.value)) this.#hasFastHashedKeys = true;
+    if (entry.value.length > this.#parts.maxValueLength) this.#parts.maxValueLength = entry.value.length;
+    const useFastHash = entry.mod > this.#parts.fastHashAfterRev;
+    if (useFastHash && isFastHashLength(entry.value)) this.#parts.hasFastHashedKeys = true;
     const { high, low } = hashOf(key, entry, owner, useFastHash);
     return { entry, high, low, owner };
   }
@@ -391,7 +410,7 @@ export class Store {
       item: this.#pendingEvents.length,
       prev,
       owner,
-      attribution: this.#attribution,
+      attribution: this.attribution,
     };
     this.versions.record(change, entry, limit, this.level >= FEATURE_LEVEL.unkeptLeasedKeys);
   }
@@ -407,25 +426,25 @@ export class Store {
     // Fast path: most writes overwrite a key without changing its owner.
     if (before !== undefined && after !== undefined && before.owner === after.owner) {
       const [newValue, oldValue] = [after.entry.value, before.entry.value];
-      this.#characters += newValue.length - oldValue.length;
+      this.#parts.characters += newValue.length - oldValue.length;
       if (after.owner > 0) this.quotaUsage.addKeys(after.owner, 0, utf8Bytes(newValue) - utf8Bytes(oldValue));
     } else {
       if (before !== undefined) this.#adjustUsage(key, before, -1);
       if (after !== undefined) this.#adjustUsage(key, after, 1);
     }
     if (before !== undefined) {
-      this.#digest.toggle(before);
+      this.#parts.digest.toggle(before);
       if (before.entry.lease !== undefined) this.leases.detach(before.entry.lease, key);
     }
     if (after !== undefined) {
-      this.#digest.toggle(after);
+      this.#parts.digest.toggle(after);
       if (after.entry.lease !== undefined) this.leases.attach(after.entry.lease, key);
     }
   }
 
   #adjustUsage(key: string, { entry, owner }: HashedEntry, sign: 1 | -1): void {
     const { value } = entry;
-    this.#characters += sign * (key.length + value.length);
+    this.#parts.characters += sign * (key.length + value.length);
     if (owner > 0) this.quotaUsage.addKeys(owner, sign, sign * (keyBytes(key) + utf8Bytes(value)));
   }
 
@@ -447,7 +466,7 @@ export class Store {
 
   #finishCommit(events: Revision): number {
     this.#keys.commit();
-    this.history.add(events, this.#time, this.#pendingCharacters, this.#attribution);
+    this.history.add(events, this.time, this.#pendingCharacters, this.attribution);
     this.#resetPending();
     return this.#keys.rev;
   }
@@ -482,7 +501,7 @@ export class Store {
     this.#restoreBuilder ??= new TreeBuilder(this.#keys.order.compare);
     if (!this.#restoreBuilder.add(key, hashed))
       throw new Error(`duplicate or out-of-order key ${truncateText(key)}`);
-    this.#digest.toggle(hashed);
+    this.#parts.digest.toggle(hashed);
     this.#adjustUsage(key, hashed, 1);
     if (entry.lease !== undefined) this.leases.attach(entry.lease, key);
   }
@@ -499,13 +518,13 @@ export class Store {
 
   /** Must be called before the keys are restored, since it determines their hashes. */
   restoreFastHashAfterRev(rev: number): void {
-    this.#fastHashAfterRev = rev;
+    this.#parts.fastHashAfterRev = rev;
   }
 
   /** Must be called after everything else is restored. */
   restoreRev(rev: number, time: number): void {
     this.#keys.rev = rev;
-    this.#time = time;
+    this.#parts.time = time;
   }
 
   /**
@@ -522,7 +541,7 @@ export class Store {
     this.versions.rebase(NEW_CLUSTER_OFFSET);
     this.history.rebase(NEW_CLUSTER_OFFSET);
     this.accessLog = this.accessLog.rebase(NEW_CLUSTER_OFFSET);
-    for (const { id } of [...this.leases.entries()]) this.leases.renew(id, this.#time);
+    for (const { id } of [...this.leases.entries()]) this.leases.renew(id, this.time);
     this.leases.restoreLastId(this.leases.lastId + NEW_CLUSTER_OFFSET);
     const { lastId } = this.sessions;
     for (const { user } of this.sessions.entries())
@@ -531,43 +550,17 @@ export class Store {
     this.sessions.restoreLastId(lastId + NEW_CLUSTER_OFFSET);
   }
 
-  /** Takes over the contents of `other`, which must not be used afterwards. References to this store stay valid. */
-  replaceWith(other: Store): void {
-    this.#keys = other.#keys;
-    this.#maxValueLength = other.#maxValueLength;
-    this.#digest = other.#digest;
-    this.quotaUsage = other.quotaUsage;
-    this.leases = other.leases;
-    this.sessions = other.sessions;
-    this.access = other.access;
-    this.policies = other.policies;
-    this.versions = other.versions;
-    other.history.setBounds(this.history.bounds);
-    this.history = other.history;
-    this.accessLog = other.accessLog;
-    this.#time = other.#time;
-    this.epoch = other.#epoch;
-    this.lastBackupAt = other.lastBackupAt;
-    this.ancestors = other.ancestors;
-    this.tokenKey = other.tokenKey;
-    this.mayHaveLargeValues = other.mayHaveLargeValues;
-    this.#featureLevel = other.#featureLevel;
-    this.#fastHashAfterRev = other.#fastHashAfterRev;
-    this.#hasFastHashedKeys = other.#hasFastHashedKeys;
-    this.#characters = other.#characters;
-  }
-
   /** A checksum of the replicated state, including its revision. */
   get hash(): string {
-    const combined = new Digest(this.#digest);
+    const combined = new Digest(this.#parts.digest);
     combined.add(this.leases.digest);
     combined.add(this.sessions.digest);
     combined.add(this.access.digest);
     combined.add(this.policies.digest);
     combined.add(this.versions.digest);
-    combined.toggle(hashOfNumbers(this.#time, this.leases.lastId, this.sessions.lastId));
+    combined.toggle(hashOfNumbers(this.time, this.leases.lastId, this.sessions.lastId));
     // At level 1, the hash must match that of versions without feature levels.
-    if (this.#featureLevel > 1) combined.toggle(hashOfNumbers(this.#featureLevel));
+    if (this.level > 1) combined.toggle(hashOfNumbers(this.level));
     return `${combined}-${this.#keys.rev}`;
   }
 }
