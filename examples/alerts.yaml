@@ -84,13 +84,23 @@ groups:
           description: Free some space. A node whose disk is full cannot store changes.
 
       - alert: RaftlineHeapNearlyFull
-        # From 65 % on, the memory counts as full.
-        expr: raftline_heap_used_bytes / raftline_heap_limit_bytes > 0.55
+        expr: raftline_memory_free_bytes / raftline_heap_limit_bytes < 0.1
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: 'The heap of {{ $labels.instance }} is {{ $value | humanizePercentage }} full'
-          description: At 65 % the cluster refuses to add data. Remove keys, or start the nodes with more memory (NODE_OPTIONS=--max-old-space-size=MEGABYTES).
+          summary: '{{ $labels.instance }} has {{ $value | humanizePercentage }} of its heap left for data'
+          description: At 0 the cluster refuses to add data. raftline_memory_bytes shows what takes the memory. Remove keys, or start the nodes with more (NODE_OPTIONS=--max-old-space-size=MEGABYTES).
+
+      - alert: RaftlineHeapTooSmall
+        # Compares each heap with the node that has the most data, since a node that lags does not hold it yet.
+        expr: |
+          max by (job) (sum by (job, instance) (raftline_memory_bytes{account=~"keys|versions|leases"}))
+            / on (job) group_right raftline_heap_limit_bytes > 0.65
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The data of {{ $labels.job }} takes {{ $value | humanizePercentage }} of the heap of {{ $labels.instance }}'
+          description: From 85 % on, this node cannot catch up. Start it with as much memory as the others (NODE_OPTIONS=--max-old-space-size=MEGABYTES).
 
       - alert: RaftlineCertificateEnds
         expr: raftline_certificate_expiry_timestamp_seconds - time() < 14 * 86400

@@ -75,7 +75,8 @@ export class Invariants {
     if (state.commitIndex !== tracked.commit) this.#checkCommit(node, raft, tracked);
     for (const entry of this.#newConfigEntries.splice(0))
       this.#checkMembershipChange(node.id, entry, tracked.terms);
-    if (state.lastApplied !== tracked.applied) {
+    // While a node loads a snapshot, it has applied nothing.
+    if (state.lastApplied !== tracked.applied && state.lastApplied > 0) {
       tracked.applied = state.lastApplied;
       this.#checkHash(node.id, state.lastApplied, replica.store.hash);
     }

@@ -1,10 +1,10 @@
 import type { LineServer } from '../src/api/lines/server.ts';
 import { deriveClusterId } from '../src/disk/data-directory.ts';
+import { Ledger } from '../src/memory/ledger.ts';
 import { NO_SECURITY, type PeerConnection, type PeerSession } from '../src/net/security.ts';
 import type { RaftNode } from '../src/node/raft-node.ts';
 import type { NodeMessage } from '../src/peers/codec.ts';
 import type { Dial } from '../src/peers/peers.ts';
-import { UNLIMITED_MEMORY } from '../src/ports/memory.ts';
 import type { Platform } from '../src/ports/platform.ts';
 import type { Client, Responder } from '../src/ports/requests.ts';
 import type { Storage } from '../src/ports/storage.ts';
@@ -28,6 +28,7 @@ import { EventLoop } from './event-loop.ts';
 import { SimConnection } from './sim-connection.ts';
 import { SimDisk } from './sim-disk.ts';
 import { SimFile } from './sim-file.ts';
+import { SimHeap } from './sim-heap.ts';
 import { type LinkEnd, simCodec } from './sim-link.ts';
 
 const DATA_DIR = '/data';
@@ -91,8 +92,7 @@ export class SimNode implements LinkEnd {
   readonly disk: SimDisk;
   /** The version of the production code that the node runs from its next start. */
   build = CURRENT_BUILD;
-  /** Unlimited, unless a scenario sets a limit. */
-  readonly memory = { ...UNLIMITED_MEMORY };
+  readonly heap = new SimHeap();
   durable: DurableLog;
   lostDisk: DurableLog | undefined;
   process: SimProcess | undefined;
@@ -206,7 +206,7 @@ export class SimNode implements LinkEnd {
         newTokenKey: () => `key-${id}-${this.incarnation}`,
         limits: this.#options.limits,
         history: this.#options.history,
-        memory: this.memory,
+        ledger: new Ledger(this.heap),
         server: () => STUB_SERVER,
         timing: this.#options.timing,
       },

@@ -13,7 +13,8 @@ import type {
 } from '../../src/ports/storage.ts';
 import type { Entry, Position, Proposal, Vote } from '../../src/raft/log.ts';
 import { ImageReader } from '../../src/state/image.ts';
-import type { Store } from '../../src/state/store.ts';
+import type { Store, Work } from '../../src/state/store.ts';
+import { runToCompletion } from '../../src/state/work.ts';
 
 const SYNC_LATENCY_MS = 4;
 
@@ -142,7 +143,7 @@ export class MemoryStorage implements Storage<Store> {
     const { index, term, configuration } = snapshot.head;
     return {
       recovered: { ...recoveredLog, snapshot: { index, term }, configuration },
-      store: decodeSnapshot(snapshot.lines)?.state,
+      store: runToCompletion(this.snapshots.load(snapshot.head)),
     };
   }
 }
@@ -265,20 +266,30 @@ class MemorySnapshots implements SnapshotStorage<Store> {
   }
 
   save(incoming: MemoryIncoming, done: (snapshotInfo: SnapshotInfo) => void): void {
-    const { loaded, lines } = incoming;
-    if (loaded === undefined) throw new Error('broken invariant: an incomplete snapshot is saved');
+    const { header, lines } = incoming;
+    if (header === undefined) throw new Error('broken invariant: an incomplete snapshot is saved');
     incoming.isSaving = true;
-    this.#schedule(SYNC_LATENCY_MS, () => done(this.#storeFile(loaded.head, lines)));
+    this.#schedule(SYNC_LATENCY_MS, () => done(this.#storeFile(header, lines)));
+  }
+
+  *load(position: Position): Work<Store> {
+    const image = new ImageReader();
+    for (const line of this.#files.get(snapshotName(position))?.lines.slice(1, -1) ?? []) {
+      image.addRecord(JSON.parse(line));
+      yield;
+    }
+    return image.finish();
   }
 
   discard(): void {}
 }
 
-class MemoryIncoming implements SnapshotReceiver<Store> {
+class MemoryIncoming implements SnapshotReceiver {
   readonly position: Position;
   readonly hash: string;
   isSaving = false;
-  loaded: SnapshotReceiver<Store>['loaded'];
+  readonly stateBytes = 0;
+  header: SnapshotHeader | undefined;
   readonly lines: string[] = [];
 
   constructor(position: Position, hash: string) {
@@ -292,7 +303,8 @@ class MemoryIncoming implements SnapshotReceiver<Store> {
 
   append(lines: readonly string[]): boolean {
     this.lines.push(...lines);
-    this.loaded = decodeSnapshot(this.lines);
+    const isComplete = JSON.parse(this.lines.at(-1) ?? '{}').lines === this.lines.length - 1;
+    if (isComplete) this.header = JSON.parse(this.lines[0] ?? '');
     return true;
   }
 }
@@ -303,16 +315,6 @@ function encodeSnapshot(head: SnapshotHeader, records: Iterator<unknown>): strin
   for (let next = records.next(); next.done !== true; next = records.next())
     lines.push(JSON.stringify(next.value));
   return [...lines, JSON.stringify({ lines: lines.length })];
-}
-
-/** Decodes a snapshot. Returns undefined while lines are missing. */
-function decodeSnapshot(lines: readonly string[]): SnapshotReceiver<Store>['loaded'] {
-  const [head, ...records] = lines.map(line => JSON.parse(line));
-  const { lines: count } = records.pop() ?? {};
-  if (count !== lines.length - 1) return undefined;
-  const image = new ImageReader();
-  for (const record of records) image.addRecord(record);
-  return { head, state: image.finish() };
 }
 
 function totalChars(lines: readonly string[]): number {

@@ -291,10 +291,10 @@ scenario('a read at a new leader waits for its no-op', driver => {
 scenario('with full memory, a cluster rejects new data and still accepts removals', driver => {
   const [leader, n2, n3] = driver.startWithLeader();
   driver.expectOk(driver.set(leader, '/a', 'there'), 'a write');
-  n2.memory.isFull = true;
+  n2.heap.fill(0.7);
   driver.elapse(500);
   driver.expectOk(driver.set(n2, '/b', 'there'), 'a write while one of three is full');
-  n3.memory.isFull = true;
+  n3.heap.fill(0.7);
   driver.elapse(500);
   const rejected = [
     driver.set(n2, '/c', 'never'),
@@ -308,7 +308,7 @@ scenario('with full memory, a cluster rejects new data and still accepts removal
   const session = driver.openSession(n3, 60);
   const removal = { op: 'remove', key: '/b', session, seq: 1 } as const;
   driver.requestOk(n3, removal, 'a removal under a new session');
-  n3.memory.isFull = false;
+  n3.heap.fill(0);
   driver.elapse(500);
   driver.expectOk(driver.set(n3, '/c', 'there'), 'a write when memory is free again');
 });
@@ -319,13 +319,13 @@ scenario('a node without free memory accepts no entries, and keeps running', dri
   driver.expectOk(driver.set(leader, '/a', 'there'), 'a write');
   driver.elapse(500);
   const before = lowMemoryNode.replica?.store.rev;
-  Object.assign(lowMemoryNode.memory, { isFull: true, isExhausted: true });
+  lowMemoryNode.heap.fill(0.9);
   for (let count = 0; count < 20; count += 1)
     driver.expectOk(driver.set(leader, '/b', `${count}`), 'a write');
   driver.elapse(3_000);
   driver.expect(lowMemoryNode.replica?.store.rev === before, 'the node accepts no more entries');
   driver.expect(lowMemoryNode.replica?.core.state.leader === leader.id, 'the node still follows its leader');
-  Object.assign(lowMemoryNode.memory, { isFull: false, isExhausted: false });
+  lowMemoryNode.heap.fill(0);
 });
 
 /** Thousands of keys are removed over several Ready cycles. A watcher and a reader must see one atomic step. */

@@ -1,8 +1,9 @@
 import { unlinkSync } from 'node:fs';
 import { type FileSystem, makeDirectory, REAL_FILE_SYSTEM } from '../../src/disk/file-system.ts';
 import { openLocked } from '../../src/disk/journal-open.ts';
+import { Ledger } from '../../src/memory/ledger.ts';
 import type { NodeOptions, RunningNode } from '../../src/node/options.ts';
-import { UNLIMITED_MEMORY } from '../../src/ports/memory.ts';
+import { UNLIMITED_HEAP } from '../../src/ports/memory.ts';
 import type { Stage } from '../../stages/stages.ts';
 import type { SimDisk } from '../sim-disk.ts';
 import type { SimHost } from './host.ts';
@@ -43,7 +44,7 @@ export async function startHostedNode(
   const files = options.disk?.filesFor(run => host.loop.poll(run)) ?? realFiles(host, openDescriptors);
   const { start } = await stage.load();
   const node = await start({
-    memory: UNLIMITED_MEMORY,
+    ledger: new Ledger(UNLIMITED_HEAP),
     openJournal: async (path, identity, journalOptions) =>
       openLocked(path, identity, { ...journalOptions, files, fatal: onThrow }),
     ...options,

@@ -30,9 +30,9 @@ export interface JournalOptions {
   readonly segmentBytes?: number;
   /** The size in bytes at which the vote file is rewritten. */
   readonly voteFileBytes?: number;
-  /** How much history to load from a snapshot; all by default. */
-  readonly maxHistoryCharacters?: number;
-  /** How many bytes of log entries are kept decoded on the heap at startup; all by default. */
+  /** The size of the store up to which a snapshot's history is loaded; unlimited by default. */
+  readonly maxStoreBytes?: number;
+  /** The memory for decoded log entries at startup; unlimited by default. */
   readonly maxDecodedBytes?: number;
   readonly files?: FileSystem;
   readonly clock: Clock;
@@ -264,7 +264,7 @@ class JournalOpener {
         directory: directory.snapshots,
         latest: snapshot && { ...positionOf(snapshot.head), bytes: snapshot.bytes, hash: snapshot.hash },
         previous,
-        maxHistoryCharacters: this.#options.maxHistoryCharacters,
+        maxStoreBytes: this.#options.maxStoreBytes,
         fatal,
         warn: this.#warn,
       }),

@@ -1,3 +1,4 @@
+import { DECODED_TO_ENCODED_RATIO } from '../memory/sizes.ts';
 import type { Entry, Position } from '../raft/log.ts';
 import { describeUnknownCommand, MAX_FEATURE_LEVEL, requiredFeatureLevel } from '../state/command-levels.ts';
 import { parseJson } from '../wire/json.ts';
@@ -103,7 +104,7 @@ function loadNamedSnapshot(
   { index, term, path }: NamedSnapshot,
   options: ReplayOptions,
 ): SnapshotLoadResult {
-  const file = loadSnapshot(files, path, options.maxHistoryCharacters);
+  const file = loadSnapshot(files, path, options.maxStoreBytes);
   if ('fault' in file) return file;
   const { head } = file.loaded;
   if (head.index === index && head.term === term) return file;
@@ -152,9 +153,9 @@ interface ReplayOptions {
   readonly keepsCommands?: boolean;
   /** Stop reading at this location instead of the end of the log. */
   readonly until?: LogLocation;
-  /** How much history to load from the snapshot; all by default. */
-  readonly maxHistoryCharacters?: number | undefined;
-  /** How many bytes of entries are kept decoded; all by default. Later entries stay encoded until they are used. */
+  /** The size of the store up to which a snapshot's history is loaded; unlimited by default. */
+  readonly maxStoreBytes?: number | undefined;
+  /** The memory for decoded entries; unlimited by default. Later entries stay encoded until they are used. */
   readonly maxDecodedBytes?: number | undefined;
 }
 
@@ -330,7 +331,7 @@ export class LogReplay {
   #toRetainedForm(entry: Entry, reader: RecordReader): Entry {
     if (!this.#keepsCommands) return { ...entry, command: null };
     if (entry.index <= this.#base.index) return entry; // dropped at once
-    this.#decodedBytesLeft -= entry.size;
+    this.#decodedBytesLeft -= DECODED_TO_ENCODED_RATIO * entry.size;
     const staysDecoded = this.#decodedBytesLeft >= 0 || entry.size < MIN_ENCODED_ENTRY_BYTES;
     return staysDecoded ? entry : new EncodedEntry(entry, reader.line);
   }

@@ -8,8 +8,8 @@ import type {
   SnapshotStream,
 } from '../ports/storage.ts';
 import type { Position } from '../raft/log.ts';
-import { ImageReader } from '../state/image.ts';
-import type { Store } from '../state/store.ts';
+import { ImageSizer } from '../state/image.ts';
+import type { Store, Work } from '../state/store.ts';
 import { isNoSpace } from './disk-errors.ts';
 import {
   AppendFile,
@@ -21,14 +21,14 @@ import {
   type SpareDescriptor,
 } from './file-system.ts';
 import { RecordReader } from './record.ts';
-import { type LoadedSnapshot, SnapshotReader, SnapshotSource } from './snapshot-format.ts';
+import { loadInSteps, SnapshotReader, SnapshotSource } from './snapshot-format.ts';
 
 /** The delay before retrying to rename a file that another program has open. */
 const RENAME_RETRY_MS = 100;
 
 interface SnapshotFilesOptions {
-  /** How much history to load from a leader's snapshot; all by default. */
-  readonly maxHistoryCharacters?: number | undefined;
+  /** The size of the store up to which a snapshot's history is loaded; unlimited by default. */
+  readonly maxStoreBytes?: number | undefined;
   readonly files: FileSystem;
   readonly spare: SpareDescriptor;
   readonly clock: Clock;
@@ -214,8 +214,7 @@ export class SnapshotFiles implements SnapshotStorage<Store> {
     const path = `${this.#path(position)}.incoming.tmp`;
     const file = this.#createFile(path);
     if (file === undefined) return undefined;
-    const image = new ImageReader(this.#options.maxHistoryCharacters);
-    this.#incoming = new IncomingSnapshot(file, position, hash, image, done => this.#syncAhead(file, done));
+    this.#incoming = new IncomingSnapshot(file, position, hash, done => this.#syncAhead(file, done));
     return this.#incoming;
   }
 
@@ -245,6 +244,22 @@ export class SnapshotFiles implements SnapshotStorage<Store> {
       }
     });
     incoming.isSaving = true;
+  }
+
+  *load(position: Position): Work<Store | undefined> {
+    const { files, spare, maxStoreBytes, fatal } = this.#options;
+    const path = this.#path(position);
+    const fd = spare.open(path, 'r');
+    try {
+      const file = yield* loadInSteps(files, fd, path, false, maxStoreBytes);
+      if ('loaded' in file) return file.loaded.state;
+      fatal(new Error(`${path}, which the leader has just sent, is corrupt: ${file.fault.reason}`));
+    } catch (error) {
+      fatal(error as Error);
+    } finally {
+      spare.close(fd);
+    }
+    return undefined;
   }
 
   discard(): void {
@@ -363,8 +378,8 @@ class SnapshotWriter {
 }
 
 /**
- * A snapshot that is being received from a leader. Each chunk is checked, written to a file and added to a new state as
- * it arrives, so that little is left to do after the last chunk.
+ * A snapshot that is being received from a leader. Each chunk is checked and written to a file as it arrives. The state
+ * is built only later, from that file, since the heap may not hold it beside the old one.
  */
 class IncomingSnapshot {
   readonly file: AppendFile;
@@ -373,18 +388,12 @@ class IncomingSnapshot {
   readonly hash: string;
   /** Whether the snapshot is complete and is being made durable. It can then no longer be discarded. */
   isSaving = false;
-  readonly #reader: SnapshotReader<Store>;
+  readonly #sizer = new ImageSizer();
+  readonly #reader = new SnapshotReader(this.#sizer, { isExact: false });
   readonly #syncAhead: (done: () => void) => void;
   #isSyncing = false;
 
-  constructor(
-    file: AppendFile,
-    position: Position,
-    hash: string,
-    image: ImageReader,
-    syncAhead: (done: () => void) => void,
-  ) {
-    this.#reader = new SnapshotReader(image, { isExact: false });
+  constructor(file: AppendFile, position: Position, hash: string, syncAhead: (done: () => void) => void) {
     this.file = file;
     this.position = position;
     this.hash = hash;
@@ -396,9 +405,12 @@ class IncomingSnapshot {
     return this.file.size;
   }
 
-  /** The snapshot, once its last chunk has arrived. */
-  get loaded(): LoadedSnapshot | undefined {
-    return this.#reader.loaded;
+  get stateBytes(): number {
+    return this.#sizer.bytes;
+  }
+
+  get header(): SnapshotHeader | undefined {
+    return this.#reader.loaded?.head;
   }
 
   /** Appends the next lines; false when the disk is full. Throws when they do not belong to this snapshot. */

@@ -4,7 +4,8 @@ import { isConfiguration } from '../raft/configuration.ts';
 import { isNonNegativeInteger, type Position } from '../raft/log.ts';
 import { FutureFormatError, MAX_FEATURE_LEVEL } from '../state/command-levels.ts';
 import { featureLevelOfImage, ImageReader } from '../state/image.ts';
-import type { Store } from '../state/store.ts';
+import type { Store, Work } from '../state/store.ts';
+import { runToCompletion } from '../state/work.ts';
 import { LONG_STRING_LENGTH, parseJson, stringifyLong } from '../wire/json.ts';
 import { DataDirectoryError } from './disk-errors.ts';
 import type { FileSystem } from './file-system.ts';
@@ -213,35 +214,32 @@ export type SnapshotLoadResult =
 
 /**
  * Reads and validates a snapshot file. Returns corruption as a fault, but throws if a later version wrote the file. For
- * `maxHistoryCharacters`, see `ImageReader`.
+ * `maxStoreBytes`, see `ImageReader`.
  */
-export function loadSnapshot(
-  files: FileSystem,
-  path: string,
-  maxHistoryCharacters?: number,
-): SnapshotLoadResult {
+export function loadSnapshot(files: FileSystem, path: string, maxStoreBytes?: number): SnapshotLoadResult {
   const fd = files.open(path, 'r');
   try {
-    const file = loadFrom(files, fd, path, false, maxHistoryCharacters);
-    return 'loaded' in file ? file : loadFrom(files, fd, path, true, maxHistoryCharacters);
+    const file = runToCompletion(loadInSteps(files, fd, path, false, maxStoreBytes));
+    return 'loaded' in file ? file : runToCompletion(loadInSteps(files, fd, path, true, maxStoreBytes));
   } finally {
     files.close(fd);
   }
 }
 
 /** With `isExact`, every line's checksum is verified, so that a fault names the corrupt line. */
-function loadFrom(
+export function* loadInSteps(
   files: FileSystem,
   fd: number,
   path: string,
   isExact: boolean,
-  maxHistoryCharacters: number | undefined,
-): SnapshotLoadResult {
+  maxStoreBytes: number | undefined,
+): Work<SnapshotLoadResult> {
   const records = new RecordReader(files, fd, 0, READ_BUFFER_BYTES);
-  const reader = new SnapshotReader(new ImageReader(maxHistoryCharacters), { isExact });
+  const reader = new SnapshotReader(new ImageReader(maxStoreBytes), { isExact });
   for (let lines = records.nextLines(); lines !== undefined; lines = records.nextLines()) {
     const fault = addLines(path, { lines, offset: records.offset }, reader);
     if (fault !== undefined) return { fault };
+    yield;
   }
   return finishLoad(path, reader, records.offset, records.trailingBytes.length);
 }

@@ -1,7 +1,8 @@
 import { PerformanceObserver } from 'node:perf_hooks';
-import { getHeapStatistics, setFlagsFromString } from 'node:v8';
+import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
+import { measureMemory } from 'node:vm';
 import { Worker } from 'node:worker_threads';
-import type { Heap as HeapPort, MemoryMonitor } from '../ports/memory.ts';
+import type { Heap } from '../ports/memory.ts';
 
 const MEBIBYTE = 1_048_576;
 /** The largest default young generation among the supported V8 versions. */
@@ -9,18 +10,6 @@ const MAX_YOUNG_GENERATION_BYTES = 192 * MEBIBYTE;
 /** With a heap limit of at least this size, the young generation is negligible. */
 const LARGE_HEAP_BYTES = 4_096 * MEBIBYTE;
 const HEAP_MEASUREMENT_TIMEOUT_MS = 10_000;
-/** The minimum heap that a node uses apart from the store. */
-const MIN_OVERHEAD_BYTES = 8_000_000;
-/** The memory of deleted keys is assumed to be freed within this many calls of `sample`. */
-const STORE_SIZE_SAMPLES = 20;
-/**
- * Memory counts as full once usage exceeds `FULL_RATIO`, until it drops below `RECOVERED_RATIO`. V8 aborts a process
- * that stays near 90% of its heap, and requests, snapshots and garbage collection need part of the remainder.
- */
-const FULL_RATIO = 0.65;
-const RECOVERED_RATIO = 0.6;
-/** A follower with less memory than the majority can reach this ratio, since the cluster keeps accepting writes. */
-const EXHAUSTED_RATIO = 0.8;
 
 let capacity: number | undefined;
 
@@ -69,75 +58,6 @@ export function boundedByHeap(defaultBytes: number): number {
   return Math.min(defaultBytes, Math.floor(heapCapacity() / 8));
 }
 
-/**
- * The heap of this process. Only a full garbage collection shows how much of it is in use. Between two collections, the
- * change is estimated from the size of the store.
- */
-export class Heap implements MemoryMonitor {
-  readonly maxBytes: number;
-  readonly #readUsedBytes: () => number;
-  readonly #observer: PerformanceObserver;
-  #isFull = false;
-  #isExhausted = false;
-  #liveBytes = 0;
-  #store: { readonly bytes: number } = { bytes: 0 };
-  /** The store's size at the last few calls of `sample`, oldest first. */
-  #recentStoreSizes: number[] = [];
-  /**
-   * Bytes in use after the last major GC, excluding the store. The initial value is deliberately low: the first major
-   * GC may be a minute away, and a higher value could reject writes that were accepted before the restart.
-   */
-  #overheadBytes = MIN_OVERHEAD_BYTES;
-
-  /** `readUsedBytes` includes uncollected garbage. */
-  constructor(capacity = heapCapacity(), readUsedBytes = () => getHeapStatistics().used_heap_size) {
-    this.maxBytes = capacity;
-    this.#readUsedBytes = readUsedBytes;
-    this.#observer = new PerformanceObserver(list => {
-      const collections = list.getEntries() as unknown as { detail: { kind: number } }[];
-      if (!collections.some(({ detail }) => detail.kind === GC_KIND_MAJOR)) return;
-      // Recently deleted keys may still be in memory, and must not count as overhead.
-      const storeBytes = Math.max(this.#store.bytes, ...this.#recentStoreSizes);
-      this.#overheadBytes = Math.max(MIN_OVERHEAD_BYTES, this.#readUsedBytes() - storeBytes);
-    });
-    this.#observer.observe({ entryTypes: ['gc'] });
-  }
-
-  /** Node.js keeps an observer, and with it the store, until it is disconnected. */
-  stop(): void {
-    this.#observer.disconnect();
-  }
-
-  get isFull(): boolean {
-    return this.#isFull;
-  }
-
-  get isExhausted(): boolean {
-    return this.#isExhausted;
-  }
-
-  get usedBytes(): number {
-    return this.#liveBytes;
-  }
-
-  get others(): number {
-    return this.#overheadBytes;
-  }
-
-  capLimit(defaultBytes: number): number {
-    return boundedByHeap(defaultBytes);
-  }
-
-  sample(store: { readonly bytes: number }): void {
-    this.#store = store;
-    this.#recentStoreSizes.push(store.bytes);
-    if (this.#recentStoreSizes.length > STORE_SIZE_SAMPLES) this.#recentStoreSizes.shift();
-    this.#liveBytes = Math.min(this.#readUsedBytes(), this.#overheadBytes + store.bytes);
-    this.#isFull = this.#liveBytes > this.maxBytes * (this.#isFull ? RECOVERED_RATIO : FULL_RATIO);
-    this.#isExhausted = this.#liveBytes > this.maxBytes * EXHAUSTED_RATIO;
-  }
-}
-
 /** The value of `constants.NODE_PERFORMANCE_GC_MAJOR`, which the Node.js typings omit. */
 const GC_KIND_MAJOR = 4;
 
@@ -151,8 +71,34 @@ export function disablePretenuring(): void {
 }
 
 /** The heap of this process. */
-export const PROCESS_HEAP: HeapPort = {
+export const PROCESS_HEAP: Heap = {
   get capacityBytes() {
     return heapCapacity();
   },
+
+  observe(listener) {
+    // By default V8 aborts when a few collections in a row leave 80% in use, as they may during a large removal.
+    setFlagsFromString('--no-detect-ineffective-gcs-near-heap-limit');
+    const observer = new PerformanceObserver(list => {
+      const collections = list.getEntries() as unknown as { detail: { kind: number } }[];
+      if (collections.some(({ detail }) => detail.kind === GC_KIND_MAJOR)) listener(usedBytes());
+    });
+    observer.observe({ entryTypes: ['gc'] });
+    return () => observer.disconnect();
+  },
+
+  /** Unlike `gc()`, `measureMemory` marks concurrently, so a heap of gigabytes does not pause the node for seconds. */
+  measure(done) {
+    // The first call warns that the function is experimental, which is no concern of an operator.
+    const { emitWarning } = process;
+    process.emitWarning = () => {};
+    void measureMemory({ execution: 'eager' }).then(({ total }) => done(total.jsMemoryRange[1]));
+    process.emitWarning = emitWarning;
+  },
 };
+
+/** Without the young generation, which fills with garbage again before a collection is reported. */
+function usedBytes(): number {
+  const oldSpaces = getHeapSpaceStatistics().filter(({ space_name }) => !space_name.startsWith('new_'));
+  return oldSpaces.reduce((sum, { space_used_size }) => sum + space_used_size, 0);
+}

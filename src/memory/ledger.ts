@@ -19,11 +19,17 @@ const LIMITS = {
   keys: UNLIMITED,
   versions: UNLIMITED,
   leases: UNLIMITED,
-  sessions: UNLIMITED,
+  /** Beyond this limit, a node whose memory is full rejects reads whose results a session would retain. */
+  sessions: { share: 1 / 8, bytes: Number.POSITIVE_INFINITY },
+  /** Not allocated yet: what the removal of all keys would need. Nobody can refuse it when their lease expires. */
+  removals: UNLIMITED,
+  /** The revisions that the history must keep until watches have received them. */
+  watches: UNLIMITED,
+  /** The other revisions. Beyond this limit, the history keeps only what its flags ask for. */
   history: { share: 1 / 4, bytes: Number.POSITIVE_INFINITY },
-  /** Entries that are not applied yet. */
+  /** Entries in memory. The limit applies to the writes that are queued or uncommitted at the leader. */
   log: { share: 1 / 8, bytes: 64 * MEBIBYTE },
-  /** Snapshots and backups in flight. */
+  /** What only the snapshots and backups in flight keep in memory. */
   snapshots: UNLIMITED,
   /** Messages to and from other nodes. */
   peers: { share: 1 / 8, bytes: 256 * MEBIBYTE },
@@ -68,6 +74,11 @@ export class Account {
 
   release(bytes: number): void {
     this.#bytes -= bytes;
+  }
+
+  /** For a consumer that keeps its own total. */
+  set(bytes: number): void {
+    this.#bytes = bytes;
   }
 }
 

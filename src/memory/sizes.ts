@@ -28,3 +28,36 @@ export function valueBytes(value: unknown): number {
   for (const name in value) bytes += WORD_BYTES + valueBytes(value[name as keyof typeof value]);
   return bytes;
 }
+
+/** The objects behind each item of the state, with their slots in trees and lists, but without their strings. */
+export const OBJECT_BYTES = {
+  key: 80,
+  /** A value with its revisions, whether it is current or replaced. */
+  entry: 56,
+  lease: 200,
+  /** The link between a key and its lease. */
+  attachment: 88,
+  revision: 40,
+  event: 56,
+  /** A key that has kept versions, and each of its kept changes. */
+  keptKey: 128,
+  keptChange: 128,
+  session: 400,
+  retainedResult: 220,
+  /** A key in the results of a write. Its strings are those of the store. */
+  returnedKey: 104,
+  policy: 200,
+  /** The event and the undo record of a key, while the write that removes it is applied. */
+  removal: 88,
+} as const;
+
+/** `JSON.parse` interns strings up to this length, so equal values share one. */
+const MAX_INTERNED_LENGTH = 10;
+
+/** The size of an entry with this value. */
+export function entryBytes(value: string): number {
+  return OBJECT_BYTES.entry + (value.length > MAX_INTERNED_LENGTH ? stringBytes(value) : 0);
+}
+
+/** The most that a log entry takes when it is decoded, for each byte of its record. */
+export const DECODED_TO_ENCODED_RATIO = 3;

@@ -55,6 +55,7 @@ export function bootstrapStatus(
     ...EMPTY_LOG,
     keys: 0,
     bytes: 0,
+    memory: undefined,
     watches: 0,
     members: bootstrap?.members ?? [],
   };

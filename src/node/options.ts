@@ -1,6 +1,5 @@
 import type { openJournal } from '../disk/journal-open.ts';
 import type { ServerOptions } from '../net/frontend.ts';
-import type { MemoryMonitor } from '../ports/memory.ts';
 import type { Timing } from '../raft/core.ts';
 import type { CompactionLimits } from '../replica/compaction.ts';
 import type { NodeView } from '../replica/view.ts';
@@ -51,8 +50,6 @@ export interface NodeOptions extends ServerOptions {
   readonly bootstrapDelayMs?: number;
   /** From stage 4: replaces the real file system and the directory lock, in a simulation. */
   readonly openJournal?: typeof openJournal;
-  /** From stage 4: the heap of this process by default. */
-  readonly memory?: MemoryMonitor;
 }
 
 export interface ListenAddresses {

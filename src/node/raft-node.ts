@@ -54,7 +54,7 @@ export interface RaftNodeOptions
   extends ClientRequestsOptions,
     Pick<
       ReplicaOptions,
-      'id' | 'stage' | 'random' | 'newTokenKey' | 'timing' | 'limits' | 'history' | 'memory' | 'ledger'
+      'id' | 'stage' | 'random' | 'newTokenKey' | 'timing' | 'limits' | 'history' | 'ledger'
     > {
   readonly journal: OpenedJournal;
   /** Opens the connections to other nodes. */

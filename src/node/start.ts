@@ -2,7 +2,8 @@ import { setMaxListeners } from 'node:events';
 import { LineServer } from '../api/lines/server.ts';
 import { deriveClusterId } from '../disk/data-directory.ts';
 import { type OpenedJournal, openJournal } from '../disk/journal-open.ts';
-import { boundedByHeap, Heap, PROCESS_HEAP } from '../memory/heap.ts';
+import { snapshotLimitsOf } from '../memory/headroom.ts';
+import { PROCESS_HEAP } from '../memory/heap.ts';
 import { Ledger } from '../memory/ledger.ts';
 import { NO_SECURITY } from '../net/security.ts';
 import { raftCodec } from '../peers/codec.ts';
@@ -10,7 +11,7 @@ import { queryNode } from '../peers/query-node.ts';
 import { type Clock, PacedClock, sleep } from '../ports/clock.ts';
 import { DEFAULT_TIMING, type Timing } from '../raft/core.ts';
 import type { Vote } from '../raft/log.ts';
-import { MAX_SNAPSHOT_INTERVAL_BYTES, NO_COMPACTION } from '../replica/compaction.ts';
+import { limitsForHeap, maxReplayBytes, NO_COMPACTION } from '../replica/compaction.ts';
 import type { StatusQuery } from '../replica/membership.ts';
 import type { RaftStage } from '../replica/replica.ts';
 import { viewOf } from '../replica/view.ts';
@@ -60,18 +61,18 @@ function assertSameFixedLeader(data: string, { number, leader }: RaftStage, { te
 }
 
 /** The timing and the limits. Their defaults depend on the stage and on the size of the heap. */
-function resolveLimits({ timing, limits, history, etcd }: NodeOptions, { number }: RaftStage) {
-  // When a node starts, it reads all entries after the last snapshot into memory.
-  const maxBytes = boundedByHeap(MAX_SNAPSHOT_INTERVAL_BYTES);
+function resolveLimits(
+  { timing, limits, history, etcd }: NodeOptions,
+  { number }: RaftStage,
+  ledger: Ledger,
+) {
   return {
     timing,
-    limits:
-      number < OPS.snapshot.stage
-        ? NO_COMPACTION
-        : { ...(maxBytes < MAX_SNAPSHOT_INTERVAL_BYTES && { bytes: maxBytes }), ...limits },
+    limits: number < OPS.snapshot.stage ? NO_COMPACTION : { ...limitsForHeap(ledger), ...limits },
     history: history ?? {
       ...DEFAULT_HISTORY,
-      characters: boundedByHeap(DEFAULT_HISTORY.characters),
+      // A character can take two bytes.
+      characters: Math.min(DEFAULT_HISTORY.characters, ledger.accounts.history.maxBytes / 2),
       ...(etcd !== undefined && { extendedTime: ETCD_HISTORY_TIME_MS }),
     },
   };
@@ -168,20 +169,18 @@ export async function startRaftNode(options: NodeOptions, stage: RaftStage): Pro
   if (nodes !== undefined && !nodes.some(node => node.id === id)) {
     rejectRequest('BAD_REQUEST', `${id} is not in --nodes ${nodes.map(node => node.id).join(', ')}`);
   }
-  const bounds = resolveLimits(options, stage);
+  const bounds = resolveLimits(options, stage, ledger);
   const identity = { node: id, ...(nodes === undefined ? {} : { cluster: deriveClusterId(nodes) }) };
   const journal = await (options.openJournal ?? openJournal)(data, identity, {
     clock: platform.clock,
-    maxHistoryCharacters: bounds.history.characters,
-    maxDecodedBytes: boundedByHeap(Number.POSITIVE_INFINITY),
+    maxStoreBytes: snapshotLimitsOf(ledger).storeBytes,
+    maxDecodedBytes: maxReplayBytes(ledger),
     ...(options.segmentBytes !== undefined && { segmentBytes: options.segmentBytes }),
   });
   const queries = new AbortController();
   setMaxListeners(0, queries.signal); // each pending query listens
-  const memory = options.memory ?? new Heap();
   const release = (): Promise<void> => {
     queries.abort();
-    if (memory instanceof Heap) memory.stop();
     return journal.storage.close();
   };
   try {
@@ -212,7 +211,6 @@ export async function startRaftNode(options: NodeOptions, stage: RaftStage): Pro
       holdsLevel: options.holdsLevel,
       bootstrapDelayMs: options.bootstrapDelayMs,
       server: () => server,
-      memory,
       ledger,
     };
     const node = new RaftNode(nodeOptions, formatAddress(options.listen));

@@ -30,8 +30,8 @@ export interface MetricsRecorder {
 export interface HealthMetrics {
   /** The other members, and whether this node is connected to each. */
   readonly connected: readonly (readonly [member: string, isConnected: boolean])[];
-  /** The live heap size and its limit, in bytes. */
-  readonly heap: { readonly used: number; readonly most: number };
+  /** The live heap size, how much data can still be added, and the limit, in bytes. */
+  readonly heap: { readonly used: number; readonly free: number; readonly most: number };
   /** Whether the disk or memory is full, so that writes which add data are rejected. */
   readonly isFull: boolean;
   /**

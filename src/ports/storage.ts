@@ -94,15 +94,17 @@ export interface SnapshotHeader extends Position {
 }
 
 /** A snapshot that is being received from the leader in chunks. */
-export interface SnapshotReceiver<State> {
+export interface SnapshotReceiver {
   readonly position: Position;
   readonly hash: string;
   /** Bytes received, and thus the offset of the next chunk. */
   readonly size: number;
   /** Whether the snapshot is complete and is being made durable. */
   readonly isSaving: boolean;
-  /** The snapshot, once its last chunk has arrived. */
-  readonly loaded: { readonly head: SnapshotHeader; readonly state: State } | undefined;
+  /** The memory that the part received so far will need once it is loaded, without its history. */
+  readonly stateBytes: number;
+  /** Set once the last chunk has arrived. */
+  readonly header: SnapshotHeader | undefined;
   /** Appends the next lines; false if the disk is full. Throws if the lines do not belong to this snapshot. */
   append(lines: readonly string[]): boolean;
 }
@@ -142,9 +144,11 @@ export interface SnapshotStorage<State = unknown> {
   /** Reads about `maxBytes` of whole lines from `offset`; undefined if the file is missing or corrupt. */
   readChunk(position: Position, offset: number, maxBytes: number): SnapshotChunk | undefined;
   /** Starts receiving a snapshot, discarding any other in progress; undefined if the disk is full. */
-  receive(position: Position, hash: string): SnapshotReceiver<State> | undefined;
+  receive(position: Position, hash: string): SnapshotReceiver | undefined;
   /** Makes a complete snapshot durable under its name. */
-  save(incoming: SnapshotReceiver<State>, done: (snapshotInfo: SnapshotInfo) => void): void;
+  save(incoming: SnapshotReceiver, done: (snapshotInfo: SnapshotInfo) => void): void;
+  /** Builds the state of a saved snapshot in short steps. Undefined after a failure, which stops the node. */
+  load(position: Position): Generator<void, State | undefined, void>;
   /** Discards the snapshot that is being received. */
   discard(): void;
 }

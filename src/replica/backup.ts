@@ -1,10 +1,9 @@
 import { type Clock, TIME_SLICE_MS } from '../ports/clock.ts';
 import { Notification, type Responder } from '../ports/requests.ts';
 import type { SnapshotStream } from '../ports/storage.ts';
-import { serializeStore } from '../state/image.ts';
-import { Store } from '../state/store.ts';
+import { FrozenStore } from '../state/frozen-store.ts';
 import { failure } from '../wire/errors.ts';
-import { failed } from '../wire/reply.ts';
+import { failed, type Outcome } from '../wire/reply.ts';
 import type { ReplicaContext } from './context.ts';
 
 const CHUNK_BYTES = 65_536;
@@ -31,25 +30,30 @@ export function streamBackup(
   const position = { index, term: log.termAt(index) ?? 0 };
   const header = { ...position, configuration: state.configurationAt(index), base: position };
   // Copy the store, since writes continue while the backup is sent.
-  const copy = new Store(store);
+  const frozen = new FrozenStore(store);
+  const { copy } = frozen;
   const reply = { rev: copy.rev, applied: index, hash: copy.hash };
-  copy.history.dropExtension();
   copy.downgradeForBackup();
-  const text = storage.snapshots.openStream(header, serializeStore(copy, true));
-  sendBackup({ text, ...reply }, responder, clock);
+  const text = storage.snapshots.openStream(header, frozen.records(true));
+  sendBackup({ text, ...reply }, responder, clock, frozen);
 }
 
 /** Pushes the lines of a snapshot to the client, with backpressure, and then replies. */
-export function sendBackup({ text, ...reply }: Backup, responder: Responder, clock: Clock): void {
+export function sendBackup(
+  { text, ...reply }: Backup,
+  responder: Responder,
+  clock: Clock,
+  source?: Pick<FrozenStore, 'isReleased' | 'release'>,
+): void {
   const { client, deadline } = responder;
-  if (client === undefined) {
-    responder.reply(failed(failure('BAD_REQUEST', 'backup must be sent to a node directly, not forwarded')));
-    return;
-  }
-  const sendSlice = (): void => {
+  /** Returns the reply once the backup has ended. */
+  const sendSlice = (): Outcome | 'abandoned' | undefined => {
     const sliceDeadline = clock.now() + TIME_SLICE_MS;
-    // The client has disconnected or timed out.
-    if (client.isClosed || sliceDeadline > deadline) return;
+    if (client === undefined)
+      return failed(failure('BAD_REQUEST', 'backup must be sent to a node directly, not forwarded'));
+    if (client.isClosed || sliceDeadline > deadline) return 'abandoned';
+    if (source?.isReleased === true)
+      return failed(failure('BUSY', 'this node fell behind, and is loading a snapshot; back up again'));
     while (!client.isFull && clock.now() < sliceDeadline) {
       let records = 0;
       const chunk = text.read(bytes => {
@@ -59,12 +63,17 @@ export function sendBackup({ text, ...reply }: Backup, responder: Responder, clo
         );
       });
       client.push(new Notification({ chunk }));
-      if (text.hash === undefined) continue;
-      responder.reply({ ok: true, ...reply });
-      return;
+      if (text.hash !== undefined) return { ok: true, ...reply };
     }
-    if (client.isFull) clock.after(BACKPRESSURE_POLL_MS, sendSlice);
-    else clock.soon(sendSlice);
+    return undefined;
   };
-  sendSlice();
+  const proceed = (): void => {
+    const outcome = sendSlice();
+    if (outcome !== undefined) {
+      source?.release();
+      if (outcome !== 'abandoned') responder.reply(outcome);
+    } else if (client?.isFull === true) clock.after(BACKPRESSURE_POLL_MS, proceed);
+    else clock.soon(proceed);
+  };
+  proceed();
 }

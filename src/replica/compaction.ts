@@ -1,3 +1,4 @@
+import type { Ledger } from '../memory/ledger.ts';
 import type { Clock } from '../ports/clock.ts';
 import { logger } from '../ports/events.ts';
 import type { Responder } from '../ports/requests.ts';
@@ -6,8 +7,8 @@ import type { SnapshotCore } from '../raft/core.ts';
 import type { Entry, Position } from '../raft/log.ts';
 import type { InstallSnapshot } from '../raft/messages.ts';
 import type { State } from '../raft/state.ts';
-import { serializeStore } from '../state/image.ts';
-import { Store } from '../state/store.ts';
+import { FrozenStore } from '../state/frozen-store.ts';
+import type { Store } from '../state/store.ts';
 import { failure } from '../wire/errors.ts';
 import { failed } from '../wire/reply.ts';
 import type { ReplicaContext } from './context.ts';
@@ -59,6 +60,21 @@ const MAX_LARGE_SNAPSHOT_INTERVAL_BYTES = 6 * MAX_SNAPSHOT_INTERVAL_BYTES;
 /** Even for a huge store, snapshots write at most this many bytes per byte of log. */
 const MAX_WRITE_AMPLIFICATION = 4;
 
+/** The heap that a small entry takes at most while a restart replays it. */
+const REPLAYED_ENTRY_BYTES = 256;
+
+/** A restart holds all entries since the last snapshot in memory, so a small heap limits their size. */
+export function maxReplayBytes({ heap }: Ledger): number {
+  return Math.floor(heap.capacityBytes / 8);
+}
+
+/** The limits that replace the defaults on a small heap. */
+export function limitsForHeap(ledger: Ledger): CompactionLimits {
+  const bytes = maxReplayBytes(ledger);
+  const entries = Math.min(DEFAULT_COMPACTION_LIMITS.entries, Math.floor(bytes / REPLAYED_ENTRY_BYTES));
+  return { entries, ...(bytes < MAX_SNAPSHOT_INTERVAL_BYTES && { bytes }) };
+}
+
 const MAX_CHUNKS_PER_CYCLE = 8;
 
 /** After this long without a request, a snapshot is written at full speed. */
@@ -67,7 +83,7 @@ const DISK_FULL_RETRY_MS = 10_000;
 
 type Context = Pick<
   ReplicaContext,
-  'core' | 'state' | 'storage' | 'store' | 'transport' | 'clock' | 'memory' | 'scheduleReadyCycle'
+  'core' | 'state' | 'storage' | 'store' | 'transport' | 'clock' | 'memory' | 'ledger' | 'scheduleReadyCycle'
 >;
 
 /**
@@ -77,7 +93,7 @@ type Context = Pick<
 export class Compaction {
   readonly #context: Context;
   readonly #limits: CompactionLimits & typeof DEFAULT_COMPACTION_LIMITS;
-  readonly #onRestored: (state: Store, index: number) => void;
+  readonly #onRestored: (snapshot: Position) => void;
   readonly #core: SnapshotCore;
   readonly #state: State;
   readonly #snapshots: SnapshotStorage<Store>;
@@ -100,8 +116,8 @@ export class Compaction {
   /** How many snapshot transfers were in progress at the last `#prune`. */
   #inFlightCount = 0;
 
-  /** `onRestored` is called when a snapshot from the leader replaces the state. */
-  constructor(context: Context, limits: CompactionLimits, onRestored: (state: Store, index: number) => void) {
+  /** `onRestored` is called when a snapshot from the leader has replaced the log, and its state has to be loaded. */
+  constructor(context: Context, limits: CompactionLimits, onRestored: (snapshot: Position) => void) {
     this.#context = context;
     this.#limits = { ...DEFAULT_COMPACTION_LIMITS, ...limits };
     this.#onRestored = onRestored;
@@ -114,7 +130,7 @@ export class Compaction {
 
   /** The bytes of entries that trigger the next snapshot. A restart has to load them all into memory. */
   #thresholdBytesAfter({ bytes }: Pick<SnapshotInfo, 'bytes'> = { bytes: 0 }): number {
-    const maxLarge = this.#context.memory.capLimit(MAX_LARGE_SNAPSHOT_INTERVAL_BYTES);
+    const maxLarge = Math.min(MAX_LARGE_SNAPSHOT_INTERVAL_BYTES, maxReplayBytes(this.#context.ledger));
     const normal = Math.min(LOG_TO_SNAPSHOT_RATIO * bytes, MAX_SNAPSHOT_INTERVAL_BYTES);
     const large = Math.min(LOG_TO_LARGE_SNAPSHOT_RATIO * bytes, maxLarge);
     return Math.max(MIN_SNAPSHOT_INTERVAL_BYTES, normal, large, bytes / MAX_WRITE_AMPLIFICATION);
@@ -172,15 +188,19 @@ export class Compaction {
     this.#entriesSinceSnapshot = 0;
     this.#bytesSinceSnapshot = 0;
     const startedAt = this.#clock.now();
-    const copy = new Store(this.#context.store);
-    copy.history.dropExtension();
+    const frozen = new FrozenStore(this.#context.store);
     const onWritten = (snapshotInfo: SnapshotInfo | undefined) => {
       this.#isWriting = false;
+      frozen.release();
       log('entry %d: %o, %d ms', index, snapshotInfo, this.#clock.now() - startedAt);
       this.#onSnapshotWritten(header, snapshotInfo);
     };
-    const isServing = () => this.#clock.now() - this.#lastServedAt < IDLE_THRESHOLD_MS;
-    this.#snapshots.write(header, serializeStore(copy), onWritten, isServing);
+    // When the snapshot holds more memory than is left, finishing it soon matters more than the latency of requests.
+    const { memory, ledger } = this.#context;
+    const isServing = () =>
+      this.#clock.now() - this.#lastServedAt < IDLE_THRESHOLD_MS &&
+      ledger.accounts.snapshots.bytes < memory.reservableBytes;
+    this.#snapshots.write(header, frozen.records(), onWritten, isServing);
   }
 
   #positionOf(index: number): Position {
@@ -265,13 +285,13 @@ export class Compaction {
     }
   }
 
-  /** Replaces this node's state with a durable snapshot from the leader, unless the node has caught up meanwhile. */
-  install(snapshotInfo: SnapshotInfo, { configuration }: SnapshotHeader, state: Store): void {
+  /** Replaces this node's log with a durable snapshot from the leader, unless the node has caught up meanwhile. */
+  install(snapshotInfo: SnapshotInfo, { configuration }: SnapshotHeader): void {
     if (!this.#core.needsSnapshot(snapshotInfo)) return;
     this.#snapshots.cancelWrite();
     const logContinues = this.#core.restore(snapshotInfo, configuration);
     this.#promote(snapshotInfo, false);
-    this.#onRestored(state, snapshotInfo.index);
+    this.#onRestored(snapshotInfo);
     this.#entriesSinceSnapshot = 0;
     this.#bytesSinceSnapshot = 0;
     this.#compactableIndex = snapshotInfo.index;

@@ -1,7 +1,7 @@
+import type { Headroom } from '../memory/headroom.ts';
 import type { Ledger } from '../memory/ledger.ts';
 import type { NodeMessage } from '../peers/codec.ts';
 import type { Clock } from '../ports/clock.ts';
-import type { MemoryMonitor } from '../ports/memory.ts';
 import type { Storage } from '../ports/storage.ts';
 import type { Transport } from '../ports/transport.ts';
 import type { Core } from '../raft/core.ts';
@@ -28,7 +28,7 @@ export interface ReplicaContext {
   readonly storage: Storage<Store>;
   readonly transport: Transport<NodeMessage>;
   readonly clock: Clock;
-  readonly memory: MemoryMonitor;
+  readonly memory: Headroom;
   readonly ledger: Ledger;
   /** Milliseconds that a request waits for a leader, or for a revision that this node has not applied yet. */
   readonly leaderTimeout: number;

@@ -1,30 +1,44 @@
-import type { MemoryMonitor } from '../ports/memory.ts';
+/** Decides which writes fit in memory. A committed entry cannot be refused, so its worst cost is checked before. */
+import { rangeOf } from '../kv/key-range.ts';
+import type { MemoryUsage } from '../memory/headroom.ts';
+import { OBJECT_BYTES } from '../memory/sizes.ts';
+import type { Entry } from '../raft/log.ts';
 import type { State } from '../raft/state.ts';
+import { isRangeRemoval } from '../state/key-writes.ts';
 import type { Store } from '../state/store.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { KEY_OPS, operationsOf } from '../wire/key-ops.ts';
-import { addsData, type WriteRequest } from '../wire/ops.ts';
+import { addsData, OPS, type WriteRequest } from '../wire/ops.ts';
+import type { ReplicaContext } from './context.ts';
 
-const MORE_MEMORY_HINT = 'start the nodes with more memory (NODE_OPTIONS=--max-old-space-size=MEGABYTES)';
+export const MORE_MEMORY_HINT =
+  'start the nodes with more memory (NODE_OPTIONS=--max-old-space-size=MEGABYTES)';
 
-/** What can fill the memory of a node, and what an operator can do about it. */
+/** What can make memory full, and what an operator can do about it. Other accounts have limits of their own. */
 const MEMORY_CONSUMERS = {
-  keys: ['keys and their values', `remove some, or ${MORE_MEMORY_HINT}`],
+  keys: ['keys and their values', 'remove some'],
   versions: [
     'the versions that policies keep',
-    `discard some with raftline policy purge, lower --keep-versions, or ${MORE_MEMORY_HINT}`,
+    'discard some with raftline policy purge, lower --keep-versions',
   ],
-  history: [
-    'the history for watches',
-    `start the nodes with a smaller --history-size, or ${MORE_MEMORY_HINT}`,
-  ],
-  leases: ['leases', `revoke some, or ${MORE_MEMORY_HINT}`],
+  removals: ['the reserve for removing keys, which is larger under --keep-versions', 'remove some keys'],
+  leases: ['leases', 'revoke some'],
   sessions: [
     'results retained by client sessions',
-    `upgrade clients older than 0.3.0, which never acknowledge results, give sessions a shorter ttl, or ${MORE_MEMORY_HINT}`,
+    'upgrade clients older than 0.3.0, which never acknowledge results, give sessions a shorter ttl',
   ],
-  others: ['connections and watches', `close some, or ${MORE_MEMORY_HINT}`],
+  snapshots: [
+    'data that a snapshot or backup in progress has yet to read',
+    'let it finish, close a stalled backup',
+  ],
+  watches: ['changes that watches have yet to receive', 'let them catch up'],
+  runtime: ['the runtime, outside every account of the ledger', 'restart this node'],
 } as const;
+
+/** A write grows the state by at most this multiple of its size, as a transaction of tiny keys with kept versions does. */
+const MAX_GROWTH_RATIO = 16;
+
+type Context = Pick<ReplicaContext, 'store' | 'memory' | 'ledger'>;
 
 /**
  * Whether to reject writes that add data: this node's memory is full or, at the leader, too many voters are full for
@@ -36,36 +50,85 @@ export function isMemoryFull({ id, role, isFull, quorum, progress }: State): boo
 }
 
 /**
- * Whether a write must be rejected while memory is full. A read-only transaction adds no keys, but its session retains
- * the results. That is tolerated until sessions take an eighth of the heap.
+ * Why the leader cannot propose a write; undefined if it can. A write waits, and is not rejected, while a measurement
+ * or the `unappliedBytes` of earlier writes leave the result open.
  */
-export function needsMemory(
+export function checkMemory(
   request: WriteRequest,
-  store: Pick<Store, 'memory'>,
-  memory: Pick<MemoryMonitor, 'capLimit'>,
-): boolean {
+  context: Context,
+  isFull: boolean,
+  unappliedBytes: number,
+): Failure | 'wait' | undefined {
+  const { store, memory } = context;
+  const scratchBytes = scratchBytesOf(request, store);
+  if (scratchBytes > 0 && scratchBytes > memory.scratchBytes)
+    return lacksMemory('this write', scratchBytes, 'remove or read fewer keys at a time');
+  const reserveBytes = reserveBytesOf(request, store);
+  if (reserveBytes === 0 && !keepsData(request, context)) return undefined;
+  if (isFull) {
+    const message = 'the memory of the nodes is full, so only writes that remove keys are accepted';
+    return failure('NO_SPACE', `${message}; ${describeMemoryUse(memory.usage)}`);
+  }
+  const mayFill = unappliedBytes > 0 && MAX_GROWTH_RATIO * (unappliedBytes + reserveBytes) > memory.freeBytes;
+  if (mayFill || memory.isMeasuring) return 'wait';
+  if (reserveBytes === 0 || reserveBytes <= memory.reservableBytes) return undefined;
+  return lacksMemory('keeping the versions of these keys', reserveBytes, 'choose a prefix with fewer keys');
+}
+
+/** A read-only transaction adds no keys, but its session retains the results. That is tolerated up to a limit. */
+function keepsData(request: WriteRequest, { memory, ledger }: Context): boolean {
   if (addsData(request)) return true;
   if (request.op !== 'txn' || request.session === undefined) return false;
   const isReadOnly = operationsOf(request).every(({ op }) => KEY_OPS[op].right !== 'write');
-  return isReadOnly && store.memory.sessions > memory.capLimit(Number.POSITIVE_INFINITY);
+  return isReadOnly && memory.usage.sessions > ledger.accounts.sessions.maxBytes;
+}
+
+/** What a policy adds to the reserve: from now on, removing one of its keys keeps a version. */
+function reserveBytesOf(request: WriteRequest, store: Store): number {
+  if (request.op !== 'set-policy' || request.keepVersions === undefined) return 0;
+  const { prefix, keepVersions } = request;
+  return store.removalBytes(store.policies.with(prefix, { prefix, keepVersions })) - store.removalBytes();
+}
+
+/**
+ * The most that a write allocates to remove keys and to return them. The reserve covers the removals, unless a version
+ * without a ledger or a node with more memory admitted the keys.
+ */
+function scratchBytesOf(request: WriteRequest, store: Store): number {
+  if (request.op !== 'txn' && request.op !== 'remove' && request.op !== 'revoke') return 0;
+  let removedKeys = request.op === 'revoke' ? (store.leases.get(request.lease)?.keys ?? 0) : 0;
+  let returnedKeys = 0;
+  for (const op of request.op === 'txn' ? operationsOf(request) : [request]) {
+    if (op.op === 'remove' && isRangeRemoval(op)) {
+      const count = store.count(rangeOf(op));
+      removedKeys += count;
+      if (op.prev) returnedKeys += count;
+    } else if (op.op === 'range' && op.only !== 'count')
+      returnedKeys += Math.min(op.limit ?? store.size, store.count(rangeOf(op)));
+  }
+  const removalBytes = removedKeys === 0 ? 0 : store.removalBytes(store.policies, removedKeys);
+  return removalBytes + returnedKeys * OBJECT_BYTES.returnedKey;
+}
+
+/** Whether applying an entry may add data. It may have a command that only a later version knows. */
+export function mayAddData({ command }: Entry): boolean {
+  const { op = '' } = (command ?? {}) as { readonly op?: string };
+  return Object.hasOwn(OPS, op) && addsData(command as WriteRequest);
+}
+
+function lacksMemory(subject: string, bytes: number, hint: string): Failure {
+  const message = `${subject} needs ${formatMegabytes(bytes)} of memory, which the nodes do not have`;
+  return failure('NO_SPACE', `${message}: ${hint}, or ${MORE_MEMORY_HINT}`);
 }
 
 /** Names the largest consumer of memory, with a hint. Nodes hold the same data, so it also explains a full peer. */
-export function describeMemoryUse(
-  store: Pick<Store, 'memory'>,
-  { others: otherBytes }: Pick<MemoryMonitor, 'others'>,
-): string {
-  const sizes = { ...store.memory, others: otherBytes };
+export function describeMemoryUse(usage: MemoryUsage): string {
   const kinds = Object.keys(MEMORY_CONSUMERS) as (keyof typeof MEMORY_CONSUMERS)[];
-  const largest = kinds.reduce((a, b) => (sizes[b] > sizes[a] ? b : a));
+  const largest = kinds.reduce((a, b) => (usage[b] > usage[a] ? b : a));
   const [name, hint] = MEMORY_CONSUMERS[largest];
-  return `most of it is used by ${name} (${Math.ceil(sizes[largest] / 1_000_000)} MB): ${hint}`;
+  return `most of it is used by ${name} (${formatMegabytes(usage[largest])}): ${hint}, or ${MORE_MEMORY_HINT}`;
 }
 
-export function memoryFullFailure(
-  store: Pick<Store, 'memory'>,
-  memory: Pick<MemoryMonitor, 'others'>,
-): Failure {
-  const message = 'the memory of the nodes is full, so only writes that remove keys are accepted';
-  return failure('NO_SPACE', `${message}; ${describeMemoryUse(store, memory)}`);
+function formatMegabytes(bytes: number): string {
+  return `${Math.ceil(bytes / 1_000_000)} MB`;
 }

@@ -53,8 +53,9 @@ export class Health {
     const elapsedMs = Math.min(now - this.#sampledAt, MAX_SAMPLE_MS);
     this.#sampledAt = now;
     this.#diskTimer.sample(elapsedMs, durableMark, writtenMark);
+    const isLoadingSnapshot = state.lastApplied < state.snapshot.index;
     const isApplyWaiting = state.lastApplied === this.#lastApplied && state.lastApplied < state.commitIndex;
-    this.#applyWaitedMs = isApplyWaiting ? this.#applyWaitedMs + elapsedMs : 0;
+    this.#applyWaitedMs = isApplyWaiting && !isLoadingSnapshot ? this.#applyWaitedMs + elapsedMs : 0;
     this.#lastApplied = state.lastApplied;
     // Disregard the leader's report if a disk stall explains it. The report outlasts the stall briefly.
     const isReportedStuck = this.#leaderReport?.stuck === true && !this.#diskTimer.isStalled;

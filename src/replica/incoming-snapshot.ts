@@ -1,3 +1,4 @@
+import { snapshotLimitsOf } from '../memory/headroom.ts';
 import { type Clock, TIME_SLICE_MS } from '../ports/clock.ts';
 import { logger } from '../ports/events.ts';
 import type { SnapshotReceiver, SnapshotStorage } from '../ports/storage.ts';
@@ -17,7 +18,7 @@ const MAX_BUFFERED_BYTES = 8_388_608;
 /** An incomplete snapshot is discarded after this long without a chunk. */
 const SNAPSHOT_TIMEOUT_MS = 60_000;
 
-type Context = Pick<ReplicaContext, 'core' | 'state' | 'storage' | 'clock' | 'scheduleReadyCycle'>;
+type Context = Pick<ReplicaContext, 'core' | 'state' | 'storage' | 'clock' | 'ledger' | 'scheduleReadyCycle'>;
 
 /** Receives a snapshot from the leader in chunks. It has no effect until it is complete and durable. */
 export class IncomingSnapshot {
@@ -27,13 +28,14 @@ export class IncomingSnapshot {
   readonly #snapshots: SnapshotStorage<Store>;
   readonly #clock: Clock;
   readonly #compaction: Pick<Compaction, 'install'>;
-  #incoming: SnapshotReceiver<Store> | undefined;
+  readonly #maxStateBytes: number;
+  #incoming: SnapshotReceiver | undefined;
   #lastChunkAt = 0;
   readonly #chunks = new Map<number, readonly string[]>();
   #bufferedBytes = 0;
 
   constructor(
-    { core, state, storage, clock, scheduleReadyCycle }: Context,
+    { core, state, storage, clock, ledger, scheduleReadyCycle }: Context,
     compaction: Pick<Compaction, 'install'>,
   ) {
     this.#scheduleReadyCycle = scheduleReadyCycle;
@@ -42,6 +44,12 @@ export class IncomingSnapshot {
     this.#snapshots = storage.snapshots;
     this.#clock = clock;
     this.#compaction = compaction;
+    this.#maxStateBytes = snapshotLimitsOf(ledger).stateBytes;
+  }
+
+  /** Whether the snapshot would not fit in the heap. The transfer then stalls, and this node keeps its old state. */
+  get isTooLarge(): boolean {
+    return (this.#incoming?.stateBytes ?? 0) > this.#maxStateBytes;
   }
 
   /** Buffers a chunk, since many may arrive at once and out of order. */
@@ -61,7 +69,7 @@ export class IncomingSnapshot {
   }
 
   /** The receiver for a chunk's snapshot; undefined if another snapshot is being saved, or the disk is full. */
-  #receiverFor(position: Position, hash: string): SnapshotReceiver<Store> | undefined {
+  #receiverFor(position: Position, hash: string): SnapshotReceiver | undefined {
     const { index, term } = position;
     const current = this.#incoming;
     if (current?.hash === hash && current.position.index === index && current.position.term === term)
@@ -76,7 +84,7 @@ export class IncomingSnapshot {
   afterReadyCycle(): void {
     this.#discardStale();
     this.#appendBufferedChunks();
-    this.#save();
+    if (!this.isTooLarge) this.#save();
   }
 
   /** Discards the snapshot if the transfer has timed out or the log has overtaken it. */
@@ -93,7 +101,7 @@ export class IncomingSnapshot {
     const deadline = this.#clock.now() + TIME_SLICE_MS;
     for (;;) {
       const chunk = this.#chunks.get(incoming.size);
-      if (chunk === undefined) return;
+      if (chunk === undefined || this.isTooLarge) return;
       this.#scheduleReadyCycle();
       if (this.#clock.now() > deadline || !this.#appendChunk(incoming, chunk)) return;
       for (const [offset, consumed] of this.#chunks) {
@@ -106,7 +114,7 @@ export class IncomingSnapshot {
   }
 
   /** Appends a chunk. If it is invalid or the disk is full, discards the whole snapshot and returns false. */
-  #appendChunk(incoming: SnapshotReceiver<Store>, chunk: readonly string[]): boolean {
+  #appendChunk(incoming: SnapshotReceiver, chunk: readonly string[]): boolean {
     try {
       if (incoming.append(chunk)) return true;
     } catch (error) {
@@ -124,13 +132,13 @@ export class IncomingSnapshot {
 
   #save(): void {
     const incoming = this.#incoming;
-    const loaded = incoming?.loaded;
-    if (incoming === undefined || loaded === undefined || incoming.isSaving || !this.#state.isVoteDurable)
+    const header = incoming?.header;
+    if (incoming === undefined || header === undefined || incoming.isSaving || !this.#state.isVoteDurable)
       return;
     this.#snapshots.save(incoming, snapshotInfo => {
       this.#incoming = undefined;
       this.#clearChunks();
-      this.#compaction.install(snapshotInfo, loaded.head, loaded.state);
+      this.#compaction.install(snapshotInfo, header);
     });
   }
 

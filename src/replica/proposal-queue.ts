@@ -41,6 +41,10 @@ export class ProposalQueue {
     return this.#writes.length === 0;
   }
 
+  get uncommittedBytes(): number {
+    return this.#uncommittedBytes;
+  }
+
   /** The size of all writes that are queued or uncommitted. */
   get bytes(): number {
     return this.#queuedBytes + this.#uncommittedBytes;

@@ -68,6 +68,8 @@ export class Reads {
   /** Reads whose read index has been applied. */
   #readyReads: PendingRead[] = [];
   #isServeScheduled = false;
+  /** Set while the store is being loaded from a snapshot. Even stale reads wait for that. */
+  #isPaused = false;
   /** Time spent on stale reads since the last Ready cycle. */
   #staleReadMs = 0;
   readonly #ranges: RangeReads;
@@ -109,7 +111,7 @@ export class Reads {
    */
   #readStale(request: Query, responder: Responder): void {
     const { clock } = this.#context;
-    if (this.#isServeScheduled || this.#staleReadMs >= TIME_SLICE_MS) {
+    if (this.#isServeScheduled || this.#isPaused || this.#staleReadMs >= TIME_SLICE_MS) {
       this.#readyReads.push({ request, responder, until: responder.deadline });
       this.#scheduleServe();
     } else if (request.op === 'get') this.#serveRead(request, responder);
@@ -202,7 +204,7 @@ export class Reads {
 
   /** Serves reads in time slices, so that expensive ones do not delay heartbeats. */
   #serveReadyReads(): void {
-    if (this.#isServeScheduled) return;
+    if (this.#isServeScheduled || this.#isPaused) return;
     const { clock } = this.#context;
     const deadline = clock.now() + TIME_SLICE_MS;
     for (let position = 0; position < this.#readyReads.length; position += 1) {
@@ -215,6 +217,15 @@ export class Reads {
       return;
     }
     this.#readyReads = [];
+  }
+
+  get isPaused(): boolean {
+    return this.#isPaused;
+  }
+
+  setPaused(isPaused: boolean): void {
+    this.#isPaused = isPaused;
+    if (this.#readyReads.length > 0) this.#scheduleServe();
   }
 
   #scheduleServe(): void {

@@ -1,21 +1,22 @@
+import { Headroom } from '../memory/headroom.ts';
 import { Ledger } from '../memory/ledger.ts';
 import type { NodeMessage } from '../peers/codec.ts';
 import { type ForwardedService, RequestForwarder } from '../peers/forwarding.ts';
 import type { ExtendedHeartbeat, ExtendedHeartbeatResponse } from '../peers/heartbeat-extensions.ts';
 import { type Clock, TIME_SLICE_MS } from '../ports/clock.ts';
-import { type MemoryMonitor, UNLIMITED_HEAP, UNLIMITED_MEMORY } from '../ports/memory.ts';
+import { UNLIMITED_HEAP } from '../ports/memory.ts';
 import type { Client, HealthMetrics } from '../ports/requests.ts';
 import type { RecoveredState, Storage, StorageListener } from '../ports/storage.ts';
 import type { Transport, TransportListener } from '../ports/transport.ts';
 import { NO_CONFIGURATION } from '../raft/configuration.ts';
 import { type Core, DEFAULT_TIMING, type Timing } from '../raft/core.ts';
-import type { Entry } from '../raft/log.ts';
+import type { Entry, Position } from '../raft/log.ts';
 import type { AppendEntries, Envelope, Message, StoredEntryRange } from '../raft/messages.ts';
 import type { InitialState, State } from '../raft/state.ts';
 import { isCommand, type LevelHold } from '../state/command-levels.ts';
 import { DEFAULT_HISTORY, type HistoryBounds } from '../state/history.ts';
 import { estimateReplyBytes } from '../state/reply-size.ts';
-import { Store } from '../state/store.ts';
+import { Store, type Work } from '../state/store.ts';
 import { OPS } from '../wire/ops.ts';
 import { type AllFields, EMPTY_LOG, type LogStatus, type MemberStatus, type Status } from '../wire/status.ts';
 import { ClusterFeatureLevel } from './cluster-level.ts';
@@ -25,9 +26,8 @@ import { Compaction, type CompactionLimits } from './compaction.ts';
 import { ConsistencyChecker } from './consistency.ts';
 import type { LevelHoldStore, ReplicaContext } from './context.ts';
 import { FailedLoginReports } from './failed-logins.ts';
-import { describeMemoryUse, isMemoryFull } from './full-memory.ts';
+import { describeMemoryUse, isMemoryFull, mayAddData } from './full-memory.ts';
 import { Health } from './health.ts';
-import { HistoryRetention } from './history-retention.ts';
 import { IncomingSnapshot } from './incoming-snapshot.ts';
 import { LeaderEntries } from './leader-entries.ts';
 import { leaderOf, leaderTimeoutOf } from './leadership.ts';
@@ -36,6 +36,7 @@ import { type AdmissionOptions, MembershipChanges } from './membership.ts';
 import { ClusterOrigin } from './origin.ts';
 import { Reads } from './reads.ts';
 import { RequestRouter } from './request-router.ts';
+import { StoreMemory } from './store-memory.ts';
 import { Watches } from './watches.ts';
 import { Writes } from './writes.ts';
 
@@ -53,7 +54,7 @@ export interface RaftStage {
 
 /** The fields of `status` that depend only on the replica. */
 type ReplicaStatus = { readonly rev: number } & LogStatus &
-  Pick<AllFields<Status>, 'leader' | 'stalled' | 'keys' | 'bytes' | 'watches'>;
+  Pick<AllFields<Status>, 'leader' | 'stalled' | 'keys' | 'bytes' | 'memory' | 'watches'>;
 
 export interface ReplicaOptions extends Partial<AdmissionOptions> {
   readonly id: string;
@@ -76,8 +77,7 @@ export interface ReplicaOptions extends Partial<AdmissionOptions> {
   readonly levelOf?: ReplicaContext['levelOf'];
   readonly isAbsent?: ReplicaContext['isAbsent'];
   readonly holds?: LevelHoldStore;
-  /** The memory limit; none by default. */
-  readonly memory?: MemoryMonitor | undefined;
+  /** By default, memory is unlimited. */
   readonly ledger?: Ledger | undefined;
   /** Called before this node stops because its state at this index differs from the majority's. */
   readonly onOutvoted?: (index: number) => void;
@@ -85,6 +85,12 @@ export interface ReplicaOptions extends Partial<AdmissionOptions> {
   readonly onSweep?: () => void;
   /** Called when the leader, the term or the membership changes. */
   readonly onClusterChange?: () => void;
+}
+
+/** A snapshot from the leader whose state is being built. */
+interface SnapshotLoad {
+  readonly index: number;
+  readonly steps: Work<Store | undefined>;
 }
 
 /** Bytes of entries read from disk for one message. Each follower gets one such message per Ready cycle. */
@@ -107,14 +113,14 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
   readonly #state: State;
   readonly #storage: Storage<Store>;
   readonly #clock: Clock;
-  readonly #memory: MemoryMonitor;
+  readonly #memory: Headroom;
   readonly #tickMs: number;
   readonly #forwarding: RequestForwarder;
   readonly #writes: Writes;
   readonly #reads: Reads;
   readonly #watches: Watches;
   readonly #time: ClusterTime;
-  readonly #historyRetention: HistoryRetention;
+  readonly #storeMemory: StoreMemory;
   readonly #featureLevel: ClusterFeatureLevel;
   readonly #origin: ClusterOrigin;
   readonly #cluster: ClusterStatus;
@@ -133,6 +139,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
   /** The committed entries from the core, and how many of them have been applied. */
   #entriesToApply: readonly Entry[] = [];
   #appliedCount = 0;
+  #loading: SnapshotLoad | undefined;
   /** Votes and acknowledgements that wait until their batch is durable, oldest first. */
   readonly #messagesAwaitingSync: { readonly mark: number; readonly messages: readonly Envelope[] }[] = [];
   /** The sequence numbers (`Batch.mark`) of the last batch passed to the storage, and of the last durable one. */
@@ -156,7 +163,6 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     timing = DEFAULT_TIMING,
     limits = {},
     history = DEFAULT_HISTORY,
-    memory = UNLIMITED_MEMORY,
     ledger = new Ledger(UNLIMITED_HEAP),
     levelOf = () => undefined,
     isAbsent,
@@ -175,7 +181,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     this.#transport = transport;
     storage.listener = this;
     this.#clock = clock;
-    this.#memory = memory;
+    this.#memory = new Headroom(ledger);
     this.ledger = ledger;
     this.#tickMs = timing.tick;
     const initialState: InitialState = { configuration: NO_CONFIGURATION, ...recovered, id };
@@ -193,7 +199,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
       storage,
       transport,
       clock,
-      memory,
+      memory: this.#memory,
       ledger,
       leaderTimeout,
       hasHeartbeats: stage.number >= FIRST_STAGE_WITH_HEARTBEATS,
@@ -209,7 +215,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     };
     this.#forwarding = new RequestForwarder(transport, service, clock, firstRequestId, leaderTimeout / 2);
     this.#cluster = new ClusterStatus(context);
-    this.#historyRetention = new HistoryRetention(context, history);
+    this.#storeMemory = new StoreMemory(context);
     this.health = new Health(context);
     this.#time = new ClusterTime(context);
     this.#featureLevel = new ClusterFeatureLevel(context);
@@ -220,9 +226,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     this.#origin = new ClusterOrigin(context, random);
     const admission = { cluster, queryStatus, directoryIdOf };
     this.#membership = new MembershipChanges(context, this.#origin, this.#cluster, admission);
-    this.#compaction = new Compaction(context, limits, (loaded, index) =>
-      this.#onSnapshotRestored(loaded, index),
-    );
+    this.#compaction = new Compaction(context, limits, snapshot => this.#onSnapshotRestored(snapshot));
     this.#incomingSnapshot = new IncomingSnapshot(context, this.#compaction);
     this.#consistency = new ConsistencyChecker(context, onOutvoted);
     this.#failedLogins = new FailedLoginReports(context);
@@ -246,7 +250,6 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     this.#timers = [
       clock.every(timing.tick, () => this.#onTick()),
       clock.every(SWEEP_INTERVAL_MS, () => {
-        this.#checkMemory();
         this.#sweep();
         onSweep();
       }),
@@ -258,11 +261,20 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
 
   onMessage(from: string, message: NodeMessage): void {
     if (message.type === 'forward' || message.type === 'forwarded') this.#forwarding.step(from, message);
-    else if (!this.#isStopped && !(carriesData(message) && this.#memory.isExhausted)) {
+    else if (!this.#isStopped && this.#hasMemoryFor(message)) {
       this.core.step(from, message);
       if (isHeartbeat(message)) this.#onHeartbeatExtensions(from, message);
       this.#scheduleReadyCycle();
     }
+  }
+
+  /**
+   * A node drops entries that it lacks the memory for, and falls behind. Otherwise it would abort, and again after each
+   * restart. The leader sends them again.
+   */
+  #hasMemoryFor(message: Message): boolean {
+    if (message.type !== 'append' || message.entries.length === 0) return true;
+    return this.#loading === undefined && !(this.#memory.isExhausted && message.entries.some(mayAddData));
   }
 
   #onHeartbeatExtensions(from: string, message: ExtendedHeartbeat | ExtendedHeartbeatResponse): void {
@@ -320,12 +332,14 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
       this.#sendDurable();
     }
     if (ready.committed.length > 0) this.#entriesToApply = ready.committed;
-    this.#applyCommitted();
+    if (this.#loading === undefined) this.#applyCommitted();
+    else this.#loadSnapshot(this.#loading);
     if (this.#time.hasExpiryBacklog) this.#leaderEntries.propose();
     for (const read of ready.reads) this.#reads.onReadIndex(read);
     for (const chunk of ready.snapshotChunks) this.#incomingSnapshot.receive(chunk);
     this.#reads.serveUpTo(this.#state.lastApplied);
     this.#watches.afterReadyCycle();
+    this.#storeMemory.update();
     const changes = this.#cluster.takeChanges();
     this.#incomingSnapshot.afterReadyCycle();
     this.#compaction.afterReadyCycle(ready.committed.length + ready.reads.length > 0);
@@ -426,13 +440,34 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     this.#membership.checkProgress();
   }
 
-  /** A snapshot from the leader replaces the store: everything up to its index is applied. */
-  #onSnapshotRestored(loaded: Store, index: number): void {
-    this.store.replaceWith(loaded);
+  /**
+   * A snapshot from the leader has replaced the log. The heap may not hold its state beside the old one, so the store is
+   * cleared first. Until the new one is loaded, no entry counts as applied, and reads wait.
+   */
+  #onSnapshotRestored(snapshot: Position): void {
+    this.#loading?.steps.return(undefined);
+    this.#loading = { index: snapshot.index, steps: this.#storage.snapshots.load(snapshot) };
+    this.store.clear();
+    this.#state.lastApplied = 0;
     this.#entriesToApply = [];
     this.#appliedCount = 0;
+    this.#reads.setPaused(true);
+    this.#writes.onSnapshotRestored(snapshot.index);
+  }
+
+  /** Loads the snapshot for one time slice per cycle, so that heartbeats and votes are not delayed. */
+  #loadSnapshot({ index, steps }: SnapshotLoad): void {
+    const deadline = this.#clock.now() + TIME_SLICE_MS;
+    let step = steps.next();
+    while (step.done !== true && this.#clock.now() < deadline) step = steps.next();
+    if (step.done === true && step.value === undefined) return; // the node is stopping
+    this.#scheduleReadyCycle();
+    if (step.value === undefined) return;
+    this.#loading = undefined;
+    this.store.replaceWith(step.value);
+    this.#state.lastApplied = index;
     this.#time.reset();
-    this.#writes.onSnapshotRestored(index);
+    this.#reads.setPaused(false);
     this.#consistency.onSnapshotRestored();
   }
 
@@ -446,12 +481,6 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     this.#lastLeadership = { term, leader, acceptsWrites };
     this.#reads.onLeaderChange();
     this.#writes.onLeaderChange();
-  }
-
-  #checkMemory(): void {
-    this.#memory.sample(this.store);
-    this.#state.isFull = this.#memory.isFull;
-    this.#historyRetention.adjust();
   }
 
   /** Fails requests that have waited too long, and does the other periodic work. */
@@ -502,7 +531,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
 
   /** Set while the history is shorter than intended, for lack of memory. */
   get historyNotice(): string | undefined {
-    return this.#historyRetention.notice;
+    return this.#storeMemory.historyNotice;
   }
 
   /** Set while an operator holds the cluster's feature level. */
@@ -513,24 +542,24 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
   get healthMetrics(): HealthMetrics {
     const { id, configuration } = this.#state;
     const { lastBackupAt, level } = this.store;
-    const { usedBytes, maxBytes } = this.#memory;
+    const { usedBytes, freeBytes } = this.#memory;
     const peers = Object.keys(configuration.nodes).filter(member => member !== id);
     return {
       connected: peers.map(member => [member, this.#transport.isUp(member)]),
-      heap: { used: usedBytes, most: maxBytes },
+      heap: { used: usedBytes, free: freeBytes, most: this.ledger.heap.capacityBytes },
       isFull: this.#storage.isFull || this.fullMemoryCause !== undefined,
       backedUp: lastBackupAt ?? (level < OPS['note-backup'].level ? undefined : 0),
     };
   }
 
-  /** Whether this node is dropping new entries and snapshots because its memory is exhausted. */
+  /** Whether this node is dropping new entries or a snapshot for lack of memory. */
   get isFallingBehind(): boolean {
-    return this.#memory.isExhausted;
+    return this.#memory.isExhausted || this.#incomingSnapshot.isTooLarge;
   }
 
   /** The largest consumer of memory, while writes are being rejected for lack of it. */
   get fullMemoryCause(): string | undefined {
-    return isMemoryFull(this.#state) ? describeMemoryUse(this.store, this.#memory) : undefined;
+    return isMemoryFull(this.#state) ? describeMemoryUse(this.#memory.usage) : undefined;
   }
 
   watchCountOf(client: Client): number {
@@ -552,10 +581,11 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
       applied,
       log: this.#storage.extent,
       silence: ticksSinceLeader === undefined ? undefined : ticksSinceLeader * this.#tickMs,
-      hash,
+      hash: this.#loading === undefined ? hash : undefined,
       snapshot: latest ? { index: latest.index, term: latest.term, bytes: latest.bytes } : EMPTY_LOG.snapshot,
       keys,
       bytes,
+      memory: this.#memory.usage,
       watches: this.#watches.count,
     };
   }
@@ -570,17 +600,11 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
 
   stop(): void {
     for (const timer of this.#timers) timer.stop();
+    this.#memory.stop();
+    this.#loading?.steps.return(undefined);
     this.abortPendingRequests();
     this.#isStopped = true;
   }
-}
-
-/**
- * Whether a message carries entries or a snapshot chunk. A node whose memory is exhausted drops such messages and falls
- * behind. Otherwise the node would crash with an out-of-memory error, and again after each restart.
- */
-function carriesData(message: Message): boolean {
-  return (message.type === 'append' && message.entries.length > 0) || message.type === 'install';
 }
 
 function isHeartbeat(message: Message): message is ExtendedHeartbeat | ExtendedHeartbeatResponse {

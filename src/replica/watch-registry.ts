@@ -39,7 +39,7 @@ interface Dispatcher {
 export class WatchRegistry {
   readonly groups = new WatchGroups();
   readonly #context: Context;
-  readonly #reads: Pick<Reads, 'confirm'>;
+  readonly #reads: Pick<Reads, 'confirm' | 'isPaused'>;
   readonly #cluster: Pick<ClusterStatus, 'events'>;
   readonly #dispatcher: Dispatcher;
   readonly #watchesByClient = new Map<Client, ClientWatches>();
@@ -55,7 +55,7 @@ export class WatchRegistry {
 
   constructor(
     context: Context,
-    reads: Pick<Reads, 'confirm'>,
+    reads: Pick<Reads, 'confirm' | 'isPaused'>,
     cluster: Pick<ClusterStatus, 'events'>,
     dispatcher: Dispatcher,
   ) {
@@ -102,9 +102,15 @@ export class WatchRegistry {
   #watchKeys(client: Client, request: RequestOf<'watch'>, responder: Responder): void {
     const { store } = this.#context;
     // A watch without `from`, or from a revision beyond the next local one, needs a read barrier. With access control
-    // on, every watch does, since this node may not know yet that a user was removed.
+    // on, every watch does, since this node may not know yet that a user was removed. While reads are paused, the
+    // history is still being loaded.
     if (this.#mayAckEarly(client, request, responder)) this.#openWatch(client, request, responder, true);
-    else if (request.from === undefined || request.from > store.rev + 1 || store.access.isOn) {
+    else if (
+      request.from === undefined ||
+      request.from > store.rev + 1 ||
+      store.access.isOn ||
+      this.#reads.isPaused
+    ) {
       this.#reads.confirm(responder, () => this.#openWatch(client, request, responder));
     } else this.#openWatch(client, request, responder);
   }

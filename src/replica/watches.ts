@@ -87,7 +87,7 @@ export class Watches {
 
   constructor(
     context: Context,
-    reads: Pick<Reads, 'confirm' | 'isWaiting'>,
+    reads: Pick<Reads, 'confirm' | 'isPaused' | 'isWaiting'>,
     cluster: Pick<ClusterStatus, 'events'>,
   ) {
     this.#context = context;
@@ -169,7 +169,7 @@ export class Watches {
       this.#skipToLatest();
       return true;
     }
-    if (this.#isLagging(this.#dispatchedRev, MAX_UNDISPATCHED_CHARACTERS)) {
+    if (store.history.isFarBehind(this.#dispatchedRev, MAX_UNDISPATCHED_CHARACTERS)) {
       this.#dispatchDeadline ??= clock.now() + TIME_SLICE_MS;
       if (!this.#withinTimeSlice(() => this.#dispatchStep(), this.#dispatchDeadline)) {
         this.#dispatchDeadline = undefined;
@@ -184,17 +184,9 @@ export class Watches {
     return !this.#pauseForReaders();
   }
 
-  /** Whether the revisions after `rev` exceed `maxCharacters`, or a quarter of the history's limits. */
-  #isLagging(rev: number, maxCharacters: number): boolean {
-    const { history } = this.#context.store;
-    const { revisions, characters } = history.bounds;
-    if (history.lastRev - rev > revisions / 4) return true;
-    return history.charactersAfter(rev) > Math.min(maxCharacters, characters / 4);
-  }
-
   /** Pauses applying entries if a client that is still reading is far behind. Returns true if it paused. */
   #pauseForReaders(): boolean {
-    if (!this.#isLagging(this.#pacedRev, MAX_LAG_CHARACTERS)) return false;
+    if (!this.#context.store.history.isFarBehind(this.#pacedRev, MAX_LAG_CHARACTERS)) return false;
     const { core, store, clock, scheduleReadyCycle } = this.#context;
     const { role, commitIndex: commit, lastApplied: applied } = core.state;
     const isAwaited = role === 'leader' || this.#reads.isWaiting;

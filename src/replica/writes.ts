@@ -29,7 +29,7 @@ import { failed, type Outcome } from '../wire/reply.ts';
 import type { ClusterFeatureLevel } from './cluster-level.ts';
 import type { ClusterTime } from './cluster-time.ts';
 import type { ReplicaContext } from './context.ts';
-import { isMemoryFull, memoryFullFailure, needsMemory } from './full-memory.ts';
+import { checkMemory, isMemoryFull } from './full-memory.ts';
 import {
   isLeaderWaitOver,
   leaderOf,
@@ -42,8 +42,6 @@ import {
 import { advanceRenewal, type PendingWrite, ProposalQueue } from './proposal-queue.ts';
 import { ProposalValidator } from './proposal-validator.ts';
 
-/** The limit on the total size of queued and uncommitted writes. A small heap lowers this limit. */
-const MAX_UNCOMMITTED_BYTES = 67_108_864;
 /** The largest write, with room for what the leader adds. Every version since 0.5.0 can replicate this much. */
 const MAX_ENTRY_BYTES = LARGE_LIMITS.entry + 32_768;
 const MAX_LONG_COMMAND_STEPS_PER_CYCLE = 16;
@@ -59,6 +57,7 @@ interface ProposedWrite extends Omit<PendingWrite, 'request'> {
 interface Batch {
   readonly clusterTime: number;
   readonly firstIndex: number;
+  readonly isMemoryFull: boolean;
   readonly proposals: Proposal[];
   readonly accepted: ProposedWrite[];
   readonly rejected: [Responder, Failure][];
@@ -85,6 +84,7 @@ type Context = Pick<
   | 'storage'
   | 'clock'
   | 'memory'
+  | 'ledger'
   | 'leaderTimeout'
   | 'levelOf'
   | 'scheduleReadyCycle'
@@ -122,8 +122,6 @@ export class Writes {
   readonly #blockedQueues = new Set<ForwardQueue>();
   readonly #proposed = new IndexedQueue<ProposedWrite>();
   readonly #maxUncommittedBytes: number;
-  /** Cached at each sweep, since `isMemoryFull` is too slow to call for every write. */
-  #isMemoryFull = false;
   /** A command whose application spans several Ready cycles. */
   #longCommand: Work<Outcome> | undefined;
 
@@ -141,7 +139,7 @@ export class Writes {
     this.#time = time;
     this.#featureLevel = featureLevel;
     this.#validator = new ProposalValidator(context);
-    this.#maxUncommittedBytes = context.memory.capLimit(MAX_UNCOMMITTED_BYTES);
+    this.#maxUncommittedBytes = context.ledger.accounts.log.maxBytes;
     this.#toPropose = new ProposalQueue(context.leaderTimeout / 4, this.#maxUncommittedBytes);
   }
 
@@ -300,8 +298,6 @@ export class Writes {
   /** Why this leader rejects a write; undefined if it accepts it. */
   #checkAdmission(request: WriteRequest, size: number): Failure | undefined {
     if (this.#context.storage.isFull) return diskFull("the leader's disk");
-    const { store, memory } = this.#context;
-    if (this.#isMemoryFull && needsMemory(request, store, memory)) return memoryFullFailure(store, memory);
     if (!this.#state.hasQuorum) return noQuorum();
     const { bytes } = this.#toPropose;
     // One write always fits. Renewals have extra room, so that other writes cannot make a lease expire.
@@ -332,6 +328,7 @@ export class Writes {
     const batch: Batch = {
       clusterTime: this.#time.now(),
       firstIndex,
+      isMemoryFull: isMemoryFull(this.#state),
       proposals: [],
       accepted: [],
       rejected: [],
@@ -353,8 +350,12 @@ export class Writes {
   /** Adds a write to the batch or rejects it. Returns false if it has to wait for a later cycle. */
   #checkAndAdd(batch: Batch, pending: PendingWrite): boolean {
     const { request, responder } = pending;
-    if (!this.#featureLevel.allows(request)) {
-      batch.rejected.push([responder, this.#featureLevel.rejectionFor(request)]);
+    const rejection = this.#featureLevel.allows(request)
+      ? checkMemory(request, this.#context, batch.isMemoryFull, this.#toPropose.uncommittedBytes)
+      : this.#featureLevel.rejectionFor(request);
+    if (rejection === 'wait') return false;
+    if (rejection !== undefined) {
+      batch.rejected.push([responder, rejection]);
       return true;
     }
     // No policy concerns a renewal.
@@ -464,10 +465,9 @@ export class Writes {
     if (!this.#toPropose.isEmpty) this.#context.scheduleReadyCycle();
   }
 
-  /** Refreshes `#isMemoryFull`, and fails writes that have waited too long. */
+  /** Fails writes that have waited too long. */
   sweep(): void {
     const now = this.#clock.now();
-    this.#isMemoryFull = isMemoryFull(this.#state);
     this.#toPropose.sweep(now);
     this.#sweepAwaitingLeader(now);
     this.#sweepProposed(now);

@@ -1,4 +1,5 @@
 import type { Entry } from '../kv/keyspace.ts';
+import { entryBytes, OBJECT_BYTES, stringBytes } from '../memory/sizes.ts';
 
 /** The change of one key in a revision. */
 export interface KeyEvent {
@@ -29,10 +30,8 @@ export interface HistoryBounds {
   readonly characters: number;
   /** Revisions younger than this, in milliseconds of cluster time, are retained beyond the `revisions` limit. */
   readonly time?: number;
-  /** Like `time`, but as far as spare memory allows (see `HistoryRetention`). */
+  /** Like `time`, but as far as spare memory allows (see `History.fitMemory`). */
   readonly extendedTime?: number;
-  /** The size that spare memory currently allows. It has no effect while it is below `characters`. */
-  readonly extendedCharacters?: number;
 }
 
 export const UNBOUNDED_HISTORY: HistoryBounds = {
@@ -47,16 +46,24 @@ export const NO_HISTORY: HistoryBounds = { revisions: 0, characters: 0 };
 /** A full chunk is shared between copies, and freed as a whole. */
 const REVISIONS_PER_CHUNK = 32;
 /** A revision above this size is freed as soon as it is compacted, without waiting for the rest of its chunk. */
-const LARGE_REVISION_CHARACTERS = 65_536;
-/** The estimated memory overhead of an event, in characters. */
+const LARGE_REVISION_BYTES = 65_536;
+/** What `HistoryBounds.characters` counts for an event besides its key and value. */
 export const EVENT_CHARACTERS = 64;
+
+/** The memory that an event alone holds. The entry that it wrote counts as a key until a later event replaces it. */
+export function eventBytes({ key, prev }: KeyEvent): number {
+  return OBJECT_BYTES.event + (prev === undefined ? 0 : stringBytes(key) + entryBytes(prev.value));
+}
+
+const NO_SIZE = { characters: 0, bytes: 0 };
 
 /** Consecutive revisions, in parallel arrays to save memory. */
 interface HistoryChunk {
   /** A revision with one event is stored as that event. Most revisions have only one. */
   readonly revisions: (Revision | KeyEvent)[];
-  /** For each revision, the value of `#addedCharacters` after it. */
+  /** For each revision, the values of `#addedCharacters` and `#addedBytes` after it. */
   readonly offsets: number[];
+  readonly byteOffsets: number[];
   readonly attributions: Attribution[];
   /** The cluster time of the last revision. */
   time: number;
@@ -79,12 +86,17 @@ export class History {
   /** Running totals, whose difference is the current size. */
   #addedCharacters = 0;
   #removedCharacters = 0;
+  #addedBytes = 0;
+  #removedBytes = 0;
+  /** See `fitMemory`. */
+  #maxBytes = Number.POSITIVE_INFINITY;
+  #extendedBytes = 0;
   /** See `setWatchProgress`. */
   #dispatchedRev = Number.POSITIVE_INFINITY;
   #deliveredRev = Number.POSITIVE_INFINITY;
-  /** The largest revision that some watch has not received yet, and its size. */
+  /** The largest revision that some watch has not received yet, and its sizes. */
   #largestUndeliveredRev = 0;
-  #largestCharacters = 0;
+  #largest = NO_SIZE;
   /** Revisions up to this one are compacted even if they are within the bounds. */
   #compactTargetRev = 0;
   /** The cluster time of the last revision. */
@@ -107,10 +119,14 @@ export class History {
     this.#inheritedRev = source.#inheritedRev;
     this.#addedCharacters = source.#addedCharacters;
     this.#removedCharacters = source.#removedCharacters;
+    this.#addedBytes = source.#addedBytes;
+    this.#removedBytes = source.#removedBytes;
+    this.#maxBytes = source.#maxBytes;
+    this.#extendedBytes = source.#extendedBytes;
     this.#dispatchedRev = source.#dispatchedRev;
     this.#deliveredRev = source.#deliveredRev;
     this.#largestUndeliveredRev = source.#largestUndeliveredRev;
-    this.#largestCharacters = source.#largestCharacters;
+    this.#largest = source.#largest;
     this.#compactTargetRev = source.#compactTargetRev;
     this.#time = source.#time;
     this.#earlyCompactions = source.#earlyCompactions;
@@ -122,7 +138,23 @@ export class History {
     return this.#bounds;
   }
 
-  /** The estimated size of the retained revisions. */
+  /** How long revisions are to be retained, in milliseconds; 0 if their age does not matter. */
+  get retentionMs(): number {
+    return this.#bounds.extendedTime ?? this.#bounds.time ?? 0;
+  }
+
+  /** The memory of the retained revisions. */
+  get bytes(): number {
+    return this.#addedBytes - this.#removedBytes;
+  }
+
+  /** The part of `bytes` that cannot yield: the revisions not yet dispatched, and the largest undelivered one. */
+  get awaitedBytes(): number {
+    const isLargestDispatched = this.#largestUndeliveredRev <= this.#dispatchedRev;
+    return this.bytesAfter(this.#dispatchedRev) + (isLargestDispatched ? this.#largestNeeded.bytes : 0);
+  }
+
+  /** The size of the retained revisions, as `HistoryBounds.characters` counts it. */
   get characters(): number {
     return this.#addedCharacters - this.#removedCharacters;
   }
@@ -132,7 +164,7 @@ export class History {
     return this.#addedCharacters;
   }
 
-  /** How many revisions the size limit has compacted before they reached the age to be retained. */
+  /** How many revisions were compacted for lack of memory before they reached the age to be retained. */
   get earlyCompactions(): number {
     return this.#earlyCompactions;
   }
@@ -152,6 +184,7 @@ export class History {
     }
     this.#compactedAttribution = this.attributionOf(rev);
     this.#removedCharacters = this.#addedCharacters - this.charactersAfter(rev);
+    this.#removedBytes = this.#addedBytes - this.bytesAfter(rev);
     this.#compactedRev = rev;
     const chunkCount = Math.floor((rev + 1 - this.#firstRev) / REVISIONS_PER_CHUNK);
     this.#chunks.splice(0, chunkCount);
@@ -161,11 +194,35 @@ export class History {
   /** The characters of the retained revisions after this one. */
   charactersAfter(rev: number): number {
     if (rev >= this.#lastRev) return 0;
-    return rev <= this.#compactedRev ? this.characters : this.#addedCharacters - this.#offsetOf(rev);
+    return rev <= this.#compactedRev
+      ? this.characters
+      : this.#addedCharacters - this.#offsetOf(rev, 'offsets');
   }
 
-  #offsetOf(rev: number): number {
-    return this.#chunkOf(rev).offsets[(rev - this.#firstRev) % REVISIONS_PER_CHUNK] ?? this.#addedCharacters;
+  bytesAfter(rev: number): number {
+    if (rev >= this.#lastRev) return 0;
+    return rev <= this.#compactedRev ? this.bytes : this.#addedBytes - this.#offsetOf(rev, 'byteOffsets');
+  }
+
+  /** Whether the revisions after this one exceed `maxCharacters`, or a quarter of what the history can retain. */
+  isFarBehind(rev: number, maxCharacters: number): boolean {
+    const { revisions, characters } = this.#bounds;
+    if (this.#lastRev - rev > revisions / 4 || this.bytesAfter(rev) > this.#maxBytes / 4) return true;
+    return this.charactersAfter(rev) > Math.min(maxCharacters, characters / 4);
+  }
+
+  #offsetOf(rev: number, unit: 'offsets' | 'byteOffsets'): number {
+    return this.#chunkOf(rev)[unit][(rev - this.#firstRev) % REVISIONS_PER_CHUNK] as number;
+  }
+
+  /**
+   * Limits the memory of the history to `maxBytes` plus `awaitedBytes`, whatever its bounds. Within `extendedBytes` it
+   * may exceed its bound in characters.
+   */
+  fitMemory(maxBytes: number, extendedBytes = 0): void {
+    this.#maxBytes = maxBytes;
+    this.#extendedBytes = extendedBytes;
+    this.#compact();
   }
 
   setBounds(bounds: HistoryBounds): void {
@@ -177,7 +234,7 @@ export class History {
   /**
    * Records the progress of the watches: synced ones have every revision through `dispatchedRev`, and those that are
    * catching up have every revision through `deliveredRev`. To retain undelivered revisions, the history may grow to
-   * twice its bounds, plus one revision of any size. `extendedCharacters` is not doubled, since no more memory is spare.
+   * twice its bounds, plus one revision of any size. The limits of `fitMemory` are not doubled.
    */
   setWatchProgress(dispatchedRev: number, deliveredRev = dispatchedRev): void {
     this.#dispatchedRev = dispatchedRev;
@@ -249,12 +306,13 @@ export class History {
     return chunk;
   }
 
-  /** Appends a revision. `time` is its cluster time, and `characters` the sum of `charactersOf` over its events. */
+  /** Appends a revision made at the cluster time `time`. Its sizes are the sums of `charactersOf` and `eventBytes`. */
   add(
     revision: Revision,
     time = 0,
     characters = revision.reduce((sum, event) => sum + this.charactersOf(event), 0),
     attribution = UNATTRIBUTED,
+    bytes = revision.reduce((sum, event) => sum + eventBytes(event), 0),
   ): void {
     this.#lastRev += 1;
     this.#time = time;
@@ -265,18 +323,22 @@ export class History {
     }
     let chunk = this.#chunks.at(-1);
     if (chunk === undefined || chunk.revisions.length === REVISIONS_PER_CHUNK) {
-      chunk = { revisions: [], offsets: [], attributions: [], time };
+      chunk = { revisions: [], offsets: [], byteOffsets: [], attributions: [], time };
       this.#chunks.push(chunk);
     }
     const [event] = revision;
     chunk.revisions.push(event !== undefined && revision.length === 1 ? event : revision);
-    this.#addedCharacters += characters + (attribution.message?.length ?? 0);
+    const { message } = attribution;
+    this.#addedCharacters += characters + (message?.length ?? 0);
+    this.#addedBytes += OBJECT_BYTES.revision + bytes + (message ? stringBytes(message) : 0);
     chunk.offsets.push(this.#addedCharacters);
+    chunk.byteOffsets.push(this.#addedBytes);
     chunk.attributions.push(attribution);
     chunk.time = time;
-    if (characters >= this.#largestNeededCharacters) {
+    const largest = this.#largestNeeded;
+    if (characters + bytes >= largest.characters + largest.bytes) {
       this.#largestUndeliveredRev = this.#lastRev;
-      this.#largestCharacters = characters;
+      this.#largest = { characters, bytes };
     }
     this.#compact();
   }
@@ -290,7 +352,7 @@ export class History {
 
   /**
    * The size charged for an event's previous value: 0 if an earlier retained revision holds that value. The value stays
-   * uncharged after that revision is compacted, so the real size can be up to twice the charged size.
+   * uncharged after that revision is compacted.
    */
   prevCharactersOf({ prev }: KeyEvent): number {
     return prev === undefined || prev.mod > this.#compactedRev ? 0 : prev.value.length;
@@ -304,43 +366,45 @@ export class History {
     this.#lastRev = rev;
     this.#compactedRev = rev;
     this.#removedCharacters = this.#addedCharacters;
+    this.#removedBytes = this.#addedBytes;
   }
 
   /** The size of the largest undelivered revision; 0 once it is delivered or compacted. */
-  get #largestNeededCharacters(): number {
-    return this.#largestUndeliveredRev > Math.max(this.#compactedRev, this.#deliveredRev)
-      ? this.#largestCharacters
-      : 0;
+  get #largestNeeded(): typeof NO_SIZE {
+    const isNeeded = this.#largestUndeliveredRev > Math.max(this.#compactedRev, this.#deliveredRev);
+    return isNeeded ? this.#largest : NO_SIZE;
   }
 
-  get #shouldRemoveOldest(): boolean {
-    if (this.#compactedRev < Math.min(this.#compactTargetRev, this.#dispatchedRev)) return true;
-    const { revisions, characters, extendedCharacters = 0 } = this.#bounds;
+  /** Why the oldest revision has to go; undefined if it stays. */
+  get #reasonToCompact(): 'request' | 'memory' | 'bounds' | undefined {
+    if (this.#compactedRev < Math.min(this.#compactTargetRev, this.#dispatchedRev)) return 'request';
+    const { revisions, characters, extendedTime } = this.#bounds;
     const count = this.#lastRev - this.#compactedRev;
     const isOldestUndelivered = this.#compactedRev >= this.#deliveredRev;
-    if (isOldestUndelivered && count <= 1) return false;
-    const maxCharacters = isOldestUndelivered
-      ? Math.max(2 * characters, extendedCharacters) + this.#largestNeededCharacters
-      : Math.max(characters, extendedCharacters);
-    if (this.characters > maxCharacters) return true;
-    if (count <= (isOldestUndelivered ? 2 * revisions : revisions)) return false;
-    return !this.#isOldestRecent;
+    if (isOldestUndelivered && count <= 1) return undefined;
+    if (this.bytes > this.#maxBytes && this.bytes - this.awaitedBytes > this.#maxBytes) return 'memory';
+    const largest = this.#largestNeeded;
+    const maxCharacters = isOldestUndelivered ? 2 * characters + largest.characters : characters;
+    if (this.characters > maxCharacters && this.bytes - largest.bytes > this.#extendedBytes)
+      return extendedTime === undefined ? 'bounds' : 'memory';
+    const maxRevisions = isOldestUndelivered ? 2 * revisions : revisions;
+    return count <= maxRevisions || this.#isOldestRecent ? undefined : 'bounds';
   }
 
   get #isOldestRecent(): boolean {
-    const time = this.#bounds.extendedTime ?? this.#bounds.time;
-    return time !== undefined && (this.#chunks[0]?.time ?? 0) + time >= this.#time;
+    return this.retentionMs > 0 && (this.#chunks[0]?.time ?? 0) + this.retentionMs >= this.#time;
   }
 
   #compact(): void {
-    while (this.#shouldRemoveOldest) {
-      if (this.#compactedRev >= this.#compactTargetRev && this.#isOldestRecent) this.#earlyCompactions += 1;
+    for (let reason = this.#reasonToCompact; reason !== undefined; reason = this.#reasonToCompact) {
+      if (reason === 'memory' && this.#isOldestRecent) this.#earlyCompactions += 1;
       this.#compactedAttribution = this.attributionOf(this.#compactedRev + 1);
       this.#compactedRev += 1;
-      const size = this.#offsetOf(this.#compactedRev) - this.#removedCharacters;
-      this.#removedCharacters += size;
+      this.#removedCharacters = this.#offsetOf(this.#compactedRev, 'offsets');
+      const bytes = this.#offsetOf(this.#compactedRev, 'byteOffsets') - this.#removedBytes;
+      this.#removedBytes += bytes;
       if (this.#compactedRev - this.#firstRev + 1 < REVISIONS_PER_CHUNK) {
-        if (size > LARGE_REVISION_CHARACTERS) this.#clearRevision(this.#compactedRev);
+        if (bytes > LARGE_REVISION_BYTES) this.#clearRevision(this.#compactedRev);
         continue;
       }
       this.#chunks.shift();
@@ -357,8 +421,14 @@ export class History {
   }
 }
 
-function copyChunk({ revisions, offsets, attributions, time }: HistoryChunk): HistoryChunk {
-  return { revisions: [...revisions], offsets: [...offsets], attributions: [...attributions], time };
+function copyChunk({ revisions, offsets, byteOffsets, attributions, time }: HistoryChunk): HistoryChunk {
+  return {
+    revisions: [...revisions],
+    offsets: [...offsets],
+    byteOffsets: [...byteOffsets],
+    attributions: [...attributions],
+    time,
+  };
 }
 
 function isRevision(stored: Revision | KeyEvent): stored is Revision {

@@ -1,4 +1,5 @@
 import { type Entry, newEntry } from '../kv/keyspace.ts';
+import { entryBytes, OBJECT_BYTES, stringBytes } from '../memory/sizes.ts';
 import { isNonNegativeInteger } from '../raft/log.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { LeaseId } from '../wire/fields.ts';
@@ -122,14 +123,9 @@ interface HistoryHeader {
 
 /** Rebuilds a store from the records of `serializeStore`. Throws at the first malformed record. */
 export class ImageReader {
-  readonly #store: Store;
-  readonly #keptVersions: KeptVersionsReader;
-  /**
-   * How many more characters of previous values may be left out of the history's size. The node that wrote the snapshot
-   * did not count these values (see `History.prevCharactersOf`), so counting them here would shorten a full history at
-   * each restart.
-   */
-  #remainingExemptPrevChars: number;
+  readonly #store = new Store(undefined, UNBOUNDED_HISTORY);
+  readonly #keptVersions = new KeptVersionsReader(this.#store.versions);
+  readonly #maxBytes: number;
   #header: ImageHeader | undefined;
   /** The revision that is being read. */
   #revision: KeyEvent[] | undefined;
@@ -143,13 +139,11 @@ export class ImageReader {
   #previousEntry: Entry | undefined;
 
   /**
-   * `maxHistoryCharacters`: the oldest revisions beyond this size are dropped while reading, since the node that wrote
-   * the snapshot may have had more memory. The caller can set the other limits of the history later.
+   * The oldest revisions are dropped while the store exceeds `maxBytes`, since the node that wrote the snapshot may have
+   * had more memory. The caller can set the bounds of the history later.
    */
-  constructor(maxHistoryCharacters = Number.POSITIVE_INFINITY) {
-    this.#store = new Store(undefined, { ...UNBOUNDED_HISTORY, characters: maxHistoryCharacters });
-    this.#keptVersions = new KeptVersionsReader(this.#store.versions);
-    this.#remainingExemptPrevChars = maxHistoryCharacters;
+  constructor(maxBytes = Number.POSITIVE_INFINITY) {
+    this.#maxBytes = maxBytes;
   }
 
   addRecord(record: unknown): void {
@@ -242,6 +236,8 @@ export class ImageReader {
     this.#store.finishRestore();
     this.#store.history.resetTo(rev, date);
     this.#store.history.restoreInherited(inherited);
+    const { keys, versions, leases } = this.#store.memory;
+    this.#store.history.fitMemory(Math.max(0, this.#maxBytes - keys - versions - leases));
     this.#store.epoch = epoch;
     this.#store.accessLog = new AccessLog(access?.rights, access?.logins);
   }
@@ -313,12 +309,11 @@ export class ImageReader {
     const { time = 0 } = this.#header ?? {};
     // A revision's cluster time is not stored. Without a date to derive it from, it gets the time of the snapshot.
     const clusterTime = date === undefined || epoch === undefined ? time : Math.min(time, date - epoch);
+    // Previous values are left out of the size. The node that wrote the snapshot did not count those that it wrote (see
+    // `History.prevCharactersOf`), so counting them here would shorten a full history at each restart.
     let characters = 0;
-    for (const event of this.#revision) {
-      const exemptChars = Math.min(history.prevCharactersOf(event), this.#remainingExemptPrevChars);
-      this.#remainingExemptPrevChars -= exemptChars;
-      characters += history.charactersOf(event) - exemptChars;
-    }
+    for (const event of this.#revision)
+      characters += history.charactersOf(event) - history.prevCharactersOf(event);
     history.add(this.#revision, clusterTime, characters, this.#attribution);
     this.#revision = undefined;
   }
@@ -339,6 +334,23 @@ export class ImageReader {
     if (history.lastRev !== rev) throw new Error(`its history ends at ${history.lastRev} instead of ${rev}`);
     return this.#store;
   }
+}
+
+/** Estimates the memory of the keys and kept versions in an image, without building them. */
+export class ImageSizer {
+  bytes = 0;
+
+  addRecord(record: unknown): void {
+    const { 0: key, 1: value } = record as Readonly<Record<number, unknown>>;
+    const { versions, change } = record as { versions?: { key: string }; change?: { prev?: Entry } };
+    if (typeof key === 'string' && typeof value === 'string')
+      this.bytes += OBJECT_BYTES.key + stringBytes(key) + entryBytes(value);
+    else if (versions !== undefined) this.bytes += OBJECT_BYTES.keptKey + stringBytes(versions.key);
+    else if (change !== undefined)
+      this.bytes += OBJECT_BYTES.keptChange + (change.prev ? entryBytes(change.prev.value) : 0);
+  }
+
+  finish(): undefined {}
 }
 
 /** Shares equal entries, so that the restored store takes no more memory than the original. */

@@ -3,7 +3,7 @@
  * `{purge: {from, to, rev, date}}`, and for each key `{versions: {key, count, isDeleted, trimmed}}`, followed by `count`
  * records `{change: {rev, item, owner, prev, date, user, message}}`. The hash of the image verifies their content.
  */
-import type { Attribution } from './history.ts';
+import { type Attribution, UNATTRIBUTED } from './history.ts';
 import type { KeptChange, KeptVersions, Moment, Purge } from './kept-versions.ts';
 
 interface VersionsRecord {
@@ -30,6 +30,7 @@ export class KeptVersionsReader {
   /** The key whose changes are being read. */
   #current: VersionsRecord | undefined;
   #changes: KeptChange[] = [];
+  #attribution = UNATTRIBUTED;
 
   constructor(versions: KeptVersions) {
     this.#versions = versions;
@@ -50,7 +51,11 @@ export class KeptVersionsReader {
   #addChange({ rev, item, owner, prev, date, user, message }: ChangeRecord): void {
     if (this.#current === undefined) throw new Error('change record without a key');
     const { key, count, isDeleted, trimmed } = this.#current;
-    const attribution = message === undefined ? { date, user } : { date, user, message };
+    // The keys of one write are often adjacent, and share their attribution as they did in the store that was saved.
+    const last = this.#attribution;
+    if (date !== last.date || user !== last.user || message !== last.message)
+      this.#attribution = message === undefined ? { date, user } : { date, user, message };
+    const attribution = this.#attribution;
     if (this.#changes.push({ key, rev, item, owner, prev, attribution }) < count) return;
     this.#versions.restore(key, this.#changes, isDeleted, trimmed);
     this.#current = undefined;

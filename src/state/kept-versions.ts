@@ -12,6 +12,7 @@
 import { BTree, type Tree } from '../kv/b-tree.ts';
 import type { KeyRange } from '../kv/key-range.ts';
 import type { Entry } from '../kv/keyspace.ts';
+import { entryBytes, OBJECT_BYTES, stringBytes } from '../memory/sizes.ts';
 import { byCodePoint } from '../wire/key-order.ts';
 import { keyBytes, utf8Bytes } from '../wire/text.ts';
 import {
@@ -48,9 +49,7 @@ export interface KeptChange extends Position {
   readonly attribution: Attribution;
 }
 
-interface HashedChange extends KeptChange {
-  readonly hash: Hash;
-}
+interface HashedChange extends KeptChange, Hash {}
 
 /** The kept changes of one key. Immutable. */
 export interface KeyVersions {
@@ -68,9 +67,6 @@ export interface Purge extends KeyRange, Moment {}
 /** Beyond this number, the two oldest purges are merged into one that covers both. */
 const MAX_PURGES = 256;
 const VISITS_PER_STEP = 512;
-/** Estimated memory overhead per change and per key. */
-const CHANGE_OVERHEAD_BYTES = 300;
-const KEY_OVERHEAD_BYTES = 150;
 
 export class KeptVersions {
   readonly #byKey: Tree<string, KeyVersions>;
@@ -163,7 +159,8 @@ export class KeptVersions {
     if (isIgnored || (isDeleted && change.prev === undefined)) this.rollBack(key, rev);
     else if (current !== undefined && change === last) this.#replace(key, current, { ...current, isDeleted });
     else {
-      const changes = [...(current?.changes ?? []), withHash(change)];
+      // Spreading would allocate room for 16 more changes.
+      const changes = (current?.changes ?? []).concat(withHash(change));
       const versions = { changes, isDeleted, trimmed: current?.trimmed };
       this.#replace(key, current, withLast(versions, limit, ignoresLeased));
     }
@@ -263,7 +260,7 @@ export class KeptVersions {
       this.#accountChange(changes[start] as HashedChange, sign);
     for (; start < end && (changes[end - 1] as HashedChange).rev > lastShared; end -= 1)
       this.#accountChange(changes[end - 1] as HashedChange, sign);
-    this.#bytes += sign * KEY_OVERHEAD_BYTES;
+    this.#bytes += sign * OBJECT_BYTES.keptKey;
     if (isDeleted || trimmed !== undefined)
       this.#digest.toggle(
         combineHashes(hashOfText(key), hashOfNumbers(Number(isDeleted), trimmed?.rev ?? 0)),
@@ -274,12 +271,17 @@ export class KeptVersions {
   }
 
   #accountChange(change: HashedChange, sign: 1 | -1): void {
-    const { key, prev, owner, attribution, hash } = change;
+    const {
+      key,
+      prev,
+      owner,
+      attribution: { message },
+    } = change;
     if (sign === 1) this.#byPosition.set(change, change);
     else this.#byPosition.delete(change);
-    this.#digest.toggle(hash);
-    const characters = key.length + (prev?.value.length ?? 0) + (attribution.message?.length ?? 0);
-    this.#bytes += sign * (CHANGE_OVERHEAD_BYTES + characters);
+    this.#digest.toggle(change);
+    const contentBytes = (prev ? entryBytes(prev.value) : 0) + (message ? stringBytes(message) : 0);
+    this.#bytes += sign * (OBJECT_BYTES.keptChange + stringBytes(key) + contentBytes);
     if (prev !== undefined && owner > 0)
       this.#quotaUsage.addKeys(owner, 0, sign * (keyBytes(key) + utf8Bytes(prev.value)));
   }
@@ -307,8 +309,8 @@ function withHash({ key, rev, item, prev, owner, attribution }: KeptChange): Has
   const { user = '', message = '' } = attribution;
   const entryHash = prev === undefined ? hashOfText(key) : hashOf(key, prev, owner, true);
   const authorHash = combineHashes(hashOfText(user), hashOfText(message));
-  const hash = combineHashes(combineHashes(hashOfNumbers(rev, item), entryHash), authorHash);
-  return { key, rev, item, prev, owner, attribution, hash };
+  const { high, low } = combineHashes(combineHashes(hashOfNumbers(rev, item), entryHash), authorHash);
+  return { key, rev, item, prev, owner, attribution, high, low };
 }
 
 /** Whether a key has a lease or is absent, both before and after a change. */

@@ -1,3 +1,4 @@
+import { OBJECT_BYTES } from '../memory/sizes.ts';
 import { jsonBytesOf } from '../wire/json.ts';
 import { byCodePoint } from '../wire/key-order.ts';
 import type { RequestOf } from '../wire/ops.ts';
@@ -15,9 +16,6 @@ export interface PolicyChain {
   readonly policy: Policy;
   readonly outer: PolicyChain | undefined;
 }
-
-/** The estimated memory overhead of a policy. */
-const POLICY_OVERHEAD_BYTES = 200;
 
 /** The policies of all prefixes. Immutable, like `Access`: each change creates a new object. */
 export class Policies {
@@ -70,6 +68,17 @@ export class Policies {
     return 0;
   }
 
+  /** The prefixes whose keys have kept versions, without those inside another. */
+  get versionedPrefixes(): string[] {
+    const prefixes: string[] = [];
+    for (const { prefix, keepVersions } of this.all()) {
+      const last = prefixes.at(-1);
+      if (keepVersions !== undefined && (last === undefined || !prefix.startsWith(last)))
+        prefixes.push(prefix);
+    }
+    return prefixes;
+  }
+
   /** The policies with a schema that apply to a key, longest prefix first. */
   schemasOf(key: string): Policy[] {
     const policies: Policy[] = [];
@@ -95,7 +104,7 @@ export class Policies {
   #count(policy: Policy | undefined, sign: 1 | -1): void {
     if (policy === undefined) return;
     this.#digest.toggle(fingerprintOf({ policy }));
-    this.#bytes += sign * (POLICY_OVERHEAD_BYTES + jsonBytesOf(policy));
+    this.#bytes += sign * (OBJECT_BYTES.policy + jsonBytesOf(policy));
   }
 }
 

@@ -1,4 +1,5 @@
 import { BTree, type Tree } from '../kv/b-tree.ts';
+import { OBJECT_BYTES } from '../memory/sizes.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import { LONG_STRING_LENGTH } from '../wire/json.ts';
 import { type Rejection, rejection } from '../wire/rejection.ts';
@@ -125,7 +126,7 @@ export class Session implements LazyDigestItem {
 
   /** Estimated memory use. */
   get bytes(): number {
-    return SESSION_OVERHEAD_BYTES + this.#results.length * RESULT_OVERHEAD_BYTES + this.#characters;
+    return OBJECT_BYTES.session + this.#results.length * OBJECT_BYTES.retainedResult + this.#characters;
   }
 
   get results(): readonly RetainedResult[] {
@@ -212,9 +213,6 @@ const MAX_CHARACTERS_PER_SESSION = 8_388_608;
 export const MAX_EVICTABLE_CHARACTERS = 2 ** 29;
 /** Results up to this size are never replaced by a marker (see `evictedResult`). */
 const MAX_SMALL_RESULT_CHARACTERS = 512;
-/** Estimated memory overhead per session and per result. */
-const SESSION_OVERHEAD_BYTES = 400;
-const RESULT_OVERHEAD_BYTES = 220;
 const EXPIRIES_PER_STEP = 16;
 
 /**

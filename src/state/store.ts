@@ -1,5 +1,6 @@
-import type { KeyRange } from '../kv/key-range.ts';
+import { type KeyRange, rangeOf } from '../kv/key-range.ts';
 import { type Entry, Keyspace } from '../kv/keyspace.ts';
+import { entryBytes, OBJECT_BYTES, stringBytes } from '../memory/sizes.ts';
 import { isBinaryKey } from '../wire/binary-key.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { LeaseId } from '../wire/fields.ts';
@@ -11,6 +12,7 @@ import { Digest, type Hash, hashOf, hashOfNumbers, isFastHashLength } from './di
 import {
   type Attribution,
   DEFAULT_HISTORY,
+  eventBytes,
   History,
   type HistoryBounds,
   type KeyEvent,
@@ -37,13 +39,16 @@ interface HashedEntry extends Hash {
 /** When deleting a lease's keys, the scan restarts from the tree's root after skipping this many unrelated keys. */
 const MAX_SKIPPED_KEYS = 32;
 const EVENTS_PER_STEP = 1_024;
-/** Estimated memory overhead per key and per lease. */
-const KEY_OVERHEAD_BYTES = 160;
-const LEASE_OVERHEAD_BYTES = 200;
 export const TIMESTAMP_RESOLUTION_MS = 100;
 /** Directives for `editRange`. */
 const DELETE = { delete: true };
 const STOP = { break: true };
+
+/** A long-lived copy of the store, and the memory of the keys that the store still has in common with it. */
+export interface Pin {
+  readonly copy: Store;
+  sharedKeyBytes: number;
+}
 
 /** The private state of a `Store`. A copy shares every part that the constructor does not clone. */
 interface StoreParts {
@@ -56,8 +61,11 @@ interface StoreParts {
   /** Whether any key has ever been hashed with the fast hash. */
   hasFastHashedKeys: boolean;
   maxValueLength: number;
-  /** The total length of all keys and values. */
-  characters: number;
+  /** The memory of all keys and their entries. */
+  keyBytes: number;
+  /** How many keys have a policy that keeps versions. They are counted again once the policies have changed. */
+  versionedKeys: number;
+  countedPolicies: Policies | undefined;
   /** The time and the user of the current write. */
   attribution: Attribution;
 }
@@ -95,6 +103,8 @@ export class Store {
    * may give a login id to another user.
    */
   tokenKey: string | undefined = undefined;
+  /** See `FrozenStore`. Not replicated. */
+  readonly pins = new Set<Pin>();
   #parts: StoreParts = {
     keys: new Keyspace(),
     digest: new Digest(),
@@ -104,7 +114,9 @@ export class Store {
     fastHashAfterRev: Number.POSITIVE_INFINITY,
     hasFastHashedKeys: false,
     maxValueLength: 0,
-    characters: 0,
+    keyBytes: 0,
+    versionedKeys: 0,
+    countedPolicies: undefined,
     attribution: UNATTRIBUTED,
   };
 
@@ -121,6 +133,7 @@ export class Store {
   /** Running totals for the pending events, so that `commit` need not iterate over them. */
   #pendingSetCount = 0;
   #pendingCharacters = 0;
+  #pendingBytes = 0;
   /** The entry that each pending event replaced, so that a rollback need not rehash it. */
   #replacedEntries: (HashedEntry | undefined)[] = [];
 
@@ -146,6 +159,20 @@ export class Store {
     this.#attributionTime = -1;
   }
 
+  /**
+   * Frees the data, to make room for a snapshot that will replace it. The revision, the feature level and the users
+   * stay, since they are needed to handle requests meanwhile.
+   */
+  clear(): void {
+    const empty = new Store(undefined, this.history.bounds);
+    empty.history.resetTo(this.rev);
+    empty.restoreRev(this.rev, this.time);
+    empty.raiseFeatureLevel(this.level);
+    const { access, tokenKey, ancestors, lastBackupAt } = this;
+    this.pins.clear();
+    this.replaceWith(Object.assign(empty, { access, tokenKey, ancestors, lastBackupAt }));
+  }
+
   get #keys(): Keyspace<HashedEntry> {
     return this.#parts.keys;
   }
@@ -158,12 +185,42 @@ export class Store {
   /** Estimated memory use in bytes. */
   get memory(): { readonly [Kind in 'keys' | 'versions' | 'history' | 'leases' | 'sessions']: number } {
     return {
-      keys: this.#parts.characters + this.#keys.tree.size * KEY_OVERHEAD_BYTES + this.policies.bytes,
+      keys: this.#parts.keyBytes + this.policies.bytes,
       versions: this.versions.bytes,
-      history: this.history.characters,
-      leases: this.leases.size * LEASE_OVERHEAD_BYTES,
+      history: this.history.bytes,
+      leases: this.leases.size * OBJECT_BYTES.lease,
       sessions: this.sessions.bytes,
     };
+  }
+
+  /** What only the pinned copies keep in memory. They share most of that, so the largest one counts. */
+  get pinnedBytes(): number {
+    let bytes = 0;
+    for (const { copy, sharedKeyBytes } of this.pins) {
+      const { keys, versions, history } = copy.memory;
+      const sharedBytes =
+        sharedKeyBytes +
+        Math.min(versions, this.versions.bytes) +
+        copy.history.bytesAfter(this.history.compacted);
+      bytes = Math.max(bytes, keys + versions + history - sharedBytes);
+    }
+    return bytes;
+  }
+
+  /** The most that removing this many keys allocates under these policies, before it frees anything. */
+  removalBytes(policies = this.policies, keys = this.size): number {
+    const parts = this.#parts;
+    if (parts.countedPolicies !== this.policies)
+      parts.versionedKeys = this.#countVersionedKeys(this.policies);
+    parts.countedPolicies = this.policies;
+    const versionedKeys =
+      policies === this.policies ? parts.versionedKeys : this.#countVersionedKeys(policies);
+    const { removal, keptKey, keptChange } = OBJECT_BYTES;
+    return Math.min(keys, this.size) * removal + Math.min(keys, versionedKeys) * (keptKey + keptChange);
+  }
+
+  #countVersionedKeys({ versionedPrefixes }: Policies): number {
+    return versionedPrefixes.reduce((sum, prefix) => sum + this.count(rangeOf({ prefix })), 0);
   }
 
   get bytes(): number {
@@ -232,7 +289,8 @@ export class Store {
   raiseFeatureLevel(featureLevel: number): void {
     if (featureLevel <= this.level) return;
     this.#parts.featureLevel = featureLevel;
-    if (this.usesFastHash) this.#parts.fastHashAfterRev = Math.min(this.#parts.fastHashAfterRev, this.#keys.rev);
+    if (this.usesFastHash)
+      this.#parts.fastHashAfterRev = Math.min(this.#parts.fastHashAfterRev, this.#keys.rev);
   }
 
   /** Whether long strings written from now on use the fast hash. */
@@ -399,6 +457,7 @@ export class Store {
     else this.#pendingEvents.push(event);
     if (event.entry !== undefined) this.#pendingSetCount += 1;
     this.#pendingCharacters += this.history.charactersOf(event);
+    this.#pendingBytes += eventBytes(event);
   }
 
   #keepVersion({ key, entry, prev }: KeyEvent, owner: number): void {
@@ -426,7 +485,8 @@ export class Store {
     // Fast path: most writes overwrite a key without changing its owner.
     if (before !== undefined && after !== undefined && before.owner === after.owner) {
       const [newValue, oldValue] = [after.entry.value, before.entry.value];
-      this.#parts.characters += newValue.length - oldValue.length;
+      this.#adjustMemory(key, before.entry, -1);
+      this.#adjustMemory(key, after.entry, 1);
       if (after.owner > 0) this.quotaUsage.addKeys(after.owner, 0, utf8Bytes(newValue) - utf8Bytes(oldValue));
     } else {
       if (before !== undefined) this.#adjustUsage(key, before, -1);
@@ -443,9 +503,17 @@ export class Store {
   }
 
   #adjustUsage(key: string, { entry, owner }: HashedEntry, sign: 1 | -1): void {
-    const { value } = entry;
-    this.#parts.characters += sign * (key.length + value.length);
-    if (owner > 0) this.quotaUsage.addKeys(owner, sign, sign * (keyBytes(key) + utf8Bytes(value)));
+    this.#adjustMemory(key, entry, sign);
+    if (this.#parts.countedPolicies?.size && this.policies.keepVersionsOf(key) > 0)
+      this.#parts.versionedKeys += sign;
+    if (owner > 0) this.quotaUsage.addKeys(owner, sign, sign * (keyBytes(key) + utf8Bytes(entry.value)));
+  }
+
+  #adjustMemory(key: string, { value, mod, lease }: Entry, sign: 1 | -1): void {
+    const objectBytes = OBJECT_BYTES.key + (lease === undefined ? 0 : OBJECT_BYTES.attachment);
+    const bytes = sign * (objectBytes + stringBytes(key) + entryBytes(value));
+    this.#parts.keyBytes += bytes;
+    if (this.pins.size > 0) for (const pin of this.pins) if (mod <= pin.copy.rev) pin.sharedKeyBytes += bytes;
   }
 
   /** Completes the current write, and returns its revision. */
@@ -461,12 +529,13 @@ export class Store {
 
   /** Like `commit`, but yields regularly, since a write can touch a million keys. */
   *commitInSteps(): Generator<void, number, void> {
-    return this.#finishCommit(yield* mergeEventsByKey(this.#pendingEvents));
+    const events = this.#pendingEvents;
+    return this.#finishCommit(this.#pendingSetCount === 0 ? events : yield* mergeEventsByKey(events));
   }
 
   #finishCommit(events: Revision): number {
     this.#keys.commit();
-    this.history.add(events, this.time, this.#pendingCharacters, this.attribution);
+    this.history.add(events, this.time, this.#pendingCharacters, this.attribution, this.#pendingBytes);
     this.#resetPending();
     return this.#keys.rev;
   }
@@ -476,6 +545,7 @@ export class Store {
     this.#pendingEvents = [];
     this.#pendingSetCount = 0;
     this.#pendingCharacters = 0;
+    this.#pendingBytes = 0;
     // Most writes have one event and reuse the array.
     if (this.#replacedEntries.length > 1) this.#replacedEntries = [];
   }

@@ -224,6 +224,7 @@ const MAP_FIELDS: ReadonlyMap<string, readonly [name: string, content: string]> 
   ['InitRequest.nodes', ['id', 'address']],
   ['InitRequest.instances', ['id', 'instance']],
   ['HelpReply.ops', ['op', 'usage']],
+  ['StatusReply.memory', ['account', 'bytes']],
 ]);
 
 /** A protobuf string cannot hold a binary key. An encoder would replace its bytes, and so name another key. */

@@ -76,6 +76,11 @@ export interface Status {
   readonly keys: number;
   /** About how many bytes of memory the keys take, with their history, leases and sessions. */
   readonly bytes?: number;
+  /**
+   * From stage 4: the bytes in each account of the node's memory ledger, such as `keys`, `history` or `replies`. The
+   * accounts may change between versions.
+   */
+  readonly memory?: Readonly<Record<string, number>>;
   /** Clients that are connected. */
   readonly connections: number;
   readonly watches: number;

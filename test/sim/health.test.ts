@@ -215,11 +215,11 @@ describe('health is derived from progress', () => {
 
   long.it('a follower that is out of memory is reported as stuck, not as having a network problem', () => {
     simulate((cluster, _n1, _n2, n3) => {
-      n3.memory.isExhausted = true;
+      n3.heap.fill(0.9);
       cluster.write();
       expect(cluster.stalls).to.deep.equal({ n3: ['replication'] });
       expect(statusOf(n3).notice).to.match(/^n3 is out of memory[^;]*$/);
-      n3.memory.isExhausted = false;
+      n3.heap.fill(0);
     });
   });
 

@@ -63,8 +63,12 @@ const GAUGES: GaugeTable<(status: Status, server: Frontend) => number> = {
 /** Early-warning gauges (see examples/alerts.yaml). An unknown value is NaN. */
 const HEALTH_GAUGES: GaugeTable<(metrics: HealthMetrics) => number> = {
   raftline_heap_used_bytes: [
-    'Bytes of the heap in use, without garbage; the memory counts as full at 65 % of the limit',
+    'Bytes of the heap in use, without garbage and requests in flight',
     ({ heap }) => heap.used,
+  ],
+  raftline_memory_free_bytes: [
+    'Bytes of data that can be added before the memory is full; negative beyond that',
+    ({ heap }) => heap.free,
   ],
   raftline_heap_limit_bytes: ['The V8 heap limit in bytes', ({ heap }) => heap.most],
   raftline_last_backup_timestamp_seconds: [
@@ -85,6 +89,7 @@ export class Metrics implements MetricsRecorder {
   readonly #registry = new Registry();
   readonly #gauges: ReadonlyMap<string, Gauge>;
   readonly #info: Gauge;
+  readonly #memory: Gauge;
   readonly #memberLag: Gauge;
   readonly #memberActive: Gauge;
   readonly #memberStuck: Gauge;
@@ -120,6 +125,7 @@ export class Metrics implements MetricsRecorder {
       'cluster',
       'stage',
     ]);
+    this.#memory = gauge('raftline_memory_bytes', 'Bytes in an account of the memory ledger', ['account']);
     this.#memberLag = gauge(
       'raftline_member_lag_entries',
       'On the leader: entries that a member does not have yet',
@@ -200,9 +206,10 @@ export class Metrics implements MetricsRecorder {
       this.#requests.inc({ op, code }, count);
     }
     this.#replyCounts.clear();
-    const { node, version, cluster, stage, role, members, stalled = [] } = status;
+    const { node, version, cluster, stage, role, members, stalled = [], memory = {} } = status;
     for (const metric of [this.#info, this.#memberLag, this.#memberActive, this.#memberStuck]) metric.reset();
     this.#info.set({ node, version, cluster: cluster ?? '', stage }, 1);
+    for (const [account, bytes] of Object.entries(memory)) this.#memory.set({ account }, bytes);
     for (const kind of STALLS) this.#stalled.set({ kind }, Number(stalled.includes(kind)));
     for (const { id: member, lag, active, stuck = false } of role === 'leader' ? members : []) {
       if (lag !== undefined) this.#memberLag.set({ member }, lag);

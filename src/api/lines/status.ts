@@ -28,6 +28,7 @@ export const STATUS_WITHOUT_LOG: Omit<
   lost: undefined,
   notice: undefined,
   stalled: undefined,
+  memory: undefined,
   ...EMPTY_LOG,
   watches: 0,
 };

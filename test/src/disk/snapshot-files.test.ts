@@ -9,6 +9,7 @@ import { State } from '../../../src/raft/state.ts';
 import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { serializeStore } from '../../../src/state/image.ts';
 import { Store } from '../../../src/state/store.ts';
+import { runToCompletion } from '../../../src/state/work.ts';
 import { long, RUNS_LONG_TESTS } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { FaultyDisk } from './faulty-disk.ts';
@@ -341,11 +342,11 @@ describe(
       const incoming = snapshots.receive({ index, term }, hash);
       if (incoming === undefined) throw new Error('no room');
       for (const line of lines) incoming.append([line]);
-      expect(incoming.loaded?.state.hash).to.equal(stateAt(index).hash);
       const snapshotInfo = await new Promise<Parameters<typeof snapshots.promote>[0]>(resolve =>
         snapshots.save(incoming, resolve),
       );
       snapshots.promote(snapshotInfo, false);
+      expect(runToCompletion(snapshots.load(snapshotInfo))?.hash).to.equal(stateAt(index).hash);
     }
 
     it('an installed snapshot replaces a log that does not match, and the log restarts after it', async () => {
@@ -470,7 +471,7 @@ describe(
           .split('\n');
         const incoming = snapshots.receive(position, source.hash ?? '');
         for (const line of lines) incoming?.append([line]);
-        expect(incoming?.loaded?.state.size).to.equal(40);
+        expect(incoming?.stateBytes).to.equal(store.memory.keys);
         const isSynced = () =>
           disk.calls.some(call => call.startsWith('fdatasync') && call.includes('incoming'));
         while (failures.length === 0 ? !isSynced() : journal.fatal.length === 0) await flushCallbacks();

@@ -12,7 +12,7 @@ const HEALTHY: NodeStatus = {
   hold: undefined,
   stalled: undefined,
   ...{ stage: 8, role: 'follower', removed: undefined, lost: undefined, notice: undefined, leader: null },
-  ...{ keys: 0, bytes: 0, watches: 0, members },
+  ...{ keys: 0, bytes: 0, memory: undefined, watches: 0, members },
 };
 
 const leader = (id: string) => ({ id, address: `${id}:7001` });

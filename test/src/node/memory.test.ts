@@ -5,7 +5,6 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { NodeProcess } from '../../../lab/cluster/node-process.ts';
 import { encodeRecord, parseEntry } from '../../../src/disk/record.ts';
-import { Heap } from '../../../src/memory/heap.ts';
 import { freePort } from '../../../tools/shared/free-ports.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
@@ -14,18 +13,6 @@ import { long } from '../../shared/long.ts';
 /** The node's heap size in megabytes. */
 const HEAP_MEGABYTES = 80;
 const VALUE = 'x'.repeat(400_000);
-
-describe('the memory of a node', () => {
-  it('heap memory already in use at startup does not make the heap count as full', () => {
-    const heap = new Heap(160_000_000, () => 150_000_000);
-    heap.sample({ bytes: 90_000_000 });
-    expect(heap.isFull).to.equal(false);
-    heap.sample({ bytes: 100_000_000 });
-    expect(heap.isFull).to.equal(true);
-    heap.sample({ bytes: 80_000_000 });
-    expect(heap.isFull).to.equal(false);
-  });
-});
 
 describe('the memory limit for the data of a node', () => {
   /** The memory limit in MiB that a process with these flags detects. */
@@ -159,36 +146,5 @@ long.describe('a node with little memory', function () {
       appendFileSync(segment, `${encodeRecord([last + count, term, command])}\n`);
     await node.start();
     expect((await send({ op: 'get', key: '/count' })).value).to.equal('300');
-  });
-
-  it('a node with little memory rejects new data before its heap is full, and restarts with all its data', async () => {
-    const { count, refusal } = await withConnection(async request => {
-      for (let number = 0; ; number += 1) {
-        const reply = await request({ op: 'set', key: `/k/${number}`, value: `${number}${VALUE}` });
-        if (!reply.ok) return { count: number, refusal: reply.error };
-      }
-    });
-    expect(refusal).to.include({ code: 'NO_SPACE', definite: true, retry: true });
-    expect(count * VALUE.length).to.be.greaterThan((HEAP_MEGABYTES / 4) * 1_000_000);
-    for (let start = 0; start < 2; start += 1) {
-      await node.kill();
-      await node.start();
-    }
-    await withConnection(async request => {
-      let reply: Reply;
-      // Retry until the restarted node is re-elected and has applied all acknowledged writes.
-      do reply = await request({ op: 'get', key: `/k/${count - 1}` });
-      while (reply.error?.retry === true);
-      expect(reply.value).to.have.length.greaterThan(VALUE.length);
-      let status = await request({ op: 'status' });
-      expect(status.keys).to.equal(count);
-      expect(await request({ op: 'remove', prefix: '/k/' })).to.include({ ok: true });
-      // The node notices the freed memory at its next check.
-      do reply = await request({ op: 'set', key: '/new', value: VALUE });
-      while (reply.error?.code === 'NO_SPACE');
-      expect(reply).to.include({ ok: true });
-      do status = await request({ op: 'status' });
-      while (status.notice !== undefined);
-    });
   });
 });

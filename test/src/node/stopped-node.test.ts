@@ -3,9 +3,10 @@ import { PerformanceObserver } from 'node:perf_hooks';
 import { expect } from 'chai';
 import { findStage } from '../../../lab/cluster/cluster.ts';
 import { openLocked } from '../../../src/disk/journal-open.ts';
-import { Heap } from '../../../src/memory/heap.ts';
+import { PROCESS_HEAP } from '../../../src/memory/heap.ts';
+import { Ledger } from '../../../src/memory/ledger.ts';
 import type { Clock, Timer } from '../../../src/ports/clock.ts';
-import { UNLIMITED_MEMORY } from '../../../src/ports/memory.ts';
+import { UNLIMITED_HEAP } from '../../../src/ports/memory.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { freeAddresses } from '../../../tools/shared/free-ports.ts';
 import { advance, simulated, simulation } from '../../shared/simulated.ts';
@@ -61,7 +62,7 @@ describe(
         data: join(cluster.temporaryDirectory, 'n1'),
         http: ANY_PORT,
         etcd: ANY_PORT,
-        memory: UNLIMITED_MEMORY,
+        ledger: new Ledger(UNLIMITED_HEAP),
         openJournal: async (...args) => openLocked(...args),
         platform: { ...host, clock: trackTimers(host.clock, timers) },
       });
@@ -110,7 +111,9 @@ describe(
         disconnected += 1;
         disconnect.call(this);
       };
-      await cluster.start('n1', { memory: new Heap() });
+      const [address = ''] = await freeAddresses(1);
+      cluster.node('n1').address = address;
+      await cluster.start('n1', { nodes: [{ id: 'n1', address }], ledger: new Ledger(PROCESS_HEAP) });
       await cluster.stop('n1');
       expect(disconnected).to.equal(1);
     });

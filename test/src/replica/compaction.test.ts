@@ -4,7 +4,6 @@ import type { Entry, Position } from '../../../src/raft/log.ts';
 import type { InstallSnapshot } from '../../../src/raft/messages.ts';
 import type { LogRetention } from '../../../src/raft/progress.ts';
 import { Compaction, type CompactionLimits } from '../../../src/replica/compaction.ts';
-import { Store } from '../../../src/state/store.ts';
 import { Call, FakeNode } from './fake-node.ts';
 
 const MB = 1_048_576;
@@ -64,7 +63,7 @@ class CompactingNode extends FakeNode {
     Object.assign(this.core, {
       snapshots: Object.defineProperty(snapshots, 'inFlight', { get: () => this.inFlight }),
     });
-    this.compaction = new Compaction(this.context, limits, (_, index) => record('restored')(index));
+    this.compaction = new Compaction(this.context, limits, record('restored'));
   }
 
   /** Applies entries of these sizes, and returns the number of snapshots that have been started. */
@@ -245,7 +244,7 @@ describe('the snapshots that a replica takes', () => {
     node.cycle();
     node.cycle(1);
     node.takeCycle();
-    node.compaction.install(infoAt(20), {} as SnapshotHeader, new Store());
+    node.compaction.install(infoAt(20), {} as SnapshotHeader);
     expect(node.takeCycle()).to.equal(true);
     node.writes[0]?.done();
     expect(node.actions).to.deep.equal(['cancel', 'promote 20 false', 'restored 20', 'compact 20', 'prune']);
@@ -256,7 +255,7 @@ describe('the snapshots that a replica takes', () => {
   it('a snapshot from the leader is ignored if the node has caught up, and a reset log is not compacted', () => {
     const node = new CompactingNode({});
     node.logContinues = false;
-    for (const index of [10, 20]) node.compaction.install(infoAt(index), {} as SnapshotHeader, new Store());
+    for (const index of [10, 20]) node.compaction.install(infoAt(index), {} as SnapshotHeader);
     expect(node.actions).to.deep.equal(['cancel', 'promote 20 false', 'restored 20', 'prune']);
   });
 

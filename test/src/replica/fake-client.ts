@@ -58,6 +58,7 @@ export class WatchingNode extends FakeNode {
   barriers: { responder: Responder; run: () => void }[] | undefined;
   readonly reads = {
     isWaiting: false,
+    isPaused: false,
     confirm: (responder: Responder, run: () => void): void => {
       if (this.barriers === undefined) run();
       else this.barriers.push({ responder, run });

@@ -1,8 +1,10 @@
 /** A `ReplicaContext` whose Raft state, clock and ports a test sets by hand, to test one component of a replica. */
+
+import { SimHeap } from '../../../sim/sim-heap.ts';
 import { encodeProposal } from '../../../src/disk/record.ts';
+import { Headroom } from '../../../src/memory/headroom.ts';
 import { Ledger } from '../../../src/memory/ledger.ts';
 import type { Clock, Timer } from '../../../src/ports/clock.ts';
-import { UNLIMITED_HEAP, UNLIMITED_MEMORY } from '../../../src/ports/memory.ts';
 import type { Responder } from '../../../src/ports/requests.ts';
 import { type Configuration, configurationOf, quorumOf } from '../../../src/raft/configuration.ts';
 import type { ChangeBlocker } from '../../../src/raft/core.ts';
@@ -134,7 +136,14 @@ export class FakeNode {
     applyingIndex: 10,
     lastApplied: 10,
     snapshot: { index: 0, term: 0 },
-    log: { base: { index: 0, term: 0 }, last: { index: 10, term: 2 }, firstCachedIndex: 1, termAt: () => 2 },
+    log: {
+      base: { index: 0, term: 0 },
+      last: { index: 10, term: 2 },
+      firstCachedIndex: 1,
+      termAt: () => 2,
+      cachedBytes: 0,
+      shrinkCache: () => {},
+    },
     configuration: configurationOf({ nodes: NODES, voters: ['n1', 'n2', 'n3'], origin: 'first' }),
     committedConfiguration: configurationOf({ nodes: NODES, voters: ['n1', 'n2', 'n3'], origin: 'first' }),
     configurations: [],
@@ -185,8 +194,9 @@ export class FakeNode {
   readonly storage = { isFull: false, encode: encodeProposal };
   readonly disconnected = new Set<string>();
   readonly transport = { isUp: (id: string) => !this.disconnected.has(id) };
-  readonly memory = { ...UNLIMITED_MEMORY };
-  readonly ledger = new Ledger(UNLIMITED_HEAP);
+  readonly heap = new SimHeap();
+  readonly ledger: Ledger;
+  readonly memory: Headroom;
   readonly levels: Record<string, number | undefined> = { n2: MAX_FEATURE_LEVEL, n3: MAX_FEATURE_LEVEL };
   readonly levelOf = (id: string): number | undefined => this.levels[id];
   readonly absent = new Set<string>();
@@ -206,7 +216,9 @@ export class FakeNode {
     this.#isCycleScheduled = true;
   };
 
-  constructor(level = MAX_FEATURE_LEVEL) {
+  constructor(level = MAX_FEATURE_LEVEL, limits: ConstructorParameters<typeof Ledger>[1] = {}) {
+    this.ledger = new Ledger(this.heap, limits);
+    this.memory = new Headroom(this.ledger);
     this.store.raiseFeatureLevel(level);
   }
 

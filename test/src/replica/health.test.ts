@@ -129,7 +129,7 @@ describe('the health of a replica', () => {
     health.onHeartbeat({ ...HEARTBEAT, stuck: true });
     expect([run(750), run(250)]).to.deep.equal([[], ['replication']]);
     expect(health.notices.join()).to.match(/^n1 hears its leader n2, but/);
-    node.memory.isExhausted = true;
+    node.heap.fill(0.9);
     expect(health.notices, 'the notice about memory gives the cause').to.deep.equal([]);
     health.onHeartbeat(HEARTBEAT);
     expect(health.stalls).to.equal(undefined);

@@ -12,6 +12,7 @@ class ReceivingNode extends FakeNode {
   readonly saves: (() => void)[] = [];
   readonly installed: string[] = [];
   text = '';
+  bytesPerCharacter = 1;
   starts = 0;
   discards = 0;
   appendError: Error | undefined;
@@ -26,10 +27,19 @@ class ReceivingNode extends FakeNode {
         if (this.appendError) throw this.appendError;
         this.text += lines.join('');
         receiver.size = this.text.length;
-        if (lines.at(-1) === '.') receiver.loaded = { state: this.text };
+        if (lines.at(-1) === '.') receiver.header = {};
+        receiver.stateBytes = this.text.length * this.bytesPerCharacter;
         return !this.storage.isFull;
       };
-      const receiver = { position, hash, size: 0, isSaving: false, loaded: undefined as unknown, append };
+      const receiver = {
+        position,
+        hash,
+        size: 0,
+        isSaving: false,
+        header: undefined as unknown,
+        stateBytes: 0,
+        append,
+      };
       return receiver;
     };
     const save = (receiver: { isSaving: boolean }, done: () => void) => {
@@ -41,7 +51,7 @@ class ReceivingNode extends FakeNode {
     const acknowledgeChunks = (_: Position, bytes: number) => this.acks.push(bytes);
     Object.assign(this.core, { snapshots: { needsSnapshot, acknowledgeChunks } });
     this.incoming = new IncomingSnapshot(this.context, {
-      install: (_, __, state) => this.installed.push(String(state)),
+      install: () => this.installed.push(this.text),
     });
   }
 
@@ -126,6 +136,13 @@ describe('receiving a snapshot', () => {
     node.cycle();
     node.receive(0, ['a']);
     expect([node.discards, node.acks]).to.deep.equal([1, []]);
+  });
+
+  it('a snapshot that would not fit in the heap stalls, and is never saved', () => {
+    node.bytesPerCharacter = node.heap.capacityBytes / 2;
+    for (const [offset, line] of ['a', '.', 'b'].entries()) node.receive(offset, [line]);
+    node.cycle();
+    expect([node.text, node.saves.length, node.incoming.isTooLarge]).to.deep.equal(['a.', 0, true]);
   });
 
   it('an invalid chunk restarts the transfer, while a later format stops the node', () => {

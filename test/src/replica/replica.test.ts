@@ -138,12 +138,17 @@ describe('the Ready cycle of a replica', () => {
     );
   });
 
-  it('a node whose memory is exhausted drops entries and snapshots, but no other messages', () => {
-    node.memory.isExhausted = true;
-    for (const message of [{ type: 'append', entries: [{}] }, { type: 'install' }]) node.receive(message);
+  it('a node whose memory is exhausted drops entries that add data, but no other messages', () => {
+    const append = (...commands: unknown[]) => ({
+      type: 'append',
+      entries: commands.map(command => ({ command })),
+    });
+    node.heap.fill(0.9);
+    node.receive(append(null, SET));
     expect([node.calls, node.replica.isFallingBehind]).to.deep.equal([[], true]);
-    for (const message of [{ type: 'append', entries: [] }, { type: 'vote' }]) node.receive(message);
-    expect(node.calls).to.deep.equal(['step', 'step']);
+    for (const message of [append(), append(null, { op: 'purge' }, { op: 'time' }), { type: 'install' }])
+      node.receive(message);
+    expect(node.calls).to.deep.equal(['step', 'step', 'step']);
   });
 
   it('entries are applied for one time slice in each cycle, and each only once', () => {
@@ -170,10 +175,15 @@ describe('the Ready cycle of a replica', () => {
     const other = new FakeNode();
     other.apply(SET, { op: 'time', at: 7_000 });
     const position = { index: 20, term: 2 };
-    const receiver = { position, size: 0, loaded: { head: {}, state: other.store } };
+    const receiver = { position, size: 0, header: {} };
+    let isLoading = true;
     const ignore = () => {};
     Object.assign(node.context.storage.snapshots, {
       ...{ receive: () => receiver, cancelWrite: ignore, promote: ignore, prune: ignore },
+      *load() {
+        for (node.clock.time += 10; isLoading; node.clock.time += 10) yield;
+        return other.store;
+      },
       save: (_: unknown, done: (info: object) => void) => done({ ...position, bytes: 1 }),
     });
     Object.assign(node.context.core.snapshots, {
@@ -183,6 +193,18 @@ describe('the Ready cycle of a replica', () => {
     node.clock.cost = 4;
     node.cycle({ snapshotChunks: [{ lastIndex: 20, lastTerm: 2, offset: 0, piece: [], hash: 'h' }] });
     node.clock.cost = 0;
+    const staleRead = node.request({ ...GET, read: 'stale' });
+    node.calls.length = 0;
+    for (const message of [{ type: 'append', entries: [{}] }, { type: 'vote' }]) node.receive(message);
+    node.cycle();
+    expect([staleRead.result, node.state.lastApplied, node.calls], 'while it loads').to.eql([
+      'pending',
+      0,
+      ['step', 'link'],
+    ]);
+    isLoading = false;
+    node.clock.run();
+    expect(staleRead.fields.value).to.equal('');
     node.cycle({ messages: [envelope('heartbeat-answer')] });
     expect([node.store.hash, node.state.lastApplied]).to.deep.equal([other.store.hash, 20]);
     expect([logged.outcomes.length, node.sent[0]?.hash]).to.deep.equal([1, other.store.hash]);
@@ -307,18 +329,13 @@ describe('the Ready cycle of a replica', () => {
     expect(node.replica.status.stalled).to.deep.equal(['disk']);
   });
 
-  it('full memory is noticed at the next sweep, and shrinks the history', () => {
-    expect([node.replica.healthMetrics.isFull, node.store.history.bounds.characters]).to.deep.equal([
-      false,
-      1_600,
-    ]);
-    node.memory.sample = () => Object.assign(node.memory, { isFull: true });
-    node.clock.advance(100);
-    expect([node.replica.healthMetrics.isFull, node.store.history.bounds.characters]).to.deep.equal([
-      true,
-      100,
-    ]);
-    expect(node.calls).to.include('sweep');
+  it('full memory is noticed in the next cycle, and the status shows the ledger', () => {
+    node.cycle(node.commit(SET));
+    expect(node.replica.healthMetrics.isFull).to.equal(false);
+    expect(node.replica.status.memory).to.include({ keys: node.store.memory.keys, replies: 0 });
+    node.heap.fill(0.7);
+    node.cycle();
+    expect(node.replica.healthMetrics.isFull).to.equal(true);
   });
 
   it('the metrics show the links, a full disk, and the last backup once the feature level records it', () => {

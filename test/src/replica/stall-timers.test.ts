@@ -1,5 +1,4 @@
 import { expect } from 'chai';
-import { UNLIMITED_MEMORY } from '../../../src/ports/memory.ts';
 import { configurationOf } from '../../../src/raft/configuration.ts';
 import { Progress } from '../../../src/raft/progress.ts';
 import { State } from '../../../src/raft/state.ts';
@@ -50,7 +49,7 @@ describe('stall detection for the state machine', () => {
       state,
       storage: { isFull: false } as ReplicaContext['storage'],
       clock: { now: () => now } as ReplicaContext['clock'],
-      memory: UNLIMITED_MEMORY,
+      memory: { isExhausted: false } as ReplicaContext['memory'],
       leaderTimeout: 2_000,
       hasHeartbeats: true,
     });

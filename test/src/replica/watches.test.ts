@@ -120,6 +120,7 @@ class WatchFixture {
   readonly reads = {
     confirm: (_: Responder, run: () => void) => void (this.isConfirmed && run()),
     isWaiting: false,
+    isPaused: false,
   };
   readonly scheduleReadyCycle = () => {};
   readonly core = {

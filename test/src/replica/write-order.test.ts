@@ -1,9 +1,13 @@
 import { expect } from 'chai';
-import { UNLIMITED_MEMORY } from '../../../src/ports/memory.ts';
+import { Headroom } from '../../../src/memory/headroom.ts';
+import { Ledger } from '../../../src/memory/ledger.ts';
+import { UNLIMITED_HEAP } from '../../../src/ports/memory.ts';
 import type { Pipeline, Responder } from '../../../src/ports/requests.ts';
 import { Writes } from '../../../src/replica/writes.ts';
 import { failure } from '../../../src/wire/errors.ts';
 import { failed } from '../../../src/wire/reply.ts';
+
+const ledger = new Ledger(UNLIMITED_HEAP);
 
 /** The writes of a follower of n2, and those that it has forwarded, in order. */
 function setUp() {
@@ -11,7 +15,8 @@ function setUp() {
   const context = {
     state,
     clock: { now: () => 0 },
-    memory: UNLIMITED_MEMORY,
+    ledger,
+    memory: new Headroom(ledger),
     leaderTimeout: 1_000,
     storage: { isFull: false },
     scheduleReadyCycle: () => {},

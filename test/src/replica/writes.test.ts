@@ -31,8 +31,7 @@ class WritingNode extends FakeNode {
   readonly tickets: string[] = [];
 
   constructor(level?: number) {
-    super(level);
-    this.memory.capLimit = () => MAX_UNCOMMITTED_BYTES;
+    super(level, { log: MAX_UNCOMMITTED_BYTES });
     const forwarding = {
       forward: (request: Fields, responder: Responder, to: Fields, term: number, overtakes: boolean) =>
         this.forwarded.push({ request, responder, to, term, overtakes }),
@@ -138,9 +137,8 @@ describe('writes at the leader', () => {
     expect(node.submit(set('/a')).fields).to.include({ code: 'NO_SPACE', definite: true });
     node.storage.isFull = false;
     node.state.isFull = true;
-    node.sweepAt(0);
-    expect(node.submit(set('/a')).result).to.equal('NO_SPACE');
-    expect(node.submit({ op: 'remove', key: '/a' }).result).to.equal('pending');
+    expect(node.propose(set('/a')).result).to.equal('NO_SPACE');
+    expect(node.propose({ op: 'remove', key: '/a' }).result).to.equal('pending');
     node.state.hasQuorum = false;
     expect(node.submit({ op: 'remove', key: '/a' }).result).to.equal('NO_QUORUM');
   });

@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { OBJECT_BYTES } from '../../../src/memory/sizes.ts';
 import { History, type HistoryBounds, type KeyEvent, UNBOUNDED_HISTORY } from '../../../src/state/history.ts';
 
 const EVENT: KeyEvent = { key: '/a', entry: undefined, prev: undefined };
@@ -7,27 +8,28 @@ const EVENT: KeyEvent = { key: '/a', entry: undefined, prev: undefined };
 function add(history: History, ...sizes: number[]): History {
   for (const size of sizes) {
     const rev = history.lastRev + 1;
-    history.add([{ ...EVENT, key: `${rev}` }], rev, size, { date: rev, user: 'ann' });
+    history.add([{ ...EVENT, key: `${rev}` }], rev, size, { date: rev, user: 'ann' }, size);
   }
   return history;
 }
 
 const tens = (count: number): number[] => Array(count).fill(10);
-const historyOf = (bounds: Partial<HistoryBounds>) => new History({ ...UNBOUNDED_HISTORY, ...bounds });
+/** `extension`: how many revisions of size 10 fit in spare memory. */
+type Bounds = Partial<HistoryBounds> & { readonly extension?: number };
+
+function historyOf({ extension = 0, ...bounds }: Bounds): History {
+  const history = new History({ ...UNBOUNDED_HISTORY, ...bounds });
+  history.fitMemory(Number.POSITIVE_INFINITY, extension * (10 + OBJECT_BYTES.revision));
+  return history;
+}
 
 describe('the exact bounds of the history', () => {
-  const cases: [
-    rule: string,
-    bounds: Partial<HistoryBounds>,
-    delivered: number,
-    sizes: number[],
-    compacted: number,
-  ][] = [
+  const cases: [rule: string, bounds: Bounds, delivered: number, sizes: number[], compacted: number][] = [
     ['may fill its size limit', { characters: 30 }, 99, tens(4), 1],
-    ['may fill a larger extension', { characters: 30, extendedCharacters: 50 }, 99, tens(6), 1],
-    ['ignores a smaller extension', { characters: 30, extendedCharacters: 20 }, 99, tens(4), 1],
+    ['may fill a larger extension', { characters: 30, extension: 5 }, 99, tens(6), 1],
+    ['ignores a smaller extension', { characters: 30, extension: 2 }, 99, tens(4), 1],
     ['keeps twice its size and one revision for a watch', { characters: 30 }, 0, tens(8), 1],
-    ['does not double its extension for a watch', { characters: 30, extendedCharacters: 80 }, 0, tens(10), 1],
+    ['does not double its extension for a watch', { characters: 30, extension: 8 }, 0, tens(10), 2],
     ['exempts the largest undelivered revision', { characters: 10 }, 0, [10, 100, 10], 0],
     ['exempts a revision only until it is compacted', { characters: 10 }, 0, [100, 10, 10, 5, 5], 2],
     ['exempts the later of two equally large revisions', { characters: 10 }, 0, [100, 100, 10], 1],
@@ -52,15 +54,15 @@ describe('the exact bounds of the history', () => {
     expect(add(history, ...tens(22)).compacted).to.equal(2);
   });
 
-  it('only a revision that the size limit removes before its time counts as an early compaction', () => {
-    const timed = add(historyOf({ characters: 30, time: 100 }), ...tens(5));
+  it('only a revision that is removed before its time for lack of memory counts as an early compaction', () => {
+    const timed = add(historyOf({ characters: 30, extendedTime: 100 }), ...tens(5));
     timed.compactThrough(4);
     expect(new History(timed.bounds, timed)).to.include({
       compacted: 4,
       earlyCompactions: 2,
       addedCharacters: 50,
     });
-    expect(add(historyOf({ characters: 30 }), ...tens(5)).earlyCompactions).to.equal(0);
+    expect(add(historyOf({ characters: 30, time: 100 }), ...tens(5)).earlyCompactions).to.equal(0);
   });
 
   it('a pending compaction is not undone by a request for an earlier one', () => {
@@ -110,10 +112,7 @@ describe('dropping the extension of the history', () => {
   ];
   for (const [bounds, compacted] of cases) {
     it(`the bounds ${JSON.stringify(bounds)} leave the revisions after ${compacted} of 100`, () => {
-      const history = add(
-        historyOf({ ...bounds, extendedTime: 1_000, extendedCharacters: 9_000 }),
-        ...tens(100),
-      );
+      const history = add(historyOf({ ...bounds, extendedTime: 1_000, extension: 900 }), ...tens(100));
       history.dropExtension();
       expect(history).to.include({ compacted, characters: 10 * (100 - compacted) });
       expect(history.attributionOf(compacted).date).to.equal(compacted || undefined);

@@ -11,8 +11,8 @@ const REVISION = [{ history: 0 }, { revision: 1 }];
 const SET = { set: ['/a', 'x', 1, 1, 1] };
 const STRING_LEASE = '9007199254740993';
 
-function readerAfter(records: readonly unknown[], maxHistoryCharacters?: number): ImageReader {
-  const reader = new ImageReader(maxHistoryCharacters);
+function readerAfter(records: readonly unknown[]): ImageReader {
+  const reader = new ImageReader();
   for (const record of records) reader.addRecord(structuredClone(record));
   return reader;
 }
@@ -152,7 +152,7 @@ describe('the records of a snapshot', () => {
     expect(fourth?.entry).to.equal(store.get('/a'));
   });
 
-  it('loading exempts previous values that predate the history from its size, up to one size limit in total', () => {
+  it('loading exempts previous values that predate the history from its size in characters', () => {
     const value = 'x'.repeat(600);
     const store = storeAfter(
       set('/a', value),
@@ -161,7 +161,7 @@ describe('the records of a snapshot', () => {
       set('/a'),
       set('/b'),
     );
-    const { history } = readerAfter(JSON.parse(JSON.stringify([...serializeStore(store)])), 1_000).finish();
-    expect(history.characters).to.equal(store.history.characters - 1_000);
+    const { history } = readerAfter(JSON.parse(JSON.stringify([...serializeStore(store)]))).finish();
+    expect(history.characters).to.equal(store.history.characters - 1_200);
   });
 });

@@ -65,7 +65,7 @@ describe('the image of a store, as in snapshots and backups', () => {
             else apply(store, { op: 'set', key, value: String(change).padEnd(random.below(600)) });
           }
           if (random.chance(0.2)) store.rebaseForNewCluster();
-          const restored = read(imageRecords(store), bounds.characters);
+          const restored = read(imageRecords(store));
           restored.history.setBounds(bounds);
           expect(revisionsOf(restored)).to.deep.equal(revisionsOf(store));
           store = restored;
@@ -77,7 +77,7 @@ describe('the image of a store, as in snapshots and backups', () => {
     const store = new Store();
     for (let rev = 1; rev <= 1_000; rev += 1)
       apply(store, { op: 'set', key: '/a', value: `${rev}`.padEnd(934) });
-    const { history } = read(imageRecords(store), 10_000);
+    const { history } = read(imageRecords(store), store.memory.keys + store.history.bytesAfter(990));
     expect([history.compacted, history.lastRev]).to.deep.equal([990, 1_000]);
     expect(history.at(991)).to.deep.equal(store.history.at(991));
   });
@@ -255,8 +255,8 @@ function revisionsOf({ history }: Store): unknown[] {
   ];
 }
 
-function read(records: readonly unknown[], maxHistoryCharacters?: number): Store {
-  const reader = new ImageReader(maxHistoryCharacters);
+function read(records: readonly unknown[], maxBytes?: number): Store {
+  const reader = new ImageReader(maxBytes);
   for (const record of records) reader.addRecord(record);
   return reader.finish();
 }

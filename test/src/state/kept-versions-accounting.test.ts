@@ -34,12 +34,12 @@ function trim(versions: KeptVersions, limit: number): { dropped: number; yields:
 }
 
 describe('the accounting of kept versions', () => {
-  it('a key takes 150 bytes, and a change 300 besides its key, value and message', () => {
+  it('a key and a change take 128 bytes each, besides the strings and the entry of the change', () => {
     const attribution = { date: 0, user: 'ann', message: 'why' };
     const versions = tableOf([changeOf('/a', 1), changeOf('/a', 2, 'value', { attribution })]);
-    expect(new KeptVersions(new QuotaUsage(), versions).bytes).to.equal(150 + 302 + 302 + 5 + 3);
+    expect(new KeptVersions(new QuotaUsage(), versions).bytes).to.equal(128 + 152 + 152 + 56 + 24);
     trim(versions, 1);
-    expect(versions.bytes).to.equal(150 + 302 + 5 + 3);
+    expect(versions.bytes).to.equal(128 + 152 + 56 + 24);
   });
 
   it('a kept value counts toward the bytes of its writer, and a deleted key toward the keys', () => {

@@ -106,6 +106,6 @@ describe('the message of a write', () => {
     const message = 'm'.repeat(MAX_MESSAGE_BYTES);
     expect(() => checkRequest(set('/a', 'x', { message: `${message}m` }), 8)).to.throw('"message" is longer');
     const growth = storeAfter(set('/a', 'x', { message })).bytes - storeAfter(set('/a')).bytes;
-    expect(growth).to.equal(MAX_MESSAGE_BYTES);
+    expect(growth).to.equal(16 + MAX_MESSAGE_BYTES);
   });
 });

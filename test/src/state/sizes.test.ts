@@ -150,8 +150,8 @@ describe('memory accounting of a store', () => {
     const retained = store.sessions.get(1)?.characters ?? 0;
     expect(retained).to.be.within(20, 100);
     const memory = {
-      keys: 160 + 7,
-      history: 4 * 64 + 8 + 4 + 7 + 5,
+      keys: 80 + 24 + 56,
+      history: 4 * (40 + 56) + 2 * (24 + 56),
       leases: 400,
       versions: 0,
       sessions: 400 + 220 + retained,

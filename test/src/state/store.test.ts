@@ -120,7 +120,7 @@ describe('the keys of a store', () => {
     for (const key of ['/a', '/b', '/c']) store.put(key, 'new');
     expect([store.rollback(2), store.size, store.get('/a')?.value]).to.deep.equal([2, 1, 'new']);
     expect([store.rollback(2), store.hash]).to.deep.equal([1, hash]);
-    expect(write(store, set('/d')).bytes - bytes).to.equal(160 + 3 + 64 + 3);
+    expect(write(store, set('/d')).bytes - bytes).to.equal(80 + 24 + 56 + 40 + 56);
   });
 
   it('a commit merges the events of a key, and takes a step for each 1,024 events', () => {

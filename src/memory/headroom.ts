@@ -1,0 +1,139 @@
+/**
+ * How much memory a node has left, from its ledger and from measurements of its heap. docs/design/memory.md has the
+ * reasons for the limits.
+ */
+import type { AccountName, Ledger } from './ledger.ts';
+
+/** The share of the heap for the state and the runtime. The rest is for requests, snapshots and garbage. */
+const STATE_RATIO = 0.65;
+/** The share for the state at its peak: with the snapshots in flight, and during the removal of all keys. */
+const PEAK_RATIO = 0.9;
+/** The share that one write may reach while it is applied. */
+const LIMIT_RATIO = 0.95;
+/** A follower with less memory than the majority can reach this share, since the cluster keeps accepting writes. */
+const EXHAUSTED_RATIO = 0.85;
+/** A full node accepts writes again once this share is free. */
+const RECOVERY_RATIO = 0.02;
+/** The history keeps this share even while memory is full, so that watches work. */
+const MIN_HISTORY_RATIO = 1 / 64;
+const MIN_RUNTIME_BYTES = 8_000_000;
+/** A full node measures again after a millisecond for each of these bytes of heap, which takes a few percent of a core. */
+const HEAP_BYTES_PER_MEASUREMENT_MS = 100_000;
+
+/** The bytes of each account, and under `runtime` those that the heap holds beyond all accounts. */
+export type MemoryUsage = Readonly<Record<AccountName | 'runtime', number>>;
+
+/** The most that a node can load from a snapshot without its history, and with it. */
+export function snapshotLimitsOf({ heap }: Ledger): { stateBytes: number; storeBytes: number } {
+  return {
+    stateBytes: LIMIT_RATIO * heap.capacityBytes - MIN_RUNTIME_BYTES,
+    storeBytes: STATE_RATIO * heap.capacityBytes - MIN_RUNTIME_BYTES,
+  };
+}
+
+export class Headroom {
+  /** Stops observing the heap. */
+  readonly stop: () => void;
+  readonly #ledger: Ledger;
+  readonly #capacityBytes: number;
+  #state: 'available' | 'measuring' | 'full' = 'available';
+  #nextMeasurementAt = 0;
+  /** What the heap held beyond the accounts after the last collection, and the lower value of the last two. */
+  #lastUnaccountedBytes = MIN_RUNTIME_BYTES;
+  #unaccountedBytes = MIN_RUNTIME_BYTES;
+
+  constructor(ledger: Ledger) {
+    this.#ledger = ledger;
+    this.#capacityBytes = ledger.heap.capacityBytes;
+    this.stop = ledger.heap.observe(usedBytes => this.#onMeasured(usedBytes));
+  }
+
+  /** True only after a measurement has confirmed it. */
+  get isFull(): boolean {
+    return this.#state === 'full';
+  }
+
+  /** The ledger says that memory is full, and the measurement that decides is in progress. */
+  get isMeasuring(): boolean {
+    return this.#state === 'measuring';
+  }
+
+  /** Whether any more data could abort the process. */
+  get isExhausted(): boolean {
+    return this.#heldBytes > EXHAUSTED_RATIO * this.#capacityBytes;
+  }
+
+  /** How much data can still be added. Negative beyond the limits. The history does not count, since it yields. */
+  get freeBytes(): number {
+    return Math.min(STATE_RATIO * this.#capacityBytes - this.#stateBytes, this.reservableBytes);
+  }
+
+  /** How much more can be reserved for removals. */
+  get reservableBytes(): number {
+    return PEAK_RATIO * this.#capacityBytes - this.#heldBytes - this.#ledger.accounts.removals.bytes;
+  }
+
+  /** How much one write may allocate while it is applied. */
+  get scratchBytes(): number {
+    return LIMIT_RATIO * this.#capacityBytes - this.usedBytes;
+  }
+
+  get maxHistoryBytes(): number {
+    return Math.max(MIN_HISTORY_RATIO * this.#capacityBytes, this.freeBytes);
+  }
+
+  /** The heap in use, without garbage and without the accounts that have limits of their own. */
+  get usedBytes(): number {
+    return this.#heldBytes + this.#ledger.accounts.history.bytes;
+  }
+
+  get usage(): MemoryUsage {
+    const accounts = Object.entries(this.#ledger.accounts).map(([name, { bytes }]) => [name, bytes]);
+    return { ...Object.fromEntries(accounts), sessions: this.#sessionBytes, runtime: this.#runtimeBytes };
+  }
+
+  get #heldBytes(): number {
+    const { snapshots, watches } = this.#ledger.accounts;
+    return this.#stateBytes + snapshots.bytes + watches.bytes;
+  }
+
+  get #stateBytes(): number {
+    const { keys, versions, leases } = this.#ledger.accounts;
+    return keys.bytes + versions.bytes + leases.bytes + this.#sessionBytes + this.#runtimeBytes;
+  }
+
+  /**
+   * Results may share their strings, so a measurement can lower this account. It lowers no other, since it does not
+   * see the unused ends of pages.
+   */
+  get #sessionBytes(): number {
+    const { bytes } = this.#ledger.accounts.sessions;
+    return Math.max(0, bytes + this.#unaccountedBytes - this.#runtimeBytes);
+  }
+
+  get #runtimeBytes(): number {
+    return Math.max(MIN_RUNTIME_BYTES, this.#unaccountedBytes);
+  }
+
+  /** Called after the accounts have changed. */
+  update(now: number): void {
+    const { freeBytes } = this;
+    if (this.isFull && freeBytes > RECOVERY_RATIO * this.#capacityBytes) this.#state = 'available';
+    const isCrossing = this.#state === 'available' && freeBytes < 0;
+    if (!isCrossing && !(this.isFull && now >= this.#nextMeasurementAt)) return;
+    if (isCrossing) this.#state = 'measuring';
+    this.#nextMeasurementAt = now + this.#capacityBytes / HEAP_BYTES_PER_MEASUREMENT_MS;
+    this.#ledger.heap.measure(usedBytes => {
+      this.#onMeasured(usedBytes);
+      if (this.isMeasuring) this.#state = this.freeBytes < 0 ? 'full' : 'available';
+    });
+  }
+
+  /** A collection keeps what became garbage while it ran, so an increase counts only once the next one confirms it. */
+  #onMeasured(usedBytes: number): void {
+    const { removals: _, ...allocated } = this.#ledger.accounts;
+    const unaccountedBytes = Object.values(allocated).reduce((rest, { bytes }) => rest - bytes, usedBytes);
+    this.#unaccountedBytes = Math.min(unaccountedBytes, this.#lastUnaccountedBytes);
+    this.#lastUnaccountedBytes = unaccountedBytes;
+  }
+}

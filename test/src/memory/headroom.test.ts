@@ -1,0 +1,106 @@
+import { expect } from 'chai';
+import { SimHeap } from '../../../sim/sim-heap.ts';
+import { Headroom } from '../../../src/memory/headroom.ts';
+import { type AccountName, Ledger } from '../../../src/memory/ledger.ts';
+
+const MB = 1_000_000;
+
+/** A heap of 1,000 MB, whose collections and measurements the test completes. */
+class ScriptedHeap extends SimHeap {
+  readonly measurements: ((usedBytes: number) => void)[] = [];
+  readonly ledger = new Ledger(this);
+  readonly memory = new Headroom(this.ledger);
+
+  constructor() {
+    super(1_000 * MB);
+  }
+
+  override measure(done: (usedBytes: number) => void): void {
+    this.measurements.push(done);
+  }
+
+  /** Sets accounts to these megabytes. */
+  hold(megabytes: Partial<Record<AccountName, number>>, now = 0): void {
+    for (const [name, size] of Object.entries(megabytes))
+      this.ledger.accounts[name as AccountName].set(size * MB);
+    this.memory.update(now);
+  }
+
+  report(megabytes: number): void {
+    this.measurements.shift()?.(megabytes * MB);
+  }
+}
+
+describe('the memory that a node has left', () => {
+  let heap: ScriptedHeap;
+  let memory: Headroom;
+
+  beforeEach(() => {
+    heap = new ScriptedHeap();
+    memory = heap.memory;
+  });
+
+  it('memory is full only once a measurement has confirmed it, and until 2% are free again', () => {
+    heap.hold({ keys: 642 });
+    expect(heap.measurements).to.have.length(0);
+    heap.hold({ keys: 643 });
+    heap.hold({ keys: 644 });
+    expect([memory.isMeasuring, memory.isFull, heap.measurements.length]).to.eql([true, false, 1]);
+    heap.report(652);
+    heap.hold({ keys: 622 });
+    expect([memory.isMeasuring, memory.isFull]).to.eql([false, true]);
+    heap.hold({ keys: 621 });
+    expect(memory.isFull).to.equal(false);
+  });
+
+  it('a measurement discounts the strings that sessions share', () => {
+    heap.hold({ sessions: 900 });
+    heap.report(20);
+    expect(memory).to.include({ isFull: false, isMeasuring: false });
+    expect(memory.usage).to.include({ sessions: 12 * MB, runtime: 8 * MB });
+  });
+
+  it('a measurement does not discount the unused ends of the pages that hold the keys', () => {
+    heap.hold({ keys: 660 });
+    heap.report(440);
+    expect(memory.isFull).to.equal(true);
+  });
+
+  it('memory outside the accounts counts once two collections have found it', () => {
+    heap.hold({ keys: 700 });
+    heap.hold({ keys: 100 });
+    heap.report(700);
+    expect(memory.usage.runtime).to.equal(8 * MB);
+    heap.fill(0.7);
+    expect(memory.usage.runtime).to.equal(600 * MB);
+  });
+
+  it('a full node keeps measuring, and so notices memory that no account has released', () => {
+    heap.fill(0.7);
+    heap.hold({});
+    heap.report(700);
+    heap.hold({}, 9_999);
+    expect([memory.isFull, heap.measurements.length]).to.eql([true, 0]);
+    heap.hold({}, 10_000);
+    heap.report(100);
+    heap.hold({}, 10_001);
+    expect(memory.isFull).to.equal(false);
+  });
+
+  it('requests and the history never make memory full, and the history gets what is left', () => {
+    heap.hold({ keys: 442, history: 300, requests: 100 });
+    heap.fill(0.85);
+    expect(memory).to.include({ freeBytes: 200 * MB, maxHistoryBytes: 200 * MB, usedBytes: 750 * MB });
+    heap.hold({ keys: 700 });
+    expect(memory.maxHistoryBytes).to.equal((1_000 * MB) / 64);
+  });
+
+  for (const account of ['removals', 'snapshots', 'watches'] as const)
+    it(`the account for ${account} counts toward the peak of 90%, and not toward the 65% of the state`, () => {
+      heap.hold({ keys: 492, [account]: 200 });
+      expect(memory.freeBytes).to.equal(150 * MB);
+      heap.hold({ [account]: 390 });
+      expect(memory.freeBytes).to.equal(10 * MB);
+      expect(memory.isExhausted, 'a reserve is not allocated').to.equal(account !== 'removals');
+    });
+});

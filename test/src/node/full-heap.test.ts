@@ -1,0 +1,189 @@
+/** Fills real heaps. A node that aborts closes its connections, which fails the test. */
+import { once } from 'node:events';
+import { connect } from 'node:net';
+import { expect } from 'chai';
+import type { Cluster } from '../../../lab/cluster/cluster.ts';
+import { Rng } from '../../../sim/core/rng.ts';
+import { parseAddress } from '../../../src/wire/address.ts';
+import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
+import { eventually, startCluster } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
+
+const SEED = Number(process.env.SEED ?? 1);
+const MEBIBYTE = 1_048_576;
+/** Only turns a hang into a failure. Garbage collection makes a node with a nearly full heap slow. */
+const TIMEOUT_MS = 200_000;
+const WRITERS = 4;
+/** Two bytes per character, and just too long for three to share a page of the heap. */
+const AWKWARD_VALUE = `€${'x'.repeat(43_199)}`;
+
+const set = (key: string, value: string, fields = {}) => ({ op: 'set', key, value, ...fields });
+const txn = (ops: readonly object[]) =>
+  Object.fromEntries([
+    ['op', 'txn'],
+    ['then', ops],
+  ]);
+const batch = (prefix: string, value: string, fields = {}) =>
+  txn(Array.from({ length: 128 }, (_, index) => set(`${prefix}/${index}`, value, fields)));
+
+let cluster: Cluster;
+
+async function start(heapMebibytes: number, nodes: number, flags: readonly string[] = []): Promise<void> {
+  const nodeFlags = () => [`--max-old-space-size=${heapMebibytes}`];
+  cluster = await startCluster({ nodes, waiting: nodes - 1, isDirect: true, nodeFlags, flags });
+  await accept(set('/first', ''));
+}
+
+function send(request: object, id = 'n1'): Promise<Reply> {
+  return LineClient.request(cluster.node(id).address, { ...request, timeout: TIMEOUT_MS }, TIMEOUT_MS);
+}
+
+/** Sends a request once, and expects it to succeed. */
+async function accept(request: object): Promise<Reply> {
+  const reply = await send(request);
+  expect(reply.error?.message).to.equal(undefined);
+  return reply;
+}
+
+/** Sends up to `count` writes from several connections, and resolves with the first rejection. */
+async function write(count: number, writeOf: (index: number) => object): Promise<Reply['error']> {
+  let next = 0;
+  let rejection: Reply['error'];
+  const writer = async (): Promise<void> => {
+    const client = await LineClient.connect(cluster.node('n1').address);
+    while (rejection === undefined && next < count) {
+      const { error } = await client.request({ ...writeOf(next++), timeout: TIMEOUT_MS }, TIMEOUT_MS);
+      rejection ??= error;
+    }
+    await client.close();
+  };
+  await Promise.all(Array.from({ length: WRITERS }, writer));
+  return rejection;
+}
+
+/** Writes until the node is full, and returns the share of the heap that its data takes, with the reserve for removals. */
+async function fill(heapMebibytes: number, writeOf: (index: number) => object): Promise<number> {
+  expect(await write(Number.POSITIVE_INFINITY, writeOf)).to.include({ code: 'NO_SPACE', definite: true });
+  const { keys, versions, leases, removals, snapshots } = (await accept({ op: 'status' })).memory;
+  return (keys + versions + leases + removals + snapshots) / (heapMebibytes * MEBIBYTE);
+}
+
+async function restart(id = 'n1'): Promise<void> {
+  await cluster.node(id).kill();
+  await cluster.node(id).start();
+}
+
+/** Reads a whole backup, and returns its size. */
+async function backUp(): Promise<number> {
+  const socket = connect(parseAddress(cluster.node('n1').address));
+  let tail = '';
+  socket.on('data', (chunk: Buffer) => {
+    tail = (tail + chunk.subarray(-300).toString()).slice(-300);
+  });
+  socket.end(`${JSON.stringify({ op: 'backup', timeout: TIMEOUT_MS })}\n`);
+  await once(socket, 'close');
+  expect(JSON.parse(tail.trimEnd().split('\n').at(-1) ?? '')).to.include({ ok: true });
+  return socket.bytesRead;
+}
+
+async function expectCatchUp(id: string): Promise<void> {
+  const isEqual = async () => (await send({ op: 'hash' }, id)).hash === (await accept({ op: 'hash' })).hash;
+  await eventually(`${id} has the state of its leader`, isEqual, TIMEOUT_MS);
+}
+
+/** A seeded mix of writes. `scale` multiplies the sizes of values, so that a large heap takes no more requests. */
+function mixedWrites(rng: Rng, scale: number, lease: number, session: number): (index: number) => object {
+  let [seq, count] = [0, 0];
+  const textOf = (length: number) =>
+    (rng.chance(0.5) ? 'é' : rng.chance(0.5) ? '€' : '😀').padEnd(length, 'x');
+  return () => {
+    const prefix = `/${['plain', 'kept', 'kept/ключ'][rng.below(3)]}`;
+    const key = `${prefix}/${rng.chance(0.2) ? rng.below(++count) : ++count}`;
+    const fields = rng.chance(0.3) ? { lease } : {};
+    const kind = rng.below(20);
+    if (kind < 8) return batch(key, textOf(rng.below(30 * scale)), fields);
+    if (kind < 12) return set(key, AWKWARD_VALUE, fields);
+    if (kind < 17) return set(key, textOf(rng.below(40_000 * scale)), fields);
+    if (kind === 17) return set(key, textOf(rng.below(200_000 * scale)), { ttl: 3_600 });
+    if (kind === 18) return { op: 'remove', prefix: `${prefix}/${rng.below(count)}/` };
+    return { op: 'add', key: `${prefix}/counter`, by: 1, session, seq: ++seq };
+  };
+}
+
+long.describe('a node whose memory fills up', function () {
+  this.timeout(3 * TIMEOUT_MS);
+
+  afterEach(async () => {
+    const output = cluster.nodes.flatMap(({ stderr }) => stderr);
+    cluster.killAll();
+    await cluster.stop();
+    expect(output.join('\n')).not.to.match(/out of memory\n|FATAL|Warning/);
+  });
+
+  for (const heap of [128, 512])
+    it(`a full heap of ${heap} MiB survives a backup, a snapshot install, restarts and removals`, async () => {
+      await start(heap, 2, ['--tail-entries', '1', '--catch-up-bytes', '1']);
+      const { id, address } = cluster.node('n2');
+      await accept({ op: 'add-learner', node: { id, address } });
+      await accept({ op: 'set-policy', prefix: '/kept/', keepVersions: 3 });
+      const { lease } = await accept({ op: 'grant', ttl: 3_600 });
+      const { session } = await accept({ op: 'session' });
+      const writeOf = mixedWrites(new Rng(SEED), heap / 128, lease, session);
+      while ((await accept({ op: 'status' })).bytes < 0.4 * heap * MEBIBYTE)
+        expect(await write(50, writeOf)).to.equal(undefined);
+      await expectCatchUp('n2');
+      await cluster.node('n2').kill();
+      expect(await fill(heap, writeOf)).to.be.above(0.55);
+      const { index } = await accept({ op: 'snapshot' });
+      await cluster.node('n2').start();
+      expect(await backUp()).to.be.above(0.2 * heap * MEBIBYTE);
+      await expectCatchUp('n2');
+      expect((await send({ op: 'status' }, 'n2')).snapshot.index).to.equal(index);
+      const failedRemoval = txn([{ op: 'remove', prefix: '/' }, set('/absent', '', { keep: 'value' })]);
+      expect((await send(failedRemoval)).error?.code).to.be.oneOf(['NO_SPACE', 'KEY_NOT_FOUND']);
+      await accept({ op: 'revoke', lease });
+      await accept({ op: 'remove', prefix: '/' });
+      await restart();
+      await accept({ op: 'set-policy', prefix: '/kept/', keepVersions: 1 });
+      await accept({ op: 'purge', prefix: '/' });
+      expect(await write(50, () => set('/again', AWKWARD_VALUE))).to.equal(undefined);
+      await expectCatchUp('n2');
+    });
+
+  it('the tiny keys of a full heap can be removed at once, although a policy keeps their versions', async () => {
+    await start(128, 1);
+    expect(await write(1_500, index => batch(`/k/${index}`, ''))).to.equal(undefined);
+    await accept({ op: 'set-policy', prefix: '/', keepVersions: 5 });
+    const { lease } = await accept({ op: 'grant', ttl: 3_600 });
+    expect(await fill(128, index => batch(`/k/leased/${index}`, '', { lease }))).to.be.above(0.7);
+    await accept({ op: 'remove', prefix: '/k/' });
+    await restart();
+    expect((await accept({ op: 'purge', prefix: '/' })).purged).to.equal(192_000);
+  });
+
+  it('two-byte values that pack poorly are rejected in time, also while a stalled backup holds their old versions', async () => {
+    await start(128, 1);
+    expect(await write(450, index => set(`/k/${index}`, AWKWARD_VALUE))).to.equal(undefined);
+    const stalled = connect(parseAddress(cluster.node('n1').address)).on('error', () => {});
+    stalled.write(`${JSON.stringify({ op: 'backup', timeout: TIMEOUT_MS })}\n`);
+    await once(stalled, 'readable');
+    expect(await fill(128, index => set(`/k/${index}`, AWKWARD_VALUE))).to.be.above(0.75);
+    stalled.destroy();
+    await eventually(
+      'the backup has ended',
+      async () => (await accept({ op: 'status' })).memory.snapshots === 0,
+    );
+    await accept({ op: 'snapshot' });
+    expect(await write(10, index => set(`/k/${index}`, AWKWARD_VALUE))).to.equal(undefined);
+    expect(await fill(128, index => set(`/k/${index}`, AWKWARD_VALUE))).to.be.above(0.55);
+    expect((await send(set('/more', ''))).error?.message).to.include('keys and their values');
+  });
+
+  it('a long history yields to writes, and keeps the memory that is left', async () => {
+    await start(128, 1, ['--history-time', '1d']);
+    expect(await write(1_200, index => set(`/k/${index % 40}`, AWKWARD_VALUE))).to.equal(undefined);
+    const { memory, notice } = await accept({ op: 'status' });
+    expect(memory.history).to.be.above(32 * MEBIBYTE);
+    expect(notice).to.include('lacks the memory for 86400 seconds of history');
+  });
+});
