@@ -1,6 +1,6 @@
 import { LineRequest, Pipeline } from '../src/api/lines/pipeline.ts';
 import type { Clock, Timer } from '../src/ports/clock.ts';
-import { type Client, timeoutOf, timeoutOutcome } from '../src/ports/requests.ts';
+import { type Client, timeoutOf } from '../src/ports/requests.ts';
 import { OWNER_LOGIN } from '../src/state/access.ts';
 import type { Request } from '../src/wire/ops.ts';
 import { type Outcome, outcomeOfError } from '../src/wire/reply.ts';
@@ -73,13 +73,7 @@ export class SimConnection implements Client {
   }
 
   #sweep(): void {
-    const now = this.#options.clock.now();
-    const { blocked } = this.pipeline;
-    if (blocked !== undefined && blocked.deadline <= now)
-      this.pipeline.rejectBlocked(timeoutOutcome(blocked.request, false));
-    for (const slot of [...this.pipeline]) {
-      if (slot instanceof LineRequest && slot.deadline <= now) slot.reply(timeoutOutcome(slot.request, true));
-    }
+    this.pipeline.timeOut(this.#options.clock.now());
     this.#read();
   }
 

@@ -1,14 +1,9 @@
-import { createServer, type IncomingMessage, type Server, ServerResponse } from 'node:http';
-import type { Frontend } from '../net/frontend.ts';
-import type { HttpConnection } from '../net/http-connection.ts';
+import { createServer, type IncomingMessage, ServerResponse } from 'node:http';
+import type { ClientConnection } from '../net/client-connection.ts';
+import type { Acceptor, Frontend } from '../net/frontend.ts';
+import type { Http1Exchange } from '../net/http1-exchange.ts';
 import { Http1Stream } from '../net/http1-stream.ts';
 import { rejectOtherProtocols } from './other-protocols.ts';
-
-type RequestHandler = (
-  request: IncomingMessage,
-  response: ServerResponse,
-  connection: HttpConnection,
-) => void;
 
 function streamOf({ socket }: IncomingMessage): Http1Stream {
   return socket as unknown as Http1Stream;
@@ -22,39 +17,20 @@ class TrackedResponse<Request extends IncomingMessage> extends ServerResponse<Re
   }
 }
 
-/** Speaks HTTP/1.1 on connections that the `Frontend` has admitted, for the HTTP port and the etcd port. */
-export class Http1Server {
-  readonly #http: Server;
-  readonly #streams = new Set<Http1Stream>();
-  #isShuttingDown = false;
-
-  /** `protocolName` tells a client that does not speak HTTP what the port is for. */
-  constructor(frontend: Frontend, protocolName: string, handle: RequestHandler) {
-    this.#http = createServer({ ServerResponse: TrackedResponse }, (request, response) => {
-      const { connection } = streamOf(request);
-      if (connection.socket.destroyed) return;
-      if (this.#isShuttingDown) response.setHeader('connection', 'close');
-      handle(request, response, connection);
-    });
-    rejectOtherProtocols(this.#http, protocolName, frontend);
-  }
-
-  accept(connection: HttpConnection): void {
+/** Speaks HTTP/1.1 on the HTTP port and the etcd port. `protocolName` tells other clients what the port is for. */
+export function acceptHttp1(
+  frontend: Frontend,
+  protocolName: string,
+  handle: (exchange: Http1Exchange, connection: ClientConnection) => void,
+): Acceptor {
+  const http = createServer({ ServerResponse: TrackedResponse }, request => {
+    const { connection, exchange } = streamOf(request);
+    if (exchange !== undefined && !connection.socket.destroyed) handle(exchange, connection);
+  });
+  rejectOtherProtocols(http, protocolName, frontend);
+  return connection => {
     const stream = new Http1Stream(connection);
-    this.#streams.add(stream);
-    stream.once('close', () => this.#streams.delete(stream));
-    this.#http.emit('connection', stream);
-  }
-
-  sweep(now: number): void {
-    for (const stream of this.#streams) {
-      if (this.#isShuttingDown && stream.isIdle) stream.destroy();
-      else stream.sweep(now);
-    }
-  }
-
-  shutDown(): void {
-    this.#isShuttingDown = true;
-    for (const stream of this.#streams) if (stream.isIdle) stream.destroy();
-  }
+    http.emit('connection', stream);
+    return stream;
+  };
 }

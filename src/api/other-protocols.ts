@@ -1,11 +1,9 @@
 import type { Server } from 'node:http';
+import { LINGER_MS } from '../net/client-limits.ts';
 import type { Frontend } from '../net/frontend.ts';
 import type { Http1Stream } from '../net/http1-stream.ts';
 import { failure } from '../wire/errors.ts';
 import { encodeReply, failed } from '../wire/reply.ts';
-
-/** How long a rejected client has to close its connection. */
-const LINGER_MS = 2_000;
 
 /** The HTTP status for each Node.js parser error code. The default is 400. */
 const STATUS_LINES: Readonly<Record<string, string>> = {
@@ -29,7 +27,7 @@ export function rejectOtherProtocols(
     // Ignore further input after a rejection.
     if (socket.writableEnded) return;
     // The rejection must not end up in the middle of another response.
-    if (!socket.writable || socket.response?.writableFinished === false) {
+    if (!socket.writable || socket.exchange?.response.writableFinished === false) {
       socket.destroy(error);
       return;
     }

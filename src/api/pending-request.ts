@@ -9,7 +9,7 @@ import type { Outcome } from '../wire/reply.ts';
  * The line protocol has its own leaner `LineRequest`, which was 20% slower as a subclass of this class.
  */
 export abstract class PendingRequest implements Responder {
-  readonly #server: Frontend;
+  protected readonly server: Frontend;
   readonly #startedAt: number;
   /** The request. If it was invalid, this holds only its operation. */
   request: Pick<Request, 'op' | 'timeout'>;
@@ -19,7 +19,7 @@ export abstract class PendingRequest implements Responder {
   #hasReplied = false;
 
   constructor(server: Frontend, request: Pick<Request, 'op' | 'timeout'>) {
-    this.#server = server;
+    this.server = server;
     this.#startedAt = server.now();
     this.request = request;
     this.deadline = this.#startedAt + timeoutOf(request);
@@ -32,7 +32,7 @@ export abstract class PendingRequest implements Responder {
   reply(outcome: Outcome, onSent?: () => void): void {
     if (this.#hasReplied) return;
     this.#hasReplied = true;
-    this.#server.meter?.recordReply(this.request.op, outcome, this.#server.now() - this.#startedAt);
+    this.server.meter?.recordReply(this.request.op, outcome, this.server.now() - this.#startedAt);
     this.sendReply(outcome, onSent);
   }
 
@@ -46,6 +46,6 @@ export abstract class PendingRequest implements Responder {
   /** Called when the client disconnects. Expiring the deadline keeps a request that has not started from running. */
   abandon(): void {
     this.#hasReplied = true;
-    this.deadline = this.#server.now();
+    this.deadline = this.server.now();
   }
 }

@@ -1,14 +1,21 @@
 import { readdirSync, readFileSync } from 'node:fs';
-import type { Socket } from 'node:net';
-import { type Failure, failure } from '../wire/errors.ts';
+import { failure } from '../wire/errors.ts';
 import type { OpName } from '../wire/ops.ts';
+import type { ClientConnection } from './client-connection.ts';
 
-/** Backpressure: a connection is not read while this many of its requests are pending. */
+/** Backpressure: a connection or a stream is not read while this many of its requests are pending. */
 export const MAX_PENDING_REQUESTS = 1_024;
-/** Backpressure: a connection is not read while this many `list` requests are pending, as their replies are large. */
-export const MAX_PENDING_LISTS = 8;
-/** Backpressure: a connection is not read while its pending request lines total this many characters. */
-export const MAX_PENDING_CHARS = 2_097_152;
+/** What the objects of a pending request take, apart from its content. */
+export const PENDING_REQUEST_BYTES = 512;
+/** How long a client may take to send the rest of a request. */
+export const REQUEST_TIMEOUT_MS = 30_000;
+/** An HTTP/2 connection is pinged after this much silence, and closed if it does not answer within the timeout. */
+export const KEEP_ALIVE_INTERVAL_MS = 60_000;
+export const KEEP_ALIVE_TIMEOUT_MS = 20_000;
+/** How long a client has to close its side after the last reply. */
+export const LINGER_MS = 2_000;
+/** How long a shutdown waits for the pending requests of clients. */
+export const SHUTDOWN_TIMEOUT_MS = 3_000;
 
 /**
  * The TCP accept backlog. With the Node.js default of 511, an excess client waits a second before it retransmits its
@@ -22,6 +29,8 @@ export const MAX_OVERFLOW_CONNECTIONS = 16;
 const OVERFLOW_GRACE_MS = 1_000;
 const OVERFLOW_TIMEOUT_MS = 3_000;
 
+export const TOO_MANY_REQUESTS = failure('BUSY', 'too many requests in flight; try again later');
+
 /** Served even over the connection limit, so that an operator can diagnose the problem. */
 export const ALWAYS_SERVED_OPS: ReadonlySet<string> = new Set<OpName>([
   'status',
@@ -31,94 +40,38 @@ export const ALWAYS_SERVED_OPS: ReadonlySet<string> = new Set<OpName>([
   'quit',
 ]);
 
-interface OverflowHandler {
-  /** Reports the limit to the client if the protocol allows it, and serves no further requests. */
-  rejectOverLimit(): void;
-}
-
 /**
  * Connections beyond the client limit. They are accepted because they may come from a peer, or from an operator who
  * needs the status. A client is rejected when it sends a request outside `ALWAYS_SERVED_OPS`, or stays too long. When
  * these slots are full, a new connection replaces the oldest, so that idle clients cannot occupy them.
  */
 export class OverflowConnections {
-  readonly rejection: Failure;
-  readonly #connections = new Map<Socket, { readonly since: number; readonly handler: OverflowHandler }>();
+  #connections: ClientConnection[] = [];
 
-  constructor(maxClients: number) {
+  add(connection: ClientConnection, maxClients: number): void {
     const hint = 'use another node, close unused connections, or raise the open file limit (ulimit -n)';
     const message = `too many connections (limit ${maxClients}), closing this one: ${hint}`;
-    this.rejection = failure('BUSY', message, { connections: maxClients });
-  }
-
-  has(socket: Socket): boolean {
-    return this.#connections.size > 0 && this.#connections.has(socket);
-  }
-
-  /** Adds a connection, or replaces the handler of a known one. */
-  add(socket: Socket, now: number, handler: OverflowHandler): void {
-    const since = this.#connections.get(socket)?.since;
-    if (since === undefined) {
-      this.#evictOldest();
-      socket.once('close', () => this.#connections.delete(socket));
-    }
-    this.#connections.set(socket, { since: since ?? now, handler });
-  }
-
-  #evictOldest(): void {
-    for (const [socket, { handler }] of this.#connections) {
-      if (this.#connections.size < MAX_OVERFLOW_CONNECTIONS) return;
-      this.#connections.delete(socket);
-      handler.rejectOverLimit();
-      socket.destroy();
-    }
-  }
-
-  /** Stops tracking a socket, for example because it belongs to a peer. */
-  release(socket: Socket): void {
-    this.#connections.delete(socket);
+    const rejection = failure('BUSY', message, { connections: maxClients });
+    connection.overflow = { since: connection.clock.now(), rejection };
+    const others = this.#connections.filter(({ overflow, socket }) => overflow && !socket.destroyed);
+    const [oldest] = others;
+    if (oldest !== undefined && others.length >= MAX_OVERFLOW_CONNECTIONS) reject(oldest, true);
+    this.#connections = [...others, connection];
   }
 
   /** Rejects connections that stay too long. Once the node is below its limit, all of them become regular clients. */
   sweep(now: number, isBelowLimit: boolean): void {
-    if (isBelowLimit) this.#connections.clear();
-    for (const [socket, { since, handler }] of this.#connections) {
-      if (now - since <= OVERFLOW_GRACE_MS) return;
-      handler.rejectOverLimit();
-      if (now - since > OVERFLOW_TIMEOUT_MS) socket.destroy();
+    if (isBelowLimit) for (const connection of this.#connections.splice(0)) connection.overflow = undefined;
+    for (const connection of this.#connections) {
+      const waitedMs = now - (connection.overflow?.since ?? now);
+      if (waitedMs > OVERFLOW_GRACE_MS) reject(connection, waitedMs > OVERFLOW_TIMEOUT_MS);
     }
   }
 }
 
-/** Memory that has to be reserved before it is used, in bytes. */
-export interface Reservable {
-  /** Returns false if the budget is exhausted. */
-  reserve(bytes: number): boolean;
-  release(bytes: number): void;
-}
-
-/** A memory budget in bytes, shared by all connections. */
-export class MemoryBudget implements Reservable {
-  readonly #capacity: number;
-  #reservedBytes = 0;
-
-  constructor(capacity: number) {
-    this.#capacity = capacity;
-  }
-
-  get reserved(): number {
-    return this.#reservedBytes;
-  }
-
-  reserve(bytes: number): boolean {
-    if (this.#reservedBytes + bytes > this.#capacity) return false;
-    this.#reservedBytes += bytes;
-    return true;
-  }
-
-  release(bytes: number): void {
-    this.#reservedBytes -= bytes;
-  }
+function reject({ handler, overflow, socket }: ClientConnection, closesNow: boolean): void {
+  if (overflow !== undefined) handler?.rejectOverLimit?.(overflow.rejection);
+  if (closesNow || handler?.rejectOverLimit === undefined) socket.destroy();
 }
 
 /** How many more files this process may open; undefined without /proc. */

@@ -1,11 +1,12 @@
 import type { Clock } from '../ports/clock.ts';
-import type { Client, Identity } from '../ports/requests.ts';
+import type { Client } from '../ports/requests.ts';
 import type { Access } from '../state/access.ts';
 import { formatIsoTime } from '../text/time.ts';
 import { formatAddress } from '../wire/address.ts';
 import { LIMITS } from '../wire/limits.ts';
 import type { RequestOf } from '../wire/ops.ts';
 import type { ReplyOf } from '../wire/replies.ts';
+import type { ClientConnection } from './client-connection.ts';
 
 /** A connection's request rate is averaged over the previous and the current period of this length. */
 export const RATE_PERIOD_MS = 5_000;
@@ -50,16 +51,6 @@ export class ClientRecord {
   }
 }
 
-export interface ConnectedClient {
-  readonly record: ClientRecord;
-  readonly protocol: 'lines' | 'grpc' | 'http';
-  /** The identity behind the latest request. */
-  readonly caller: Identity;
-  readonly socket: { readonly remoteAddress?: string | undefined; readonly remotePort?: number | undefined };
-  /** The receivers of watch notifications. gRPC and HTTP connections have one per call. */
-  readonly receivers: Iterable<Client>;
-}
-
 interface ListContext {
   readonly node: string;
   readonly rev: number;
@@ -71,7 +62,7 @@ interface ListContext {
 
 /** Handles `clients`: returns a page of connections, oldest first. */
 export function listClients(
-  connected: readonly ConnectedClient[],
+  connected: readonly ClientConnection[],
   { from = 0, limit = LIMITS.listDefault }: RequestOf<'clients'>,
   { node, rev, access, now, watchesOf }: ListContext,
 ): ReplyOf<'clients'> {

@@ -1,14 +1,16 @@
 import type { ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { Duplex } from 'node:stream';
-import type { HttpConnection } from './http-connection.ts';
+import type { ClientConnection, ConnectionHandler } from './client-connection.ts';
+import { REQUEST_TIMEOUT_MS } from './client-limits.ts';
+import { Http1Exchange } from './http1-exchange.ts';
 
 /** Reading stops when this much input waits. Below that it goes on, so that a disconnect is noticed. */
 const MAX_QUEUED_BYTES = 16_384;
 /** The parser gets at most this many pieces in a row, so that a body of line feeds cannot block the node. */
 const PIECES_PER_YIELD = 256;
-/** How long a connection may be without a request to answer. */
-const REQUEST_TIMEOUT_MS = 30_000;
+/** What this stream and the parser of `node:http` take. */
+const PARSER_BYTES = 16_384;
 /** One second more than `node:http` announces, so that a client does not reuse a connection that is being closed. */
 const KEEP_ALIVE_TIMEOUT_MS = 6_000;
 /** A client that has closed its side may be gone, so its pipelined requests wait only this long for a response. */
@@ -25,23 +27,26 @@ type WriteCallback = (error?: Error | null) => void;
  * thousands of requests. So it gets one head or one line of a body at a time, and nothing while a complete request
  * awaits its response. Pipelined requests wait as bytes, most of them in the kernel.
  */
-export class Http1Stream extends Duplex {
-  readonly connection: HttpConnection;
+export class Http1Stream extends Duplex implements ConnectionHandler {
+  readonly connection: ClientConnection;
   readonly #socket: Socket;
   #input = NO_INPUT;
-  #response: ServerResponse | undefined;
+  /** The request whose response is in progress. */
+  exchange: Http1Exchange | undefined;
   /** When the connection was accepted, or a response last began or closed. */
   #changedAt: number;
   /** Whether a response has closed, and no input has been parsed since. */
   #isIdle = false;
   #isFeedScheduled = false;
+  #isShuttingDown = false;
   /** True until the head of a request has been parsed. */
   isFirstRequest = true;
 
-  constructor(connection: HttpConnection) {
+  constructor(connection: ClientConnection) {
     super({ decodeStrings: false });
     this.connection = connection;
     this.#socket = connection.socket;
+    connection.protocol = 'http';
     this.#changedAt = connection.clock.now();
     this.#socket
       .on('data', (chunk: Buffer) => {
@@ -54,36 +59,35 @@ export class Http1Stream extends Duplex {
     this.on('resume', () => this.#feed());
   }
 
-  /** The response that is in progress. */
-  get response(): ServerResponse | undefined {
-    return this.#response;
-  }
-
   /** Whether the connection is between two requests. */
   get isIdle(): boolean {
     return this.#isIdle && this.#input.length === 0;
   }
 
-  /** Counts a request as a call until its response closes. */
   beginResponse(response: ServerResponse): void {
-    this.#response = response;
+    this.exchange = new Http1Exchange(this.connection.flow, response);
+    if (this.#isShuttingDown) response.setHeader('connection', 'close');
     this.isFirstRequest = false;
     this.#changedAt = this.connection.clock.now();
     response.once('close', () => {
-      this.#response = undefined;
+      this.exchange = undefined;
       this.#changedAt = this.connection.clock.now();
       this.#isIdle = response.req.complete;
-      this.connection.endCall();
       if (this.#input.length > 0 || this.#socket.readableEnded) this.#feedSoon();
     });
-    this.connection.beginCall();
+  }
+
+  shutDown(): void {
+    this.#isShuttingDown = true;
+    if (this.isIdle) this.destroy();
   }
 
   /** A late request is reported like a malformed one, through the `clientError` event of the server. */
   sweep(now: number): void {
     const waitedMs = now - this.#changedAt;
-    if (this.isIdle && waitedMs >= KEEP_ALIVE_TIMEOUT_MS) this.destroy();
-    else if (this.#response === undefined && waitedMs >= REQUEST_TIMEOUT_MS && this.writable)
+    this.exchange?.handler?.sweep(now);
+    if (this.isIdle && (this.#isShuttingDown || waitedMs >= KEEP_ALIVE_TIMEOUT_MS)) this.destroy();
+    else if (this.exchange === undefined && waitedMs >= REQUEST_TIMEOUT_MS && this.writable)
       this.emit('error', Object.assign(new Error('request timeout'), { code: 'ERR_HTTP_REQUEST_TIMEOUT' }));
     else if (this.#socket.readableEnded && waitedMs >= HALF_CLOSED_TIMEOUT_MS) this.end();
   }
@@ -109,11 +113,11 @@ export class Http1Stream extends Duplex {
       this.emit('data', piece);
       if (pieces === PIECES_PER_YIELD) this.#feedSoon();
     }
-    this.connection.queuedInputBytes = this.#input.length;
+    this.connection.flow.setBufferedBytes(PARSER_BYTES + this.#input.length);
     if (this.#input.length >= MAX_QUEUED_BYTES) this.#socket.pause();
     else this.#socket.resume();
     // `node:http` closes the connection at the end of its input, which would drop the last pipelined response.
-    if (this.#input.length === 0 && this.#socket.readableEnded && !this.#response) this.push(null);
+    if (this.#input.length === 0 && this.#socket.readableEnded && !this.exchange) this.push(null);
   }
 
   /** Only an empty line can complete a head, so the lines before it need not be parsed one by one. */
@@ -121,14 +125,14 @@ export class Http1Stream extends Duplex {
     for (let start = 0; ; ) {
       const end = this.#input.indexOf(LINE_FEED, start) + 1;
       if (end === 0) return this.#input.length;
-      if (this.#response !== undefined || end - start <= '\r\n'.length) return end;
+      if (this.exchange !== undefined || end - start <= '\r\n'.length) return end;
       start = end;
     }
   }
 
   get #mayParse(): boolean {
     if (this.#isFeedScheduled || this.isPaused() || !this.writable || this.#socket.destroyed) return false;
-    return this.#response?.req.complete !== true;
+    return this.exchange?.response.req.complete !== true;
   }
 
   override _read(): void {}

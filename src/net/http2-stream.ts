@@ -1,50 +1,39 @@
 import { IndexedQueue } from '../collections/indexed-queue.ts';
+import type { ConnectionFlow } from '../memory/connection-flow.ts';
 import type { Clock } from '../ports/clock.ts';
+import { Exchange, type RequestHead, type ResponseHeaders } from './exchange.ts';
 import { type ErrorName, MAX_FRAME_BYTES } from './http2-frames.ts';
 
 export const STREAM_RECEIVE_WINDOW_BYTES = 4_194_304;
+/** What a stream takes, with the objects of its call. */
+export const STREAM_BYTES = 4_096;
 /** How long a client may keep sending a request after its HTTP response is complete. */
 const LINGER_MS = 5_000;
-
-export interface StreamHandler {
-  handleData(bytes: Buffer): void;
-  /** The client has half-closed the stream. */
-  handleEnd(): void;
-  /** The client has reset the stream, or its connection has closed. */
-  handleCancel(): void;
-  /** Called when the stream's `isFull` becomes false. */
-  handleDrain(): void;
-  /** Called periodically to enforce timeouts. */
-  sweep(now: number): void;
-}
 
 /** What a stream needs from its connection. */
 export interface StreamOwner {
   readonly clock: Clock;
+  readonly flow: ConnectionFlow;
   isFull(stream: Stream): boolean;
-  sendHead(id: number, status: number, headers: Readonly<Record<string, string | number>>): void;
+  sendHead(id: number, status: number, headers: ResponseHeaders): void;
   sendHeaders(id: number): void;
   sendData(stream: Stream, bytes: Buffer): number;
   sendEndOfBody(id: number): void;
   sendTrailers(stream: Stream, isTrailersOnly: boolean, status: number, message: string): void;
-  addBlockedBytes(stream: Stream, bytes: number): void;
+  onBlocked(stream: Stream): void;
   resetStream(stream: Stream, error: ErrorName): void;
   removeStream(stream: Stream): void;
 }
 
 /** An HTTP/2 stream. It carries a gRPC call, or another HTTP request if the response starts with `writeHead`. */
-export class Stream {
+export class Stream extends Exchange {
   readonly id: number;
-  handler: StreamHandler | undefined;
-  /** Called once, when all data and the status are written, or the stream is cancelled. */
-  onClosed: (() => void) | undefined;
   /** The send window relative to the initial one: increments received, minus bytes sent. */
   windowDelta = 0;
   readonly #session: StreamOwner;
-  /** Whether the client has half-closed the stream. */
-  hasEnded = false;
+  /** The response to a HEAD request has no body. */
+  readonly #omitsBody: boolean;
   #hasSentHeaders = false;
-  #isClosed = false;
   #bytesSinceWindowUpdate = 0;
   /** Data blocked by flow control, which can be a hundred thousand small messages. Undefined if there is none. */
   #blockedChunks: IndexedQueue<Buffer> | undefined;
@@ -55,13 +44,16 @@ export class Stream {
   /** Set while an HTTP response is complete and its request is not. */
   #lingeringSince: number | undefined;
 
-  constructor(session: StreamOwner, id: number, contentLength: string | undefined) {
+  constructor(session: StreamOwner, id: number, head: RequestHead | undefined) {
+    super(session.flow, STREAM_BYTES);
     this.#session = session;
     this.id = id;
+    this.#omitsBody = head?.get(':method') === 'HEAD';
+    const contentLength = head?.get('content-length');
     if (contentLength !== undefined) this.#remainingContentBytes = Number(contentLength);
   }
 
-  get isFull(): boolean {
+  override get isFull(): boolean {
     return this.#session.isFull(this);
   }
 
@@ -85,10 +77,9 @@ export class Stream {
     return isLast ? this.#remainingContentBytes === 0 : this.#remainingContentBytes >= 0;
   }
 
-  onRemoteEnd(): void {
-    this.hasEnded = true;
-    if (this.#lingeringSince === undefined) this.handler?.handleEnd();
-    else this.#close();
+  override onRemoteEnd(): void {
+    if (this.#lingeringSince === undefined) super.onRemoteEnd();
+    else this.#remove();
   }
 
   sweep(now: number): void {
@@ -97,31 +88,27 @@ export class Stream {
   }
 
   reset(error: ErrorName): void {
-    if (this.#isClosed) return;
+    if (this.isClosed) return;
     this.#session.resetStream(this, error);
     this.cancel();
   }
 
   cancel(): void {
-    if (this.#isClosed) return;
-    this.#isClosed = true;
-    let blockedBytes = 0;
-    for (const { length } of this.#blockedChunks?.values() ?? []) blockedBytes += length;
+    if (this.isClosed) return;
+    this.close();
     this.#blockedChunks = undefined;
-    if (blockedBytes > 0) this.#session.addBlockedBytes(this, -blockedBytes);
     this.handler?.handleCancel();
-    this.onClosed?.();
   }
 
   /** Starts a response that is not gRPC. It must end with `endBody`. */
-  writeHead(status: number, headers: Readonly<Record<string, string | number>>): void {
-    if (this.#isClosed) return;
+  writeHead(status: number, headers: ResponseHeaders): void {
+    if (this.isClosed) return;
     this.#hasSentHeaders = true;
     this.#session.sendHead(this.id, status, headers);
   }
 
   write(bytes: Buffer): void {
-    if (this.#isClosed) return;
+    if (this.isClosed || this.#omitsBody) return;
     if (!this.#hasSentHeaders) {
       this.#hasSentHeaders = true;
       this.#session.sendHeaders(this.id);
@@ -130,7 +117,8 @@ export class Stream {
     if (sent === bytes.length) return;
     this.#blockedChunks ??= new IndexedQueue();
     this.#blockedChunks.push(bytes.subarray(sent));
-    this.#session.addBlockedBytes(this, bytes.length - sent);
+    this.#session.onBlocked(this);
+    this.addUnread(bytes.length - sent);
   }
 
   /** Called on a blocked stream when its send windows are open. */
@@ -150,7 +138,7 @@ export class Stream {
       }
       chunks.shift();
     }
-    this.#session.addBlockedBytes(this, -frameBytes);
+    this.addUnread(-frameBytes);
     if (chunks.size > 0) return;
     this.#blockedChunks = undefined;
     this.#pendingEnd?.();
@@ -158,14 +146,13 @@ export class Stream {
 
   /** Ends the stream with a gRPC status, after any blocked data. */
   end(status: number, message = ''): void {
-    if (this.#isClosed) return;
+    if (this.isClosed) return;
     if (this.isBlocked) {
       this.#pendingEnd = this.end.bind(this, status, message);
       return;
     }
-    this.#isClosed = true;
     this.#session.sendTrailers(this, !this.#hasSentHeaders, status, message);
-    this.onClosed?.();
+    this.close();
   }
 
   /**
@@ -173,20 +160,18 @@ export class Stream {
    * clients discard a complete response if a reset interrupts their upload.
    */
   endBody(): void {
-    if (this.#isClosed) return;
+    if (this.isClosed) return;
     if (this.isBlocked) {
       this.#pendingEnd = this.endBody.bind(this);
       return;
     }
     this.#session.sendEndOfBody(this.id);
-    if (this.hasEnded) this.#close();
+    if (this.hasEnded) this.#remove();
     else this.#lingeringSince = this.#session.clock.now();
   }
 
-  #close(): void {
-    if (this.#isClosed) return;
-    this.#isClosed = true;
+  #remove(): void {
     this.#session.removeStream(this);
-    this.onClosed?.();
+    this.close();
   }
 }

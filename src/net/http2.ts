@@ -1,7 +1,12 @@
 import type { Socket } from 'node:net';
 import { TransientMap } from '../collections/transient-map.ts';
+import { MAX_UNREAD_BYTES } from '../memory/backlog.ts';
+import { type ConnectionFlow, LIGHT_CONNECTION_BYTES } from '../memory/connection-flow.ts';
 import type { Clock } from '../ports/clock.ts';
 import { BdpPings } from './bdp-pings.ts';
+import type { ClientConnection, ConnectionHandler } from './client-connection.ts';
+import { KEEP_ALIVE_INTERVAL_MS, KEEP_ALIVE_TIMEOUT_MS } from './client-limits.ts';
+import type { ResponseHeaders } from './exchange.ts';
 import { HeaderDecoder, ReplyHeaderEncoder } from './hpack.ts';
 import { type Headers, hasRequestPseudoHeaders, isPseudoHeader } from './http2-fields.ts';
 import {
@@ -39,7 +44,7 @@ import {
   WINDOW_UPDATE,
   withoutPadding,
 } from './http2-frames.ts';
-import { STREAM_RECEIVE_WINDOW_BYTES, Stream, type StreamHandler, type StreamOwner } from './http2-stream.ts';
+import { STREAM_BYTES, STREAM_RECEIVE_WINDOW_BYTES, Stream, type StreamOwner } from './http2-stream.ts';
 
 const RECEIVE_WINDOW_BYTES = 16_777_216;
 /**
@@ -47,10 +52,11 @@ const RECEIVE_WINDOW_BYTES = 16_777_216;
  * that they depend on.
  */
 const MAX_STREAMS = 16_384;
+/** The announced limit is a multiple of this, so that it rarely changes. */
+const MIN_STREAMS = LIGHT_CONNECTION_BYTES / STREAM_BYTES;
+const STREAM_SWEEP_INTERVAL_MS = 5_000;
 const MAX_HEADER_BLOCK_BYTES = 65_536;
 const WRITE_BUFFER_BYTES = 16_384;
-/** Backpressure starts when the client has this much unread: see `isFull`. */
-const MAX_UNREAD_BYTES = 1_048_576;
 /** Mitigates the Rapid Reset attack: the requests of a reset stream still consume resources. */
 const MAX_RESETS_PER_SECOND = 10_000;
 /** After this many new streams, parsing pauses for one event-loop iteration, since one read can hold thousands. */
@@ -61,11 +67,11 @@ const MAX_RETAINED_RESET_IDS = 64;
  * An HTTP/2 server (RFC 9113), without server push or priorities. With `node:http2`, the transport costs more than the
  * request itself. Here a response is three small frames, and all responses of a tick share one write.
  */
-export class Http2Session implements StreamOwner {
+export class Http2Session implements StreamOwner, ConnectionHandler {
   readonly clock: Clock;
+  readonly flow: ConnectionFlow;
   readonly #socket: Socket;
-  readonly #onStream: (stream: Stream, headers: Headers) => StreamHandler;
-  readonly #onUnread: (bytes: number) => void;
+  readonly #onStream: (stream: Stream, headers: Headers) => void;
   readonly #decoder = new HeaderDecoder();
   readonly #encoder = new ReplyHeaderEncoder();
   readonly #streams = new TransientMap<Stream>();
@@ -94,61 +100,86 @@ export class Http2Session implements StreamOwner {
   #openDataOffset = 0;
   #isFlushScheduled = false;
   readonly #bdpPings: BdpPings;
-  /** Bytes blocked by flow control. */
-  #blockedBytes = 0;
   /** In round-robin order. */
   readonly #blockedStreams = new Set<Stream>();
   readonly #awaitingDrain = new Set<Stream>();
   #isGoingAway = false;
   #streamsSinceYield = 0;
-  #isYielding = false;
-  lastReceivedAt: number;
+  /** Whether parsing has stopped in front of a new stream. */
+  #isSuspended = false;
+  #announcedStreams: number;
+  #lastReceivedAt: number;
+  #streamsSweptAt = Number.NEGATIVE_INFINITY;
 
-  /**
-   * `onStream` returns a new stream's handler, which is never called until `onStream` has returned. `onUnread` reports
-   * changes in the number of bytes that the client has not read.
-   */
+  /** `onStream` sets the handler of a new stream, or responds at once. */
   constructor(
-    socket: Socket,
-    clock: Clock,
-    onStream: (stream: Stream, headers: Headers) => StreamHandler,
-    onUnread: (bytes: number) => void,
+    { socket, clock, flow }: Pick<ClientConnection, 'socket' | 'clock' | 'flow'>,
+    onStream: (stream: Stream, headers: Headers) => void,
   ) {
     this.#socket = socket;
     this.clock = clock;
-    this.lastReceivedAt = clock.now();
+    this.flow = flow;
+    this.#lastReceivedAt = clock.now();
     this.#bdpPings = new BdpPings(clock, payload => this.#sendFrame(PING, ACK, 0, payload));
     this.#onStream = onStream;
-    this.#onUnread = onUnread;
-    const settings = Buffer.alloc(12);
-    settings.writeUInt16BE(MAX_CONCURRENT_STREAMS, 0);
-    settings.writeUInt32BE(MAX_STREAMS, 2);
-    settings.writeUInt16BE(INITIAL_WINDOW_SIZE, 6);
-    settings.writeUInt32BE(STREAM_RECEIVE_WINDOW_BYTES, 8);
-    this.#sendFrame(SETTINGS, 0, 0, settings);
+    this.#announcedStreams = this.#affordableStreams;
+    this.#sendSettings();
     this.#sendUint32Frame(WINDOW_UPDATE, 0, RECEIVE_WINDOW_BYTES - DEFAULT_WINDOW_BYTES);
     socket.on('data', this.#onSocketData);
     socket.once('end', () => socket.end());
-    socket.once('close', () => this.cancelStreams());
+    socket.once('close', () => this.#cancelStreams());
   }
 
   get streamCount(): number {
     return this.#streams.size;
   }
 
+  /** Backpressure: the streams that this client has, and those for which the node has memory. Clients queue the rest. */
+  get #affordableStreams(): number {
+    const count = this.#streams.size + this.flow.spareCallBytes / STREAM_BYTES;
+    return Math.min(MAX_STREAMS, Math.max(1, Math.floor(count / MIN_STREAMS)) * MIN_STREAMS);
+  }
+
+  #sendSettings(): void {
+    const settings = Buffer.alloc(12);
+    settings.writeUInt16BE(MAX_CONCURRENT_STREAMS, 0);
+    settings.writeUInt32BE(this.#announcedStreams, 2);
+    settings.writeUInt16BE(INITIAL_WINDOW_SIZE, 6);
+    settings.writeUInt32BE(STREAM_RECEIVE_WINDOW_BYTES, 8);
+    this.#sendFrame(SETTINGS, 0, 0, settings);
+  }
+
+  /** Times out streams, and closes the connection if it is dead, or idle during a shutdown. */
   sweep(now: number): void {
+    const silentMs = now - this.#lastReceivedAt;
+    if (this.#isGoingAway && this.#streams.size === 0) this.#socket.end();
+    else if (silentMs > KEEP_ALIVE_INTERVAL_MS + KEEP_ALIVE_TIMEOUT_MS) this.#socket.destroy();
+    this.#reportBuffers();
+    this.#resumeParsing();
+    if (now - this.#streamsSweptAt < STREAM_SWEEP_INTERVAL_MS) return;
+    this.#streamsSweptAt = now;
     for (const stream of this.#streams.values()) stream.sweep(now);
+    // While a socket is not read, only a write reveals that its client has gone.
+    if (silentMs > KEEP_ALIVE_INTERVAL_MS || this.#isSuspended) this.#sendFrame(PING, 0, 0, Buffer.alloc(8));
+    if (this.#announcedStreams === this.#affordableStreams) return;
+    this.#announcedStreams = this.#affordableStreams;
+    this.#sendSettings();
+  }
+
+  #reportBuffers(): void {
+    const headerBytes = (this.#headerBlock?.parts.length ?? 0) * MAX_FRAME_BYTES;
+    this.flow.setBufferedBytes(WRITE_BUFFER_BYTES + headerBytes + (this.#partialFrame?.length ?? 0));
   }
 
   /** Tells the client to open no more streams. */
-  goAway(): void {
-    if (this.#isGoingAway) return;
+  shutDown(): void {
     this.#isGoingAway = true;
     this.#sendGoAway(ERROR.NONE);
   }
 
-  ping(): void {
-    this.#sendFrame(PING, 0, 0, Buffer.alloc(8));
+  /** `close` comes only after all other sockets have been read, and they may take the released memory at once. */
+  onDisconnect(): void {
+    process.nextTick(() => this.#cancelStreams());
   }
 
   #sendGoAway(code: number, reason = ''): void {
@@ -158,7 +189,7 @@ export class Http2Session implements StreamOwner {
     this.#sendFrame(GOAWAY, 0, 0, payload);
   }
 
-  cancelStreams(): void {
+  #cancelStreams(): void {
     for (const stream of this.#streams.values()) stream.cancel();
     this.#streams.clear();
     this.#blockedStreams.clear();
@@ -168,7 +199,7 @@ export class Http2Session implements StreamOwner {
   // ---- Receiving ----
 
   readonly #onSocketData = (chunk: Buffer): void => {
-    this.lastReceivedAt = this.clock.now();
+    this.#lastReceivedAt = this.clock.now();
     let bytes = this.#partialFrame === undefined ? chunk : Buffer.concat([this.#partialFrame, chunk]);
     this.#partialFrame = undefined;
     try {
@@ -184,8 +215,9 @@ export class Http2Session implements StreamOwner {
       }
       let offset = 0;
       while (bytes.length - offset >= FRAME_HEADER_BYTES && !this.#socket.destroyed) {
-        if (this.#streamsSinceYield >= STREAMS_PER_YIELD) {
-          this.#yield(bytes.subarray(offset));
+        const type = bytes[offset + 3] as number;
+        if (type === HEADERS && (this.#streamsSinceYield >= STREAMS_PER_YIELD || this.flow.lacksCallMemory)) {
+          this.#suspendParsing(bytes.subarray(offset));
           offset = bytes.length;
           break;
         }
@@ -195,12 +227,13 @@ export class Http2Session implements StreamOwner {
         if (end > bytes.length) break;
         const id = bytes.readUInt32BE(offset + 5) & 0x7fff_ffff;
         const payload = bytes.subarray(offset + FRAME_HEADER_BYTES, end);
-        this.#handleFrame(bytes[offset + 3] as number, bytes[offset + 4] as number, id, payload);
+        this.#handleFrame(type, bytes[offset + 4] as number, id, payload);
         offset = end;
       }
       if (this.#hasWindowGrown) this.#sendBlocked();
       // Copied, since a slice would retain the whole chunk.
       if (offset < bytes.length) this.#partialFrame = Buffer.from(bytes.subarray(offset));
+      if (this.#partialFrame !== undefined || this.#isSuspended) this.#reportBuffers();
     } catch (error) {
       if (error instanceof ConnectionError) this.#sendGoAway(error.code, error.message);
       else this.#sendGoAway(ERROR.INTERNAL);
@@ -211,14 +244,18 @@ export class Http2Session implements StreamOwner {
     if (this.#socket.writableLength >= MAX_UNREAD_BYTES) this.#socket.pause();
   };
 
-  #yield(unparsed: Buffer): void {
+  /** The rest of the input waits as bytes, most of it in the kernel. */
+  #suspendParsing(unparsed: Buffer): void {
     this.#streamsSinceYield = 0;
-    this.#isYielding = true;
+    this.#isSuspended = true;
     this.#socket.pause().unshift(unparsed);
-    this.clock.soon(() => {
-      this.#isYielding = false;
-      this.#onDrain();
-    });
+    this.clock.soon(() => this.#resumeParsing());
+  }
+
+  #resumeParsing(): void {
+    if (!this.#isSuspended || this.flow.lacksCallMemory) return;
+    this.#isSuspended = false;
+    this.#onDrain();
   }
 
   #handleFrame(type: number, flags: number, id: number, payload: Buffer): void {
@@ -352,13 +389,13 @@ export class Http2Session implements StreamOwner {
       this.#sendReset(id, 'REFUSED_STREAM');
       return;
     }
-    const stream = new Stream(this, id, headers?.get('content-length'));
+    const stream = new Stream(this, id, headers);
     if (headers === undefined || !hasRequestPseudoHeaders(headers) || !stream.countContent(0, isLast)) {
-      this.#sendReset(id, 'PROTOCOL');
+      stream.reset('PROTOCOL');
       return;
     }
     this.#streams.set(id, stream);
-    stream.handler = this.#onStream(stream, headers);
+    this.#onStream(stream, headers);
     if (isLast) stream.onRemoteEnd();
   }
 
@@ -387,8 +424,8 @@ export class Http2Session implements StreamOwner {
   }
 
   #countReset(): void {
-    if (this.lastReceivedAt - this.#resetCountStartedAt > 1_000) {
-      this.#resetCountStartedAt = this.lastReceivedAt;
+    if (this.#lastReceivedAt - this.#resetCountStartedAt > 1_000) {
+      this.#resetCountStartedAt = this.#lastReceivedAt;
       this.#resetCount = 0;
     }
     this.#resetCount += 1;
@@ -448,11 +485,6 @@ export class Http2Session implements StreamOwner {
 
   // ---- Sending ----
 
-  /** The bytes that the client has not read. */
-  get unread(): number {
-    return this.#blockedBytes + this.#socket.writableLength;
-  }
-
   /** If this returns true, the stream's handler later gets `handleDrain`. */
   isFull(stream: Stream): boolean {
     if (!this.#mustWait(stream)) return false;
@@ -462,7 +494,7 @@ export class Http2Session implements StreamOwner {
 
   /** A stream that can send at once never waits, however much the client has left unread on other streams. */
   #mustWait(stream: Stream): boolean {
-    if (this.unread < MAX_UNREAD_BYTES) return false;
+    if (!this.flow.isFull) return false;
     return this.#isCongested || stream.isBlocked || this.#windowOf(stream) <= 0;
   }
 
@@ -475,7 +507,7 @@ export class Http2Session implements StreamOwner {
     return Math.min(this.#sendWindow, this.#initialStreamWindow + stream.windowDelta);
   }
 
-  sendHead(id: number, status: number, headers: Readonly<Record<string, string | number>>): void {
+  sendHead(id: number, status: number, headers: ResponseHeaders): void {
     this.#sendFrame(HEADERS, END_HEADERS, id, this.#encoder.encodeHead(status, headers));
   }
 
@@ -503,14 +535,8 @@ export class Http2Session implements StreamOwner {
     return offset;
   }
 
-  addBlockedBytes(stream: Stream, bytes: number): void {
-    this.#blockedBytes += bytes;
-    if (bytes > 0) {
-      this.#blockedStreams.add(stream);
-      // Reported immediately, so that the limit also holds within a single event-loop iteration.
-      this.#onUnread(this.unread);
-    }
-    this.#flushSoon();
+  onBlocked(stream: Stream): void {
+    this.#blockedStreams.add(stream);
   }
 
   /**
@@ -520,7 +546,6 @@ export class Http2Session implements StreamOwner {
   #sendBlocked(): void {
     this.#hasWindowGrown = false;
     if (this.#awaitingDrain.size > 0) this.#flushSoon();
-    if (this.#blockedBytes === 0) return;
     // A stream that is added again moves to the end, where this loop visits it again.
     for (const stream of this.#blockedStreams) {
       if (this.#sendWindow <= 0) return;
@@ -548,7 +573,8 @@ export class Http2Session implements StreamOwner {
   removeStream(stream: Stream): void {
     this.#streams.delete(stream.id);
     this.#awaitingDrain.delete(stream);
-    if (stream.isBlocked) this.#blockedStreams.delete(stream);
+    // Its data no longer counts as unread, so other streams may go on.
+    if (stream.isBlocked && this.#blockedStreams.delete(stream)) this.#flushSoon();
   }
 
   #sendReset(id: number, error: ErrorName): void {
@@ -620,19 +646,18 @@ export class Http2Session implements StreamOwner {
     this.#openDataStreamId = 0;
     if (this.#socket.writable)
       this.#socket.write(this.#writeBuffer.subarray(0, this.#writeOffset), this.#onDrain);
-    if (this.#socket.writableLength >= MAX_UNREAD_BYTES) this.#onUnread(this.unread);
+    this.flow.countSocketOutput();
     // The socket may still reference these bytes, so later frames use the rest of the buffer.
     this.#writeBuffer = this.#writeBuffer.subarray(this.#writeOffset);
     this.#writeOffset = 0;
   }
 
   readonly #onDrain = (): void => {
-    const { unread } = this;
-    this.#onUnread(unread);
+    this.flow.countSocketOutput();
     // Blocked bytes must not keep the socket paused: the WINDOW_UPDATE that unblocks them has to be read.
-    if (this.#socket.isPaused() && !this.#isYielding && this.#socket.writableLength < MAX_UNREAD_BYTES)
+    if (this.#socket.isPaused() && !this.#isSuspended && this.#socket.writableLength < MAX_UNREAD_BYTES)
       this.#socket.resume();
-    if (this.#awaitingDrain.size === 0 || (unread >= MAX_UNREAD_BYTES && this.#isCongested)) return;
+    if (this.#awaitingDrain.size === 0 || (this.flow.isFull && this.#isCongested)) return;
     const streams = [...this.#awaitingDrain].filter(stream => !this.#mustWait(stream));
     for (const stream of streams) this.#awaitingDrain.delete(stream); // a stream that fills up again re-registers
     for (const { handler } of streams) handler?.handleDrain();

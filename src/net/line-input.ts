@@ -1,12 +1,15 @@
 import { isAscii, isUtf8 } from 'node:buffer';
 import { Transform, type TransformCallback } from 'node:stream';
+import type { Account } from '../memory/ledger.ts';
+import { stringBytes } from '../memory/sizes.ts';
 import { LONG_STRING_LENGTH } from '../wire/json.ts';
-import type { Reservable } from './client-limits.ts';
 
 const NEWLINE = 0x0a;
 const EMPTY_BUFFER = Buffer.alloc(0);
 /** This many bytes of each partial line are exempt from the budget, so an exhausted budget rejects only long lines. */
 const UNBUDGETED_BYTES = 16_384;
+
+type Reservable = Pick<Account, 'reserve' | 'release'>;
 
 /** Why a connection's input is no longer accepted. */
 export type InputFault = 'LINE_TOO_LONG' | 'BAD_ENCODING' | 'BUSY';
@@ -36,9 +39,9 @@ export class LineBuffer {
     this.#budget = budget;
   }
 
-  /** The memory allocated for the partial line. */
-  get capacity(): number {
-    return this.#partialLine.length;
+  /** The part of the partial line's memory that is exempt from the budget. */
+  get unreservedBytes(): number {
+    return this.#partialLine.length - this.#reservedBytes;
   }
 
   /** For peers: raises the line limit and exempts the connection from the budget. */
@@ -152,7 +155,7 @@ export interface LineHandler {
  */
 export class LineInput {
   readonly #source: PausableSource;
-  readonly #handler: LineHandler;
+  #handler: LineHandler;
   readonly #buffer: LineBuffer;
   /** Complete lines, decoded. */
   #text = '';
@@ -165,6 +168,8 @@ export class LineInput {
   isPaused = false;
   #isSourceEnded = false;
   #isEnded = false;
+  /** When `hasTimedOut` first found a partial line that has not grown since. */
+  #silentSince: number | undefined;
 
   /** `maxLineBytes` excludes the newline. `budget` is shared by the partial lines of all connections. */
   constructor(source: PausableSource, handler: LineHandler, maxLineBytes: number, budget: Reservable) {
@@ -182,22 +187,27 @@ export class LineInput {
     return this.#buffer.fault;
   }
 
-  get partialBytes(): number {
-    return this.#buffer.partialBytes;
+  /** The memory of unprocessed input that is not reserved in the budget. */
+  get unreservedBytes(): number {
+    return this.#buffer.unreservedBytes + (this.#text === '' ? 0 : stringBytes(this.#text));
   }
 
-  /** The memory held by unprocessed input. */
-  get heldBytes(): number {
-    return this.#buffer.capacity + this.#text.length;
+  /** Called periodically. Whether the sender has stopped in the middle of a line. Time spent paused does not count. */
+  hasTimedOut(now: number, timeoutMs: number): boolean {
+    this.#silentSince =
+      this.#buffer.partialBytes === 0 || this.isPaused ? undefined : (this.#silentSince ?? now);
+    return now - (this.#silentSince ?? now) >= timeoutMs;
   }
 
-  /** For peers: raises the line limit and exempts the connection from the budget. */
-  trustSender(maxLineBytes: number): void {
+  /** For peers: raises the line limit, exempts the connection from the budget, and passes later lines to `handler`. */
+  trustSender(maxLineBytes: number, handler = this.#handler): void {
+    this.#handler = handler;
     this.#isTrusted = true;
     this.#buffer.trustSender(maxLineBytes);
   }
 
   receive(chunk: Buffer): void {
+    this.#silentSince = undefined;
     this.#buffer.receive(chunk);
     if (this.#buffer.fault === undefined) return;
     this.#isSourceEnded = true;

@@ -1,88 +1,12 @@
 import type { Socket } from 'node:net';
+import { MAX_UNREAD_BYTES } from '../memory/backlog.ts';
+import type { ConnectionFlow } from '../memory/connection-flow.ts';
 
-/** A client that may be slow to read its replies. */
-export interface Recipient {
-  /** Closes the connection, which frees the memory of its unread replies. */
-  disconnectSlowClient(): void;
-}
-
-/** A client counts as making progress when it reads this many characters, or all of its unread output. */
-const MIN_PROGRESS_CHARS = 65_536;
-/**
- * A client is stalled after this many sweeps (two seconds) without progress. Counting sweeps rather than time keeps a
- * pause of this process from being blamed on its clients.
- */
-const SWEEPS_UNTIL_STALLED = 40;
-
-/** The output that one client has not read yet. */
-interface UnreadOutput {
-  size: number;
-  /** The sweep at which the client last made progress, and the characters that it has read since. */
-  readonly since: number;
-  read: number;
-}
-
-/**
- * The unread replies of all connections. When they exceed the limit, the client that has been stalled the longest is
- * disconnected.
- */
-export class ReplyBacklog {
-  readonly maxBytes: number;
-  #totalUnreadChars = 0;
-  #sweepCount = 0;
-  /** The client that has made no progress for the longest time comes first. */
-  readonly #unreadByClient = new Map<Recipient, UnreadOutput>();
-
-  constructor(maxBytes: number) {
-    this.maxBytes = maxBytes;
-  }
-
-  /** The unread characters of all clients. */
-  get total(): number {
-    return this.#totalUnreadChars;
-  }
-
-  /** Updates how many characters a client has not read. */
-  setUnread(recipient: Recipient, size: number): void {
-    const unread = this.#unreadByClient.get(recipient);
-    this.#totalUnreadChars += size - (unread?.size ?? 0);
-    if (unread !== undefined) {
-      unread.read += Math.max(0, unread.size - size);
-      unread.size = size;
-    }
-    if (unread === undefined || size === 0 || unread.read >= MIN_PROGRESS_CHARS) {
-      this.#unreadByClient.delete(recipient);
-      if (size > 0) this.#unreadByClient.set(recipient, { size, since: this.#sweepCount, read: 0 });
-    }
-    // Avoid the loop where possible: to find its first entry, a `Map` scans past all deleted ones.
-    if (this.#totalUnreadChars <= this.maxBytes) return;
-    for (const [slowest] of this.#unreadByClient) {
-      if (this.#totalUnreadChars <= this.maxBytes) return;
-      this.setUnread(slowest, 0);
-      slowest.disconnectSlowClient();
-    }
-  }
-
-  /** Whether a client has unread replies, and has stopped reading them. */
-  isStalled(recipient: Recipient): boolean {
-    return (
-      this.#sweepCount - (this.#unreadByClient.get(recipient)?.since ?? this.#sweepCount) >=
-      SWEEPS_UNTIL_STALLED
-    );
-  }
-
-  sweep(): void {
-    this.#sweepCount += 1;
-  }
-}
-
-/** Backpressure: a connection is not read while its client has this many characters unread. */
-const MAX_UNSENT_CHARS = 1_048_576;
 /** For fairness, reading from a connection pauses once it has this much output in one event-loop iteration. */
 const MAX_CHARS_PER_TICK = 65_536;
 /** Output of this size is written before the iteration ends, so that the client can start processing it. */
 const FLUSH_THRESHOLD_CHARS = 16_384;
-const LONG_LINE_CHARS_PER_TICK = 524_288;
+const LONG_LINE_BYTES_PER_TICK = 524_288;
 /** The first write of an iteration has a lower threshold, since all clients are idle until that write. */
 const FIRST_FLUSH_THRESHOLD_CHARS = 8_192;
 
@@ -105,22 +29,18 @@ export class FlushThreshold {
 /** Batches one client's replies into a few socket writes per event-loop iteration. */
 export class ReplyWriter {
   readonly #socket: Socket;
-  readonly #recipient: Recipient;
-  readonly #backlog: ReplyBacklog;
+  readonly #flow: ConnectionFlow;
   readonly #flushThreshold: FlushThreshold;
   /** Replies that have not been written. */
   #buffered = '';
-  /** Characters that were written and that the client has not read. */
-  #unsentChars = 0;
   #charsThisTick = 0;
   /** The unwritten parts of a long line, in reverse order, and the replies queued behind it. */
   #longLineParts: string[] = [];
   #repliesAfterLongLine = '';
 
-  constructor(socket: Socket, recipient: Recipient, backlog: ReplyBacklog, flushThreshold: FlushThreshold) {
+  constructor(socket: Socket, flow: ConnectionFlow, flushThreshold: FlushThreshold) {
     this.#socket = socket;
-    this.#recipient = recipient;
-    this.#backlog = backlog;
+    this.#flow = flow;
     this.#flushThreshold = flushThreshold;
   }
 
@@ -131,16 +51,12 @@ export class ReplyWriter {
 
   /** True when the client should read some replies before this node pushes more to it. */
   get isBackedUp(): boolean {
-    return this.isInLongLine || this.#buffered.length + this.#unsentChars >= MAX_UNSENT_CHARS;
+    return this.isInLongLine || this.#buffered.length + this.#flow.unreadBytes >= MAX_UNREAD_BYTES;
   }
 
   /** True while parts of a long line are waiting for the client to read. */
   get isInLongLine(): boolean {
     return this.#longLineParts.length > 0;
-  }
-
-  get waitingParts(): number {
-    return this.#longLineParts.length;
   }
 
   get isFlushed(): boolean {
@@ -186,13 +102,12 @@ export class ReplyWriter {
   /** Writes the next parts of a long line, then any queued replies. Returns true if more can be written right away. */
   #writeLongLine(): boolean {
     for (let size = 0; this.isInLongLine; ) {
-      if (size >= LONG_LINE_CHARS_PER_TICK) return true;
+      if (size >= LONG_LINE_BYTES_PER_TICK) return true;
       const part = this.#longLineParts.pop() ?? '';
       size += part.length;
       if (!this.#socket.writable) this.#longLineParts = [];
-      else this.#socket.write(part);
-      this.updateBacklog();
-      if (this.#unsentChars >= LONG_LINE_CHARS_PER_TICK && this.isInLongLine) return false; // the socket will emit `drain`
+      else this.#send(part);
+      if (this.#flow.unreadBytes >= LONG_LINE_BYTES_PER_TICK && this.isInLongLine) return false; // the socket will emit `drain`
     }
     this.#buffered = this.#repliesAfterLongLine;
     this.#repliesAfterLongLine = '';
@@ -203,13 +118,13 @@ export class ReplyWriter {
   #write(): void {
     const text = this.#buffered;
     this.#buffered = '';
-    if (text === '' || !this.#socket.writable) return;
-    this.#socket.write(text);
-    this.updateBacklog();
+    if (text !== '' && this.#socket.writable) this.#send(text);
   }
 
-  updateBacklog(): void {
-    this.#unsentChars = this.#socket.writableLength;
-    this.#backlog.setUnread(this.#recipient, this.#unsentChars);
+  /** A socket counts a string in characters, and keeps it besides its bytes. So output that may wait is encoded here. */
+  #send(text: string): void {
+    const mayWait = text.length >= MAX_CHARS_PER_TICK || this.#flow.unreadBytes >= MAX_CHARS_PER_TICK;
+    this.#socket.write(mayWait ? Buffer.from(text) : text);
+    this.#flow.countSocketOutput();
   }
 }

@@ -2,7 +2,7 @@ import type { Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
 import { type Failure, failure } from '../wire/errors.ts';
 import { encodeReply, failed } from '../wire/reply.ts';
-import type { OverflowConnections } from './client-limits.ts';
+import type { ConnectionHandler } from './client-connection.ts';
 import { type Alpn, TLS_HANDSHAKE, type Tls } from './tls.ts';
 
 /** The first bytes of every HTTP/2 connection (RFC 9113 §3.4). No request line begins with them. */
@@ -22,45 +22,47 @@ export interface ProtocolOptions {
   readonly acceptsHttp2: boolean;
   /** The ALPN protocols that this port offers in the TLS handshake. */
   readonly alpn: Alpn;
-  readonly overflowConnections: OverflowConnections;
+  /** How long a client may take from its first byte until its protocol is known. */
+  readonly timeoutMs: number;
 }
 
 /** Detects from the first bytes of a connection whether it uses TLS, and which protocol it speaks. */
-export class ProtocolSniffer {
+export class ProtocolSniffer implements ConnectionHandler {
   readonly socket: Socket;
   readonly #options: ProtocolOptions;
   readonly #onReady: (socket: Socket, protocol: Protocol) => void;
   #firstBytes = Buffer.alloc(0);
   #firstByteAt: number | undefined;
-  readonly #now: () => number;
 
   /** `onReady` is called once, after any TLS handshake. The sniffed bytes can still be read from its socket. */
   constructor(
     socket: Socket,
-    now: () => number,
     options: ProtocolOptions,
     onReady: (socket: Socket, protocol: Protocol) => void,
   ) {
     this.socket = socket;
-    this.#now = now;
     this.#options = options;
     this.#onReady = onReady;
-    socket.on('error', ignore);
     socket.once('readable', this.#sniff);
     socket.once('end', this.#onEnd);
   }
 
-  get firstByteAt(): number | undefined {
-    return this.#firstByteAt;
+  sweep(now: number): void {
+    if (this.#firstBytes.length > 0) this.#firstByteAt ??= now;
+    if (now - (this.#firstByteAt ?? now) > this.#options.timeoutMs) this.socket.destroy();
+  }
+
+  shutDown(): void {
+    this.socket.destroy();
   }
 
   /** HTTP/2 and TLS clients send their first bytes immediately, so a silent client gets the error as plain text. */
-  rejectOverLimit(): void {
-    this.#reject(this.#options.overflowConnections.rejection);
+  rejectOverLimit(rejection: Failure): void {
+    this.#reject(rejection);
   }
 
   #reject(reason: Failure): void {
-    if (this.#firstByteAt !== undefined && this.#firstBytes[0] === TLS_HANDSHAKE) this.socket.destroy();
+    if (this.#firstBytes[0] === TLS_HANDSHAKE) this.socket.destroy();
     else if (this.socket.writable) this.socket.end(this.#formatRejection(reason));
   }
 
@@ -74,12 +76,10 @@ export class ProtocolSniffer {
   readonly #sniff = (): void => {
     const chunk: Buffer | null = this.socket.read();
     if (chunk !== null) this.#firstBytes = Buffer.concat([this.#firstBytes, chunk]);
-    if (this.#firstBytes.length > 0) this.#firstByteAt ??= this.#now();
     const { tls, acceptsHttp2, alpn } = this.#options;
     if (tls !== undefined && this.#firstBytes.length > 0) {
       if (this.#firstBytes[0] === TLS_HANDSHAKE) {
         this.#releaseSocket();
-        this.socket.on('error', ignore);
         tls.accept(this.socket, alpn, socket => this.#onSecure(socket, tls));
         return;
       }
@@ -108,21 +108,20 @@ export class ProtocolSniffer {
   /** Prepares the socket for its next owner: unshifts the sniffed bytes, and removes this sniffer's listeners. */
   #releaseSocket(): void {
     if (this.#firstBytes.length > 0) this.socket.unshift(this.#firstBytes);
-    this.socket.off('error', ignore);
     this.socket.off('end', this.#onEnd);
   }
 
   #onSecure(socket: TLSSocket, tls: Tls): void {
+    socket.on('error', ignore);
     const rejection = tls.checkClientCertificate(socket);
     const speaksHttp2 = socket.alpnProtocol === 'h2';
     if (rejection !== undefined) {
-      socket.on('error', ignore);
       if (speaksHttp2) socket.destroy();
       else socket.end(this.#formatRejection(rejection));
       socket.resume();
     } else if (this.#options.alpn === 'both') {
       // A TCP proxy that terminates TLS negotiates ALPN without knowing which protocol its client speaks.
-      new ProtocolSniffer(socket, this.#now, { ...this.#options, tls: undefined }, this.#onReady);
+      new ProtocolSniffer(socket, { ...this.#options, tls: undefined }, this.#onReady);
     } else this.#onReady(socket, speaksHttp2 ? 'http2' : 'lines');
   }
 

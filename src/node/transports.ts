@@ -34,7 +34,7 @@ export async function listen(server: LineServer, options: NodeOptions): Promise<
       ...(etcdAddress && { etcdAddress }),
     };
   } catch (error) {
-    for (const listener of server.listeners) listener.shutDown();
+    await server.close();
     throw error;
   }
 }
@@ -49,9 +49,9 @@ async function addListener(server: LineServer, listener: PortListener, address: 
 async function openGrpc(server: LineServer, options: NodeOptions): Promise<string | undefined> {
   const { transport, grpcListen } = options;
   if (transport !== 'grpc' && grpcListen === undefined) return undefined;
-  const { GrpcListener, GrpcServer } = await import('../api/grpc/server.ts');
+  const { GrpcServer } = await import('../api/grpc/server.ts');
   if (transport === 'grpc') server.listeners.push(new GrpcServer(server, true));
-  return grpcListen && addListener(server, new GrpcListener(server), grpcListen);
+  return grpcListen && addListener(server, new GrpcServer(server, false), grpcListen);
 }
 
 async function openHttp(server: LineServer, { id, http, data }: NodeOptions): Promise<string | undefined> {

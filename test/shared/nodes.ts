@@ -5,16 +5,18 @@ import { findStage } from '../../lab/cluster/cluster.ts';
 import { type HostedNodeOptions, startHostedNode } from '../../sim/system/node.ts';
 import type { NodeOptions, RunningNode } from '../../src/node/options.ts';
 import { systemPlatform } from '../../src/ports/platform.ts';
+import { type Limits, ledgerWith } from '../src/net/test-host.ts';
 import { isSimulated, simulation } from './simulated.ts';
 
 /** The options of a node in a test. By default, the system chooses the port. */
-export type TestOptions = Partial<HostedNodeOptions & NodeOptions>;
+export type TestOptions = Partial<HostedNodeOptions & NodeOptions> & { readonly accountLimits?: Limits };
 
 const LOOPBACK_ANY_PORT = { host: '127.0.0.1', port: 0 };
 
 /** Starts a stage's server in this process: in a simulated suite as a simulated process, and otherwise on real ports. */
 export async function startNode(stage: number, options: TestOptions = {}): Promise<RunningNode> {
-  const nodeOptions = { id: 'n1', listen: LOOPBACK_ANY_PORT, ...options };
+  const ledger = options.accountLimits && { ledger: ledgerWith(options.accountLimits) };
+  const nodeOptions = { id: 'n1', listen: LOOPBACK_ANY_PORT, ...ledger, ...options };
   if (isSimulated()) return startHostedNode(simulation(), findStage(stage), nodeOptions);
   const { start } = await findStage(stage).load();
   return start({ platform: systemPlatform, ...nodeOptions });

@@ -1,6 +1,6 @@
 import { TransientMap } from '../../collections/transient-map.ts';
-import type { HttpConnection } from '../../net/http-connection.ts';
 import type { Identity } from '../../ports/requests.ts';
+import type { Failure } from '../../wire/errors.ts';
 import type { EtcdNode } from './call.ts';
 import type { Endpoint } from './endpoints.ts';
 import { EtcdError, errorFromFailure, errorFromThrown, invalidToken, noLeader } from './errors.ts';
@@ -15,13 +15,11 @@ const WATCH_PATH = '/etcdserverpb.Watch/Watch';
 const INVALID_LOGIN = -1;
 
 /**
- * Authenticates each call by its token or certificate, and then starts it. The latest token of each connection is
- * cached, so that it is verified once. Every call still extends it, and every request checks that the login is valid.
- * An open stream keeps extending its token, because a client cannot replace the token of a stream.
+ * Authenticates each call by its token or certificate, and then starts it. An open stream keeps extending its token,
+ * because a client cannot replace the token of a stream.
  */
 export class CallDispatcher {
   readonly #node: EtcdNode;
-  readonly #tokenCache = new WeakMap<HttpConnection, { token: string; identity: Identity }>();
   readonly #streams = new TransientMap<{ call: ServerCall; token: string | undefined }>();
   #leaderCheckedAt = 0;
   #leaderSeenAt: number;
@@ -33,23 +31,29 @@ export class CallDispatcher {
 
   /** `header` is a token from Authenticate, with or without a "Bearer" prefix. */
   dispatch(call: ServerCall, endpoint: Endpoint, header: string | undefined): void {
-    const { connection } = call;
     const token = header?.replace(/^Bearer +/i, '');
-    const run = (identity: Identity) => {
-      call.identity = identity;
-      connection.recordCall(identity);
-      if (call.needsLeader && this.#isLeaderless) {
-        call.end(noLeader());
-        return;
-      }
-      if (endpoint.isStreaming)
-        this.#streams.add({ call, token: identity.login === undefined ? undefined : token });
-      call.run(endpoint);
-    };
-    const cached = this.#tokenCache.get(connection);
-    if (token === undefined || endpoint.path === AUTHENTICATE_PATH) run(connection.identity);
-    else if (cached?.token === token && this.#node.server.service.tokens.extend(token)) run(cached.identity);
-    else this.#identify(call, endpoint, token).then(run, error => call.end(errorFromThrown(error)));
+    const caller = call.connection.authenticate(
+      endpoint.path === AUTHENTICATE_PATH ? undefined : header,
+      token,
+    );
+    if (!(caller instanceof Promise)) this.#start(call, endpoint, caller, token);
+    else {
+      caller
+        .then(result => this.#start(call, endpoint, identityOf(result, call, endpoint), token))
+        .catch(error => call.end(errorFromThrown(error)));
+    }
+  }
+
+  #start(call: ServerCall, endpoint: Endpoint, identity: Identity, token: string | undefined): void {
+    call.identity = identity;
+    call.connection.recordCall(identity);
+    if (call.needsLeader && this.#isLeaderless) {
+      call.end(noLeader());
+      return;
+    }
+    if (endpoint.isStreaming)
+      this.#streams.add({ call, token: identity.login === undefined ? undefined : token });
+    call.run(endpoint);
   }
 
   /** True if this node has had no leader for longer than an election takes. Clients should then fail over. */
@@ -77,25 +81,13 @@ export class CallDispatcher {
     for (const { call } of this.#streams.values())
       call.abort(new EtcdError('UNAVAILABLE', 'etcdserver: server stopped'));
   }
+}
 
-  async #identify(
-    { connection, encoding }: ServerCall,
-    { path }: Endpoint,
-    token: string,
-  ): Promise<Identity> {
-    // Lift the anonymous limit before the slow password check, during which a large request may keep arriving.
-    if (connection.account.isAnonymous && this.#node.server.service.recognizes(token))
-      connection.account.logIn();
-    const identity = await connection.identify(`Bearer ${token}`);
-    if ('code' in identity) {
-      if (identity.code !== 'UNAUTHENTICATED') throw errorFromFailure(identity);
-      // As in etcd, the watches fail, not their stream: the npm client etcd3 would silently reopen it forever.
-      if (path === WATCH_PATH && encoding === 'protobuf')
-        return { ...connection.identity, login: INVALID_LOGIN };
-      throw invalidToken();
-    }
-    // Without access control, a token is ignored. Do not cache that result: access control may be enabled later.
-    if (identity.login !== undefined) this.#tokenCache.set(connection, { token, identity });
-    return identity;
-  }
+/** Throws etcd's error if the token was rejected. */
+function identityOf(result: Identity | Failure, call: ServerCall, { path }: Endpoint): Identity {
+  if (!('code' in result)) return result;
+  if (result.code !== 'UNAUTHENTICATED') throw errorFromFailure(result);
+  if (path !== WATCH_PATH || call.encoding !== 'protobuf') throw invalidToken();
+  // As in etcd, the watches fail, not their stream: the npm client etcd3 would silently reopen it forever.
+  return { ...call.connection.identity, login: INVALID_LOGIN };
 }

@@ -1,5 +1,5 @@
+import type { ClientConnection } from '../../net/client-connection.ts';
 import type { Frontend } from '../../net/frontend.ts';
-import type { HttpConnection } from '../../net/http-connection.ts';
 import { type Clock, yieldToEventLoop } from '../../ports/clock.ts';
 import type { Client, Identity } from '../../ports/requests.ts';
 import type { Work } from '../../state/store.ts';
@@ -17,7 +17,7 @@ export interface Call {
   /** On the node's clock; infinite if the client has set no deadline. */
   readonly deadline: number;
   /** The connection that carries this call, and tracks the client's statistics and memory use. */
-  readonly connection: HttpConnection;
+  readonly connection: ClientConnection;
   /** The size of a unary call's request as protobuf. It is computed on each access. */
   readonly requestBytes?: number;
   /** Set by `asFollowUp`. */
@@ -39,8 +39,11 @@ export interface UnaryCall extends Call {
 
 /** A call with any number of messages in both directions. */
 export interface StreamCall<Request, Reply> extends Call {
-  /** Must be called synchronously by the method, so that no message is missed. */
-  onMessage(listener: (message: Request) => void): void;
+  /**
+   * Must be called synchronously by the method, so that no message is missed. A message holds its memory until
+   * the listener's promise resolves, and further messages wait while many do.
+   */
+  onMessage(listener: (message: Request) => Promise<void> | void): void;
   /** Fires when the client half-closes the stream. */
   onEnd(listener: () => void): void;
   /** `shared` holds additional fields that other clients receive too, so they are encoded only once. */
@@ -59,8 +62,12 @@ export interface StreamCall<Request, Reply> extends Call {
     chunks: Iterable<Buffer>,
     bytes: number,
   ): Work<void>;
+  /** Runs steps that write to the call, each once the client has capacity for it. Later output waits behind them. */
+  sendPaced(steps: Work<void>): void;
+  readonly isPacing: boolean;
   /** Backpressure: true while the client is behind on reading. */
   readonly isFull: boolean;
+  readonly isStalled: boolean;
   /** Calls the listener whenever `isFull` becomes false. */
   onDrain(listener: () => void): void;
   /** Ends the call, with an error if there is one. Messages that were sent before arrive first. */

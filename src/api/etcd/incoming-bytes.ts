@@ -26,10 +26,14 @@ export class IncomingBytes {
     return this.#buffer.subarray(0, size);
   }
 
-  /** Buffers the unconsumed tail of `append`'s result. It is copied, as decoded messages may share the old buffer. */
+  /** Buffers the unconsumed tail of `append`'s result. Decoded messages may share the rest, which is never overwritten. */
   keepRemainder(bytes: Buffer, consumed: number): void {
-    if (consumed === 0 && this.#size > 0) return;
-    this.#buffer = consumed === bytes.length ? EMPTY_BUFFER : Buffer.from(bytes.subarray(consumed));
-    this.#size = this.#buffer.length;
+    const size = bytes.length - consumed;
+    if (size === 0) this.#buffer = EMPTY_BUFFER;
+    // A long tail stays in place, so that reading it a few messages at a time takes linear time.
+    else if (this.#size > 0 && (consumed === 0 || 4 * size >= bytes.buffer.byteLength))
+      this.#buffer = this.#buffer.subarray(consumed);
+    else this.#buffer = Buffer.from(bytes.subarray(consumed));
+    this.#size = size;
   }
 }

@@ -1,11 +1,12 @@
 /* A watch response with many events or long values is encoded and written in chunks, each of which fits in a fragment. */
 import type { NotifiedRevision } from '../../ports/requests.ts';
 import type { Work } from '../../state/store.ts';
+import { type EncodedRevision, encodeOnce } from '../encoded-revisions.ts';
 import type { StreamCall } from './call.ts';
 import type { WatchRequest, WatchResponse } from './schema.ts';
 import { type EventFilter, type NodeEvent, splitIntoFragments, toEtcdEvent } from './watch-events.ts';
 
-/** A larger revision is not kept in encoded form, since a few copies would exceed the budget for unread replies. */
+/** A larger revision is not kept in encoded form, since a few copies would exceed the account of unread replies. */
 const MAX_BUFFERED_CHARACTERS = 16_777_216;
 const EMPTY_CHUNK = Buffer.alloc(0);
 
@@ -17,36 +18,15 @@ interface EventOptions {
   readonly wantsFragments: boolean;
 }
 
-export interface EncodedRevision {
-  readonly revision: NotifiedRevision;
-  readonly bytes: number;
-  /** Undefined if they were too large to keep. They must then be encoded again, at the client's pace. */
-  readonly chunks: readonly Buffer[] | undefined;
-}
-
-/** Watches without a filter of their own share one result for each revision and encoding. */
-const encodedRevisions = new WeakMap<NotifiedRevision, Map<string, EncodedRevision>>();
-
 /** A revision that is too large to keep is encoded only to measure it, because a gRPC message starts with its size. */
-export function* encodeRevision(
+export function encodeRevision(
   call: WatchCall,
   revision: NotifiedRevision,
   { filter }: EventOptions,
 ): Work<EncodedRevision> {
-  const cache = encodedRevisions.get(revision) ?? new Map<string, EncodedRevision>();
-  encodedRevisions.set(revision, cache);
-  const cached = filter === undefined ? cache.get(call.encoding) : undefined;
-  if (cached !== undefined) return cached;
-  const chunks: Buffer[] | undefined = revision.characters > MAX_BUFFERED_CHARACTERS ? undefined : [];
-  let bytes = 0;
-  for (const chunk of encodeChunks(call, revision, filter)) {
-    bytes += chunk.length;
-    chunks?.push(chunk);
-    yield;
-  }
-  const encoded = { revision, bytes, chunks };
-  if (filter === undefined) cache.set(call.encoding, encoded);
-  return encoded;
+  const encoding = filter === undefined ? call.encoding : undefined;
+  const keep = revision.characters > MAX_BUFFERED_CHARACTERS ? 'size' : 'chunks';
+  return encodeOnce(revision, encoding, encodeChunks(call, revision, filter), keep);
 }
 
 /** Writes a revision as one message, or in fragments if the client wants that. Each step writes one chunk. */

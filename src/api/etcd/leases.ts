@@ -70,8 +70,7 @@ export function createLeaseService(node: EtcdNode) {
 
   const LeaseRevoke = async ({ ID }: LeaseRequest, call: Call): Promise<HeaderOnly> => {
     if (ID === 0) throw etcdErrorOf('LEASE_NOT_FOUND');
-    if (service.isAccessControlOn && !call.connection.account.isAnonymous)
-      await requireWritableKeys(ID, call);
+    if (service.isAccessControlOn && !call.connection.isAnonymous) await requireWritableKeys(ID, call);
     const { rev } = await node.send({ op: 'revoke', lease: ID }, call);
     return { header: node.header(rev) };
   };
@@ -122,6 +121,7 @@ export function createLeaseService(node: EtcdNode) {
         if (result.status === 'rejected') call.end(errorFromThrown(result.reason));
         else call.send({ header: node.header(result.value.rev), ID, TTL: result.value.ttl });
       });
+      return lastReply;
     });
     call.onEnd(() => void lastReply.then(() => call.end()));
   };
@@ -166,7 +166,7 @@ class RenewalBatcher {
     if (Number(lease) <= 0 && !(await this.#mayExist(lease)))
       return { rev: (await this.#node.send({ op: 'ping' }, call)).rev, ttl: 0 };
     // An anonymous request will be rejected. Send it unbatched, since a batch would retain the call after a disconnect.
-    if (call.connection.account.isAnonymous) await this.#node.send({ op: 'renew', leases: [lease] }, call);
+    if (call.connection.isAnonymous) await this.#node.send({ op: 'renew', leases: [lease] }, call);
     const batchKey = batchKeyOf(call.identity);
     let batch = this.#batches.get(batchKey);
     if (batch === undefined || batch.leases.size === MAX_RENEWALS_PER_BATCH) {

@@ -162,7 +162,7 @@ class EtcdRequest extends PendingRequest {
     // With a small heap, the node would disconnect a client whose unread reply has `MAX_REPLY_BYTES`.
     const canBeTruncated = request.op === 'range' || isReadTxn(request);
     this.maxReplyBytes = canBeTruncated
-      ? Math.min(MAX_REPLY_BYTES, server.backlog.maxBytes)
+      ? Math.min(MAX_REPLY_BYTES, server.ledger.accounts.replies.maxBytes)
       : MAX_REPLY_BYTES;
     this.identity = call.identity;
     this.deadline = Math.min(this.deadline, call.deadline);

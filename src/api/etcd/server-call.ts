@@ -1,4 +1,7 @@
-import type { HttpConnection } from '../../net/http-connection.ts';
+import { STALL_TIMEOUT_MS } from '../../memory/backlog.ts';
+import type { ClientConnection } from '../../net/client-connection.ts';
+import { MAX_PENDING_REQUESTS, PENDING_REQUEST_BYTES, REQUEST_TIMEOUT_MS } from '../../net/client-limits.ts';
+import type { Exchange, ExchangeHandler } from '../../net/exchange.ts';
 import type { Identity } from '../../ports/requests.ts';
 import type { Work } from '../../state/store.ts';
 import type { Request } from '../../wire/ops.ts';
@@ -11,158 +14,181 @@ import {
 } from './call.ts';
 import type { Endpoint } from './endpoints.ts';
 import { EtcdError, errorFromThrown } from './errors.ts';
+import { EMPTY_BUFFER, IncomingBytes } from './incoming-bytes.ts';
+import { PacedOutput } from './paced-output.ts';
 import { MAX_REPLY_BYTES } from './requests.ts';
 
 /** The bytes charged to an anonymous client per stream message. The charge is high because rejections cost time. */
 const ANONYMOUS_MESSAGE_COST_BYTES = 65_536;
 
-/** The protocol-independent part of a call. It passes messages, cancellation and backpressure to the method. */
-export abstract class ServerCall implements StreamCall<object, object>, UnaryCall {
+/**
+ * A call as its method sees it: messages, cancellation and backpressure in both directions. A subclass supplies the
+ * framing and the encoding of gRPC or of the JSON gateway.
+ */
+export abstract class ServerCall implements StreamCall<object, object>, UnaryCall, ExchangeHandler {
   identity: Identity;
   readonly deadline: number;
-  readonly connection: HttpConnection;
+  readonly connection: ClientConnection;
   /** etcd's `hasleader` metadata: the call fails if this node has no leader. */
   readonly needsLeader: boolean;
   /** Set once the caller is authenticated. */
   protected endpoint: Endpoint | undefined;
+  protected readonly incoming = new IncomingBytes();
+  readonly #exchange: Exchange;
+  #state: 'receiving' | 'received' | 'finished' = 'receiving';
+  /** When a sweep first found the call waiting for its current message. */
+  #awaitingSince: number | undefined;
   #unaryRequest: object | undefined;
-  #isFinished = false;
-  #reservedBytes = 0;
+  /** The messages of a stream that its method has not finished handling. */
+  #pendingMessages = 0;
   #hasReplyReservation = false;
-  #onMessage: ((message: object) => void) | undefined;
+  /** Set while a message is written at the client's pace. */
+  #paced: PacedOutput | undefined;
+  #onMessage: ((message: object) => Promise<void> | void) | undefined;
   #onEnd: (() => void) | undefined;
   #onDrain: (() => void) | undefined;
   readonly #cancelListeners = new Set<() => void>();
 
-  constructor(connection: HttpConnection, deadline: number, needsLeader = false) {
+  constructor(exchange: Exchange, connection: ClientConnection, deadline: number, needsLeader = false) {
+    this.#exchange = exchange;
     this.connection = connection;
     this.identity = connection.identity;
     this.deadline = deadline;
     this.needsLeader = needsLeader;
   }
 
+  /** Where the message that begins at `start` ends; undefined if it is incomplete. */
+  protected abstract endOfMessage(bytes: Buffer, start: number): number | undefined;
+  protected abstract decode(endpoint: Endpoint, bytes: Buffer, start: number, end: number): object;
+  /** Decodes what is left at the end of the request, which may be nothing. */
+  protected abstract decodeRest(endpoint: Endpoint, bytes: Buffer): object | undefined;
+  /** Sends the only reply of a call, and ends it. */
+  protected abstract reply(endpoint: Endpoint, message: object): void;
+  protected abstract write(endpoint: Endpoint, message: object, shared?: object): void;
+  abstract readonly encoding: string;
+  /** The size of a reply in this encoding, relative to its keys and values. */
+  protected abstract readonly expansion: number;
+  abstract encodeItems(list: string, items: readonly object[]): Buffer;
+  abstract sendWithItems(message: object, list: string, chunks: Iterable<Buffer>, bytes: number): Work<void>;
+  /** Sends the final status. */
+  protected abstract finish(error: EtcdError | undefined): void;
+
   get isFinished(): boolean {
-    return this.#isFinished;
+    return this.#state === 'finished';
   }
 
   get requestBytes(): number {
     return (this.#unaryRequest && this.endpoint?.sizeOf(this.#unaryRequest)) ?? 0;
   }
 
-  /** Starts the method. The subclass buffers any input that arrives before this. */
+  /** Starts the method, and passes it the input that has arrived meanwhile. */
   run(endpoint: Endpoint): void {
-    if (this.#isFinished) return;
+    if (this.isFinished) return;
     this.endpoint = endpoint;
-    if (!endpoint.isStreaming) {
-      this.#onMessage = request => void this.#runUnary(endpoint.run as UnaryMethod<object, object>, request);
-      return;
-    }
     try {
-      (endpoint.run as StreamingMethod<object, object>)(this);
+      if (endpoint.isStreaming) (endpoint.run as StreamingMethod<object, object>)(this);
     } catch (error) {
       this.end(errorFromThrown(error));
     }
+    this.#readMessages(EMPTY_BUFFER);
   }
 
-  async #runUnary(run: UnaryMethod<object, object>, request: object): Promise<void> {
-    this.#onMessage = undefined;
+  async #runUnary(endpoint: Endpoint, request: object): Promise<void> {
     this.#unaryRequest = request;
     try {
-      const reply = await run(request, this);
+      const reply = await (endpoint.run as UnaryMethod<object, object>)(request, this);
       // Another reply in this tick may have caused the client to be disconnected.
-      if (!this.connection.socket.destroyed) this.reply(reply);
+      if (!this.isFinished && !this.connection.socket.destroyed) this.reply(endpoint, reply);
     } catch (error) {
       this.end(errorFromThrown(error));
     }
   }
 
-  /** Encodes a large reply incrementally, and passes the parts to `send` unless the call has ended. */
-  protected async encode<Part>(
-    steps: Work<readonly Part[]>,
-    send: (parts: readonly Part[]) => void,
-  ): Promise<void> {
-    const parts = await runInSteps(this.connection.clock, steps, () => this.#isFinished);
-    if (parts !== undefined && !this.#isFinished) send(parts);
+  // ---- Receiving ----
+
+  handleData(bytes: Buffer): void {
+    if (this.isFinished) return;
+    if (this.#exchange.reserveRequest(bytes.length)) this.#readMessages(bytes);
+    else this.abort(tooManyRequests());
   }
 
-  reserveReply(requests: readonly Request[]): Promise<void> | undefined {
-    const bytes = this.#hasReplyReservation ? 0 : this.connection.bytesToReserve(requests, MAX_REPLY_BYTES);
-    if (bytes === 0 || this.#isFinished) return undefined;
-    this.#hasReplyReservation = true;
-    return new Promise(start => this.reserveOutput(bytes, start));
+  handleEnd(): void {
+    this.#readMessages(EMPTY_BUFFER);
   }
 
-  /** Calls `start` once `bytes` are reserved, and releases them when the reply is sent or the call is cancelled. */
-  protected abstract reserveOutput(bytes: number, start: () => void): void;
-  /** Sends the only reply of a call, and ends it. */
-  protected abstract reply(message: object): void;
-  abstract send(message: object, shared?: object): void;
-  abstract readonly encoding: string;
-  abstract encodeItems(list: string, items: readonly object[]): Buffer;
-  abstract sendWithItems(message: object, list: string, chunks: Iterable<Buffer>, bytes: number): Work<void>;
-  abstract readonly isFull: boolean;
-  /** Sends the final status. */
-  protected abstract finish(error: EtcdError | undefined): void;
-
-  // ---- Called by the transport (gRPC or JSON) ----
-
-  /** Reserves memory for received bytes, or ends the call if the request budget is exhausted. */
-  protected reserveBytes(bytes: number): void {
-    if (this.connection.account.reserve(bytes)) this.#reservedBytes += bytes;
-    else this.abort(new EtcdError('RESOURCE_EXHAUSTED', 'etcdserver: too many requests'));
+  /** Backpressure: further messages stay encoded while many are being handled, or their replies are queued. */
+  get #takesMessages(): boolean {
+    if (this.#state !== 'receiving' || this.connection.socket.destroyed) return false;
+    const pending = this.#pendingMessages + (this.#paced?.size ?? 0);
+    return pending === 0 || (pending < MAX_PENDING_REQUESTS && !this.connection.flow.lacksCallMemory);
   }
 
-  /** For a streaming call, releases all reserved bytes except `bufferedBytes`. Unary calls release when they end. */
-  protected releaseConsumed(bufferedBytes: number): void {
-    if (this.endpoint?.isStreaming && !this.#isFinished)
-      this.#releaseBytes(this.#reservedBytes - bufferedBytes);
+  /** Delivers the complete messages, and buffers the rest. */
+  #readMessages(received: Buffer): void {
+    const { endpoint } = this;
+    const exchange = this.#exchange;
+    const bytes = this.incoming.append(received);
+    let start = 0;
+    try {
+      while (endpoint !== undefined && start < bytes.length && this.#takesMessages) {
+        const end = this.endOfMessage(bytes, start);
+        if (end === undefined) break;
+        const otherBytes = exchange.requestBytes - (end - start);
+        const message = this.decode(endpoint, bytes, start, end);
+        start = end;
+        // Decompression adds to the reservation of a message.
+        this.#deliver(endpoint, message, exchange.requestBytes - otherBytes);
+      }
+      this.incoming.keepRemainder(bytes, start);
+      if (endpoint === undefined || !exchange.hasEnded || !this.#takesMessages) return;
+      const last = this.decodeRest(endpoint, this.incoming.append(EMPTY_BUFFER));
+      this.#state = 'received';
+      if (last !== undefined) this.#deliver(endpoint, last, 0);
+      this.#onEnd?.();
+    } catch (error) {
+      this.abort(errorFromThrown(error));
+    }
   }
 
-  #releaseBytes(bytes: number): void {
-    this.connection.account.release(bytes);
-    this.#reservedBytes -= bytes;
+  /** A message keeps its bytes reserved until it is handled. For a unary call, that is when the call ends. */
+  #deliver(endpoint: Endpoint, message: object, bytes: number): void {
+    const exchange = this.#exchange;
+    this.#awaitingSince = undefined;
+    if (endpoint.isStreaming && this.connection.isAnonymous) exchange.addState(ANONYMOUS_MESSAGE_COST_BYTES);
+    if (this.connection.socket.destroyed) return;
+    if (!endpoint.isStreaming) {
+      if (this.#unaryRequest === undefined) void this.#runUnary(endpoint, message);
+      return;
+    }
+    this.#pendingMessages += 1;
+    exchange.addState(PENDING_REQUEST_BYTES);
+    void Promise.resolve(this.#onMessage?.(message)).then(() => {
+      this.#pendingMessages -= 1;
+      exchange.addState(-PENDING_REQUEST_BYTES);
+      if (this.isFinished) return;
+      exchange.releaseRequest(bytes);
+      this.#readMessages(EMPTY_BUFFER);
+    });
   }
 
-  /** Whether this is a unary call whose request has not arrived yet. */
-  protected get isAwaitingRequest(): boolean {
-    return this.endpoint?.isStreaming === false && this.#onMessage !== undefined;
+  /** Whether the client owes this call input, and so may time out. A stream may stay silent. */
+  protected get isAwaitingInput(): boolean {
+    return this.endpoint?.isStreaming === false && this.#unaryRequest === undefined;
   }
 
-  protected deliver(message: object): void {
-    if (this.endpoint?.isStreaming) this.connection.chargeMessage(ANONYMOUS_MESSAGE_COST_BYTES);
-    if (!this.connection.socket.destroyed) this.#onMessage?.(message);
+  sweep(now: number): void {
+    // A paced message keeps its source data in memory, which no account has.
+    if (this.#paced !== undefined && this.#exchange.stalledMs > STALL_TIMEOUT_MS) {
+      const message = `the client has not read a large message for ${STALL_TIMEOUT_MS} ms`;
+      this.abort(new EtcdError('UNAVAILABLE', message));
+    }
+    this.#awaitingSince =
+      this.isAwaitingInput && this.#takesMessages ? (this.#awaitingSince ?? now) : undefined;
+    if (now - (this.#awaitingSince ?? now) > REQUEST_TIMEOUT_MS)
+      this.abort(new EtcdError('DEADLINE_EXCEEDED', 'timed out while receiving the request'));
   }
 
-  protected deliverEnd(): void {
-    this.#onEnd?.();
-  }
-
-  handleDrain(): void {
-    this.#onDrain?.();
-  }
-
-  /** The client has cancelled the call or disconnected. */
-  handleCancel(): void {
-    if (this.#isFinished) return;
-    this.#markFinished();
-    for (const listener of this.#cancelListeners) listener();
-  }
-
-  /** Ends a call from outside its method, which sees a cancellation and releases what it holds. */
-  abort(error: EtcdError): void {
-    if (this.#isFinished) return;
-    this.end(error);
-    for (const listener of this.#cancelListeners) listener();
-  }
-
-  #markFinished(): void {
-    this.#isFinished = true;
-    this.#releaseBytes(this.#reservedBytes);
-  }
-
-  // ---- Called by the service method ----
-
-  onMessage(listener: (message: object) => void): void {
+  onMessage(listener: (message: object) => Promise<void> | void): void {
     this.#onMessage = listener;
   }
 
@@ -170,18 +196,102 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     this.#onEnd = listener;
   }
 
+  // ---- Sending ----
+
+  reserveReply(requests: readonly Request[]): Promise<void> | undefined {
+    const bytes = this.#hasReplyReservation ? 0 : this.connection.bytesToReserve(requests, MAX_REPLY_BYTES);
+    if (bytes === 0 || this.isFinished) return undefined;
+    this.#hasReplyReservation = true;
+    return new Promise(start => this.#exchange.reserveReply(Math.ceil(bytes * this.expansion), start));
+  }
+
+  /** Encodes a large reply incrementally, and passes the parts to `send` unless the call has ended. */
+  protected async encode<Part>(
+    steps: Work<readonly Part[]>,
+    send: (parts: readonly Part[]) => void,
+  ): Promise<void> {
+    const parts = await runInSteps(this.connection.clock, steps, () => this.isFinished);
+    if (parts !== undefined && !this.isFinished) send(parts);
+  }
+
+  send(message: object, shared?: object): void {
+    const { endpoint } = this;
+    if (this.isFinished || endpoint === undefined) return;
+    if (this.#paced === undefined) this.write(endpoint, message, shared);
+    else this.#paced.add(() => this.write(endpoint, message, shared));
+  }
+
+  sendPaced(steps: Work<void>): void {
+    if (this.isFinished) return;
+    this.#paced ??= new PacedOutput(this.#exchange, this.connection.clock, error => {
+      this.#paced = undefined;
+      if (error !== undefined) this.abort(error);
+      if (this.isFinished) return;
+      this.handleDrain();
+      this.#readMessages(EMPTY_BUFFER);
+    });
+    this.#paced.add(() => !steps.next().done);
+  }
+
+  get isPacing(): boolean {
+    return this.#paced !== undefined;
+  }
+
+  get isFull(): boolean {
+    return this.isPacing || this.#exchange.isFull;
+  }
+
+  get isStalled(): boolean {
+    return !this.isPacing && this.#exchange.isStalled;
+  }
+
+  handleDrain(): void {
+    if (this.#paced === undefined) this.#onDrain?.();
+    else this.#paced.resume();
+  }
+
   onDrain(listener: () => void): void {
     this.#onDrain = listener;
+  }
+
+  // ---- Ending ----
+
+  end(error?: EtcdError): void {
+    if (this.#paced !== undefined) this.#paced.add(() => this.#end(error));
+    else this.#end(error);
+  }
+
+  #end(error: EtcdError | undefined): void {
+    if (this.isFinished) return;
+    this.#markFinished();
+    this.finish(error);
+  }
+
+  /** Ends a call at once, even in the middle of a message. Its method sees a cancellation and releases what it holds. */
+  abort(error: EtcdError): void {
+    if (this.isFinished) return;
+    this.#end(error);
+    for (const listener of this.#cancelListeners) listener();
+  }
+
+  handleCancel(): void {
+    if (this.isFinished) return;
+    this.#markFinished();
+    for (const listener of this.#cancelListeners) listener();
+  }
+
+  #markFinished(): void {
+    this.#state = 'finished';
+    this.#paced?.stop();
+    this.#exchange.releaseRequest();
   }
 
   onCancelled(listener: () => void): () => void {
     this.#cancelListeners.add(listener);
     return () => this.#cancelListeners.delete(listener);
   }
+}
 
-  end(error?: EtcdError): void {
-    if (this.#isFinished) return;
-    this.#markFinished();
-    this.finish(error);
-  }
+export function tooManyRequests(): EtcdError {
+  return new EtcdError('RESOURCE_EXHAUSTED', 'etcdserver: too many requests');
 }

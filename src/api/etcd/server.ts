@@ -1,13 +1,14 @@
-import type { Server } from 'node:net';
+import type { ClientConnection } from '../../net/client-connection.ts';
 import type { Frontend, ProtocolListener } from '../../net/frontend.ts';
-import { createHttpPort } from '../../net/http-port.ts';
-import { openPort } from '../../net/open-port.ts';
+import { Http2Session } from '../../net/http2.ts';
 import type { Address } from '../../wire/address.ts';
+import { acceptHttp1 } from '../http1-server.ts';
 import { createAuthService } from './auth.ts';
 import { CallDispatcher } from './call-dispatcher.ts';
 import { createElectionService } from './election.ts';
-import { buildEndpoints } from './endpoints.ts';
-import { GrpcServer } from './grpc.ts';
+import { buildEndpoints, type Endpoint } from './endpoints.ts';
+import { crossOriginError, EtcdError } from './errors.ts';
+import { GrpcCall } from './grpc.ts';
 import { createHealthService } from './health.ts';
 import { JsonServer } from './json.ts';
 import { createKvService } from './keys.ts';
@@ -22,15 +23,13 @@ export class EtcdListener implements ProtocolListener {
   readonly #server: Frontend;
   readonly #requests: RequestBridge;
   readonly #dispatcher: CallDispatcher;
-  readonly #grpc: GrpcServer;
-  readonly #json: JsonServer;
-  readonly #listener: Server;
+  readonly #endpoints: ReadonlyMap<string, Endpoint>;
 
   constructor(server: Frontend, id: string) {
     this.#server = server;
     const requests = new RequestBridge(server, id);
     this.#requests = requests;
-    const endpoints = buildEndpoints({
+    this.#endpoints = buildEndpoints({
       'etcdserverpb.Auth': createAuthService(requests),
       'etcdserverpb.Cluster': createClusterService(requests),
       'etcdserverpb.KV': createKvService(requests),
@@ -42,29 +41,49 @@ export class EtcdListener implements ProtocolListener {
       'v3lockpb.Lock': createLockService(requests),
     });
     this.#dispatcher = new CallDispatcher(requests);
-    this.#json = new JsonServer(requests, endpoints, this.#dispatcher);
-    this.#grpc = new GrpcServer(server, endpoints, this.#dispatcher, this.#json);
-    this.#listener = createHttpPort(server, this.#json.http1, this.#grpc);
   }
 
   /** Resolves with the bound port. */
   listen(address: Address): Promise<number> {
-    return openPort(this.#listener, address, this.#server.log);
+    return openEtcdPort(this.#server, address, this.#requests, this.#endpoints, this.#dispatcher);
   }
 
   sweep(now: number): void {
     this.#requests.sweep(now);
     this.#dispatcher.sweep(now);
-    this.#grpc.sweep(now);
-    this.#json.http1.sweep(now);
   }
 
   shutDown(): void {
-    this.#listener.close();
     this.#dispatcher.shutDown();
-    this.#grpc.shutDown();
-    this.#json.http1.shutDown();
   }
+}
 
-  close(): void {}
+/** Serves gRPC, and passes all other requests to the JSON gateway. */
+export function openEtcdPort(
+  server: Frontend,
+  address: Address,
+  node: RequestBridge,
+  endpoints: ReadonlyMap<string, Endpoint>,
+  dispatcher: CallDispatcher,
+): Promise<number> {
+  const json = new JsonServer(node, endpoints, dispatcher);
+  const protocolName = 'gRPC, and JSON over HTTP, for clients of etcd';
+  const main = acceptHttp1(server, protocolName, (exchange, connection) =>
+    json.serve(exchange, exchange, connection),
+  );
+  const http2 = (connection: ClientConnection): Http2Session => {
+    connection.protocol = 'grpc';
+    return new Http2Session(connection, (stream, headers) => {
+      const path = headers.get(':path') ?? '';
+      const endpoint = endpoints.get(path);
+      const isGrpc = headers.get('content-type')?.startsWith('application/grpc') ?? endpoint?.path === path;
+      if (!isGrpc) return json.serve(stream, headers, connection);
+      const call = new GrpcCall(stream, headers, connection);
+      stream.handler = call;
+      if (headers.has('origin')) call.end(crossOriginError());
+      else if (endpoint === undefined) call.end(new EtcdError('UNIMPLEMENTED', `unknown method ${path}`));
+      else dispatcher.dispatch(call, endpoint, headers.get('token') ?? headers.get('authorization'));
+    });
+  };
+  return server.openPort(address, { alpn: 'both', main, http2 });
 }

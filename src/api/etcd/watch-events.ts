@@ -6,7 +6,7 @@ import { EVENT, type Event, FILTER } from './schema.ts';
 
 /** For clients that set `fragment`, the events of a revision are split into messages of at most this size. */
 const FRAGMENT_BYTES = 1_572_864;
-export const EVENT_OVERHEAD_BYTES = 64;
+const EVENT_OVERHEAD_BYTES = 64;
 
 /** An event, with the key's previous state if the client requested it. */
 export type NodeEvent = KeyEvent & { readonly prev?: Omit<Entry, 'key'> | null };

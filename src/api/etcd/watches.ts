@@ -6,16 +6,15 @@ import { ERRORS, type Failure } from '../../wire/errors.ts';
 import { byCodePoint, prefixEnd } from '../../wire/key-order.ts';
 import type { RequestOf } from '../../wire/ops.ts';
 import type { Success } from '../../wire/reply.ts';
+import type { EncodedRevision } from '../encoded-revisions.ts';
 import type { EtcdNode, StreamCall } from './call.ts';
 import { decodeKey } from './entries.ts';
 import { EtcdError, errorFromFailure, errorFromThrown } from './errors.ts';
 import type { Writable } from './key-ops.ts';
-import { type EncodedRevision, encodeRevision, writeRevision } from './large-revisions.ts';
-import { PacedSender, Pacer } from './paced-sender.ts';
+import { encodeRevision, writeRevision } from './large-revisions.ts';
 import type { Int64, ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse } from './schema.ts';
 import {
   createEventFilter,
-  EVENT_OVERHEAD_BYTES,
   type EventFilter,
   type NodeEvent,
   splitIntoFragments,
@@ -27,9 +26,8 @@ const NO_WATCH_ID = -1;
 
 /** etcd's Watch service. A stream multiplexes any number of watches. */
 export function createWatchService(node: EtcdNode) {
-  const pacer = new Pacer(node.clock);
   return {
-    Watch: (call: StreamCall<WatchRequest, WatchResponse>) => void new WatchStream(node, call, pacer),
+    Watch: (call: StreamCall<WatchRequest, WatchResponse>) => void new WatchStream(node, call),
   };
 }
 
@@ -64,7 +62,6 @@ class WatchStream implements Client {
   readonly acceptsAnyRevisionSize = true;
   readonly #node: EtcdNode;
   readonly #call: StreamCall<WatchRequest, WatchResponse>;
-  readonly #sender: PacedSender<WatchResponse>;
   readonly #watches = new Map<Int64, Watch>();
   readonly #watchesByNumber = new Map<number, Watch>();
   #nextId = 0;
@@ -75,19 +72,13 @@ class WatchStream implements Client {
   #listener: ClientListener | undefined;
   #isClosed = false;
 
-  constructor(node: EtcdNode, call: StreamCall<WatchRequest, WatchResponse>, pacer: Pacer) {
+  constructor(node: EtcdNode, call: StreamCall<WatchRequest, WatchResponse>) {
     this.#node = node;
     this.#call = call;
     call.connection.receivers.add(this);
     call.onMessage(request => this.#receive(request));
-    this.#sender = new PacedSender(
-      call,
-      {
-        onDrain: () => this.#listener?.onDrain(),
-        onClose: () => this.#markClosed(),
-      },
-      pacer,
-    );
+    call.onDrain(() => this.#listener?.onDrain());
+    call.onCancelled(() => this.#markClosed());
   }
 
   get identity(): Identity {
@@ -95,11 +86,11 @@ class WatchStream implements Client {
   }
 
   get isFull(): boolean {
-    return this.#sender.isFull;
+    return this.#call.isFull;
   }
 
   get isReceivingLargeRevision(): boolean {
-    return this.#sender.pending !== undefined;
+    return this.#call.isPacing;
   }
 
   get isClosed(): boolean {
@@ -111,23 +102,14 @@ class WatchStream implements Client {
     else this.#listener = listener;
   }
 
-  #receive(request: WatchRequest): void {
-    const { received } = this.#node.server;
-    const { key, rangeEnd } = request.createRequest ?? {};
-    const size = EVENT_OVERHEAD_BYTES + (key?.length ?? 0) + (rangeEnd?.length ?? 0);
-    if (!received.reserve(size)) {
-      this.#sender.abort(new EtcdError('UNAVAILABLE', 'too many requests in flight; try again later'));
-      return;
-    }
+  #receive(request: WatchRequest): Promise<void> {
     this.#requestChain = this.#requestChain
       .then(() => this.#handleRequest(request))
-      .catch(error => this.#end(errorFromThrown(error)))
-      .finally(() => received.release(size));
+      .catch(error => this.#end(errorFromThrown(error)));
+    return this.#requestChain;
   }
 
   async #handleRequest({ createRequest, cancelRequest, progressRequest }: WatchRequest): Promise<void> {
-    // Requests wait rather than their responses, because only requests count against a memory budget.
-    if (this.#sender.pending !== undefined) await this.#sender.pending;
     if (this.#isClosed) return;
     if (createRequest !== null) await this.#create(createRequest);
     else if (cancelRequest !== null) await this.#cancel(cancelRequest.watchId);
@@ -162,7 +144,7 @@ class WatchStream implements Client {
       };
       this.#watches.set(id, watch);
       this.#watchesByNumber.set(watch.number, watch);
-      this.#sender.send({ header: this.#node.header(rev), watchId: id, created: true });
+      this.#call.send({ header: this.#node.header(rev), watchId: id, created: true });
     } catch (error) {
       await this.#rejectWatch(id, errorFromThrown(error));
     }
@@ -216,11 +198,11 @@ class WatchStream implements Client {
     }
     const header = await this.#fetchHeader();
     if (code === 'COMPACTED') {
-      this.#sender.send({ header, watchId: id, created: true });
-      this.#sender.send({ header, watchId: id, canceled: true, compactRevision: Number(compacted) + 1 });
+      this.#call.send({ header, watchId: id, created: true });
+      this.#call.send({ header, watchId: id, canceled: true, compactRevision: Number(compacted) + 1 });
     } else {
       const reason = { canceled: true, cancelReason: error.message };
-      this.#sender.send({ header, watchId: NO_WATCH_ID, created: true, ...reason });
+      this.#call.send({ header, watchId: NO_WATCH_ID, created: true, ...reason });
     }
     // A stream without a login has no watches, and can get none. After a rejection, the npm client etcd3 requests its
     // other watches only on a new stream.
@@ -237,7 +219,7 @@ class WatchStream implements Client {
     if (watch === undefined) return;
     this.#removeWatch(watch);
     this.#unwatch(watch);
-    this.#sender.send({ header: await this.#fetchHeader(), watchId: id, canceled: true });
+    this.#call.send({ header: await this.#fetchHeader(), watchId: id, canceled: true });
   }
 
   #unwatch({ number }: Watch): void {
@@ -263,7 +245,7 @@ class WatchStream implements Client {
       // Clients resume all watches from the reported revision, so skip the report if any watch starts after it.
       const haveAllWatchesStarted = [...this.#watches.values()].every(({ from }) => from <= reply.rev);
       if (haveAllWatchesStarted)
-        this.#sender.send({ header: this.#node.header(reply.rev), watchId: NO_WATCH_ID });
+        this.#call.send({ header: this.#node.header(reply.rev), watchId: NO_WATCH_ID });
     }
     this.#isReportingProgress = false;
   }
@@ -280,7 +262,7 @@ class WatchStream implements Client {
     if (prepared === undefined || prepared.bytes === 0) return;
     const message = { header: this.#node.header(prepared.revision.rev), watchId: id };
     const steps = writeRevision(this.#call, message, prepared, watch);
-    if (prepared.chunks === undefined || this.#sender.pending !== undefined) this.#sender.sendPaced(steps);
+    if (prepared.chunks === undefined || this.#call.isPacing) this.#call.sendPaced(steps);
     else runToCompletion(steps);
   }
 
@@ -298,7 +280,7 @@ class WatchStream implements Client {
     else if (rev < watch.from) return;
     else if (progress === undefined) this.#sendEvents(watch, this.#batchOf(notification, rev));
     // Only on request: clients that have not asked for progress expect an event in every message.
-    else if (watch.wantsProgress) this.#sender.send({ header: this.#node.header(rev), watchId: watch.id });
+    else if (watch.wantsProgress) this.#call.send({ header: this.#node.header(rev), watchId: watch.id });
   }
 
   /** As in etcd, one message can carry several revisions of a watch that is catching up. */
@@ -335,10 +317,10 @@ class WatchStream implements Client {
     const filtered = filter === undefined ? batch : { header, events: filter(batch.events) };
     if (filtered.events.length === 0) return;
     const fragments = wantsFragments ? splitIntoFragments(filtered.events) : [];
-    if (fragments.length <= 1) this.#sender.send({ watchId: id }, filtered);
+    if (fragments.length <= 1) this.#call.send({ watchId: id }, filtered);
     else {
       for (const [index, events] of fragments.entries())
-        this.#sender.send({ header, watchId: id, fragment: index < fragments.length - 1, events });
+        this.#call.send({ header, watchId: id, fragment: index < fragments.length - 1, events });
     }
   }
 
@@ -355,14 +337,14 @@ class WatchStream implements Client {
         ? { compactRevision: Number(compacted) + 1 }
         : { cancelReason: errorFromFailure({ code, message, ...ERRORS[code] }).message };
     const send = (header: ResponseHeader) =>
-      this.#sender.send({ header, watchId: watch.id, canceled: true, ...reason });
+      this.#call.send({ header, watchId: watch.id, canceled: true, ...reason });
     this.#fetchHeader().then(send, error => this.#end(errorFromThrown(error)));
   }
 
   #end(error: EtcdError): void {
     if (this.#isClosed) return;
     this.#markClosed();
-    this.#sender.end(error);
+    this.#call.end(error);
   }
 
   #markClosed(): void {

@@ -5,16 +5,17 @@ import {
   type ServiceError,
   type sendUnaryData,
 } from '@grpc/grpc-js';
-import type { Reservable } from '../../net/client-limits.ts';
+import type { CallFlow } from '../../memory/call-flow.ts';
+import type { ClientConnection } from '../../net/client-connection.ts';
+import { TOO_MANY_REQUESTS } from '../../net/client-limits.ts';
 import type { Frontend } from '../../net/frontend.ts';
-import type { HttpConnection } from '../../net/http-connection.ts';
-import type { Release } from '../../net/reply-budget.ts';
 import type { Clock } from '../../ports/clock.ts';
 import {
   type Client,
   type ClientListener,
   type Identity,
   type Notification,
+  type NotifiedRevision,
   timeoutOf,
 } from '../../ports/requests.ts';
 import type { Work } from '../../state/store.ts';
@@ -34,6 +35,7 @@ import { LARGE_LIMITS, LIMITS } from '../../wire/limits.ts';
 import { isMutating, type Request } from '../../wire/ops.ts';
 import { failed, type Outcome, outcomeOfError } from '../../wire/reply.ts';
 import { checkRequest } from '../../wire/request.ts';
+import { encodeOnce } from '../encoded-revisions.ts';
 import { PendingRequest } from '../pending-request.ts';
 
 /** A decoded request, with the fields of the line protocol, or the reason why it is invalid. */
@@ -62,165 +64,104 @@ export function readRequest(method: Method, bytes: Buffer): IncomingRequest {
   }
 }
 
-/** For a call whose connection has already closed. It counts as remote, since its address is no longer known. */
-const DISCONNECTED_IDENTITY: Identity = { isRemote: true };
-
-/** Credential checks that started before their call's request arrived. */
-const earlyAuthChecks = new WeakMap<Metadata, Promise<Identity | Failure>>();
-
-/** Starts verifying a call's `authorization` metadata before its request arrives. Undefined if there is none. */
-export function identifyEarly(metadata: Metadata, connection: HttpConnection): Promise<unknown> | undefined {
-  const [authorization] = metadata.get('authorization');
-  if (authorization === undefined) return undefined;
-  const check = connection.identify(String(authorization));
-  earlyAuthChecks.set(metadata, check);
-  return check;
+/** What the admission of a call has established, before its request was read. */
+export interface AdmittedCall {
+  readonly connection: ClientConnection;
+  readonly flow: CallFlow;
+  readonly caller: Identity | Failure;
 }
 
-/** Validates and authenticates a call, then executes it. `timeoutMs` is the time left until its gRPC deadline. */
-function serveCall(
-  server: Frontend,
-  { request: incoming, metadata }: { readonly request: IncomingRequest; readonly metadata: Metadata },
-  pending: UnaryCall | StreamCall,
-  connection: HttpConnection | undefined,
-  timeoutMs = Number.POSITIVE_INFINITY,
-): void {
-  const { service, log } = server;
-  const fail = (error: unknown) => {
-    log('%s failed: %O', pending.request.op, error);
-    pending.reply(outcomeOfError(error));
-  };
-  if ('failure' in incoming) {
-    pending.reply(failed(incoming.failure));
-    return;
+abstract class GrpcRequest extends PendingRequest {
+  protected readonly method: Method;
+  protected readonly admitted: AdmittedCall;
+  readonly identity: Identity;
+
+  constructor(method: Method, server: Frontend, admitted: AdmittedCall) {
+    super(server, { op: method.op });
+    this.method = method;
+    this.admitted = admitted;
+    this.identity = 'code' in admitted.caller ? admitted.connection.identity : admitted.caller;
   }
-  try {
-    const request = checkRequest(incoming.fields, service.stage);
-    pending.request = request;
-    pending.deadline = server.now() + Math.min(timeoutOf(request), timeoutMs);
-    const [authorization] = metadata.get('authorization');
-    if (authorization === undefined || connection === undefined) {
-      connection?.recordCall(pending.identity);
-      pending.execute(request);
-      return;
+
+  /** Validates the request, and executes it. `timeoutMs` is the time left until its gRPC deadline. */
+  protected start(incoming: IncomingRequest, timeoutMs = Number.POSITIVE_INFINITY): void {
+    const { connection, flow, caller } = this.admitted;
+    try {
+      if ('failure' in incoming) throw new RaftlineError(incoming.failure);
+      const request = checkRequest(incoming.fields, this.server.service.stage);
+      const remainingMs = Math.min(timeoutOf(request), timeoutMs);
+      this.request = request;
+      if ('code' in caller) throw new RaftlineError(caller);
+      connection.recordCall(caller);
+      const bytes = connection.bytesToReserve([request]);
+      // The default timeout starts once memory for the reply is reserved. gRPC itself enforces the call's deadline.
+      this.deadline =
+        request.timeout === undefined ? Number.POSITIVE_INFINITY : this.server.now() + remainingMs;
+      if (bytes === 0) this.#execute(request, remainingMs);
+      else flow.reserveReply(bytes, () => this.#execute(request, remainingMs));
+    } catch (error) {
+      this.reply(outcomeOfError(error));
     }
-    const identified = earlyAuthChecks.get(metadata) ?? connection.identify(String(authorization));
-    void identified
-      .then(caller => {
-        if ('code' in caller) pending.reply(failed(caller));
-        else {
-          pending.identity = caller;
-          connection.recordCall(pending.identity);
-          pending.execute(request);
-        }
-      })
-      .catch(fail);
-  } catch (error) {
-    fail(error);
+  }
+
+  #execute(request: Request, remainingMs: number): void {
+    if (this.hasReplied) return;
+    this.deadline = Math.min(this.deadline, this.server.now() + remainingMs);
+    try {
+      this.server.serve(request, this);
+    } catch (error) {
+      this.server.log('%s failed: %O', request.op, error);
+      this.reply(outcomeOfError(error));
+    }
+  }
+
+  protected encode(fields: Readonly<Fields>): Buffer {
+    return this.method.definition.responseSerialize(toMessage(this.method.reply, fields));
   }
 }
 
-/** A call with one reply. It counts towards the same limits as a request line. */
-export class UnaryCall extends PendingRequest {
-  readonly #method: Method;
-  readonly #server: Frontend;
-  readonly #connection: HttpConnection | undefined;
+/** A call with one reply. */
+export class UnaryCall extends GrpcRequest {
   readonly #sendUnaryData: sendUnaryData<Buffer>;
-  readonly #requestBudget: Reservable;
-  readonly #reservedBytes: number;
-  #releaseReply: Release | undefined;
-  identity: Identity;
-  #unreadBytes = 0;
 
   constructor(
     method: Method,
     call: ServerUnaryCall<IncomingRequest, Buffer>,
     done: sendUnaryData<Buffer>,
     server: Frontend,
-    connection: HttpConnection | undefined,
+    admitted: AdmittedCall,
   ) {
-    super(server, { op: method.op });
-    this.#method = method;
-    this.#server = server;
-    this.#connection = connection;
-    this.identity = connection?.identity ?? DISCONNECTED_IDENTITY;
+    super(method, server, admitted);
     this.#sendUnaryData = done;
-    this.#requestBudget = connection?.account ?? server.received;
-    const { size } = call.request;
-    // Also emitted at the end of a successful call, when the client has read the whole reply.
-    call.once('cancelled', () => this.#onCancelled());
-    if (!this.#requestBudget.reserve(size)) {
-      this.#reservedBytes = 0;
-      this.reply(failed(failure('BUSY', 'too many requests in flight; try again later')));
-      return;
-    }
-    this.#reservedBytes = size;
-    serveCall(server, call, this, connection, msUntilDeadline(call.getDeadline(), server.clock));
-  }
-
-  /** Executes the request once memory for its reply is reserved. The default timeout starts after that wait. */
-  execute(request: Request): void {
-    if (this.hasReplied) return;
-    const bytes = this.#connection?.bytesToReserve([request]) ?? 0;
-    if (bytes === 0) {
-      this.#server.serve(request, this);
-      return;
-    }
-    const remainingMs = this.deadline - this.#server.now();
-    // Suspend the default timeout while waiting. gRPC itself still enforces the deadline of the call.
-    if (request.timeout === undefined) this.deadline = Number.POSITIVE_INFINITY;
-    this.#releaseReply = this.#connection?.reserveReply(bytes, () => {
-      if (this.hasReplied) return;
-      this.deadline = Math.min(this.deadline, this.#server.now() + remainingMs);
-      try {
-        this.#server.serve(request, this);
-      } catch (error) {
-        this.#server.log('%s failed: %O', request.op, error);
-        this.reply(outcomeOfError(error));
-      }
-    });
+    call.once('cancelled', () => this.abandon());
+    if (!admitted.flow.reserveRequest(call.request.size)) this.reply(failed(TOO_MANY_REQUESTS));
+    else this.start(call.request, msUntilDeadline(call.getDeadline(), server.clock));
   }
 
   protected override sendReply(outcome: Outcome, onSent?: () => void): void {
-    this.#requestBudget.release(this.#reservedBytes);
-    if (this.#connection?.socket.destroyed) return;
-    if (!outcome.ok) {
-      this.#sendUnaryData(serviceErrorOf(outcome.error));
+    const { connection, flow } = this.admitted;
+    flow.releaseRequest();
+    if (connection.socket.destroyed) return;
+    const result = outcome.ok ? this.#encodeReply(outcome) : outcome.error;
+    if (!Buffer.isBuffer(result)) {
+      this.#sendUnaryData(serviceErrorOf(result));
       return;
     }
-    let bytes: Buffer;
-    try {
-      bytes = this.#encodeReply(outcome);
-    } catch (error) {
-      // BAD_ENCODING would promise that a write had no effect.
-      if (error instanceof BinaryKeyError && !isMutating(this.#method.op)) {
-        this.#sendUnaryData(serviceErrorOf(error.failure));
-        return;
-      }
-      this.#server.log('%s: cannot encode reply: %O', this.#method.op, error);
-      // The request was executed; only its reply cannot be encoded.
-      this.#sendUnaryData(serviceErrorOf(failure('INTERNAL', `internal error: ${error}`)));
-      return;
-    }
-    this.#unreadBytes = bytes.length;
-    this.#connection?.addUnread(bytes.length);
-    this.#sendUnaryData(null, bytes);
+    flow.addUnread(result.length);
+    this.#sendUnaryData(null, result);
     onSent?.();
   }
 
-  #encodeReply(outcome: Outcome): Buffer {
-    const { ok, ...reply } = outcome as Outcome & Fields;
-    const { reply: replyType, definition } = this.#method;
-    return definition.responseSerialize(toMessage(replyType, reply));
-  }
-
-  #onCancelled(): void {
-    this.#connection?.addUnread(-this.#unreadBytes);
-    this.#unreadBytes = 0;
-    this.#releaseReply?.();
-    if (this.hasReplied) return;
-    this.#requestBudget.release(this.#reservedBytes);
-    this.abandon();
+  #encodeReply({ ok, ...reply }: Outcome): Buffer | Failure {
+    try {
+      return this.encode(reply as Fields);
+    } catch (error) {
+      // BAD_ENCODING would promise that a write had no effect.
+      if (error instanceof BinaryKeyError && !isMutating(this.method.op)) return error.failure;
+      this.server.log('%s: cannot encode reply: %O', this.method.op, error);
+      // The request was executed; only its reply cannot be encoded.
+      return failure('INTERNAL', `internal error: ${error}`);
+    }
   }
 }
 
@@ -230,27 +171,16 @@ function msUntilDeadline(deadline: Date | number, clock: Clock): number {
   return Number.isFinite(remainingMs) ? Math.max(0, remainingMs) : Number.POSITIVE_INFINITY;
 }
 
-/** Backpressure: notifications pause while this many bytes are unread. */
-const MAX_UNREAD_BYTES = 1_048_576;
-
 const DEFAULT_CLIENT_MAX_MESSAGE_BYTES = 4_194_304;
 
 /** Notifications as protobuf, encoded once for all watchers. */
 const encodedNotifications = new WeakMap<Notification, { replyType: MessageType; bytes: Buffer }>();
 
-/**
- * A server-streaming call: the events of a watch, or the chunks of a backup. Unread messages count towards the same
- * limits as unread replies of the line protocol.
- */
-export class StreamCall extends PendingRequest implements Client {
-  readonly #method: Method;
+/** A server-streaming call: the events of a watch, or the chunks of a backup. */
+export class StreamCall extends GrpcRequest implements Client {
   readonly #call: ServerWritableStream<IncomingRequest, Buffer>;
-  readonly #server: Frontend;
-  readonly #connection: HttpConnection | undefined;
   #listener: ClientListener | undefined;
-  identity: Identity;
   #isFinished = false;
-  #unreadBytes = 0;
   /** The store's revision when the watch started; events up to it are history. Set to 0 once an event is sent. */
   #replayEndRev = 0;
 
@@ -258,24 +188,16 @@ export class StreamCall extends PendingRequest implements Client {
     method: Method,
     call: ServerWritableStream<IncomingRequest, Buffer>,
     server: Frontend,
-    connection: HttpConnection | undefined,
+    admitted: AdmittedCall,
   ) {
-    super(server, { op: method.op });
-    this.#method = method;
+    super(method, server, admitted);
     this.#call = call;
-    this.#server = server;
-    this.#connection = connection;
-    this.identity = connection?.identity ?? DISCONNECTED_IDENTITY;
     call.once('cancelled', () => {
       this.deadline = server.now();
       this.#markFinished();
     });
-    if (method.op === 'watch') connection?.receivers.add(this);
-    serveCall(server, call, this, connection);
-  }
-
-  execute(request: Request): void {
-    this.#server.serve(request, this);
+    if (method.op === 'watch') admitted.connection.receivers.add(this);
+    this.start(call.request);
   }
 
   get client(): Client {
@@ -289,29 +211,35 @@ export class StreamCall extends PendingRequest implements Client {
       return;
     }
     const { ok, ...reply } = outcome as Outcome & Fields;
-    if (this.#method.op === 'watch') this.#replayEndRev = Number(reply.rev);
-    this.#write(this.#encodeReply(reply));
+    if (this.method.op === 'watch') this.#replayEndRev = Number(reply.rev);
+    this.#write(this.encode(reply));
     onSent?.();
     // A watch continues after its reply; any other call ends with it.
-    if (this.#method.op === 'watch') return;
+    if (this.method.op === 'watch') return;
     this.#markFinished();
     this.#call.end();
   }
 
-  /** Encodes a large revision chunk by chunk. Concatenated protobuf messages decode as one, with the lists joined. */
   *prepare(notification: Notification): Work<void> {
-    const replyType = this.#method.reply;
-    const chunks: Buffer[] = [];
-    for (const fields of notification.revision?.chunks() ?? []) {
-      if (encodedNotifications.get(notification)?.replyType === replyType) return; // already encoded by another call
-      try {
-        chunks.push(this.#encodeReply(fields));
-      } catch {
-        return; // `push` hits the same error, and ends the call with it
-      }
-      yield;
+    const { revision } = notification;
+    if (revision === undefined) return;
+    const replyType = this.method.reply;
+    try {
+      const { chunks = [] } = yield* encodeOnce(
+        revision,
+        replyType.name,
+        this.#encodeChunks(revision),
+        'one chunk',
+      );
+      encodedNotifications.set(notification, { replyType, bytes: chunks[0] as Buffer });
+    } catch {
+      // `push` hits the same error, and ends the call with it.
     }
-    encodedNotifications.set(notification, { replyType, bytes: Buffer.concat(chunks) });
+  }
+
+  /** Concatenated protobuf messages decode as one, with the lists joined. */
+  *#encodeChunks(revision: NotifiedRevision): Generator<Buffer> {
+    for (const fields of revision.chunks()) yield this.encode(fields);
   }
 
   push(notification: Notification): void {
@@ -323,11 +251,11 @@ export class StreamCall extends PendingRequest implements Client {
       this.#endWithError(code, message, details);
       return;
     }
-    const replyType = this.#method.reply;
+    const replyType = this.method.reply;
     let cached = encodedNotifications.get(notification);
     try {
       if (cached?.replyType !== replyType) {
-        cached = { replyType, bytes: this.#encodeReply(notification.fields) };
+        cached = { replyType, bytes: this.encode(notification.fields) };
         encodedNotifications.set(notification, cached);
       }
       if (cached.bytes.length > DEFAULT_CLIENT_MAX_MESSAGE_BYTES && rev > 0 && rev <= this.#replayEndRev) {
@@ -350,7 +278,11 @@ export class StreamCall extends PendingRequest implements Client {
   }
 
   get isFull(): boolean {
-    return this.#unreadBytes >= MAX_UNREAD_BYTES;
+    return this.admitted.flow.isFull;
+  }
+
+  get isStalled(): boolean {
+    return this.admitted.flow.isStalled;
   }
 
   get isClosed(): boolean {
@@ -367,22 +299,14 @@ export class StreamCall extends PendingRequest implements Client {
     this.#listener?.onShutDown();
   }
 
-  #encodeReply(fields: Readonly<Fields>): Buffer {
-    return this.#method.definition.responseSerialize(toMessage(this.#method.reply, fields));
-  }
-
   #write(bytes: Buffer): void {
-    this.#unreadBytes += bytes.length;
-    this.#connection?.addUnread(bytes.length);
-    this.#call.write(bytes, () => this.#onWritten(bytes.length));
-  }
-
-  #onWritten(bytes: number): void {
-    if (this.#isFinished) return;
-    const wasFull = this.isFull;
-    this.#unreadBytes -= bytes;
-    this.#connection?.addUnread(-bytes);
-    if (wasFull && !this.isFull) this.#listener?.onDrain();
+    const { flow } = this.admitted;
+    flow.addUnread(bytes.length);
+    this.#call.write(bytes, () => {
+      const wasFull = flow.isFull;
+      flow.addUnread(-bytes.length);
+      if (wasFull && !flow.isFull && !this.#isFinished) this.#listener?.onDrain();
+    });
   }
 
   /** Ends the call with an error, which follows all messages that were pushed before. */
@@ -394,9 +318,7 @@ export class StreamCall extends PendingRequest implements Client {
   #markFinished(): void {
     if (this.#isFinished) return;
     this.#isFinished = true;
-    this.#connection?.receivers.delete(this);
-    this.#connection?.addUnread(-this.#unreadBytes);
-    this.#unreadBytes = 0;
+    this.admitted.connection.receivers.delete(this);
     this.#listener?.onClose();
   }
 }

@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net';
 import type { ServerDuplexStream } from '@grpc/grpc-js';
 import type { Account } from '../../memory/ledger.ts';
-import type { HttpConnection } from '../../net/http-connection.ts';
+import type { ClientConnection } from '../../net/client-connection.ts';
 import type { PeerAcceptor, PeerConnection, PeerSession } from '../../net/security.ts';
 import { MAX_PEER_MESSAGE_BYTES } from '../../peers/frames.ts';
 import { Outbox } from '../../peers/outbox.ts';
@@ -170,7 +170,7 @@ type Stream = ServerDuplexStream<PeerMessages, PeerMessages>;
 export class RaftCall implements PeerConnection {
   readonly #stream: Stream;
   readonly #acceptor: PeerAcceptor;
-  readonly #connection: HttpConnection | undefined;
+  readonly #connection: ClientConnection;
   readonly #outbox: Outbox<Message>;
   #session: PeerSession | undefined;
   readonly #parts: Buffer[] = [];
@@ -179,7 +179,7 @@ export class RaftCall implements PeerConnection {
   constructor(
     stream: Stream,
     acceptor: PeerAcceptor,
-    connection: HttpConnection | undefined,
+    connection: ClientConnection,
     clock: Clock,
     account: Account,
   ) {
@@ -196,8 +196,8 @@ export class RaftCall implements PeerConnection {
     });
   }
 
-  get socket(): Socket | undefined {
-    return this.#connection?.socket;
+  get socket(): Socket {
+    return this.#connection.socket;
   }
 
   sendReply(frame: Frame): boolean {
@@ -257,7 +257,7 @@ export class RaftCall implements PeerConnection {
     }
     const { node, cluster, protocol, control, statement, mac } = outcome;
     this.#session = session;
-    this.#connection?.becomePeer();
+    this.#connection.becomePeer();
     // The handshake reply (`welcome`) must precede any queued messages.
     this.#stream.write({ messages: [{ welcome: { node, cluster, protocol, control, statement, mac } }] });
     this.#outbox.open((messages, done) => this.#stream.write({ messages }, done));

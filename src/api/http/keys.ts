@@ -1,6 +1,7 @@
-import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { ClientConnection } from '../../net/client-connection.ts';
+import { type ResponseHeaders, TEXT_HEADERS } from '../../net/exchange.ts';
 import type { Frontend } from '../../net/frontend.ts';
-import type { HttpConnection } from '../../net/http-connection.ts';
+import type { Http1Exchange } from '../../net/http1-exchange.ts';
 import type { Timer } from '../../ports/clock.ts';
 import {
   type Client,
@@ -139,52 +140,34 @@ export class KeyRoutes {
     this.#server = server;
   }
 
-  async respond(
-    url: KeyUrl,
-    request: IncomingMessage,
-    response: ServerResponse,
-    connection: HttpConnection,
-  ): Promise<void> {
-    const outcome = await this.#handle(url, request, response, connection).catch(outcomeOfError);
-    if (response.destroyed || connection.socket.destroyed) return;
+  async respond(url: KeyUrl, exchange: Http1Exchange, connection: ClientConnection): Promise<void> {
+    const outcome = await this.#handle(url, exchange, connection).catch(outcomeOfError);
+    if (exchange.isClosed || connection.socket.destroyed) return;
     const { user, ignoredUser } = connection.identity;
-    const hasCredentials = Boolean(request.headers.authorization || user || ignoredUser);
+    const hasCredentials = Boolean(exchange.get('authorization') || user || ignoredUser);
     const needsLogin =
       !outcome.ok &&
       outcome.error.code === 'UNAUTHENTICATED' &&
       !hasCredentials &&
       this.#server.service.isAccessControlOn;
-    const [status, headers, content] = toHttpResponse(needsLogin ? LOGIN_REQUIRED : outcome);
-    const body = Buffer.from(content);
-    connection.addUnread(body.length);
-    response.once('close', () => connection.addUnread(-body.length));
-    response.writeHead(status, { 'cache-control': 'no-store', 'content-length': body.length, ...headers });
-    response.end(body);
+    exchange.respond(...toHttpResponse(needsLogin ? LOGIN_REQUIRED : outcome));
   }
 
-  async #handle(
-    url: KeyUrl,
-    { headers }: IncomingMessage,
-    response: ServerResponse,
-    connection: HttpConnection,
-  ): Promise<Outcome> {
-    const { socket, identity } = connection;
-    const { overflowConnections, service } = this.#server;
-    if (overflowConnections.has(socket)) return failed(overflowConnections.rejection);
+  async #handle(url: KeyUrl, exchange: Http1Exchange, connection: ClientConnection): Promise<Outcome> {
+    if (connection.overflow !== undefined) return failed(connection.overflow.rejection);
     const { fields, wait, waitTimeout, wantsBytes } = parseKeyUrl(url);
-    const { authorization } = headers;
-    const caller = authorization ? await connection.identify(authorization) : identity;
+    const caller = await connection.authenticate(exchange.get('authorization') || undefined);
     if ('code' in caller) return failed(caller);
     connection.caller = caller;
     if (wait !== undefined) {
       const { key, prefix } = fields;
       const watched = { ...(key !== undefined ? { key } : { prefix }), from: wait + 1 };
-      const watchFailure = await this.#waitForChange(watched, waitTimeout, caller, response, connection);
+      const watchFailure = await this.#waitForChange(watched, waitTimeout, caller, exchange, connection);
       if (watchFailure !== undefined) return failed(watchFailure);
     }
-    const request = checkRequest(fields, service.stage);
+    const request = checkRequest(fields, this.#server.service.stage);
     const bytes = connection.bytesToReserve([request]);
-    if (bytes > 0) await new Promise<void>(start => connection.reserveResponse(response, bytes, start));
+    if (bytes > 0) await new Promise<void>(start => exchange.reserveReply(bytes, start));
     const outcome = await this.#execute(request, caller);
     if (!wantsBytes || !outcome.ok || typeof outcome.value !== 'string') return outcome;
     return { ...outcome, value: Buffer.from(decodeBinaryValue(outcome.value)) };
@@ -202,8 +185,8 @@ export class KeyRoutes {
     watched: Record<string, unknown>,
     waitTimeout: number,
     identity: Identity,
-    response: ServerResponse,
-    { receivers }: HttpConnection,
+    { response }: Http1Exchange,
+    { receivers }: ClientConnection,
   ): Promise<Failure | undefined> {
     const longPoll = new LongPoll();
     this.#longPolls.add(longPoll);
@@ -298,12 +281,10 @@ class LongPoll implements Client {
   }
 }
 
-const TEXT_HEADERS = { 'content-type': 'text/plain; charset=utf-8' };
-
 /** A value is sent as plain text or raw bytes, and a list as its JSON reply line. */
 function toHttpResponse(
   outcome: Outcome,
-): [status: number, headers: Record<string, string | number>, content: string | Buffer] {
+): [status: number, headers: ResponseHeaders, content: string | Buffer] {
   if (!outcome.ok) {
     const { code, message, retry } = outcome.error;
     const challenge = code === 'UNAUTHENTICATED' && {

@@ -1,11 +1,10 @@
-import type { IncomingMessage, ServerResponse } from 'node:http';
-import { isIP, type Server } from 'node:net';
+import { isIP } from 'node:net';
+import type { ClientConnection } from '../../net/client-connection.ts';
+import { TEXT_HEADERS } from '../../net/exchange.ts';
 import type { Frontend, ProtocolListener } from '../../net/frontend.ts';
-import type { HttpConnection } from '../../net/http-connection.ts';
-import { createHttpPort } from '../../net/http-port.ts';
-import { openPort } from '../../net/open-port.ts';
+import type { Http1Exchange } from '../../net/http1-exchange.ts';
 import { type Address, isLoopback } from '../../wire/address.ts';
-import { Http1Server } from '../http1-server.ts';
+import { acceptHttp1 } from '../http1-server.ts';
 import { localStatus, unreadyReason } from '../readiness.ts';
 import { type KeyPath, KeyRoutes } from './keys.ts';
 import { Metrics } from './metrics.ts';
@@ -27,8 +26,6 @@ const KEY_PATHS: readonly KeyPath[] = ['/keys', '/changes'];
  */
 export class HttpListener implements ProtocolListener {
   readonly #server: Frontend;
-  readonly #http: Http1Server;
-  readonly #listener: Server;
   readonly #keyRoutes: KeyRoutes;
   readonly #metrics: Metrics;
   #listensOnLoopback = true;
@@ -38,63 +35,57 @@ export class HttpListener implements ProtocolListener {
     this.#keyRoutes = new KeyRoutes(server);
     this.#metrics = new Metrics(server.clock, node, dataDir);
     server.meter = this.#metrics;
-    this.#http = new Http1Server(server, 'HTTP', (request, response, connection) => {
-      this.#route(request, response, connection).catch(error => {
-        server.log('%s failed: %O', request.url, error);
-        response.destroy();
-      });
-    });
-    this.#listener = createHttpPort(server, this.#http);
   }
 
   /** Resolves with the bound port. */
   listen(address: Address): Promise<number> {
     this.#listensOnLoopback = isLoopback(address.host);
-    return openPort(this.#listener, address, this.#server.log);
+    const main = acceptHttp1(this.#server, 'HTTP', (exchange, connection) => {
+      this.#route(exchange, connection).catch(error => {
+        this.#server.log('%s failed: %O', exchange.get(':path'), error);
+        exchange.reset();
+      });
+    });
+    return this.#server.openPort(address, { alpn: 'http/1.1', main });
   }
 
-  async #route(
-    request: IncomingMessage,
-    response: ServerResponse,
-    connection: HttpConnection,
-  ): Promise<void> {
+  async #route(exchange: Http1Exchange, connection: ClientConnection): Promise<void> {
+    const method = exchange.get(':method');
     connection.record.countRequest();
-    request.resume(); // ignores the body
-    response.setHeader('x-content-type-options', 'nosniff');
-    if (request.method !== 'GET' && request.method !== 'HEAD') {
-      response.setHeader('allow', 'GET, HEAD');
+    exchange.response.setHeader('x-content-type-options', 'nosniff').setHeader('cache-control', 'no-store');
+    if (method !== 'GET' && method !== 'HEAD') {
       const message = 'the HTTP API is read-only: write keys with raftline, or over the line protocol\n';
-      return sendText(response, 405, message);
+      return exchange.respond(405, { ...TEXT_HEADERS, allow: 'GET, HEAD' }, message);
     }
     // Strip the scheme and host that a proxy may send. The path is not normalised, since a key may contain `..`.
-    const url = (request.url ?? '/').replace(/^https?:\/\/[^/?]*/i, '');
+    const url = (exchange.get(':path') ?? '/').replace(/^https?:\/\/[^/?]*/i, '');
     const queryStart = url.indexOf('?');
     const path = queryStart === -1 ? url : url.slice(0, queryStart);
     const basePath = KEY_PATHS.find(keyPath => path === keyPath || path.startsWith(`${keyPath}/`));
     if (basePath !== undefined) {
-      if (this.#mayBeDnsRebinding(request, connection)) {
+      if (this.#mayBeDnsRebinding(exchange, connection)) {
         const message = 'unknown host name, rejected to prevent DNS rebinding';
-        return sendText(response, 421, `${message}: use localhost or an IP address\n`);
+        return exchange.respond(421, TEXT_HEADERS, `${message}: use localhost or an IP address\n`);
       }
       const query = queryStart === -1 ? '' : url.slice(queryStart + 1);
       const keyUrl = { basePath, path: path.slice(basePath.length), query };
-      return this.#keyRoutes.respond(keyUrl, request, response, connection);
+      return this.#keyRoutes.respond(keyUrl, exchange, connection);
     }
     switch (path) {
       case '/':
-        return sendText(response, 200, INDEX_PAGE);
+        return exchange.respond(200, TEXT_HEADERS, INDEX_PAGE);
       case '/livez':
-        return sendText(response, 200, 'ok\n');
+        return exchange.respond(200, TEXT_HEADERS, 'ok\n');
       case '/readyz': {
         const reason = unreadyReason(localStatus(this.#server.service));
-        return sendText(response, reason === undefined ? 200 : 503, `${reason ?? 'ok'}\n`);
+        return exchange.respond(reason === undefined ? 200 : 503, TEXT_HEADERS, `${reason ?? 'ok'}\n`);
       }
       case '/metrics': {
         const text = await this.#metrics.render(localStatus(this.#server.service), this.#server);
-        return sendText(response, 200, text, this.#metrics.contentType);
+        return exchange.respond(200, { 'content-type': this.#metrics.contentType }, text);
       }
       default:
-        return sendText(response, 404, `not found. Available paths:\n\n${INDEX_PAGE}`);
+        return exchange.respond(404, TEXT_HEADERS, `not found. Available paths:\n\n${INDEX_PAGE}`);
     }
   }
 
@@ -103,40 +94,19 @@ export class HttpListener implements ProtocolListener {
    * read data that only the local user can reach. Such a request comes from this machine with a foreign Host header. It
    * cannot carry a valid login, so the attack matters only while access control is off.
    */
-  #mayBeDnsRebinding({ headers }: IncomingMessage, { identity, socket }: HttpConnection): boolean {
+  #mayBeDnsRebinding(exchange: Http1Exchange, { identity, socket }: ClientConnection): boolean {
     const { security, service } = this.#server;
     const isLocalOnly = this.#listensOnLoopback || (identity.isRemote !== true && !security.isInsecure);
     if (!isLocalOnly || 'encrypted' in socket || service.isAccessControlOn) return false;
-    const host = (headers.host ?? 'localhost').replace(/:\d+$/, '').replace(/^\[(.*)\]$/, '$1');
+    const host = (exchange.get('host') ?? 'localhost').replace(/:\d+$/, '').replace(/^\[(.*)\]$/, '$1');
     return !isLoopback(host) && isIP(host) === 0;
   }
 
-  sweep(now: number): void {
-    this.#http.sweep(now);
-  }
-
   shutDown(): void {
-    this.#listener.close();
-    this.#http.shutDown();
     this.#keyRoutes.shutDown();
   }
 
   close(): void {
     this.#metrics.close();
   }
-}
-
-function sendText(
-  response: ServerResponse,
-  status: number,
-  text: string,
-  type = 'text/plain; charset=utf-8',
-): void {
-  const body = Buffer.from(text);
-  response.writeHead(status, {
-    'content-type': type,
-    'content-length': body.length,
-    'cache-control': 'no-store',
-  });
-  response.end(body);
 }

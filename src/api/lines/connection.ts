@@ -1,26 +1,24 @@
-import type { Socket } from 'node:net';
-import type { Account, MemoryHolder } from '../../net/anonymous-clients.ts';
+import { STALL_TIMEOUT_MS } from '../../memory/backlog.ts';
+import type { ConnectionFlow, DisconnectCause } from '../../memory/connection-flow.ts';
+import { LARGE_REPLY_BYTES, type Release } from '../../memory/reply-reservations.ts';
+import { stringBytes } from '../../memory/sizes.ts';
+import type { ClientConnection, ConnectionHandler } from '../../net/client-connection.ts';
 import {
   ALWAYS_SERVED_OPS,
-  MAX_PENDING_CHARS,
-  MAX_PENDING_LISTS,
+  LINGER_MS,
   MAX_PENDING_REQUESTS,
+  PENDING_REQUEST_BYTES,
+  TOO_MANY_REQUESTS,
 } from '../../net/client-limits.ts';
-import { ClientRecord } from '../../net/client-list.ts';
-import type { Frontend, LineConnection } from '../../net/frontend.ts';
-import { type InputFault, type LineHandler, LineInput } from '../../net/line-input.ts';
-import { type FlushThreshold, type Recipient, ReplyWriter } from '../../net/output.ts';
-import { afterWrites, LARGE_REPLY_BYTES, type Release, ReplyQueue } from '../../net/reply-budget.ts';
-import type { PeerSession } from '../../net/security.ts';
-import { MAX_PEER_MESSAGE_BYTES } from '../../peers/frames.ts';
-import { parseHandshake, sendReceipts } from '../../peers/incoming-lines.ts';
+import { type InputFault, LineInput } from '../../net/line-input.ts';
+import { ReplyWriter } from '../../net/output.ts';
+import { parseHandshake } from '../../peers/incoming-lines.ts';
 import {
   type Client,
   type ClientListener,
   type Identity,
   type Notification,
   timeoutOf,
-  timeoutOutcome,
 } from '../../ports/requests.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
 import { LIMITS } from '../../wire/limits.ts';
@@ -34,18 +32,15 @@ import {
   parseRequestLine,
   startsLikeObject,
 } from '../../wire/request.ts';
-import { LineRequest, PendingSet, Pipeline, type PipelineOwner } from './pipeline.ts';
+import { IncomingPeer } from './incoming-peer.ts';
+import { LineRequest, PendingSet, Pipeline } from './pipeline.ts';
+import type { LineServer } from './server.ts';
 import { helpText } from './status.ts';
 
-/** What the connections of a `LineServer` share. */
-export interface ConnectionHost extends Frontend {
-  readonly flushThreshold: FlushThreshold;
-  /** Flushes the connection at the end of this event-loop iteration, so that its replies share a few writes. */
-  flushLater(connection: Connection): void;
-}
-
-/** How long a client has to close its side after reading the last reply. */
-const LINGER_MS = 2_000;
+/** Backpressure: a connection is not read while its pending requests hold this much. */
+const MAX_PENDING_BYTES = 2_097_152;
+/** A shorter line counts as one byte per character, which errs by less than `PENDING_REQUEST_BYTES`. */
+const MIN_MEASURED_LINE_LENGTH = 512;
 /** Before a forced disconnect, requests are rejected for this long, so that the client can close first. */
 const DISCONNECT_GRACE_MS = 250;
 
@@ -63,205 +58,179 @@ const EVICTED_FAILURE = failure(
   'too many unauthenticated clients; closing the connection: reconnect and log in',
 );
 
-const TOO_MANY_REQUESTS = failure('BUSY', 'too many requests in flight; try again later');
 const SHUTTING_DOWN = failure('SHUTTING_DOWN', 'this node is shutting down; use another node');
 
-/**
- * A client connection: reads request lines, passes them to the service and writes the replies. It applies backpressure
- * while too much is pending or unread. If the first line is a peer handshake, the rest goes to a `PeerSession`.
- */
-export class Connection
-  implements Recipient, Client, LineConnection, LineHandler, PipelineOwner, MemoryHolder
-{
-  readonly protocol = 'lines';
-  readonly record: ClientRecord;
-  readonly #server: ConnectionHost;
-  readonly socket: Socket;
+/** A connection passes through these phases in order, and may skip any. */
+type Phase =
+  /** The next line may be the handshake of a peer. `peer` is set between the lines of a handshake. */
+  | { readonly is: 'greeting'; readonly peer?: IncomingPeer }
+  | { readonly is: 'serving' }
+  /** Each further request gets this error. */
+  | { readonly is: 'rejecting'; readonly reason: Failure; readonly since: number }
+  /** No further line is handled, and pending requests still get their replies. */
+  | { readonly is: 'draining' }
+  /** This side has ended the connection. `since` is the last time at which output was unread. */
+  | { readonly is: 'lingering'; since: number }
+  | { readonly is: 'closed' };
+
+/** A client of the line protocol: reads request lines, passes them to the service and writes the replies. */
+export class Connection implements Client, ConnectionHandler {
+  readonly #server: LineServer;
+  readonly #connection: ClientConnection;
+  readonly #flow: ConnectionFlow;
   readonly #input: LineInput;
   readonly #output: ReplyWriter;
-  readonly #account: Account;
-  /** Created for the first large reply. */
-  #replyReservations: ReplyQueue | undefined;
-  /** A request is waiting for reply memory. Reading is paused meanwhile. */
-  #isAwaitingReplyMemory = false;
+  #phase: Phase = { is: 'greeting' };
+  identity: Identity;
   /** Requests without an id. Reading is paused while one is blocked behind earlier ones. */
   readonly pipeline: Pipeline;
   readonly #pendingWithId = new PendingSet();
+  /** Requests that later lines wait for: a login, which changes their user, or one that waits for reply memory. */
+  #barriers = 0;
   /** Receives drain and close events for the watches and backups that push to this client. */
   #listener: ClientListener | undefined;
-  #pendingChars = 0;
-  #pendingLists = 0;
-  identity: Identity;
-  /** Reading is paused during a login, because later requests must run as the new user. */
-  #pendingLogins = 0;
+  /** When the lines that are being handled were read. Their timeouts start then. */
+  #readAt = 0;
   /** True while `onLine` handles a request. Other methods then leave the `#updateFlowControl` call to `onLine`. */
   #isHandlingLine = false;
-  #isClosed = false;
-  /** No further line is handled, and the connection closes after its last reply. */
-  #isClosing = false;
-  /** Set once the connection is to be closed after `DISCONNECT_GRACE_MS`. Each further request gets this error. */
-  #pendingDisconnect: { readonly reason: Failure; readonly since: number } | undefined;
-  /** When this side ended the connection or, once `#isFlushed` is true, when the last output was flushed. */
-  #endedAt: number | undefined;
-  #isFlushed = false;
-  #lastActiveAt: number;
-  /** How many parts of a long line were queued at the last sweep, and when the client last read one. */
-  #waitingParts = 0;
-  #lastPartReadAt = 0;
-  #isFirstLine = true;
-  #peerSession: PeerSession | undefined;
 
-  constructor(server: ConnectionHost, socket: Socket, account: Account) {
+  constructor(server: LineServer, connection: ClientConnection) {
+    const { socket, flow } = connection;
     this.#server = server;
-    this.socket = socket;
-    this.#account = account;
-    this.identity = server.security.identityOf(socket);
-    this.#input = new LineInput(socket, this, LIMITS.line, account);
+    this.#connection = connection;
+    this.#flow = flow;
+    this.identity = connection.identity;
+    this.#input = new LineInput(socket, this, LIMITS.line, flow.requests);
     this.#input.allowLongLines(maxBytesOfLine);
-    this.#output = new ReplyWriter(socket, this, server.backlog, server.flushThreshold);
-    this.#lastActiveAt = server.now();
-    this.record = new ClientRecord(server.clock);
+    this.#output = new ReplyWriter(socket, flow, server.flushThreshold);
     this.pipeline = new Pipeline(this);
-    account.holder = this;
-    socket.on('data', chunk => {
-      this.#lastActiveAt = server.now();
-      this.#input.receive(chunk);
-      account.check();
-    });
+    connection.receivers.add(this);
+    socket.on('data', this.#onData);
     socket.on('end', () => this.#input.end());
     socket.on('drain', () => {
-      this.#output.updateBacklog();
+      flow.countSocketOutput();
       if (this.#output.isInLongLine) this.#server.flushLater(this);
       else this.#onDrain();
     });
-    socket.on('error', error => server.log('%s: %s', socket.remoteAddress, error.message));
     // Requests that have not started are dropped when the client disconnects.
     socket.once('close', () => {
-      this.#isClosed = true;
-      this.#isClosing = true;
+      this.#markClosed();
       this.pipeline.dropBlocked();
-      this.#input.destroy();
-      account.release(Number.POSITIVE_INFINITY);
-      server.backlog.setUnread(this, 0);
       this.#detachListener();
     });
-  }
-
-  get isPeer(): boolean {
-    return this.#peerSession !== undefined;
-  }
-
-  get caller(): Identity {
-    return this.identity;
-  }
-
-  get receivers(): readonly Client[] {
-    return [this];
   }
 
   get pending(): number {
     return this.pipeline.size + this.#pendingWithId.size;
   }
 
-  get heldBytes(): number {
-    const { readableLength, writableLength } = this.socket;
-    return this.#input.heldBytes + this.#pendingChars + readableLength + writableLength;
+  get #readsLines(): boolean {
+    const { is } = this.#phase;
+    return is === 'serving' || is === 'greeting' || is === 'rejecting';
   }
 
-  get hasWrongTransport(): boolean {
-    return this.#server.acceptsHttp2;
+  readonly #onData = (chunk: Buffer): void => {
+    this.#readAt = this.#server.now();
+    this.#input.receive(chunk);
+    this.#reportMemory();
+  };
+
+  #reportMemory(): void {
+    const { calls } = this.#flow;
+    calls.add(this.pending * PENDING_REQUEST_BYTES - calls.bytes);
+    this.#flow.setBufferedBytes(this.#input.unreservedBytes);
   }
 
-  onLine(line: string, bytes?: Buffer): void {
-    if (this.#isClosing) return;
-    if (this.#peerSession !== undefined) {
-      this.#peerSession.receiveLine(line, bytes);
-      return;
-    }
-    if (!startsLikeObject(line)) {
-      if (isBlank(line)) return;
-      if (isHttp(line)) {
-        this.#server.log('closing %s: it sent an HTTP request', this.socket.remoteAddress);
-        this.#isClosing = true;
-        // Send no reply to a browser. A client that sent valid requests earlier still gets their replies.
-        if (this.#isFirstLine) this.destroy();
-        else this.#updateFlowControl();
-        return;
-      }
-      if (isHelpWord(line)) {
-        this.#isFirstLine = false;
-        this.pipeline.enqueueReply(helpText(this.#server.service.stage));
-        this.#updateFlowControl();
-        return;
-      }
-    }
-    if (this.#isFirstLine && this.#tryPeerHandshake(line)) return;
+  onLine(line: string): void {
+    if (!this.#readsLines) return;
+    if (!startsLikeObject(line) && this.#handleText(line)) return;
+    if (this.#phase.is === 'greeting' && this.#handleHandshake(line, this.#phase.peer)) return;
     this.#isHandlingLine = true;
     const parsed = parseRequestLine(line, this.#server.service.stage);
+    const bytes = line.length < MIN_MEASURED_LINE_LENGTH ? line.length : stringBytes(line);
     if ('failure' in parsed) this.#replyImmediately(parsed.id, failed(parsed.failure));
-    else this.#handleRequest(parsed.request, line.length);
+    else this.#handleRequest(parsed.request, bytes);
     this.#isHandlingLine = false;
     this.#updateFlowControl();
   }
 
-  /** Returns false if the line is not a peer handshake. An accepted handshake turns this into a peer connection. */
-  #tryPeerHandshake(line: string): boolean {
-    this.#isFirstLine = false;
-    const handshake = this.#server.peers === undefined ? undefined : parseHandshake(line);
-    if (this.#server.peers === undefined || handshake === undefined) return false;
-    const { outcome, session, isUnfinished, clientNode } = this.#server.peers.accept(handshake, this);
-    const reply = session !== undefined && outcome.ok ? { ...outcome, receipts: true } : outcome;
-    this.#replyImmediately(undefined, reply);
-    if (clientNode !== undefined || session !== undefined) this.#account.logIn();
-    if (isUnfinished) this.#isFirstLine = true;
-    else if (clientNode !== undefined) this.identity = { ...this.identity, node: clientNode };
-    else if (session === undefined) this.#isClosing = true;
-    else {
-      this.#peerSession = session;
-      this.#server.overflowConnections.release(this.socket);
-      sendReceipts(this.socket, this.#server.clock);
-      this.#input.trustSender(MAX_PEER_MESSAGE_BYTES);
-      this.socket.once('close', () => session.onClosed());
+  /** Handles a line that is not JSON. Returns false if it has to be parsed as a request. */
+  #handleText(line: string): boolean {
+    if (isBlank(line)) return true;
+    if (isHttp(line)) {
+      const { socket } = this.#connection;
+      this.#server.log('closing %s: it sent an HTTP request', socket.remoteAddress);
+      // Send no reply to a browser. A client that sent valid requests earlier still gets their replies.
+      if (this.#phase.is === 'greeting') socket.destroy();
+      this.#drain();
+      return true;
     }
+    if (!isHelpWord(line)) return false;
+    if (this.#phase.is === 'greeting') this.#phase = { is: 'serving' };
+    this.pipeline.enqueueReply(helpText(this.#server.service.stage));
     this.#updateFlowControl();
     return true;
   }
 
-  #handleRequest(request: Request, size: number): void {
-    this.record.countRequest();
-    const { overflowConnections } = this.#server;
-    if (overflowConnections.has(this.socket) && !ALWAYS_SERVED_OPS.has(request.op))
-      this.#startDisconnect(overflowConnections.rejection);
-    if (this.#pendingDisconnect !== undefined) {
-      this.#replyImmediately(request.id, failed(this.#pendingDisconnect.reason));
-      return;
+  /** Returns false if the line is not a peer handshake. */
+  #handleHandshake(line: string, knownPeer: IncomingPeer | undefined): boolean {
+    const connection = this.#connection;
+    const { peers } = this.#server;
+    const handshake = peers === undefined ? undefined : parseHandshake(line);
+    this.#phase = { is: 'serving' };
+    if (peers === undefined || handshake === undefined) return false;
+    const peer = knownPeer ?? new IncomingPeer(this.#server, connection, this.#input);
+    const { outcome, session, isUnfinished, clientNode } = peers.accept(handshake, peer);
+    const reply = session !== undefined && outcome.ok ? { ...outcome, receipts: true } : outcome;
+    this.#replyImmediately(undefined, reply);
+    if (isUnfinished) this.#phase = { is: 'greeting', peer };
+    else if (clientNode !== undefined) this.logIn({ node: clientNode });
+    else if (session === undefined) this.#drain();
+    else {
+      this.#output.flush();
+      this.#phase = { is: 'closed' };
+      connection.socket.off('data', this.#onData);
+      connection.handler = peer.start(session);
     }
-    if (!this.#account.reserve(size)) {
+    return true;
+  }
+
+  /** Later requests run under these credentials. */
+  logIn(credentials: Pick<Identity, 'login' | 'node'>): void {
+    this.identity = { ...this.identity, ...credentials };
+    this.#connection.caller = this.identity;
+    this.#connection.logIn();
+  }
+
+  #handleRequest(request: Request, bytes: number): void {
+    const connection = this.#connection;
+    connection.record.countRequest();
+    if (connection.overflow !== undefined && !ALWAYS_SERVED_OPS.has(request.op))
+      this.#startRejecting(connection.overflow.rejection);
+    if (this.#phase.is === 'rejecting') this.#replyImmediately(request.id, failed(this.#phase.reason));
+    else if (!this.#flow.requests.reserve(bytes))
       this.#replyImmediately(request.id, failed(TOO_MANY_REQUESTS));
-      return;
+    else {
+      const replyBytes = connection.isAnonymous ? 0 : this.#server.service.estimateReply(request);
+      if (replyBytes < LARGE_REPLY_BYTES) this.#start(request, bytes, this.#readAt);
+      else this.#startWhenReserved(request, bytes, replyBytes);
     }
-    this.#pendingChars += size;
-    const replyBytes = this.#account.isAnonymous ? 0 : this.#server.service.estimateReply(request);
-    if (replyBytes < LARGE_REPLY_BYTES) this.#start(request, size, this.#lastActiveAt);
-    else this.#startWhenReserved(request, size, replyBytes);
   }
 
   /** The request's timeout starts only once memory is reserved, like the timeouts of the unread lines behind it. */
-  #startWhenReserved(request: Request, size: number, replyBytes: number): void {
-    this.#isAwaitingReplyMemory = true;
-    this.#replyReservations ??= new ReplyQueue(this.#server.replies, this, this.socket);
-    this.#replyReservations.reserve(replyBytes, release => {
-      this.#start(request, size, this.#server.now(), release);
-      this.#isAwaitingReplyMemory = false;
+  #startWhenReserved(request: Request, bytes: number, replyBytes: number): void {
+    this.#barriers += 1;
+    this.#flow.reserveReply(replyBytes, false, release => {
+      this.#start(request, bytes, this.#server.now(), release);
+      this.#barriers -= 1;
       if (!this.#isHandlingLine) this.#updateFlowControl();
     });
   }
 
-  #start(request: Request, size: number, now: number, release?: Release): void {
-    const pending = new LineRequest(this, request, size, now + timeoutOf(request));
+  #start(request: Request, bytes: number, now: number, release?: Release): void {
+    const pending = new LineRequest(this, request, bytes, now + timeoutOf(request));
     pending.release = release;
-    if (request.op === 'list') this.#pendingLists += 1;
-    if (request.op === 'auth') this.#pendingLogins += 1;
+    if (request.op === 'auth') this.#barriers += 1;
     if (request.id === undefined) this.pipeline.add(pending);
     else {
       this.execute(pending);
@@ -270,7 +239,7 @@ export class Connection
   }
 
   execute(pending: LineRequest): void {
-    if (pending.request.op === 'quit') this.#isClosing = true;
+    if (pending.request.op === 'quit' && this.#readsLines) this.#phase = { is: 'draining' };
     try {
       this.#server.serve(pending.request, pending);
     } catch (error) {
@@ -286,20 +255,15 @@ export class Connection
       const startedAt = pending.deadline - timeoutOf(pending.request);
       meter.recordReply(pending.request.op, outcome, this.#server.now() - startedAt);
     }
-    this.#pendingChars -= pending.size;
-    if (pending.request.op === 'list') this.#pendingLists -= 1;
-    if (pending.request.op === 'auth') {
-      this.#pendingLogins -= 1;
-      if (outcome.ok) this.#account.logIn();
-    }
-    this.#account.release(pending.size);
+    if (pending.request.op === 'auth') this.#barriers -= 1;
+    this.#flow.requests.release(pending.bytes);
     if (pending.request.id === undefined) this.pipeline.advance();
     else {
       this.#pendingWithId.delete(pending);
       this.send(pending.replyLine ?? '');
       pending.onSent?.();
     }
-    if (pending.release !== undefined) afterWrites(this.socket, pending.release);
+    if (pending.release !== undefined) this.#flow.releaseAfterWrites(pending.release);
     if (!this.#isHandlingLine) this.#updateFlowControl();
   }
 
@@ -329,14 +293,18 @@ export class Connection
     return this.#output.isBackedUp;
   }
 
+  get isStalled(): boolean {
+    return this.#flow.isStalled;
+  }
+
   get isClosed(): boolean {
-    return this.#isClosed;
+    return this.#phase.is === 'closed';
   }
 
   setListener(listener: ClientListener): void {
     // A closing connection still gets its replies, but no notifications.
-    if (this.#isClosing) listener.onClose();
-    else this.#listener = listener;
+    if (this.#readsLines) this.#listener = listener;
+    else listener.onClose();
   }
 
   #detachListener(): void {
@@ -352,116 +320,95 @@ export class Connection
     else this.#updateFlowControl();
   }
 
-  /** Backpressure: pauses reading while too much is pending or unread. Closes the connection when all is done. */
+  /** Backpressure: pauses reading while too much is pending or unread. Ends the connection when it has drained. */
   #updateFlowControl(): void {
     const { pending } = this;
-    const isBlocked = this.pipeline.blocked !== undefined || this.#isAwaitingReplyMemory;
+    const flow = this.#flow;
+    const isBlocked = this.pipeline.blocked !== undefined || this.#barriers > 0;
     const isFull =
       isBlocked ||
-      this.#pendingLogins > 0 ||
       pending >= MAX_PENDING_REQUESTS ||
-      this.#pendingChars >= MAX_PENDING_CHARS ||
-      this.#pendingLists >= MAX_PENDING_LISTS ||
+      (pending > 0 && (flow.requests.bytes >= MAX_PENDING_BYTES || flow.lacksCallMemory)) ||
       this.#output.isFull;
     if (isFull !== this.#input.isPaused) {
       if (isFull) this.#input.pause();
       else {
-        this.#lastActiveAt = this.#server.now(); // time spent paused does not count as idle
+        this.#readAt = this.#server.now();
         this.#input.resume();
       }
     }
-    if (this.#isClosing && pending === 0 && !isBlocked && this.#output.isFlushed) this.#close();
+    if (pending > 0 || isBlocked || this.#phase.is !== 'draining' || !this.#output.isFlushed) return;
+    // Further input is read and discarded. Closing a socket with unread input resets the connection, and the client
+    // could lose the last reply.
+    this.#phase = { is: 'lingering', since: this.#server.now() };
+    this.#detachListener();
+    this.#connection.socket.end();
   }
 
   onEnd(): void {
     const { fault } = this.#input;
     if (fault !== undefined) this.#replyImmediately(null, failed(INPUT_FAILURES[fault]));
-    this.#isClosing = true;
+    this.#drain();
+  }
+
+  #drain(): void {
+    if (this.#readsLines) this.#phase = { is: 'draining' };
     this.#updateFlowControl();
   }
 
-  #close(): void {
-    if (this.#endedAt !== undefined) return;
-    this.#endedAt = this.#server.now();
-    this.#detachListener();
-    // Further input is read and discarded. Closing a socket with unread input resets the connection, and the client
-    // could lose the last reply.
-    this.socket.end(() => {
-      this.#endedAt = this.#server.now();
-      this.#isFlushed = true;
-    });
-  }
-
   /** Enforces the timeouts for pending requests, partial lines, and clients that do not read or do not close. */
-  sweep(now: number, idleTimeoutMs: number): void {
-    const isGracePeriodOver = now - (this.#pendingDisconnect?.since ?? now) > DISCONNECT_GRACE_MS;
-    if (isGracePeriodOver && !this.#isClosing) {
-      this.#isClosing = true;
-      this.#updateFlowControl();
+  sweep(now: number): void {
+    const phase = this.#phase;
+    const { socket } = this.#connection;
+    this.#flow.countSocketOutput();
+    this.#reportMemory();
+    if (phase.is === 'rejecting' && now - phase.since > DISCONNECT_GRACE_MS) this.#drain();
+    if (phase.is === 'lingering') {
+      if (this.#flow.unreadBytes > 0) phase.since = now;
+      else if (now - phase.since > LINGER_MS) socket.destroy();
     }
-    if (this.#endedAt !== undefined && now - this.#endedAt > (this.#isFlushed ? LINGER_MS : idleTimeoutMs)) {
-      this.socket.destroy();
-      return;
-    }
-    if (this.socket.writableLength > 0 && !this.#isClosed) this.#output.updateBacklog();
-    // The queued parts of a long line are not counted in the backlog, so only this timeout frees their memory.
-    const { waitingParts } = this.#output;
-    if (waitingParts === 0 || waitingParts !== this.#waitingParts) this.#lastPartReadAt = now;
-    else if (now - this.#lastPartReadAt > idleTimeoutMs) {
-      this.disconnectSlowClient();
-      return;
-    }
-    this.#waitingParts = waitingParts;
-    if (this.#input.partialBytes > 0 && now - this.#lastActiveAt > idleTimeoutMs && !this.#input.isPaused) {
-      this.#server.log('closing %s: timed out in the middle of a line', this.socket.remoteAddress);
-      this.socket.destroy();
-      return;
+    // No account has the queued parts of a long line, or the slot of a connection that has ended.
+    if ((phase.is === 'lingering' || this.#output.isInLongLine) && this.#flow.stalledMs > STALL_TIMEOUT_MS)
+      this.#flow.disconnect('stalled');
+    if (this.#input.hasTimedOut(now, this.#server.partialLineTimeoutMs)) {
+      this.#server.log('closing %s: timed out in the middle of a line', socket.remoteAddress);
+      socket.destroy();
     }
     if (this.pending === 0) return;
-    const { blocked: next } = this.pipeline;
-    if (next !== undefined && next.deadline <= now)
-      this.pipeline.rejectBlocked(timeoutOutcome(next.request, false));
-    for (const slot of [...this.pipeline, ...this.#pendingWithId]) {
-      if (slot instanceof LineRequest && slot.deadline <= now) slot.reply(timeoutOutcome(slot.request, true));
-    }
+    this.pipeline.timeOut(now);
+    for (const pending of [...this.#pendingWithId]) pending.timeOut(now);
   }
 
-  /** Rejects new requests, and closes the connection once the pending ones have their replies. */
   shutDown(): void {
     this.#listener?.onShutDown();
-    this.#startDisconnect(SHUTTING_DOWN);
+    this.#startRejecting(SHUTTING_DOWN);
     this.pipeline.rejectBlocked(failed(SHUTTING_DOWN));
     this.#updateFlowControl();
   }
 
-  #startDisconnect(reason: Failure): void {
-    this.#pendingDisconnect ??= { reason, since: this.#server.now() };
+  /** Returns false if the connection is already closing. */
+  #startRejecting(reason: Failure): boolean {
+    if (this.#phase.is !== 'greeting' && this.#phase.is !== 'serving') return false;
+    this.#phase = { is: 'rejecting', reason, since: this.#server.now() };
+    return true;
   }
 
-  rejectOverLimit(): void {
-    if (this.#pendingDisconnect !== undefined || this.#isClosing) return;
-    const { rejection } = this.#server.overflowConnections;
-    this.#startDisconnect(rejection);
+  rejectOverLimit(rejection: Failure): void {
+    if (!this.#startRejecting(rejection)) return;
     this.#replyImmediately(null, failed(rejection));
     this.flush();
   }
 
-  disconnectSlowClient(): void {
-    this.#server.log('closing %s: it is not reading its replies', this.socket.remoteAddress);
-    this.destroy();
-  }
-
-  evict(): void {
-    this.#server.log('closing %s: it has not logged in', this.socket.remoteAddress);
+  onDisconnect(cause: DisconnectCause): void {
+    // Not left to the `close` event, so that no more replies are encoded in this event-loop iteration.
+    this.#markClosed();
+    if (cause === 'stalled') return;
     this.send(encodeReply(null, failed(EVICTED_FAILURE)));
     this.#output.flush();
-    this.destroy();
   }
 
-  destroy(): void {
-    // Set before `close` is emitted, so that no more replies are encoded in this event-loop iteration.
-    this.#isClosed = true;
+  #markClosed(): void {
+    this.#phase = { is: 'closed' };
     this.#input.destroy();
-    this.socket.destroy();
   }
 }

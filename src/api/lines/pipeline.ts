@@ -1,12 +1,12 @@
-import type { Release } from '../../net/reply-budget.ts';
-import { type Client, type Identity, type Responder, routeOf } from '../../ports/requests.ts';
+import type { Release } from '../../memory/reply-reservations.ts';
+import { type Client, type Identity, type Responder, routeOf, timeoutOutcome } from '../../ports/requests.ts';
 import { failure } from '../../wire/errors.ts';
 import { isMutating, type Request } from '../../wire/ops.ts';
 import { encodeReply, failed, type Outcome } from '../../wire/reply.ts';
 
 interface RequestSource extends Client {
-  identity?: Identity;
   readonly pipeline: Pipeline;
+  logIn?(credentials: Pick<Identity, 'login'>): void;
   onReplied(pending: LineRequest, outcome: Outcome): void;
 }
 
@@ -17,8 +17,8 @@ export class LineRequest implements Responder {
   readonly request: Request;
   /** The time at which the request times out, on the server's clock. */
   readonly deadline: number;
-  /** Characters of the request line. */
-  readonly size: number;
+  /** The memory that is reserved for the request. */
+  readonly bytes: number;
   /** This request's index in its `PendingSet`; -1 if it is not in a set. */
   setIndex = -1;
   login: number | undefined = undefined;
@@ -29,11 +29,11 @@ export class LineRequest implements Responder {
   /** Set if memory is reserved for the reply. */
   release: Release | undefined = undefined;
 
-  constructor(client: RequestSource, request: Request, size: number, deadline: number) {
+  constructor(client: RequestSource, request: Request, bytes: number, deadline: number) {
     this.client = client;
     this.pipeline = request.id === undefined ? client.pipeline : undefined;
     this.request = request;
-    this.size = size;
+    this.bytes = bytes;
     this.deadline = deadline;
   }
 
@@ -43,8 +43,12 @@ export class LineRequest implements Responder {
 
   logIn(login: number): void {
     // Ignore a login whose request has already failed with a timeout.
-    if (this.replyLine !== undefined) return;
-    this.client.identity = { ...this.client.identity, login };
+    if (this.replyLine === undefined) this.client.logIn?.({ login });
+  }
+
+  /** Called periodically once the request has started. */
+  timeOut(now: number): void {
+    if (this.deadline <= now) this.reply(timeoutOutcome(this.request, true));
   }
 
   reply(outcome: Outcome, onSent?: () => void): void {
@@ -143,8 +147,12 @@ export class Pipeline {
     return this.#blocked;
   }
 
-  [Symbol.iterator](): Iterator<LineRequest | QueuedReply> {
-    return this.#slots[Symbol.iterator]();
+  /** Called periodically. Fails the requests whose deadline has passed. */
+  timeOut(now: number): void {
+    const blocked = this.#blocked;
+    if (blocked !== undefined && blocked.deadline <= now)
+      this.rejectBlocked(timeoutOutcome(blocked.request, false));
+    for (const slot of [...this.#slots]) if (slot instanceof LineRequest) slot.timeOut(now);
   }
 
   add(pending: LineRequest): void {

@@ -1,10 +1,6 @@
 import { once } from 'node:events';
 import { request as httpRequest, type RequestOptions } from 'node:http';
-import { Socket } from 'node:net';
 import { expect } from 'chai';
-import { AnonymousClients } from '../../../src/net/anonymous-clients.ts';
-import { MemoryBudget } from '../../../src/net/client-limits.ts';
-import type { Identity } from '../../../src/ports/requests.ts';
 import type { LineClient } from '../../../tools/shared/line-client.ts';
 import { TestCertificates } from '../../shared/certificates.ts';
 import { eventually } from '../../shared/cluster.ts';
@@ -83,7 +79,7 @@ long.describe('unauthenticated clients', function () {
       const head = 'POST /v3/kv/put HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2000000\r\n\r\n';
       return node.send('etcd', `${head}{"value":"${'v'.repeat(1_500_000)}`).resume();
     },
-    'idle etcd watch streams': manyCalls('etcd', '/etcdserverpb.Watch/Watch', 100),
+    'idle etcd watch streams': manyCalls('etcd', '/etcdserverpb.Watch/Watch', 400),
     'idle gRPC streams': manyCalls('grpc', '/grpc.health.v1.Health/Watch', 100),
     'lease renewals': () => {
       const session = node.http2('etcd');
@@ -249,27 +245,6 @@ describe(
     });
   }),
 );
-
-describe('a client certificate', () => {
-  it('a client certificate authenticates a connection once the node knows the certificate’s user', () => {
-    const users = new Set<string | undefined>();
-    const service = {
-      isAccessControlOn: true,
-      recognizes: (identity: Identity | string) => users.has((identity as Identity).user),
-    };
-    const clients = new AnonymousClients(
-      { service, received: new MemoryBudget(1_000_000), now: () => 0 },
-      500_000,
-    );
-    const account = clients.open(new Socket());
-    account.holder = { heldBytes: 0, identity: { user: 'app' }, evict: () => {} };
-    clients.sweep();
-    expect(account.isAnonymous).to.equal(true);
-    users.add('app');
-    clients.sweep();
-    expect(account.isAnonymous).to.equal(false);
-  });
-});
 
 describe('the connection limit with access control on', () => {
   long.it(

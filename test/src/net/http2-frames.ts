@@ -6,6 +6,7 @@ import type { Headers } from '../../../src/net/http2-fields.ts';
 import type { Stream } from '../../../src/net/http2-stream.ts';
 import { yieldToEventLoop } from '../../../src/ports/clock.ts';
 import { Random } from '../../../tools/shared/random.ts';
+import { TestHost } from './test-host.ts';
 
 export const TYPE = {
   DATA: 0,
@@ -117,7 +118,7 @@ export interface Call {
   readonly stream: Stream;
   readonly headers: Headers;
   readonly chunks: Buffer[];
-  /** The handler's `end`, `cancel` and `drain` calls, and the stream's `closed`. */
+  /** The handler's `end`, `cancel` and `drain` calls. */
   readonly events: string[];
 }
 
@@ -128,7 +129,7 @@ export class FrameClient {
   readonly socket: Duplex;
   #output = Buffer.alloc(0);
 
-  constructor(onEnd: (call: Call) => void = () => {}) {
+  constructor(onEnd: (call: Call) => void = () => {}, host = new TestHost()) {
     this.socket = new Duplex({
       read: () => {},
       write: (chunk: Buffer, _encoding, done) => {
@@ -139,8 +140,7 @@ export class FrameClient {
     const accept = (stream: Stream, headers: Headers) => {
       const call: Call = { stream, headers, chunks: [], events: [] };
       this.calls.push(call);
-      stream.onClosed = () => call.events.push('closed');
-      return {
+      stream.handler = {
         handleData: (bytes: Buffer) => void call.chunks.push(bytes),
         handleEnd: () => {
           call.events.push('end');
@@ -151,7 +151,7 @@ export class FrameClient {
         sweep: () => {},
       };
     };
-    this.session = new Http2Session(this.socket as Socket, currentPlatform().clock, accept, () => {});
+    this.session = new Http2Session(host.connect(this.socket as Socket), accept);
     this.socket.push(
       Buffer.concat([Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n'), frame(TYPE.SETTINGS, 0, 0)]),
     );

@@ -107,7 +107,10 @@ describe(
           );
           expect(errorsOf(replies)).to.deep.equal([]);
           expect(bodies.map((_, index) => bodyOf(replies, 2 * index + 1))).to.deep.equal(bodies);
-          expect([client.session.streamCount, client.session.unread]).to.deep.equal([0, 0]);
+          expect([
+            client.session.streamCount,
+            client.session.flow.unreadBytes + client.session.flow.calls.bytes,
+          ]).to.deep.equal([0, 0]);
         }
       }));
 
@@ -129,9 +132,11 @@ describe(
           expect(client.socket.destroyed).to.equal(errors.some(error => error.startsWith('connection')));
           client.socket.destroy();
           await client.send();
-          expect([client.session.streamCount, client.session.unread]).to.deep.equal([0, 0]);
-          for (const { events } of client.calls)
-            expect(events.join()).to.match(/^(end,|cancel,|end,cancel,)closed$/);
+          expect([
+            client.session.streamCount,
+            client.session.flow.unreadBytes + client.session.flow.calls.bytes,
+          ]).to.deep.equal([0, 0]);
+          for (const { events } of client.calls) expect(events.join()).to.match(/^(end|cancel|end,cancel)$/);
         }
       }));
 

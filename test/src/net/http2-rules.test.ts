@@ -7,6 +7,7 @@ import {
   errorsOf,
   type Field,
   FLAG,
+  type Frame,
   FrameClient,
   frame,
   headers,
@@ -18,6 +19,7 @@ import {
   uint32,
   windowUpdate,
 } from './http2-frames.ts';
+import { TestHost } from './test-host.ts';
 
 const MAX_WINDOW_BYTES = 2 ** 31 - 1;
 const zeros = (size: number) => Buffer.alloc(size);
@@ -135,7 +137,7 @@ describe(
         expect(errorsOf(replies)).to.deep.equal(['stream 1 PROTOCOL']);
         expect(client.calls.pop()?.events).to.deep.equal(['end']);
         for (const { chunks, events } of client.calls)
-          expect([chunks, events]).to.deep.equal([[], ['cancel', 'closed']]);
+          expect([chunks, events]).to.deep.equal([[], ['cancel']]);
       });
     }
 
@@ -193,6 +195,44 @@ describe(
       expect(client.calls).to.have.length(128);
       await advance(10);
       expect(client.calls).to.have.length(301);
+    });
+
+    describe('with memory for 512 streams', () => {
+      const open = (count: number): Buffer =>
+        Buffer.concat(Array.from({ length: count }, (_, index) => headers(2 * index + 1)));
+      const limitIn = (frames: readonly Frame[]): number | undefined =>
+        frames.findLast(({ type, flags }) => type === TYPE.SETTINGS && flags === 0)?.payload.readUInt32BE(2);
+      let host: TestHost;
+      let flooder: FrameClient;
+
+      beforeEach(async () => {
+        host = new TestHost({ calls: 512 * 4_096 });
+        flooder = new FrameClient(undefined, host);
+        expect(limitIn(await flooder.send(open(600)))).to.equal(384);
+        await advance(10);
+      });
+
+      it('streams beyond the announced limit wait unread, and start when memory is free', async () => {
+        expect([flooder.calls.length, errorsOf(await flooder.send())]).to.deep.equal([448, []]);
+        for (const { stream } of flooder.calls.slice(0, 200)) stream.end(0);
+        flooder.session.sweep(now());
+        await advance(10);
+        expect(flooder.calls).to.have.length(600);
+      });
+
+      it('another client is served during a flood, and its limit rises when the flood has closed', async () => {
+        const other = new FrameClient(undefined, host);
+        expect([limitIn(await other.send(open(10))), other.calls.length]).to.deep.equal([128, 10]);
+        flooder.socket.destroy();
+        await advance(1);
+        other.session.sweep(now());
+        expect([limitIn(await other.send()), host.bytesOf('calls')]).to.deep.equal([384, 10 * 4_096]);
+      });
+
+      it('a client that is not being read is pinged, so that its disconnect is noticed', async () => {
+        flooder.session.sweep(now());
+        expect((await flooder.send()).map(({ type }) => type)).to.include(TYPE.PING);
+      });
     });
 
     it('a stream that its client does not read exerts no backpressure on the others', async () => {

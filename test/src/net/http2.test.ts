@@ -11,6 +11,7 @@ import { long } from '../../shared/long.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
 import { connectHttp2, dial } from '../api/http/http-client.ts';
 import { data, FLAG, frame, headers as headersFrame, POST, TYPE } from './http2-frames.ts';
+import { TestHost } from './test-host.ts';
 
 /** The data that the server has received on a stream. */
 interface Call {
@@ -37,12 +38,13 @@ describe(
     /** The reply to each call, sent once its request is complete. */
     let respond: (call: Call) => void;
     let clients: ClientHttp2Session[] = [];
-    let unread = 0;
+    let host: TestHost;
     let onDrain: (call: Call) => void;
     /** The size in bytes of each socket write by the server. */
     let writes: number[] = [];
 
     beforeEach(async () => {
+      host = new TestHost();
       writes = [];
       calls = [];
       clients = [];
@@ -58,28 +60,21 @@ describe(
           writes.push(bytes.length);
           return write(bytes, done);
         }) as Socket['write'];
-        new Http2Session(
-          socket,
-          currentPlatform().clock,
-          (stream, headers) => {
-            const call = { headers, stream, bytes: 0, isCancelled: false };
-            calls.push(call);
-            return {
-              handleData: bytes => {
-                call.bytes += bytes.length;
-              },
-              handleEnd: () => respond(call),
-              handleCancel: () => {
-                call.isCancelled = true;
-              },
-              handleDrain: () => onDrain(call),
-              sweep: () => {},
-            };
-          },
-          bytes => {
-            unread = bytes;
-          },
-        );
+        new Http2Session(host.connect(socket), (stream, headers) => {
+          const call = { headers, stream, bytes: 0, isCancelled: false };
+          calls.push(call);
+          stream.handler = {
+            handleData: bytes => {
+              call.bytes += bytes.length;
+            },
+            handleEnd: () => respond(call),
+            handleCancel: () => {
+              call.isCancelled = true;
+            },
+            handleDrain: () => onDrain(call),
+            sweep: () => {},
+          };
+        });
       });
       await once(server.listen(0, '127.0.0.1'), 'listening');
     });
@@ -151,7 +146,7 @@ describe(
       const { body, trailers } = await request(open({ initialWindowSize: 1_000 }));
       expect(body.equals(Buffer.concat([largeBody, Buffer.from('.')]))).to.equal(true);
       expect(trailers['grpc-status']).to.equal('0');
-      await eventually('nothing is unread', () => unread === 0);
+      await eventually('nothing is unread', () => host.bytesOf('replies') === 0);
     });
 
     it('reading continues while a reply waits for a flow-control window', async () => {
@@ -236,6 +231,19 @@ describe(
       expect(headers['grpc-status']).to.equal('0');
     });
 
+    long.it(
+      'a client that wants more streams than the node has memory for queues them, and loses none',
+      async () => {
+        host = new TestHost({ calls: 256 * 4_096 });
+        respond = ({ stream }) => void host.clock.after(100, () => stream.end(0));
+        const client = open();
+        await once(client, 'remoteSettings');
+        const replies = await Promise.all(Array.from({ length: 600 }, () => request(client)));
+        expect(client.remoteSettings.maxConcurrentStreams).to.equal(128);
+        expect(replies.filter(({ headers }) => headers['grpc-status'] === '0')).to.have.length(600);
+      },
+    );
+
     it('a cancelled call and a disconnected client are detected', async () => {
       respond = () => {};
       const client = open();
@@ -299,7 +307,7 @@ describe(
       const { body, trailers } = await request(open({ initialWindowSize: 20_000 }));
       expect(body.equals(Buffer.concat(messages))).to.equal(true);
       expect(trailers['grpc-status']).to.equal('0');
-      await eventually('nothing is unread', () => unread === 0);
+      await eventually('nothing is unread', () => host.bytesOf('replies') === 0);
     });
 
     it('a connection that violates the protocol is closed', async () => {

@@ -3,13 +3,13 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { expect } from 'chai';
 import split2 from 'split2';
-import { MemoryBudget } from '../../../src/net/client-limits.ts';
+import { Account } from '../../../src/memory/ledger.ts';
 import { LineBuffer, LineInput, WholeLineStream } from '../../../src/net/line-input.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
 import { long } from '../../shared/long.ts';
 
 /** The combined output for these packets, and the framing error that ends it, if any. */
-function splitPackets(packets: readonly Buffer[], limit: number, budget?: MemoryBudget) {
+function splitPackets(packets: readonly Buffer[], limit: number, budget?: Account) {
   const chunks: Buffer[] = [];
   const lines = new LineBuffer(chunk => chunks.push(chunk), limit, budget);
   for (const packet of packets) lines.receive(packet);
@@ -78,7 +78,7 @@ describe('splitting received bytes into lines', () => {
     }));
 
   it('partial lines share a memory budget, and release their share when their connection closes', () => {
-    const budget = new MemoryBudget(50_000);
+    const budget = new Account(50_000);
     const longLine = Buffer.alloc(40_000, 'x');
     const first = new LineBuffer(() => {}, 100_000, budget);
     first.receive(longLine);
@@ -93,7 +93,7 @@ describe('splitting received bytes into lines', () => {
   });
 
   it('partial lines of a trusted sender do not count towards the budget', () => {
-    const budget = new MemoryBudget(30_000);
+    const budget = new Account(30_000);
     const lines = new LineBuffer(() => {}, 40_000, budget);
     lines.receive(Buffer.alloc(35_000, 'x'));
     expect(budget.reserve(30_000)).to.equal(false);
@@ -115,7 +115,7 @@ class ObservedInput {
     { pause: () => this.events.push('(socket paused)'), resume: () => this.events.push('(socket resumed)') },
     { onLine: line => this.#onLine(line), onEnd: () => this.events.push(`(end: ${this.input.fault})`) },
     100,
-    new MemoryBudget(1_000_000),
+    new Account(1_000_000),
   );
 
   #onLine(line: string): void {
@@ -201,7 +201,7 @@ describe('the input of a connection', () => {
         { pause: () => {}, resume: () => {} },
         { onLine: line => line === 'stop' && input.pause(), onEnd: () => {} },
         2_000_000,
-        new MemoryBudget(10_000_000),
+        new Account(10_000_000),
       );
       for (let chunk = 0; chunk < 16; chunk += 1) input.receive(Buffer.alloc(65_536, ' '));
       input.receive(Buffer.from('\nstop\nwaits €\n'));
@@ -216,7 +216,7 @@ describe('the input of a connection', () => {
     const received: (string | undefined)[] = [];
     const onLine = (_: string, bytes?: Buffer) => received.push(bytes?.toString());
     const source = { pause: () => {}, resume: () => {} };
-    const input = new LineInput(source, { onLine, onEnd: () => {} }, 5_000, new MemoryBudget(10_000));
+    const input = new LineInput(source, { onLine, onEnd: () => {} }, 5_000, new Account(10_000));
     input.receive(Buffer.from(`${line}\n`));
     input.trustSender(5_000);
     input.receive(Buffer.from(`short\n${line}\n`));

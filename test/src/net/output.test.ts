@@ -1,7 +1,8 @@
 import type { Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 import { expect } from 'chai';
-import { FlushThreshold, ReplyBacklog, ReplyWriter } from '../../../src/net/output.ts';
+import { FlushThreshold, ReplyWriter } from '../../../src/net/output.ts';
+import { TestHost } from './test-host.ts';
 
 /** The output of a client that reads without delay, and the sizes of its socket writes. */
 function outputOf(threshold: FlushThreshold) {
@@ -13,9 +14,9 @@ function outputOf(threshold: FlushThreshold) {
       done();
     },
   });
-  const slowClient = { disconnectSlowClient: () => {} };
+  const { flow } = new TestHost().connect(socket as Socket);
   return {
-    output: new ReplyWriter(socket as Socket, slowClient, new ReplyBacklog(1_000_000), threshold),
+    output: new ReplyWriter(socket as Socket, flow, threshold),
     writes,
   };
 }
@@ -50,23 +51,5 @@ describe('the replies of one event-loop iteration', () => {
       output.flush();
     }
     expect(writes).to.deep.equal([9_000, 1_000, 9_000, 1_000]);
-  });
-});
-
-describe('the backlog of unread replies', () => {
-  it('a client that keeps reading is neither stalled nor disconnected, even if it never catches up', () => {
-    const backlog = new ReplyBacklog(1_000_000);
-    const disconnected: string[] = [];
-    const clientOf = (name: string) => ({ disconnectSlowClient: () => void disconnected.push(name) });
-    const [reader, slowReader] = [clientOf('reader'), clientOf('trickler')];
-    for (let sweep = 0; sweep < 50; sweep += 1) {
-      backlog.setUnread(reader, 500_000);
-      backlog.setUnread(slowReader, 400_000 - sweep);
-      backlog.setUnread(reader, 400_000);
-      backlog.sweep();
-    }
-    expect([backlog.isStalled(reader), backlog.isStalled(slowReader)]).to.deep.equal([false, true]);
-    backlog.setUnread(reader, 700_000);
-    expect(disconnected).to.deep.equal(['trickler']);
   });
 });

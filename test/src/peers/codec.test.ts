@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { encodeEntryBytes, encodeRecord } from '../../../src/disk/record.ts';
-import { MemoryBudget } from '../../../src/net/client-limits.ts';
+import { Account } from '../../../src/memory/ledger.ts';
 import { LineInput } from '../../../src/net/line-input.ts';
 import { raftCodec } from '../../../src/peers/codec.ts';
 import { encodeFrame, FrameReader, frameText } from '../../../src/peers/frames.ts';
@@ -94,7 +94,7 @@ function receivedFrom(bytes: Buffer, size: number): AppendEntries['entries'] {
       message = raftCodec.decode(frame.header, frame.lines, frame.received) as AppendEntries;
   };
   const source = { pause: () => {}, resume: () => {} };
-  const input = new LineInput(source, { onLine, onEnd: () => {} }, 10_000_000, new MemoryBudget(100_000_000));
+  const input = new LineInput(source, { onLine, onEnd: () => {} }, 10_000_000, new Account(100_000_000));
   input.trustSender(10_000_000);
   for (let index = 0; index < bytes.length; index += size)
     input.receive(Buffer.from(bytes.subarray(index, index + size)));

@@ -2,6 +2,7 @@ import { expect } from 'chai';
 import { CallDispatcher } from '../../../../src/api/etcd/call-dispatcher.ts';
 import { failure } from '../../../../src/wire/errors.ts';
 import { advance, now, simulated } from '../../../shared/simulated.ts';
+import { TestHost } from '../../net/test-host.ts';
 import { type Any, ScriptedNode, textOf } from './scripted-node.ts';
 
 const RANGE = { path: '/etcdserverpb.KV/Range', isStreaming: false };
@@ -25,15 +26,11 @@ describe(
       dispatcher = new CallDispatcher(node);
       log = [];
       identity = { login: 1 };
-      connection = {
-        identity: {},
-        account: { isAnonymous: false, logIn: () => log.push('limit lifted') },
-        recordCall: (caller: object) => Object.assign(connection, { caller }),
-        identify: async (header: string) => {
-          log.push(header);
-          return identity;
-        },
+      node.service.authenticate = async (header: string) => {
+        log.push(header);
+        return identity;
       };
+      connection = Object.assign(new TestHost(), { service: node.service }).connect();
     });
 
     async function dispatch(endpoint: object, header?: string, needsLeader = false): Promise<Any> {
@@ -45,27 +42,12 @@ describe(
       return call;
     }
 
-    it('the latest token of a connection is verified once, for as long as it can be extended', async () => {
-      for (const header of ['a', 'bearer  a', 'b', 'b'])
-        expect((await dispatch(RANGE, header)).identity).to.equal(identity);
-      expect(connection.caller).to.equal(identity);
-      node.service.tokens.extend = () => false;
-      await dispatch(RANGE, 'b');
-      expect(log).to.deep.equal(['Bearer a', 'Bearer b', 'Bearer b']);
-    });
-
-    it('a token that was ignored is checked again by the next call', async () => {
-      identity = {};
-      for (const _ of [1, 2]) await dispatch(WATCH, 'a');
-      expect(log).to.have.length(2);
-    });
-
-    it('only a recognised token lifts the anonymous limit before it is verified', async () => {
-      node.service.recognizes = (token: string) => token !== 'b';
-      await dispatch(RANGE, 'a');
-      connection.account.isAnonymous = true;
-      for (const token of ['b', 'c']) await dispatch(RANGE, token);
-      expect(log).to.deep.equal(['Bearer a', 'Bearer b', 'limit lifted', 'Bearer c']);
+    it('a token may have a Bearer prefix, and Authenticate ignores it', async () => {
+      for (const header of ['a', 'bearer  b'])
+        expect((await dispatch(RANGE, header)).identity).to.deep.equal(identity);
+      expect(connection.caller).to.deep.equal(identity);
+      expect((await dispatch({ path: '/etcdserverpb.Auth/Authenticate' }, 'c')).identity).to.deep.equal({});
+      expect(log).to.deep.equal(['Bearer a', 'Bearer b']);
     });
 
     it('a rejected token fails every call except a watch stream, which rejects its watches', async () => {

@@ -1,16 +1,17 @@
 import type { ClientHttp2Session, ClientHttp2Stream } from 'node:http2';
-import type { Server } from 'node:net';
 import { gzipSync } from 'node:zlib';
 import { expect } from 'chai';
-import { currentPlatform } from '../../../../client/platform.ts';
-import { GrpcServer, MAX_REQUEST_BYTES } from '../../../../src/api/etcd/grpc.ts';
-import { openPort } from '../../../../src/net/open-port.ts';
+import { MAX_REQUEST_BYTES } from '../../../../src/api/etcd/grpc.ts';
+import { openEtcdPort } from '../../../../src/api/etcd/server.ts';
+import { LineServer } from '../../../../src/api/lines/server.ts';
+import type { ClientConnection } from '../../../../src/net/client-connection.ts';
 import { long } from '../../../shared/long.ts';
-import { advance, now, simulated } from '../../../shared/simulated.ts';
+import { advance, now, simulated, simulation } from '../../../shared/simulated.ts';
 import { ANY_PORT } from '../../../shared/test-cluster.ts';
+import { TestHost } from '../../net/test-host.ts';
 import { connectHttp2, holdClockForHttp2 } from '../http/http-client.ts';
 import type { Any } from './scripted-node.ts';
-import { RecordingConnection, ScriptedMethods } from './scripted-port.ts';
+import { ScriptedMethods } from './scripted-port.ts';
 
 const RANGE = '/etcdserverpb.KV/Range';
 const WATCH = '/etcdserverpb.Watch/Watch';
@@ -31,9 +32,9 @@ long.describe(
   'the gRPC transport of the etcd port with scripted methods',
   simulated(() => {
     let methods: ScriptedMethods;
-    let connection: RecordingConnection;
-    let server: GrpcServer;
-    let listener: Server;
+    let service: TestHost['service'];
+    let connection: ClientConnection;
+    let server: LineServer;
     let session: ClientHttp2Session;
     let stream: ClientHttp2Stream;
     /** The status of the latest call once it has ended, and its reply. */
@@ -45,19 +46,18 @@ long.describe(
     };
 
     beforeEach(async () => {
-      [methods, connection] = [new ScriptedMethods(), new RecordingConnection()];
-      server = new GrpcServer({ now } as Any, methods.endpoints, methods as Any, undefined as Any);
-      listener = currentPlatform().network.createServer({}, socket => {
-        connection.socket = socket.on('error', () => {});
-        server.accept(connection as Any);
-      });
-      session = connectHttp2(`127.0.0.1:${await openPort(listener, ANY_PORT, () => {})}`);
+      [methods, service] = [new ScriptedMethods(), new TestHost().service];
+      // Its main port stays closed, so it sweeps only when a test says so.
+      server = new LineServer(service, { platform: simulation().createHost('node') });
+      const port = await openEtcdPort(server, ANY_PORT, {} as Any, methods.endpoints, methods as Any);
+      session = connectHttp2(`127.0.0.1:${port}`);
       await settle();
+      connection = server.clients[0] as ClientConnection;
     });
 
-    afterEach(() => {
-      listener.close();
-      return settle(session.destroy());
+    afterEach(async () => {
+      await settle(session.destroy());
+      await server.close();
     });
 
     function open(path: string, headers: object = {}, ...chunks: Buffer[]): Promise<void> {
@@ -104,21 +104,23 @@ long.describe(
     });
 
     it('a unary call holds memory for its request and its reply until it is over', async () => {
-      connection.replyEstimate = 100;
+      const { flow } = connection;
+      const held = () => [flow.calls.bytes, flow.requests.bytes, flow.hasReservations, flow.unreadBytes];
+      service.estimateReply = () => 5_000;
       await open(RANGE, {}, EMPTY_MESSAGE);
       await settle(stream.end());
-      await methods.call.reserveReply([]);
-      expect(connection).to.include({ openCalls: 1, requestBytes: 5, replyBytes: 100, checks: 1 });
+      await methods.call.reserveReply([{}]);
+      expect(held()).to.deep.equal([4_096, 5, true, 0]);
       await settle(methods.reply.open({ count: 1 }));
       expect([result.status, replyBytes().toString('hex')]).to.deep.equal(['0', '00000000022001']);
-      expect(connection).to.include({ openCalls: 0, requestBytes: 0, replyBytes: 0, unreadBytes: 0 });
+      expect(held()).to.deep.equal([0, 0, false, 0]);
     });
 
     it('a reply above 1 MiB is one message, which counts as unread until the client reads it', async () => {
       await open(RANGE, {}, EMPTY_MESSAGE);
       stream.pause();
       await settle(methods.reply.open({ kvs: [{ value: 'x'.repeat(1_048_576) }], count: 1 }));
-      expect(connection.unreadBytes).to.be.within(800_000, 1_048_576);
+      expect(connection.flow.unreadBytes).to.be.within(800_000, 1_048_576);
       stream.resume();
       for (let round = 0; round < 20 && result.status === undefined; round += 1) await settle();
       expect([result.status, replyBytes().length, replyBytes().readUInt32BE(1)]).to.deep.equal([
@@ -126,7 +128,7 @@ long.describe(
         1_048_591,
         1_048_586,
       ]);
-      expect(connection.unreadBytes).to.equal(0);
+      expect(connection.flow.unreadBytes).to.equal(0);
     });
 
     it('input that arrives during authentication is delivered afterwards, unless the call has ended', async () => {
@@ -134,8 +136,8 @@ long.describe(
       await open(WATCH, {}, EMPTY_MESSAGE, EMPTY_MESSAGE);
       await settle(stream.end());
       expect([methods.requests, result.status]).to.deep.equal([[], undefined]);
-      methods.start();
-      expect([methods.requests.length, methods.events, connection.requestBytes]).to.deep.equal([
+      await settle(methods.start());
+      expect([methods.requests.length, methods.events, connection.flow.requests.bytes]).to.deep.equal([
         2,
         ['end'],
         0,
@@ -144,7 +146,7 @@ long.describe(
       await settle(stream.destroy());
       methods.start();
       methods.call.handleData(EMPTY_MESSAGE);
-      expect([methods.requests.length, methods.events, connection.requestBytes]).to.deep.equal([
+      expect([methods.requests.length, methods.events, connection.flow.requests.bytes]).to.deep.equal([
         2,
         ['end', 'cancel'],
         0,
@@ -153,9 +155,9 @@ long.describe(
 
     it('a stream holds memory only for its incomplete message', async () => {
       await open(WATCH, {}, Buffer.concat([EMPTY_MESSAGE, prefixOf(2), Buffer.of(0x1a)]));
-      expect([methods.requests.length, connection.requestBytes]).to.deep.equal([1, 6]);
+      expect([methods.requests.length, connection.flow.requests.bytes]).to.deep.equal([1, 6]);
       await settle(stream.write(Buffer.of(0)));
-      expect([methods.requests.length, connection.requestBytes]).to.deep.equal([2, 0]);
+      expect([methods.requests.length, connection.flow.requests.bytes]).to.deep.equal([2, 0]);
     });
 
     it('a request that is missing, truncated, invalid or above 2 MiB gets its own error', async () => {
@@ -187,9 +189,9 @@ long.describe(
     it('a unary call without a request times out at a sweep of the server, which runs every 5 s', async () => {
       const start = Math.ceil(now()) + 5_000;
       await open(RANGE);
-      for (const elapsed of [0, 30_000, 34_999]) await settle(server.sweep(start + elapsed));
+      for (const elapsed of [0, 30_000, 34_999]) await settle(connection.sweep(start + elapsed));
       expect(result.status).to.equal(undefined);
-      await settle(server.sweep(start + 35_000));
+      await settle(connection.sweep(start + 35_000));
       expect(result.status).to.equal(TIMED_OUT);
     });
 
@@ -198,63 +200,54 @@ long.describe(
       session.on('ping', () => {
         pings += 1;
       });
-      await settle(server.sweep(now() + 59_000));
-      await settle(server.sweep(now() + 61_000));
+      await settle(connection.sweep(now() + 59_000));
+      await settle(connection.sweep(now() + 61_000));
       expect(pings, 'pings are sent only every 5 s').to.equal(0);
-      await settle(server.sweep(now() + 79_000));
+      await settle(connection.sweep(now() + 79_000));
       expect([pings, connection.socket.destroyed]).to.deep.equal([1, false]);
-      server.sweep(now() + 81_000);
+      connection.sweep(now() + 81_000);
       expect(connection.socket.destroyed).to.equal(true);
     });
 
     it('a shutdown is announced at once, and closes a connection when its last call is over', async () => {
-      server.sweep(now());
+      connection.sweep(now());
       await open(WATCH);
-      await settle(server.shutDown());
-      server.sweep(now());
+      await settle(connection.handler?.shutDown?.());
+      connection.sweep(now());
       expect([session.closed, connection.socket.writableEnded]).to.deep.equal([true, false]);
       methods.call.end();
       connection.socket.resume();
       await settle(stream.end());
-      server.sweep(now());
+      connection.sweep(now());
       expect(connection.socket.writable).to.equal(false);
     });
 
     it('the calls of an evicted connection are cancelled without waiting for its socket', async () => {
       await open(WATCH);
-      await settle(connection.onEvicted());
+      await settle(connection.handler?.onDisconnect?.('anonymous'));
       expect(methods.events).to.deep.equal(['cancel']);
     });
 
-    it('a compressed message is charged at its full size, and a corrupt one at the maximum', async () => {
+    it('a compressed message is reserved at its full size', async () => {
       const gzip = { 'grpc-encoding': 'gzip' };
       const message = compressed(gzipSync(Buffer.of(0x18, 1)));
+      const { requests } = server.ledger.accounts;
       await open(RANGE, gzip, message);
-      expect([methods.requests[0].limit, connection.chargedBytes, connection.requestBytes]).to.deep.equal([
-        1,
-        2,
-        message.length + 2,
-      ]);
-      connection.maxRequestBytes = connection.requestBytes + message.length;
+      expect([methods.requests[0].limit, requests.bytes]).to.deep.equal([1, message.length + 2]);
+      requests.charge(requests.maxBytes - requests.bytes - message.length);
       await open(RANGE, gzip, message);
       expect([result.status, methods.requests.length]).to.deep.equal(['8 etcdserver: too many requests', 1]);
-      await open(RANGE, gzip, compressed(Buffer.of(1)));
-      expect([result.status?.slice(0, 32), connection.chargedBytes]).to.deep.equal([
-        '13 the request is not valid gzip',
-        4 + MAX_REQUEST_BYTES,
-      ]);
     });
 
-    it('nothing is decompressed for a connection that an earlier message has closed', async () => {
+    it('an anonymous client is charged the maximum for a corrupt message, and nothing follows its eviction', async () => {
       await open(WATCH, { 'grpc-encoding': 'gzip' });
-      let charges = 0;
-      connection.chargeMessage = () => {
-        charges += 1;
-        connection.socket.destroy();
-      };
-      const message = compressed(gzipSync(Buffer.alloc(0)));
-      for (const _ of [1, 2]) methods.call.handleData(message);
-      expect([charges, methods.requests]).to.deep.equal([1, []]);
+      service.isAccessControlOn = true;
+      connection.sweep(now());
+      const { anonymous } = server.ledger.accounts;
+      anonymous.charge(anonymous.maxBytes - anonymous.bytes - MAX_REQUEST_BYTES + 100);
+      for (const payload of [Buffer.of(1), gzipSync(Buffer.alloc(0))])
+        methods.call.handleData(compressed(payload));
+      expect([connection.socket.destroyed, methods.requests]).to.deep.equal([true, []]);
     });
 
     it('shared fields and encoded chunks continue their message, and nothing follows the end', async () => {

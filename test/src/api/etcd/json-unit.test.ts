@@ -1,54 +1,21 @@
 import { expect } from 'chai';
 import { JsonServer } from '../../../../src/api/etcd/json.ts';
+import type { ClientConnection } from '../../../../src/net/client-connection.ts';
 import { long } from '../../../shared/long.ts';
 import { advance, simulated } from '../../../shared/simulated.ts';
-import { type Any, rejection } from './scripted-node.ts';
-import { RecordingConnection, ScriptedMethods } from './scripted-port.ts';
+import { TestHost } from '../../net/test-host.ts';
+import { type Any, gate, rejection } from './scripted-node.ts';
+import { RecordingExchange, ScriptedMethods } from './scripted-port.ts';
 
 const MIB = 1_048_576;
-
-/** The HTTP/2 stream of one request. */
-class RecordingStream {
-  readonly statuses: number[] = [];
-  readonly chunks: Buffer[] = [];
-  headers: Any;
-  state = 'open';
-  isFull = false;
-  onClosed = () => {};
-
-  writeHead(status: number, headers: object): void {
-    this.statuses.push(status);
-    this.headers = headers;
-  }
-
-  write(chunk: Buffer): void {
-    this.chunks.push(chunk);
-  }
-
-  endBody(): void {
-    this.state = 'ended';
-  }
-
-  reset(): void {
-    this.state = 'reset';
-  }
-
-  get text(): string {
-    return Buffer.concat(this.chunks).toString();
-  }
-
-  get summary(): string {
-    return `${this.statuses} ${this.state} ${this.text}`;
-  }
-}
 
 long.describe(
   'the etcd JSON gateway with scripted methods',
   simulated(() => {
     let methods: ScriptedMethods;
-    let connection: RecordingConnection;
-    let stream: RecordingStream;
-    let exchange: Any;
+    let host: TestHost;
+    let connection: ClientConnection;
+    let stream: RecordingExchange;
     let status: Any;
 
     beforeEach(() => {
@@ -61,18 +28,16 @@ long.describe(
     }
 
     async function openWith(headers: object): Promise<void> {
-      [methods, connection, stream] = [
-        new ScriptedMethods(),
-        new RecordingConnection(),
-        new RecordingStream(),
-      ];
+      [methods, host] = [new ScriptedMethods(), new TestHost({ requests: 4 * MIB })];
+      connection = host.connect();
+      stream = new RecordingExchange(connection.flow, 0);
       const server = new JsonServer({ status } as Any, methods.endpoints, methods as Any);
-      exchange = server.serveHttp2(stream as Any, new Map(Object.entries(headers)) as Any, connection as Any);
+      server.serve(stream, new Map(Object.entries(headers)), connection);
       await advance(1);
     }
 
     async function write(...chunks: string[]): Promise<void> {
-      for (const chunk of chunks) exchange.handleData(Buffer.from(chunk));
+      for (const chunk of chunks) stream.handler?.handleData(Buffer.from(chunk));
       await advance(1);
     }
 
@@ -85,7 +50,6 @@ long.describe(
       const get = async (path: string) => {
         await open(path);
         expect(stream.headers['content-length']).to.equal(stream.text.length);
-        expect(exchange.request.readableFlowing, 'the body is discarded').to.equal(true);
         return stream.summary;
       };
       expect(await get('/readyz?verbose')).to.equal('200 ended ok\n');
@@ -113,52 +77,29 @@ long.describe(
 
     it('a unary call holds the memory of its request until it replies, and runs once', async () => {
       await open('/v3/kv/range', '{"limit":', '1}', '{}');
-      exchange.handleEnd();
+      stream.onRemoteEnd();
       await advance(31_000);
-      expect([methods.requests.length, connection.requestBytes, connection.chargedBytes]).to.deep.equal([
-        1, 13, 0,
-      ]);
+      expect([methods.requests.length, stream.requestBytes]).to.deep.equal([1, 13]);
       expect(methods.call).to.include({ requestBytes: 2, needsLeader: false });
     });
 
-    it('a unary reply is one body with its length, and holds no memory once it is closed', async () => {
+    it('a unary reply is one body with its length, and releases its request', async () => {
       await open('/v3/kv/range', '{}');
       expect(await settled(methods.reply.open({ count: 1 }))).to.equal('200 ended {"count":"1"}');
-      expect([
-        stream.headers['content-length'],
-        connection.unreadBytes,
-        connection.requestBytes,
-      ]).to.deep.equal([13, 13, 0]);
-      await settled(stream.onClosed());
-      expect([connection.unreadBytes, methods.events]).to.deep.equal([0, []]);
+      expect([stream.headers['content-length'], host.bytesOf('requests')]).to.deep.equal([13, 0]);
     });
 
     it('memory for a large reply is reserved once, with room for base64, and not after the call has ended', async () => {
-      await open('/v3/kv/range', '{}');
-      expect(methods.call.reserveReply([])).to.equal(undefined);
-      connection.replyEstimate = 100;
-      await methods.call.reserveReply([]);
-      expect([methods.call.reserveReply([]), connection.replyBytes]).to.deep.equal([undefined, 134]);
-      await open('/v3/kv/range', '{}');
-      connection.replyEstimate = 100;
-      methods.call.end();
-      expect(methods.call.reserveReply([])).to.equal(undefined);
-    });
-
-    it('a long reply is written in chunks of 256 KiB, each when the client has read the previous one', async () => {
-      await open('/v3/kv/range', '{}');
-      stream.isFull = true;
-      await settled(methods.reply.open({ kvs: [{ value: 'x'.repeat(300_000) }] }));
-      const size = stream.headers['content-length'];
-      expect([stream.text.length, connection.unreadBytes]).to.deep.equal([262_144, size]);
-      stream.isFull = false;
-      await settled(exchange.handleDrain());
-      expect([stream.text.length, connection.unreadBytes, stream.state]).to.deep.equal([
-        size,
-        size - 262_144,
-        'ended',
-      ]);
-      expect(JSON.parse(stream.text).kvs).to.have.length(1);
+      const reserved: number[] = [];
+      for (const hasEnded of [false, true]) {
+        await open('/v3/kv/range', '{}');
+        stream.reserveReply = bytes => void reserved.push(bytes);
+        expect(methods.call.reserveReply([{}])).to.equal(undefined);
+        host.service.estimateReply = () => 6_000;
+        if (hasEnded) methods.call.end();
+        for (const _ of [1, 2]) methods.call.reserveReply([{}]);
+      }
+      expect(reserved).to.deep.equal([8_000]);
     });
 
     it('a reply above 1 MiB is serialised in steps, which stop if the call ends', async () => {
@@ -173,12 +114,12 @@ long.describe(
 
     it('nothing is sent to a client that has disconnected', async () => {
       await open('/v3/kv/range', '{}');
-      connection.socket.destroyed = true;
+      connection.socket.destroy();
       expect(await settled(methods.reply.open({}))).to.equal(' open ');
       await open('/v3/watch', '{');
-      connection.socket.destroyed = true;
+      connection.socket.destroy();
       await write('}');
-      await settled(stream.onClosed());
+      await settled(methods.call.handleCancel());
       expect([methods.requests, methods.events, methods.call.isFinished]).to.deep.equal([
         [],
         ['cancel'],
@@ -188,24 +129,24 @@ long.describe(
 
     it('a unary request must arrive within 30 s, but a stream may stay silent', async () => {
       await open('/v3/kv/range', '{');
-      await advance(29_990);
+      for (const now of [0, 30_000]) methods.call.sweep(now);
       expect(stream.state).to.equal('open');
-      await advance(10);
+      methods.call.sweep(30_001);
       expect(stream.summary).to.match(/^504 ended .*timed out while receiving/);
-      await open('/v3/watch');
-      await advance(31_000);
+      await open('/v3/watch', '{}\n');
+      for (const now of [0, 31_000]) methods.call.sweep(now);
       expect(stream.state).to.equal('open');
     });
 
     it('an empty body is an empty request only for a unary call, and a truncated one is rejected', async () => {
       await open('/v3/kv/range', ' \n');
-      await settled(exchange.handleEnd());
+      await settled(stream.onRemoteEnd());
       expect(methods.requests).to.have.length(1);
       await open('/v3/watch');
-      await settled(exchange.handleEnd());
+      await settled(stream.onRemoteEnd());
       expect([methods.requests, methods.events]).to.deep.equal([[], ['end']]);
       await open('/v3/kv/range', '{"limit"');
-      expect(await settled(exchange.handleEnd())).to.match(/^400 ended \{"error":"the request is not JSON/);
+      expect(await settled(stream.onRemoteEnd())).to.match(/^400 ended \{"error":"the request is not JSON/);
     });
 
     it('a stream is split into objects wherever its chunks end, ignoring braces in strings', async () => {
@@ -213,16 +154,15 @@ long.describe(
       for (const chunks of [[text], [...text], [text.slice(0, 50), text.slice(50)]]) {
         await open('/v3/watch', ...chunks);
         expect(methods.requests.map(({ cancelRequest }) => cancelRequest.watchId)).to.deep.equal([1, 2]);
-        expect([connection.requestBytes, connection.chargedBytes]).to.deep.equal([4, 2 * 65_536]);
-        expect(connection.checks).to.equal(2 * chunks.length);
+        expect(stream.requestBytes).to.equal(4);
       }
     });
 
     it('an invalid message ends a stream with an error line, and later input is ignored', async () => {
       await open('/v3/watch', '}{}', '{}');
       expect(stream.summary).to.match(/^400 ended \{"error":\{"grpc_code":3,"http_code":400,/);
-      await settled(exchange.handleEnd());
-      expect([methods.requests, methods.events, connection.requestBytes]).to.deep.equal([[], ['cancel'], 0]);
+      await settled(stream.onRemoteEnd());
+      expect([methods.requests, methods.events, stream.requestBytes]).to.deep.equal([[], ['cancel'], 0]);
     });
 
     it('no message is delivered after its call is aborted', async () => {
@@ -231,12 +171,12 @@ long.describe(
       methods.call.abort(rejection('DENIED'));
       await write('{}{}');
       methods.call.abort(rejection('BUSY'));
-      expect([
-        methods.requests.length,
-        stream.statuses,
-        methods.events,
-        connection.requestBytes,
-      ]).to.deep.equal([1, [403], ['cancel'], 0]);
+      expect([methods.requests.length, stream.statuses, methods.events, stream.requestBytes]).to.deep.equal([
+        1,
+        [403],
+        ['cancel'],
+        0,
+      ]);
     });
 
     it('a request is rejected above 3 MiB, or when the memory budget is exhausted', async () => {
@@ -245,7 +185,7 @@ long.describe(
       await write('A');
       expect(stream.text).to.include('request is too large');
       await open('/v3/kv/range');
-      connection.maxRequestBytes = 1;
+      connection.flow.requests.reserve(4 * MIB - 1);
       await write('{}');
       expect([stream.statuses, methods.requests]).to.deep.equal([[429], []]);
     });
@@ -269,30 +209,31 @@ long.describe(
       }
     });
 
-    it('a stream is full from 1 MiB of unread output until the client has read it', async () => {
+    it('a stream has at most 1,024 messages in progress, and its end waits behind the others', async () => {
       await open('/v3/watch');
-      await settled(methods.call.send({}));
-      stream.isFull = true;
-      methods.call.send({ cancelReason: 'x'.repeat(MIB - '{"result":{"cancel_reason":""}}\n'.length) });
-      expect([methods.call.isFull, connection.unreadBytes, methods.events]).to.deep.equal([true, MIB, []]);
-      methods.call.send({ cancelReason: 'x'.repeat(MIB) });
-      await settled(exchange.handleDrain());
-      expect(methods.events).to.deep.equal([]);
-      await settled(exchange.handleDrain());
-      expect([methods.call.isFull, connection.unreadBytes, methods.events]).to.deep.equal([
-        false,
-        0,
-        ['drain'],
+      const { opened, open: finishHandling } = gate();
+      methods.handled = opened;
+      await write('{}'.repeat(3_000));
+      await settled(stream.onRemoteEnd());
+      expect([methods.requests.length, methods.events, stream.requestBytes]).to.deep.equal([
+        1_024,
+        [],
+        6_000,
       ]);
+      await settled(finishHandling());
+      expect([methods.requests.length, methods.events, stream.requestBytes]).to.deep.equal([
+        3_000,
+        ['end'],
+        0,
+      ]);
+      expect(host.bytesOf('calls')).to.equal(0);
     });
 
-    it('output that a closed stream has not written is released once', async () => {
+    it('an anonymous client is charged for each message of a stream until the stream closes', async () => {
       await open('/v3/watch');
-      stream.isFull = true;
-      methods.call.send({});
-      await settled(stream.onClosed());
-      await settled(exchange.handleDrain());
-      expect(connection.unreadBytes).to.equal(0);
+      host.service.isAccessControlOn = true;
+      await write('{}{}');
+      expect(connection.flow.calls.bytes).to.equal(2 * 65_536);
     });
 
     it('encoded chunks of events are joined into one line, and an error within it breaks the response', async () => {

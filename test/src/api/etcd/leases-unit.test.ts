@@ -87,7 +87,7 @@ describe(
       expect(await lease('LeaseRevoke', { ID: 2 })).to.deep.equal({ header: HEADER });
       node.service.isAccessControlOn = true;
       const anonymous = new RecordingCall();
-      anonymous.connection.account.isAnonymous = true;
+      anonymous.connection.isAnonymous = true;
       await lease('LeaseRevoke', { ID: 2 }, anonymous);
       expect(catchUps).to.equal(0);
       expect(await lease('LeaseRevoke', { ID: 2 })).to.equal(DENIED);
@@ -165,7 +165,7 @@ describe(
     it('an anonymous renewal is rejected without waiting for a batch', async () => {
       node.on('renew', rejection('UNAUTHENTICATED'));
       const call = new RecordingCall();
-      call.connection.account.isAnonymous = true;
+      call.connection.isAnonymous = true;
       keepAlive([1], call);
       await advance(1);
       expect(call.endings).to.deep.equal(['UNAUTHENTICATED: why']);

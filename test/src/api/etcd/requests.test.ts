@@ -29,7 +29,10 @@ describe(
         const outcome = answer(request);
         if (outcome !== undefined) pending.reply(outcome);
       };
-      bridge = new RequestBridge({ service, serve, now, backlog: { maxBytes: 9 } } as Any, 'n1');
+      bridge = new RequestBridge(
+        { service, serve, now, ledger: { accounts: { replies: { maxBytes: 9 } } } } as Any,
+        'n1',
+      );
     });
 
     const send = (request: Any, fields = {}) =>

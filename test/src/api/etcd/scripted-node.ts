@@ -48,7 +48,7 @@ export class ScriptedNode {
   readonly calls: Any[] = [];
   readonly clients: Any[] = [];
   readonly service: Any = { ...withoutRaft({ stage: 8, execute: () => {} }) };
-  readonly server: Any = { service: this.service, now, backlog: { maxBytes: Number.POSITIVE_INFINITY } };
+  readonly server: Any = { service: this.service, now };
   readonly clock = simulation().main.clock;
   readonly leaseIds = new LeaseIds({ random: () => 0 } as Any);
   status: Any = { leader: { id: 'n1' }, level: 8 };
@@ -95,13 +95,16 @@ export class RecordingCall {
   readonly endings: string[] = [];
   readonly reservations: Any[] = [];
   readonly cancelListeners = new Set<() => void>();
-  readonly connection: Any = { account: { isAnonymous: false }, receivers: new Set() };
+  readonly connection: Any = { isAnonymous: false, receivers: new Set() };
   readonly deadline = Number.POSITIVE_INFINITY;
   identity: Any = { user: 'ann', login: ANN };
   encoding = 'test';
   isFull = false;
+  isStalled = false;
+  /** The messages that are to be written at the client's pace. */
+  readonly paced: Generator<void>[] = [];
   reservation: Promise<void> | undefined;
-  receive: (message: Any) => void = () => {};
+  receive: (message: Any) => unknown = () => {};
   halfClose = () => {};
   #onDrain = () => {};
 
@@ -143,6 +146,14 @@ export class RecordingCall {
       sent.chunks.push(chunk.toString());
       yield;
     }
+  }
+
+  sendPaced(steps: Generator<void>): void {
+    this.paced.push(steps);
+  }
+
+  get isPacing(): boolean {
+    return this.paced.length > 0;
   }
 
   end(error?: EtcdError): void {

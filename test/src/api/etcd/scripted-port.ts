@@ -1,68 +1,37 @@
-/* Stand-ins around a transport of the etcd port: a connection that records its accounting, and methods that a test drives. */
+/* Stand-ins around a transport of the etcd port: an exchange that records its response, and methods that a test drives. */
 import { buildEndpoints } from '../../../../src/api/etcd/endpoints.ts';
-import { simulation } from '../../../shared/simulated.ts';
+import { Exchange } from '../../../../src/net/exchange.ts';
 import { type Any, gate } from './scripted-node.ts';
 
-export class RecordingConnection {
-  readonly clock = simulation().main.clock;
-  readonly identity = {};
-  socket: Any = { destroyed: false };
-  protocol = 'grpc';
-  onEvicted = () => {};
-  /** The bytes of requests that are reserved, and the most that may be. */
-  requestBytes = 0;
-  maxRequestBytes = Number.POSITIVE_INFINITY;
-  unreadBytes = 0;
-  chargedBytes = 0;
-  openCalls = 0;
-  checks = 0;
-  /** The estimated size of a reply, and the bytes that are reserved for replies. */
-  replyEstimate = 0;
-  replyBytes = 0;
-  readonly account = {
-    reserve: (bytes: number) => {
-      if (this.requestBytes + bytes > this.maxRequestBytes) return false;
-      this.requestBytes += bytes;
-      return true;
-    },
-    release: (bytes: number) => {
-      this.requestBytes -= bytes;
-    },
-    check: () => {
-      this.checks += 1;
-    },
-  };
+export class RecordingExchange extends Exchange {
+  readonly statuses: number[] = [];
+  readonly chunks: Buffer[] = [];
+  headers: Any;
+  state = 'open';
 
-  beginCall(): void {
-    this.openCalls += 1;
+  writeHead(status: number, headers: object): void {
+    this.statuses.push(status);
+    this.headers = headers;
   }
 
-  endCall(): void {
-    this.openCalls -= 1;
+  write(chunk: Buffer): void {
+    this.chunks.push(chunk);
   }
 
-  addUnread(bytes: number): void {
-    this.unreadBytes += bytes;
+  endBody(): void {
+    this.state = 'ended';
   }
 
-  chargeMessage(bytes: number): void {
-    this.chargedBytes += bytes;
+  reset(): void {
+    this.state = 'reset';
   }
 
-  bytesToReserve(): number {
-    return this.replyEstimate;
+  get text(): string {
+    return Buffer.concat(this.chunks).toString();
   }
 
-  reserveReply(bytes: number, start: () => void): () => void {
-    this.replyBytes += bytes;
-    start();
-    return () => {
-      this.replyBytes -= bytes;
-    };
-  }
-
-  reserveResponse(response: Any, bytes: number, start: () => void): void {
-    response.once('close', this.reserveReply(bytes, start));
+  get summary(): string {
+    return `${this.statuses} ${this.state} ${this.text}`;
   }
 }
 
@@ -75,6 +44,8 @@ export class ScriptedMethods {
   /** What a call has told its method, besides requests. */
   readonly events: string[] = [];
   readonly reply = gate();
+  /** What the handling of a stream's message waits for. */
+  handled: Promise<void> | undefined;
   /** While this is false, calls wait to be authenticated. */
   startsCalls = true;
   start = () => {};
@@ -87,7 +58,10 @@ export class ScriptedMethods {
     },
     'etcdserverpb.Watch': {
       Watch: (call: Any) => {
-        call.onMessage((request: Any) => this.requests.push(request));
+        call.onMessage((request: Any) => {
+          this.requests.push(request);
+          return this.handled;
+        });
         call.onEnd(() => this.events.push('end'));
         call.onDrain(() => this.events.push('drain'));
       },

@@ -36,21 +36,9 @@ describe(
     let call: RecordingCall;
     let stream: Any;
     let notices: string[];
-    let budget: { held: number; max: number };
 
     beforeEach(() => {
       node = new ScriptedNode().on('watch', () => ({ watch: node.sent('watch').length }));
-      budget = { held: 0, max: 1_000 };
-      node.server.received = {
-        reserve: (bytes: number) => {
-          if (budget.held + bytes > budget.max) return false;
-          budget.held += bytes;
-          return true;
-        },
-        release: (bytes: number) => {
-          budget.held -= bytes;
-        },
-      };
       call = new RecordingCall();
       createWatchService(node).Watch(call);
       [stream] = call.connection.receivers;
@@ -266,15 +254,15 @@ describe(
       expect(stream.isClosed).to.equal(true);
     });
 
-    it('waiting requests count against the memory budget, and the stream ends if it is exhausted', async () => {
-      write({ createRequest: { key: 'abc', rangeEnd: 'abcde' } });
-      expect(budget.held).to.equal(64 + 3 + 5);
+    it('a request holds its memory until it has been handled', async () => {
+      const { opened, open } = gate();
+      node.on('watch', () => opened);
+      let isHandled = false;
+      void Promise.resolve(write({ createRequest: { key: 'a' } })).then(() => (isHandled = true));
       await read();
-      expect(budget.held).to.equal(0);
-      budget.max = 0;
-      await create();
-      expect(call.endings).to.deep.equal(['UNAVAILABLE: too many requests in flight; try again later']);
-      expect(budget.held).to.equal(0);
+      expect(isHandled).to.equal(false);
+      open({ watch: 1 });
+      expect([(await read()).length, isHandled]).to.deep.equal([1, true]);
     });
 
     it('only a watch that asked for progress notifications gets them', async () => {
@@ -334,18 +322,13 @@ describe(
       expect(await read()).to.deep.equal([message]);
     });
 
-    it('a larger revision is written at the client’s pace, ahead of later revisions and requests', async () => {
+    it('a larger revision is written at the client’s pace, and so are the large revisions behind it', async () => {
       await create();
-      call.isFull = true;
       pushLarge(large(8, MAX_KEPT_CHARACTERS + 1, 'a', 'b'));
       pushLarge(large(9, 1, 'c'));
-      const [first, ...others] = await create();
-      expect([first.chunks, others, node.ops]).to.deep.equal([['a'], [], ['watch']]);
-      expect(stream).to.include({ isFull: true, isReceivingLargeRevision: true });
+      expect(call.messages).to.deep.equal([]);
+      expect(call.paced.map(steps => [...steps].length)).to.deep.equal([2, 1]);
       call.drain();
-      const [second, created] = await read();
-      expect([first.chunks, second.chunks, created.created]).to.deep.equal([['a', 'b'], ['c'], true]);
-      expect(stream).to.include({ isFull: false, isReceivingLargeRevision: false });
       expect(notices).to.deep.equal(['drain']);
     });
 

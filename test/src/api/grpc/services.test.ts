@@ -1,11 +1,10 @@
-import { EventEmitter, once } from 'node:events';
+import { once } from 'node:events';
 import { type ClientHttp2Session, type ClientHttp2Stream, connect as connectHttp2 } from 'node:http2';
 import { connect } from 'node:net';
-import { Client, credentials, Metadata, status } from '@grpc/grpc-js';
+import { Client, credentials, status } from '@grpc/grpc-js';
 import { expect } from 'chai';
 import { service as healthService } from 'grpc-health-check';
-import { UnaryCall } from '../../../../src/api/grpc/calls.ts';
-import { GrpcListener } from '../../../../src/api/grpc/server.ts';
+import { GrpcServer } from '../../../../src/api/grpc/server.ts';
 import type { RunningNode } from '../../../../src/node/options.ts';
 import { systemPlatform } from '../../../../src/ports/platform.ts';
 import { formatAddress } from '../../../../src/wire/address.ts';
@@ -273,7 +272,7 @@ describe('a call over gRPC', () => {
   beforeEach(async () => {
     time = new ManualTime();
     service = new ManualService({ platform: time.platform });
-    const listener = new GrpcListener(service.server);
+    const listener = new GrpcServer(service.server, false);
     address = formatAddress({ host: ANY_PORT.host, port: await listener.listen(ANY_PORT) });
     service.server.listeners.push(listener);
     await service.listen();
@@ -312,19 +311,17 @@ describe('a call over gRPC', () => {
     });
   });
 
-  it('a call whose connection has already closed is treated as remote', () => {
-    const call = Object.assign(new EventEmitter(), {
-      request: { size: 0, fields: { op: 'set', key: '/a', value: '1' } },
-      metadata: new Metadata(),
-      getDeadline: () => Number.POSITIVE_INFINITY,
-    });
-    new UnaryCall(methodOf('Set'), call as never, () => {}, service.server, undefined);
-    expect(service.pending, 'only clients on this machine may do so').to.deep.equal([]);
+  it('a call whose connection has already closed is not executed', async () => {
+    await client.call('Set', {});
+    // A closed socket has no address, and grpc-js can still deliver its calls.
+    Object.defineProperty(service.server.clients[0]?.socket, 'remoteAddress', { value: undefined });
+    expect((await client.call('Set', { key: '/a', value: '1' })).code).to.equal(status.UNAVAILABLE);
+    expect(service.pending).to.deep.equal([]);
   });
 
   it('two gRPC connections from the same client port are never confused', async function () {
     if (process.platform !== 'linux') skip(this, 'needs Linux'); // other systems have no 127.0.0.2
-    const listener = new GrpcListener(service.server);
+    const listener = new GrpcServer(service.server, false);
     const port = await listener.listen({ host: '0.0.0.0', port: 0 });
     service.server.listeners.push(listener);
     const localPort = await freePort();
@@ -375,7 +372,6 @@ describe('a call over gRPC', () => {
 
   describe('partially received calls', () => {
     let session: ClientHttp2Session;
-    const streams: ClientHttp2Stream[] = [];
 
     beforeEach(async () => {
       session = connectHttp2(`http://${address}`);
@@ -383,7 +379,6 @@ describe('a call over gRPC', () => {
       await once(session, 'remoteSettings');
     });
     afterEach(() => {
-      streams.length = 0;
       session.destroy();
     });
 
@@ -395,24 +390,22 @@ describe('a call over gRPC', () => {
         te: 'trailers',
       });
       stream.on('error', () => {});
-      streams.push(stream);
       return stream;
     }
 
-    it('only 64 incomplete calls may be pending: beyond that, the oldest get BUSY', async () => {
-      for (let count = 0; count < 66; count += 1) openStream().write(Buffer.from([0, 0, 4]));
-      // The reply to a later call shows that the node has all of these. They count as slow a second later.
-      await once(openStream().end(Buffer.alloc(5)), 'response');
+    it('slow requests are charged for what has arrived: beyond the account, the oldest get BUSY', async () => {
+      const { requests } = service.server.ledger.accounts;
+      const stream = openStream();
+      const send = (bytes: Buffer) => new Promise(resolve => stream.write(bytes, resolve));
+      await send(Buffer.concat([Buffer.from([0, 0, 16, 0, 0]), Buffer.alloc(300_000)]));
       time.now += 1_001;
-      const [first, second, third] = streams;
-      const codes = await Promise.all(
-        [first, second].map(async stream => {
-          const [headers] = await once(stream as ClientHttp2Stream, 'response');
-          return headers['raftline-code'];
-        }),
-      );
-      expect(codes).to.deep.equal(['BUSY', 'BUSY']);
-      expect(third?.closed).to.equal(false);
+      await eventually('the partial request is charged', () => requests.bytes > 200_000);
+      const otherBytes = requests.maxBytes - requests.bytes;
+      requests.charge(otherBytes);
+      void send(Buffer.alloc(1_000));
+      const [headers] = await once(stream, 'response');
+      expect(headers['raftline-code']).to.equal('BUSY');
+      await eventually('its memory is released', () => requests.bytes === otherBytes);
       const ping = client.call('Ping');
       await eventually('another request reaches the service', () => service.pending.length === 1);
       service.reply(service.pending.findIndex(({ request }) => request.op === 'ping'));

@@ -4,6 +4,7 @@ import { long } from '../../../shared/long.ts';
 import type { TestOptions } from '../../../shared/nodes.ts';
 import { advance, simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
+import { ledgerWith } from '../../net/test-host.ts';
 import { connectorTo, fillPage, LIST_PAGE, MEBIBYTE } from './line-helpers.ts';
 
 describe(
@@ -54,7 +55,7 @@ describe(
     });
 
     long.it('a connection that closes in the middle of a line frees its share of the budget', async () => {
-      await start({ maxReceivedBytes: 2 * MEBIBYTE });
+      await start({ ledger: ledgerWith({ requests: 2 * MEBIBYTE }) });
       for (let n = 0; n < 10; n += 1) {
         const client = await connect();
         client.sendBytes(' '.repeat(MEBIBYTE - 1));

@@ -1,5 +1,4 @@
 import { expect } from 'chai';
-import type { Connection } from '../../../../src/api/lines/connection.ts';
 import type { ServerOptions } from '../../../../src/net/frontend.ts';
 import { Notification } from '../../../../src/ports/requests.ts';
 import { LineClient } from '../../../../tools/shared/line-client.ts';
@@ -7,6 +6,7 @@ import { eventually } from '../../../shared/cluster.ts';
 import { long } from '../../../shared/long.ts';
 import { ManualService } from '../../../shared/manual-service.ts';
 import { advance, simulated } from '../../../shared/simulated.ts';
+import { ledgerWith } from '../../net/test-host.ts';
 
 const KIBIBYTE = 1_024;
 const IDLE_TIMEOUT_MS = 30_000;
@@ -63,13 +63,45 @@ describe(
       client.send(set('a'), set('b'));
       await waitForPending(2);
       const { server } = service;
-      expect(server.received.reserved).to.be.above(0);
-      (server.clients[0] as Connection).disconnectSlowClient();
+      expect(server.ledger.accounts.requests.bytes).to.be.above(0);
+      server.clients[0]?.flow.disconnect('stalled');
       service.reply(0);
       await eventually('the connection is closed', () => server.connections === 0);
-      expect(server.received.reserved).to.equal(0);
+      expect(server.ledger.accounts.requests.bytes).to.equal(0);
       service.reply(1);
-      expect(server.received.reserved).to.equal(0);
+      expect(server.ledger.accounts.requests.bytes).to.equal(0);
+    });
+
+    it('requests are counted as V8 stores them, and unread replies as they are sent', async () => {
+      const client = await start();
+      const { requests, replies } = service.server.ledger.accounts;
+      client.socket.pause();
+      client.send(set(`€${'x'.repeat(10_000)}`));
+      await waitForPending(1);
+      expect(requests.bytes).to.be.within(20_000, 23_000);
+      service.pending[0]?.responder.reply({ ok: true, rev: 0, value: '€'.repeat(1_000_000) });
+      await advance(100);
+      expect([requests.bytes, Math.round(replies.bytes / 1_000)]).to.deep.equal([0, 3_000]);
+      client.reset();
+      await eventually('the reply is released', () => replies.bytes === 0);
+    });
+
+    it('while the node has no memory for more calls, a connection runs one request at a time', async () => {
+      const client = await start({ ledger: ledgerWith({ calls: 5_000 }) });
+      const request = (id: number) => set(id, { id });
+      client.send(...Array.from({ length: 10 }, (_, id) => request(id)));
+      await waitForPending(10);
+      const other = await connect();
+      other.send(request(10));
+      await advance(100);
+      other.send(request(11), request(12));
+      await advance(100);
+      expect(service.pending.length).to.be.below(13);
+      for (let index = 0; index < 13; index += 1) {
+        await eventually('the request reaches the service', () => service.pending.length > index);
+        service.reply(index);
+      }
+      expect((await other.readReplies(3)).every(({ ok }) => ok)).to.equal(true);
     });
 
     it('once a connection is destroyed, its remaining buffered lines are not executed', async () => {
@@ -228,7 +260,7 @@ describe(
 
     it('requests beyond the memory limit of the server get BUSY until pending ones complete', async () => {
       // The requests below are short enough that their partial lines are exempt from the budget.
-      await start({ maxReceivedBytes: 30 * KIBIBYTE });
+      await start({ ledger: ledgerWith({ requests: 30 * KIBIBYTE }) });
       const value = 'x'.repeat(3 * KIBIBYTE);
       const requests = (count: number) =>
         Array.from({ length: count }, (_, id) => set(value, { id, timeout: 20_000 }));

@@ -131,7 +131,7 @@ long.describe('the memory and file descriptors of a real process under hostile i
   });
 
   it('partial lines share a memory budget: a client that exceeds it gets BUSY, but short lines are accepted', async () => {
-    await start({ maxReceivedBytes: 16 * MEBIBYTE });
+    await start({ accountLimits: { requests: 16 * MEBIBYTE } });
     const partialLine = `{"op":"ping","id":1${' '.repeat(MEBIBYTE - 1_000)}`;
     const holders: LineClient[] = [];
     for (let n = 0; n < 40; n += 1) {
@@ -171,7 +171,7 @@ long.describe('the memory and file descriptors of a real process under hostile i
   });
 
   it('when unsent replies exceed their limit, the longest-stalled clients are disconnected', async () => {
-    await start({ maxUnsentChars: 4 * MEBIBYTE });
+    await start({ accountLimits: { replies: 4 * MEBIBYTE } });
     const reader = await connect();
     const value = 'v'.repeat(500_000);
     reader.send({ op: 'set', key: '/1', value }, { op: 'set', key: '/2', value });

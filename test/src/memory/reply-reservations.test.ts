@@ -1,8 +1,6 @@
-import { Socket } from 'node:net';
 import { expect } from 'chai';
 import { currentPlatform } from '../../../client/platform.ts';
-import { ReplyBacklog } from '../../../src/net/output.ts';
-import { type Release, ReplyBudget, ReplyQueue } from '../../../src/net/reply-budget.ts';
+import { type Release, ReplyQueue, ReplyReservations } from '../../../src/memory/reply-reservations.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
 
 const MIB = 1_048_576;
@@ -10,16 +8,16 @@ const MIB = 1_048_576;
 describe(
   'a reply budget that one huge reply has filled',
   simulated(() => {
-    let budget: ReplyBudget;
+    let budget: ReplyReservations;
     let started: string[];
     let releaseHuge: Release;
 
-    const connect = () => new ReplyQueue(budget, { disconnectSlowClient: () => {} }, new Socket());
+    const connect = () => new ReplyQueue(budget, false);
     const reserve = (name: string, bytes: number, queue = connect()) =>
       queue.reserve(bytes, () => started.push(name));
 
     beforeEach(() => {
-      budget = new ReplyBudget(new ReplyBacklog(32 * MIB), currentPlatform().clock);
+      budget = new ReplyReservations(32 * MIB, currentPlatform().clock);
       started = [];
       releaseHuge = connect().reserve(20 * MIB, () => {});
     });
@@ -37,13 +35,19 @@ describe(
       expect(started.at(-1)).to.equal('huge');
     });
 
+    it('the newest and the oldest waiting connection are served alternately', async () => {
+      for (const name of ['a', 'b', 'c', 'd']) reserve(name, 5 * MIB);
+      releaseHuge();
+      await advance(1);
+      expect(started).to.deep.equal(['d', 'a', 'c', 'b']);
+    });
+
     it('cancelling a queued huge reply unblocks the ordinary reply behind it', async () => {
       const queue = connect();
       const cancel = reserve('huge', 20 * MIB, queue);
       reserve('ordinary', MIB, queue);
       await advance(1);
       cancel();
-      budget.sweep();
       await advance(1);
       expect(started).to.deep.equal(['ordinary']);
     });
@@ -54,8 +58,8 @@ describe(
   'the reservations of one connection',
   simulated(() => {
     async function startedBehindUnreadReply(isMultiplexed: boolean): Promise<number> {
-      const budget = new ReplyBudget(new ReplyBacklog(256 * MIB), currentPlatform().clock);
-      const queue = new ReplyQueue(budget, { disconnectSlowClient: () => {} }, new Socket(), isMultiplexed);
+      const budget = new ReplyReservations(256 * MIB, currentPlatform().clock);
+      const queue = new ReplyQueue(budget, isMultiplexed);
       queue.reserve(10 * MIB, () => {});
       let started = 0;
       for (let count = 0; count < 10; count += 1) {

@@ -1,0 +1,38 @@
+import type { NotifiedRevision } from '../ports/requests.ts';
+import type { Work } from '../state/store.ts';
+
+/** The events of a large revision, in the encoding of a gRPC or etcd client. */
+export interface EncodedRevision {
+  readonly revision: NotifiedRevision;
+  readonly bytes: number;
+  /** Undefined if they were only measured. They must then be encoded again, at the client's pace. */
+  readonly chunks: readonly Buffer[] | undefined;
+}
+
+const encodedRevisions = new WeakMap<NotifiedRevision, Map<string, EncodedRevision>>();
+
+/**
+ * Encodes a revision, one chunk in each step. All watches that name the same `encoding` share the result, and a watch
+ * with a filter of its own names none.
+ */
+export function* encodeOnce(
+  revision: NotifiedRevision,
+  encoding: string | undefined,
+  source: Iterable<Buffer>,
+  keep: 'size' | 'chunks' | 'one chunk',
+): Work<EncodedRevision> {
+  const cache = encodedRevisions.get(revision) ?? new Map<string, EncodedRevision>();
+  encodedRevisions.set(revision, cache);
+  const cached = encoding === undefined ? undefined : cache.get(encoding);
+  if (cached !== undefined) return cached;
+  const chunks: Buffer[] | undefined = keep === 'size' ? undefined : [];
+  let bytes = 0;
+  for (const chunk of source) {
+    bytes += chunk.length;
+    chunks?.push(chunk);
+    yield;
+  }
+  const encoded = { revision, bytes, chunks: keep === 'one chunk' ? [Buffer.concat(chunks ?? [])] : chunks };
+  if (encoding !== undefined) cache.set(encoding, encoded);
+  return encoded;
+}

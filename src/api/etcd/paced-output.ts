@@ -1,0 +1,58 @@
+import type { Backlog } from '../../memory/backlog.ts';
+import { type Clock, yieldToEventLoop } from '../../ports/clock.ts';
+import { type EtcdError, errorFromThrown } from './errors.ts';
+
+/** Writes a little. Returns true if it must be called again. */
+type Step = () => unknown;
+
+/** The latest turn of each node. Its streams share one step per event-loop iteration, so that they cannot block it. */
+const lastTurns = new WeakMap<Clock, Promise<void>>();
+
+/** Writes a message that may not fit in memory only as fast as the client reads it, and then whatever waits behind it. */
+export class PacedOutput {
+  readonly #output: Pick<Backlog, 'isFull'>;
+  readonly #clock: Clock;
+  readonly #steps: Step[] = [];
+  #resume: (() => void) | undefined;
+
+  constructor(output: Pick<Backlog, 'isFull'>, clock: Clock, onDone: (error?: EtcdError) => void) {
+    this.#output = output;
+    this.#clock = clock;
+    this.#run().then(
+      () => onDone(),
+      error => onDone(errorFromThrown(error)),
+    );
+  }
+
+  get size(): number {
+    return this.#steps.length;
+  }
+
+  add(step: Step): void {
+    this.#steps.push(step);
+  }
+
+  /** Called when the client has read. */
+  resume(): void {
+    this.#resume?.();
+  }
+
+  stop(): void {
+    this.#steps.length = 0;
+    this.resume();
+  }
+
+  async #run(): Promise<void> {
+    do {
+      const turn = Promise.resolve(lastTurns.get(this.#clock)).then(() => yieldToEventLoop(this.#clock));
+      lastTurns.set(this.#clock, turn);
+      await turn;
+      while (this.size > 0 && this.#steps[0]?.() !== true) this.#steps.shift();
+      if (this.size > 0 && this.#output.isFull) {
+        await new Promise<void>(resolve => {
+          this.#resume = resolve;
+        });
+      }
+    } while (this.size > 0);
+  }
+}

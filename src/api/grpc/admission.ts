@@ -1,0 +1,112 @@
+import {
+  type Metadata,
+  ServerInterceptingCall,
+  type ServerInterceptingCallInterface as TransportCall,
+} from '@grpc/grpc-js';
+import { CallFlow } from '../../memory/call-flow.ts';
+import type { ClientConnection, ConnectionHandler } from '../../net/client-connection.ts';
+import { REQUEST_TIMEOUT_MS } from '../../net/client-limits.ts';
+import type { Clock } from '../../ports/clock.ts';
+import { type Failure, failure } from '../../wire/errors.ts';
+import { type AdmittedCall, serviceErrorOf } from './calls.ts';
+import { MAX_MESSAGE_BYTES } from './peer-stream.ts';
+
+/** What a session and a call of grpc-js take. */
+const SESSION_BYTES = 16_384;
+const CALL_BYTES = 16_384;
+/** The bytes charged to an anonymous client per message: about the size of a reflection reply. */
+const ANONYMOUS_MESSAGE_COST_BYTES = 32_768;
+/** A request that takes this long to arrive counts as slow, and may be rejected when memory is short. */
+const SLOW_REQUEST_MS = 1_000;
+
+const BUSY_FAILURE = failure('BUSY', 'too many partially received requests; try again later');
+const TIMEOUT_FAILURE = failure('TIMEOUT', `the request was not received within ${REQUEST_TIMEOUT_MS} ms`, {
+  definite: true,
+});
+
+/** A call's metadata is the only object that both its interceptor and its handler see. */
+export const admittedCalls = new WeakMap<Metadata, AdmittedCall>();
+
+/**
+ * Logs in the calls of one connection, and accounts for them before any handler sees them. grpc-js hides its buffers,
+ * so the size of partial requests is inferred from the bytes that the socket has read.
+ */
+export class GrpcAdmission implements ConnectionHandler {
+  readonly connection: ClientConnection;
+  /** When each call whose request has not arrived began, the oldest first. */
+  readonly #receivingSince = new Map<TransportCall, number>();
+  /** The part of the socket's `bytesRead` that is known not to be buffered. */
+  #settledBytes = 0;
+  #reservedBytes = 0;
+
+  constructor(connection: ClientConnection) {
+    this.connection = connection;
+    connection.protocol = 'grpc';
+    connection.flow.setBufferedBytes(SESSION_BYTES);
+  }
+
+  admit(call: TransportCall): ServerInterceptingCall {
+    const { connection } = this;
+    const flow = new CallFlow(connection.flow, CALL_BYTES);
+    this.#receivingSince.set(call, connection.clock.now());
+    return new ServerInterceptingCall(call, {
+      start: next =>
+        next({
+          // The login comes before the request is read, which may be too large for an anonymous client.
+          onReceiveMetadata: (metadata, receive) => {
+            const proceed = (caller: AdmittedCall['caller']): void => {
+              admittedCalls.set(metadata, { connection, flow, caller });
+              if (this.#receivingSince.has(call)) receive(metadata);
+            };
+            const caller = connection.authenticate(metadata.get('authorization')[0]?.toString());
+            if (!(caller instanceof Promise)) proceed(caller);
+            else caller.then(proceed, error => proceed(failure('INTERNAL', `internal error: ${error}`)));
+          },
+          onReceiveMessage: (message, receive) => {
+            this.#receivingSince.delete(call);
+            this.#settledBytes += message.size ?? 0;
+            if (this.#reservedBytes > 0) this.#reservePartialRequests(true);
+            if (connection.isAnonymous) flow.addState(ANONYMOUS_MESSAGE_COST_BYTES);
+            receive(message);
+          },
+          // Also called at the end of a successful call, when the client has read the whole reply.
+          onCancel: () => {
+            this.#receivingSince.delete(call);
+            flow.close();
+          },
+        }),
+    });
+  }
+
+  /** Ends calls whose request takes too long, and the oldest slow ones while memory is short. */
+  sweep(now: number): void {
+    for (const [call, since] of this.#receivingSince) {
+      if (now - since <= SLOW_REQUEST_MS) break;
+      const isTimedOut = now - since > REQUEST_TIMEOUT_MS;
+      if (!isTimedOut && this.#reservePartialRequests(true) && !this.connection.flow.lacksCallMemory) return;
+      this.#receivingSince.delete(call);
+      call.sendStatus(serviceErrorOf(isTimedOut ? TIMEOUT_FAILURE : BUSY_FAILURE));
+    }
+    this.#reservePartialRequests(false);
+  }
+
+  /** Returns false if they do not fit. Those of a user count only if one is slow, as a prompt one is soon delivered. */
+  #reservePartialRequests(isSlow: boolean): boolean {
+    const { socket, flow, isAnonymous } = this.connection;
+    // A stream can buffer more after its first message, so all calls of an anonymous client count.
+    const calls = isAnonymous ? flow.calls.bytes / CALL_BYTES : this.#receivingSince.size;
+    if (calls === 0) this.#settledBytes = socket.bytesRead;
+    const hiddenBytes = Math.min(socket.bytesRead - this.#settledBytes, calls * MAX_MESSAGE_BYTES);
+    const bytes = isSlow || isAnonymous ? Math.max(0, hiddenBytes) : 0;
+    if (bytes < this.#reservedBytes) flow.requests.release(this.#reservedBytes - bytes);
+    if (bytes > this.#reservedBytes && !flow.requests.reserve(bytes - this.#reservedBytes)) return false;
+    this.#reservedBytes = bytes;
+    return true;
+  }
+}
+
+/** Ends a call without reading its request. */
+export function rejectCall(call: TransportCall, reason: Failure, clock: Clock): ServerInterceptingCall {
+  clock.soon(() => call.sendStatus(serviceErrorOf(reason)));
+  return new ServerInterceptingCall(call, { start: () => {} });
+}

@@ -1,0 +1,53 @@
+/** Backpressure: a connection or a call is given no more work while it has this much output unread. */
+export const MAX_UNREAD_BYTES = 1_048_576;
+/** A client makes progress when it reads this much, or all of its unread output. */
+const MIN_PROGRESS_BYTES = 65_536;
+/** A client without progress for this long is stalled. It loses what it holds as soon as that is needed elsewhere. */
+const STALLED_AFTER_MS = 3_000;
+/** A stalled client that keeps alive more than its unread output is cut off after this long, needed or not. */
+export const STALL_TIMEOUT_MS = 30_000;
+
+/** The time for which the node has been running. It stands still while the process is paused or blocked. */
+export interface RunTime {
+  readonly elapsedMs: number;
+}
+
+/** The output that a client has not read, on a connection or on one call. It defines when a client is stalled. */
+export class Backlog {
+  readonly #time: RunTime;
+  #unreadBytes = 0;
+  #progressAt = 0;
+  #bytesSinceProgress = 0;
+
+  constructor(time: RunTime) {
+    this.#time = time;
+  }
+
+  get unreadBytes(): number {
+    return this.#unreadBytes;
+  }
+
+  get isFull(): boolean {
+    return this.#unreadBytes >= MAX_UNREAD_BYTES;
+  }
+
+  /** How long output has been waiting without progress. */
+  get stalledMs(): number {
+    return this.#unreadBytes === 0 ? 0 : this.#time.elapsedMs - this.#progressAt;
+  }
+
+  get isStalled(): boolean {
+    return this.stalledMs > STALLED_AFTER_MS;
+  }
+
+  /** `bytes` is negative when the client has read. Returns true if `stalledMs` starts again. */
+  protected count(bytes: number): boolean {
+    const wasEmpty = this.#unreadBytes === 0;
+    this.#unreadBytes += bytes;
+    if (bytes < 0) this.#bytesSinceProgress -= bytes;
+    if (!wasEmpty && this.#unreadBytes > 0 && this.#bytesSinceProgress < MIN_PROGRESS_BYTES) return false;
+    this.#progressAt = this.#time.elapsedMs;
+    this.#bytesSinceProgress = 0;
+    return true;
+  }
+}

@@ -1,0 +1,74 @@
+import { Backlog } from './backlog.ts';
+import type { ConnectionFlow } from './connection-flow.ts';
+import type { Release } from './reply-reservations.ts';
+
+/** The part of a connection's memory that one gRPC call or HTTP request holds. Closing it releases everything. */
+export class CallFlow extends Backlog {
+  readonly #connection: ConnectionFlow;
+  #stateBytes = 0;
+  #requestBytes = 0;
+  #releaseReply: Release | undefined;
+  #isClosed = false;
+
+  /** `stateBytes`: what the objects of a call take in its protocol. */
+  constructor(connection: ConnectionFlow, stateBytes: number) {
+    super(connection.control);
+    this.#connection = connection;
+    this.addState(stateBytes);
+  }
+
+  get isClosed(): boolean {
+    return this.#isClosed;
+  }
+
+  get requestBytes(): number {
+    return this.#requestBytes;
+  }
+
+  /** A call without unread output of its own waits for its connection. */
+  override get stalledMs(): number {
+    return this.unreadBytes > 0 ? super.stalledMs : this.#connection.stalledMs;
+  }
+
+  addState(bytes: number): void {
+    if (this.#isClosed) return;
+    this.#stateBytes += bytes;
+    this.#connection.calls.add(bytes);
+  }
+
+  /** Returns false if the node has no memory for these bytes of a request. */
+  reserveRequest(bytes: number): boolean {
+    if (this.#isClosed || !this.#connection.requests.reserve(bytes)) return false;
+    this.#requestBytes += bytes;
+    return true;
+  }
+
+  releaseRequest(bytes = this.#requestBytes): void {
+    this.#requestBytes -= bytes;
+    this.#connection.requests.release(bytes);
+  }
+
+  /** Calls `start` once memory for a large reply is reserved, possibly at once, unless the call closes first. */
+  reserveReply(bytes: number, start: () => void): void {
+    if (this.#isClosed) return;
+    const release = this.#connection.reserveReply(bytes, true, start);
+    if (this.#isClosed) release();
+    else this.#releaseReply = release;
+  }
+
+  /** `bytes` is negative when the client has read. */
+  addUnread(bytes: number): void {
+    if (this.#isClosed) return;
+    this.count(bytes);
+    this.#connection.addUnread(bytes);
+  }
+
+  close(): void {
+    if (this.#isClosed) return;
+    if (this.unreadBytes > 0) this.addUnread(-this.unreadBytes);
+    if (this.#requestBytes > 0) this.releaseRequest();
+    this.#isClosed = true;
+    this.#connection.calls.release(this.#stateBytes);
+    if (this.#releaseReply !== undefined) this.#connection.releaseAfterWrites(this.#releaseReply);
+  }
+}

@@ -1,0 +1,190 @@
+import type { Socket } from 'node:net';
+import { Backlog } from './backlog.ts';
+import type { FlowControl } from './flow-control.ts';
+import { Account } from './ledger.ts';
+import { type Release, ReplyQueue } from './reply-reservations.ts';
+
+/** What an idle connection holds, whatever its protocol. */
+const CONNECTION_BYTES = 4_096;
+/** Clients are asked to keep their calls within this fraction of the account. The rest is for calls in flight. */
+const ANNOUNCED_CALLS_RATIO = 0.75;
+/** A connection whose calls hold more than this waits earlier, and so leaves room for the others. */
+export const LIGHT_CONNECTION_BYTES = 524_288;
+const HEAVY_CONNECTION_RATIO = 0.875;
+/** The shares of a closed connection move here, so that late releases need no check. */
+const NO_ACCOUNT = new Account(Number.POSITIVE_INFINITY);
+
+/** Why the node takes memory back from a client: it does not read, or it has not logged in. */
+export type DisconnectCause = 'stalled' | 'anonymous';
+
+export interface FlowOwner {
+  readonly socket: Socket;
+  disconnect(cause: DisconnectCause): void;
+}
+
+/** The part of an account that one connection holds. */
+export class Share {
+  readonly #control: FlowControl;
+  #account = NO_ACCOUNT;
+  #bytes = 0;
+
+  constructor(control: FlowControl) {
+    this.#control = control;
+  }
+
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  /** Returns false if the account is full. An anonymous client is never refused, but may be evicted. */
+  reserve(bytes: number): boolean {
+    if (this.#account.reserve(bytes)) this.#bytes += bytes;
+    else if (this.#account === this.#control.accounts.anonymous) this.add(bytes);
+    else return false;
+    return true;
+  }
+
+  release(bytes: number): void {
+    this.#bytes -= bytes;
+    this.#account.release(bytes);
+  }
+
+  /** Adds bytes that cannot be refused, or subtracts them. That can disconnect this client or others. */
+  add(bytes: number): void {
+    const account = this.#account;
+    this.#bytes += bytes;
+    account.charge(bytes);
+    if (bytes > 0 && account.bytes > account.maxBytes) this.#control.shed(account);
+  }
+
+  moveTo(account: Account): void {
+    this.#account.release(this.#bytes);
+    this.#account = account;
+    account.charge(this.#bytes);
+  }
+}
+
+/** The memory that one connection holds, whatever its protocol. Closing it releases everything. */
+export class ConnectionFlow extends Backlog {
+  readonly control: FlowControl;
+  readonly openedAt: number;
+  readonly requests: Share;
+  readonly calls: Share;
+  readonly #replies: Share;
+  readonly #buffers: Share;
+  readonly #owner: FlowOwner;
+  #chargedTo: 'clients' | 'anonymous' | 'closed' = 'clients';
+  /** The part of the unread output that is in the write buffer of the socket. */
+  #socketBytes = 0;
+  /** Created for the first large reply. */
+  #reservations: ReplyQueue | undefined;
+
+  constructor(control: FlowControl, owner: FlowOwner) {
+    super(control);
+    this.control = control;
+    this.#owner = owner;
+    this.openedAt = control.clock.now();
+    this.requests = new Share(control);
+    this.calls = new Share(control);
+    this.#replies = new Share(control);
+    this.#buffers = new Share(control);
+    this.#moveShares(undefined);
+  }
+
+  get bytes(): number {
+    return this.requests.bytes + this.calls.bytes + this.#replies.bytes + this.#buffers.bytes;
+  }
+
+  get isAnonymous(): boolean {
+    return this.#chargedTo === 'anonymous';
+  }
+
+  set isAnonymous(isAnonymous: boolean) {
+    if (isAnonymous === this.isAnonymous || this.#chargedTo === 'closed') return;
+    const { anonymous, accounts } = this.control;
+    this.#chargedTo = isAnonymous ? 'anonymous' : 'clients';
+    this.#moveShares(isAnonymous ? accounts.anonymous : undefined);
+    if (isAnonymous) anonymous.add(this);
+    else anonymous.delete(this);
+    if (accounts.anonymous.bytes > accounts.anonymous.maxBytes) this.control.shed(accounts.anonymous);
+  }
+
+  /** Moves all shares to one account, or each to its own. */
+  #moveShares(account: Account | undefined): void {
+    const { requests, calls, replies, connections } = this.control.accounts;
+    this.requests.moveTo(account ?? requests);
+    this.calls.moveTo(account ?? calls);
+    this.#replies.moveTo(account ?? replies);
+    this.#buffers.moveTo(account ?? connections);
+  }
+
+  /** Reports what the protocol holds for the connection itself, such as unparsed input. */
+  setBufferedBytes(bytes: number): void {
+    const total = CONNECTION_BYTES + bytes + this.#owner.socket.readableLength;
+    if (total !== this.#buffers.bytes) this.#buffers.add(total - this.#buffers.bytes);
+  }
+
+  /** The memory for further calls that this client may be promised. */
+  get spareCallBytes(): number {
+    const { bytes, maxBytes } = this.control.accounts.calls;
+    return Math.max(0, maxBytes * ANNOUNCED_CALLS_RATIO - bytes);
+  }
+
+  /** Backpressure: whether the next call has to wait. A connection can always have one. */
+  get lacksCallMemory(): boolean {
+    const { bytes, maxBytes } = this.control.accounts.calls;
+    if (bytes < maxBytes * HEAVY_CONNECTION_RATIO) return false;
+    return this.calls.bytes > (bytes < maxBytes ? LIGHT_CONNECTION_BYTES : 0);
+  }
+
+  /** `bytes` is negative when the client has read. */
+  addUnread(bytes: number): void {
+    if (this.count(bytes)) {
+      this.control.readers.delete(this);
+      if (this.unreadBytes > 0 && this.#chargedTo !== 'closed') this.control.readers.add(this);
+    }
+    this.#replies.add(bytes);
+  }
+
+  /** For a protocol that writes to the socket itself. Call this after a write, and when one may have completed. */
+  countSocketOutput(): void {
+    const change = this.#owner.socket.writableLength - this.#socketBytes;
+    if (change === 0) return;
+    this.#socketBytes += change;
+    this.addUnread(change);
+  }
+
+  get hasReservations(): boolean {
+    return (this.#reservations?.bytes ?? 0) > 0;
+  }
+
+  /**
+   * Calls `start` once memory for a large reply is reserved, possibly at once, unless the connection closes first.
+   * `isMultiplexed`: whether the client can read its replies in any order.
+   */
+  reserveReply(bytes: number, isMultiplexed: boolean, start: (release: Release) => void): Release {
+    if (this.#chargedTo === 'closed') return () => {};
+    this.#reservations ??= new ReplyQueue(this.control.reservations, isMultiplexed);
+    return this.#reservations.reserve(bytes, start);
+  }
+
+  /** Releases a reservation when everything written so far has left this process, or never will. */
+  releaseAfterWrites(release: Release): void {
+    const { socket } = this.#owner;
+    if (socket.writableLength === 0 || !socket.writable) release();
+    else socket.write('', release);
+  }
+
+  disconnect(cause: DisconnectCause): void {
+    this.close();
+    this.#owner.disconnect(cause);
+  }
+
+  close(): void {
+    this.#chargedTo = 'closed';
+    this.#moveShares(NO_ACCOUNT);
+    this.#reservations?.close();
+    this.control.readers.delete(this);
+    this.control.anonymous.delete(this);
+  }
+}

@@ -1,0 +1,70 @@
+/*
+ * What happens when the clients of a node reach the limit of an account (see docs/design/memory.md):
+ *
+ * - `requests` refuses, and `calls` makes connections wait. Each `ConnectionFlow` decides that for itself.
+ * - `replies` and `anonymous` hold bytes that cannot be refused, so this class disconnects clients.
+ */
+import type { Clock } from '../ports/clock.ts';
+import type { ConnectionFlow } from './connection-flow.ts';
+import type { Account, Ledger } from './ledger.ts';
+import { ReplyReservations } from './reply-reservations.ts';
+
+/** Eviction continues down to this fraction of the account, so that the connections are rarely sorted. */
+const LOW_WATER_MARK_RATIO = 0.875;
+/** How long a connection has to log in before it can lose its slot to a new one. */
+const LOGIN_GRACE_MS = 1_000;
+
+export class FlowControl {
+  readonly accounts: Ledger['accounts'];
+  readonly clock: Clock;
+  readonly reservations: ReplyReservations;
+  /** Advanced by sweeps, so that a pause of this process is not blamed on its clients. */
+  elapsedMs = 0;
+  /** The connections with unread output. The one that has made no progress for the longest time comes first. */
+  readonly readers = new Set<ConnectionFlow>();
+  /** The connections that are charged to the `anonymous` account, oldest first. */
+  readonly anonymous = new Set<ConnectionFlow>();
+
+  constructor({ accounts }: Ledger, clock: Clock) {
+    this.accounts = accounts;
+    this.clock = clock;
+    this.reservations = new ReplyReservations(accounts.replies.maxBytes, clock);
+  }
+
+  sweep(intervalMs: number): void {
+    this.elapsedMs += intervalMs;
+    if (!this.reservations.isContended) return;
+    for (const flow of this.readers) if (flow.isStalled && flow.hasReservations) flow.disconnect('stalled');
+  }
+
+  /** Called when an account exceeds its limit. */
+  shed(account: Account): void {
+    if (account === this.accounts.anonymous) this.#evictAnonymous();
+    if (account !== this.accounts.replies) return;
+    for (const slowest of this.readers) {
+      if (account.bytes <= account.maxBytes) return;
+      if (!slowest.isAnonymous) slowest.disconnect('stalled');
+    }
+  }
+
+  /** Evicts by the product of memory and age. Rejecting new connections instead would lock users out. */
+  #evictAnonymous(): void {
+    const { anonymous: account } = this.accounts;
+    const now = this.clock.now();
+    // An oversized connection goes first, so that it does not cause smaller ones to be evicted.
+    const costOf = ({ bytes, openedAt }: ConnectionFlow): number =>
+      bytes > account.maxBytes / 2 ? Number.MAX_VALUE : bytes * (now - openedAt + 1);
+    for (const flow of [...this.anonymous].sort((a, b) => costOf(b) - costOf(a))) {
+      if (account.bytes <= account.maxBytes * LOW_WATER_MARK_RATIO) return;
+      flow.disconnect('anonymous');
+    }
+  }
+
+  /** Frees a connection slot. Returns false if no anonymous connection is past its grace period. */
+  evictOldestAnonymous(): boolean {
+    const [oldest] = this.anonymous;
+    if (oldest === undefined || this.clock.now() - oldest.openedAt < LOGIN_GRACE_MS) return false;
+    oldest.disconnect('anonymous');
+    return true;
+  }
+}

@@ -1,0 +1,162 @@
+import type { Socket } from 'node:net';
+import { ConnectionFlow, type DisconnectCause } from '../memory/connection-flow.ts';
+import { LARGE_REPLY_BYTES } from '../memory/reply-reservations.ts';
+import type { Clock } from '../ports/clock.ts';
+import type { Client, Identity } from '../ports/requests.ts';
+import { type Failure, failure } from '../wire/errors.ts';
+import type { Request } from '../wire/ops.ts';
+import { ClientRecord } from './client-list.ts';
+import type { Frontend } from './frontend.ts';
+
+/** Longer credentials cannot be valid, and must not occupy the queue of password checks. */
+const MAX_AUTHORIZATION_LENGTH = 4_096;
+const OVERSIZED_CREDENTIALS = failure('UNAUTHENTICATED', 'the user name, password or token is too long');
+
+/** Speaks a protocol on a connection. */
+export interface ConnectionHandler {
+  /** The number of requests of the line protocol that have no reply yet. */
+  readonly pending?: number;
+  /** Called periodically to enforce timeouts. */
+  sweep(now: number): void;
+  /** Takes no new requests, and closes the connection once the pending ones have their replies. */
+  shutDown?(): void;
+  /** Reports the connection limit to the client. Without this, the connection is just closed. */
+  rejectOverLimit?(rejection: Failure): void;
+  /** Called just before the node closes the connection to get its memory back. */
+  onDisconnect?(cause: DisconnectCause): void;
+}
+
+type Host = Pick<Frontend, 'service' | 'security' | 'clock' | 'flowControl' | 'log'>;
+
+/** A connection to any port: its client's identity and login, its memory, and the handler of its protocol. */
+export class ClientConnection {
+  /** Replaced after a TLS handshake. */
+  socket: Socket;
+  readonly clock: Clock;
+  readonly flow: ConnectionFlow;
+  readonly record: ClientRecord;
+  /** An HTTP/2 connection counts as `grpc` until it carries another kind of request. */
+  protocol: 'lines' | 'grpc' | 'http' = 'lines';
+  role: 'unknown' | 'client' | 'peer' = 'unknown';
+  handler: ConnectionHandler | undefined;
+  /** From the address and the client certificate. */
+  identity: Identity = {};
+  /** The identity behind the latest request, which may carry credentials of its own. */
+  caller: Identity = this.identity;
+  /** The receivers of watch notifications. gRPC and HTTP connections have one per call. */
+  readonly receivers = new Set<Client>();
+  /** Set while this connection exceeds the connection limit. */
+  overflow: { readonly since: number; readonly rejection: Failure } | undefined;
+  readonly #host: Host;
+  #isLoggedIn = false;
+  /** The credentials of the latest call, if they were accepted. */
+  #accepted: { readonly credentials: string; readonly identity: Identity } | undefined;
+
+  constructor(socket: Socket, host: Host) {
+    this.socket = socket;
+    this.#host = host;
+    this.clock = host.clock;
+    this.record = new ClientRecord(host.clock);
+    this.flow = new ConnectionFlow(host.flowControl, this);
+    this.flow.setBufferedBytes(0);
+    this.flow.isAnonymous = this.isAnonymous;
+    socket.once('close', () => this.flow.close());
+  }
+
+  /** Called once the protocol is known, with the socket to use from then on. */
+  open(socket: Socket): void {
+    this.socket = socket;
+    this.role = 'client';
+    this.identity = this.#host.security.identityOf(socket);
+    this.caller = this.identity;
+    this.#checkCertificate();
+  }
+
+  /** Without access control nobody logs in, and nobody counts as anonymous. */
+  get isAnonymous(): boolean {
+    return !this.#isLoggedIn && this.#host.service.isAccessControlOn;
+  }
+
+  /** Called when a user or a peer has authenticated on this connection. */
+  logIn(): void {
+    this.#isLoggedIn = true;
+    this.flow.isAnonymous = false;
+  }
+
+  /** A peer leaves the limits and the accounts of clients. */
+  becomePeer(): void {
+    this.role = 'peer';
+    this.overflow = undefined;
+    this.logIn();
+    this.flow.close();
+  }
+
+  #checkCertificate(): void {
+    if (this.#host.service.recognizes(this.identity)) this.logIn();
+  }
+
+  /** Access control can be switched at any time, and the user of a certificate can be created later. */
+  sweep(now: number): void {
+    if (this.isAnonymous) this.#checkCertificate();
+    this.flow.isAnonymous = this.isAnonymous;
+    this.handler?.sweep(now);
+  }
+
+  /**
+   * Authenticates a gRPC or HTTP call by its `authorization`. `token` is the bearer token in it, if any. The latest
+   * token is verified only once, but every call extends it, and every request checks that its login is still valid.
+   */
+  authenticate(
+    authorization: string | undefined,
+    token = authorization && /^Bearer +(\S+)$/i.exec(authorization)?.[1],
+  ): Identity | Promise<Identity | Failure> {
+    if (authorization === undefined) return this.identity;
+    if (token === undefined) return this.identify(authorization);
+    const { service } = this.#host;
+    if (this.#accepted?.credentials === token && service.tokens.extend(token)) return this.#accepted.identity;
+    // Lift the anonymous limit before a slow password check, during which a large request may keep arriving.
+    if (this.isAnonymous && service.recognizes(token)) this.logIn();
+    return this.identify(`Bearer ${token}`, token);
+  }
+
+  /** Verifies an `authorization`. Without access control, invalid credentials are ignored. */
+  async identify(authorization: string, credentials = authorization): Promise<Identity | Failure> {
+    const { service } = this.#host;
+    if (authorization.length > MAX_AUTHORIZATION_LENGTH)
+      return service.isAccessControlOn ? OVERSIZED_CREDENTIALS : this.identity;
+    const isRepeat = credentials === this.#accepted?.credentials;
+    // A proxy may send guesses over a legitimate client's connection, so new credentials are always throttled.
+    if (!isRepeat) this.#accepted = undefined;
+    const result = await service.authenticate(authorization, this.identity.address ?? '', isRepeat);
+    if ('code' in result) return result;
+    const identity = { ...this.identity, ...result };
+    if (result.login !== undefined) {
+      this.#accepted = { credentials, identity };
+      this.logIn();
+    }
+    return identity;
+  }
+
+  recordCall(caller: Identity): void {
+    this.record.countRequest();
+    this.caller = caller;
+  }
+
+  /** The estimated size of the reply to these requests, capped at `maxBytes`; 0 if it needs no reservation. */
+  bytesToReserve(requests: readonly Request[], maxBytes?: number): number {
+    if (this.isAnonymous) return 0;
+    let bytes = 0;
+    for (const request of requests) {
+      bytes += this.#host.service.estimateReply(request, maxBytes);
+      if (maxBytes !== undefined && bytes >= maxBytes) return maxBytes;
+    }
+    return bytes < LARGE_REPLY_BYTES ? 0 : bytes;
+  }
+
+  disconnect(cause: DisconnectCause): void {
+    const reason = cause === 'stalled' ? 'it is not reading its replies' : 'it has not logged in';
+    this.#host.log('closing %s: %s', this.socket.remoteAddress, reason);
+    this.handler?.onDisconnect?.(cause);
+    this.socket.destroy();
+  }
+}

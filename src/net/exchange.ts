@@ -1,0 +1,51 @@
+import { CallFlow } from '../memory/call-flow.ts';
+import type { ErrorName } from './http2-frames.ts';
+
+/** The header fields of a request, with `:method` and `:path` as in HTTP/2. */
+export interface RequestHead {
+  get(name: string): string | undefined;
+}
+
+export type ResponseHeaders = Readonly<Record<string, string | number>>;
+
+export const TEXT_HEADERS = { 'content-type': 'text/plain; charset=utf-8' };
+
+export interface ExchangeHandler {
+  handleData(bytes: Buffer): void;
+  /** The request is complete. */
+  handleEnd(): void;
+  /** The client has reset the stream, or its connection has closed. */
+  handleCancel(): void;
+  /** Called when the exchange's `isFull` becomes false. */
+  handleDrain(): void;
+  /** Called periodically to enforce timeouts. */
+  sweep(now: number): void;
+}
+
+/** A request and its response, over HTTP/1.1 or HTTP/2. It closes when the response is sent or cancelled. */
+export abstract class Exchange extends CallFlow {
+  /** Without one, the body of the request is discarded. */
+  handler: ExchangeHandler | undefined;
+  /** Whether the request is complete. */
+  hasEnded = false;
+
+  abstract writeHead(status: number, headers: ResponseHeaders): void;
+  /** The bytes count as unread until the client has taken them. */
+  abstract write(bytes: Buffer): void;
+  /** Ends the response, after everything that was written. */
+  abstract endBody(): void;
+  /** Breaks off the response. */
+  abstract reset(error: ErrorName): void;
+
+  onRemoteEnd(): void {
+    this.hasEnded = true;
+    this.handler?.handleEnd();
+  }
+
+  respond(status: number, headers: ResponseHeaders, content: string | Buffer): void {
+    const body = typeof content === 'string' ? Buffer.from(content) : content;
+    this.writeHead(status, { ...headers, 'content-length': body.length });
+    this.write(body);
+    this.endBody();
+  }
+}

@@ -1,0 +1,71 @@
+import type { ServerResponse } from 'node:http';
+import { IndexedQueue } from '../collections/indexed-queue.ts';
+import type { ConnectionFlow } from '../memory/connection-flow.ts';
+import { Exchange, type RequestHead, type ResponseHeaders } from './exchange.ts';
+
+/** What the request and response objects of `node:http` take. */
+const EXCHANGE_BYTES = 16_384;
+/** Node.js completes all buffered writes together, so it gets only this much at a time, to show a client's progress. */
+const MAX_WRITE_BYTES = 262_144;
+
+export class Http1Exchange extends Exchange implements RequestHead {
+  readonly response: ServerResponse;
+  readonly #chunks = new IndexedQueue<Buffer>();
+  #writingBytes = 0;
+  #isEnding = false;
+
+  constructor(flow: ConnectionFlow, response: ServerResponse) {
+    super(flow, EXCHANGE_BYTES);
+    this.response = response;
+    response.req.on('data', (bytes: Buffer) => this.handler?.handleData(bytes));
+    response.req.once('end', () => this.onRemoteEnd());
+    response.once('close', () => {
+      this.handler?.handleCancel();
+      this.close();
+    });
+  }
+
+  get(name: string): string | undefined {
+    const { method, url, headers } = this.response.req;
+    if (name === ':method') return method;
+    return name === ':path' ? url : headers[name]?.toString();
+  }
+
+  writeHead(status: number, headers: ResponseHeaders): void {
+    this.response.writeHead(status, headers);
+  }
+
+  write(bytes: Buffer): void {
+    for (let start = 0; start < bytes.length; start += MAX_WRITE_BYTES)
+      this.#chunks.push(bytes.subarray(start, start + MAX_WRITE_BYTES));
+    this.addUnread(bytes.length);
+    this.#writeChunks();
+  }
+
+  endBody(): void {
+    this.#isEnding = true;
+    this.#writeChunks();
+  }
+
+  reset(): void {
+    this.response.destroy();
+  }
+
+  #writeChunks(): void {
+    if (this.isClosed || this.response.writableEnded) return;
+    while (this.#writingBytes < MAX_WRITE_BYTES && this.#chunks.size > 0) {
+      const chunk = this.#chunks.shift() as Buffer;
+      this.#writingBytes += chunk.length;
+      this.response.write(chunk, () => this.#onWritten(chunk.length));
+    }
+    if (this.#isEnding && this.#chunks.size === 0) this.response.end();
+  }
+
+  #onWritten(bytes: number): void {
+    const wasFull = this.isFull;
+    this.#writingBytes -= bytes;
+    this.addUnread(-bytes);
+    this.#writeChunks();
+    if (wasFull && !this.isFull) this.handler?.handleDrain();
+  }
+}

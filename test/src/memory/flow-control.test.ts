@@ -1,0 +1,137 @@
+import { expect } from 'chai';
+import { CallFlow } from '../../../src/memory/call-flow.ts';
+import type { ClientConnection } from '../../../src/net/client-connection.ts';
+import { withSeed } from '../../../tools/shared/random.ts';
+import { advance, simulated } from '../../shared/simulated.ts';
+import { TestHost } from '../net/test-host.ts';
+
+const MIB = 1_048_576;
+const ACCOUNTS = ['connections', 'calls', 'requests', 'replies', 'anonymous'] as const;
+
+const closedOf = (...connections: ClientConnection[]): boolean[] =>
+  connections.map(({ socket }) => socket.destroyed);
+
+describe(
+  'flow control',
+  simulated(() => {
+    it('a client is stalled after three seconds in which it has read neither 64 KiB nor everything', () => {
+      const host = new TestHost();
+      const flows = [65_536, 1_000, 500_000].map(bytes => ({ flow: host.connect().flow, bytes }));
+      for (const { flow } of flows) flow.addUnread(500_000);
+      const stalledAfter = (milliseconds: number): boolean[] => {
+        host.flowControl.sweep(milliseconds);
+        for (const { flow, bytes } of flows) for (const change of [-bytes, bytes]) flow.addUnread(change);
+        return flows.map(({ flow }) => flow.isStalled);
+      };
+      expect(stalledAfter(3_000)).to.deep.equal([false, false, false]);
+      expect(stalledAfter(1)).to.deep.equal([false, true, false]);
+    });
+
+    it('time in which the node itself does not run stalls nobody', async () => {
+      const { flow } = new TestHost().connect();
+      flow.addUnread(MIB);
+      await advance(60_000);
+      expect(flow.isStalled).to.equal(false);
+    });
+
+    it('a call can be stalled while its connection is read, and waits for its connection otherwise', () => {
+      const host = new TestHost();
+      const { flow } = host.connect();
+      const [stuck, other] = [new CallFlow(flow, 0), new CallFlow(flow, 0)];
+      stuck.addUnread(MIB);
+      host.flowControl.sweep(4_000);
+      expect(other.isStalled).to.equal(true);
+      for (const bytes of [MIB, -MIB]) other.addUnread(bytes);
+      expect([stuck.isStalled, other.isStalled, flow.isStalled]).to.deep.equal([true, false, false]);
+    });
+
+    it('when unread replies exceed their account, the client without progress for the longest time goes first', () => {
+      const host = new TestHost({ replies: 1_000_000 });
+      const [reader, trickler] = [host.connect(), host.connect()];
+      for (const { flow } of [reader, trickler]) flow.addUnread(450_000);
+      reader.flow.addUnread(-100_000);
+      trickler.flow.addUnread(-100);
+      reader.flow.addUnread(300_000);
+      expect([closedOf(reader, trickler), host.bytesOf('replies')]).to.deep.equal([[false, true], 650_000]);
+    });
+
+    it('a stalled client loses its reservations only when another is waiting for them', async () => {
+      const host = new TestHost({ replies: 32 * MIB });
+      const [stalled, watcher, waiting] = [host.connect(), host.connect(), host.connect()];
+      stalled.flow.reserveReply(20 * MIB, false, () => stalled.flow.addUnread(20 * MIB));
+      watcher.flow.addUnread(MIB);
+      host.flowControl.sweep(60_000);
+      expect(closedOf(stalled)).to.deep.equal([false]);
+      const started = new Promise(resolve => waiting.flow.reserveReply(20 * MIB, false, resolve));
+      host.flowControl.sweep(50);
+      await started;
+      expect(closedOf(stalled, watcher)).to.deep.equal([true, false]);
+    });
+
+    it('connections with many calls wait before the others, and one without a call never waits', () => {
+      const host = new TestHost({ calls: 8 * MIB });
+      const [heavy, light, idle] = [host.connect().flow, host.connect().flow, host.connect().flow];
+      const waitingAfter = (bytes: number): boolean[] => {
+        heavy.calls.add(bytes);
+        return [heavy, light, idle].map(({ lacksCallMemory }) => lacksCallMemory);
+      };
+      light.calls.add(1);
+      expect(waitingAfter(7 * MIB - 2)).to.deep.equal([false, false, false]);
+      expect(waitingAfter(1)).to.deep.equal([true, false, false]);
+      expect(waitingAfter(MIB)).to.deep.equal([true, true, false]);
+    });
+
+    it('anonymous clients are evicted by memory and age, and never take the memory of users', async () => {
+      const host = new TestHost({ anonymous: MIB, requests: 100 });
+      host.service.isAccessControlOn = true;
+      const [oldAndSmall, oldAndLarge, user] = [host.connect(), host.connect(), host.connect()];
+      user.logIn();
+      oldAndLarge.flow.requests.reserve(300_000);
+      await advance(100);
+      const newcomers = [host.connect(), host.connect()];
+      for (const { flow } of newcomers) expect(flow.requests.reserve(400_000)).to.equal(true);
+      expect(closedOf(oldAndSmall, oldAndLarge, ...newcomers)).to.deep.equal([false, true, false, false]);
+      expect([user.flow.requests.reserve(100), user.flow.requests.reserve(1)]).to.deep.equal([true, false]);
+    });
+
+    it('what a connection holds follows it when access control is switched on, and when it logs in', () => {
+      const host = new TestHost();
+      const connection = host.connect();
+      connection.flow.requests.reserve(100);
+      host.service.isAccessControlOn = true;
+      connection.sweep(0);
+      expect([host.bytesOf('requests'), host.bytesOf('anonymous')]).to.deep.equal([0, connection.flow.bytes]);
+      connection.logIn();
+      expect([host.bytesOf('requests'), host.bytesOf('anonymous')]).to.deep.equal([100, 0]);
+    });
+
+    it('whatever clients do, every account is empty once they have closed, even if their calls end later', () =>
+      withSeed(async random => {
+        const host = new TestHost({ anonymous: 8 * MIB, replies: 8 * MIB, requests: 8 * MIB });
+        const connections = Array.from({ length: 30 }, () => host.connect());
+        const calls = connections.map(({ flow }) => new CallFlow(flow, 100));
+        const act = (): unknown => {
+          const [connection, call, bytes] = [random.pick(connections), random.pick(calls), random.below(MIB)];
+          return random.pick<() => unknown>([
+            () => calls.push(new CallFlow(connection.flow, 100)),
+            () => call.reserveRequest(bytes),
+            () => call.releaseRequest(),
+            () => call.addUnread(bytes),
+            () => call.close(),
+            () => connection.flow.reserveReply(bytes, true, () => {}),
+            () => connection.flow.setBufferedBytes(bytes),
+            () => random.chance(0.1) && connection.logIn(),
+            () => Object.assign(host.service, { isAccessControlOn: random.chance(0.5) }),
+            () => connection.sweep(0),
+          ])();
+        };
+        for (let step = 0; step < 500; step += 1) act();
+        for (const { socket } of connections) socket.destroy();
+        await advance(1);
+        for (let step = 0; step < 100; step += 1) act();
+        const { readers, anonymous, reservations } = host.flowControl;
+        expect(ACCOUNTS.map(account => host.bytesOf(account))).to.deep.equal([0, 0, 0, 0, 0]);
+        expect([readers.size, anonymous.size, reservations.isAvailable(8 * MIB)]).to.deep.equal([0, 0, true]);
+      }));
+  }),
+);

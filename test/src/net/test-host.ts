@@ -1,0 +1,33 @@
+import { Socket } from 'node:net';
+import { currentPlatform } from '../../../client/platform.ts';
+import { FlowControl } from '../../../src/memory/flow-control.ts';
+import { type AccountName, Ledger } from '../../../src/memory/ledger.ts';
+import { ClientConnection } from '../../../src/net/client-connection.ts';
+import { withoutRaft } from '../../../src/net/raft-service.ts';
+import { NO_SECURITY } from '../../../src/net/security.ts';
+import { UNLIMITED_HEAP } from '../../../src/ports/memory.ts';
+
+export type Limits = { readonly [Name in AccountName]?: number };
+
+export const ledgerWith = (limits: Limits = {}): Ledger => new Ledger(UNLIMITED_HEAP, limits);
+
+/** What connections need of a front end, without its ports and sweeps. */
+export class TestHost {
+  readonly clock = currentPlatform().clock;
+  readonly service = { ...withoutRaft({ stage: 8, execute: () => {} }) };
+  readonly security = NO_SECURITY;
+  readonly flowControl: FlowControl;
+  readonly log = (): void => {};
+
+  constructor(limits: Limits = {}) {
+    this.flowControl = new FlowControl(ledgerWith(limits), this.clock);
+  }
+
+  connect(socket = new Socket()): ClientConnection {
+    return new ClientConnection(socket, this);
+  }
+
+  bytesOf(account: AccountName): number {
+    return this.flowControl.accounts[account].bytes;
+  }
+}
