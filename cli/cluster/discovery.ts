@@ -9,7 +9,7 @@ import { parseJson } from '../../src/wire/json.ts';
 import { sleep } from '../program/clock.ts';
 import { CONNECTION_FLAGS, type Command, type Invocation } from '../program/command-spec.ts';
 import { exitOnOutputError, print, printError } from '../program/output.ts';
-import { type JoinOptions, joinCluster } from './join.ts';
+import { type JoinOptions, joinCluster, retry } from './join.ts';
 
 /** Omits --address, because the registry's address is the first positional argument. */
 const { address: _address, ...REGISTRY_FLAGS } = CONNECTION_FLAGS;
@@ -69,11 +69,11 @@ export async function formCluster(options: DiscoveryOptions): Promise<void> {
 async function bootstrapOrJoin(registry: Registry, instance: string, options: DiscoveryOptions) {
   const { discoveryTarget, size, self, log, signal, security, proxy } = options;
   const registered: RegisteredNode = { ...self, instance };
-  await retryTransientErrors(() => registry.agreeOnSize(size), signal);
-  await retryTransientErrors(() => registry.register(registered), signal);
+  await retry(options, () => registry.agreeOnSize(size));
+  await retry(options, () => registry.register(registered));
   const logWaiting = (registeredCount: number) =>
     log(`waits for other nodes: ${registeredCount} of ${size} have registered as ${discoveryTarget.token}`);
-  const founders = await registry.waitForFounders(size, logWaiting, signal);
+  const founders = await retry(options, () => registry.waitForFounders(size, logWaiting, signal));
   if (founders.some(({ id }) => id === self.id)) {
     await bootstrapCluster(founders, options);
     log(`begins a cluster of ${founders.map(({ id }) => id).join(', ')}`);
@@ -91,7 +91,7 @@ async function bootstrapCluster(
   const { self, signal, security } = options;
   const nodes = Object.fromEntries(founders.map(({ id, address }) => [id, address]));
   const instances = Object.fromEntries(founders.map(({ id, instance }) => [id, instance]));
-  await retryTransientErrors(async () => {
+  await retry(options, async () => {
     const request = { op: 'init', nodes, instances, forward: false };
     const outcome = await queryNode(self, request, INIT_TIMEOUT_MS, {
       platform: currentPlatform(),
@@ -99,7 +99,7 @@ async function bootstrapCluster(
       security,
     });
     if (!outcome.ok) throw new RaftlineError(outcome.error);
-  }, signal);
+  });
 }
 
 const INIT_TIMEOUT_MS = 5_000;
@@ -227,7 +227,7 @@ export class Registry {
     signal: AbortSignal,
   ): Promise<RegisteredNode[]> {
     for (let previousCount = -1; ; ) {
-      const nodes = await retryTransientErrors(() => this.listNodes(), signal);
+      const nodes = await this.listNodes();
       if (nodes.length >= size) return nodes.slice(0, size);
       if (nodes.length !== previousCount) onProgress(nodes.length);
       previousCount = nodes.length;
@@ -238,20 +238,6 @@ export class Registry {
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.#client.close();
-  }
-}
-
-/** Retries an idempotent action until it succeeds or fails permanently. */
-async function retryTransientErrors<T>(action: () => Promise<T>, signal: AbortSignal): Promise<T> {
-  for (;;) {
-    signal.throwIfAborted();
-    try {
-      return await action();
-    } catch (error) {
-      if (!(error instanceof RaftlineError) || !error.retry) throw error;
-      await sleep(POLL_INTERVAL_MS, signal);
-      signal.throwIfAborted();
-    }
   }
 }
 

@@ -14,7 +14,7 @@ import {
   type NodeAddress,
   parseAddress,
 } from '../../src/wire/address.ts';
-import { failure, RaftlineError } from '../../src/wire/errors.ts';
+import { failure, RaftlineError, rejectRequest } from '../../src/wire/errors.ts';
 import { NEW_CLUSTER_OFFSET } from '../../src/wire/limits.ts';
 import { failed, type Outcome, outcomeOfError, type Success } from '../../src/wire/reply.ts';
 import { sleep } from '../program/clock.ts';
@@ -52,9 +52,8 @@ export interface JoinOptions {
  * operator can resolve.
  */
 export async function joinCluster(options: JoinOptions): Promise<void> {
-  const { seeds, proxy, log, signal } = options;
+  const { seeds, proxy } = options;
   await using client = connect(seeds, { failFast: true });
-  const reportedCodes = new Set<string>();
   let areSeedsChecked = options.cluster != null;
   // The client library does not support proxies.
   const isDirect = !hasNodeCredentials(options) && proxy === undefined;
@@ -62,21 +61,31 @@ export async function joinCluster(options: JoinOptions): Promise<void> {
     isDirect ? createUserSender(client, options) : createNodeSender(options),
     options,
   );
+  await retry(options, async () => {
+    // With a direct connection, the client library itself checks that all seeds belong to one cluster.
+    if (!isDirect && !areSeedsChecked) await assertSeedsInOneCluster(options);
+    areSeedsChecked = true;
+    while (!(await procedure.advance()));
+  });
+}
+
+/** Repeats an idempotent action until it succeeds or fails permanently. Logs each kind of failure once. */
+export async function retry<T>(
+  { log, signal }: Pick<JoinOptions, 'log' | 'signal'>,
+  action: () => Promise<T>,
+  { mayRetry = isRetryable, delayMs = RETRY_DELAY_MS } = {},
+): Promise<T> {
+  const reportedCodes = new Set<string>();
   for (;;) {
     signal.throwIfAborted();
     try {
-      // With a direct connection, the client library itself checks that all seeds belong to one cluster.
-      if (!isDirect && !areSeedsChecked) await assertSeedsInOneCluster(options);
-      areSeedsChecked = true;
-      if (await procedure.advance()) return;
-      continue;
+      return await action();
     } catch (error) {
-      if (signal.aborted || !(error instanceof RaftlineError) || !isRetryable(error)) throw error;
-      // Each reason is reported only once.
+      if (signal.aborted || !(error instanceof RaftlineError) || !mayRetry(error)) throw error;
       if (!reportedCodes.has(error.code)) log(`cannot join yet, and tries again: ${error.message}`);
       reportedCodes.add(error.code);
     }
-    await sleep(RETRY_DELAY_MS, signal);
+    await sleep(delayMs, signal);
   }
 }
 
@@ -91,15 +100,13 @@ export async function advertisedAddress(
   const { host, port } = given ?? parseAddress(self.address);
   const at = (ownHost: string) => ({ id: self.id, address: formatAddress({ host: ownHost, port }) });
   if (!isWildcardHost(host)) return at(host);
-  for (let round = 0; ; round += 1) {
+  return retry({ log, signal }, async () => {
     for (const seed of parseTargets(seeds).addresses) {
-      signal.throwIfAborted();
       const ownHost = await localHostTowards(seed);
       if (ownHost !== undefined) return at(ownHost);
     }
-    if (round === 0) log(`cannot join yet, and tries again: ${seeds} does not respond`);
-    await sleep(RETRY_DELAY_MS, signal);
-  }
+    rejectRequest('NODE_UNREACHABLE', `${seeds} does not respond`, { retry: true });
+  });
 }
 
 function localHostTowards(address: Address): Promise<string | undefined> {
@@ -117,19 +124,11 @@ function localHostTowards(address: Address): Promise<string | undefined> {
 
 /** Like `joinCluster`, but also retries after a rejection, and resolves if `signal` is aborted. */
 export async function rejoinCluster(options: JoinOptions): Promise<void> {
-  let lastMessage = '';
-  while (!options.signal.aborted) {
-    try {
-      await joinCluster(options);
-      return;
-    } catch (error) {
-      if (options.signal.aborted) return;
-      if (!(error instanceof RaftlineError)) throw error;
-      if (error.message !== lastMessage) options.log(`cannot join again: ${error.message}`);
-      lastMessage = error.message;
-    }
-    await sleep(REJOIN_DELAY_MS, options.signal);
-  }
+  await retry(options, () => joinCluster(options), { mayRetry: () => true, delayMs: REJOIN_DELAY_MS }).catch(
+    error => {
+      if (!options.signal.aborted) throw error;
+    },
+  );
 }
 
 /**

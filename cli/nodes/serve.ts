@@ -251,6 +251,7 @@ export async function manageMembership(
   node: RunningNode,
   { stage, options, bootstrap, log, signal }: MembershipOptions,
 ): Promise<void> {
+  const { id, nodes = [], security, peerProxy: proxy } = options;
   let previousState = 'member' as MemberState;
   const logJoining = (text: string) => log.announce('joining', text);
   node.onMemberState?.(state => {
@@ -260,24 +261,15 @@ export async function manageMembership(
     if (state !== previousState && (!isJoinStep || previousState === 'removed'))
       log.announce(state, describeMemberState(state, stage, options));
     previousState = state;
-    if (state === 'released') void rejoin(options, logJoining, signal);
+    const self = nodes.find(entry => entry.id === id);
+    if (state !== 'released' || self === undefined) return;
+    const seeds = nodes.filter(entry => entry !== self).map(({ address }) => address);
+    void import('../cluster/join.ts').then(({ rejoinCluster }) =>
+      rejoinCluster({ self, seeds, wantsVote: true, log: logJoining, signal, security, proxy }),
+    );
   });
   // A fenced data directory belongs to another cluster, so the node must not join or bootstrap one.
-  if (previousState !== 'fenced')
-    await bootstrap?.({ id: options.id, address: node.address }, logJoining, signal);
-}
-
-/** Rejoins the cluster after this node has lost its data and an operator has removed it from the membership. */
-async function rejoin(
-  { id, nodes = [], security, peerProxy: proxy }: NodeOptions,
-  log: (text: string) => void,
-  signal: AbortSignal,
-): Promise<void> {
-  const { rejoinCluster } = await import('../cluster/join.ts');
-  const self = nodes.find(node => node.id === id);
-  const seeds = nodes.filter(node => node.id !== id).map(({ address }) => address);
-  if (self === undefined) return;
-  await rejoinCluster({ self, seeds, wantsVote: true, log, signal, security, proxy });
+  if (previousState !== 'fenced') await bootstrap?.({ id, address: node.address }, logJoining, signal);
 }
 
 /**
