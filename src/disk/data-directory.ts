@@ -82,6 +82,7 @@ export class DataDirectory {
   readonly log: string;
   readonly snapshots: string;
   readonly #files: FileSystem;
+  #identity: DirectoryIdentity | undefined;
 
   constructor(files: FileSystem, path: string) {
     this.#files = files;
@@ -172,11 +173,12 @@ export class DataDirectory {
   }
 
   /** Atomically replaces `node.json`. A directory without this file counts as new. */
-  writeIdentity({ level: format = 1, ...identity }: DirectoryIdentity): void {
+  writeIdentity(identity: DirectoryIdentity): void {
+    const { level: format = 1, ...fields } = identity;
     const temporary = `${this.node}.tmp`;
     const fd = this.#files.open(temporary, 'w', FILE_MODE);
     try {
-      const bytes = Buffer.from(`${encodeRecord({ format, ...identity })}\n`);
+      const bytes = Buffer.from(`${encodeRecord({ format, ...fields })}\n`);
       const written = this.#files.write(fd, bytes, 0, bytes.length, 0);
       if (written < bytes.length) {
         const message = `${temporary}: only ${written} bytes could be written`;
@@ -188,44 +190,18 @@ export class DataDirectory {
     }
     this.#files.rename(temporary, this.node);
     this.syncDirectory(this.path);
+    this.#identity = identity;
   }
 
-  /** Reads `node.json`, which must exist. */
-  #currentIdentity(): DirectoryIdentity {
-    const stored = this.readIdentity();
-    if (stored === undefined) throw new Error(`${this.node} is missing`);
-    return stored;
+  /** The durable content of `node.json`, which must exist. It is cached, so the caller must hold the lock. */
+  get identity(): DirectoryIdentity {
+    this.#identity ??= this.readIdentity();
+    if (this.#identity === undefined) throw new Error(`${this.node} is missing`);
+    return this.#identity;
   }
 
-  savePeerInstance(peer: string, instance: string): void {
-    const stored = this.#currentIdentity();
-    this.writeIdentity({ ...stored, peers: { ...stored.peers, [peer]: instance } });
-  }
-
-  setRemoved(): void {
-    this.writeIdentity({ ...this.#currentIdentity(), removed: true });
-  }
-
-  setOutvoted(outvoted: number): void {
-    this.writeIdentity({ ...this.#currentIdentity(), outvoted });
-  }
-
-  /** Stores the feature level, and releases any hold at an earlier level. */
-  setLevel(level: number): void {
-    const { hold, ...stored } = this.#currentIdentity();
-    this.writeIdentity({ ...stored, level, ...(hold && hold.level >= level && { hold }) });
-  }
-
-  setHold(hold: LevelHold): void {
-    this.writeIdentity({ ...this.#currentIdentity(), hold });
-  }
-
-  setLost(): void {
-    this.writeIdentity({ ...this.#currentIdentity(), lost: true });
-  }
-
-  setFenced(peer: NodeAddress): void {
-    this.writeIdentity({ ...this.#currentIdentity(), fencedBy: peer });
+  updateIdentity(changes: Partial<DirectoryIdentity>): void {
+    this.writeIdentity({ ...this.identity, ...changes });
   }
 
   /**
@@ -234,7 +210,7 @@ export class DataDirectory {
    */
   joinCluster(cluster: string, options: Founding & { readonly list?: string | undefined } = {}): void {
     const { peers = {}, list = cluster, absent = [], soleFounder } = options;
-    const { lost, ...stored } = this.#currentIdentity();
+    const { lost, ...stored } = this.identity;
     this.checkIdentity(stored, stored.node, cluster);
     const isNew = Object.keys(peers).some(id => stored.peers?.[id] !== peers[id]) || absent.length > 0;
     if (stored.cluster === cluster && lost === undefined && !isNew) return;

@@ -3,9 +3,7 @@ import type { Clock } from '../ports/clock.ts';
 import { emitEvent } from '../ports/events.ts';
 import type { RecoveredState } from '../ports/storage.ts';
 import type { Position } from '../raft/log.ts';
-import type { LevelHold } from '../state/command-levels.ts';
 import { Store } from '../state/store.ts';
-import type { NodeAddress } from '../wire/address.ts';
 import { describeSystemError } from '../wire/errors.ts';
 import { DataDirectory, type DirectoryLock, lockDirectory, RESTORE_STAGING_DIR } from './data-directory.ts';
 import { DataDirectoryError, errorCodeOf, throwCorruption } from './disk-errors.ts';
@@ -49,24 +47,12 @@ export interface OpenedJournal {
   recovered: RecoveredState;
   /** The state in the newest snapshot; empty without a snapshot. */
   readonly state: Store;
-  /** The directory itself, for later changes of `node.json`. */
+  /** The directory itself, for the rest of `node.json` and its later changes. */
   readonly directory: DataDirectory;
   /** The cluster that the directory belongs to; null until the node is part of a cluster. */
   readonly cluster: string | null;
   /** The data-directory id. */
   readonly instance: string;
-  /** The data-directory ids of other nodes, from their first handshakes. */
-  readonly peers: Readonly<Record<string, string>>;
-  /** The feature level in `node.json`. */
-  readonly level: number;
-  /** Set while an operator pins the cluster's feature level. */
-  readonly hold: LevelHold | undefined;
-  /** Whether this node has lost its data: a cluster knows it by a different data directory. */
-  readonly isLost: boolean;
-  /** For `isSoleFounder`, `fencedBy` and `absent`, see `DirectoryIdentity`. */
-  readonly isSoleFounder: boolean;
-  readonly fencedBy: NodeAddress | undefined;
-  readonly absent: readonly string[];
 }
 
 /** The node's id and the cluster id derived from its `--nodes`. Existing data must match both. */
@@ -183,13 +169,6 @@ class JournalOpener {
       directory,
       cluster: storedIdentity?.cluster ?? null,
       instance,
-      peers: storedIdentity?.peers ?? {},
-      level: storedIdentity?.level ?? 1,
-      hold: storedIdentity?.hold,
-      isLost: storedIdentity?.lost === true,
-      isSoleFounder: storedIdentity?.soleFounder === true,
-      fencedBy: storedIdentity?.fencedBy,
-      absent: storedIdentity?.absent ?? [],
     };
   }
 

@@ -1,6 +1,6 @@
 import type { NodeStatus } from '../api/lines/status.ts';
 import { getOwn } from '../collections/get-own.ts';
-import { deriveClusterId, type Founding } from '../disk/data-directory.ts';
+import { type DirectoryIdentity, deriveClusterId, type Founding } from '../disk/data-directory.ts';
 import type { OpenedJournal } from '../disk/journal-open.ts';
 import type { HandshakeResult, PeerAcceptor, PeerConnection, RawFields, Security } from '../net/security.ts';
 import { generateTokenKey } from '../net/signed-tokens.ts';
@@ -128,11 +128,11 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     this.id = options.id;
     this.stage = options.stage.number;
     this.#options = options;
-    this.#metadata = new NodeMetadata(options.id, options.journal);
+    this.#metadata = new NodeMetadata(options.id, options.journal.directory);
     this.#address = address;
     this.#earlyRequests = new EarlyRequests(options.clock, leaderTimeoutOf(options.timing ?? DEFAULT_TIMING));
     this.requests = new ClientRequests(this, this.#earlyRequests, options);
-    const { fencedBy } = options.journal;
+    const { fencedBy } = this.#stored;
     this.#phase = fencedBy === undefined ? { is: 'starting' } : { is: 'fenced', by: fencedBy };
     this.#splitBrainGuard = new SplitBrainGuard({
       id: options.id,
@@ -142,6 +142,10 @@ export class RaftNode implements ServedNode, PeerAcceptor {
       local: () => this.#localCluster,
       fence: peer => this.#fence(peer),
     });
+  }
+
+  get #stored(): DirectoryIdentity {
+    return this.#options.journal.directory.identity;
   }
 
   get #joined(): JoinedCluster | undefined {
@@ -170,14 +174,14 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     this.#address = address;
     this.#etcdAddress = etcdAddress;
     const { journal } = this.#options;
-    const { recovered, cluster, isLost } = journal;
+    const { recovered, cluster } = journal;
     if (this.#phase.is === 'fenced') this.#logFence(this.#phase.by);
     else if (recovered.entries.length > 0 || recovered.snapshot !== undefined) {
       this.#joinCluster(recovered, cluster);
       journal.recovered = { ...recovered, entries: [] };
       if (this.#options.holdsLevel === true) this.#holdLevelAtStartup();
       // A node that has voted has already bootstrapped, although the first entry may not have reached its disk.
-    } else if (nodes !== undefined && recovered.vote.term > 0 && !isLost) this.startCluster(nodes);
+    } else if (nodes !== undefined && recovered.vote.term > 0 && !this.#stored.lost) this.startCluster(nodes);
     else this.#startBootstrap(nodes);
   }
 
@@ -190,14 +194,14 @@ export class RaftNode implements ServedNode, PeerAcceptor {
       id,
       instance: journal.instance,
       nodes,
-      isLost: journal.isLost,
+      isLost: this.#stored.lost === true,
       comparesDirectories: supportsMembershipChanges(stage),
       // The delay must be shorter than the leader timeout, which limits how long early requests wait.
       delayMs: supportsMembershipChanges(stage) ? Math.min(bootstrapDelayMs, leaderTimeoutOf(timing) / 2) : 0,
       queryStatus,
       clock,
       startCluster: peers => this.#startCluster(nodes ?? [], { peers, soleFounder }),
-      saveDataLoss: () => this.#metadata.tryWrite(() => journal.directory.setLost()),
+      saveDataLoss: () => this.#metadata.tryUpdate({ lost: true }),
       onChange: () => {
         if (!this.mayJoinSoon) this.#earlyRequests.release();
         this.#reportMemberState();
@@ -242,7 +246,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
       cluster,
       origin,
       isSuccessor: replica.store.rev >= NEW_CLUSTER_OFFSET,
-      isUnconfirmed: this.#metadata.isSoleFounder && voters.every(voter => voter === this.id),
+      isUnconfirmed: this.#stored.soleFounder === true && voters.every(voter => voter === this.id),
     };
   }
 
@@ -254,14 +258,9 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     peers.close();
     replica.core.membership.markRemoved();
     replica.abortPendingRequests();
-    this.#persistFence(peer);
+    this.#metadata.tryUpdate({ fencedBy: peer }); // each sweep repeats this until it succeeds
     this.#logFence(peer);
     this.#reportMemberState();
-  }
-
-  /** Returns false if the write has to be retried (see `NodeMetadata.tryWrite`). */
-  #persistFence(peer: NodeAddress): boolean {
-    return this.#metadata.tryWrite(() => this.#options.journal.directory.setFenced(peer));
   }
 
   #logFence(peer: NodeAddress): void {
@@ -290,9 +289,9 @@ export class RaftNode implements ServedNode, PeerAcceptor {
 
   /** Bootstraps a cluster of these nodes. Every founding node does the same. */
   startCluster(nodes: readonly NodeAddress[], founding: Founding = {}): void {
-    const { storage, recovered } = this.#options.journal;
+    const { storage, recovered, directory } = this.#options.journal;
     const cluster = deriveClusterId(nodes);
-    this.#metadata.joinCluster(cluster, this.#bootstrap?.cluster, founding);
+    directory.joinCluster(cluster, { ...founding, list: this.#bootstrap?.cluster });
     this.#joinCluster(writeFirstEntry(storage, recovered.vote, nodes), cluster);
   }
 
@@ -354,13 +353,13 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     if (expects !== instance && cluster !== storedCluster) return;
     const membershipView = { ...NOT_A_MEMBER, address: this.#address, instance };
     if (targetMismatch(handshake, { id, cluster, membershipView }) !== undefined) return;
-    this.#metadata.joinCluster(cluster, bootstrap.cluster);
+    journal.directory.joinCluster(cluster, { list: bootstrap.cluster });
     this.#joinCluster(recovered, cluster);
   }
 
   /** Pins the stored feature level, unless it is already the highest, which leaves nothing to roll back to. */
   #holdLevelAtStartup(): void {
-    const level = Math.max(this.#metadata.level, this.replica?.store.level ?? 1);
+    const level = Math.max(this.#stored.level ?? 1, this.replica?.store.level ?? 1);
     if (level < MAX_FEATURE_LEVEL) this.#metadata.saveHold({ level, since: this.#options.clock.date() });
   }
 
@@ -376,7 +375,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
       contacts: membership.peerAddresses,
       instance: journal.instance,
       // The id in the configuration takes precedence, since a node may have been removed and re-added.
-      instances: { ...Object.fromEntries(this.#metadata.directoryIds), ...instances },
+      instances: { ...this.#stored.peers, ...instances },
       origin: state.committedConfiguration.origin,
       etcd: this.#etcdUrl(true),
       storeInstance: (peer, directoryId) => this.#metadata.saveDirectoryId(peer, directoryId),
@@ -403,13 +402,13 @@ export class RaftNode implements ServedNode, PeerAcceptor {
       levelOf: peer => peers.featureLevelOf(peer),
       isAbsent: peer => this.#metadata.isAbsent(peer),
       holds: {
-        latest: () => this.#metadata.hold,
+        latest: () => this.#stored.hold,
         hold: level => this.#metadata.tryWrite(() => this.#metadata.saveHold({ level, since: clock.date() })),
       },
-      onOutvoted: index => this.#metadata.tryWrite(() => journal.directory.setOutvoted(index)),
+      onOutvoted: index => this.#metadata.tryUpdate({ outvoted: index }),
       onSweep: () => {
         if (this.#phase.is === 'fenced') {
-          if (this.#persistFence(this.#phase.by)) replica.stop();
+          if (this.#metadata.tryUpdate({ fencedBy: this.#phase.by })) replica.stop();
           return;
         }
         if (supportsMembershipChanges(stage)) syncPeers();
@@ -485,7 +484,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
         allInstances && foundingOf(id, { nodes, force, instances: allInstances }, directoryIds);
       // This node may have joined already, through another founder's handshake or by bootstrapping from `--nodes`.
       if (this.#joined === undefined) this.startCluster(nodes, founding);
-      else if (this.#joined.cluster === cluster) this.#metadata.joinCluster(cluster, undefined, founding);
+      else if (this.#joined.cluster === cluster) journal.directory.joinCluster(cluster, founding);
     };
     if (phase.is === 'member') bootstrap(instances);
     else {

@@ -140,7 +140,9 @@ describe(
       },
       'a split brain': data => {
         copyOfNode(data);
-        new DataDirectory(REAL_FILE_SYSTEM, data).setFenced({ id: 'n2', address: '127.0.0.1:2' });
+        new DataDirectory(REAL_FILE_SYSTEM, data).updateIdentity({
+          fencedBy: { id: 'n2', address: '127.0.0.1:2' },
+        });
       },
       'a corrupt log': data => {
         copyOfNode(data);

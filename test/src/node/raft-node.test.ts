@@ -155,7 +155,8 @@ long.describe(
         };
         expect(await restartWithoutLog({ nodes: pair() })).to.equal(id);
         expect(await restartWithoutLog({})).to.equal(null);
-        const markLost = () => new DataDirectory(REAL_FILE_SYSTEM, node.directory).setLost();
+        const markLost = () =>
+          new DataDirectory(REAL_FILE_SYSTEM, node.directory).updateIdentity({ lost: true });
         expect(await restartWithoutLog({ nodes: pair() }, markLost)).to.equal(null);
       });
     });

@@ -60,7 +60,7 @@ long.describe(
     it('a node refuses a data directory of a higher feature level, and leaves it unchanged', async () => {
       const node = cluster.node('n1');
       await node.stop();
-      new DataDirectory(REAL_FILE_SYSTEM, node.directory).setLevel(MAX_FEATURE_LEVEL + 1);
+      new DataDirectory(REAL_FILE_SYSTEM, node.directory).updateIdentity({ level: MAX_FEATURE_LEVEL + 1 });
       const before = contents(node.directory);
       const { message } = await failureOf(node.start());
       expect(message).to.match(/use the version of raftline that wrote .* Nothing was changed/);
