@@ -143,14 +143,7 @@ export class KeyRoutes {
   async respond(url: KeyUrl, exchange: Http1Exchange, connection: ClientConnection): Promise<void> {
     const outcome = await this.#handle(url, exchange, connection).catch(outcomeOfError);
     if (exchange.isClosed || connection.socket.destroyed) return;
-    const { user, ignoredUser } = connection.identity;
-    const hasCredentials = Boolean(exchange.get('authorization') || user || ignoredUser);
-    const needsLogin =
-      !outcome.ok &&
-      outcome.error.code === 'UNAUTHENTICATED' &&
-      !hasCredentials &&
-      this.#server.service.isAccessControlOn;
-    exchange.respond(...toHttpResponse(needsLogin ? LOGIN_REQUIRED : outcome));
+    exchange.respond(...toHttpResponse(outcome));
   }
 
   async #handle(url: KeyUrl, exchange: Http1Exchange, connection: ClientConnection): Promise<Outcome> {
@@ -159,6 +152,8 @@ export class KeyRoutes {
     const caller = await connection.authenticate(exchange.get('authorization') || undefined);
     if ('code' in caller) return failed(caller);
     connection.caller = caller;
+    const credential = caller.login ?? caller.node ?? caller.user ?? caller.ignoredUser;
+    if (credential === undefined && this.#server.service.isAccessControlOn) return LOGIN_REQUIRED;
     if (wait !== undefined) {
       const { key, prefix } = fields;
       const watched = { ...(key !== undefined ? { key } : { prefix }), from: wait + 1 };
