@@ -54,17 +54,15 @@ export interface JoinOptions {
 export async function joinCluster(options: JoinOptions): Promise<void> {
   const { seeds, proxy } = options;
   await using client = connect(seeds, { failFast: true });
-  let areSeedsChecked = options.cluster != null;
   // The client library does not support proxies.
   const isDirect = !hasNodeCredentials(options) && proxy === undefined;
   const procedure = new JoinProcedure(
     isDirect ? createUserSender(client, options) : createNodeSender(options),
     options,
   );
+  // With a direct connection, the client library itself checks that all seeds belong to one cluster.
+  if (!isDirect && options.cluster == null) await assertSeedsInOneCluster(options);
   await retry(options, async () => {
-    // With a direct connection, the client library itself checks that all seeds belong to one cluster.
-    if (!isDirect && !areSeedsChecked) await assertSeedsInOneCluster(options);
-    areSeedsChecked = true;
     while (!(await procedure.advance()));
   });
 }
