@@ -9,3 +9,11 @@ export function parseIsoTime(text: string): number | undefined {
 export function formatIsoTime(milliseconds: number): string {
   return new Date(milliseconds).toISOString();
 }
+
+/** Formats epoch milliseconds as local time with a fraction of a second, such as `2026-12-22 18:00:05.3`. */
+export function formatExactLocalTime(milliseconds: number): string {
+  const offsetMs = new Date(milliseconds).getTimezoneOffset() * 60_000;
+  return formatIsoTime(milliseconds - offsetMs)
+    .replace('T', ' ')
+    .replace(/0{0,2}Z$/, '');
+}

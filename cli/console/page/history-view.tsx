@@ -1,5 +1,6 @@
 import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
+import { formatExactLocalTime } from '../../../src/text/time.ts';
 import { escapeInvisible } from '../../../src/wire/text.ts';
 import type { HistoryEntry, Target } from '../api.ts';
 import { isCovered, useConsole } from './context.ts';
@@ -12,7 +13,6 @@ import { RollbackDialog } from './rollback-dialog.tsx';
 import { linkTo } from './routes.ts';
 
 const PAGE_SIZE = 50;
-const TIME_FORMAT = new Intl.DateTimeFormat(undefined, { dateStyle: 'medium', timeStyle: 'medium' });
 
 export function HistoryView({ target }: { target: Target }) {
   const { session } = useConsole();
@@ -83,7 +83,7 @@ export function ChangeList({ entries, showsKeys = false, actionsOf }: ChangeList
                 {user !== undefined && `${user}, `}
                 {time !== undefined && (
                   <time dateTime={time} title={time}>
-                    {TIME_FORMAT.format(new Date(time))}
+                    {formatExactLocalTime(Date.parse(time))}
                   </time>
                 )}
               </span>
