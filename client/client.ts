@@ -30,15 +30,17 @@ import {
 } from './options.ts';
 import { Cached } from './recipes/cached.ts';
 import {
-  type ChangePlan,
+  type PlanOptions,
   type PromoteOptions,
-  type PromotePlan,
   planPromote,
   planRollback,
+  planUpdate,
+  type ReviewablePlan,
 } from './recipes/change-plan.ts';
 import type { ClientContext } from './recipes/context.ts';
-import { type Diff, diff, type KeySelection } from './recipes/diff.ts';
+import { type Diff, diff } from './recipes/diff.ts';
 import { changes, getAt, history, listAt } from './recipes/history.ts';
+import type { KeySelection } from './recipes/key-selection.ts';
 import { lead, type Turn } from './recipes/lead.ts';
 import { Lease, setWithTtl } from './recipes/lease.ts';
 import { elect, type Leader, type Leadership, type Lock, leader, lock, withLock } from './recipes/lock.ts';
@@ -80,8 +82,16 @@ import { RootContext } from './root.ts';
 export type { ErrorCode, Failure } from '../src/wire/errors.ts';
 export type * from './options.ts';
 export type { CacheChange } from './recipes/cached.ts';
-export type { ApplyOptions, ChangePlan, PromoteOptions, PromotePlan } from './recipes/change-plan.ts';
-export type { Diff, Difference, KeySelection } from './recipes/diff.ts';
+export type {
+  ApplyOptions,
+  ChangePlan,
+  PlanOptions,
+  PromoteOptions,
+  PromotePlan,
+  ReviewablePlan,
+} from './recipes/change-plan.ts';
+export type { Diff, Difference } from './recipes/diff.ts';
+export type { KeySelection } from './recipes/key-selection.ts';
 export type { SettingProblem, Validator } from './recipes/setting-reader.ts';
 export type { SettingChange } from './recipes/settings.ts';
 export type * from './results.ts';
@@ -393,6 +403,9 @@ export class Client implements StoreMethods {
   /**
    * Compares the keys under a prefix with those under another prefix. If `other` is a revision or a time, compares them
    * as they were then with how they are now. Keys with a lease are left out. Both states must fit in memory.
+   *
+   * Here and in plans, `/a` means that key and the keys below it, but not `/ab`. Paired with `/b/`, it stands for `/a/`,
+   * and is rejected if `/a` is itself a key.
    */
   diff(keys: KeySelection, other: KeySelection | number | Date, options: CallOptions = {}): Promise<Diff> {
     return diff(this.#context, keys, other, options);
@@ -400,22 +413,38 @@ export class Client implements StoreMethods {
 
   /**
    * Plans to restore a prefix or a key as it was at a revision or time, and to remove the keys created since. Keys with
-   * a lease are left alone. Rejects with COMPACTED unless the whole state at that point is known, and with TOO_LARGE if
-   * the differences do not fit in one revision.
+   * a lease and excluded keys are left alone. Rejects with COMPACTED unless all other keys are known at that point, and
+   * with TOO_LARGE if the differences do not fit in one revision.
    *
    *     const plan = await client.planRollback('/production/', 41);
    *     if (await confirm(plan.differences)) await plan.apply({ message: 'undo the new page size' });
    */
-  planRollback(keys: KeySelection, when: number | Date, options: CallOptions = {}): Promise<ChangePlan> {
+  planRollback(keys: KeySelection, when: number | Date, options: PlanOptions = {}): Promise<ReviewablePlan> {
     return planRollback(this.#context, keys, when, options);
   }
 
   /**
-   * Plans to copy the keys under one prefix to another, in one revision. Keys with a lease are left alone. Here and in
-   * `diff`, `/a` paired with `/b/` stands for `/a/`, and is rejected if `/a` is itself a key.
+   * Plans to copy the keys under one prefix to another, in one revision. Keys with a lease are left alone.
+   *
+   *     const plan = await client.planPromote('/staging/', '/production/', { exclude: ['db/*'] });
+   *     if ((await plan.diffId()) === approvedId) await plan.apply();
    */
-  planPromote(from: KeySelection, to: KeySelection, options: PromoteOptions = {}): Promise<PromotePlan> {
+  planPromote(from: KeySelection, to: KeySelection, options: PromoteOptions = {}): Promise<ReviewablePlan> {
     return planPromote(this.#context, from, to, options);
+  }
+
+  /**
+   * Plans to write values at paths below a prefix, in one revision. Null removes a key, and `prune` removes those that
+   * `values` does not have. Keys with a lease are left alone.
+   *
+   *     const plan = await client.planUpdate('/app/', new Map([['db/host', 'pg2'], ['db/replica', null]]));
+   */
+  planUpdate(
+    prefix: string,
+    values: ReadonlyMap<string, string | null>,
+    options: PromoteOptions = {},
+  ): Promise<ReviewablePlan> {
+    return planUpdate(this.#context, prefix, values, options);
   }
 
   /**

@@ -1,17 +1,25 @@
-import type { ChangePlan } from '../../client/client.ts';
-import { baseOf } from '../../client/recipes/diff.ts';
+import type { PlanOptions, ReviewablePlan } from '../../client/client.ts';
+import { baseOf } from '../../client/recipes/key-selection.ts';
 import { containsName } from '../keys/prefix.ts';
-import { type CommandContext, printConfirmation, reportNoResult } from '../program/command-context.ts';
+import {
+  type CommandContext,
+  printConfirmation,
+  printNote,
+  reportNoResult,
+} from '../program/command-context.ts';
 import { type Flag, type Invocation, MESSAGE_FLAG, UsageError } from '../program/command-spec.ts';
 import { isInteractive, promptYesNo } from '../program/confirm.ts';
 import { print, printError, quoteIfNeeded } from '../program/output.ts';
 import { printDiff, type Side, summarise } from './diff-output.ts';
+import { parsePatterns } from './patterns.ts';
 import { REVEAL_FLAG } from './sensitive.ts';
 import { findViolations, rejectViolations } from './violations.ts';
 
 export const PLAN_FLAGS: Readonly<Record<string, Flag>> = {
+  exclude: { type: 'string', value: 'PATTERN[,…]', isRepeatable: true, about: 'leave matching keys alone' },
   ...MESSAGE_FLAG,
-  'dry-run': { type: 'boolean', about: 'show the diff, and write nothing' },
+  'dry-run': { type: 'boolean', about: 'show the diff and its id, and write nothing' },
+  'diff-id': { type: 'string', value: 'ID', about: 'apply only the diff with this id, without asking' },
   yes: { type: 'boolean', about: 'do not ask for confirmation' },
   ...REVEAL_FLAG,
   json: { type: 'boolean', about: 'print a JSON object for each difference, and one with the new revision' },
@@ -19,44 +27,90 @@ export const PLAN_FLAGS: Readonly<Record<string, Flag>> = {
 
 export const PLAN_HELP = `The command shows the diff, asks for confirmation at a terminal, and commits all keys in one revision. If the target has
 changed since the diff, nothing is written and the exit status is 1. A change of more than about 1 MB is rejected. Keys with a
-lease are left alone. Without a trailing slash, /a means that key and all keys under it.`;
+lease are left alone. Without a trailing slash, /a means that key and all keys under it.
+
+A key that matches --exclude is neither written nor removed, and may change meanwhile. Patterns are relative to the prefix. * stands
+for any characters, including slashes, and a pattern also covers the keys below it. A JSON value is left alone as a whole if an
+excluded member of it would change. That causes a warning, as does a pattern that matches nothing.
+
+--dry-run also checks schemas, and prints the id of the diff on standard error. With --diff-id, nothing is written and the
+exit status is 1 unless the diff still has that id. The id does not reveal sensitive values.`;
+
+export function planOptionsOf(
+  command: string,
+  { args, flags }: Invocation,
+  { signal }: CommandContext,
+): PlanOptions {
+  const exclude =
+    flags.exclude === undefined ? [] : parsePatterns(`${command}: --exclude`, String(flags.exclude), args);
+  return { exclude, ...(signal && { signal }) };
+}
 
 /** Shows a plan, asks for confirmation and applies it. Resolves with the exit status. */
 export async function applyPlan(
   command: string,
   invocation: Invocation,
   context: CommandContext,
-  plan: ChangePlan,
+  plan: ReviewablePlan,
   sides: { readonly target: Side; readonly source: Side; readonly defaultMessage: string },
-  warnings: readonly string[] = [],
 ): Promise<number> {
   const { client, signal } = context;
-  const { 'dry-run': isDryRun, yes, json, message = sides.defaultMessage } = invocation.flags;
+  const {
+    'dry-run': isDryRun,
+    'diff-id': approvedId,
+    yes,
+    json,
+    message = sides.defaultMessage,
+  } = invocation.flags;
+  const options = signal === undefined ? {} : { signal };
   const target = baseOf(sides.target.keys);
   const summary = `${quoteIfNeeded(target)}: ${summarise(plan.differences)}`;
   await printDiff(command, invocation, client, plan, [sides.target, sides.source]);
   // A long diff must not scroll these out of sight before the confirmation.
-  for (const warning of warnings) printError(`${command}: warning: ${warning}`);
-  if (plan.differences.length === 0) {
-    await printConfirmation(invocation, `${quoteIfNeeded(target)} is up to date, and nothing was written`);
-    return 0;
+  for (const warning of warningsOf(plan, baseOf(sides.source.keys), target))
+    printError(`${command}: warning: ${warning}`);
+  const id = isDryRun || approvedId !== undefined ? await plan.diffId(options) : undefined;
+  if (approvedId !== undefined && approvedId !== id) {
+    const problem = `the diff no longer has the id ${quoteIfNeeded(String(approvedId))}, so nothing was written`;
+    return reportNoResult(invocation, `${command}: ${problem}; review it again with --dry-run`);
   }
   const violations = await findViolations(client, () =>
     plan.differences.flatMap(({ path, after }) =>
       after === null ? [] : { key: target + path, value: after },
     ),
   );
-  if (violations.length > 0) return rejectViolations(command, violations);
-  if (isDryRun) {
-    await printConfirmation(invocation, `${summary} (dry run: nothing was written)`);
-    return 0;
+  if (violations.length > 0) {
+    const status = rejectViolations(command, violations);
+    printNote(invocation, `${command}: to change the other keys, leave these out with --exclude`);
+    return status;
   }
-  if (!yes && !(await confirm(command, target, summary, context)))
-    return reportNoResult(invocation, `${command}: nothing was written`);
-  const { rev } = await plan.apply({ message: String(message), ...(signal && { signal }) });
-  if (json) await print(JSON.stringify({ rev }));
-  await printConfirmation(invocation, `${summary} in revision ${rev}`);
+  if (plan.differences.length === 0)
+    await printConfirmation(invocation, `${quoteIfNeeded(target)} is up to date, and nothing was written`);
+  else if (isDryRun) await printConfirmation(invocation, `${summary} (dry run: nothing was written)`);
+  else {
+    if (!yes && approvedId === undefined && !(await confirm(command, target, summary, context)))
+      return reportNoResult(invocation, `${command}: nothing was written`);
+    const { rev } = await plan.apply({ message: String(message), ...options });
+    if (json) await print(JSON.stringify({ rev }));
+    await printConfirmation(invocation, `${summary} in revision ${rev}`);
+  }
+  if (isDryRun) printNote(invocation, `${command}: to apply only this diff, use --diff-id ${id}`);
   return 0;
+}
+
+function warningsOf(
+  { unmatchedPatterns, withheld }: ReviewablePlan,
+  source: string,
+  target: string,
+): string[] {
+  const names = [...new Set([source, target])].map(name => quoteIfNeeded(name)).join(' or ');
+  return [
+    ...unmatchedPatterns.map(pattern => `--exclude ${JSON.stringify(pattern)} matches no key in ${names}`),
+    ...withheld.map(
+      path =>
+        `${quoteIfNeeded(target + path)} is left alone as a whole, because an excluded member of its JSON value would change`,
+    ),
+  ];
 }
 
 /** Scripts are not asked, unless the target is a prefix such as `/`, which may come from an unset variable. */

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import type { Client, Diff, Difference, KeySelection } from '../../client/client.ts';
-import { baseOf } from '../../client/recipes/diff.ts';
+import { baseOf } from '../../client/recipes/key-selection.ts';
 import { decodeBinaryValue, isDataUrl } from '../../src/wire/binary-value.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 import type { Invocation } from '../program/command-spec.ts';
@@ -33,7 +33,9 @@ export async function printDiff(
     await print(colourise('heading', `--- ${label(before)}\n+++ ${label(after)}`));
   for (const difference of differences) {
     // A secret is the same secret in the other state, even if only one of them has a policy.
-    const masked = [before, after].some(({ keys }) => isMasked(baseOf(keys) + difference.path));
+    const masked = [before, after].some(({ keys }) =>
+      isMasked(baseOf(keys) + difference.path, difference.before, difference.after),
+    );
     const { type, path } = difference;
     if (json) await print(JSON.stringify(masked ? { type, path, masked } : difference));
     else await print(formatDifference(difference, path || baseOf(after.keys), masked).join('\n'));

@@ -2,14 +2,8 @@ import { type CommandContext, clientCommand } from '../program/command-context.t
 import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { errorPrefixOf, printError, quoteIfNeeded, reportError } from '../program/output.ts';
 import { printDiff } from './diff-output.ts';
-import {
-  areBothEmpty,
-  describeMissing,
-  describePast,
-  PAST_FLAGS,
-  parsePast,
-  selectKeys,
-} from './selection.ts';
+import { describePast, PAST_FLAGS, resolvePast } from './past.ts';
+import { areBothEmpty, describeMissing, selectKeys } from './selection.ts';
 import { REVEAL_FLAG } from './sensitive.ts';
 
 /** diff(1) reserves 1 for "different", so every error needs another status. */
@@ -45,7 +39,7 @@ As with diff(1), the exit status is 0 if there is no difference, 1 if there is o
 });
 
 async function compare(invocation: Invocation, { client, signal }: CommandContext): Promise<number> {
-  const when = parsePast('diff', invocation);
+  const when = await resolvePast('diff', invocation, client, invocation.args[0] ?? '');
   if ((when === undefined) === (invocation.args.length === 1))
     throw new UsageError(`diff: give either a second prefix, or --rev or --at. Usage: ${diff.usage}`);
   const [keys = '', other = keys] = await selectKeys('diff', client, invocation.args, when);

@@ -1,6 +1,6 @@
 /* What keys lose when their policy changes, or when they are copied to where it does not apply. */
 import type { Policy } from '../../client/client.ts';
-import { isSensitive } from '../../src/wire/sensitive.ts';
+import { isSensitive } from '../../src/document/sensitive.ts';
 import { formatCount, quoteIfNeeded } from '../program/output.ts';
 
 /** A prefix, and the policies of its cluster. */

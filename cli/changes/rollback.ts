@@ -1,23 +1,20 @@
+import { ClientError, type ReviewablePlan } from '../../client/client.ts';
 import { clientCommand, reportNoResult } from '../program/command-context.ts';
 import { UsageError } from '../program/command-spec.ts';
-import { applyPlan, PLAN_FLAGS, PLAN_HELP } from './apply-plan.ts';
-import {
-  areBothEmpty,
-  describeMissing,
-  describePast,
-  PAST_FLAGS,
-  parsePast,
-  selectKeys,
-} from './selection.ts';
+import { errorPrefixOf, printError, reportError } from '../program/output.ts';
+import { applyPlan, PLAN_FLAGS, PLAN_HELP, planOptionsOf } from './apply-plan.ts';
+import { describePast, PAST_FLAGS, resolvePast } from './past.ts';
+import { areBothEmpty, describeMissing, selectKeys } from './selection.ts';
 
 export const rollback = clientCommand({
   name: 'rollback',
   hasSession: true,
   about: 'restores a prefix or a key as it was earlier',
-  usage: 'rollback PREFIX (--rev REV | --at TIME) [-m TEXT] [--dry-run] [--yes]',
+  usage:
+    'rollback PREFIX (--rev REV | --at TIME) [--exclude PATTERN] [-m TEXT] [--dry-run] [--diff-id ID] [--yes]',
   details: `Restores the values, and removes the keys that were created since. The rollback is a new revision, so it can be undone in the
-same way. If the history no longer has the whole state at that point, nothing is written and the exit status is 1. A policy with
---keep-versions protects that history from other traffic.
+same way. If the history no longer has a key at that point, nothing is written and the exit status is 1. A policy with
+--keep-versions protects that history from other traffic. A time with seconds, as "changes" shows it, includes that whole second.
 
 ${PLAN_HELP}
 
@@ -26,13 +23,25 @@ ${PLAN_HELP}
   raftline rollback /production/pageSize --at 10m`,
   flags: { ...PAST_FLAGS, ...PLAN_FLAGS },
   arity: [1, 1],
-  async perform(invocation, context) {
-    const { client, signal } = context;
-    const when = parsePast('rollback', invocation);
+  async perform(invocation, context): Promise<number> {
+    const { client } = context;
+    const when = await resolvePast('rollback', invocation, client, invocation.args[0] ?? '');
     if (when === undefined) throw new UsageError('rollback: missing option --rev REV or --at TIME');
     const [keys = ''] = await selectKeys('rollback', client, invocation.args, when);
-    const plan = await client.planRollback(keys, when, signal && { signal });
-    if (await areBothEmpty(client, keys, plan))
+    let plan: ReviewablePlan;
+    try {
+      plan = await client.planRollback(keys, when, planOptionsOf('rollback', invocation, context));
+    } catch (error) {
+      const patterns = error instanceof ClientError ? error.failure.exclude : undefined;
+      // These patterns would leave nothing to roll back.
+      if (!Array.isArray(patterns) || patterns.includes('') || patterns.includes('*')) throw error;
+      const status = reportError(error, errorPrefixOf(rollback, invocation));
+      printError(
+        `rollback: nothing was written; to restore the other keys, add --exclude '${patterns.join(',')}'`,
+      );
+      return status;
+    }
+    if (invocation.flags.exclude === undefined && (await areBothEmpty(client, keys, plan)))
       return reportNoResult(invocation, `rollback: ${describeMissing(keys, when)}`);
     return applyPlan('rollback', invocation, context, plan, {
       target: { keys },

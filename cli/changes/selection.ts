@@ -1,45 +1,20 @@
-import { type Client, ClientError, type Diff, type KeySelection } from '../../client/client.ts';
-import { baseOf } from '../../client/recipes/diff.ts';
-import { endsWithName } from '../../src/wire/text.ts';
-import { type Flag, type Invocation, UsageError } from '../program/command-spec.ts';
+import type { Client, Diff, KeySelection } from '../../client/client.ts';
+import type { ClientContext } from '../../client/recipes/context.ts';
+import { baseOf, resolveNames } from '../../client/recipes/key-selection.ts';
+import { UsageError } from '../program/command-spec.ts';
 import { quoteIfNeeded } from '../program/output.ts';
-import { formatLocalTime } from '../program/times.ts';
-import { policiesOf } from './sensitive.ts';
+import { describePast } from './past.ts';
 
-/* What the arguments of `diff`, `promote` and `rollback` select: which keys, and at which point in the past. */
-
-export const PAST_FLAGS: Readonly<Record<string, Flag>> = {
-  rev: { type: 'integer', value: 'REV', about: 'the earlier revision' },
-  at: { type: 'time', about: 'the earlier time, such as 18:00, yesterday, or 2h for two hours ago' },
-};
-
-export function parsePast(command: string, { flags: { rev, at } }: Invocation): number | Date | undefined {
-  if (rev !== undefined && at !== undefined)
-    throw new UsageError(`${command}: --rev and --at are mutually exclusive`);
-  if (rev !== undefined) return Number(rev);
-  return at === undefined ? undefined : new Date(Number(at));
-}
-
-export function describePast(when: number | Date): string {
-  return typeof when === 'number' ? `at revision ${when}` : `at ${formatLocalTime(when.getTime())}`;
-}
-
-/**
- * Returns one selection for each name. `/app/` is a prefix, and `/app` means that key and the keys below it. If `/app`
- * is only a directory, it stands for `/app/`, since permissions and policies usually begin there. With `when`, it
- * must have been only a directory then, too.
- */
+/** Resolves names as the library would, so that the output can show whether `/app` stands for `/app/`. */
 export async function selectKeys(
   command: string,
   client: Client,
   names: readonly string[],
   when?: number | Date,
-): Promise<KeySelection[]> {
-  if (!names.some(endsWithName)) return [...names];
-  const areDirectories = await Promise.all(names.map(name => isOnlyDirectory(client, name, when)));
-  if (!areDirectories.includes(false) && areDirectories.includes(true))
-    return names.map(name => (endsWithName(name) ? `${name}/` : name));
-  if (names.every(endsWithName)) return names.map(key => ({ key, recursive: true }));
+): Promise<readonly KeySelection[]> {
+  const request = client.request.bind(client) as ClientContext['request'];
+  const selections = await resolveNames({ request, absoluteKey: key => key }, names, {}, when);
+  if (selections !== undefined) return selections;
   throw new UsageError(`${command}: end both names with a slash, or neither: /a/ /b/ or /a /b`);
 }
 
@@ -54,25 +29,4 @@ export async function areBothEmpty(client: Client, keys: KeySelection, diff: Dif
 
 export function describeMissing(keys: KeySelection, when: number | Date): string {
   return `there is no such key or prefix as ${quoteIfNeeded(baseOf(keys))}, now or ${describePast(when)}`;
-}
-
-/** Undefined if there is no key with that name or below it. */
-async function isOnlyDirectory(
-  client: Client,
-  name: string,
-  when?: number | Date,
-): Promise<boolean | undefined> {
-  if (!endsWithName(name)) return true;
-  try {
-    if ((await client.get(name)).value !== null) return false;
-    if (when !== undefined && (await client.diff({ key: name }, when)).differences.length > 0) return false;
-  } catch (error) {
-    if (!(error instanceof ClientError)) throw error;
-    if (error.code === 'DENIED') return true;
-    if (error.code !== 'COMPACTED') throw error;
-    // A policy for `/app/` does not keep the key `/app`, and shows that the name is a directory.
-    return (await policiesOf(client)).some(({ prefix }) => prefix === `${name}/`);
-  }
-  for await (const _ of client.list(`${name}/`, { limit: 1 })) return true;
-  return undefined;
 }

@@ -1,5 +1,5 @@
 import { type Client, ClientError, type HistoryEvent, type Policy } from '../../client/client.ts';
-import { isSensitive } from '../../src/wire/sensitive.ts';
+import { isSensitive } from '../../src/document/sensitive.ts';
 import type { Flag, Invocation } from '../program/command-spec.ts';
 
 export const MASK = '(sensitive)';
@@ -8,11 +8,13 @@ export const REVEAL_FLAG: Readonly<Record<string, Flag>> = {
   reveal: { type: 'boolean', about: 'show the values that a policy marks as sensitive' },
 };
 
-/** Returns a function that says whether the values of a key must be masked. */
-export async function loadMasking({ flags }: Invocation, client: Client): Promise<(key: string) => boolean> {
+/** Says whether these values of a key must be masked. */
+export type Masking = (key: string, ...values: (string | null | undefined)[]) => boolean;
+
+export async function loadMasking({ flags }: Invocation, client: Client): Promise<Masking> {
   if (flags.reveal) return () => false;
   const policies = await policiesOf(client);
-  return key => isSensitive(policies, key);
+  return (key, ...values) => isSensitive(policies, key, ...values);
 }
 
 /** Nodes of earlier versions and stages have no policies. */
@@ -25,8 +27,12 @@ export async function policiesOf(client: Client): Promise<Policy[]> {
   }
 }
 
-/** Masks the value of a change, and the previous one. */
-export function maskChange(change: HistoryEvent): HistoryEvent & { readonly masked: true } {
+/** Masks the value of a change, and the previous one, if either is sensitive. */
+export function maskChange(
+  change: HistoryEvent,
+  isMasked: Masking,
+): HistoryEvent & { readonly masked?: true } {
+  if (!isMasked(change.key, change.type === 'set' ? change.value : null, change.prev?.value)) return change;
   return {
     ...change,
     ...(change.type === 'set' && { value: MASK }),

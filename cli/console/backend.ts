@@ -1,12 +1,12 @@
 import { randomUUID } from 'node:crypto';
 import type { ChangePlan, Client, HistoryEvent, Policy } from '../../client/client.ts';
 import type { PageReply } from '../../client/results.ts';
+import { isSensitive } from '../../src/document/sensitive.ts';
 import { describePosition, findJsonFault } from '../../src/text/json-fault.ts';
 import { encodeBinaryValue } from '../../src/wire/binary-value.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { isLargeValue } from '../../src/wire/fields.ts';
-import { isSensitive } from '../../src/wire/sensitive.ts';
 import { escapeInvisible, truncateText } from '../../src/wire/text.ts';
 import { policiesOf } from '../changes/sensitive.ts';
 import { findViolations } from '../changes/violations.ts';
@@ -32,10 +32,10 @@ export function createBackend(currentClient: () => Client): ConsoleApi {
   /** Call it after reading the values, so that it knows every policy that is older than they are. */
   const sensitivity = async () => {
     const policies = await policiesOf(currentClient());
-    return (key: string) => isSensitive(policies, key);
+    return (key: string, ...values: (string | null)[]) => isSensitive(policies, key, ...values);
   };
   const maskedDiff = async (key: string, change: ValueChange, reveal: boolean) =>
-    diffOf(change, !reveal && (await sensitivity())(key));
+    diffOf(change, !reveal && (await sensitivity())(key, change.before, change.after));
 
   return {
     async session() {
@@ -57,7 +57,7 @@ export function createBackend(currentClient: () => Client): ConsoleApi {
 
     async entry({ key, reveal }) {
       const { rev, value, create, mod, version, lease } = await currentClient().get(key);
-      const isSensitive = (await sensitivity())(key);
+      const isSensitive = (await sensitivity())(key, value);
       const shown = isSensitive && !reveal ? null : value;
       return { rev, value: shown, isSensitive, create, mod, version, lease: lease?.toString() };
     },
@@ -69,7 +69,7 @@ export function createBackend(currentClient: () => Client): ConsoleApi {
       const children = entries.map(({ key, value, lease }) => ({
         path: key,
         isPrefix: value === null,
-        preview: value === null || isMasked(key) ? null : previewOf(value),
+        preview: value === null || isMasked(key, value) ? null : previewOf(value),
         isLeased: lease !== undefined,
       }));
       return { children, hasMore: next !== null };
@@ -82,7 +82,9 @@ export function createBackend(currentClient: () => Client): ConsoleApi {
       const entries = events.slice(0, limit).map((event): HistoryEntry => {
         const { key, rev, time, user, message } = event;
         const type = event.type === 'remove' ? 'removed' : event.version === 1 ? 'added' : 'changed';
-        return { key, rev, time, user, message, type, diff: listedDiff(changeOf(event), isMasked(key)) };
+        const change = changeOf(event);
+        const diff = listedDiff(change, isMasked(key, change.before, change.after));
+        return { key, rev, time, user, message, type, diff };
       });
       return { entries, hasMore: events.length > limit };
     },
@@ -126,7 +128,11 @@ export function createBackend(currentClient: () => Client): ConsoleApi {
       const listedDiff = listedDiffs();
       const changes = plan.differences.map(difference => {
         const key = base + difference.path;
-        return { key, type: difference.type, diff: listedDiff(difference, isMasked(key)) };
+        return {
+          key,
+          type: difference.type,
+          diff: listedDiff(difference, isMasked(key, difference.before, difference.after)),
+        };
       });
       const writes = plan.differences.flatMap(({ path, after }) =>
         after === null ? [] : { key: base + path, value: after },

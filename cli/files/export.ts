@@ -6,6 +6,7 @@ import { loadBackup } from '../../src/disk/backup-file.ts';
 import { isBinaryKey, keyToBytes } from '../../src/wire/binary-key.ts';
 import { decodeBinaryValue, isDataUrl } from '../../src/wire/binary-value.ts';
 import type { LeaseId } from '../../src/wire/fields.ts';
+import { resolvePast } from '../changes/past.ts';
 import { directoryPrefix, joinKey, keyPrefix } from '../keys/prefix.ts';
 import { clientCommand, printConfirmation } from '../program/command-context.ts';
 import { type Command, type Invocation, UsageError } from '../program/command-spec.ts';
@@ -70,13 +71,10 @@ memory. If the history cannot establish the keys at that point, nothing is expor
   },
   arity: [0, 1],
   async perform(invocation, { client, signal }) {
-    const { rev, at } = invocation.flags;
-    if (rev !== undefined && at !== undefined)
-      throw new UsageError('export: --rev and --at are mutually exclusive');
     const options = signal === undefined ? {} : { signal };
-    if (rev === undefined && at === undefined)
+    const when = await resolvePast('export', invocation, client, invocation.args[0] ?? '');
+    if (when === undefined)
       return exportAll(invocation, prefix => client.list(prefix, { values: true, ...options }));
-    const when = rev === undefined ? new Date(Number(at)) : Number(rev);
     try {
       return await exportAll(invocation, prefix => client.listAt(prefix, when, options));
     } catch (error) {

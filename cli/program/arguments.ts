@@ -182,7 +182,8 @@ function parseFlagValue(command: Command, name: string, { type, min }: Flag, tex
     case 'time': {
       const time = parseTime(text);
       if (time === undefined) throw invalid(TIME_RULE);
-      if (time <= currentDate().getTime()) return time;
+      // The text also says how precise the time is (see `parseTimeSpans`).
+      if (time <= currentDate().getTime()) return text;
       throw usageError(
         command,
         `--${name} ${escapeInvisible(text)} is in the future: ${formatLocalTime(time)}`,

@@ -1,10 +1,13 @@
+import { formatExactLocalTime } from '../../src/text/time.ts';
 import { currentDate } from './clock.ts';
+
+const DAY_MS = 86_400_000;
 export const MS_PER_UNIT: Readonly<Record<string, number>> = {
   ms: 1,
   s: 1_000,
   m: 60_000,
   h: 3_600_000,
-  d: 86_400_000,
+  d: DAY_MS,
 };
 
 /** Parses a duration such as `30`, `30s` or `5m` into seconds; undefined if it is invalid. */
@@ -46,6 +49,26 @@ export function parseTime(text: string, now = currentDate()): number | undefined
   return toTimestamp(day, timeOfDay, zone);
 }
 
+/** Unix timestamps in milliseconds. Both are inclusive. */
+export interface TimeSpan {
+  readonly first: number;
+  readonly last: number;
+}
+
+/**
+ * The moments that a valid time can stand for. One that ends in whole seconds, as `formatLocalTime` prints it, covers
+ * that second. A local time has two spans if the clocks were set back over it.
+ */
+export function parseTimeSpans(text: string, now = currentDate()): TimeSpan[] {
+  const first = parseTime(text, now) as number;
+  const lengthMs = /(?:^|\s)\d+:\d+:\d+(?![\d.,])/.test(text) ? 999 : 0;
+  const offsetMsAt = (time: number) => new Date(time).getTimezoneOffset() * 60_000;
+  const second = first + offsetMsAt(first + DAY_MS) - offsetMsAt(first);
+  const isLocal = text.includes(':') && !ZONE_SUFFIX_PATTERN.test(text.trim().toLowerCase());
+  const isRepeated = isLocal && second > first && formatLocalTime(second) === formatLocalTime(first);
+  return (isRepeated ? [first, second] : [first]).map(start => ({ first: start, last: start + lengthMs }));
+}
+
 type Day = readonly [year: number, month: number, day: number];
 
 function parseDay(word: string, now: Date): Day | undefined {
@@ -84,9 +107,12 @@ function zoneOffsetMs(zone: string): number {
 
 /** Formats a timestamp as local time, to the second. Empty if it is unknown. */
 export function formatLocalTime(time: string | number | undefined): string {
-  if (time === undefined) return '';
-  const date = new Date(time);
-  const padTwo = (number: number) => String(number).padStart(2, '0');
-  const day = [date.getFullYear(), padTwo(date.getMonth() + 1), padTwo(date.getDate())].join('-');
-  return `${day} ${[date.getHours(), date.getMinutes(), date.getSeconds()].map(padTwo).join(':')}`;
+  return time === undefined ? '' : formatExactLocalTime(new Date(time).getTime()).replace(/\.\d+$/, '');
+}
+
+/** The time of a revision. A terminal shows all its digits, and piped output has the seconds that scripts expect. */
+export function formatVersionTime(time: string | undefined): string {
+  return time !== undefined && process.stdout.isTTY
+    ? formatExactLocalTime(Date.parse(time))
+    : formatLocalTime(time);
 }

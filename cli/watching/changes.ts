@@ -5,7 +5,7 @@ import { loadMasking, maskChange, REVEAL_FLAG } from '../changes/sensitive.ts';
 import { clientCommand, reportNoResult } from '../program/command-context.ts';
 import { UsageError } from '../program/command-spec.ts';
 import { formatCount, print, printError, printTable, quoteIfNeeded } from '../program/output.ts';
-import { formatLocalTime } from '../program/times.ts';
+import { formatLocalTime, formatVersionTime, parseTime } from '../program/times.ts';
 
 const MAX_VALUE_WIDTH = 40;
 const CONTEXT_CHARACTERS = 15;
@@ -37,7 +37,7 @@ no changes.
     const { since, from, json, quiet } = invocation.flags;
     if (since !== undefined && from !== undefined)
       throw new UsageError('changes: --since and --from are mutually exclusive');
-    const time = typeof since === 'number' ? new Date(since) : undefined;
+    const time = since === undefined ? undefined : new Date(parseTime(String(since)) as number);
     const fields = { prefix, since: time?.toISOString(), from };
     const isMasked = await loadMasking(invocation, client);
     let changeCount = 0;
@@ -50,7 +50,7 @@ no changes.
       changeCount += page.changes.length;
       untimedCount += page.changes.filter(change => change.time === undefined).length;
       const shown = page.changes.map(change =>
-        change.type !== 'access' && isMasked(change.key) ? maskChange(change) : change,
+        change.type === 'access' ? change : maskChange(change, isMasked),
       );
       if (json) for (const change of shown) await print(JSON.stringify(change));
       else
@@ -95,7 +95,7 @@ function warnIfCompacted({ before, oldest }: ChangesReply, since: Date | undefin
 
 function rowOf(change: Change): string[] {
   const { time, user = '', rev } = change;
-  const attribution = [formatLocalTime(time), quoteOrEmpty(user), String(rev)];
+  const attribution = [formatVersionTime(time), quoteOrEmpty(user), String(rev)];
   if (change.type === 'access') {
     const { op, name = '', about = '', count: failedLogins, address } = change;
     if (failedLogins === undefined) return [...attribution, op, quoteOrEmpty(name), quoteOrEmpty(about), ''];

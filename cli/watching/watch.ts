@@ -11,7 +11,7 @@ import {
 } from '../program/command-context.ts';
 import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { colourise, formatCount, print, printError, printTable, quoteIfNeeded } from '../program/output.ts';
-import { formatLocalTime } from '../program/times.ts';
+import { formatVersionTime } from '../program/times.ts';
 import { ChangeTracker, SETTLE_FLAG, settlePolicyOf } from './change-tracker.ts';
 import { warnWhenStale } from './stale-warning.ts';
 
@@ -126,7 +126,7 @@ printed if earlier changes may be missing. Exits with 1 if there are no changes.
     const { from = 1, who, json } = invocation.flags;
     const keyHistory = await client.history(key, { from: Number(from), ...(signal && { signal }) });
     const isMasked = await loadMasking(invocation, client);
-    const events = isMasked(key) ? keyHistory.events.map(maskChange) : keyHistory.events;
+    const events = keyHistory.events.map(event => maskChange(event, isMasked));
     if (json) for (const event of events) await print(JSON.stringify(event));
     else await printChanges(events, who === true);
     const errorPrefix = `history ${quoteIfNeeded(key)} at ${client.address}`;
@@ -151,7 +151,7 @@ function printChanges(events: readonly HistoryEvent[], showsAttribution: boolean
     const { rev, type, time, user = '', message = '' } = event;
     const change = type === 'set' ? [type, quoteIfNeeded(event.value)] : [type];
     const attribution = [
-      formatLocalTime(time),
+      formatVersionTime(time),
       quotedName(user),
       ...(hasMessages ? [quotedName(message)] : []),
     ];
@@ -201,7 +201,7 @@ function eventLines(update: WatchUpdate, showsAttribution: boolean): string[] {
     return [joinWithTabs(update.rev, 'reset'), ...entries];
   }
   const { rev, time, user = '' } = update;
-  const attribution = showsAttribution ? [formatLocalTime(time), quotedName(user)] : [];
+  const attribution = showsAttribution ? [formatVersionTime(time), quotedName(user)] : [];
   return update.events.map(event =>
     event.type === 'set'
       ? joinWithTabs(

@@ -1,34 +1,29 @@
 /*
- * Rollback and promotion. Both compare a target with the state that it should have, and commit the differences in one
- * transaction, on the condition that the target is still as it was read.
+ * A change of many keys is a plan. It reads a target, compares it with the state that it should have, and commits the
+ * differences in one transaction, on the condition that the target is still as it was read. Rollback, promotion and
+ * update differ only in where that state comes from.
  */
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
-import { isLargeValue } from '../../src/wire/fields.ts';
-import { jsonBytesOf } from '../../src/wire/json.ts';
-import type { Condition, KeyOp } from '../../src/wire/key-ops.ts';
-import { matchesKeyPattern } from '../../src/wire/key-pattern.ts';
-import { LARGE_LIMITS, LIMITS } from '../../src/wire/limits.ts';
+import { endsWithName } from '../../src/wire/text.ts';
 import { ClientError, localError } from '../errors.ts';
-import type { CallOptions } from '../options.ts';
+import type { CallOptions, TxnOp } from '../options.ts';
 import type { ClientContext } from './context.ts';
-import {
-  alignSelections,
-  baseOf,
-  compareStates,
-  type Diff,
-  type Difference,
-  type KeySelection,
-  type KeyState,
-  readState,
-} from './diff.ts';
+import { type Comparable, compareStates, type Diff } from './diff.ts';
+import { diffIdOf, type Replacement } from './diff-id.ts';
+import { Exclusion } from './exclusion.ts';
+import { baseOf, type KeySelection, resolveScopes } from './key-selection.ts';
+import { type KeyState, readPastState, readState } from './key-state.ts';
+import { checkFitsOneRevision, transactionOf } from './one-revision.ts';
+import { TargetGuard } from './target-guard.ts';
 
 /** The writes that make a target equal to another state. Nothing is written until `apply` is called. */
 export interface ChangePlan extends Diff {
   /** The revision at which the target was read. */
   readonly rev: number;
   /**
-   * Commits all differences in one revision, and resolves with that revision. If a key of the target that has no lease
-   * was created, written or removed since the plan was made, it rejects with CONFLICT and writes nothing.
+   * Commits all differences in one revision, and resolves with that revision. If a key of the target that is neither
+   * leased nor excluded was created, written or removed since the plan was made, it rejects with CONFLICT and writes
+   * nothing.
    */
   apply(options?: ApplyOptions): Promise<{ readonly rev: number }>;
 }
@@ -38,65 +33,95 @@ export interface PromotePlan extends ChangePlan {
   readonly unmatchedPatterns: readonly string[];
 }
 
+/** A plan, with what it takes to review it before it is applied. */
+export interface ReviewablePlan extends PromotePlan {
+  /** The paths that differ but are left alone, because their JSON values differ in an excluded member. */
+  readonly withheld: readonly string[];
+  /**
+   * Identifies the differences, without revealing sensitive values. A later plan with the same id makes the same
+   * change, so the id can carry an approval to another process.
+   */
+  diffId(options?: CallOptions): Promise<string>;
+}
+
 export interface ApplyOptions extends CallOptions {
   /** The reason for the change, which the history records. */
   readonly message?: string;
 }
 
-export interface PromoteOptions extends CallOptions {
-  /** Patterns such as `db/*` for paths that are neither copied nor removed. */
+export interface PlanOptions extends CallOptions {
+  /** Patterns such as `db/*` for paths that are neither written nor removed, also inside a JSON value. */
   readonly exclude?: readonly string[];
+}
+
+export interface PromoteOptions extends PlanOptions {
   /** Also remove the keys of the target that the source does not have. */
   readonly prune?: boolean;
 }
 
-/** Leaves room in the request line for the conditions, the message and the envelope. */
-const RESERVED_BYTES = 32_768;
-/** One transaction holds the others, each with as many writes as it may have. */
-const MAX_PLAN_KEYS = LIMITS.operations ** 2;
+/** The state that a target should have. */
+interface Goal extends Comparable {
+  /** Whether the target should lose a path that `entries` lacks. */
+  readonly removes: (path: string) => boolean;
+  /** Paths that may exist besides `entries`. */
+  readonly skippedPaths?: readonly string[];
+}
 
 export async function planRollback(
   context: ClientContext,
   keys: KeySelection,
   when: number | Date,
-  options: CallOptions = {},
-): Promise<ChangePlan> {
+  { exclude, ...options }: PlanOptions = {},
+): Promise<ReviewablePlan> {
   if (typeof when !== 'number' && !(when instanceof Date))
     throw localError('BAD_REQUEST', 'a rollback needs a revision or a Date', { op: 'range' });
-  const past = await readState(context, keys, options, when);
-  const target = await readState(context, keys, options);
-  return planOf(context, target, compareStates(target, past));
+  const exclusion = new Exclusion(exclude);
+  const [scope] = await resolveScopes(context, [keys], options, when);
+  const target = await readState(context, scope, options);
+  const past = await readPastState(context, target, when, options, exclusion);
+  return planOf(context, target, { ...past, removes: () => true }, exclusion);
 }
 
 export async function planPromote(
   context: ClientContext,
   sourceKeys: KeySelection,
   targetKeys: KeySelection,
-  { exclude = [], prune = false, ...options }: PromoteOptions = {},
-): Promise<PromotePlan> {
-  if (!Array.isArray(exclude) || exclude.some(pattern => typeof pattern !== 'string'))
-    throw localError('BAD_REQUEST', '"exclude" must be a list of patterns, such as ["db/*"]', {
-      op: 'range',
-    });
-  const [from, to] = await alignSelections(context, sourceKeys, targetKeys, options);
-  const [fromBase, toBase] = [from, to].map(keys => context.canonicalKey(baseOf(keys))) as [string, string];
-  if (contains(from, fromBase, toBase) || contains(to, toBase, fromBase))
+  { exclude, prune = false, ...options }: PromoteOptions = {},
+): Promise<ReviewablePlan> {
+  const exclusion = new Exclusion(exclude);
+  const [from, to] = await resolveScopes(context, [sourceKeys, targetKeys], options);
+  const [fromBase, toBase] = [from, to].map(({ keys }) => context.canonicalKey(baseOf(keys))) as [
+    string,
+    string,
+  ];
+  if (contains(from.keys, fromBase, toBase) || contains(to.keys, toBase, fromBase))
     throw localError('BAD_REQUEST', `${fromBase} and ${toBase} overlap`, { op: 'range' });
-  const source = await readState(context, from, options);
+  const { entries } = await readState(context, from, options);
   const target = await readState(context, to, options);
   // With `prune`, a mistyped source would empty the target.
-  if (source.entries.size === 0)
-    throw localError('KEY_NOT_FOUND', `${baseOf(from)} has no keys to promote`, { op: 'range' });
-  const { differences, leased } = compareStates(target, source);
-  const isIncluded = (path: string) =>
-    (prune || source.entries.has(path)) && !exclude.some(pattern => matchesKeyPattern(pattern, path));
-  const plan = planOf(context, target, {
-    differences: differences.filter(({ path }) => isIncluded(path)),
-    leased: leased.filter(isIncluded),
-  });
-  const paths = [...source.entries.keys(), ...target.entries.keys()];
-  const unmatchedPatterns = exclude.filter(pattern => !paths.some(path => matchesKeyPattern(pattern, path)));
-  return { ...plan, unmatchedPatterns };
+  if (entries.size === 0)
+    throw localError('KEY_NOT_FOUND', `${from.base} has no keys to promote`, { op: 'range' });
+  return planOf(context, target, { entries, removes: () => prune }, exclusion);
+}
+
+export async function planUpdate(
+  context: ClientContext,
+  prefix: string,
+  values: ReadonlyMap<string, string | null>,
+  { exclude, prune = false, ...options }: PromoteOptions = {},
+): Promise<ReviewablePlan> {
+  const isValid = ([path, value]: readonly unknown[]) =>
+    typeof path === 'string' && (typeof value === 'string' || value === null);
+  if (typeof prefix !== 'string' || !(values instanceof Map) || ![...values].every(isValid))
+    throw localError('BAD_REQUEST', 'an update needs a prefix, and a Map from paths to strings or null', {
+      op: 'range',
+    });
+  const exclusion = new Exclusion(exclude);
+  const base = endsWithName(prefix) ? `${prefix}/` : prefix;
+  const target = await readState(context, { keys: base, base }, options);
+  const entries = new Map<string, { readonly value: string }>();
+  for (const [path, value] of values) if (value !== null) entries.set(path, { value });
+  return planOf(context, target, { entries, removes: path => prune || values.has(path) }, exclusion);
 }
 
 /** Whether a selection, whose keys begin with `base`, includes a key. */
@@ -105,65 +130,90 @@ function contains(keys: KeySelection, base: string, key: string): boolean {
   return key === base || (keys.recursive === true && key.startsWith(`${base}/`));
 }
 
-function planOf(context: ClientContext, target: KeyState, diff: Diff): ChangePlan {
-  const writes = diff.differences.map(difference => writeFor(target.base, difference));
-  // A value that was written through the etcd port may exceed the ordinary limits.
-  const isLarge = diff.differences.some(({ after }) => after !== null && isLargeValue(after));
-  checkSize(context, writes, (isLarge ? LARGE_LIMITS : LIMITS).line - RESERVED_BYTES);
-  // The plan may be shown for a long time, and must not retain the whole target.
-  const { base, rev } = target;
-  const conditions = unchangedConditions(target);
+function planOf(context: ClientContext, target: KeyState, goal: Goal, exclusion: Exclusion): ReviewablePlan {
+  const isWanted = (path: string) =>
+    (goal.entries.has(path) || goal.removes(path)) && !exclusion.covers(path);
+  const diff = compareStates(target, goal);
+  const wanted = diff.differences.filter(({ path }) => isWanted(path));
+  const withheld = new Set(
+    wanted.filter(({ path, before, after }) => exclusion.isChangedBy(path, before, after)),
+  );
+  const differences = wanted.filter(difference => !withheld.has(difference));
+  const replacements = differences.map(({ path }) => ({
+    key: target.base + path,
+    before: target.entries.get(path),
+    after: goal.entries.get(path),
+  }));
+  const unmatchedPatterns = exclusion.unmatchedIn([
+    ...[...target.entries, ...goal.entries].map(([path, { value }]) => [path, value] as const),
+    ...(goal.skippedPaths ?? []).map(path => [path, null] as const),
+  ]);
   return {
-    ...diff,
-    rev,
+    differences,
+    leased: diff.leased.filter(isWanted),
+    withheld: [...withheld].map(({ path }) => path),
+    unmatchedPatterns,
+    rev: target.rev,
+    ...actionsOf(context, target, replacements, new TargetGuard(context, target, exclusion)),
+  };
+}
+
+/** Apart from `planOf`, so that the closures do not retain both states. */
+function actionsOf(
+  context: ClientContext,
+  { base, rev }: KeyState,
+  replacements: readonly Replacement[],
+  guard: TargetGuard,
+): Pick<ReviewablePlan, 'diffId' | 'apply'> {
+  const unguardedWrites = replacements.map(({ key, after }) =>
+    after === undefined
+      ? { op: 'remove' as const, key }
+      : { op: 'set' as const, key, value: after.value ?? '' },
+  );
+  const writes = unguardedWrites.map((write, index): TxnOp => {
+    const condition = guard.conditionOn(write.key, replacements[index]?.before?.mod);
+    return condition === undefined ? write : { ...write, if: [condition] };
+  });
+  checkFitsOneRevision(context, writes);
+  const send = (fields: object, options: CallOptions) =>
+    context.request('txn', { ...fields }, options).catch((error: unknown) => {
+      throw explainRefusal(error, replacements);
+    });
+  return {
+    diffId: (options = {}) => diffIdOf(context, replacements, options),
     async apply({ message, ...options } = {}) {
       if (writes.length === 0) return { rev };
-      // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-      const fields = { large: isLarge || undefined, if: conditions, then: nest(writes), message };
-      const reply = await context.request('txn', fields, options).catch(explainOldNode);
-      if (reply.succeeded) return { rev: reply.rev };
+      let key = guard.isComplete ? undefined : await guard.findChangedKey(options);
+      if (key === undefined) {
+        const conditions = guard.conditions.length > 0 ? guard.conditions : undefined;
+        const reply = await send({ ...transactionOf(writes), if: conditions, message }, options);
+        if (reply.succeeded) return { rev: reply.rev };
+        // The conflict is certain, even if the key cannot be found out.
+        key = await guard.findChangedKey(options).catch(() => undefined);
+      }
       const problem = `${base} has changed since it was compared at revision ${rev}, so nothing was written`;
-      throw localError('CONFLICT', `${problem}; compare it again`, { op: 'txn' });
+      const advice = key === undefined ? '' : `, and exclude ${key} if it keeps changing`;
+      throw localError('CONFLICT', `${problem}; compare it again${advice}`, { op: 'txn' }, { key });
     },
   };
 }
 
-/** The conditions of a plan are well-formed, so only a node that does not know them rejects them. */
-function explainOldNode(error: unknown): never {
-  if (!(error instanceof ClientError) || error.code !== 'BAD_REQUEST' || error.failure.field !== 'if[0]')
-    throw error;
-  const level = FEATURE_LEVEL.policies;
-  const message = `rollback and promote require raftline 0.5.0 on every node (feature level ${level}), so nothing was written; upgrade the cluster`;
-  throw localError('CHANGE_IN_PROGRESS', message, { op: 'txn' }, { level, retry: false });
-}
-
-function writeFor(base: string, { path, before, after }: Difference): KeyOp {
-  const key = base + path;
-  if (after === null) return { op: 'remove', key };
-  // The conditions on the ranges do not notice a key that was created with a lease.
-  return { op: 'set', key, value: after, ...(before === null && { if: [{ absent: true }] }) };
-}
-
-/** A removed key lowers the count, and a created or written one has a later revision. */
-function unchangedConditions({ ranges, rev }: KeyState): Condition[] {
-  return ranges.map(range => ({ ...range, skipLeased: true, is: '<', mod: rev + 1 }));
-}
-
-function checkSize(context: ClientContext, writes: readonly KeyOp[], maxBytes: number): void {
-  const bytes = jsonBytesOf(writes) + writes.length * jsonBytesOf(context.absoluteKey(''));
-  if (bytes <= maxBytes && writes.length <= MAX_PLAN_KEYS) return;
-  const size = `the change has ${writes.length} keys and ${bytes} bytes`;
-  const limit = `one revision can have ${MAX_PLAN_KEYS} keys and ${maxBytes} bytes`;
-  const message = `${size}, but ${limit}; nothing was written. Change a longer prefix at a time`;
-  throw localError('TOO_LARGE', message, { op: 'txn' }, { limit: maxBytes });
-}
-
-/** Divides the writes among nested transactions, since each list of operations has a limit. */
-function nest(writes: readonly KeyOp[]): readonly KeyOp[] {
-  if (writes.length <= LIMITS.operations) return writes;
-  const nested: KeyOp[] = [];
-  for (let start = 0; start < writes.length; start += LIMITS.operations)
-    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-    nested.push({ op: 'txn', then: writes.slice(start, start + LIMITS.operations) });
-  return nested;
+/** Rewords the errors whose usual advice does not fit a plan. */
+function explainRefusal(error: unknown, replacements: readonly Replacement[]): unknown {
+  if (!(error instanceof ClientError)) return error;
+  const { code, field, resource, user, role, limit } = error.failure;
+  // The conditions of a plan are well-formed, so only a node that does not know them rejects them.
+  if (code === 'BAD_REQUEST' && (field === 'if[0]' || field === 'if[0].to')) {
+    const level = FEATURE_LEVEL.policies;
+    const message = `rollback and promote require raftline 0.5.0 on every node (feature level ${level}), so nothing was written; upgrade the cluster`;
+    return localError('CHANGE_IN_PROGRESS', message, { op: 'txn' }, { level, retry: false });
+  }
+  if (code !== 'LIMIT_REACHED' || (resource !== 'keys' && resource !== 'bytes')) return error;
+  // The node advises a purge, which would discard the versions that a rollback needs.
+  const growthOf = ({ before, after }: Replacement) =>
+    resource === 'keys' ? Number(before === undefined) : (after?.value?.length ?? 0);
+  const { key } = replacements.reduce((most, other) => (growthOf(other) > growthOf(most) ? other : most));
+  const problem = `the change would exceed the quota of user ${user} (${limit} ${resource}, including kept versions), so nothing was written`;
+  const advice = `apply it as another user, raise the quota of role ${role} (raftline role set), or exclude keys such as ${key}`;
+  return new ClientError({ ...error.failure, message: `${problem}; ${advice}` }, error);
 }

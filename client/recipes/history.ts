@@ -157,7 +157,7 @@ export async function* listAt(
 
 /** Resolves a time to the last revision at or before it. Rejects if that revision is no longer retained. */
 export async function revisionAt(
-  context: ClientContext,
+  context: Pick<ClientContext, 'request'>,
   target: WatchTarget,
   when: number | Date,
   options: CallOptions,

@@ -139,7 +139,9 @@ describe(
       await setAll({ '/s/db/host': 's', '/s/same': '1', '/p/same': '1', '/p/own': '1' });
       const { status, err } = await run('promote', '/s/', '/p/', '--exclude', 'bd/*,same,own', '--dry-run');
       expect(status).to.equal(0);
-      expect(err).to.equal('raftline: promote: warning: --exclude "bd/*" matches no key in /s/ or /p/\n');
+      expect(err.match(/warning.*/g)).to.deep.equal([
+        'warning: --exclude "bd/*" matches no key in /s/ or /p/',
+      ]);
     });
 
     it('import --compare masks sensitive values', async () => {
@@ -182,6 +184,27 @@ describe(
           .and.not.include('secret');
         expect((await run(...args, '--reveal')).out, args[0]).to.include('secret3');
       }
+    });
+
+    it('a JSON value with a sensitive member is masked as a whole', async () => {
+      await client.setPolicy('/prod/', { sensitive: ['*/password'] });
+      const rev = String(await setAll({ '/prod/db': '{"password":"secret"}' }));
+      await setAll({ '/prod/db': '{"host":"h"}' });
+      for (const args of [
+        ['diff', '/prod/', '--rev', rev],
+        ['history', '/prod/db', '--json'],
+        ['changes', '/prod/'],
+      ])
+        expect((await run(...args)).out, args[0])
+          .to.include('(sensitive)')
+          .and.not.include('secret');
+    });
+
+    it('promote says that it leaves a JSON value with an excluded member alone', async () => {
+      await setAll({ '/s/db': '{"host":"staging"}', '/p/db/host': 'production' });
+      const { err } = await run('promote', '/s/', '/p/', '--exclude', 'db/*');
+      expect(err).to.include('/p/db is left alone as a whole');
+      expect(await read('/p/db')).to.equal(null);
     });
 
     it('changes shows the part of two long values in which they differ', () => {

@@ -1,5 +1,6 @@
 import { expect } from 'chai';
-import { formatLocalTime, parseSeconds, parseTime } from '../../../cli/program/times.ts';
+import { formatLocalTime, parseSeconds, parseTime, parseTimeSpans } from '../../../cli/program/times.ts';
+import { formatExactLocalTime } from '../../../src/text/time.ts';
 
 /** Shortly after noon, local time. */
 const NOW = new Date(2026, 11, 22, 12, 30, 15);
@@ -46,6 +47,39 @@ describe('parsing human-readable times', () => {
       expect(parseTime(text, NOW)).to.equal(undefined);
     });
   }
+
+  it('only a time that ends in whole seconds, as piped output has it, covers that second', () => {
+    const lengthOf = (text: string) => parseTimeSpans(text, NOW).map(({ first, last }) => last - first);
+    const whole = ['2026-12-22 09:05:07', '9:05:07', '2026-12-22 09:05:07 +01:00'];
+    const exact = ['2026-12-22 09:05:07.0', '9:05', '2026-12-22T09:05:07Z', 'yesterday', '5s'];
+    expect([...whole, ...exact].flatMap(lengthOf)).to.deep.equal([999, 999, 999, 0, 0, 0, 0, 0]);
+  });
+
+  it('a time that is shown covers its moment, also in the hour that occurs twice', () => {
+    const { TZ } = process.env;
+    process.env.TZ = 'Europe/Berlin';
+    try {
+      for (const [hour, spanCount] of [
+        [-1, 1],
+        [0, 2],
+        [1, 2],
+        [2, 1],
+      ] as const) {
+        const time = Date.UTC(2026, 9, 25, hour, 30, 5, 300);
+        for (const text of [formatLocalTime(time), formatExactLocalTime(time)]) {
+          const spans = parseTimeSpans(text, NOW);
+          expect(spans, text).to.have.length(spanCount);
+          expect(
+            spans.some(({ first, last }) => first <= time && time <= last),
+            text,
+          ).to.equal(true);
+        }
+      }
+    } finally {
+      if (TZ === undefined) delete process.env.TZ;
+      else process.env.TZ = TZ;
+    }
+  });
 
   it('a number of seconds may have a unit', () => {
     const texts = ['30', '0', '90s', '5m', '12h', '1d', '1.5', '500ms', '-1', 'soon', ''];

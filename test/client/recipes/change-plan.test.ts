@@ -177,6 +177,89 @@ describe(
       expect((await client.diff('/s', '/p/')).differences).to.deep.equal([]);
     });
 
+    it('a name without a slash covers its key and the keys below it, but not longer names', async () => {
+      const others = { '/prod-eu/size': '1', '/products/1': '1', '/staging2/x': '1' };
+      const rev = await setAll({ ...others, '/staging/size': '2', '/prod/old': '1' });
+      const { differences } = await client.diff('/prod', '/staging');
+      expect(differences.map(({ path }) => path)).to.deep.equal(['/old', '/size']);
+      await (await client.planPromote('/staging', '/prod', { prune: true })).apply();
+      expect(await contents()).to.deep.equal({ ...others, '/staging/size': '2', '/prod/size': '2' });
+      await setAll({ '/prod': 'key', '/prod-eu/size': '2' });
+      expect((await client.diff('/prod', rev)).differences).to.have.length(3);
+      await (await client.planRollback('/prod', rev)).apply();
+      await (await client.planPromote('/prod', '/prod-eu')).apply();
+      const expected = { '/prod/old': '1', '/prod-eu/old': '1', '/prod-eu/size': '2', '/products/1': '1' };
+      expect(await contents('/prod')).to.deep.equal(expected);
+    });
+
+    it('a JSON value is withheld exactly if an excluded member of it would change', async () => {
+      const [staging, production] = ['{"host":"s","pool":2}', '{"host":"p","pool":1}'];
+      for (const [source, target, exclude, isWithheld] of [
+        [staging, production, 'db/*', true],
+        [staging, production, '*/host', true],
+        [staging, undefined, 'db/host', true],
+        [undefined, production, 'db/host', true],
+        ['"s"', production, 'db/host', true],
+        ['["s"]', '["p"]', 'db/*', true],
+        ['{"host":"p","pool":2}', production, 'db/host', false],
+      ] as const) {
+        await client.remove({ prefix: '' });
+        await setAll({ '/s/a': '1', ...(source && { '/s/db': source }), ...(target && { '/p/db': target }) });
+        const plan = await client.planPromote('/s/', '/p/', { exclude: [exclude], prune: true });
+        expect(plan).to.deep.include({ withheld: isWithheld ? ['db'] : [], unmatchedPatterns: [] });
+        await plan.apply();
+        expect((await contents())['/p/db']).to.equal(isWithheld ? target : source);
+      }
+    });
+
+    for (const pattern of ['stats', 'stats/*', '*/hits*'])
+      for (const [namespace, from, to] of [
+        [undefined, '/s', '/p'],
+        ['/p/', undefined, ''],
+      ] as const)
+        it(`keys that ${pattern} excludes may change after the diff of "${to}", and no others`, async () => {
+          const scoped = namespace === undefined ? client : client.namespace(namespace);
+          const options = { exclude: [pattern] };
+          const plan = () =>
+            from === undefined
+              ? scoped.planUpdate(to, new Map([['a', '1']]), options)
+              : scoped.planPromote(from, to, options);
+          for (const key of ['/p/a', '/p/z']) {
+            await setAll({ '/s/a': '1', '/p/a': '2', '/p/stats/hits': '1', '/p/z': '1' });
+            const stale = await plan();
+            await client.remove(key);
+            expect((await errorOf(stale.apply())).message).to.include(
+              `exclude ${key.slice(namespace?.length)} if`,
+            );
+          }
+          const fresh = await plan();
+          await setAll({ '/p/stats/hits': '2', '/p/stats/hits2': '1' });
+          await fresh.apply();
+          expect((await client.get('/p/a')).value).to.equal('1');
+        });
+
+    it('a key among the excluded ones is not overwritten if it changes just before the commit', async () => {
+      await setAll({ '/s/a': '1', '/p/a': '2' });
+      const plan = await client.planPromote('/s/', '/p/', { exclude: ['*.tmp'] });
+      const [error] = await Promise.all([errorOf(plan.apply()), client.set('/p/a', 'theirs')]);
+      expect(error.failure).to.include({ code: 'CONFLICT', key: '/p/a' });
+      expect((await client.get('/p/a')).value).to.equal('theirs');
+    });
+
+    it('an update writes and removes the given paths in one revision, and prunes on request', async () => {
+      const rev = await setAll({ '/p/a': '1', '/p/b': '1', '/p/c': '1', '/pp': '1' });
+      const values = new Map([
+        ['a', '2'],
+        ['b', null],
+        ['d/e', '3'],
+      ]);
+      expect(await (await client.planUpdate('/p', values)).apply()).to.deep.equal({ rev: rev + 1 });
+      expect(await contents('/p/')).to.deep.equal({ '/p/a': '2', '/p/c': '1', '/p/d/e': '3' });
+      await (await client.planUpdate('/p', values, { prune: true })).apply();
+      expect(await contents()).to.deep.equal({ '/p/a': '2', '/p/d/e': '3', '/pp': '1' });
+      expect(await errorOf(client.planUpdate('/p', { a: '1' } as never))).to.include({ code: 'BAD_REQUEST' });
+    });
+
     it('a key cannot be compared with a prefix, or promoted to one', async () => {
       await setAll({ '/s': '1', '/s/a': '1' });
       for (const key of ['/s', { key: '/s', recursive: true }]) {

@@ -1,7 +1,9 @@
 // biome-ignore-all lint/suspicious/noThenProperty: a field of the protocol
 import { expect } from 'chai';
 import { planPromote, planRollback } from '../../../client/recipes/change-plan.ts';
-import { alignSelections, diff, readState } from '../../../client/recipes/diff.ts';
+import { diff } from '../../../client/recipes/diff.ts';
+import { resolveScopes } from '../../../client/recipes/key-selection.ts';
+import { readState } from '../../../client/recipes/key-state.ts';
 import { LIMITS } from '../../../src/wire/limits.ts';
 import { long } from '../../shared/long.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
@@ -20,23 +22,26 @@ long.describe(
     const read = (entries: object[], fields?: object) => context.answer('range', { rev: 9, entries }, fields);
 
     it('all pages of a state are read at the revision of the first', async () => {
-      const state = readState(context, '', {});
+      const state = readState(context, { keys: '', base: '' }, {});
       await context.answer(
         'range',
         { rev: 5, entries: [entry('a', 'v')], more: true },
         { key: '\0', to: '' },
       );
       await read([entry('b', 'v'), entry('c', 'v', 1, { lease: 7 })], { key: 'a\0', rev: 5 });
-      expect(await state).to.deep.include({ rev: 5, ranges: [{ key: '\0', to: '', count: 2 }] });
+      expect(await state).to.include({ rev: 5 });
+      expect([...(await state).entries.keys()]).to.deep.equal(['a', 'b', 'c']);
     });
 
-    it('a diff with a time resolves it for the selected keys, and reads the past first', async () => {
+    it('a diff with a time resolves it for the selected keys', async () => {
       for (const [keys, target] of [
-        ['/a', { prefix: '/a' }],
+        ['/a/', { prefix: '/a/' }],
         [{ key: '/a' }, { key: '/a' }],
         [{ key: '/a', recursive: true }, { prefix: '/a' }],
       ] as const) {
         void diff(context, keys, new Date(0));
+        await read([]);
+        if (context.ops[0] === 'range') await read([]);
         await context.answer('changes', { before: { rev: 3, time: new Date(0).toISOString() } }, target);
         await context.take('range', { rev: 3 });
       }
@@ -47,22 +52,17 @@ long.describe(
         ['/a', 'to'],
         ['/\x7f', 'key'],
       ] as const) {
-        const state = outcomeOf(readState(context, prefix, {}));
+        const state = outcomeOf(readState(context, { keys: prefix, base: prefix }, {}));
         await context.refuse('range', 'BAD_REQUEST', { field });
         expect(state.state).to.equal('rejected');
       }
-      const [denied, failed] = [1, 2].map(() => outcomeOf(alignSelections(context, '/a/', '/b', {})));
-      await context.refuse('get', 'DENIED');
-      await context.refuse('get', 'TIMEOUT');
-      expect([denied?.value, failed?.error?.code]).to.deep.equal([['/a/', '/b/'], 'TIMEOUT']);
-      expect(await alignSelections(context, { key: '/a' }, { key: '/b/' }, {})).to.deep.equal([
-        { key: '/a' },
-        { key: '/b/' },
-      ]);
-      for (const invalid of [
-        readState(context, {} as never, {}),
-        planRollback(context, '/', '3' as never),
-      ].map(promise => failureOf(promise)))
+      const [denied, failed] = [1, 2].map(() => outcomeOf(resolveScopes(context, ['/a/', '/b'], {})));
+      await context.refuse('range', 'DENIED');
+      await context.refuse('range', 'TIMEOUT');
+      expect([denied?.value?.[1].keys, failed?.error?.code]).to.deep.equal(['/b/', 'TIMEOUT']);
+      for (const invalid of [diff(context, {} as never, 1), planRollback(context, '/', '3' as never)].map(
+        promise => failureOf(promise),
+      ))
         expect(await invalid).to.include({ code: 'BAD_REQUEST' });
     });
 

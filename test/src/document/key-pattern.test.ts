@@ -1,6 +1,6 @@
 import { expect } from 'chai';
-import { matchesKeyPattern } from '../../../src/wire/key-pattern.ts';
-import { isSensitive } from '../../../src/wire/sensitive.ts';
+import { matchesKeyPattern } from '../../../src/document/key-pattern.ts';
+import { isSensitive } from '../../../src/document/sensitive.ts';
 
 describe('key patterns', () => {
   const cases: [pattern: string, matches: string[], others: string[]][] = [
@@ -31,6 +31,25 @@ describe('key patterns', () => {
   it('a parent key is sensitive only if the pattern names it without a wildcard', () => {
     const masksParent = (pattern: string) => isSensitive([{ prefix: '/p/', sensitive: [pattern] }], '/p/db');
     expect(['db/*', '*/password', 'd*/password'].filter(masksParent)).to.deep.equal(['db/*']);
+  });
+
+  it('a key is sensitive if one of its values has a sensitive member, even under a policy below it', () => {
+    const [secret, harmless] = ['{"main":{"password":"x"}}', '{"main":{"host":"x"}}'];
+    for (const prefix of ['/p/', '/p/db/']) {
+      const masks = (...values: (string | null)[]) =>
+        isSensitive([{ prefix, sensitive: ['*/password'] }], '/p/db', ...values);
+      expect([masks(harmless, secret), masks(harmless, null), masks('password')]).to.deep.equal([
+        true,
+        false,
+        false,
+      ]);
+    }
+  });
+
+  it('in a namespace, the patterns of an enclosing policy include the path to the namespace', () => {
+    expect(isSensitive([{ prefix: '/', base: 'db/', sensitive: ['db/password'] }], '/password')).to.equal(
+      true,
+    );
   });
 
   it('a key is sensitive if a pattern of any policy above it matches', () => {

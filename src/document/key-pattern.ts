@@ -22,3 +22,11 @@ function matchesWhole(pattern: string, text: string): boolean {
   }
   return text.length - last.length >= position && text.endsWith(last);
 }
+
+/**
+ * Whether a pattern names something below a path, as `db/password` does for `db`. Wildcards are not expanded here, or a
+ * pattern that starts with one would reach below every path.
+ */
+export function reachesBelow(pattern: string, path: string): boolean {
+  return pattern.replace(/^\//, '').startsWith(`${path.replace(/^\//, '')}/`);
+}

@@ -1,0 +1,65 @@
+/* The point in the past that `--rev` or `--at` names. */
+import { type Client, ClientError } from '../../client/client.ts';
+import { endsWithName } from '../../src/wire/text.ts';
+import { keyPrefix } from '../keys/prefix.ts';
+import { printNote } from '../program/command-context.ts';
+import { type Flag, type Invocation, UsageError } from '../program/command-spec.ts';
+import { formatLocalTime, parseTimeSpans, type TimeSpan } from '../program/times.ts';
+
+export const PAST_FLAGS: Readonly<Record<string, Flag>> = {
+  rev: { type: 'integer', value: 'REV', about: 'the earlier revision' },
+  at: { type: 'time', about: 'the earlier time, such as 18:00, yesterday, or 2h for two hours ago' },
+};
+
+/**
+ * A time that `changes` shows must select its version. It is rounded down to the second, so it stands for the end of
+ * that second. When daylight saving time ends, it may also have occurred twice, and the changes of `name` decide.
+ */
+export async function resolvePast(
+  command: string,
+  invocation: Invocation,
+  client: Client,
+  name: string,
+): Promise<number | Date | undefined> {
+  const { rev, at } = invocation.flags;
+  if (rev !== undefined && at !== undefined)
+    throw new UsageError(`${command}: --rev and --at are mutually exclusive`);
+  if (at === undefined) return rev === undefined ? undefined : Number(rev);
+  const spans = parseTimeSpans(String(at));
+  const revisions = await Promise.all(spans.map(span => revisionsIn(client, name, span)));
+  const index = Math.max(
+    0,
+    revisions.findIndex(revs => revs.length > 0),
+  );
+  const all = revisions.flat();
+  if (all.length > 1) {
+    const problem = `revisions from ${all[0]} to ${all.at(-1)} have that time`;
+    printNote(
+      invocation,
+      `${command}: ${problem}; using ${revisions[index]?.at(-1)}, and --rev selects another`,
+    );
+  }
+  return new Date((spans[index] as TimeSpan).last);
+}
+
+/** The revisions in which the key `name` or one below it changed, apart from leased keys. */
+async function revisionsIn(client: Client, name: string, { first, last }: TimeSpan): Promise<number[]> {
+  const revisions = new Set<number>();
+  for (const target of endsWithName(name) ? [{ key: name }, keyPrefix(name)] : [name]) {
+    try {
+      for await (const change of client.changes(target, { since: new Date(first) })) {
+        if (change.type === 'access' || change.time === undefined) continue;
+        if (Date.parse(change.time) > last) break;
+        if (!('lease' in (change.type === 'set' ? change : (change.prev ?? {})))) revisions.add(change.rev);
+      }
+    } catch (error) {
+      // A permission for `/app/` does not cover the key `/app`. If it matters, reading the keys reports it.
+      if (!(error instanceof ClientError && error.code === 'DENIED')) throw error;
+    }
+  }
+  return [...revisions].sort((a, b) => a - b);
+}
+
+export function describePast(when: number | Date): string {
+  return typeof when === 'number' ? `at revision ${when}` : `at ${formatLocalTime(when.getTime())}`;
+}

@@ -1,0 +1,51 @@
+import { isSensitive } from '../../src/document/sensitive.ts';
+import { ClientError } from '../errors.ts';
+import type { CallOptions } from '../options.ts';
+import type { Entry } from '../results.ts';
+import type { ClientContext } from './context.ts';
+import { listPolicies } from './policies.ts';
+
+/** A value. It has a `key` and a `mod` revision if it was read from the store. */
+type Version = Pick<Entry, 'value'> & Partial<Entry>;
+
+/** One write of a plan. */
+export interface Replacement {
+  readonly key: string;
+  readonly before: Version | undefined;
+  readonly after: Version | undefined;
+}
+
+/** 128 bits, since whoever can edit the source could search for two diffs with the same shorter id. */
+export const DIFF_ID_LENGTH = 32;
+
+/**
+ * A hash of what a plan writes and replaces. It is meant to be published, and a hash of a password can be reversed by
+ * guessing, so a sensitive value is represented by the key and revision that it was read from. One that is not stored
+ * has neither. It is hashed with the cluster's random `origin`, which readers of the id cannot guess.
+ */
+export async function diffIdOf(
+  context: ClientContext,
+  replacements: readonly Replacement[],
+  options: CallOptions,
+): Promise<string> {
+  const policies = await listPolicies(context, options).catch((error: unknown) => {
+    // Nodes of earlier versions and stages have no policies.
+    if (error instanceof ClientError && ['UNKNOWN_OP', 'WRONG_STAGE'].includes(error.code)) return [];
+    throw error;
+  });
+  const hash = process.getBuiltinModule('node:crypto').createHash('sha256');
+  let needsSalt = false;
+  for (const { key, before, after } of replacements) {
+    const isMasked = [key, after?.key ?? key].some(name =>
+      isSensitive(policies, context.canonicalKey(name), before?.value, after?.value),
+    );
+    const represent = (version: Version | undefined) =>
+      isMasked && version?.key !== undefined
+        ? [context.absoluteKey(version.key), version.mod]
+        : version?.value;
+    hash.update(JSON.stringify([context.absoluteKey(key), represent(before), represent(after)]));
+    needsSalt ||= isMasked && after !== undefined && after.key === undefined;
+  }
+  if (needsSalt) hash.update(String((await context.request('status', {}, options)).origin));
+  return hash.digest('hex').slice(0, DIFF_ID_LENGTH);
+}

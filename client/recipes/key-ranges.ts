@@ -1,0 +1,46 @@
+import { stemOfPrefix } from '../../src/wire/binary-key.ts';
+import { byCodePoint, prefixEnd } from '../../src/wire/key-order.ts';
+import { localError } from '../errors.ts';
+
+/** The keys from `key` up to, but excluding, `to`. An empty `to` means no end. */
+export interface KeyRange {
+  readonly key: string;
+  readonly to: string;
+}
+
+/** The smallest key that sorts after this one. */
+export function successorOf(key: string): string {
+  return `${key}\0`;
+}
+
+export function rangeOfKey(key: string): KeyRange {
+  return { key, to: successorOf(key) };
+}
+
+export function rangeOfPrefix(prefix: string): KeyRange {
+  // The keys would not start with the prefix as strings, so their paths would name other keys.
+  if (stemOfPrefix(prefix) !== prefix)
+    throw localError('BAD_REQUEST', 'the prefix ends inside a UTF-8 character; use a shorter or longer one', {
+      op: 'range',
+    });
+  return { key: prefix || successorOf(''), to: prefixEnd(prefix) ?? '' };
+}
+
+export function isInRange(key: string, range: KeyRange): boolean {
+  return byCodePoint(key, range.key) >= 0 && endsAfter(range, key);
+}
+
+/** The parts of some ranges that lie outside `hole`, in the same order. */
+export function withoutRange(ranges: readonly KeyRange[], hole: KeyRange): KeyRange[] {
+  return ranges.flatMap(range => {
+    if (!endsAfter(range, hole.key) || !endsAfter(hole, range.key)) return range;
+    return [
+      ...(byCodePoint(range.key, hole.key) < 0 ? [{ key: range.key, to: hole.key }] : []),
+      ...(hole.to !== '' && endsAfter(range, hole.to) ? [{ key: hole.to, to: range.to }] : []),
+    ];
+  });
+}
+
+function endsAfter({ to }: KeyRange, key: string): boolean {
+  return to === '' || byCodePoint(key, to) < 0;
+}

@@ -1,0 +1,160 @@
+/* Reads the keys of a scope as they are, or were, at one revision. */
+import { formatIsoTime } from '../../src/text/time.ts';
+import { isBinaryKey } from '../../src/wire/binary-key.ts';
+import { ceilingText } from '../../src/wire/key-order.ts';
+import { ClientError, localError } from '../errors.ts';
+import type { CallOptions } from '../options.ts';
+import type { Entry } from '../results.ts';
+import type { ClientContext } from './context.ts';
+import { Exclusion } from './exclusion.ts';
+import { revisionAt } from './history.ts';
+import { isInRange, type KeyRange, successorOf, withoutRange } from './key-ranges.ts';
+import { baseOf, rangesOf, type Scope } from './key-selection.ts';
+
+/** The keys of a scope at one revision. */
+export interface KeyState extends Scope {
+  readonly rev: number;
+  /** By path, which is the key without `base`. */
+  readonly entries: ReadonlyMap<string, Entry>;
+}
+
+export interface PastState extends KeyState {
+  /** Paths whose versions are no longer kept, and were not needed. */
+  readonly skippedPaths: readonly string[];
+}
+
+/** Each key that has lost its version costs a request, and lengthens the error. */
+const MAX_REPORTED_KEYS = 5;
+
+/** Reads page by page. After an error, it can go on with another revision or fewer ranges. */
+class StateReader {
+  rev: number | undefined;
+  unread: readonly KeyRange[];
+  readonly #scope: Scope;
+  readonly #entries = new Map<string, Entry>();
+
+  constructor({ keys, base }: Scope) {
+    this.#scope = { keys, base };
+    this.unread = rangesOf(keys);
+  }
+
+  async read(context: ClientContext, options: CallOptions): Promise<KeyState> {
+    for (let [range] = this.unread; range !== undefined; [range] = this.unread) {
+      const { key, to } = range;
+      const request = (end: string) => context.request('range', { key, to: end, rev: this.rev }, options);
+      const page = await request(to).catch((error: unknown) => {
+        // A prefix whose last byte is 7F or BF has a binary end, which nodes before 0.5.0 reject. They have only text
+        // keys, so the next text selects the same ones.
+        if (!(error instanceof ClientError) || error.failure.field !== 'to' || !isBinaryKey(to)) throw error;
+        return request(ceilingText(to) ?? '');
+      });
+      this.rev ??= page.rev;
+      for (const entry of page.entries) this.#entries.set(entry.key.slice(this.#scope.base.length), entry);
+      const rest = page.more ? [{ key: successorOf((page.entries.at(-1) as Entry).key), to }] : [];
+      this.unread = [...rest, ...this.unread.slice(1)];
+    }
+    return { ...this.#scope, rev: this.rev as number, entries: this.#entries };
+  }
+}
+
+export async function readState(
+  context: ClientContext,
+  scope: Scope,
+  options: CallOptions,
+): Promise<KeyState> {
+  return new StateReader(scope).read(context, options);
+}
+
+/**
+ * Reads the scope of `present` as it was at a revision or time. A busy key soon loses its kept versions, which must
+ * not matter if the key is excluded or has a lease. So this reads around each such key that a node reports.
+ */
+export async function readPastState(
+  context: ClientContext,
+  present: KeyState,
+  when: number | Date,
+  options: CallOptions,
+  exclusion = new Exclusion(),
+): Promise<PastState> {
+  const { keys, base } = present;
+  const reader = new StateReader(present);
+  const excludedRanges = exclusion.rangesAt(context, base).filter(({ isExact }) => isExact);
+  const skippedPaths: string[] = [];
+  const lostPatterns: string[] = [];
+  let firstError: ClientError | undefined;
+  /** Undefined if the past of these keys is no longer known. */
+  const revisionOf = async (target: { key: string } | { prefix: string }) => {
+    if (typeof when === 'number') return when;
+    try {
+      return Math.min(present.rev, await revisionAt(context, target, when, options));
+    } catch (error) {
+      if (!isCompacted(error)) throw error;
+      firstError ??= error;
+      return undefined;
+    }
+  };
+  // If one key makes the whole scope unknown at that time, start from another, and let the reads name it.
+  reader.rev =
+    (await revisionOf(typeof keys === 'string' || keys.recursive ? { prefix: baseOf(keys) } : keys)) ??
+    (await revisionOf({ key: (reader.unread[0] as KeyRange).key }));
+  while (reader.rev !== undefined && lostPatterns.length < MAX_REPORTED_KEYS) {
+    try {
+      const state = await reader.read(context, options);
+      if (lostPatterns.length === 0) return { ...state, skippedPaths };
+      break;
+    } catch (error) {
+      if (!isCompacted(error)) throw error;
+      firstError ??= error;
+      const lost = lostRangeOf(context, base, error);
+      if (lost === undefined) break;
+      const path = lost.key.slice(base.length);
+      const isOneKey = lost.to === successorOf(lost.key);
+      const isUnneeded =
+        isOneKey && (exclusion.covers(path) || present.entries.get(path)?.lease !== undefined);
+      const unneeded =
+        excludedRanges.find(range => isInRange(lost.key, range)) ?? (isUnneeded ? lost : undefined);
+      // A time is resolved from the kept changes, so the dropped change of this key may be the last one before it.
+      const rev: number = (unneeded === undefined ? await revisionOf({ key: lost.key }) : undefined) ?? 0;
+      if (rev > reader.rev) reader.rev = rev;
+      else {
+        if (unneeded === undefined) lostPatterns.push(isOneKey ? path : `${path}*`);
+        else skippedPaths.push(path);
+        reader.unread = withoutRange(reader.unread, unneeded ?? lost);
+      }
+    }
+  }
+  const error = firstError as ClientError;
+  throw lostPatterns.length === 0 ? error : lostVersionsError(error, base, lostPatterns, when);
+}
+
+function isCompacted(error: unknown): error is ClientError {
+  return error instanceof ClientError && error.code === 'COMPACTED';
+}
+
+/** The keys that a node blames for COMPACTED. It reports them with the prefixes of all namespaces. */
+function lostRangeOf(context: ClientContext, base: string, { failure }: ClientError): KeyRange | undefined {
+  const { key, to } = failure;
+  if (typeof key !== 'string') return undefined;
+  const absoluteBase = context.absoluteKey(base);
+  const relative = (name: string) =>
+    name.startsWith(absoluteBase) ? base + name.slice(absoluteBase.length) : '';
+  return {
+    key: relative(key) || successorOf(''),
+    to: relative(typeof to === 'string' ? to : successorOf(key)),
+  };
+}
+
+/** Its `exclude` has the patterns with which the other keys can be read. */
+function lostVersionsError(
+  cause: ClientError,
+  base: string,
+  patterns: readonly string[],
+  when: number | Date,
+): ClientError {
+  const { compacted } = cause.failure;
+  const names = patterns.map(pattern => base + pattern).join(', ');
+  const point = typeof when === 'number' ? `revision ${when}` : formatIsoTime(when.getTime());
+  const reason = 'a policy keeps only the last versions of each key, until they are purged';
+  const message = `the history of ${names} at ${point} has been compacted (${reason}); the oldest available revision is ${compacted}`;
+  return localError('COMPACTED', message, { op: 'range', cause }, { compacted, exclude: patterns });
+}

@@ -1,0 +1,37 @@
+/* Packs many writes into one transaction, so that they share a revision. */
+import { isLargeValue } from '../../src/wire/fields.ts';
+import { jsonBytesOf } from '../../src/wire/json.ts';
+import { LARGE_LIMITS, LIMITS } from '../../src/wire/limits.ts';
+import { localError } from '../errors.ts';
+import type { Txn, TxnOp } from '../options.ts';
+import type { ClientContext } from './context.ts';
+
+/** One transaction holds the others, each with as many writes as it may have. */
+export const MAX_WRITES_PER_REVISION = LIMITS.operations ** 2;
+/** Leaves room in the request line for the conditions, the message and the envelope. */
+const RESERVED_BYTES = 32_768;
+
+/** Nests the writes only if they exceed one list of operations, since older clusters cannot. */
+export function transactionOf(writes: readonly TxnOp[]): Txn {
+  const nested: TxnOp[] = [];
+  for (let start = 0; start < writes.length; start += LIMITS.operations)
+    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+    nested.push({ op: 'txn', then: writes.slice(start, start + LIMITS.operations) });
+  // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+  return { ...(hasLargeValue(writes) && { large: true }), then: nested.length > 1 ? nested : writes };
+}
+
+/** A value that was written through the etcd port may exceed the ordinary limits. */
+function hasLargeValue(writes: readonly TxnOp[]): boolean {
+  return writes.some(write => write.op === 'set' && isLargeValue(write.value));
+}
+
+export function checkFitsOneRevision(context: ClientContext, writes: readonly TxnOp[]): void {
+  const maxBytes = (hasLargeValue(writes) ? LARGE_LIMITS : LIMITS).line - RESERVED_BYTES;
+  const bytes = jsonBytesOf(writes) + writes.length * jsonBytesOf(context.absoluteKey(''));
+  if (bytes <= maxBytes && writes.length <= MAX_WRITES_PER_REVISION) return;
+  const size = `the change has ${writes.length} keys and ${bytes} bytes`;
+  const limit = `one revision can have ${MAX_WRITES_PER_REVISION} keys and ${maxBytes} bytes`;
+  const message = `${size}, but ${limit}; nothing was written. Change a longer prefix at a time, or exclude some keys`;
+  throw localError('TOO_LARGE', message, { op: 'txn' }, { limit: maxBytes });
+}

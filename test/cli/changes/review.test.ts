@@ -1,0 +1,114 @@
+import { expect } from 'chai';
+import type { Client } from '../../../client/client.ts';
+import { encodeBinaryValue } from '../../../src/wire/binary-value.ts';
+import { backUpAndRestore, clientAs, logIn, startFromBackup } from '../../shared/features.ts';
+import { simulated } from '../../shared/simulated.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
+
+describe(
+  'reviewing a change before it is applied',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest({ nodes: 1 });
+    const PROMOTE = ['promote', '/s/', '/p/'];
+    let client: Client;
+
+    beforeEach(() => {
+      client = cluster.client();
+    });
+
+    const read = async (key: string) => (await client.get(key)).value;
+    async function idOf(...args: string[]): Promise<string> {
+      const { status, out, err } = await cluster.run(...args, '--dry-run');
+      const [, id = ''] = /--diff-id ([\da-f]{32})\n$/.exec(err) ?? [];
+      expect([status, id.length, out.includes(id)], err).to.deep.equal([0, 32, false]);
+      return id;
+    }
+
+    it('--diff-id applies the reviewed diff, and none that an edit on either side has altered', async () => {
+      const logo = encodeBinaryValue(Buffer.of(0xff));
+      await client.set('/s/лого', logo);
+      await client.set('/p/лого', 'old');
+      const id = await idOf(...PROMOTE);
+      for (const [key, original] of [
+        ['/s/лого', logo],
+        ['/p/лого', 'old'],
+        ['/s/new', null],
+      ] as const) {
+        const { rev } = await client.set(key, 'edited');
+        expect(await cluster.run(...PROMOTE, '--diff-id', id), key).to.include({ status: 1 });
+        expect(await client.get(key)).to.include({ rev });
+        await (original === null ? client.remove(key) : client.set(key, original));
+      }
+      expect(await cluster.run(...PROMOTE, '--diff-id=')).to.include({ status: 1 });
+      expect(await cluster.run('promote', '/s/', '/q/', '--diff-id', id)).to.include({ status: 1 });
+      await client.set('/s/lock', 'me', { ttl: 600 });
+      expect(await cluster.run(...PROMOTE, '--diff-id', id)).to.include({ status: 0 });
+      expect(await read('/p/лого')).to.equal(logo);
+    });
+
+    it('the id of a rollback holds until the prefix changes', async () => {
+      const rollback = ['rollback', '/p/', '--rev', String((await client.set('/p/a', '1')).rev)];
+      await client.set('/p/a', '2');
+      const stale = await idOf(...rollback);
+      await client.set('/p/b', '2');
+      expect(await cluster.run(...rollback, '--diff-id', stale)).to.include({ status: 1 });
+      expect(await cluster.run(...rollback, '--diff-id', await idOf(...rollback))).to.include({ status: 0 });
+      expect([await read('/p/a'), await read('/p/b')]).to.deep.equal(['1', null]);
+    });
+
+    it('the id does not depend on a sensitive value, but notices that it was written', async () => {
+      await client.setPolicy('/p/', { sensitive: ['*/password'] });
+      const backup = cluster.path('before.ndjson');
+      const ids = [];
+      await cluster.run('backup', backup);
+      for (const password of ['hunter2', 'guess']) {
+        client = await startFromBackup(cluster, backup);
+        await client.set('/s/db', JSON.stringify({ password }));
+        ids.push(await idOf(...PROMOTE), await idOf(...PROMOTE, '--reveal'));
+      }
+      expect(new Set(ids).size).to.equal(1);
+      await client.set('/s/db', '{"password":"other"}');
+      expect(await idOf(...PROMOTE)).not.to.equal(ids[0]);
+    });
+
+    it('an id with a sensitive value that is not stored cannot be reproduced in another cluster', async () => {
+      await client.setPolicy('/p/', { sensitive: ['password'] });
+      const idFor = async (path: string, value: string) =>
+        (await client.planUpdate('/p/', new Map([[path, value]]))).diffId();
+      const [secret, plain] = [await idFor('password', 'a'), await idFor('size', 'a')];
+      expect(await idFor('password', 'a'))
+        .to.equal(secret)
+        .and.not.equal(await idFor('password', 'b'));
+      client = await backUpAndRestore(cluster);
+      expect(await idFor('password', 'a')).not.to.equal(secret);
+      expect(await idFor('size', 'a')).to.equal(plain);
+    });
+
+    it('a user who may only read gets the id that a writer applies', async () => {
+      await client.set('/s/a', '1');
+      client = await logIn(cluster, { read: ['/s/', '/p/'] });
+      const id = await idOf('promote', '/s', '/p');
+      cluster.env.RAFTLINE_USER = 'root';
+      expect(await cluster.run(...PROMOTE, '--diff-id', id)).to.include({ status: 0 });
+    });
+
+    it('a dry run fails on the quota that would stop a rollback, and names the way forward', async () => {
+      await client.setPolicy('/p/', { keepVersions: 5 });
+      const root = await logIn(cluster, { write: ['/p/'], limits: { bytes: 230 } });
+      client = clientAs(cluster, 'app');
+      await client.set('/p/big', 'a'.repeat(100));
+      const rollback = ['rollback', '/p', '--rev', String((await client.set('/p/a', '1')).rev)];
+      await client.set('/p/big', 'b'.repeat(100));
+      await client.set('/p/a', '2');
+      for (const flag of ['--yes']) {
+        const { status, err } = await cluster.run(...rollback, flag);
+        expect(status, flag).to.equal(4);
+        expect(err).to.include('exclude keys such as /p/big').and.not.include('purge');
+      }
+      await idOf(...rollback, '--exclude', 'big');
+      expect(await read('/p/a')).to.equal('2');
+      await root.request('set-role', { role: 'app', limits: { bytes: 400 } });
+      expect(await cluster.run(...rollback)).to.include({ status: 0 });
+    });
+  }),
+);
