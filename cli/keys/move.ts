@@ -1,7 +1,12 @@
 import { type Client, ClientError, type Entry, type TxnOp, type WriteOptions } from '../../client/client.ts';
+import { MAX_WRITES_PER_REVISION, transactionOf } from '../../client/recipes/one-revision.ts';
+import { KEY_OPS } from '../../src/wire/key-ops.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { endsWithName, keyBytes } from '../../src/wire/text.ts';
-import { clientCommand, printConfirmation, reportNoResult } from '../program/command-context.ts';
+import { describeUnprotected } from '../changes/lost-protection.ts';
+import { policiesOf } from '../changes/sensitive.ts';
+import { findViolations, rejectViolations } from '../changes/violations.ts';
+import { clientCommand, printConfirmation, printNote, reportNoResult } from '../program/command-context.ts';
 import { MESSAGE_FLAG, messageOf, UsageError } from '../program/command-spec.ts';
 import {
   formatCount,
@@ -11,21 +16,31 @@ import {
   printError,
   quoteIfNeeded,
 } from '../program/output.ts';
-import { batchesOf, largeFieldFor } from './batches.ts';
+import { batchesOf } from './batches.ts';
 import { keyPrefix } from './prefix.ts';
 
-/** Each key takes two operations: a set and a remove. */
-const MAX_KEYS_PER_TXN = LIMITS.operations / 2;
 /** The maximum number of attempts for a batch that conflicts with concurrent writes. */
 const MAX_ATTEMPTS = 100;
+/** A large batch may never get through between the writes of an application. After this many attempts it is split. */
+const MAX_ATTEMPTS_IF_LARGE = 3;
+
+type ListedEntry = Pick<Entry, 'key'> & Partial<Entry>;
+
+interface MovedBatch {
+  readonly moved: number;
+  readonly rev: number;
+}
 
 export const move = clientCommand({
   name: 'move',
   hasSession: true,
   about: 'renames a key, or all keys with a prefix',
   usage: 'move PREFIX TO [--overwrite]',
-  details: `With /a/ and /b/, the key /a/x becomes /b/x. Without trailing slashes, /a means that key and all keys under it. Up to
-${MAX_KEYS_PER_TXN} keys are renamed in one revision, and more in several atomic batches, so an interrupted move can be resumed by running it again.
+  details: `With /a/ and /b/, the key /a/x becomes /b/x. Without trailing slashes, /a means that key and all keys under it. All values
+are first checked against the schemas of the destination. They are renamed in one revision, unless they exceed about 1 MB or keep
+changing. Then there are several atomic batches, and an interrupted move can be resumed by running it again.
+
+Policies and kept versions stay with the old names. A warning says which protection the keys lose.
 
 Concurrent writes and leases are preserved, but renaming the key of a lock or service registration makes its holder lose it. If a
 destination key exists, nothing is renamed and the exit status is 1, unless --overwrite is given. Other keys under the destination
@@ -55,6 +70,15 @@ are never touched. If an application keeps writing the old names, those keys are
       const message = `${formatCount(taken.length, 'key')} would be replaced, such as ${quoteIfNeeded(taken[0] ?? '')}`;
       return reportNoResult(invocation, `move: ${message}; nothing was renamed (--overwrite replaces them)`);
     }
+    const violations = await findViolations(client, () => mover.copies());
+    if (violations.length > 0) return rejectViolations('move', violations);
+    const policies = await policiesOf(client);
+    const loss = await describeUnprotected(
+      { prefix: from, policies },
+      { prefix: to, policies },
+      mover.originals(),
+    );
+    if (loss !== undefined) printNote(invocation, `move: warning: ${loss}`);
     const totals = { moved: 0, revisions: 0, rev: 0 };
     try {
       for await (const { moved, rev } of mover.run()) {
@@ -128,16 +152,32 @@ class KeyMover {
     return { keys: names.size, taken: existingDestinations };
   }
 
-  /** Renames all keys. Yields each revision, with the number of keys in it. */
-  async *run(): AsyncGenerator<{ readonly moved: number; readonly rev: number }> {
-    const entries = this.#listEntries(this.from, true);
-    for await (const batch of batchesOf(entries, entry => this.#writesFor(entry))) {
-      const batchResult = await this.#moveBatch(batch);
-      if (batchResult !== undefined) yield batchResult;
-    }
+  originals(): AsyncGenerator<ListedEntry> {
+    return this.#listEntries(this.from, true);
   }
 
-  async *#listEntries(prefix: string, values: boolean): AsyncGenerator<Pick<Entry, 'key'> & Partial<Entry>> {
+  /** The keys as they would be after the move. */
+  async *copies(): AsyncGenerator<{ key: string; value: string }> {
+    for await (const { key, value } of this.originals())
+      yield { key: this.#newKeyOf(key), value: value ?? '' };
+  }
+
+  /** Renames all keys. Yields each revision, with the number of keys in it. */
+  async *run(): AsyncGenerator<MovedBatch> {
+    const { level = 0 } = await this.#client.status();
+    const maxWrites = level >= KEY_OPS.txn.level ? MAX_WRITES_PER_REVISION : LIMITS.operations;
+    yield* this.#moveAll(this.originals(), maxWrites);
+  }
+
+  async *#moveAll(
+    entries: AsyncIterable<ListedEntry> | Iterable<ListedEntry>,
+    maxWrites: number,
+  ): AsyncGenerator<MovedBatch> {
+    for await (const batch of batchesOf(entries, entry => this.#writesFor(entry), maxWrites))
+      yield* this.#moveBatch(batch);
+  }
+
+  async *#listEntries(prefix: string, values: boolean): AsyncGenerator<ListedEntry> {
     if (endsWithName(prefix)) {
       const { rev: _, ok: __, ...entry } = await this.#client.get(prefix);
       if (entry.value !== null) yield entry;
@@ -150,7 +190,7 @@ class KeyMover {
     return this.to + key.slice(this.from.length);
   }
 
-  #writesFor({ key, value, lease, mod = 0 }: Pick<Entry, 'key'> & Partial<Entry>): TxnOp[] {
+  #writesFor({ key, value, lease, mod = 0 }: ListedEntry): TxnOp[] {
     const target = { key: this.#newKeyOf(key), value: value ?? '', ...(lease !== undefined && { lease }) };
     return [
       { op: 'set', ...target, ...(!this.#overwrites && { if: { absent: true } }) },
@@ -158,16 +198,16 @@ class KeyMover {
     ];
   }
 
-  /** Renames a batch in one revision, retrying on conflict. Undefined if other clients have removed all its keys. */
-  async #moveBatch(batch: readonly (Pick<Entry, 'key'> & Partial<Entry>)[]) {
+  /** Renames a batch in one revision, retrying on conflict. Yields nothing if other clients have removed all its keys. */
+  async *#moveBatch(batch: readonly ListedEntry[]): AsyncGenerator<MovedBatch> {
     let entries = batch;
     for (let attempt = 1; entries.length > 0; attempt += 1) {
+      const writes = entries.flatMap(entry => this.#writesFor(entry));
+      if (attempt > MAX_ATTEMPTS_IF_LARGE && writes.length > LIMITS.operations)
+        return yield* this.#moveAll(entries, LIMITS.operations);
       try {
-        const writes = entries.flatMap(entry => this.#writesFor(entry));
-        // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-        const request = { then: writes, ...largeFieldFor(writes) };
-        const { rev } = await this.#client.txn(request, this.#writeOptions);
-        return { moved: entries.length, rev };
+        const { rev } = await this.#client.txn(transactionOf(writes), this.#writeOptions);
+        return yield { moved: entries.length, rev };
       } catch (error) {
         if (!(error instanceof ClientError) || attempt === MAX_ATTEMPTS) throw error;
         const current = (await this.#client.getMany(entries.map(({ key }) => key))).filter(
@@ -181,6 +221,5 @@ class KeyMover {
         entries = current;
       }
     }
-    return undefined;
   }
 }

@@ -59,9 +59,34 @@ describe(
       expect(await entries()).to.deep.equal({ '/b/x': '/a/x', '/b/y': '/a/y', '/b/z': '/b/z' });
     });
 
+    it('nothing is renamed if one value violates the schema of the destination, and otherwise all at once', async () => {
+      await client.setPolicy('/b/', { schema: { additionalProperties: { type: 'integer' } } });
+      const values = new Map(Array.from({ length: 100 }, (_, index) => [String(index), '1']));
+      await (await client.planUpdate('/a/', values.set('z', 'text'))).apply();
+      const rejected = await move('/a/', '/b/');
+      expect(rejected).to.include({ status: 2, out: '' });
+      expect(rejected.err).to.include('/b/z must be integer');
+      expect(Object.keys(await entries()).filter(key => key.startsWith('/b/'))).to.deep.equal([]);
+      await client.set('/a/z', '1');
+      expect(JSON.parse((await move('/a/', '/b/', '--json')).out)).to.include({ moved: 101, revisions: 1 });
+    });
+
+    it('a move warns if the keys leave the protection of their policy', async () => {
+      await client.setPolicy('/a/', { keepVersions: 2, sensitive: ['db/password'] });
+      for (const key of ['/a/db/password', '/a/size']) await client.set(key, '1');
+      expect((await move('/a/size', '/a/length')).err).to.equal('');
+      expect((await move('/a/db', '/a/pg')).err)
+        .to.include('--sensitive')
+        .and.not.include('--keep-versions');
+      expect((await move('/a/', '/b/')).err).to.include('under /b/, no versions are kept');
+    });
+
     long.it('a move that is killed and rerun loses neither keys nor concurrent writes', async () => {
       const names = Array.from({ length: 600 }, (_, index) => String(index));
-      await Promise.all(names.map(name => client.set(`/a/${name}`, '0')));
+      // More than fits in one revision. The padding leaves a number intact.
+      await Promise.all(
+        names.map(name => client.set(`/a/${name}`, '0'.padEnd(Number(name) < 50 ? 0 : 8_000))),
+      );
       let added = 0;
       let isDone = false;
       /** Keeps incrementing the old keys, like an application that does not know the new names yet. */

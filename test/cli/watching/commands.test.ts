@@ -1,12 +1,21 @@
 import { readFileSync } from 'node:fs';
 import { expect } from 'chai';
+import { batchesOf } from '../../../cli/keys/batches.ts';
 import type { Client } from '../../../client/client.ts';
+import { transactionOf } from '../../../client/recipes/one-revision.ts';
 import { encodeBinaryValue } from '../../../src/wire/binary-value.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { Program } from '../../shared/program.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
+
+/** What a `move` that does not fit in one revision does to its source. */
+async function removeInBatches(client: Client, prefix: string): Promise<void> {
+  const removalsOf = (keys: string[]) => keys.map(key => ({ op: 'remove' as const, key }));
+  for await (const keys of batchesOf(client.list(prefix), key => removalsOf([key]), 64))
+    await client.txn(transactionOf(removalsOf(keys)), { timeout: 60_000 });
+}
 
 describe(
   'the env, render and watch commands',
@@ -83,7 +92,7 @@ describe(
         cluster.launch('watch', '/old/', ...settle, '--', 'sh', '-c', `echo $(wc -l) >> "${watched}"`);
         const runs = () => [rendered, watched].map(path => readFileSync(path, 'utf8'));
         await advance(1_000);
-        expect((await run('move', '/old/', '/new/')).out).to.include('in 5 revisions');
+        await removeInBatches(cluster.client(), '/old/');
         await advance(200);
         expect(runs()).to.deep.equal(['300\n', '300\n']);
         await advance(10_000);
@@ -140,9 +149,7 @@ long.describe('env --watch with a command that keeps running', function () {
       'env | grep -c ^MOVED_; exec sleep 600',
     );
     await server.waitForOutput(/300\n/);
-    expect((await cluster.run('move', '--timeout', '60s', '/old/', '/new/')).out).to.include(
-      'in 5 revisions',
-    );
+    await removeInBatches(client, '/old/');
     await eventually('env has seen the end of the move', () =>
       server.errors.includes('all keys were removed'),
     );
