@@ -7,7 +7,7 @@ import type { AccountName, Ledger } from './ledger.ts';
 /** The share of the heap for the state and the runtime. The rest is for requests, snapshots and garbage. */
 const STATE_RATIO = 0.65;
 /** The share for the state at its peak: with the snapshots in flight, and during the removal of all keys. */
-const PEAK_RATIO = 0.9;
+const PEAK_RATIO = 0.88;
 /** The share that one write may reach while it is applied. */
 const LIMIT_RATIO = 0.95;
 /** A follower with less memory than the majority can reach this share, since the cluster keeps accepting writes. */
@@ -38,6 +38,7 @@ export class Headroom {
   readonly #capacityBytes: number;
   #state: 'available' | 'measuring' | 'full' = 'available';
   #nextMeasurementAt = 0;
+  #isBuildingStore = false;
   /** What the heap held beyond the accounts after the last collection, and the lower value of the last two. */
   #lastUnaccountedBytes = MIN_RUNTIME_BYTES;
   #unaccountedBytes = MIN_RUNTIME_BYTES;
@@ -115,8 +116,13 @@ export class Headroom {
     return Math.max(MIN_RUNTIME_BYTES, this.#unaccountedBytes);
   }
 
-  /** Called after the accounts have changed. */
-  update(now: number): void {
+  /**
+   * Called after the accounts have changed. `isBuildingStore`: a long command or a snapshot is building the next store,
+   * which the accounts do not show yet. A measurement would mistake it for memory of the runtime.
+   */
+  update(now: number, isBuildingStore = false): void {
+    this.#isBuildingStore = isBuildingStore;
+    if (isBuildingStore) return;
     const { freeBytes } = this;
     if (this.isFull && freeBytes > RECOVERY_RATIO * this.#capacityBytes) this.#state = 'available';
     const isCrossing = this.#state === 'available' && freeBytes < 0;
@@ -131,6 +137,7 @@ export class Headroom {
 
   /** A collection keeps what became garbage while it ran, so an increase counts only once the next one confirms it. */
   #onMeasured(usedBytes: number): void {
+    if (this.#isBuildingStore) return;
     const { removals: _, ...allocated } = this.#ledger.accounts;
     const unaccountedBytes = Object.values(allocated).reduce((rest, { bytes }) => rest - bytes, usedBytes);
     this.#unaccountedBytes = Math.min(unaccountedBytes, this.#lastUnaccountedBytes);

@@ -339,7 +339,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     for (const chunk of ready.snapshotChunks) this.#incomingSnapshot.receive(chunk);
     this.#reads.serveUpTo(this.#state.lastApplied);
     this.#watches.afterReadyCycle();
-    this.#storeMemory.update();
+    this.#storeMemory.update(this.#loading !== undefined || this.#writes.isInLongCommand);
     const changes = this.#cluster.takeChanges();
     this.#incomingSnapshot.afterReadyCycle();
     this.#compaction.afterReadyCycle(ready.committed.length + ready.reads.length > 0);

@@ -18,7 +18,7 @@ export class StoreMemory {
   }
 
   /** Called in each Ready cycle, since a small heap can fill between two sweeps. */
-  update(): void {
+  update(isBuildingStore = false): void {
     const { store, state, clock, memory, ledger } = this.#context;
     const { accounts } = ledger;
     const { history, memory: sizes } = store;
@@ -38,7 +38,7 @@ export class StoreMemory {
     accounts.history.set(history.bytes - history.awaitedBytes);
     if (history.earlyCompactions > this.#earlyCompactions) this.#shortUntil = now + history.retentionMs;
     this.#earlyCompactions = history.earlyCompactions;
-    memory.update(now);
+    memory.update(now, isBuildingStore);
     state.isFull = memory.isFull;
   }
 

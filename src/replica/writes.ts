@@ -391,6 +391,10 @@ export class Writes {
     accepted.push({ responder, until, term, size, loggedAt: this.#toPropose.sweptAt });
   }
 
+  get isInLongCommand(): boolean {
+    return this.#longCommand !== undefined;
+  }
+
   /** Applies an entry and replies to its client. Returns false if it is unfinished and needs another call. */
   apply({ index, term, command }: Entry): boolean {
     const proposed = this.#proposed.get(index);

@@ -75,6 +75,12 @@ describe('the memory that a node has left', () => {
     expect(memory.usage.runtime).to.equal(600 * MB);
   });
 
+  it('a store that is still being built is not mistaken for memory of the runtime', () => {
+    memory.update(0, true);
+    heap.fill(0.7);
+    expect(memory.usage.runtime).to.equal(8 * MB);
+  });
+
   it('a full node keeps measuring, and so notices memory that no account has released', () => {
     heap.fill(0.7);
     heap.hold({});
@@ -96,10 +102,10 @@ describe('the memory that a node has left', () => {
   });
 
   for (const account of ['removals', 'snapshots', 'watches'] as const)
-    it(`the account for ${account} counts toward the peak of 90%, and not toward the 65% of the state`, () => {
+    it(`the account for ${account} counts toward the peak of 88%, and not toward the 65% of the state`, () => {
       heap.hold({ keys: 492, [account]: 200 });
       expect(memory.freeBytes).to.equal(150 * MB);
-      heap.hold({ [account]: 390 });
+      heap.hold({ [account]: 370 });
       expect(memory.freeBytes).to.equal(10 * MB);
       expect(memory.isExhausted, 'a reserve is not allocated').to.equal(account !== 'removals');
     });

@@ -25,6 +25,11 @@ const txn = (ops: readonly object[]) =>
   ]);
 const batch = (prefix: string, value: string, fields = {}) =>
   txn(Array.from({ length: 128 }, (_, index) => set(`${prefix}/${index}`, value, fields)));
+/** Removes every key, and then rolls that back. */
+const FAILING_REMOVAL = txn([
+  { op: 'remove', prefix: '/' },
+  { op: 'remove', key: '/first', if: [{ key: '/first', value: 'other' }] },
+]);
 
 let cluster: Cluster;
 
@@ -139,8 +144,6 @@ long.describe('a node whose memory fills up', function () {
       expect(await backUp()).to.be.above(0.2 * heap * MEBIBYTE);
       await expectCatchUp('n2');
       expect((await send({ op: 'status' }, 'n2')).snapshot.index).to.equal(index);
-      const failedRemoval = txn([{ op: 'remove', prefix: '/' }, set('/absent', '', { keep: 'value' })]);
-      expect((await send(failedRemoval)).error?.code).to.be.oneOf(['NO_SPACE', 'KEY_NOT_FOUND']);
       await accept({ op: 'revoke', lease });
       await accept({ op: 'remove', prefix: '/' });
       await restart();
@@ -152,13 +155,14 @@ long.describe('a node whose memory fills up', function () {
 
   it('the tiny keys of a full heap can be removed at once, although a policy keeps their versions', async () => {
     await start(128, 1);
-    expect(await write(1_500, index => batch(`/k/${index}`, ''))).to.equal(undefined);
+    expect(await write(1_400, index => batch(`/k/${index}`, ''))).to.equal(undefined);
     await accept({ op: 'set-policy', prefix: '/', keepVersions: 5 });
     const { lease } = await accept({ op: 'grant', ttl: 3_600 });
     expect(await fill(128, index => batch(`/k/leased/${index}`, '', { lease }))).to.be.above(0.7);
+    expect((await send(FAILING_REMOVAL)).error?.code).to.equal('CONFLICT');
     await accept({ op: 'remove', prefix: '/k/' });
     await restart();
-    expect((await accept({ op: 'purge', prefix: '/' })).purged).to.equal(192_000);
+    expect((await accept({ op: 'purge', prefix: '/' })).purged).to.equal(1_400 * 128);
   });
 
   it('two-byte values that pack poorly are rejected in time, also while a stalled backup holds their old versions', async () => {

@@ -71,7 +71,7 @@ describe('full memory', () => {
   });
 
   it('a write that adds data waits while earlier writes may fill the memory, or while it is being measured', () => {
-    const node = nodeWith(1_000_000, 0.9);
+    const node = nodeWith(1_000_000, 0.88);
     expect([10_000, 100_000].map(unappliedBytes => check(node, SET, { unappliedBytes }))).to.eql([
       'ok',
       'wait',
@@ -83,14 +83,14 @@ describe('full memory', () => {
   });
 
   it('a policy that keeps versions is accepted only if the removal of its keys can be paid in advance', () => {
-    expect(check(nodeWith(400_000, 0.9), KEEP_VERSIONS)).to.equal('ok');
-    const node = nodeWith(200_000, 0.9);
+    expect(check(nodeWith(400_000, 0.88), KEEP_VERSIONS)).to.equal('ok');
+    const node = nodeWith(200_000, 0.88);
     expect(check(node, KEEP_VERSIONS)).to.match(/^keeping the versions of these keys needs 1 MB/);
     expect(check(node, { ...KEEP_VERSIONS, prefix: '/k/1' })).to.equal('ok');
   });
 
   it('a full node lets an operator lower the number of kept versions', () => {
-    const node = nodeWith(0, 0.9, KEEP_VERSIONS);
+    const node = nodeWith(0, 0.88, KEEP_VERSIONS);
     expect(check(node, { ...KEEP_VERSIONS, keepVersions: 1 }, { isFull: true })).to.equal('ok');
   });
 
