@@ -1,51 +1,69 @@
 import type { Frontend } from '../net/frontend.ts';
-import { type Responder, timeoutOf, timeoutOutcome } from '../ports/requests.ts';
+import { type Client, type Identity, type Responder, timeoutOf, timeoutOutcome } from '../ports/requests.ts';
 import type { Request } from '../wire/ops.ts';
-import type { Outcome } from '../wire/reply.ts';
+import { type Outcome, outcomeOfError } from '../wire/reply.ts';
 
 /**
  * A pending gRPC, HTTP or etcd request. Only its first outcome counts: the service's reply, or a timeout.
  *
  * The line protocol has its own leaner `LineRequest`, which was 20% slower as a subclass of this class.
  */
-export abstract class PendingRequest implements Responder {
-  protected readonly server: Frontend;
-  readonly #startedAt: number;
-  /** The request. If it was invalid, this holds only its operation. */
-  request: Pick<Request, 'op' | 'timeout'>;
+export class PendingRequest implements Responder {
+  readonly request: Request;
+  readonly identity: Identity;
+  readonly client?: Client;
   /** The time at which the request times out, on the clock of the server. */
   deadline: number;
   login: number | undefined = undefined;
-  #hasReplied = false;
+  protected readonly server: Frontend;
+  readonly #startedAt: number;
+  readonly #id: number;
+  #onOutcome: Responder['reply'] | undefined;
 
-  constructor(server: Frontend, request: Pick<Request, 'op' | 'timeout'>) {
+  constructor(
+    server: Frontend,
+    request: Request,
+    identity: Identity,
+    onOutcome: Responder['reply'],
+    client?: Client,
+  ) {
     this.server = server;
-    this.#startedAt = server.now();
     this.request = request;
+    this.identity = identity;
+    if (client !== undefined) this.client = client;
+    this.#onOutcome = onOutcome;
+    this.#startedAt = server.now();
     this.deadline = this.#startedAt + timeoutOf(request);
+    this.#id = server.timedRequests.add(this);
   }
 
-  get hasReplied(): boolean {
-    return this.#hasReplied;
+  execute(): void {
+    try {
+      if (this.#onOutcome !== undefined) this.server.serve(this.request, this);
+    } catch (error) {
+      this.server.log('%s failed: %O', this.request.op, error);
+      this.reply(outcomeOfError(error));
+    }
   }
 
   reply(outcome: Outcome, onSent?: () => void): void {
-    if (this.#hasReplied) return;
-    this.#hasReplied = true;
+    const onOutcome = this.#onOutcome;
+    if (onOutcome === undefined) return;
+    this.#onOutcome = undefined;
+    this.server.timedRequests.delete(this.#id);
     this.server.meter?.recordReply(this.request.op, outcome, this.server.now() - this.#startedAt);
-    this.sendReply(outcome, onSent);
+    onOutcome(outcome, onSent);
   }
 
-  protected abstract sendReply(outcome: Outcome, onSent?: () => void): void;
-
   /** The outcome is indefinite: a write may still take effect. */
-  timeOut(): void {
-    this.reply(timeoutOutcome(this.request, true));
+  timeOut(now: number): void {
+    if (this.deadline <= now) this.reply(timeoutOutcome(this.request, true));
   }
 
   /** Called when the client disconnects. Expiring the deadline keeps a request that has not started from running. */
   abandon(): void {
-    this.#hasReplied = true;
+    this.#onOutcome = undefined;
+    this.server.timedRequests.delete(this.#id);
     this.deadline = this.server.now();
   }
 }

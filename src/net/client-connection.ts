@@ -2,11 +2,12 @@ import type { Socket } from 'node:net';
 import { ConnectionFlow, type DisconnectCause } from '../memory/connection-flow.ts';
 import { LARGE_REPLY_BYTES } from '../memory/reply-reservations.ts';
 import type { Clock } from '../ports/clock.ts';
-import type { Client, Identity } from '../ports/requests.ts';
+import type { Identity } from '../ports/requests.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import type { Request } from '../wire/ops.ts';
 import { ClientRecord } from './client-list.ts';
 import type { Frontend } from './frontend.ts';
+import type { Receiver } from './receiver.ts';
 
 /** Longer credentials cannot be valid, and must not occupy the queue of password checks. */
 const MAX_AUTHORIZATION_LENGTH = 4_096;
@@ -44,7 +45,7 @@ export class ClientConnection {
   /** The identity behind the latest request, which may carry credentials of its own. */
   caller: Identity = this.identity;
   /** The receivers of watch notifications. gRPC and HTTP connections have one per call. */
-  readonly receivers = new Set<Client>();
+  readonly receivers = new Set<Receiver>();
   /** Set while this connection exceeds the connection limit. */
   overflow: { readonly since: number; readonly rejection: Failure } | undefined;
   readonly #host: Host;
@@ -151,6 +152,11 @@ export class ClientConnection {
       if (maxBytes !== undefined && bytes >= maxBytes) return maxBytes;
     }
     return bytes < LARGE_REPLY_BYTES ? 0 : bytes;
+  }
+
+  shutDown(): void {
+    for (const receiver of this.receivers) receiver.announceShutDown();
+    this.handler?.shutDown?.();
   }
 
   disconnect(cause: DisconnectCause): void {

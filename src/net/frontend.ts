@@ -1,4 +1,5 @@
 import type { Server, Socket } from 'node:net';
+import { TransientMap } from '../collections/transient-map.ts';
 import { FlowControl } from '../memory/flow-control.ts';
 import { boundedByHeap, PROCESS_HEAP } from '../memory/heap.ts';
 import { Ledger } from '../memory/ledger.ts';
@@ -37,10 +38,9 @@ export interface PortProtocols {
 
 /** A gRPC, HTTP or etcd server, for what concerns all of its connections. */
 export interface ProtocolListener {
-  /** Called periodically to time out calls. */
   sweep?(now: number): void;
   /** Ends the calls that would not finish by themselves. */
-  shutDown(): void;
+  shutDown?(): void;
   close?(): void;
 }
 
@@ -87,6 +87,8 @@ export abstract class Frontend {
   readonly security: Security;
   readonly partialLineTimeoutMs: number;
   readonly log = logger('server');
+  /** The pending gRPC, HTTP and etcd requests. A line connection times out its own. */
+  readonly timedRequests = new TransientMap<{ timeOut(now: number): void }>();
   /** These two must be set before `listen`. Peers that use gRPC speak HTTP/2 on the main port. */
   readonly listeners: ProtocolListener[] = [];
   acceptHttp2: Acceptor | undefined;
@@ -151,14 +153,6 @@ export abstract class Frontend {
     let pending = 0;
     for (const { handler } of this.#connections) pending += handler?.pending ?? 0;
     return pending;
-  }
-
-  get received(): { readonly reserved: number } {
-    return { reserved: this.ledger.accounts.requests.bytes };
-  }
-
-  get backlog(): { readonly total: number } {
-    return { total: this.ledger.accounts.replies.bytes };
   }
 
   serve(request: Request, responder: Responder): void {
@@ -257,6 +251,7 @@ export abstract class Frontend {
     this.#overflowConnections.sweep(now, this.#connections.size <= this.#maxClients);
     this.flowControl.sweep(SWEEP_INTERVAL_MS);
     this.security.sweep(now);
+    for (const request of this.timedRequests.values()) request.timeOut(now);
     for (const listener of this.listeners) listener.sweep?.(now);
   }
 
@@ -269,8 +264,8 @@ export abstract class Frontend {
     const clientsClosed = new Promise<void>(resolve => {
       this.#onClientsClosed = resolve;
     });
-    for (const listener of this.listeners) listener.shutDown();
-    for (const { handler } of this.#connections) handler?.shutDown?.();
+    for (const listener of this.listeners) listener.shutDown?.();
+    for (const connection of this.#connections) connection.shutDown();
     const timer = this.clock.after(SHUTDOWN_TIMEOUT_MS, () => this.#onClientsClosed?.());
     if (this.connections > 0) await clientsClosed;
     timer.stop();

@@ -1,14 +1,12 @@
 import { createHash } from 'node:crypto';
-import { TransientMap } from '../../collections/transient-map.ts';
 import type { Frontend } from '../../net/frontend.ts';
 import type { Clock } from '../../ports/clock.ts';
-import type { Client, Identity } from '../../ports/requests.ts';
+import type { Client, Responder } from '../../ports/requests.ts';
 import { isReadTxn } from '../../state/read-transaction.ts';
 import { MAX_LARGE_RESULT_CHARACTERS } from '../../state/result-budget.ts';
 import { type Failure, RaftlineError } from '../../wire/errors.ts';
 import { OPS, type Request } from '../../wire/ops.ts';
 import type { ReplyOf } from '../../wire/replies.ts';
-import type { Outcome } from '../../wire/reply.ts';
 import type { Status } from '../../wire/status.ts';
 import { PendingRequest } from '../pending-request.ts';
 import { localStatus } from '../readiness.ts';
@@ -34,7 +32,6 @@ export class RequestBridge implements EtcdNode {
   readonly leaseIds: LeaseIds;
   readonly #memberId: number;
   #clusterId = 0;
-  readonly #pending = new TransientMap<EtcdRequest>();
   /** The highest revision in any response header. Replies from the leader can put it ahead of the local store. */
   #highestRepliedRev = 0;
   #hasFirstRevision = false;
@@ -86,25 +83,24 @@ export class RequestBridge implements EtcdNode {
 
   #send<Sent extends Request>(request: Sent, call: Call, client?: Client): Promise<ReplyOf<Sent['op']>> {
     return new Promise((resolve, reject) => {
-      const pending = new EtcdRequest(this.server, request, call, client, outcome => {
-        this.#pending.delete(id);
-        removeCancelListener();
-        if (outcome.ok) resolve(outcome as ReplyOf<Sent['op']>);
-        else reject(this.#toEtcdError(outcome.error, call));
-      });
       try {
         checkEtcdRequest(request, call, this.server.service.stage);
       } catch (error) {
         reject(error instanceof RaftlineError ? errorFromFailure(error.failure) : error);
         return;
       }
-      const id = this.#pending.add(pending);
+      const pending = new EtcdRequest(this.server, request, call, client, (outcome, onSent) => {
+        removeCancelListener();
+        if (outcome.ok) resolve(outcome as ReplyOf<Sent['op']>);
+        else reject(this.#toEtcdError(outcome.error, call));
+        // Defer `onSent` by a microtask, so that the caller receives the outcome before any notification.
+        if (onSent !== undefined) void Promise.resolve().then(onSent);
+      });
       const removeCancelListener = call.onCancelled(() => {
-        this.#pending.delete(id);
         pending.abandon();
         reject(new EtcdError('CANCELLED', 'etcdserver: request canceled'));
       });
-      this.server.serve(request, pending);
+      pending.execute();
     });
   }
 
@@ -133,10 +129,6 @@ export class RequestBridge implements EtcdNode {
   get status(): Status {
     return localStatus(this.server.service);
   }
-
-  sweep(now: number): void {
-    for (const request of this.#pending.values()) if (request.deadline <= now) request.timeOut();
-  }
 }
 
 /** Far above the line limit, because etcd clients expect a whole range in one response. */
@@ -144,40 +136,26 @@ export const MAX_REPLY_BYTES = MAX_LARGE_RESULT_CHARACTERS;
 
 class EtcdRequest extends PendingRequest {
   readonly maxReplyBytes: number;
-  readonly identity: Identity;
-  readonly client?: Client;
   readonly skipsRateLimit: boolean;
-  readonly #server: Frontend;
-  readonly #onOutcome: (outcome: Outcome) => void;
 
   constructor(
     server: Frontend,
     request: Request,
     call: Call,
     client: Client | undefined,
-    onOutcome: (outcome: Outcome) => void,
+    onOutcome: Responder['reply'],
   ) {
-    super(server, request);
-    this.#server = server;
+    super(server, request, call.identity, onOutcome, client);
     // With a small heap, the node would disconnect a client whose unread reply has `MAX_REPLY_BYTES`.
     const canBeTruncated = request.op === 'range' || isReadTxn(request);
     this.maxReplyBytes = canBeTruncated
       ? Math.min(MAX_REPLY_BYTES, server.ledger.accounts.replies.maxBytes)
       : MAX_REPLY_BYTES;
-    this.identity = call.identity;
     this.deadline = Math.min(this.deadline, call.deadline);
-    if (client !== undefined) this.client = client;
-    this.#onOutcome = onOutcome;
     this.skipsRateLimit = call.skipsRateLimit === true;
   }
 
   waiveRateLimit(): boolean {
-    return admitLockRelease(this.#server.service.store, this.login, this.request as Request);
-  }
-
-  protected override sendReply(outcome: Outcome, onSent?: () => void): void {
-    this.#onOutcome(outcome);
-    // Defer `onSent` by a microtask, so that the caller receives the outcome before any notification.
-    if (onSent !== undefined) void Promise.resolve().then(onSent);
+    return admitLockRelease(this.server.service.store, this.login, this.request);
   }
 }

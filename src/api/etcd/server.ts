@@ -49,7 +49,6 @@ export class EtcdListener implements ProtocolListener {
   }
 
   sweep(now: number): void {
-    this.#requests.sweep(now);
     this.#dispatcher.sweep(now);
   }
 

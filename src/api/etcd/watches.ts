@@ -1,5 +1,6 @@
+import { Receiver } from '../../net/receiver.ts';
 import { sleep } from '../../ports/clock.ts';
-import type { Client, ClientListener, Identity, Notification } from '../../ports/requests.ts';
+import type { Identity, Notification } from '../../ports/requests.ts';
 import type { Work } from '../../state/store.ts';
 import { runToCompletion } from '../../state/work.ts';
 import { ERRORS, type Failure } from '../../wire/errors.ts';
@@ -56,7 +57,7 @@ interface WatchNotification {
  * One Watch stream, whose watches map one-to-one to watches of the node. Requests are handled sequentially, since
  * clients match `created` responses to them by order.
  */
-class WatchStream implements Client {
+class WatchStream extends Receiver {
   /** etcd's clients wait for each `created` response before they request the next watch. */
   readonly allowsEarlyAck = true;
   readonly acceptsAnyRevisionSize = true;
@@ -69,16 +70,14 @@ class WatchStream implements Client {
   /** Whether a progress request is being handled, and whether another has arrived meanwhile. */
   #isReportingProgress = false;
   #isProgressRequested = false;
-  #listener: ClientListener | undefined;
-  #isClosed = false;
 
   constructor(node: EtcdNode, call: StreamCall<WatchRequest, WatchResponse>) {
+    super(call.connection);
     this.#node = node;
     this.#call = call;
-    call.connection.receivers.add(this);
     call.onMessage(request => this.#receive(request));
-    call.onDrain(() => this.#listener?.onDrain());
-    call.onCancelled(() => this.#markClosed());
+    call.onDrain(() => this.drain());
+    call.onCancelled(() => this.close());
   }
 
   get identity(): Identity {
@@ -93,15 +92,6 @@ class WatchStream implements Client {
     return this.#call.isPacing;
   }
 
-  get isClosed(): boolean {
-    return this.#isClosed;
-  }
-
-  setListener(listener: ClientListener): void {
-    if (this.#isClosed) listener.onClose();
-    else this.#listener = listener;
-  }
-
   #receive(request: WatchRequest): Promise<void> {
     this.#requestChain = this.#requestChain
       .then(() => this.#handleRequest(request))
@@ -110,7 +100,7 @@ class WatchStream implements Client {
   }
 
   async #handleRequest({ createRequest, cancelRequest, progressRequest }: WatchRequest): Promise<void> {
-    if (this.#isClosed) return;
+    if (this.isClosed) return;
     if (createRequest !== null) await this.#create(createRequest);
     else if (cancelRequest !== null) await this.#cancel(cancelRequest.watchId);
     else if (progressRequest !== null) {
@@ -189,7 +179,7 @@ class WatchStream implements Client {
   }
 
   async #rejectWatch(id: Int64, error: EtcdError): Promise<void> {
-    if (this.#isClosed) return;
+    if (this.isClosed) return;
     const { code, retry, compacted }: Partial<Failure> = error.failure ?? {};
     // End the stream on a retryable error: clients then fail over, whereas they give up on a rejected watch.
     if (retry === true && code !== 'BUSY') {
@@ -342,18 +332,15 @@ class WatchStream implements Client {
   }
 
   #end(error: EtcdError): void {
-    if (this.#isClosed) return;
-    this.#markClosed();
+    if (this.isClosed) return;
+    this.close();
     this.#call.end(error);
   }
 
-  #markClosed(): void {
-    if (this.#isClosed) return;
-    this.#isClosed = true;
+  override close(): void {
     this.#watches.clear();
     this.#watchesByNumber.clear();
-    this.#call.connection.receivers.delete(this);
-    this.#listener?.onClose();
+    super.close();
   }
 }
 

@@ -6,6 +6,7 @@ import {
 import { CallFlow } from '../../memory/call-flow.ts';
 import type { ClientConnection, ConnectionHandler } from '../../net/client-connection.ts';
 import { REQUEST_TIMEOUT_MS } from '../../net/client-limits.ts';
+import type { Frontend } from '../../net/frontend.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
 import { type AdmittedCall, serviceErrorOf } from './calls.ts';
@@ -33,13 +34,15 @@ export const admittedCalls = new WeakMap<Metadata, AdmittedCall>();
  */
 export class GrpcAdmission implements ConnectionHandler {
   readonly connection: ClientConnection;
+  readonly #server: Frontend;
   /** When each call whose request has not arrived began, the oldest first. */
   readonly #receivingSince = new Map<TransportCall, number>();
   /** The part of the socket's `bytesRead` that is known not to be buffered. */
   #settledBytes = 0;
   #reservedBytes = 0;
 
-  constructor(connection: ClientConnection) {
+  constructor(server: Frontend, connection: ClientConnection) {
+    this.#server = server;
     this.connection = connection;
     connection.protocol = 'grpc';
     connection.flow.setBufferedBytes(SESSION_BYTES);
@@ -55,7 +58,7 @@ export class GrpcAdmission implements ConnectionHandler {
           // The login comes before the request is read, which may be too large for an anonymous client.
           onReceiveMetadata: (metadata, receive) => {
             const proceed = (caller: AdmittedCall['caller']): void => {
-              admittedCalls.set(metadata, { connection, flow, caller });
+              admittedCalls.set(metadata, { server: this.#server, connection, flow, caller });
               if (this.#receivingSince.has(call)) receive(metadata);
             };
             const caller = connection.authenticate(metadata.get('authorization')[0]?.toString());

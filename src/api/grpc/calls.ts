@@ -9,13 +9,14 @@ import type { CallFlow } from '../../memory/call-flow.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import { TOO_MANY_REQUESTS } from '../../net/client-limits.ts';
 import type { Frontend } from '../../net/frontend.ts';
+import { Receiver } from '../../net/receiver.ts';
 import type { Clock } from '../../ports/clock.ts';
 import {
   type Client,
-  type ClientListener,
   type Identity,
   type Notification,
   type NotifiedRevision,
+  type Responder,
   timeoutOf,
 } from '../../ports/requests.ts';
 import type { Work } from '../../state/store.ts';
@@ -33,7 +34,7 @@ import {
 } from '../../wire/grpc.ts';
 import { LARGE_LIMITS, LIMITS } from '../../wire/limits.ts';
 import { isMutating, type Request } from '../../wire/ops.ts';
-import { failed, type Outcome, outcomeOfError } from '../../wire/reply.ts';
+import { type Outcome, outcomeOfError } from '../../wire/reply.ts';
 import { checkRequest } from '../../wire/request.ts';
 import { encodeOnce } from '../encoded-revisions.ts';
 import { PendingRequest } from '../pending-request.ts';
@@ -66,102 +67,87 @@ export function readRequest(method: Method, bytes: Buffer): IncomingRequest {
 
 /** What the admission of a call has established, before its request was read. */
 export interface AdmittedCall {
+  readonly server: Frontend;
   readonly connection: ClientConnection;
   readonly flow: CallFlow;
   readonly caller: Identity | Failure;
 }
 
-abstract class GrpcRequest extends PendingRequest {
-  protected readonly method: Method;
-  protected readonly admitted: AdmittedCall;
-  readonly identity: Identity;
-
-  constructor(method: Method, server: Frontend, admitted: AdmittedCall) {
-    super(server, { op: method.op });
-    this.method = method;
-    this.admitted = admitted;
-    this.identity = 'code' in admitted.caller ? admitted.connection.identity : admitted.caller;
+/**
+ * Validates a request, and executes it once memory for its reply is reserved. `timeoutMs` is the time left until its
+ * gRPC deadline.
+ */
+function serve(
+  method: Method,
+  { server, connection, flow, caller }: AdmittedCall,
+  call: ServerUnaryCall<IncomingRequest, Buffer>,
+  incoming: IncomingRequest,
+  onOutcome: Responder['reply'],
+  timeoutMs: number,
+  client?: Client,
+): void {
+  let request: Request;
+  try {
+    if ('failure' in incoming) throw new RaftlineError(incoming.failure);
+    request = checkRequest(incoming.fields, server.service.stage);
+    if ('code' in caller) throw new RaftlineError(caller);
+  } catch (error) {
+    const outcome = outcomeOfError(error);
+    server.meter?.recordReply(method.op, outcome, 0);
+    onOutcome(outcome);
+    return;
   }
-
-  /** Validates the request, and executes it. `timeoutMs` is the time left until its gRPC deadline. */
-  protected start(incoming: IncomingRequest, timeoutMs = Number.POSITIVE_INFINITY): void {
-    const { connection, flow, caller } = this.admitted;
-    try {
-      if ('failure' in incoming) throw new RaftlineError(incoming.failure);
-      const request = checkRequest(incoming.fields, this.server.service.stage);
-      const remainingMs = Math.min(timeoutOf(request), timeoutMs);
-      this.request = request;
-      if ('code' in caller) throw new RaftlineError(caller);
-      connection.recordCall(caller);
-      const bytes = connection.bytesToReserve([request]);
-      // The default timeout starts once memory for the reply is reserved. gRPC itself enforces the call's deadline.
-      this.deadline =
-        request.timeout === undefined ? Number.POSITIVE_INFINITY : this.server.now() + remainingMs;
-      if (bytes === 0) this.#execute(request, remainingMs);
-      else flow.reserveReply(bytes, () => this.#execute(request, remainingMs));
-    } catch (error) {
-      this.reply(outcomeOfError(error));
-    }
-  }
-
-  #execute(request: Request, remainingMs: number): void {
-    if (this.hasReplied) return;
-    this.deadline = Math.min(this.deadline, this.server.now() + remainingMs);
-    try {
-      this.server.serve(request, this);
-    } catch (error) {
-      this.server.log('%s failed: %O', request.op, error);
-      this.reply(outcomeOfError(error));
-    }
-  }
-
-  protected encode(fields: Readonly<Fields>): Buffer {
-    return this.method.definition.responseSerialize(toMessage(this.method.reply, fields));
-  }
+  connection.recordCall(caller);
+  const pending = new PendingRequest(server, request, caller, onOutcome, client);
+  call.once('cancelled', () => pending.abandon());
+  const remainingMs = Math.min(timeoutOf(request), timeoutMs);
+  // The default timeout starts once memory for the reply is reserved. gRPC itself enforces the deadline of the call.
+  pending.deadline = request.timeout === undefined ? Number.POSITIVE_INFINITY : server.now() + remainingMs;
+  const execute = (): void => {
+    pending.deadline = Math.min(pending.deadline, server.now() + remainingMs);
+    pending.execute();
+  };
+  const bytes = connection.bytesToReserve([request]);
+  if (bytes === 0) execute();
+  else flow.reserveReply(bytes, execute);
 }
 
-/** A call with one reply. */
-export class UnaryCall extends GrpcRequest {
-  readonly #sendUnaryData: sendUnaryData<Buffer>;
+function encode({ definition, reply }: Method, fields: Readonly<Fields>): Buffer {
+  return definition.responseSerialize(toMessage(reply, fields));
+}
 
-  constructor(
-    method: Method,
-    call: ServerUnaryCall<IncomingRequest, Buffer>,
-    done: sendUnaryData<Buffer>,
-    server: Frontend,
-    admitted: AdmittedCall,
-  ) {
-    super(method, server, admitted);
-    this.#sendUnaryData = done;
-    call.once('cancelled', () => this.abandon());
-    if (!admitted.flow.reserveRequest(call.request.size)) this.reply(failed(TOO_MANY_REQUESTS));
-    else this.start(call.request, msUntilDeadline(call.getDeadline(), server.clock));
-  }
-
-  protected override sendReply(outcome: Outcome, onSent?: () => void): void {
-    const { connection, flow } = this.admitted;
+/** Serves a call with one reply. */
+export function serveUnary(
+  method: Method,
+  admitted: AdmittedCall,
+  call: ServerUnaryCall<IncomingRequest, Buffer>,
+  done: sendUnaryData<Buffer>,
+): void {
+  const { server, connection, flow } = admitted;
+  const onOutcome: Responder['reply'] = (outcome, onSent) => {
     flow.releaseRequest();
     if (connection.socket.destroyed) return;
-    const result = outcome.ok ? this.#encodeReply(outcome) : outcome.error;
-    if (!Buffer.isBuffer(result)) {
-      this.#sendUnaryData(serviceErrorOf(result));
-      return;
-    }
+    const result = outcome.ok ? encodeReply(server, method, outcome) : outcome.error;
+    if (!Buffer.isBuffer(result)) return done(serviceErrorOf(result));
     flow.addUnread(result.length);
-    this.#sendUnaryData(null, result);
+    done(null, result);
     onSent?.();
-  }
+  };
+  const incoming = flow.reserveRequest(call.request.size)
+    ? call.request
+    : { size: 0, failure: TOO_MANY_REQUESTS };
+  serve(method, admitted, call, incoming, onOutcome, msUntilDeadline(call.getDeadline(), server.clock));
+}
 
-  #encodeReply({ ok, ...reply }: Outcome): Buffer | Failure {
-    try {
-      return this.encode(reply as Fields);
-    } catch (error) {
-      // BAD_ENCODING would promise that a write had no effect.
-      if (error instanceof BinaryKeyError && !isMutating(this.method.op)) return error.failure;
-      this.server.log('%s: cannot encode reply: %O', this.method.op, error);
-      // The request was executed; only its reply cannot be encoded.
-      return failure('INTERNAL', `internal error: ${error}`);
-    }
+function encodeReply(server: Frontend, method: Method, { ok, ...reply }: Outcome): Buffer | Failure {
+  try {
+    return encode(method, reply as Fields);
+  } catch (error) {
+    // BAD_ENCODING would promise that a write had no effect.
+    if (error instanceof BinaryKeyError && !isMutating(method.op)) return error.failure;
+    server.log('%s: cannot encode reply: %O', method.op, error);
+    // The request was executed; only its reply cannot be encoded.
+    return failure('INTERNAL', `internal error: ${error}`);
   }
 }
 
@@ -177,53 +163,44 @@ const DEFAULT_CLIENT_MAX_MESSAGE_BYTES = 4_194_304;
 const encodedNotifications = new WeakMap<Notification, { replyType: MessageType; bytes: Buffer }>();
 
 /** A server-streaming call: the events of a watch, or the chunks of a backup. */
-export class StreamCall extends GrpcRequest implements Client {
+export class StreamCall extends Receiver {
+  readonly identity: Identity;
+  readonly #method: Method;
+  readonly #flow: CallFlow;
   readonly #call: ServerWritableStream<IncomingRequest, Buffer>;
-  #listener: ClientListener | undefined;
-  #isFinished = false;
   /** The store's revision when the watch started; events up to it are history. Set to 0 once an event is sent. */
   #replayEndRev = 0;
 
-  constructor(
-    method: Method,
-    call: ServerWritableStream<IncomingRequest, Buffer>,
-    server: Frontend,
-    admitted: AdmittedCall,
-  ) {
-    super(method, server, admitted);
+  constructor(method: Method, admitted: AdmittedCall, call: ServerWritableStream<IncomingRequest, Buffer>) {
+    super(admitted.connection);
+    this.identity = 'code' in admitted.caller ? {} : admitted.caller;
+    this.#method = method;
+    this.#flow = admitted.flow;
     this.#call = call;
-    call.once('cancelled', () => {
-      this.deadline = server.now();
-      this.#markFinished();
-    });
-    if (method.op === 'watch') admitted.connection.receivers.add(this);
-    this.start(call.request);
+    call.once('cancelled', () => this.close());
+    serve(method, admitted, call, call.request, this.#onOutcome, Number.POSITIVE_INFINITY, this);
   }
 
-  get client(): Client {
-    return this;
-  }
-
-  protected override sendReply(outcome: Outcome, onSent?: () => void): void {
-    if (this.#isFinished) return;
+  readonly #onOutcome: Responder['reply'] = (outcome, onSent) => {
+    if (this.isClosed) return;
     if (!outcome.ok) {
       this.#endWithError(outcome.error.code, outcome.error.message, outcome.error);
       return;
     }
     const { ok, ...reply } = outcome as Outcome & Fields;
-    if (this.method.op === 'watch') this.#replayEndRev = Number(reply.rev);
-    this.#write(this.encode(reply));
+    if (this.#method.op === 'watch') this.#replayEndRev = Number(reply.rev);
+    this.#write(encode(this.#method, reply));
     onSent?.();
     // A watch continues after its reply; any other call ends with it.
-    if (this.method.op === 'watch') return;
-    this.#markFinished();
+    if (this.#method.op === 'watch') return;
+    this.close();
     this.#call.end();
-  }
+  };
 
   *prepare(notification: Notification): Work<void> {
     const { revision } = notification;
     if (revision === undefined) return;
-    const replyType = this.method.reply;
+    const replyType = this.#method.reply;
     try {
       const { chunks = [] } = yield* encodeOnce(
         revision,
@@ -239,11 +216,11 @@ export class StreamCall extends GrpcRequest implements Client {
 
   /** Concatenated protobuf messages decode as one, with the lists joined. */
   *#encodeChunks(revision: NotifiedRevision): Generator<Buffer> {
-    for (const fields of revision.chunks()) yield this.encode(fields);
+    for (const fields of revision.chunks()) yield encode(this.#method, fields);
   }
 
   push(notification: Notification): void {
-    if (this.#isFinished) return;
+    if (this.isClosed) return;
     const rev = notification.revision?.rev ?? 0;
     const closed = rev === 0 ? notification.fields.closed : undefined;
     if (closed !== undefined) {
@@ -251,11 +228,11 @@ export class StreamCall extends GrpcRequest implements Client {
       this.#endWithError(code, message, details);
       return;
     }
-    const replyType = this.method.reply;
+    const replyType = this.#method.reply;
     let cached = encodedNotifications.get(notification);
     try {
       if (cached?.replyType !== replyType) {
-        cached = { replyType, bytes: this.encode(notification.fields) };
+        cached = { replyType, bytes: encode(this.#method, notification.fields) };
         encodedNotifications.set(notification, cached);
       }
       if (cached.bytes.length > DEFAULT_CLIENT_MAX_MESSAGE_BYTES && rev > 0 && rev <= this.#replayEndRev) {
@@ -278,48 +255,27 @@ export class StreamCall extends GrpcRequest implements Client {
   }
 
   get isFull(): boolean {
-    return this.admitted.flow.isFull;
+    return this.#flow.isFull;
   }
 
   get isStalled(): boolean {
-    return this.admitted.flow.isStalled;
-  }
-
-  get isClosed(): boolean {
-    return this.#isFinished;
-  }
-
-  setListener(listener: ClientListener): void {
-    if (this.#isFinished) listener.onClose();
-    else this.#listener = listener;
-  }
-
-  /** Lets a watch send a final notification. */
-  shutDown(): void {
-    this.#listener?.onShutDown();
+    return this.#flow.isStalled;
   }
 
   #write(bytes: Buffer): void {
-    const { flow } = this.admitted;
+    const flow = this.#flow;
     flow.addUnread(bytes.length);
     this.#call.write(bytes, () => {
       const wasFull = flow.isFull;
       flow.addUnread(-bytes.length);
-      if (wasFull && !flow.isFull && !this.#isFinished) this.#listener?.onDrain();
+      if (wasFull && !flow.isFull) this.drain();
     });
   }
 
   /** Ends the call with an error, which follows all messages that were pushed before. */
   #endWithError(code: ErrorCode, message: string, details: Record<string, unknown>): void {
-    this.#markFinished();
+    this.close();
     this.#call.emit('error', serviceErrorOf(failure(code, message, details)));
-  }
-
-  #markFinished(): void {
-    if (this.#isFinished) return;
-    this.#isFinished = true;
-    this.admitted.connection.receivers.delete(this);
-    this.#listener?.onClose();
   }
 }
 

@@ -18,7 +18,6 @@ import descriptor, {
   type IDescriptorProto,
   type IFileDescriptorProto,
 } from 'protobufjs/ext/descriptor/index.js';
-import { TransientMap } from '../../collections/transient-map.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import {
   ALWAYS_SERVED_OPS,
@@ -30,10 +29,9 @@ import type { Frontend, ProtocolListener } from '../../net/frontend.ts';
 import type { Address } from '../../wire/address.ts';
 import { failure } from '../../wire/errors.ts';
 import { CLIENT_SERVICES, METHODS, type Method, RAFT_SERVICE, schema, serviceOf } from '../../wire/grpc.ts';
-import type { PendingRequest } from '../pending-request.ts';
 import { localStatus, unreadyReason } from '../readiness.ts';
 import { admittedCalls, GrpcAdmission, rejectCall } from './admission.ts';
-import { type AdmittedCall, type IncomingRequest, readRequest, StreamCall, UnaryCall } from './calls.ts';
+import { type AdmittedCall, type IncomingRequest, readRequest, StreamCall, serveUnary } from './calls.ts';
 import { MAX_MESSAGE_BYTES, type PeerMessages, RaftCall, readMessages } from './peer-stream.ts';
 
 /** The HTTP/2 limit on concurrent streams. Clients queue calls beyond it. */
@@ -52,8 +50,6 @@ export class GrpcServer implements ProtocolListener {
   readonly #health: HealthService;
   /** By the name that gRPC's `getPeer` gives a connection. */
   readonly #admissions = new Map<string, GrpcAdmission>();
-  readonly #calls = new TransientMap<PendingRequest>();
-  readonly #streams = new Set<StreamCall>();
   #healthCheckedAt = 0;
   #isShuttingDown = false;
   #isIdle = false;
@@ -88,16 +84,10 @@ export class GrpcServer implements ProtocolListener {
   #register(method: Method): void {
     const { path, responseStream } = method.definition;
     const handle: UntypedHandleCall = responseStream
-      ? (call: ServerWritableStream<IncomingRequest, Buffer>) => {
-          const stream = new StreamCall(method, call, this.#server, admissionOf(call));
-          this.#trackCall(stream);
-          if (stream.isClosed) return;
-          this.#streams.add(stream);
-          call.once('close', () => this.#streams.delete(stream));
-        }
-      : (call: ServerUnaryCall<IncomingRequest, Buffer>, done: sendUnaryData<Buffer>) => {
-          this.#trackCall(new UnaryCall(method, call, done, this.#server, admissionOf(call)));
-        };
+      ? (call: ServerWritableStream<IncomingRequest, Buffer>) =>
+          void new StreamCall(method, admissionOf(call), call)
+      : (call: ServerUnaryCall<IncomingRequest, Buffer>, done: sendUnaryData<Buffer>) =>
+          serveUnary(method, admissionOf(call), call, done);
     const read = (bytes: Buffer) => readRequest(method, bytes);
     const type = responseStream ? 'serverStream' : 'unary';
     this.#grpc.register(path, handle, (bytes: Buffer) => bytes, read, type);
@@ -113,10 +103,6 @@ export class GrpcServer implements ProtocolListener {
     return isRejected ? rejectCall(call, overflow.rejection, clock) : admission.admit(call);
   };
 
-  #trackCall(call: PendingRequest): void {
-    if (!call.hasReplied) this.#calls.add(call);
-  }
-
   #acceptPeerCall(call: ServerDuplexStream<PeerMessages, PeerMessages>): void {
     const { peers, clock, ledger } = this.#server;
     if (peers === undefined) call.destroy();
@@ -130,7 +116,7 @@ export class GrpcServer implements ProtocolListener {
 
   readonly #accept = (connection: ClientConnection): GrpcAdmission => {
     const { socket } = connection;
-    const admission = new GrpcAdmission(connection);
+    const admission = new GrpcAdmission(this.#server, connection);
     // gRPC identifies a call's connection only by the client's address and port, so these must be unique. They can
     // collide if a client connects from one port to two addresses of this machine.
     const name = `${socket.remoteAddress}:${socket.remotePort}`;
@@ -148,10 +134,6 @@ export class GrpcServer implements ProtocolListener {
   };
 
   sweep(now: number): void {
-    for (const [id, call] of this.#calls) {
-      if (call.deadline <= now) call.timeOut();
-      if (call.hasReplied) this.#calls.delete(id);
-    }
     if (this.#isShuttingDown) this.#closeIdleConnections();
     if (now - this.#healthCheckedAt < HEALTH_CHECK_INTERVAL_MS) return;
     this.#healthCheckedAt = now;
@@ -164,16 +146,17 @@ export class GrpcServer implements ProtocolListener {
    */
   #closeIdleConnections(): void {
     const wasIdle = this.#isIdle;
-    this.#isIdle = this.#calls.size === 0 && this.#streams.size === 0;
+    const connections = Array.from(this.#admissions.values(), ({ connection }) => connection);
+    this.#isIdle =
+      this.#server.timedRequests.size === 0 && connections.every(({ receivers }) => receivers.size === 0);
     if (!wasIdle || !this.#isIdle) return;
-    for (const { connection } of this.#admissions.values())
-      if (connection.role !== 'peer' && connection.flow.unreadBytes === 0) connection.socket.end();
+    for (const { role, flow, socket } of connections)
+      if (role !== 'peer' && flow.unreadBytes === 0) socket.end();
   }
 
   shutDown(): void {
     this.#isShuttingDown = true;
     this.#health.shutDown();
-    for (const stream of this.#streams) stream.shutDown();
     this.#injector.drain(SHUTDOWN_TIMEOUT_MS);
   }
 

@@ -2,14 +2,8 @@ import type { ClientConnection } from '../../net/client-connection.ts';
 import { type ResponseHeaders, TEXT_HEADERS } from '../../net/exchange.ts';
 import type { Frontend } from '../../net/frontend.ts';
 import type { Http1Exchange } from '../../net/http1-exchange.ts';
-import type { Timer } from '../../ports/clock.ts';
-import {
-  type Client,
-  type ClientListener,
-  type Identity,
-  type Notification,
-  timeoutOf,
-} from '../../ports/requests.ts';
+import { Receiver } from '../../net/receiver.ts';
+import type { Client, Identity, Notification } from '../../ports/requests.ts';
 import { decodeBinaryValue } from '../../wire/binary-value.ts';
 import { type ErrorCode, type Failure, failure, rejectRequest } from '../../wire/errors.ts';
 import { LIMITS } from '../../wire/limits.ts';
@@ -134,7 +128,6 @@ const LOGIN_REQUIRED = failed(
 /** Serves the key routes. Each maps to an operation of the line protocol, with the same permissions and limits. */
 export class KeyRoutes {
   readonly #server: Frontend;
-  readonly #longPolls = new Set<LongPoll>();
 
   constructor(server: Frontend) {
     this.#server = server;
@@ -170,8 +163,11 @@ export class KeyRoutes {
 
   #execute(request: Request, identity: Identity, client?: Client): Promise<Outcome> {
     return new Promise(resolve => {
-      const pending = new HttpRequest(this.#server, request, identity, client, resolve);
-      this.#server.serve(request, pending);
+      const onOutcome = (outcome: Outcome, onSent?: () => void): void => {
+        resolve(outcome);
+        onSent?.();
+      };
+      new PendingRequest(this.#server, request, identity, onOutcome, client).execute();
     });
   }
 
@@ -181,11 +177,9 @@ export class KeyRoutes {
     waitTimeout: number,
     identity: Identity,
     { response }: Http1Exchange,
-    { receivers }: ClientConnection,
+    connection: ClientConnection,
   ): Promise<Failure | undefined> {
-    const longPoll = new LongPoll();
-    this.#longPolls.add(longPoll);
-    receivers.add(longPoll);
+    const longPoll = new LongPoll(connection);
     response.once('close', () => longPoll.end());
     const timer = this.#server.clock.after(waitTimeout, () => longPoll.end());
     try {
@@ -197,42 +191,7 @@ export class KeyRoutes {
     } finally {
       timer.stop();
       longPoll.end();
-      this.#longPolls.delete(longPoll);
-      receivers.delete(longPoll);
     }
-  }
-
-  /** Fails all long polls. */
-  shutDown(): void {
-    for (const longPoll of this.#longPolls) longPoll.shutDown();
-  }
-}
-
-/** An HTTP request that awaits the service's reply. `client` is set for a watch. */
-class HttpRequest extends PendingRequest {
-  readonly identity: Identity;
-  readonly client?: Client;
-  readonly #resolve: (outcome: Outcome) => void;
-  readonly #timer: Timer;
-
-  constructor(
-    server: Frontend,
-    request: Request,
-    identity: Identity,
-    client: Client | undefined,
-    resolve: (outcome: Outcome) => void,
-  ) {
-    super(server, request);
-    this.identity = identity;
-    if (client !== undefined) this.client = client;
-    this.#resolve = resolve;
-    this.#timer = server.clock.after(timeoutOf(request), () => this.timeOut());
-  }
-
-  protected override sendReply(outcome: Outcome, onSent?: () => void): void {
-    this.#timer.stop();
-    this.#resolve(outcome);
-    onSent?.();
   }
 }
 
@@ -241,10 +200,8 @@ function isOutsideHistory(code: string): boolean {
 }
 
 /** Receives the notifications of a watch, and completes at the first event. */
-class LongPoll implements Client {
+class LongPoll extends Receiver {
   readonly isFull = false;
-  isClosed = false;
-  #listener: ClientListener | undefined;
   #resolve: (reason?: Failure) => void = () => {};
   readonly done = new Promise<Failure | undefined>(resolve => {
     this.#resolve = resolve;
@@ -259,20 +216,9 @@ class LongPoll implements Client {
     this.end(isChange ? undefined : failure(code, message ?? '', details));
   }
 
-  setListener(listener: ClientListener): void {
-    if (this.isClosed) listener.onClose();
-    else this.#listener = listener;
-  }
-
-  shutDown(): void {
-    this.#listener?.onShutDown();
-  }
-
   end(reason?: Failure): void {
-    if (this.isClosed) return;
-    this.isClosed = true;
     this.#resolve(reason);
-    this.#listener?.onClose();
+    this.close();
   }
 }
 

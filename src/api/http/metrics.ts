@@ -52,11 +52,11 @@ const GAUGES: GaugeTable<(status: Status, server: Frontend) => number> = {
   raftline_pending_requests: ['Client requests awaiting a reply', (_, server) => server.pending],
   raftline_received_bytes: [
     'Bytes of partially received and pending requests',
-    (_, server) => server.received.reserved,
+    (_, server) => server.ledger.accounts.requests.bytes,
   ],
   raftline_unread_characters: [
-    'Characters of replies that clients have not read yet',
-    (_, server) => server.backlog.total,
+    'Bytes of replies that clients have not read yet',
+    (_, server) => server.ledger.accounts.replies.bytes,
   ],
 };
 

@@ -102,10 +102,6 @@ export class HttpListener implements ProtocolListener {
     return !isLoopback(host) && isIP(host) === 0;
   }
 
-  shutDown(): void {
-    this.#keyRoutes.shutDown();
-  }
-
   close(): void {
     this.#metrics.close();
   }

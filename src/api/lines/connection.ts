@@ -12,14 +12,9 @@ import {
 } from '../../net/client-limits.ts';
 import { type InputFault, LineInput } from '../../net/line-input.ts';
 import { ReplyWriter } from '../../net/output.ts';
+import { Receiver } from '../../net/receiver.ts';
 import { parseHandshake } from '../../peers/incoming-lines.ts';
-import {
-  type Client,
-  type ClientListener,
-  type Identity,
-  type Notification,
-  timeoutOf,
-} from '../../ports/requests.ts';
+import { type ClientListener, type Identity, type Notification, timeoutOf } from '../../ports/requests.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
 import { LIMITS } from '../../wire/limits.ts';
 import type { Request, RequestId } from '../../wire/ops.ts';
@@ -74,7 +69,7 @@ type Phase =
   | { readonly is: 'closed' };
 
 /** A client of the line protocol: reads request lines, passes them to the service and writes the replies. */
-export class Connection implements Client, ConnectionHandler {
+export class Connection extends Receiver implements ConnectionHandler {
   readonly #server: LineServer;
   readonly #connection: ClientConnection;
   readonly #flow: ConnectionFlow;
@@ -87,14 +82,13 @@ export class Connection implements Client, ConnectionHandler {
   readonly #pendingWithId = new PendingSet();
   /** Requests that later lines wait for: a login, which changes their user, or one that waits for reply memory. */
   #barriers = 0;
-  /** Receives drain and close events for the watches and backups that push to this client. */
-  #listener: ClientListener | undefined;
   /** When the lines that are being handled were read. Their timeouts start then. */
   #readAt = 0;
   /** True while `onLine` handles a request. Other methods then leave the `#updateFlowControl` call to `onLine`. */
   #isHandlingLine = false;
 
   constructor(server: LineServer, connection: ClientConnection) {
+    super(connection);
     const { socket, flow } = connection;
     this.#server = server;
     this.#connection = connection;
@@ -104,7 +98,6 @@ export class Connection implements Client, ConnectionHandler {
     this.#input.allowLongLines(maxBytesOfLine);
     this.#output = new ReplyWriter(socket, flow, server.flushThreshold);
     this.pipeline = new Pipeline(this);
-    connection.receivers.add(this);
     socket.on('data', this.#onData);
     socket.on('end', () => this.#input.end());
     socket.on('drain', () => {
@@ -116,7 +109,7 @@ export class Connection implements Client, ConnectionHandler {
     socket.once('close', () => {
       this.#markClosed();
       this.pipeline.dropBlocked();
-      this.#detachListener();
+      this.close();
     });
   }
 
@@ -162,7 +155,7 @@ export class Connection implements Client, ConnectionHandler {
       this.#server.log('closing %s: it sent an HTTP request', socket.remoteAddress);
       // Send no reply to a browser. A client that sent valid requests earlier still gets their replies.
       if (this.#phase.is === 'greeting') socket.destroy();
-      this.#drain();
+      this.#stopReading();
       return true;
     }
     if (!isHelpWord(line)) return false;
@@ -185,7 +178,7 @@ export class Connection implements Client, ConnectionHandler {
     this.#replyImmediately(undefined, reply);
     if (isUnfinished) this.#phase = { is: 'greeting', peer };
     else if (clientNode !== undefined) this.logIn({ node: clientNode });
-    else if (session === undefined) this.#drain();
+    else if (session === undefined) this.#stopReading();
     else {
       this.#output.flush();
       this.#phase = { is: 'closed' };
@@ -286,7 +279,7 @@ export class Connection implements Client, ConnectionHandler {
 
   #onDrain(): void {
     this.#updateFlowControl();
-    if (!this.isFull) this.#listener?.onDrain();
+    if (!this.isFull) this.drain();
   }
 
   get isFull(): boolean {
@@ -297,20 +290,14 @@ export class Connection implements Client, ConnectionHandler {
     return this.#flow.isStalled;
   }
 
-  get isClosed(): boolean {
+  override get isClosed(): boolean {
     return this.#phase.is === 'closed';
   }
 
-  setListener(listener: ClientListener): void {
+  override setListener(listener: ClientListener): void {
     // A closing connection still gets its replies, but no notifications.
-    if (this.#readsLines) this.#listener = listener;
+    if (this.#readsLines) super.setListener(listener);
     else listener.onClose();
-  }
-
-  #detachListener(): void {
-    const listener = this.#listener;
-    this.#listener = undefined;
-    listener?.onClose();
   }
 
   flush(): void {
@@ -341,17 +328,17 @@ export class Connection implements Client, ConnectionHandler {
     // Further input is read and discarded. Closing a socket with unread input resets the connection, and the client
     // could lose the last reply.
     this.#phase = { is: 'lingering', since: this.#server.now() };
-    this.#detachListener();
+    this.close();
     this.#connection.socket.end();
   }
 
   onEnd(): void {
     const { fault } = this.#input;
     if (fault !== undefined) this.#replyImmediately(null, failed(INPUT_FAILURES[fault]));
-    this.#drain();
+    this.#stopReading();
   }
 
-  #drain(): void {
+  #stopReading(): void {
     if (this.#readsLines) this.#phase = { is: 'draining' };
     this.#updateFlowControl();
   }
@@ -362,7 +349,7 @@ export class Connection implements Client, ConnectionHandler {
     const { socket } = this.#connection;
     this.#flow.countSocketOutput();
     this.#reportMemory();
-    if (phase.is === 'rejecting' && now - phase.since > DISCONNECT_GRACE_MS) this.#drain();
+    if (phase.is === 'rejecting' && now - phase.since > DISCONNECT_GRACE_MS) this.#stopReading();
     if (phase.is === 'lingering') {
       if (this.#flow.unreadBytes > 0) phase.since = now;
       else if (now - phase.since > LINGER_MS) socket.destroy();
@@ -380,7 +367,6 @@ export class Connection implements Client, ConnectionHandler {
   }
 
   shutDown(): void {
-    this.#listener?.onShutDown();
     this.#startRejecting(SHUTTING_DOWN);
     this.pipeline.rejectBlocked(failed(SHUTTING_DOWN));
     this.#updateFlowControl();

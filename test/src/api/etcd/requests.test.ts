@@ -2,6 +2,7 @@
 import { expect } from 'chai';
 import { checkEtcdRequest, MAX_WRITE_BYTES } from '../../../../src/api/etcd/request-size.ts';
 import { MAX_REPLY_BYTES, numericIdOf, RequestBridge } from '../../../../src/api/etcd/requests.ts';
+import { TransientMap } from '../../../../src/collections/transient-map.ts';
 import { type ErrorCode, failure } from '../../../../src/wire/errors.ts';
 import { advance, now, simulated } from '../../../shared/simulated.ts';
 import { type Any, outcomeOf, RecordingCall } from './scripted-node.ts';
@@ -16,6 +17,7 @@ describe(
     let status: Any;
     let bridge: RequestBridge;
     let served: Any[];
+    let timedRequests: TransientMap<Any>;
     /** Gives the outcome of a request, or undefined to leave it pending. */
     let answer: (request: Any) => object | undefined;
 
@@ -23,6 +25,7 @@ describe(
       status = { leader: {}, cluster: null };
       service = { stage: 8, term: 0, store: { rev: 1 }, execute: (_: Any, { reply }: Any) => reply(status) };
       served = [];
+      timedRequests = new TransientMap();
       answer = () => ({ ok: true, rev: service.store.rev });
       const serve = (request: Any, pending: Any) => {
         served.push(pending);
@@ -30,7 +33,7 @@ describe(
         if (outcome !== undefined) pending.reply(outcome);
       };
       bridge = new RequestBridge(
-        { service, serve, now, ledger: { accounts: { replies: { maxBytes: 9 } } } } as Any,
+        { service, serve, now, timedRequests, ledger: { accounts: { replies: { maxBytes: 9 } } } } as Any,
         'n1',
       );
     });
@@ -90,7 +93,7 @@ describe(
       const startedAt = now();
       const replies = [send(GET, { deadline: startedAt + 100 }), send(GET)];
       const timedOutAt = (elapsed: number) => {
-        bridge.sweep(startedAt + elapsed);
+        for (const request of timedRequests.values()) request.timeOut(startedAt + elapsed);
         return served.slice(-2).map(({ hasReplied }) => hasReplied);
       };
       expect([99, 100, 5_001].map(timedOutAt)).to.deep.equal([
