@@ -25,11 +25,6 @@ export class CallFlow extends Backlog {
     return this.#requestBytes;
   }
 
-  /** A call without unread output of its own waits for its connection. */
-  override get stalledMs(): number {
-    return this.unreadBytes > 0 ? super.stalledMs : this.#connection.stalledMs;
-  }
-
   addState(bytes: number): void {
     if (this.#isClosed) return;
     this.#stateBytes += bytes;

@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
 import { Backlog } from './backlog.ts';
-import type { FlowControl } from './flow-control.ts';
+import type { DisconnectCause, FlowControl } from './flow-control.ts';
 import { Account } from './ledger.ts';
 import { type Release, ReplyQueue } from './reply-reservations.ts';
 
@@ -13,9 +13,6 @@ export const LIGHT_CONNECTION_BYTES = 524_288;
 const HEAVY_CONNECTION_RATIO = 0.875;
 /** The shares of a closed connection move here, so that late releases need no check. */
 const NO_ACCOUNT = new Account(Number.POSITIVE_INFINITY);
-
-/** Why the node takes memory back from a client: it does not read, or it has not logged in. */
-export type DisconnectCause = 'stalled' | 'anonymous';
 
 export interface FlowOwner {
   readonly socket: Socket;

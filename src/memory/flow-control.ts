@@ -5,7 +5,6 @@
  * - `replies` and `anonymous` hold bytes that cannot be refused, so this class disconnects clients.
  */
 import type { Clock } from '../ports/clock.ts';
-import type { ConnectionFlow } from './connection-flow.ts';
 import type { Account, Ledger } from './ledger.ts';
 import { ReplyReservations } from './reply-reservations.ts';
 
@@ -14,6 +13,19 @@ const LOW_WATER_MARK_RATIO = 0.875;
 /** How long a connection has to log in before it can lose its slot to a new one. */
 const LOGIN_GRACE_MS = 1_000;
 
+/** Why the node takes memory back from a client: it does not read, or it has not logged in. */
+export type DisconnectCause = 'stalled' | 'anonymous';
+
+/** A `ConnectionFlow`, as a candidate for disconnection. */
+interface Holder {
+  readonly bytes: number;
+  readonly openedAt: number;
+  readonly isAnonymous: boolean;
+  readonly isStalled: boolean;
+  readonly hasReservations: boolean;
+  disconnect(cause: DisconnectCause): void;
+}
+
 export class FlowControl {
   readonly accounts: Ledger['accounts'];
   readonly clock: Clock;
@@ -21,9 +33,9 @@ export class FlowControl {
   /** Advanced by sweeps, so that a pause of this process is not blamed on its clients. */
   elapsedMs = 0;
   /** The connections with unread output. The one that has made no progress for the longest time comes first. */
-  readonly readers = new Set<ConnectionFlow>();
+  readonly readers = new Set<Holder>();
   /** The connections that are charged to the `anonymous` account, oldest first. */
-  readonly anonymous = new Set<ConnectionFlow>();
+  readonly anonymous = new Set<Holder>();
 
   constructor({ accounts }: Ledger, clock: Clock) {
     this.accounts = accounts;
@@ -52,7 +64,7 @@ export class FlowControl {
     const { anonymous: account } = this.accounts;
     const now = this.clock.now();
     // An oversized connection goes first, so that it does not cause smaller ones to be evicted.
-    const costOf = ({ bytes, openedAt }: ConnectionFlow): number =>
+    const costOf = ({ bytes, openedAt }: Holder): number =>
       bytes > account.maxBytes / 2 ? Number.MAX_VALUE : bytes * (now - openedAt + 1);
     for (const flow of [...this.anonymous].sort((a, b) => costOf(b) - costOf(a))) {
       if (account.bytes <= account.maxBytes * LOW_WATER_MARK_RATIO) return;

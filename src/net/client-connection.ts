@@ -1,13 +1,16 @@
 import type { Socket } from 'node:net';
-import { ConnectionFlow, type DisconnectCause } from '../memory/connection-flow.ts';
+import { ConnectionFlow } from '../memory/connection-flow.ts';
+import type { DisconnectCause, FlowControl } from '../memory/flow-control.ts';
 import { LARGE_REPLY_BYTES } from '../memory/reply-reservations.ts';
 import type { Clock } from '../ports/clock.ts';
+import type { Log } from '../ports/events.ts';
 import type { Identity } from '../ports/requests.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import type { Request } from '../wire/ops.ts';
-import { ClientRecord } from './client-list.ts';
-import type { Frontend } from './frontend.ts';
+import { ClientRecord } from './client-record.ts';
+import type { RaftService } from './raft-service.ts';
 import type { Receiver } from './receiver.ts';
+import type { Security } from './security.ts';
 
 /** Longer credentials cannot be valid, and must not occupy the queue of password checks. */
 const MAX_AUTHORIZATION_LENGTH = 4_096;
@@ -27,7 +30,14 @@ export interface ConnectionHandler {
   onDisconnect?(cause: DisconnectCause): void;
 }
 
-type Host = Pick<Frontend, 'service' | 'security' | 'clock' | 'flowControl' | 'log'>;
+/** The part of the `Frontend` that a connection depends on. */
+interface Host {
+  readonly service: RaftService;
+  readonly security: Security;
+  readonly clock: Clock;
+  readonly flowControl: FlowControl;
+  readonly log: Log;
+}
 
 /** A connection to any port: its client's identity and login, its memory, and the handler of its protocol. */
 export class ClientConnection {

@@ -19,7 +19,7 @@ import {
   REQUEST_TIMEOUT_MS,
   SHUTDOWN_TIMEOUT_MS,
 } from './client-limits.ts';
-import { RATE_PERIOD_MS } from './client-list.ts';
+import { RATE_PERIOD_MS } from './client-record.ts';
 import { type Protocol, ProtocolSniffer } from './protocol-sniffer.ts';
 import type { RaftService } from './raft-service.ts';
 import { isUnprotectedRemote, rejectRemote } from './remote-clients.ts';

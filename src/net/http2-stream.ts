@@ -57,6 +57,11 @@ export class Stream extends Exchange {
     return this.#session.isFull(this);
   }
 
+  /** A stream that is full without blocked data of its own waits for its connection. */
+  override get stalledMs(): number {
+    return this.isBlocked || !this.isFull ? super.stalledMs : this.#session.flow.stalledMs;
+  }
+
   get isBlocked(): boolean {
     return this.#blockedChunks !== undefined;
   }

@@ -1,5 +1,4 @@
 import type { Client, ClientListener, Notification } from '../ports/requests.ts';
-import type { ClientConnection } from './client-connection.ts';
 
 /** A connection or a call to which watches and backups push. It tells them when it drains, and when it closes. */
 export abstract class Receiver implements Client {
@@ -7,8 +6,8 @@ export abstract class Receiver implements Client {
   #listener: ClientListener | undefined;
   #isClosed = false;
 
-  constructor({ receivers }: ClientConnection) {
-    this.#receivers = receivers.add(this);
+  constructor(connection: { readonly receivers: Set<Receiver> }) {
+    this.#receivers = connection.receivers.add(this);
   }
 
   abstract push(notification: Notification, watch?: number): void;

@@ -1,5 +1,6 @@
 import { STALL_TIMEOUT_MS } from '../../memory/backlog.ts';
-import type { ConnectionFlow, DisconnectCause } from '../../memory/connection-flow.ts';
+import type { ConnectionFlow } from '../../memory/connection-flow.ts';
+import type { DisconnectCause } from '../../memory/flow-control.ts';
 import { LARGE_REPLY_BYTES, type Release } from '../../memory/reply-reservations.ts';
 import { stringBytes } from '../../memory/sizes.ts';
 import type { ClientConnection, ConnectionHandler } from '../../net/client-connection.ts';
@@ -10,8 +11,9 @@ import {
   PENDING_REQUEST_BYTES,
   TOO_MANY_REQUESTS,
 } from '../../net/client-limits.ts';
+import type { Frontend } from '../../net/frontend.ts';
 import { type InputFault, LineInput } from '../../net/line-input.ts';
-import { ReplyWriter } from '../../net/output.ts';
+import { type FlushThreshold, ReplyWriter } from '../../net/output.ts';
 import { Receiver } from '../../net/receiver.ts';
 import { parseHandshake } from '../../peers/incoming-lines.ts';
 import { type ClientListener, type Identity, type Notification, timeoutOf } from '../../ports/requests.ts';
@@ -29,7 +31,6 @@ import {
 } from '../../wire/request.ts';
 import { IncomingPeer } from './incoming-peer.ts';
 import { LineRequest, PendingSet, Pipeline } from './pipeline.ts';
-import type { LineServer } from './server.ts';
 import { helpText } from './status.ts';
 
 /** Backpressure: a connection is not read while its pending requests hold this much. */
@@ -55,6 +56,12 @@ const EVICTED_FAILURE = failure(
 
 const SHUTTING_DOWN = failure('SHUTTING_DOWN', 'this node is shutting down; use another node');
 
+/** What the connections of a `LineServer` share. */
+interface ConnectionHost extends Frontend {
+  readonly flushThreshold: FlushThreshold;
+  flushLater(connection: Connection): void;
+}
+
 /** A connection passes through these phases in order, and may skip any. */
 type Phase =
   /** The next line may be the handshake of a peer. `peer` is set between the lines of a handshake. */
@@ -70,7 +77,7 @@ type Phase =
 
 /** A client of the line protocol: reads request lines, passes them to the service and writes the replies. */
 export class Connection extends Receiver implements ConnectionHandler {
-  readonly #server: LineServer;
+  readonly #server: ConnectionHost;
   readonly #connection: ClientConnection;
   readonly #flow: ConnectionFlow;
   readonly #input: LineInput;
@@ -87,7 +94,7 @@ export class Connection extends Receiver implements ConnectionHandler {
   /** True while `onLine` handles a request. Other methods then leave the `#updateFlowControl` call to `onLine`. */
   #isHandlingLine = false;
 
-  constructor(server: LineServer, connection: ClientConnection) {
+  constructor(server: ConnectionHost, connection: ClientConnection) {
     super(connection);
     const { socket, flow } = connection;
     this.#server = server;

@@ -34,13 +34,12 @@ describe(
       expect(flow.isStalled).to.equal(false);
     });
 
-    it('a call can be stalled while its connection is read, and waits for its connection otherwise', () => {
+    it('a call can be stalled while its connection is read', () => {
       const host = new TestHost();
       const { flow } = host.connect();
       const [stuck, other] = [new CallFlow(flow, 0), new CallFlow(flow, 0)];
       stuck.addUnread(MIB);
       host.flowControl.sweep(4_000);
-      expect(other.isStalled).to.equal(true);
       for (const bytes of [MIB, -MIB]) other.addUnread(bytes);
       expect([stuck.isStalled, other.isStalled, flow.isStalled]).to.deep.equal([true, false, false]);
     });

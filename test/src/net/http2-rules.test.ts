@@ -247,6 +247,27 @@ describe(
       expect(client.calls.map(({ events }) => events)).to.deep.equal([[], ['drain']]);
     });
 
+    it('a stream is stalled with its connection only if it has to wait for it', async () => {
+      for (const [connectionWindow, isOtherStalled] of [
+        [10_000_000, false],
+        [1, true],
+      ] as const) {
+        const host = new TestHost();
+        const client = new FrameClient(undefined, host);
+        await client.send(
+          setting(INITIAL_WINDOW_SIZE, 100_000),
+          windowUpdate(0, connectionWindow),
+          headers(1),
+          headers(3),
+        );
+        const [slow, other] = streamsOf(client);
+        slow.write(zeros(3_000_000));
+        await client.send();
+        host.flowControl.sweep(4_000);
+        expect([slow.isStalled, other.isStalled]).to.deep.equal([true, isOtherStalled]);
+      }
+    });
+
     it('all streams are full while the connection window is exhausted, and drain when it opens', async () => {
       const client = new FrameClient();
       await client.send(headers(1), headers(3));

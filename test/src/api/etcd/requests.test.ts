@@ -94,7 +94,7 @@ describe(
       const replies = [send(GET, { deadline: startedAt + 100 }), send(GET)];
       const timedOutAt = (elapsed: number) => {
         for (const request of timedRequests.values()) request.timeOut(startedAt + elapsed);
-        return served.slice(-2).map(({ hasReplied }) => hasReplied);
+        return served.slice(-2).map(request => ![...timedRequests.values()].includes(request));
       };
       expect([99, 100, 5_001].map(timedOutAt)).to.deep.equal([
         [false, false],
