@@ -193,10 +193,10 @@ const HEADER = ['MEMBER', 'ADDRESS', 'ROLE', 'TERM', 'COMMIT', 'APPLIED', 'LAG',
 const NUMERIC_COLUMNS: ReadonlySet<number> = new Set([3, 4, 5, 6]);
 
 function formatTable(seedStatus: StatusReply, probes: readonly MemberProbe[]): string[] {
-  return alignColumns([HEADER, ...memberRows(seedStatus, probes)], NUMERIC_COLUMNS);
+  return alignColumns([HEADER, ...memberRows(seedStatus, probes).map(({ cells }) => cells)], NUMERIC_COLUMNS);
 }
 
-function memberRows(seedStatus: StatusReply, probes: readonly MemberProbe[]): string[][] {
+function memberRows(seedStatus: StatusReply, probes: readonly MemberProbe[]) {
   const leader = leaderOf(respondingMembers(seedStatus, probes));
   return probes.map(probe => {
     const { member, status } = probe;
@@ -209,7 +209,8 @@ function memberRows(seedStatus: StatusReply, probes: readonly MemberProbe[]): st
         : [status.term, status.commit, status.applied];
     const role = mismatch ?? status?.role ?? member.role;
     const isUp = status !== undefined || probe.isUp === true || probe.isOutside === true;
-    return [member.id, member.address, role, ...indexes, lag ?? EMPTY_CELL, isUp ? 'yes' : 'NO'].map(String);
+    const cells = [member.id, member.address, role, ...indexes, lag ?? EMPTY_CELL, isUp ? 'yes' : 'NO'];
+    return { cells: cells.map(String), isReachable: isUp };
   });
 }
 

@@ -63,7 +63,7 @@ export interface Health {
   readonly state: 'healthy' | 'degraded' | 'unavailable';
   readonly heading: string;
   readonly columns: readonly string[];
-  readonly rows: readonly (readonly string[])[];
+  readonly rows: readonly { readonly cells: readonly string[]; readonly isReachable: boolean }[];
   readonly findings: readonly string[];
 }
 

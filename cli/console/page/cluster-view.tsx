@@ -32,9 +32,9 @@ function Report({ health: { state, heading, columns, rows, findings } }: { healt
             </tr>
           </thead>
           <tbody>
-            {rows.map(row => (
-              <tr key={row[0]} class={row.at(-1) === 'NO' ? 'unreachable' : undefined}>
-                {row.map((cell, index) => (
+            {rows.map(({ cells, isReachable }) => (
+              <tr key={cells[0]} class={isReachable ? undefined : 'unreachable'}>
+                {cells.map((cell, index) => (
                   <td key={columns[index]}>{cell}</td>
                 ))}
               </tr>

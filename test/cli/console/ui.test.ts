@@ -72,7 +72,7 @@ long.describe('the console of a lab with TLS and access control', function () {
       let rows: readonly (readonly string[])[] = [];
       await eventually(`the cluster is ${expected}`, async () => {
         const health = await callConsole(url, 'health', {}).catch(() => undefined);
-        rows = health?.rows ?? [];
+        rows = health?.rows.map(({ cells }) => cells) ?? [];
         return health?.state === expected;
       });
       return rows;
