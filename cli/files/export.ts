@@ -1,14 +1,17 @@
 import { once } from 'node:events';
 import { Transform } from 'node:stream';
 import ndjson from 'ndjson';
-import { ClientError, type Entry } from '../../client/client.ts';
+import { ClientError } from '../../client/client.ts';
 import { loadBackup } from '../../src/disk/backup-file.ts';
+import { isSensitive } from '../../src/document/sensitive.ts';
+import { ANY_SHAPE } from '../../src/document/shape.ts';
 import { isBinaryKey, keyToBytes } from '../../src/wire/binary-key.ts';
 import { decodeBinaryValue, isDataUrl } from '../../src/wire/binary-value.ts';
-import type { LeaseId } from '../../src/wire/fields.ts';
+import { escapeControls, escapeInvisible } from '../../src/wire/text.ts';
 import { resolvePast } from '../changes/past.ts';
+import { loadMasking, REVEAL_FLAG } from '../changes/sensitive.ts';
 import { directoryPrefix, joinKey, keyPrefix } from '../keys/prefix.ts';
-import { clientCommand, printConfirmation } from '../program/command-context.ts';
+import { clientCommand, printConfirmation, printNote } from '../program/command-context.ts';
 import { type Command, type Invocation, UsageError } from '../program/command-spec.ts';
 import {
   exitOnOutputError,
@@ -17,17 +20,30 @@ import {
   ProgressReporter,
   printError,
   quoteIfNeeded,
+  write,
 } from '../program/output.ts';
 import { formatLocalTime } from '../program/times.ts';
 import { escapeNonAscii } from '../program/windows.ts';
 import { withFileErrors } from './atomic-file.ts';
+import { isDetectedAsSettings } from './input-layout.ts';
 import { writeKeyDirectory } from './key-directory.ts';
+import {
+  type DocumentFormat,
+  type DocumentView,
+  describeOmissions,
+  documentOf,
+  KEPT_VALUE,
+  parseDocumentFormat,
+  readPrefix,
+  type StoredEntry,
+} from './prefix-document.ts';
+import { MAX_SETTINGS_CHARS } from './settings.ts';
 
 const exportFromCluster = clientCommand({
   name: 'export',
-  about: 'prints keys with their values as JSON lines, or writes each to a file',
+  about: 'prints keys as JSON lines or as one document, or writes each to a file',
   usage:
-    'export [PREFIX] [--rev REV | --at TIME | --from BACKUP] [[--as PREFIX] [--leased] [--base64] | --to DIRECTORY [--bytes] [--prune]]',
+    'export [PREFIX] [--rev REV | --at TIME | --from BACKUP] [[--as PREFIX] [--leased] [--base64] | --format FORMAT [--reveal] | --to DIRECTORY [--bytes] [--prune]]',
   details: `Prints JSON lines for jq or raftline import. Keys are read in pages, so later pages may reflect concurrent writes; for a
 consistent snapshot, use raftline backup. Keys with a lease are omitted, because their copies would never expire, and their number
 is printed on standard error. --as replaces PREFIX with another prefix in the output.
@@ -35,6 +51,10 @@ is printed on standard error. --as replaces PREFIX with another prefix in the ou
 A binary value is printed as its data URL, which import understands but other stores do not. To copy keys to another store, use
 --base64: each line then has the field "base64", with the exact bytes of the value, instead of "value". A key that is not
 UTF-8 also has its exact bytes in "keyBase64".
+
+With --format yaml or json, the keys are read at one revision and printed as one nested document. The schema of the prefix decides
+their types. Importing the document into PREFIX changes nothing. Sensitive values are printed as "${KEPT_VALUE}", for
+which import keeps the stored value; --reveal prints them.
 
 With --to, each key becomes a file in DIRECTORY: with the PREFIX /app/, the key /app/db becomes the file db, which contains exactly
 its value. Files that already have that content, in any encoding, are left alone. If a key cannot become a file, for example because
@@ -48,6 +68,7 @@ memory. If the history cannot establish the keys at that point, nothing is expor
 --from reads the keys from a backup file, without contacting a node.
 
   raftline export /app/ > app.ndjson
+  raftline export /app/ --format yaml > values.yaml
   raftline export /staging/ --as /production/ | raftline import
   raftline export /app/ --at '2026-12-22 18:00' | raftline import
   raftline export /app/ --from yesterday.ndjson.gz | raftline import
@@ -56,6 +77,8 @@ memory. If the history cannot establish the keys at that point, nothing is expor
   flags: {
     ...PROGRESS_FLAG,
     as: { type: 'string', value: 'PREFIX', about: 'replace PREFIX with this prefix' },
+    format: { type: 'string', value: 'FORMAT', about: 'print one document, as yaml or json' },
+    ...REVEAL_FLAG,
     rev: { type: 'integer', value: 'REV', about: 'export the keys as of this revision' },
     at: { type: 'time', about: 'export the keys as of this time' },
     from: { type: 'string', value: 'BACKUP', about: 'read from this backup file (- for standard input)' },
@@ -67,16 +90,23 @@ memory. If the history cannot establish the keys at that point, nothing is expor
       about: 'also print keys with a lease, and its id; import skips them',
     },
     base64: { type: 'boolean', about: 'print the bytes of each value in base64, for other stores' },
-    json: { type: 'boolean', about: 'has no effect: the output is always JSON' },
+    json: { type: 'boolean', about: 'has no effect: the default output is JSON lines' },
   },
   arity: [0, 1],
   async perform(invocation, { client, signal }) {
     const options = signal === undefined ? {} : { signal };
     const when = await resolvePast('export', invocation, client, invocation.args[0] ?? '');
-    if (when === undefined)
-      return exportAll(invocation, prefix => client.list(prefix, { values: true, ...options }));
+    const rules: RuleReader = async () => ({
+      shape: ANY_SHAPE,
+      isMasked: await loadMasking(invocation, client),
+    });
+    async function* readNow(prefix: string): AsyncGenerator<StoredEntry> {
+      if (invocation.flags.format === undefined) yield* client.list(prefix, { values: true, ...options });
+      else yield* (await readPrefix(client, prefix)).entries;
+    }
+    if (when === undefined) return exportAll(invocation, readNow, rules);
     try {
-      return await exportAll(invocation, prefix => client.listAt(prefix, when, options));
+      return await exportAll(invocation, prefix => client.listAt(prefix, when, options), rules);
     } catch (error) {
       if (!(error instanceof ClientError) || error.code !== 'COMPACTED') throw error;
       // The user typed local time, so report local time.
@@ -100,29 +130,35 @@ async function exportFromBackup(invocation: Invocation): Promise<number> {
   exitOnOutputError();
   const file = String(invocation.flags.from);
   const { state } = await withFileErrors('export', file, () => loadBackup(file, 'Use another backup.'));
-  return exportAll(invocation, async function* (prefix) {
+  async function* read(prefix: string): AsyncGenerator<StoredEntry> {
     for (const [key, entry] of state.entries(prefix)) {
       if (!key.startsWith(prefix)) return;
       yield { key, ...entry };
     }
-  });
+  }
+  const policies = state.policies.all();
+  return exportAll(invocation, read, async () => ({
+    shape: ANY_SHAPE,
+    isMasked: (key, value) => !invocation.flags.reveal && isSensitive(policies, key, value),
+  }));
 }
 
-/** A key-value entry, read through the client or from a backup. */
-type ExportedEntry = Omit<Entry, 'lease'> & { readonly lease?: LeaseId };
-
 /** Yields the entries under a prefix, in key order. */
-type EntryReader = (prefix: string) => AsyncIterable<ExportedEntry>;
+type EntryReader = (prefix: string) => AsyncIterable<StoredEntry>;
 
-async function exportAll(invocation: Invocation, read: EntryReader): Promise<number> {
+/** What the policies say about the document of a prefix. */
+type RuleReader = (prefix: string) => Promise<Pick<DocumentView, 'shape' | 'isMasked'>>;
+
+async function exportAll(invocation: Invocation, read: EntryReader, readRules: RuleReader): Promise<number> {
   const { to } = invocation.flags;
   for (const name of ['bytes', 'prune'])
     if (invocation.flags[name] && to === undefined) throw new UsageError(`export: --${name} requires --to`);
-  for (const name of ['as', 'leased', 'base64']) {
-    const value = invocation.flags[name];
-    if (value !== undefined && value !== false && to !== undefined)
-      throw new UsageError(`export: --${name} and --to are mutually exclusive`);
-  }
+  for (const output of ['to', 'format'])
+    for (const name of ['as', 'leased', 'base64', 'format'])
+      if (name !== output && invocation.flags[name] !== undefined && invocation.flags[output] !== undefined)
+        throw new UsageError(`export: --${name} and --${output} are mutually exclusive`);
+  const format = parseDocumentFormat('export', invocation);
+  if (format !== undefined) return exportDocument(invocation, format, read, readRules);
   const progress = new ProgressReporter(invocation.flags.progress === true);
   const leasedCount = await (to === undefined
     ? printLines(invocation, read, progress)
@@ -131,6 +167,32 @@ async function exportAll(invocation: Invocation, read: EntryReader): Promise<num
     printError(
       `export: ${formatCount(leasedCount, 'key')} left out because of a lease${to === undefined ? ' (--leased prints them)' : ''}`,
     );
+  return 0;
+}
+
+async function exportDocument(
+  invocation: Invocation,
+  format: DocumentFormat,
+  read: EntryReader,
+  readRules: RuleReader,
+): Promise<number> {
+  const prefix = keyPrefix(invocation.args[0] ?? '/');
+  const entries: StoredEntry[] = [];
+  for await (const entry of read(prefix)) entries.push(entry);
+  const escapeForPipe = (line: string) =>
+    escapeControls(process.platform === 'win32' ? escapeNonAscii(line) : line);
+  const escapeLine = process.stdout.isTTY ? escapeInvisible : escapeForPipe;
+  const document = await documentOf(prefix, entries, { ...(await readRules(prefix)), format, escapeLine });
+  const { text, masked } = document;
+  await write(text);
+  const notes = describeOmissions(document);
+  if (entries.length === 0) notes.push(`no key starts with ${quoteIfNeeded(prefix)}`);
+  if (masked.length > 0) notes.push(`${formatCount(masked.length, 'value')} masked (--reveal prints them)`);
+  if (text.length > MAX_SETTINGS_CHARS)
+    notes.push('the document is too large for import; leave out --format');
+  else if (format === 'json' && !(await isDetectedAsSettings(text)))
+    notes.push('the document looks like a list of keys, so import it with --format json');
+  for (const note of notes) printNote(invocation, `export: ${note}`);
   return 0;
 }
 
@@ -225,7 +287,7 @@ async function writeFiles(
   return leasedCount;
 }
 
-function pathOf({ key }: ExportedEntry, prefix: string): string {
+function pathOf({ key }: StoredEntry, prefix: string): string {
   if (key.startsWith(prefix)) return key.slice(prefix.length);
   throw new UsageError(
     `export: ${quoteIfNeeded(key)} does not begin with /: export such keys by themselves, with their prefix`,

@@ -1,4 +1,5 @@
 import { isUtf8 } from 'node:buffer';
+import { Readable } from 'node:stream';
 import { isObject, parseJson } from '../../src/wire/json.ts';
 import { UsageError } from '../program/command-spec.ts';
 import { quoteIfNeeded } from '../program/output.ts';
@@ -79,13 +80,22 @@ export async function detectLayout(
     return { kind: format === undefined ? await detectListLayout(text()) : 'objects' };
   if (format === undefined && /^\/[/*]/.test(head)) return JSON_SETTINGS;
   if (firstObject === undefined) {
-    const line = quoteIfNeeded(head.split('\n', 1)[0]?.trimEnd().slice(0, 60) ?? '');
     const hint = `if it is a configuration file, name its format with --format (${SETTING_FORMATS.join(', ')})`;
-    throw new UsageError(`import: line 1 is not a JSON object: ${line}; ${hint}`);
+    throw new UsageError(`import: line 1 is not a JSON object; ${hint}`);
   }
   // Lines can also end with a carriage return alone.
   const kind = firstObject.isOneLine && !/\r(?!\n)/.test(head) ? 'lines' : 'objects';
   return format === undefined ? detectObjectLayout(from, firstObject, kind) : { kind };
+}
+
+/** Whether a JSON text is read as a configuration file even without `--format`. */
+export async function isDetectedAsSettings(json: string): Promise<boolean> {
+  try {
+    return (await detectLayout('-', undefined, () => Readable.from([json]))).kind === 'settings';
+  } catch (error) {
+    if (error instanceof UsageError) return false;
+    throw error;
+  }
 }
 
 /** Whether text that was parsed as JSON settings is really an export, edited to have comments or trailing commas. */

@@ -10,11 +10,12 @@
  * Several documents can thus have the same keys. A `Shape` decides between them.
  */
 import { isObject } from '../wire/json.ts';
-import { LIMITS } from '../wire/limits.ts';
 import { flatten } from './flatten.ts';
 import { pathOf, rootKeyOf, splitPath } from './paths.ts';
 import { ANY_SHAPE, readValue, type Shape } from './shape.ts';
 import { type ConfigMap, type ConfigNode, DocumentError, treeOf, unquotedValue } from './tree.ts';
+
+type ListParser = (json: string) => ConfigNode;
 
 /** A place in a document. It has a stored text, keys below it, or both. Only the root can have neither. */
 export class DocumentNode {
@@ -72,10 +73,10 @@ export class Document {
   /**
    * The document for a file, such that `flatten` with the same shape returns exactly its keys. So a stored JSON object
    * stays a string, and the keys below a value `db` are listed under `db/`. A file has no name for the root key, or for
-   * a path whose first segment is empty.
+   * a path whose first segment is empty. A list such as `[1.0]` stays a string unless `parseList` keeps its spelling.
    */
-  toTree(): ConfigMap {
-    return treeOfMembers(this.root, 0);
+  toTree(parseList: ListParser = json => treeOf(JSON.parse(json))): ConfigMap {
+    return treeOfMembers(this.root, 0, parseList);
   }
 }
 
@@ -90,26 +91,31 @@ export function expandValue(path: string, text: string): ReadonlyMap<string, str
   return new Map([...members].map(([name, member]) => [path === '' ? name : `${path}/${name}`, member]));
 }
 
-function treeOfMembers({ members }: DocumentNode, depth: number): ConfigMap {
+function treeOfMembers({ members }: DocumentNode, depth: number, parseList: ListParser): ConfigMap {
   const tree: ConfigMap = new Map();
   for (const [name, member] of members ?? []) {
     const { text, shape } = member;
-    if (text !== undefined) tree.set(name, treeOfText(text, shape, depth));
+    if (text !== undefined) tree.set(name, treeOfText(text, shape, depth, parseList));
     if (member.members !== undefined)
-      tree.set(text === undefined ? name : `${name}/`, treeOfMembers(member, depth + 1));
+      tree.set(text === undefined ? name : `${name}/`, treeOfMembers(member, depth + 1, parseList));
   }
   return tree;
 }
 
 /** A text becomes another type only if `flatten` gives it back unchanged. */
-function treeOfText(text: string, shape: Shape, depth: number): ConfigNode {
+function treeOfText(text: string, shape: Shape, depth: number, parseList: ListParser): ConfigNode {
   const value = readValue(text, shape.types);
   if (typeof value === 'string') return text;
   if (text === 'null' && shape.whenEmpty('null') === 'store') return null;
   if (text === '{}' && shape.whenEmpty('object') === 'store') return new Map();
   if (!Array.isArray(value)) return unquotedValue(text);
-  const list = text.length <= LIMITS.value && unlessTooComplex(() => treeOf(value, depth));
-  return list && JSON.stringify(value) === text ? list : text;
+  const list = unlessTooComplex(() => {
+    // Throws unless the list fits at this depth of a file, whose parser counts two more levels.
+    treeOf(value, depth + 2);
+    const items = parseList(text);
+    return flatten([new Map([['list', items]])]).values.get('list') === text ? items : undefined;
+  });
+  return list ?? text;
 }
 
 function unlessTooComplex<Result>(convert: () => Result): Result | undefined {

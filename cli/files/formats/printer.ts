@@ -1,0 +1,67 @@
+/* Prints a document such that `parse` of its format, and other programs, read the same tree from it. */
+import { Scalar, type ScalarTag, visit, Document as YamlDocument } from 'yaml';
+import type { Document } from '../../../src/document/document.ts';
+import { type ConfigMap, type ConfigNode, DocumentError, Literal } from '../../../src/document/tree.ts';
+import { parse as parseJson } from './json.ts';
+import { SettingsError } from './tree.ts';
+
+/** Replaces characters with escapes such as `\u00fc`, which both formats read in double quotes. */
+export type Escaper = (line: string) => string;
+
+const INDENT = '  ';
+/** Prints a number with its own digits, and without a tag. */
+const LITERAL_TAG: ScalarTag = {
+  tag: '!literal',
+  default: true,
+  identify: value => value instanceof Literal,
+  resolve: text => new Literal(text),
+  stringify: ({ value }) => (value as Literal).text,
+};
+/** White space that a reader cannot see, an editor may trim, or `parse` rejects outside quotes. */
+const FRAGILE_SPACE = /^\s| $|(?![ \n])[\s\p{Cf}]| \n|\n\n$/u;
+
+export function printDocument(document: Document, format: 'yaml' | 'json', escapeLine: Escaper): string {
+  const tree = document.toTree(parseList);
+  const text = format === 'json' ? `${printJson(tree, '')}\n` : printYaml(tree, escapeLine);
+  return text.split('\n').map(escapeLine).join('\n');
+}
+
+/** The parser of files keeps the spelling of numbers and the order of names. It rejects a name that is repeated. */
+function parseList(json: string): ConfigNode {
+  try {
+    return parseJson(json)[0]?.root ?? null;
+  } catch (error) {
+    throw error instanceof SettingsError ? new DocumentError(error.message) : error;
+  }
+}
+
+/** `JSON.stringify` would lose the digits of numbers, and the order of names. */
+function printJson(node: ConfigNode, indent: string): string {
+  if (node instanceof Literal) return node.text;
+  if (node === null || typeof node === 'string') return JSON.stringify(node);
+  const [open, close] = Array.isArray(node) ? '[]' : '{}';
+  const lines = [...node.entries()].map(([name, child]) => {
+    const label = typeof name === 'string' ? `${JSON.stringify(name)}: ` : '';
+    return indent + INDENT + label + printJson(child, indent + INDENT);
+  });
+  return lines.length === 0 ? `${open}${close}` : `${open}\n${lines.join(',\n')}\n${indent}${close}`;
+}
+
+function printYaml(tree: ConfigMap, escapeLine: Escaper): string {
+  // Helm and other readers of YAML 1.1 need quotes around `no`, `0777` and `12:30`.
+  const document = new YamlDocument(tree, {
+    compat: 'yaml-1.1',
+    customTags: tags => [LITERAL_TAG, ...tags],
+    aliasDuplicateObjects: false,
+  });
+  visit(document, {
+    Scalar(position, node) {
+      if (typeof node.value !== 'string') return;
+      const lines = node.value.split('\n');
+      const needsEscapes =
+        lines.some(line => escapeLine(line) !== line) || (position === 'key' && lines.length > 1);
+      if (needsEscapes || FRAGILE_SPACE.test(node.value)) node.type = Scalar.QUOTE_DOUBLE;
+    },
+  });
+  return document.toString({ lineWidth: 0, doubleQuotedAsJSON: true });
+}

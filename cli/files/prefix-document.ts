@@ -1,0 +1,213 @@
+/* A prefix as the text of one YAML or JSON document, and back. `export`, `edit` and the console share it. */
+import { createHash } from 'node:crypto';
+import type { Client, ReviewablePlan, Violation } from '../../client/client.ts';
+import type { ClientContext } from '../../client/recipes/context.ts';
+import { readState } from '../../client/recipes/key-state.ts';
+import { Document } from '../../src/document/document.ts';
+import { ANY_SHAPE, type Shape } from '../../src/document/shape.ts';
+import { rejectRequest } from '../../src/wire/errors.ts';
+import { escapeControls, excerpt } from '../../src/wire/text.ts';
+import { loadMasking, type Masking } from '../changes/sensitive.ts';
+import { findViolations } from '../changes/violations.ts';
+import { keyPrefix } from '../keys/prefix.ts';
+import { type Invocation, UsageError } from '../program/command-spec.ts';
+import { formatCount, quoteIfNeeded } from '../program/output.ts';
+import type { Escaper } from './formats/printer.ts';
+import { SettingsError } from './formats/tree.ts';
+import { MAX_SETTINGS_CHARS, parseSettings } from './settings.ts';
+
+const DOCUMENT_FORMATS = ['yaml', 'json'] as const;
+export type DocumentFormat = (typeof DOCUMENT_FORMATS)[number];
+
+/** Stands in for a masked value. Wherever a document is read, it means that the key keeps its value. */
+export const KEPT_VALUE = '(sensitive, not shown)';
+/** Below the nesting depth that a file may have. */
+const MAX_PATH_SEGMENTS = 100;
+
+export interface StoredEntry {
+  readonly key: string;
+  readonly value: string | null;
+  readonly lease?: unknown;
+}
+
+export interface DocumentText {
+  readonly text: string;
+  /** The keys whose values are `KEPT_VALUE` in the text. */
+  readonly masked: readonly string[];
+  /** The keys that are left out because their copies would never expire. */
+  readonly leased: readonly string[];
+  /** The keys that are left out because a file has no name for them, such as `/app/` and `/app//a` in `/app/`. */
+  readonly unnamed: readonly string[];
+}
+
+/** How a prefix is shown. */
+export interface DocumentView {
+  readonly format: DocumentFormat;
+  readonly shape: Shape;
+  readonly isMasked: Masking;
+  readonly escapeLine?: Escaper;
+}
+
+/** What it takes to save a document later. It can be sent as JSON, and reveals no value. */
+export interface DocumentOrigin {
+  readonly prefix: string;
+  readonly format: DocumentFormat;
+  /** Changes whenever a key of the prefix that has no lease is created, written or removed. */
+  readonly version: string;
+}
+
+export interface DocumentPlan {
+  /** Its differences are not masked. */
+  readonly plan: ReviewablePlan;
+  /** If there are any, the plan must not be applied. */
+  readonly violations: readonly Violation[];
+  readonly warnings: readonly string[];
+}
+
+export function parseDocumentFormat(command: string, { flags }: Invocation): DocumentFormat | undefined {
+  const format = DOCUMENT_FORMATS.find(name => name === flags.format);
+  if (format !== undefined || flags.format === undefined) return format;
+  const names = DOCUMENT_FORMATS.join(' or ');
+  throw new UsageError(`${command}: --format must be ${names}, not ${quoteIfNeeded(String(flags.format))}`);
+}
+
+/** The document of some keys with a prefix. Importing it into that prefix changes none of them. */
+export async function documentOf(
+  prefix: string,
+  entries: Iterable<StoredEntry>,
+  view: DocumentView,
+): Promise<DocumentText> {
+  const document = new Document('/', view.shape);
+  const [masked, leased, unnamed]: [string[], string[], string[]] = [[], [], []];
+  for (const { key, value, lease } of entries) {
+    const path = key.slice(prefix.length);
+    if (lease !== undefined) leased.push(key);
+    else if (!hasName(path)) unnamed.push(key);
+    else {
+      const isMasked = view.isMasked(key, value);
+      if (isMasked) masked.push(key);
+      document.add(`/${path}`, isMasked ? KEPT_VALUE : (value ?? ''));
+    }
+  }
+  const { printDocument } = await import('./formats/printer.ts');
+  return {
+    text: printDocument(document, view.format, view.escapeLine ?? escapeControls),
+    masked,
+    leased,
+    unnamed,
+  };
+}
+
+export function describeOmissions({ leased, unnamed }: DocumentText): string[] {
+  const describe = (keys: readonly string[], reason: string) =>
+    keys
+      .slice(0, 1)
+      .map(key => `${formatCount(keys.length, 'key')} left out ${reason}, such as ${quoteIfNeeded(key)}`);
+  return [
+    ...describe(leased, 'because of a lease'),
+    ...describe(unnamed, 'for lack of a name in a document'),
+  ];
+}
+
+/** Reads the document of a prefix at one revision. `/app` stands for `/app/`. */
+export async function readDocument(
+  client: Client,
+  name: string,
+  { format, reveal = false }: { readonly format: DocumentFormat; readonly reveal?: boolean },
+): Promise<DocumentText & DocumentOrigin> {
+  const prefix = keyPrefix(name);
+  const { entries, version } = await readPrefix(client, prefix);
+  const isMasked = await loadMasking({ args: [], childArgv: [], flags: { reveal } }, client);
+  return {
+    ...(await documentOf(prefix, entries, { format, shape: ANY_SHAPE, isMasked })),
+    prefix,
+    format,
+    version,
+  };
+}
+
+/**
+ * Plans to replace a document by its edited text. Rejects with CONFLICT if the prefix has changed since it was read, and
+ * with BAD_REQUEST if the text is invalid. The keys that the document left out are left alone.
+ */
+export async function planDocument(
+  client: Client,
+  origin: DocumentOrigin,
+  text: string,
+): Promise<DocumentPlan> {
+  const { prefix, format } = origin;
+  const warnings: string[] = [];
+  checkDocumentSize(text);
+  const settings = await parseSettings(text, format, { warn: message => warnings.push(message) }).catch(
+    error => {
+      if (!(error instanceof SettingsError)) throw error;
+      return rejectRequest('BAD_REQUEST', `the document cannot be read as ${format}: ${error.message}`);
+    },
+  );
+  const { rev, entries } = await readUnchanged(client, origin);
+  const values = new Map<string, string | null>();
+  for (const { key, lease } of entries) {
+    const path = key.slice(prefix.length);
+    if (lease === undefined && hasName(path)) values.set(path, null);
+  }
+  if (settings.size === 0 && values.size > 0)
+    rejectRequest('BAD_REQUEST', 'the document is empty; to remove all keys, use raftline remove --prefix');
+  for (const [path, value] of settings) {
+    if (value !== KEPT_VALUE) values.set(path, value);
+    else if (!values.delete(path)) rejectKeptValue(prefix + path);
+  }
+  const plan = await client.planUpdate(prefix, values);
+  // The plan guards the prefix only from its own revision on.
+  if (plan.rev !== rev) await readUnchanged(client, origin);
+  const [leased] = plan.leased;
+  if (leased !== undefined)
+    rejectRequest('BAD_REQUEST', `${excerpt(prefix + leased)} has a lease; leave it out of the document`);
+  const violations = await findViolations(client, () =>
+    plan.differences.flatMap(({ path, after }) =>
+      after === null ? [] : { key: prefix + path, value: after },
+    ),
+  );
+  return { plan, violations, warnings };
+}
+
+export function checkDocumentSize({ length }: string): void {
+  if (length > MAX_SETTINGS_CHARS)
+    rejectRequest('TOO_LARGE', `the document exceeds ${MAX_SETTINGS_CHARS} characters; use a longer prefix`);
+}
+
+export function rejectKeptValue(key: string): never {
+  rejectRequest(
+    'BAD_REQUEST',
+    `${excerpt(key)} is masked, but has no stored value to keep; fill in its value`,
+  );
+}
+
+/** Reads all keys with a prefix at one revision. */
+export async function readPrefix(
+  client: Client,
+  prefix: string,
+): Promise<{ readonly rev: number; readonly version: string; readonly entries: readonly StoredEntry[] }> {
+  const context = { request: client.request.bind(client) } as ClientContext;
+  const state = await readState(context, { keys: prefix, base: prefix }, {});
+  const entries = [...state.entries.values()];
+  const hash = createHash('sha256');
+  for (const { key, mod, lease } of entries) if (lease === undefined) hash.update(JSON.stringify([key, mod]));
+  return { rev: state.rev, version: hash.digest('hex'), entries };
+}
+
+async function readUnchanged(
+  client: Client,
+  { prefix, version }: DocumentOrigin,
+): ReturnType<typeof readPrefix> {
+  const state = await readPrefix(client, prefix);
+  if (state.version === version) return state;
+  return rejectRequest(
+    'CONFLICT',
+    `${excerpt(prefix)} has changed since it was opened, so nothing was written`,
+  );
+}
+
+function hasName(path: string): boolean {
+  const segments = path.split('/');
+  return segments[0] !== '' && segments.length <= MAX_PATH_SEGMENTS;
+}
