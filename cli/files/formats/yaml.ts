@@ -3,6 +3,7 @@ import {
   Composer,
   type CST,
   type Document,
+  type ErrorCode,
   isAlias,
   isMap,
   isPair,
@@ -35,12 +36,23 @@ import {
 
 type ParsedPair = Pair<ParsedNode, ParsedNode | null>;
 
+/** The parser's messages for these errors quote the text, which may be a password. */
+const UNQUOTED_MESSAGES: Readonly<Partial<Record<ErrorCode, string>>> = {
+  TAG_RESOLVE_FAILED: 'Unresolved tag',
+  BAD_DQ_ESCAPE: 'Invalid escape sequence',
+  BAD_SCALAR_START: 'Plain value cannot start with a special character',
+  BAD_DIRECTIVE: 'Invalid directive',
+};
+/** Other messages may end with a token. A stray bracket is harmless. */
+const QUOTED_TOKEN = /(?<=\w): (?!"[\]}]"$).*/s;
+
 /** Hints for common mistakes, because the parser's message names only the violated rule. */
 const HINTS: readonly (readonly [rule: RegExp, hint: string])[] = [
   [/^Implicit /, 'write NAME: VALUE, with a space after the colon'],
   [/^Nested mappings /, 'put a value with a colon in quotes, and align the names of each mapping'],
-  [/^Plain value cannot start |^Unexpected scalar at node end/, 'put the value in quotes'],
-  [/^Invalid escape sequence /, 'put a value with backslashes in single quotes'],
+  [/^Plain value cannot start |^Unexpected scalar at node end|^Block scalar header /, 'put the value in quotes'],
+  [/^Invalid escape sequence/, 'put a value with backslashes in single quotes'],
+  [/^Unresolved tag/, 'put a value that starts with ! in quotes'],
 ];
 
 /** Standard tags that need no conversion, because values keep their spelling. The failsafe schema lacks them. */
@@ -114,8 +126,9 @@ function checkHeapLimit(text: string): void {
 function describeProblem({ code, message, pos }: YAMLError, lines: LineCounter): string {
   const { line, col } = lines.linePos(pos[0]);
   if (code === 'RESOURCE_EXHAUSTION') return `the nesting depth at line ${line} is too large`;
-  const [, hint] = HINTS.find(([rule]) => rule.test(message)) ?? [];
-  return `${message} at line ${line}, column ${col}${hint === undefined ? '' : `; ${hint}`}`;
+  const problem = UNQUOTED_MESSAGES[code] ?? message.replace(QUOTED_TOKEN, '');
+  const [, hint] = HINTS.find(([rule]) => rule.test(problem)) ?? [];
+  return `${problem} at line ${line}, column ${col}${hint === undefined ? '' : `; ${hint}`}`;
 }
 
 /** Converts the parser's nodes, and resolves aliases and merge keys. */

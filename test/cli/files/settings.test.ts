@@ -306,6 +306,14 @@ describe('reading settings from configuration files', () => {
     expect(await rejectionOf(chain, 'yaml')).to.include('nesting depth');
   });
 
+  it('a YAML error gives the line, and no part of the value', async () => {
+    const values = ['!Zq7', '!Zq!7', '!Zq!', '!<Zq', '|Zq', '>Zq', '@Zq', '"\\Zq"', '"\\xZq"', '*Zq', '"a"Zq', '{Zq}'];
+    for (const value of values)
+      expect(await rejectionOf(`db:\n  password: ${value}`, 'yaml'), value)
+        .to.include('line 2')
+        .and.not.match(/[Z@]/);
+  });
+
   it('YAML parsing stops at the first stray token', async () => {
     for (const [start, line] of [
       ['', 1],
@@ -360,7 +368,7 @@ describe('reading settings from configuration files', () => {
     ['yaml', 'a: b: c', 'line 1, column 4; put a value with a colon in quotes'],
     ['yaml', 'a: 1\n b: 2', 'align the names of each mapping'],
     ['yaml', 'a: @x', 'line 1, column 4; put the value in quotes'],
-    ['yaml', 'a: !vault x', 'Unresolved tag: !vault at line 1'],
+    ['yaml', 'a: !vault x', 'Unresolved tag at line 1'],
     ['yaml', 'a: &x\n  b: *x', 'line 2 has an alias whose anchor is undefined or contains it'],
     ['yaml', 'a: &x\n  - *x', 'line 2 has an alias whose anchor is undefined or contains it'],
     ['yaml', '- a\n- b', 'the top level is not a mapping'],
