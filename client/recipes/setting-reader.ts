@@ -1,4 +1,7 @@
+import { Document, type DocumentNode, hidesKeysBelow } from '../../src/document/document.ts';
+import { trimName } from '../../src/document/shape.ts';
 import { excerpt } from '../../src/wire/text.ts';
+import type { Entry } from '../results.ts';
 import type { Cached } from './cached.ts';
 
 /**
@@ -27,8 +30,8 @@ export interface SettingProblem {
 }
 
 /**
- * Derives the value of one setting from a cache. It is stored at the prefix plus its name. If that key does not exist
- * and the default is an object, each property is read from a key below it, which is how `raftline import` stores a map.
+ * Derives the value of one setting from the document of a cached prefix (see src/document). The default decides what the
+ * keys leave open. Its properties are looked up directly, so that an update does not scan the cache.
  */
 export class SettingReader {
   /** The problems found by the last `read`. */
@@ -39,8 +42,8 @@ export class SettingReader {
   readonly #validator: Validator<unknown> | undefined;
   /** The last successfully parsed value of each key. */
   readonly #lastParsed = new Map<string, unknown>();
-  /** The names directly below each key. Built at most once per `read`. */
-  #namesByParent: ReadonlyMap<string, ReadonlySet<string>> | undefined;
+  /** Listed at most once per `read`. */
+  #entries: readonly Entry[] | undefined;
   #value: unknown;
   #usesDefault = true;
 
@@ -55,9 +58,9 @@ export class SettingReader {
   /** Returns the stored value, the default if there is none, or the last valid value if the stored one is invalid. */
   read(): unknown {
     this.problems = [];
-    this.#namesByParent = undefined;
-    const key = `${this.#cache.prefix}${this.#name}`;
+    const key = this.#keyOf(this.#cache.prefix, this.#name);
     const result = this.#readKey(key, this.#defaultValue);
+    this.#entries = undefined;
     const checked =
       result !== undefined && 'value' in result ? validate(result.value, this.#validator) : result;
     if (checked !== undefined && 'problem' in checked) this.#report(key, checked.problem, this.#usesDefault);
@@ -68,18 +71,28 @@ export class SettingReader {
     return this.#value;
   }
 
+  /** `import` drops the slashes at the ends of a name, but a program may have written them. */
+  #keyOf(parent: string, name: string): string {
+    const key = parent + name;
+    return trimName(name) === name || !isEmpty(this.#nodeAt(key)) ? key : parent + trimName(name);
+  }
+
   /** Undefined if nothing is stored at or below the key. */
   #readKey(key: string, defaultValue: unknown): ParseResult | undefined {
     const text = this.#cache.get(key);
-    if (text !== undefined) return parseLikeDefault(text, defaultValue);
-    if (kindOf(defaultValue) !== 'object') return undefined;
-    const declared = Object.entries(defaultValue as object);
-    const stored =
-      declared.length > 0
-        ? declared.flatMap(([name, fallback]) =>
-            this.#readProperty(`${key}/${name}`, fallback).map(value => [name, value] as const),
-          )
-        : this.#readMap(key);
+    const kind = kindOf(defaultValue);
+    const mayNest = kind === 'object' || kind === 'null';
+    if (text !== undefined && (!mayNest || hidesKeysBelow(text) || this.#nodeAt(key).members === undefined))
+      return parseLikeDefault(text, defaultValue);
+    if (!mayNest) return undefined;
+    const declared = Object.entries(defaultValue ?? {});
+    if (declared.length === 0) {
+      const node = this.#nodeAt(key);
+      return isEmpty(node) ? undefined : { value: kind === 'null' ? node.toJSON() : textsOf(node) };
+    }
+    const stored = declared.flatMap(([name, fallback]) =>
+      this.#readProperty(this.#keyOf(`${key}/`, name), fallback).map(value => [name, value] as const),
+    );
     return stored.length === 0 ? undefined : { value: Object.fromEntries([...declared, ...stored]) };
   }
 
@@ -92,13 +105,13 @@ export class SettingReader {
     return this.#lastParsed.has(key) ? [this.#lastParsed.get(key)] : [];
   }
 
-  /** Reads all keys below `key` as a nested map of strings. Used when the default is an empty object. */
-  #readMap(key: string): [name: string, value: unknown][] {
-    this.#namesByParent ??= groupNamesByParent(this.#cache.entries());
-    return [...(this.#namesByParent.get(key) ?? [])].map(name => {
-      const child = `${key}/${name}`;
-      return [name, this.#cache.get(child) ?? Object.fromEntries(this.#readMap(child))];
-    });
+  #nodeAt(key: string): DocumentNode {
+    const prefix = `${key}/`;
+    const document = new Document(prefix);
+    this.#entries ??= this.#cache.entries();
+    for (const entry of this.#entries)
+      if (entry.key === key || entry.key.startsWith(prefix)) document.add(entry.key, entry.value ?? '');
+    return document.root;
   }
 
   #report(key: string, problem: string, usesDefault: boolean): void {
@@ -108,16 +121,13 @@ export class SettingReader {
   }
 }
 
-function groupNamesByParent(entries: readonly { readonly key: string }[]): Map<string, Set<string>> {
-  const namesByParent = new Map<string, Set<string>>();
-  for (const { key } of entries) {
-    let [parent = '', ...names] = key.split('/');
-    for (const name of names) {
-      namesByParent.set(parent, (namesByParent.get(parent) ?? new Set<string>()).add(name));
-      parent += `/${name}`;
-    }
-  }
-  return namesByParent;
+function isEmpty({ text, members }: DocumentNode): boolean {
+  return text === undefined && members === undefined;
+}
+
+/** An empty object as the default stands for nested maps of strings. */
+function textsOf({ visibleText, members = new Map() }: DocumentNode): unknown {
+  return visibleText ?? Object.fromEntries([...members].map(([name, member]) => [name, textsOf(member)]));
 }
 
 type ParseResult = { readonly value: unknown } | { readonly problem: string };

@@ -1,4 +1,5 @@
 import { isDeepStrictEqual } from 'node:util';
+import { trimName } from '../../src/document/shape.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import { localError } from '../errors.ts';
 import { type CacheChange, Cached } from './cached.ts';
@@ -61,14 +62,17 @@ export function settings<Values extends object>(
   for (const [name, value] of Object.entries(defaults))
     readers.set(name, new SettingReader(cache, name, value, validators[name]));
 
+  const namesByPath = new Map<string, string[]>();
+  for (const name of readers.keys())
+    for (const path of [name, trimName(name)]) namesByPath.set(path, [...(namesByPath.get(path) ?? []), name]);
+
   const applyChanges = (changes: readonly CacheChange[]) => {
     const changedKeys = new Set(changes.map(({ key }) => key));
     const paths = new Set(changes.flatMap(({ key }) => pathsOf(key.slice(directory.length))));
     const changed: { name: string; value: unknown; before: unknown }[] = [];
     const problems: SettingProblem[] = [];
-    for (const name of paths) {
-      const reader = readers.get(name);
-      if (reader === undefined) continue;
+    for (const name of new Set([...paths].flatMap(path => namesByPath.get(path) ?? []))) {
+      const reader = readers.get(name) as SettingReader;
       const knownProblems = new Set(reader.problems.map(({ message }) => message));
       const value = reader.read();
       problems.push(

@@ -17,6 +17,10 @@ import { type ConfigMap, type ConfigNode, DocumentError, treeOf, unquotedValue }
 
 type ListParser = (json: string) => ConfigNode;
 
+export function hidesKeysBelow(text: string | undefined): boolean {
+  return text !== 'null' && text !== '{}';
+}
+
 /** A place in a document. It has a stored text, keys below it, or both. Only the root can have neither. */
 export class DocumentNode {
   readonly key: string;
@@ -32,7 +36,7 @@ export class DocumentNode {
   /** The stored text, if it is the value of this node. Otherwise the value is the object of the members. */
   get visibleText(): string | undefined {
     const { text } = this;
-    return this.members !== undefined && (text === 'null' || text === '{}') ? undefined : text;
+    return this.members !== undefined && !hidesKeysBelow(text) ? undefined : text;
   }
 
   /** The value as an application sees it. */

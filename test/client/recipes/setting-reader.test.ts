@@ -26,5 +26,40 @@ describe(
       expect(scans).to.equal(1);
       cache.close();
     });
+
+    async function settingsFor(prefix: string, stored: Record<string, string>, defaults: object): Promise<object> {
+      const client = cluster.client();
+      for (const [path, value] of Object.entries(stored)) await client.set(prefix + path, value);
+      const settings = client.settings(prefix, defaults);
+      await settings.$ready;
+      settings.$close();
+      return { ...settings };
+    }
+
+    it('a null default reads the object that the keys below it form', async () => {
+      const stored = { 'banner/text': 'Sale', 'banner/days': '3', 'banners/x': '1' };
+      expect(await settingsFor('/null/', stored, { banner: null })).to.deep.equal({
+        banner: { text: 'Sale', days: 3 },
+      });
+    });
+
+    it('a stored null or empty object does not hide the keys below it, as for a schema', async () => {
+      const stored = { db: '{}', 'db/port': '1', tags: 'null', 'tags/a': '2', alone: '{}' };
+      const defaults = { db: { host: 'h', port: 0 }, tags: {}, alone: { a: 1 } };
+      expect(await settingsFor('/empty/', stored, defaults)).to.deep.equal({
+        db: { host: 'h', port: 1 },
+        tags: { a: '2' },
+        alone: {},
+      });
+    });
+
+    it('a name that starts with a slash is found with and without that slash', async () => {
+      const stored = { 'routes/api': '1', 'routes//web': '2', 'routes/web': '3', top: '4' };
+      const defaults = { routes: { '/api': 0, '/web': 0 }, '/top': 0 };
+      expect(await settingsFor('/slash/', stored, defaults)).to.deep.equal({
+        routes: { '/api': 1, '/web': 2 },
+        '/top': 4,
+      });
+    });
   }),
 );
