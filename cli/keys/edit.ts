@@ -4,17 +4,29 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { ClientError } from '../../client/client.ts';
+import { type Client, ClientError } from '../../client/client.ts';
 import { decodeTextFile } from '../../src/files/text-file.ts';
 import { decodeBinaryValue, encodeBinaryValue } from '../../src/wire/binary-value.ts';
-import { clientCommand, printConfirmation } from '../program/command-context.ts';
-import { MESSAGE_FLAG, messageOf, UsageError } from '../program/command-spec.ts';
+import { summarise } from '../changes/diff-output.ts';
+import { REVEAL_FLAG } from '../changes/sensitive.ts';
+import { rejectViolations } from '../changes/violations.ts';
+import {
+  checkDocumentSize,
+  type DocumentFormat,
+  describeOmissions,
+  KEPT_VALUE,
+  parseDocumentFormat,
+  planDocument,
+  readDocument,
+} from '../files/prefix-document.ts';
+import { clientCommand, printConfirmation, printNote } from '../program/command-context.ts';
+import { type Invocation, MESSAGE_FLAG, messageOf, UsageError } from '../program/command-spec.ts';
 import { printError, quoteIfNeeded } from '../program/output.ts';
 
 export const edit = clientCommand({
   name: 'edit',
-  about: 'opens a key in an editor',
-  usage: 'edit KEY [--bytes] [--keep-lease]',
+  about: 'opens a key, or a prefix as one document, in an editor',
+  usage: 'edit KEY [--bytes] [--keep-lease] | edit PREFIX --format FORMAT [--reveal]',
   details: `Opens the value in VISUAL or EDITOR (default: vi, or notepad on Windows), and writes it back when the editor exits. Nothing
 is written if the value is unchanged or the editor failed. If another client has modified the key in the meantime, nothing is
 written, the exit status is 1, and the error names a file that contains your edits.
@@ -26,57 +38,118 @@ the file is stored exactly as it was saved.
 Like set, edit detaches a key from its lease, and warns that the key will not expire. --keep-lease keeps the lease, which must be
 your own unless you have all permissions.
 
-  raftline edit /nginx/site.conf`,
+With --format yaml or json, the editor gets the document that export prints for PREFIX. Your changes, including removed settings, are
+validated and committed in one revision. If the text is invalid, or any key of the document has been modified in the meantime, nothing
+is written, and the error names the file with your edits. A sensitive value appears as "${KEPT_VALUE}": leave that
+text to keep the value, or replace it. Keys with a lease are left alone. Comments are not stored.
+
+  raftline edit /nginx/site.conf
+  raftline edit /app/ --format yaml -m 'move to the new database'`,
   flags: {
     bytes: { type: 'boolean', about: 'edit a binary value as raw bytes' },
     'keep-lease': { type: 'boolean', about: 'keep the key attached to its lease' },
+    format: {
+      type: 'string',
+      value: 'FORMAT',
+      about: 'edit all keys of PREFIX as one document, in yaml or json',
+    },
+    ...REVEAL_FLAG,
     ...MESSAGE_FLAG,
   },
   arity: [1, 1],
-  async perform(invocation, { client }) {
-    const [key = ''] = invocation.args;
-    const { value, mod, lease } = await client.get(key);
-    const directory = mkdtempSync(join(tmpdir(), 'raftline-'));
-    // Keep the key's extension in the file name, so that the editor recognises the format.
-    const file = join(directory, key.replace(/[^\w.-]+/g, '_').slice(-100));
-    const original = value ?? '';
-    const isBinary = invocation.flags.bytes === true;
-    const initialBytes = Buffer.from(
-      isBinary ? decodeBinaryValue(original) : lacksFinalNewline(original) ? `${original}\n` : original,
-    );
-    writeFileSync(file, initialBytes, { mode: 0o600 });
-    let keepsTempFile = false;
+  perform(invocation, { client }) {
+    const format = parseDocumentFormat('edit', invocation);
+    return format === undefined ? editKey(invocation, client) : editDocument(invocation, client, format);
+  },
+});
+
+async function editKey(invocation: Invocation, client: Client): Promise<number> {
+  const [key = ''] = invocation.args;
+  const { value, mod, lease } = await client.get(key);
+  const original = value ?? '';
+  const isBinary = invocation.flags.bytes === true;
+  const initialBytes = Buffer.from(
+    isBinary ? decodeBinaryValue(original) : lacksFinalNewline(original) ? `${original}\n` : original,
+  );
+  return editFile(key, initialBytes, async (bytes, file) => {
+    const edited = isBinary ? encodeBinaryValue(bytes) : editedText(bytes, file, original);
+    const isUnchanged = edited === original || bytes.equals(initialBytes);
+    const condition = mod === 0 ? { absent: true as const } : { mod };
+    const keepsLease = lease !== undefined && invocation.flags['keep-lease'] === true;
     try {
-      await runEditor(file);
-      const bytes = await readFile(file);
-      keepsTempFile = true;
-      const edited = isBinary ? encodeBinaryValue(bytes) : editedText(bytes, file, original);
-      const isUnchanged = edited === original || bytes.equals(initialBytes);
-      const condition = mod === 0 ? { absent: true as const } : { mod };
-      const keepsLease = lease !== undefined && invocation.flags['keep-lease'] === true;
       if (!isUnchanged)
         await client.set(key, edited, {
           if: condition,
           ...(keepsLease && { lease }),
           ...messageOf(invocation),
         });
-      keepsTempFile = false;
-      if (!isUnchanged && lease !== undefined && !keepsLease && !invocation.flags.quiet)
-        printError(
-          `edit: ${quoteIfNeeded(key)} was detached from lease ${lease} and will not expire; --keep-lease prevents this`,
-        );
-      await printConfirmation(invocation, `${quoteIfNeeded(key)} is ${isUnchanged ? 'unchanged' : 'set'}`);
-      return 0;
     } catch (error) {
-      if (error instanceof ClientError) printError(`edit: your edits are saved in ${file}`);
       if (error instanceof ClientError && error.code === 'LEASE_NOT_FOUND')
         printError('edit: the lease of the key has expired, or belongs to another user');
       throw error;
-    } finally {
-      if (!keepsTempFile) rmSync(directory, { recursive: true, force: true });
     }
-  },
-});
+    if (!isUnchanged && lease !== undefined && !keepsLease)
+      printNote(
+        invocation,
+        `edit: ${quoteIfNeeded(key)} was detached from lease ${lease} and will not expire; --keep-lease prevents this`,
+      );
+    await printConfirmation(invocation, `${quoteIfNeeded(key)} is ${isUnchanged ? 'unchanged' : 'set'}`);
+    return 0;
+  });
+}
+
+async function editDocument(invocation: Invocation, client: Client, format: DocumentFormat): Promise<number> {
+  const { args, flags } = invocation;
+  for (const name of ['bytes', 'keep-lease'])
+    if (flags[name]) throw new UsageError(`edit: --${name} and --format are mutually exclusive`);
+  const document = await readDocument(client, args[0] ?? '', { format, reveal: flags.reveal === true });
+  checkDocumentSize(document.text);
+  for (const note of describeOmissions(document)) printNote(invocation, `edit: ${note}`);
+  const name = quoteIfNeeded(document.prefix);
+  return editFile(`${document.prefix}document.${format}`, Buffer.from(document.text), async (bytes, file) => {
+    const text = decodeTextFile(bytes, file);
+    const {
+      plan,
+      violations = [],
+      warnings = [],
+    } = text === document.text ? {} : await planDocument(client, document, text);
+    for (const warning of warnings) printNote(invocation, `edit: ${warning}`);
+    if (violations.length > 0) return rejectViolations('edit', violations);
+    if (plan === undefined || plan.differences.length === 0)
+      await printConfirmation(invocation, `${name} is unchanged`);
+    else {
+      const { rev } = await plan.apply(messageOf(invocation));
+      await printConfirmation(invocation, `${name}: ${summarise(plan.differences)} in revision ${rev}`);
+    }
+    return 0;
+  });
+}
+
+/**
+ * Lets the user edit a temporary file, and passes the result to `save`, which resolves with the exit status. Edits that
+ * are not saved stay in the file, whatever the reason.
+ */
+async function editFile(
+  name: string,
+  initialBytes: Buffer,
+  save: (bytes: Buffer, file: string) => Promise<number>,
+): Promise<number> {
+  const directory = mkdtempSync(join(tmpdir(), 'raftline-'));
+  // Keep the extension in the file name, so that the editor recognises the format.
+  const file = join(directory, name.replace(/[^\w.-]+/g, '_').slice(-100));
+  writeFileSync(file, initialBytes, { mode: 0o600 });
+  let status: number | undefined;
+  try {
+    await runEditor(file);
+    status = await save(await readFile(file), file);
+    return status;
+  } finally {
+    const hasUnsavedEdits =
+      status !== 0 && !initialBytes.equals(await readFile(file).catch(() => initialBytes));
+    if (hasUnsavedEdits) printError(`edit: your edits are saved in ${file}`);
+    else rmSync(directory, { recursive: true, force: true });
+  }
+}
 
 function lacksFinalNewline(value: string): boolean {
   return value !== '' && !value.endsWith('\n');

@@ -64,7 +64,8 @@ export function settings<Values extends object>(
 
   const namesByPath = new Map<string, string[]>();
   for (const name of readers.keys())
-    for (const path of [name, trimName(name)]) namesByPath.set(path, [...(namesByPath.get(path) ?? []), name]);
+    for (const path of [name, trimName(name)])
+      namesByPath.set(path, [...(namesByPath.get(path) ?? []), name]);
 
   const applyChanges = (changes: readonly CacheChange[]) => {
     const changedKeys = new Set(changes.map(({ key }) => key));

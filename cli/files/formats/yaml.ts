@@ -50,7 +50,10 @@ const QUOTED_TOKEN = /(?<=\w): (?!"[\]}]"$).*/s;
 const HINTS: readonly (readonly [rule: RegExp, hint: string])[] = [
   [/^Implicit /, 'write NAME: VALUE, with a space after the colon'],
   [/^Nested mappings /, 'put a value with a colon in quotes, and align the names of each mapping'],
-  [/^Plain value cannot start |^Unexpected scalar at node end|^Block scalar header /, 'put the value in quotes'],
+  [
+    /^Plain value cannot start |^Unexpected scalar at node end|^Block scalar header /,
+    'put the value in quotes',
+  ],
   [/^Invalid escape sequence/, 'put a value with backslashes in single quotes'],
   [/^Unresolved tag/, 'put a value that starts with ! in quotes'],
 ];

@@ -779,7 +779,7 @@ describe('configuration commands with a small heap, or with a child command that
     ).to.equal(0);
     expect((await client.get('/edit/site.conf')).value).to.equal('port 81');
     expect((await edit('true')).out).to.equal('/edit/site.conf is unchanged\n');
-    expect(await edit('echo no > "$1"; exit 1')).to.include({ status: 2, out: '' });
+    expect(await edit('exit 1')).to.include({ status: 2, out: '' });
     const racingScript = `"${process.execPath}" "${PROGRAM}" set /edit/site.conf theirs --quiet; echo mine > "$1"`;
     const staleEdit = await edit(racingScript);
     expect(staleEdit.status).to.equal(1);
@@ -787,6 +787,22 @@ describe('configuration commands with a small heap, or with a child command that
     expect(readFileSync(file, 'utf8')).to.equal('mine\n');
     rmSync(dirname(file), { recursive: true });
     expect((await client.get('/edit/site.conf')).value).to.equal('theirs');
+  });
+
+  long.it('edit --format writes nothing if a key has changed meanwhile, and keeps the edits', async () => {
+    const script = `"${process.execPath}" "${PROGRAM}" set /document/a theirs --quiet; echo 'b: mine' > "$1"`;
+    const VISUAL = `sh ${write('racing-editor', script)}`;
+    const { status, err } = await runInProcess(['edit', '/document/', '--format', 'yaml'], {
+      ...env,
+      VISUAL,
+    });
+    const [, file = ''] = /your edits are saved in (\S+)/.exec(err) ?? [];
+    expect([status, readFileSync(file, 'utf8')]).to.deep.equal([1, 'b: mine\n']);
+    rmSync(dirname(file), { recursive: true });
+    expect((await client.getMany(['/document/a', '/document/b'])).map(({ value }) => value)).to.deep.equal([
+      'theirs',
+      null,
+    ]);
   });
 
   long.it(

@@ -307,7 +307,20 @@ describe('reading settings from configuration files', () => {
   });
 
   it('a YAML error gives the line, and no part of the value', async () => {
-    const values = ['!Zq7', '!Zq!7', '!Zq!', '!<Zq', '|Zq', '>Zq', '@Zq', '"\\Zq"', '"\\xZq"', '*Zq', '"a"Zq', '{Zq}'];
+    const values = [
+      '!Zq7',
+      '!Zq!7',
+      '!Zq!',
+      '!<Zq',
+      '|Zq',
+      '>Zq',
+      '@Zq',
+      '"\\Zq"',
+      '"\\xZq"',
+      '*Zq',
+      '"a"Zq',
+      '{Zq}',
+    ];
     for (const value of values)
       expect(await rejectionOf(`db:\n  password: ${value}`, 'yaml'), value)
         .to.include('line 2')

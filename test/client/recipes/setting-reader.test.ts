@@ -27,7 +27,11 @@ describe(
       cache.close();
     });
 
-    async function settingsFor(prefix: string, stored: Record<string, string>, defaults: object): Promise<object> {
+    async function settingsFor(
+      prefix: string,
+      stored: Record<string, string>,
+      defaults: object,
+    ): Promise<object> {
       const client = cluster.client();
       for (const [path, value] of Object.entries(stored)) await client.set(prefix + path, value);
       const settings = client.settings(prefix, defaults);
