@@ -35,9 +35,21 @@ const FEATURE_LEVEL = {
   implicitLeases: 7,
   leasePermissions: 8,
   unkeptLeasedKeys: 9,
+  standardSchemas: 9,
 };
 /** Fields that a node adds to a request, or strips from it, before appending it to the log. */
-const ENVELOPE_FIELDS = ['id', 'timeout', 'forward', 'at', 'epoch', 'who', 'login', 'violations', 'ticket'];
+const ENVELOPE_FIELDS = [
+  'id',
+  'timeout',
+  'forward',
+  'at',
+  'epoch',
+  'who',
+  'login',
+  'violations',
+  'documentViolation',
+  'ticket',
+];
 
 /** Serializes a write without its envelope, so that a request, its log entry and its retries give the same string. */
 export function payloadOf(write: WriteRequest): string {
@@ -156,6 +168,7 @@ export class Model {
   #upgrade(level: number): void {
     if (this.level < FEATURE_LEVEL.seen && level >= FEATURE_LEVEL.seen) this.#permissionsRev = this.rev;
     this.level = Math.max(this.level, level);
+    this.policies.hasStandardSchemas = this.level >= FEATURE_LEVEL.standardSchemas;
     this.kept.ignoresLeased = this.level >= FEATURE_LEVEL.unkeptLeasedKeys;
   }
 
@@ -276,7 +289,9 @@ export class Model {
     }
   }
 
-  #writeKeys(op: KeyOp, login: Login): Fields {
+  #writeKeys(op: KeyOp & { readonly documentViolation?: { readonly key: string } }, login: Login): Fields {
+    if (op.documentViolation !== undefined)
+      throw new Rejection('BAD_REQUEST', { key: op.documentViolation.key });
     const { keys } = this;
     const owner = this.level >= FEATURE_LEVEL.keyOwners ? this.accounts.userOf(login)?.id : undefined;
     const hasLease = (id: LeaseId): boolean => this.leases.has(id);

@@ -1,4 +1,4 @@
-import { POLICY_SETTINGS, type PolicySettings, type Violation } from '../../src/wire/policy-ops.ts';
+import { type ListedPolicy, POLICY_SETTINGS, type Violation } from '../../src/wire/policy-ops.ts';
 import type { ReplyOf } from '../../src/wire/replies.ts';
 import type { Success } from '../../src/wire/reply.ts';
 import type { CallOptions } from '../options.ts';
@@ -10,7 +10,7 @@ export interface PolicyChange {
   readonly keepVersions?: number | null;
   /** Globs, relative to the prefix, for the keys whose values tools should mask. This is not encryption. */
   readonly sensitive?: readonly string[] | null;
-  /** A JSON Schema, or its text, whose properties are the key paths below the prefix. */
+  /** A JSON Schema, or its text, for the document that the keys below the prefix form. */
   readonly schema?: object | string | null;
 }
 
@@ -20,8 +20,7 @@ export interface SetPolicyReply extends Success {
 }
 
 /** The policy of a prefix, as `client.policies` lists it. */
-export interface Policy extends PolicySettings {
-  readonly prefix: string;
+export interface Policy extends ListedPolicy {
   /**
    * Set only in a namespace, for a policy whose prefix encloses the namespace. `prefix` is then `/`, and `base` is the
    * path from the policy's own prefix to the namespace: the globs apply to `base` followed by the rest of the key.

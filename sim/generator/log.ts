@@ -1,3 +1,5 @@
+import { isInDocument } from '../../src/schema/document-validation.ts';
+import { finish } from '../../src/schema/work.ts';
 import { findViolations } from '../../src/schema/write-validation.ts';
 import {
   type Command,
@@ -6,6 +8,7 @@ import {
   requiredFeatureLevel,
 } from '../../src/state/command-levels.ts';
 import { needsTime } from '../../src/state/commands.ts';
+import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import type { WriteRequest } from '../../src/wire/ops.ts';
 import type { Rng } from '../core/rng.ts';
 import type { Login } from '../model/accounts.ts';
@@ -20,6 +23,7 @@ export interface LogOptions extends GeneratorOptions {
 
 const EPOCH_MS = Date.UTC(2026, 0, 1);
 const MAX_RETRYABLE_WRITES = 16;
+const KEY_WRITES = ['set', 'add', 'remove', 'txn'];
 
 /**
  * Generates the commands of a log without a cluster: the writes of clients, with their retries, and everything that a
@@ -103,9 +107,15 @@ export class LogGenerator {
   /** Runs the leader's validation. The model ignores its result, and validates the write itself. */
   #violationsField(write: WriteRequest): object | undefined {
     const policies = [...this.#model.policies.byPrefix.values()].filter(({ schema }) => schema !== undefined);
-    const validation = findViolations(key => policies.filter(({ prefix }) => key.startsWith(prefix)), write);
-    for (let step = validation.next(); ; step = validation.next())
-      if (step.done) return step.value.length === 0 ? undefined : { violations: step.value };
+    const violations = finish(
+      findViolations(key => policies.filter(policy => isInDocument(policy, key)), write),
+    );
+    if (violations.length > 0) return { violations };
+    // The model takes the leader's word for a rule that spans keys.
+    const mayViolate = this.#model.level >= FEATURE_LEVEL.standardSchemas && KEY_WRITES.includes(write.op);
+    return sometimes(this.#rng, mayViolate ? 0.01 : 0, () => ({
+      documentViolation: { key: '/ü', prefix: '/', rule: 'required', reason: 'is required' },
+    }));
   }
 
   /** A third of the `time` entries land exactly on the expiry of a lease or session, or 1 ms before it. */

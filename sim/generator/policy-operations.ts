@@ -72,8 +72,9 @@ export class PolicyOperations {
     const rng = this.#rng;
     const properties = listOf(rng.between(1, 3), () => [rng.pick(PROPERTY_NAMES), this.#schema(depth - 1)]);
     return {
+      type: 'object',
       properties: Object.fromEntries(properties),
-      ...sometimes(rng, 0.15, () => ({ additionalProperties: this.#schema(depth - 1) })),
+      ...sometimes(rng, 0.15, () => ({ additionalProperties: this.#schema(0) })),
     };
   }
 
@@ -83,7 +84,7 @@ export class PolicyOperations {
     return weighted<ModelSchema>(rng, [
       [depth > 0 ? 2 : 0, () => this.#directory(depth)],
       [3, () => integer],
-      [2, () => ({ properties: {}, additionalProperties: integer })],
+      [depth > 0 ? 2 : 0, () => ({ type: 'object', properties: {}, additionalProperties: integer })],
       [1, () => ({ type: 'string', maxLength: rng.between(1, 2) })],
       [1, () => ({ enum: ['x', 'y', '1', '2', ''] })],
       [1, () => rng.chance(0.5)],

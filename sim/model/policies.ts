@@ -8,6 +8,8 @@ interface ModelPolicy {
   keepVersions?: number;
   sensitive?: readonly string[];
   schema?: string;
+  /** The schema was set at level 9 or later. */
+  isStandard?: boolean;
 }
 
 const DEFAULT_PAGE_LIMIT = 1_000;
@@ -15,6 +17,7 @@ const DEFAULT_PAGE_LIMIT = 1_000;
 /** The policies of prefixes. */
 export class Policies {
   readonly byPrefix = new Map<string, ModelPolicy>();
+  hasStandardSchemas = false;
 
   change(request: RequestOf<'set-policy'> | RequestOf<'remove-policy'>): void {
     const { prefix } = request;
@@ -25,7 +28,8 @@ export class Policies {
     const policy = { ...this.byPrefix.get(prefix), prefix };
     if (request.keepVersions !== undefined) policy.keepVersions = request.keepVersions;
     if (request.sensitive !== undefined) policy.sensitive = request.sensitive;
-    if (request.schema !== undefined) policy.schema = request.schema;
+    if (request.schema !== undefined)
+      Object.assign(policy, { schema: request.schema, isStandard: this.hasStandardSchemas });
     for (const name of request.unset ?? []) delete policy[name];
     this.byPrefix.set(prefix, policy);
   }
@@ -39,11 +43,15 @@ export class Policies {
 
   /** Rejects a value that a schema does not allow. `isSum`: the value is the result of an `add`. */
   checkValue(key: string, value: string, isSum: boolean): void {
-    for (const { prefix, schema } of this.byPrefix.values()) {
-      if (schema === undefined || !key.startsWith(prefix)) continue;
+    for (const { prefix, schema, isStandard = false } of this.byPrefix.values()) {
+      if (schema === undefined) continue;
+      // That key holds the whole document, and no generated value is a JSON object.
+      if (isStandard && key === prefix.replace(/\/$/, '')) throw new Rejection('BAD_REQUEST', { key });
+      if (!key.startsWith(prefix)) continue;
       const hasSeparator = !prefix.endsWith('/') && key[prefix.length] === '/';
       const path = key.slice(prefix.length + (hasSeparator ? 1 : 0));
-      if (!allows(JSON.parse(schema), path, value, isSum)) throw new Rejection('BAD_REQUEST', { key });
+      if (!allows(JSON.parse(schema), path, { value, isSum, isStandard }))
+        throw new Rejection('BAD_REQUEST', { key });
     }
   }
 
@@ -55,7 +63,10 @@ export class Policies {
       .filter(({ prefix }) => after === undefined || compareStrings(prefix, after) > 0)
       .sort((a, b) => compareStrings(a.prefix, b.prefix));
     return {
-      policies: policies.slice(0, limit),
+      policies: policies.slice(0, limit).map(({ isStandard, ...policy }) => {
+        const isLegacy = this.hasStandardSchemas && policy.schema !== undefined && !isStandard;
+        return isLegacy ? { ...policy, legacySchema: true } : policy;
+      }),
       next: policies.length > limit ? policies[limit - 1]?.prefix : null,
     };
   }

@@ -10,7 +10,12 @@ export interface FlatDocument {
   /** The paths of the nulls that get no key. */
   readonly omittedNulls: readonly string[];
   /** The nulls and empty objects that the shape rejects. They get no key, so a node would never see them. */
-  readonly misfits: readonly { readonly path: string; readonly expected: Shape['types'] }[];
+  readonly misfits: readonly Misfit[];
+}
+
+export interface Misfit {
+  readonly path: string;
+  readonly expected: Shape['types'];
 }
 
 /** Alias expansion and repeated parent paths can make the result far larger than the file. */
@@ -32,7 +37,7 @@ export function flatten(layers: readonly ConfigMap[], shape: Shape = ANY_SHAPE):
 class Flattener {
   readonly values = new Map<string, string>();
   readonly omittedNulls: string[] = [];
-  readonly misfits: FlatDocument['misfits'][number][] = [];
+  readonly misfits: Misfit[] = [];
   readonly #shape: Shape;
   #resultChars = 0;
 

@@ -28,6 +28,11 @@ export function pathOf(prefix: string, key: string): string {
  * room for the path only that way: in a map of strings, `example.com/team` is one name.
  */
 export function splitPath(path: string, root: Shape): PathStep[] {
+  if (!path.includes('/')) {
+    const name = root.declaredName(path) ?? path;
+    const shape = root.member(name);
+    if (shape.types?.size !== 0) return [{ name, shape, end: path.length }];
+  }
   let deadEnds = 0;
   function search(parent: Shape, start: number): PathStep[] | undefined {
     for (const step of possibleSteps(path, start, parent)) {

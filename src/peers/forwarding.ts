@@ -21,6 +21,7 @@ import { checkRequest } from '../wire/request.ts';
  * - `who`: the name in the certificate of a client without a user.
  * - `largeResult`: the sender takes a large result from its own log (see `RequestForwarder.onApplied`).
  * - `overtakes`: the request renews leases, and need not wait for the sender's earlier requests.
+ * - `pipeline`: equal for the writes of one pipeline, and 0 without one. If it is missing, all writes keep their order.
  * - `op`: the operation of the request, since gRPC has a reply type for each.
  */
 export type ForwardMessage =
@@ -34,6 +35,7 @@ export type ForwardMessage =
       readonly who?: string | undefined;
       readonly largeResult?: true;
       readonly overtakes?: true;
+      readonly pipeline?: number;
     }
   | { readonly type: 'forwarded'; readonly number: number; readonly op: OpName; readonly outcome: Outcome };
 
@@ -140,7 +142,7 @@ export class RequestForwarder {
     forwarded.bytes = valueBytes(request) + this.#service.estimateReply(request);
     this.#inFlightBytes += forwarded.bytes;
     const { id, ...requestWithoutId } = request;
-    const { login, who } = responder;
+    const { login, who, forwardedPipeline: pipeline } = responder;
     const message = {
       type: 'forward',
       number,
@@ -149,6 +151,7 @@ export class RequestForwarder {
       term,
       login,
       ...(who !== undefined && { who }),
+      ...(pipeline !== undefined && { pipeline }),
       ...(responder.maxReplyBytes !== undefined && { largeResult: true as const }),
       ...(forwarded.overtakes && { overtakes: true as const }),
     } as const;
@@ -211,6 +214,7 @@ export class RequestForwarder {
       who,
       ticket,
       isOrdered: message.overtakes !== true,
+      forwardedPipeline: message.pipeline ?? -1,
       reply,
     };
     const inboundId = this.#inboundRequests.add(responder);

@@ -87,6 +87,8 @@ export interface Responder {
   readonly term?: number | undefined;
   /** Set on a forwarded write that must take effect after the earlier ones from its node. */
   readonly isOrdered?: boolean;
+  /** Equal for the forwarded writes of one pipeline, and 0 for one without a pipeline. */
+  readonly forwardedPipeline?: number | undefined;
   /** `onSent` is called when the reply has been sent. Notifications that are pushed from then on follow the reply. */
   reply(outcome: Outcome, onSent?: () => void): void;
 }

@@ -1,8 +1,11 @@
-import type { Responder } from '../ports/requests.ts';
+import type { Pipeline, Responder } from '../ports/requests.ts';
 import type { RequestOf, WriteRequest } from '../wire/ops.ts';
 import type { PendingRequest } from './leadership.ts';
 
 export type PendingWrite = PendingRequest<WriteRequest>;
+
+/** `done`: the write was logged or rejected. `defer`: it stays queued. `wait`: so do the writes after it. */
+export type Proposed = 'done' | 'defer' | 'wait';
 
 interface QueuedWrite {
   readonly pending: PendingWrite;
@@ -13,7 +16,7 @@ interface QueuedWrite {
 const MIN_WINDOW_BYTES = 262_144;
 
 /**
- * The writes that the leader has accepted, but not yet logged. They wait here while an earlier one is validated, and
+ * The writes that the leader has accepted, but not yet logged. They wait here while they are validated, and
  * while the log is a full window ahead of its commit. Nothing can overtake an entry once it is in the log, so the window
  * holds only what the cluster has recently committed within `targetMs`.
  *
@@ -61,17 +64,34 @@ export class ProposalQueue {
     return writes;
   }
 
-  /** Passes writes to `propose` until the window is full or it returns false. Then passes the renewals among the rest. */
-  drain(propose: (pending: PendingWrite) => boolean): void {
+  /**
+   * Passes writes to `propose` until the window is full or one must wait. Then passes the renewals among the rest. A
+   * deferred write holds back only those of its pipeline and its session.
+   */
+  drain(propose: (pending: PendingWrite) => Proposed): void {
     const windowBytes = Math.min(MIN_WINDOW_BYTES + this.#recentBytes, this.#maxWindowBytes);
+    const deferred: QueuedWrite[] = [];
+    let held: HeldSequences | undefined;
     let count = 0;
-    for (const { pending, size } of this.#writes) {
-      if (this.#uncommittedBytes >= windowBytes || !propose(pending)) break;
-      this.#queuedBytes -= size;
+    for (const write of this.#writes) {
+      if (this.#uncommittedBytes >= windowBytes) break;
+      const { pending } = write;
+      const proposed = held?.has(pending) ? 'defer' : propose(pending);
+      if (proposed === 'wait') break;
+      if (proposed === 'done') this.#queuedBytes -= write.size;
+      else {
+        deferred.push(write);
+        held ??= new HeldSequences();
+        held.add(pending);
+        const { request, responder, until } = pending;
+        if (request.op === 'renew' && count >= this.#waitingCount)
+          propose({ ...advanceRenewal(request, responder), until });
+      }
       count += 1;
     }
     const arrivals = this.#writes.splice(Math.max(count, this.#waitingCount));
     this.#writes.splice(0, count);
+    if (deferred.length > 0) this.#writes = deferred.concat(this.#writes);
     for (const write of arrivals) {
       const { request, responder, until } = write.pending;
       if (request.op === 'renew' && this.#mayOvertake(responder)) {
@@ -115,6 +135,25 @@ export class ProposalQueue {
     this.#writes = writes;
     this.#waitingCount = waitingCount;
     this.#queuedBytes = writes.reduce((sum, { size }) => sum + size, 0);
+  }
+}
+
+/** The pipelines and sessions that have a deferred write. A session gives up on a write that too many others pass. */
+class HeldSequences {
+  readonly #pipelines = new Set<Pipeline | number | undefined>();
+  readonly #sessions = new Set<number | undefined>();
+
+  add({ request: { session }, responder }: PendingWrite): void {
+    const pipeline = responder.pipeline ?? responder.forwardedPipeline;
+    if (pipeline) this.#pipelines.add(pipeline);
+    if (session !== undefined) this.#sessions.add(session);
+  }
+
+  has({ request, responder }: PendingWrite): boolean {
+    return (
+      this.#pipelines.has(responder.pipeline ?? responder.forwardedPipeline) ||
+      this.#sessions.has(request.session)
+    );
   }
 }
 

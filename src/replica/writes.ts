@@ -20,11 +20,11 @@ import {
 import { apply, needsTime, startLongCommand } from '../state/commands.ts';
 import { mayHaveLargeResult } from '../state/result-budget.ts';
 import type { Work } from '../state/store.ts';
+import type { Findings } from '../state/violations.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import { LARGE_LIMITS } from '../wire/limits.ts';
 import type { WriteRequest } from '../wire/ops.ts';
-import type { LoggedViolation } from '../wire/policy-ops.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
 import type { ClusterFeatureLevel } from './cluster-level.ts';
 import type { ClusterTime } from './cluster-time.ts';
@@ -39,7 +39,7 @@ import {
   notLeader,
   shuttingDown,
 } from './leadership.ts';
-import { advanceRenewal, type PendingWrite, ProposalQueue } from './proposal-queue.ts';
+import { advanceRenewal, type PendingWrite, ProposalQueue, type Proposed } from './proposal-queue.ts';
 import { ProposalValidator } from './proposal-validator.ts';
 
 /** The largest write, with room for what the leader adds. Every version since 0.5.0 can replicate this much. */
@@ -65,6 +65,8 @@ interface Batch {
 
 /** The writes of one pipeline that were forwarded to the leader of one term, and those queued behind them. */
 interface ForwardQueue {
+  /** Tells the leader which writes must keep their order. Pipelines that share a number merely wait for each other. */
+  readonly number: number;
   leader: string | null;
   term: number;
   /** Forwarded writes without a reply. */
@@ -138,7 +140,9 @@ export class Writes {
     this.#forwarding = forwarding;
     this.#time = time;
     this.#featureLevel = featureLevel;
-    this.#validator = new ProposalValidator(context);
+    this.#validator = new ProposalValidator(context, (request, responder) =>
+      this.#commandOf(request, responder, time.now()),
+    );
     this.#maxUncommittedBytes = context.ledger.accounts.log.maxBytes;
     this.#toPropose = new ProposalQueue(context.leaderTimeout / 4, this.#maxUncommittedBytes);
   }
@@ -236,6 +240,9 @@ export class Writes {
     const sequence = this.#nextSequence();
     return {
       deadline: responder.deadline,
+      // Over gRPC, version 0.5.0 rejects a request with an unknown field.
+      forwardedPipeline:
+        this.#context.store.level >= FEATURE_LEVEL.standardSchemas ? (queue?.number ?? 0) : undefined,
       login: responder.login,
       who: responder.who,
       maxReplyBytes: this.#allowsLargeResult(pending.request, responder)
@@ -266,7 +273,15 @@ export class Writes {
     if (pipeline === undefined) return undefined;
     let queue = this.#forwardQueues.get(pipeline);
     if (queue === undefined) {
-      queue = { leader: null, term: 0, inFlight: 0, isOvertaking: false, held: [], hasRejection: false };
+      queue = {
+        number: this.#nextSequence(),
+        leader: null,
+        term: 0,
+        inFlight: 0,
+        isOvertaking: false,
+        held: [],
+        hasRejection: false,
+      };
       this.#forwardQueues.set(pipeline, queue);
     }
     // `#canSendNow` has ensured that any writes in flight went to the same leader and term.
@@ -333,7 +348,7 @@ export class Writes {
       accepted: [],
       rejected: [],
     };
-    this.#validator.startBatch();
+    this.#validator.startBatch(batch.proposals);
     this.#toPropose.drain(pending => this.#checkAndAdd(batch, pending));
     // The encoded entries already contain their indexes, so append them before replying: a reply could trigger another
     // append.
@@ -347,36 +362,32 @@ export class Writes {
     for (const [responder, rejection] of batch.rejected) responder.reply(failed(rejection));
   }
 
-  /** Adds a write to the batch or rejects it. Returns false if it has to wait for a later cycle. */
-  #checkAndAdd(batch: Batch, pending: PendingWrite): boolean {
+  /** Adds a write to the batch or rejects it, unless it has to wait for a later cycle. */
+  #checkAndAdd(batch: Batch, pending: PendingWrite): Proposed {
     const { request, responder } = pending;
     const rejection = this.#featureLevel.allows(request)
       ? checkMemory(request, this.#context, batch.isMemoryFull, this.#toPropose.uncommittedBytes)
       : this.#featureLevel.rejectionFor(request);
-    if (rejection === 'wait') return false;
+    if (rejection === 'wait') return 'wait';
     if (rejection !== undefined) {
       batch.rejected.push([responder, rejection]);
-      return true;
+      return 'done';
     }
     // No policy concerns a renewal.
-    const verdict = request.op === 'renew' ? undefined : this.#validator.check(request, responder.login);
-    if (verdict?.type === 'wait') return false;
+    const verdict = request.op === 'renew' ? undefined : this.#validator.check(request, responder);
+    if (verdict?.type === 'wait' || verdict?.type === 'defer') return verdict.type;
     if (verdict?.type === 'rejected') batch.rejected.push([responder, verdict.failure]);
-    else this.#add(batch, pending, verdict?.type === 'violations' ? verdict.violations : undefined);
-    return true;
+    else this.#add(batch, pending, verdict?.type === 'checked' ? verdict.findings : undefined);
+    return 'done';
   }
 
   /** Encodes a write as the next entry of the batch, or rejects it. */
-  #add(
-    batch: Batch,
-    { request, responder, until }: PendingWrite,
-    violations?: readonly LoggedViolation[],
-  ): void {
+  #add(batch: Batch, { request, responder, until }: PendingWrite, findings?: Findings): void {
     const { clusterTime, firstIndex, proposals, accepted, rejected } = batch;
     const { term } = this.#state;
     const index = firstIndex + proposals.length;
     const command = this.#commandOf(request, responder, clusterTime);
-    if (violations !== undefined) Object.assign(command, { violations });
+    if (findings !== undefined) Object.assign(command, findings);
     const timeOfDay = proposals.length === 0 ? this.#time.peekTimeOfDay(clusterTime) : undefined;
     const proposal = this.#context.storage.encode(index, term, Object.assign(command, timeOfDay));
     const { size } = proposal;

@@ -1,6 +1,7 @@
-import { subschemasOf } from './dialect.ts';
-import type { KeySchema, Validation } from './key-schema.ts';
-import type { BrokenRule } from './value-rule.ts';
+import type { BrokenRule } from './evaluator.ts';
+import type { KeyRules } from './standard-schema.ts';
+import { closureOf, inPlaceOf } from './subschema.ts';
+import type { Validation } from './work.ts';
 
 /** A rule that the integers `from` to `to` (inclusive) break. Without bounds, it applies to every integer. */
 export type InvalidIntegers = BrokenRule & { readonly from?: number; readonly to?: number };
@@ -8,17 +9,21 @@ export type InvalidIntegers = BrokenRule & { readonly from?: number; readonly to
 const BOUND_KEYWORDS = ['minimum', 'maximum', 'exclusiveMinimum', 'exclusiveMaximum', 'const', 'enum'];
 /** The integers that satisfy these keywords do not form a few ranges. */
 const IRREGULAR_KEYWORDS = ['multipleOf', 'pattern', 'minLength', 'maxLength'];
+/** The formats of strings accept all negative integers or none, and likewise the others. */
+const FORMAT_BOUNDS = [-(2 ** 31), 0, 2 ** 31];
 const MAX_BOUNDS = 32;
 
 /**
- * The integers that a schema rejects at a path. Validity can change only at a number that the schema names, so one
+ * The integers that a schema rejects for a key. Validity can change only at a number that the schema names, so one
  * integer is tested for each range between those numbers.
  */
-export function* invalidIntegers(schema: KeySchema, path: string): Validation<InvalidIntegers[]> {
-  const subschemas = (yield* schema.rulesAt(path)).flatMap(rule => subschemasOf(rule.schema));
-  const constants = subschemas.flatMap(subschema =>
-    BOUND_KEYWORDS.flatMap(keyword => subschema[keyword] ?? []),
-  );
+export function* invalidIntegers(schema: KeyRules, key: string): Validation<InvalidIntegers[]> {
+  const subschemas = closureOf(yield* schema.subschemasOf(key), inPlaceOf).map(({ source }) => source);
+  const constants = subschemas.flatMap(subschema => [
+    ...BOUND_KEYWORDS.flatMap(keyword => subschema[keyword] ?? []),
+    ...('format' in subschema ? FORMAT_BOUNDS : []),
+  ]);
+  schema.meter.charge(subschemas.length + constants.length);
   // A constant such as "5" matters too, because the sum is stored as a string.
   const bounds = new Set(
     constants
@@ -37,7 +42,7 @@ export function* invalidIntegers(schema: KeySchema, path: string): Validation<In
   const sorted = [...starts].filter(Number.isSafeInteger).sort((a, b) => a - b);
   const ranges: Required<InvalidIntegers>[] = [];
   for (const [index, from] of sorted.entries()) {
-    const broken = yield* schema.check(path, String(from));
+    const broken = yield* schema.checkKey(key, String(from));
     if (broken === undefined) continue;
     const to = (sorted[index + 1] ?? Number.MAX_SAFE_INTEGER + 1) - 1;
     const previous = ranges.at(-1);

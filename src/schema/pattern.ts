@@ -1,49 +1,79 @@
 import { createRequire } from 'node:module';
 import type { RE2JS } from 're2js';
-import { excerpt } from '../wire/text.ts';
-import { SchemaError } from './dialect.ts';
+import { MAX_WORK_PER_OPERATION, type Meter } from './work.ts';
 
-const MAX_PATTERN_LENGTH = 512;
+export const MAX_PATTERN_LENGTH = 8_192;
+/** RE2 takes too long to compile a longer pattern, and too much memory for a larger program. */
+const MAX_LINEAR_LENGTH = 512;
 const MAX_PROGRAM_SIZE = 5_000;
+const WORK_PER_COMPILATION = 5_000;
 
-/** A regular expression of a schema. RE2 does not backtrack, so a match takes at most `size` steps per character. */
+/** The ranges of JavaScript's `\s` and `\S`. RE2 knows only the spaces of ASCII. */
+const SPACES = String.raw`\t-\r\x20\xa0\u1680\u2000-\u200a\u2028\u2029\u202f\u205f\u3000\ufeff-\ufeff`;
+const NON_SPACES = String.raw`\x00-\x08\x0e-\x1f!-\x9f\xa1-\u167f\u1681-\u1fff\u200b-\u2027\u202a-\u202e\u2030-\u205e\u2060-\u2fff\u3001-\ufefe\uff00-\x{10ffff}`;
+const RANGES: Readonly<Record<string, string>> = { '\\s': SPACES, '\\S': NON_SPACES };
+/** What RE2 needs for the same meaning, outside a character class. */
+const TRANSLATIONS: Readonly<Record<string, string>> = {
+  '\\s': `[${SPACES}]`,
+  '\\S': `[${NON_SPACES}]`,
+  '.': String.raw`[^\n\r\u2028\u2029]`,
+  '[^]': String.raw`[\x00-\x{10ffff}]`,
+  '[]': String.raw`[^\x00-\x{10ffff}]`,
+};
+/** An escape, a character class, which may contain POSIX classes, or a dot. */
+const TOKEN = /\\.|\[(?:\\.|\[:\^?[a-z]+:\]|[^\]\\])*\]|\./gs;
+
+/**
+ * A regular expression of a schema, with the meaning that it has in JavaScript. RE2 matches it in linear time. What
+ * RE2 cannot do, such as lookaround, is left to JavaScript's own engine, under a timeout.
+ */
 export class Pattern {
-  readonly size: number;
-  readonly #source: string;
-  readonly #program: RE2JS;
+  readonly source: string;
+  readonly #native: RegExp;
+  /** Null if RE2 cannot match the pattern; undefined until the first match. */
+  #linear: RE2JS | null | undefined;
 
-  /** Throws a `SchemaError` for a pattern that is invalid, too large, or needs backtracking. */
-  constructor(source: unknown, location = '') {
-    if (typeof source !== 'string' || source.length > MAX_PATTERN_LENGTH)
-      throw new SchemaError(
-        location,
-        `a pattern must be a string of at most ${MAX_PATTERN_LENGTH} characters`,
-      );
-    const re2 = createRequire(import.meta.url)('re2js') as typeof import('re2js');
+  /** Throws a `SyntaxError`. */
+  constructor(source: string) {
+    this.source = source;
     try {
-      // JSON Schema uses the syntax of JavaScript, so the extensions of RE2 are errors.
-      new RegExp(source);
-      this.#program = re2.RE2JS.compile(re2.RE2JS.translateRegExp(source));
+      this.#native = new RegExp(source, 'u');
     } catch {
-      const problem = 'is invalid, or needs lookaround, a backreference or more than 1,000 repetitions';
-      throw new SchemaError(location, `the pattern ${excerpt(source)} ${problem}`);
+      // Many schemas have escapes such as `\_`, which the Unicode mode forbids.
+      this.#native = new RegExp(source);
     }
-    this.#source = source;
-    this.size = this.#program.programSize();
-    if (this.size > MAX_PROGRAM_SIZE)
-      throw new SchemaError(
-        location,
-        `the pattern ${excerpt(source)} is too large; use "maxLength" to limit a length`,
-      );
   }
 
-  test(text: string): boolean {
+  /** Throws a `TooExpensiveError`. */
+  test(text: string, meter: Meter): boolean {
+    if (this.#linear === undefined) {
+      meter.charge(WORK_PER_COMPILATION);
+      this.#linear = compileLinear(this.source, translate(this.source)) ?? null;
+    }
+    const work = (this.#linear?.programSize() ?? Number.POSITIVE_INFINITY) * (text.length + 1);
+    if (this.#linear === null || work > MAX_WORK_PER_OPERATION)
+      return meter.runWithTimeout(() => this.#native.test(text));
+    meter.charge(work);
     // Unlike `test` of the library, a matcher retains no cache of states.
-    return this.#program.matcher(text).find();
+    return this.#linear.matcher(text).find();
   }
+}
 
-  /** Ajv identifies a pattern by this string. */
-  toString(): string {
-    return this.#source;
+/** Undefined if the pattern is too large, or needs backtracking. */
+export function compileLinear(source: string, translated = source): RE2JS | undefined {
+  if (source.length > MAX_LINEAR_LENGTH) return undefined;
+  const re2 = createRequire(import.meta.url)('re2js') as typeof import('re2js');
+  try {
+    const program = re2.RE2JS.compile(re2.RE2JS.translateRegExp(translated));
+    return program.programSize() <= MAX_PROGRAM_SIZE ? program : undefined;
+  } catch {
+    return undefined;
   }
+}
+
+function translate(source: string): string {
+  return source.replace(
+    TOKEN,
+    token => TRANSLATIONS[token] ?? token.replace(/\\./gs, escaped => RANGES[escaped] ?? escaped),
+  );
 }

@@ -3,33 +3,28 @@
  * log entry, and the state machine rejects the operations that they name. Replicated state thus depends on the log
  * alone, and not on the version of the validator.
  */
+import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import { jsonBytesOf } from '../wire/json.ts';
 import { type KeyOp, operationsOf } from '../wire/key-ops.ts';
 import { type ValueWrite, type WriteRequest, writesValue } from '../wire/ops.ts';
 import type { LoggedViolation, Violation } from '../wire/policy-ops.ts';
-import { truncateText } from '../wire/text.ts';
+import { escapeInvisible, truncateText } from '../wire/text.ts';
 import { invalidIntegers } from './counters.ts';
-import { SchemaError } from './dialect.ts';
-import { KeySchema, type Validation } from './key-schema.ts';
-import type { BrokenRule } from './value-rule.ts';
-
-export interface SchemaPolicy {
-  readonly prefix: string;
-  readonly schema?: string;
-}
+import type { BrokenRule } from './evaluator.ts';
+import { whyNotLegacy } from './legacy-subset.ts';
+import { type SchemaPolicy, withSchema } from './policy-schemas.ts';
+import { checkSchemaText } from './schema-text.ts';
+import type { KeyRules } from './standard-schema.ts';
+import { MAX_WORK_PER_REQUEST, type Validation, within } from './work.ts';
 
 /** Returns the policies with a schema that apply to a key. */
 export type SchemaLookup = (key: string) => readonly SchemaPolicy[];
 
-/** Later writes wait for the validation of a request. This much work takes up to two seconds. */
-export const MAX_WORK_PER_REQUEST = 20_000_000;
 /** Bounds what validation adds to a log entry. Beyond this, one violation rejects the whole write. */
 const MAX_LOGGED_VIOLATION_BYTES = 1_048_576;
+const MAX_REPORTED_PROBLEMS = 20;
 
-/** A policy object is replaced whenever the policy changes. */
-const parsedSchemas = new WeakMap<SchemaPolicy, KeySchema>();
-
-function storesValue(op: KeyOp | WriteRequest): op is ValueWrite {
+export function storesValue(op: KeyOp | WriteRequest): op is ValueWrite {
   return op.op === 'set' ? (op.keep ?? 'lease') === 'lease' : writesValue(op);
 }
 
@@ -81,23 +76,10 @@ export function* findViolations(lookUp: SchemaLookup, write: WriteRequest): Vali
   return violations;
 }
 
-/** Runs a validation until it has used up a budget. Returns undefined if it did not finish. */
-export function* within<Result>(
-  budget: { workLeft: number },
-  validation: Validation<Result>,
-): Validation<Result | undefined> {
-  for (let step = validation.next(); ; step = validation.next()) {
-    if (step.done) return step.value;
-    budget.workLeft -= step.value;
-    if (budget.workLeft < 0) return undefined;
-    yield step.value;
-  }
-}
-
-/** Returns at most one violation. */
+/** Returns at most one violation: the first rule that the key breaks on its own. */
 export function checkValue(policy: SchemaPolicy, key: string, value: string): Validation<Violation[]> {
-  return checkKey(policy, key, function* (schema, path) {
-    const broken = yield* schema.check(path, value);
+  return violationsOf(policy, key, function* (schema) {
+    const broken = yield* schema.checkKey(key, value);
     return broken === undefined ? [] : [broken];
   });
 }
@@ -108,40 +90,27 @@ function checkWrite(policy: SchemaPolicy, op: ValueWrite): Validation<LoggedViol
       return checkValue(policy, op.key, op.value);
     case 'add':
       // The sum is known only when the write is applied, so its violations are ranges of sums.
-      return checkKey(policy, op.key, invalidIntegers);
+      return violationsOf(policy, op.key, schema => invalidIntegers(schema, op.key));
   }
 }
 
-function* checkKey<Broken extends BrokenRule>(
+function* violationsOf(
   policy: SchemaPolicy,
   key: string,
-  check: (schema: KeySchema, path: string) => Validation<readonly Broken[]>,
+  check: (schema: KeyRules) => Validation<readonly BrokenRule[]>,
 ): Validation<Violation[]> {
-  const { prefix, schema: text = '{}' } = policy;
-  try {
-    const schema = parsedSchemas.get(policy) ?? new KeySchema(text);
-    parsedSchemas.set(policy, schema);
-    // Under the prefix `/app`, the key `/app/db` has the path `db`.
-    const path = key.slice(prefix.length).replace(prefix.endsWith('/') ? '' : /^\//, '');
-    return (yield* check(schema, path)).map(broken => ({ key, prefix, ...broken }));
-  } catch (error) {
-    // No value may stop a node. For example, Ajv throws when it compares objects that have a member "valueOf".
-    if (!(error instanceof SchemaError))
-      return [{ key, prefix, rule: 'limit', reason: 'cannot be validated' }];
-    // A node with another version of the validator accepted this schema.
-    return [
-      { key, prefix, rule: 'schema', reason: `has a schema that this node cannot use (${error.message})` },
-    ];
-  }
+  const rules = yield* withSchema(policy, check, broken => [broken]);
+  return rules.map(broken => ({ key, prefix: policy.prefix, ...broken }));
 }
 
-/** Returns why a schema cannot be enforced; undefined if it can. */
-export function* checkSchema(text: string): Validation<string | undefined> {
-  try {
-    yield* new KeySchema(text).compileAll();
-    return undefined;
-  } catch (error) {
-    if (error instanceof SchemaError) return error.message;
-    return `it is malformed, or nested too deeply (${truncateText(String(error))})`;
-  }
+/** Returns why a cluster at a feature level cannot enforce a schema; undefined if it can. */
+export function* checkSchema(text: string, level: number): Validation<string | undefined> {
+  const { problems } = yield* checkSchemaText(text);
+  const omitted = problems.length - MAX_REPORTED_PROBLEMS;
+  if (problems.length > 0)
+    return problems.slice(0, MAX_REPORTED_PROBLEMS).join('; ') + (omitted > 0 ? `; and ${omitted} more` : '');
+  const needed = FEATURE_LEVEL.standardSchemas;
+  const feature = level < needed ? yield* whyNotLegacy(JSON.parse(text)) : undefined;
+  if (feature === undefined) return undefined;
+  return `it requires raftline 0.6.0 on every node (feature level ${needed}), because of ${escapeInvisible(truncateText(feature, 200))}`;
 }

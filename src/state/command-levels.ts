@@ -123,6 +123,7 @@ for (const [op, spec] of Object.entries<Op>(OPS)) {
   const levels = levelsOfOp(spec).set('at', 1).set(loginField(op), logins);
   if (op === 'txn' || op === 'remove') levels.set('ticket', FEATURE_LEVEL.largeResults);
   if (spec.writesValue) levels.set('violations', FEATURE_LEVEL.policies);
+  if (spec.writesValue || op === 'remove') levels.set('documentViolation', FEATURE_LEVEL.standardSchemas);
   writeLevels.set(op, levels.set('epoch', auditLog).set('who', auditLog));
 }
 const commandLevels: ReadonlyMap<unknown, FieldLevels> = new Map([

@@ -18,14 +18,24 @@ import { changePolicy, purge, visitsManyVersions } from './policy-requests.ts';
 import type { RetainedResult, Session, WriteResult } from './sessions.ts';
 import { Store, type Work } from './store.ts';
 import { processesValues, rangesIn, transact } from './transaction.ts';
-import type { ValidatedWrite } from './violations.ts';
+import { rejectionFor, type ValidatedWrite } from './violations.ts';
 import { runToCompletion } from './work.ts';
 
 /**
  * Fields that may differ between a write and its retry. A password hash has a random salt, and the login (see
  * `loginField`) can change.
  */
-const NON_PAYLOAD_FIELDS = ['session', 'seq', 'answered', 'at', 'epoch', 'who', 'violations', 'hash'];
+const NON_PAYLOAD_FIELDS = [
+  'session',
+  'seq',
+  'answered',
+  'at',
+  'epoch',
+  'who',
+  'violations',
+  'documentViolation',
+  'hash',
+];
 const NON_PAYLOAD_BY_LOGIN_FIELD = {
   by: new Set([...NON_PAYLOAD_FIELDS, 'by']),
   login: new Set([...NON_PAYLOAD_FIELDS, 'login']),
@@ -303,6 +313,7 @@ function compact(store: Store, { rev }: RequestOf<'compact'>): ApplyResult {
 
 /** Applies a write to one key in a revision of its own, unless it exceeds a quota. */
 function applyKeyWrite(store: Store, command: SingleWrite & WriteCommand & ValidatedWrite): ApplyResult {
+  if (command.documentViolation !== undefined) return rejectionFor(command.documentViolation);
   const login = loginOf(command);
   const { lastId } = store.leases;
   const checkQuota = prepareQuotaCheck(store, login);
@@ -338,6 +349,8 @@ function* applyLongWrite(store: Store, command: Exclude<LongCommand, TimeCommand
   if (command.op === 'purge') return yield* purge(store, command);
   if (command.op === 'set-policy' || command.op === 'remove-policy')
     return yield* changePolicy(store, command);
+  const { documentViolation }: ValidatedWrite = command;
+  if (documentViolation !== undefined) return rejectionFor(documentViolation);
   const outcome = yield* command.op === 'txn' ? transact(store, command) : removeAll(store, command);
   // A transaction has already committed or rolled back, so this commits only other writes.
   if (store.hasChanged) store.commit();

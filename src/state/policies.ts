@@ -1,4 +1,6 @@
+import { rootKeyOf } from '../document/paths.ts';
 import { OBJECT_BYTES } from '../memory/sizes.ts';
+import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import { jsonBytesOf } from '../wire/json.ts';
 import { byCodePoint } from '../wire/key-order.ts';
 import type { RequestOf } from '../wire/ops.ts';
@@ -9,6 +11,8 @@ export type PolicyRequest = RequestOf<'set-policy'> | RequestOf<'remove-policy'>
 
 export interface Policy extends PolicySettings {
   readonly prefix: string;
+  /** The schema was set at `FEATURE_LEVEL.standardSchemas` or later. */
+  readonly isStandard?: true;
 }
 
 /** A policy, linked to the nearest policy that encloses it. */
@@ -24,6 +28,8 @@ export class Policies {
   #bytes = 0;
   /** Sorted by prefix, in UTF-16 order. Built on first use. */
   #chains: readonly PolicyChain[] | undefined;
+  /** The policies with a schema and a prefix such as `/app/`, by `/app`. Built on first use. */
+  #byRootKey: ReadonlyMap<string, Policy> | undefined;
 
   get size(): number {
     return this.#byPrefix.size;
@@ -36,6 +42,12 @@ export class Policies {
   /** Estimated memory use. */
   get bytes(): number {
     return this.#bytes;
+  }
+
+  /** The feature level that a cluster needs to enforce these policies. */
+  get minFeatureLevel(): number {
+    if ([...this.withSchemas()].some(({ isStandard }) => isStandard)) return FEATURE_LEVEL.standardSchemas;
+    return this.size > 0 ? FEATURE_LEVEL.policies : 1;
   }
 
   get(prefix: string): Policy | undefined {
@@ -79,9 +91,20 @@ export class Policies {
     return prefixes;
   }
 
-  /** The policies with a schema that apply to a key, longest prefix first. */
+  /** The policies that have a schema. */
+  *withSchemas(): Generator<Policy> {
+    for (const policy of this.#byPrefix.values()) if (policy.schema !== undefined) yield policy;
+  }
+
+  /** The policies with a schema that apply to a key, longest prefix first. `/app` may hold the document of `/app/`. */
   schemasOf(key: string): Policy[] {
-    const policies: Policy[] = [];
+    this.#byRootKey ??= new Map(
+      [...this.withSchemas()]
+        .filter(({ prefix }) => prefix.endsWith('/'))
+        .map(policy => [rootKeyOf(policy.prefix), policy]),
+    );
+    const own = this.#byRootKey.get(key);
+    const policies = own === undefined ? [] : [own];
     for (let chain = this.matching(key); chain !== undefined; chain = chain.outer)
       if (chain.policy.schema !== undefined) policies.push(chain.policy);
     return policies;

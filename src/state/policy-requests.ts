@@ -6,7 +6,7 @@ import { jsonBytesOf } from '../wire/json.ts';
 import { byCodePoint } from '../wire/key-order.ts';
 import { LIMITS } from '../wire/limits.ts';
 import type { RequestOf } from '../wire/ops.ts';
-import { POLICY_SETTINGS } from '../wire/policy-ops.ts';
+import { type ListedPolicy, POLICY_SETTINGS } from '../wire/policy-ops.ts';
 import { type ApplyResult, rejection } from '../wire/rejection.ts';
 import type { ReplyOf } from '../wire/replies.ts';
 import { clusterFull } from './access.ts';
@@ -19,7 +19,7 @@ const MAX_POLICIES = 1_000;
 export function* changePolicy(store: Store, request: PolicyRequest): Work<ApplyResult> {
   const { prefix } = request;
   const existing = store.policies.get(prefix);
-  const policy = request.op === 'set-policy' ? mergeSettings(existing, request) : undefined;
+  const policy = request.op === 'set-policy' ? mergeSettings(existing, request, store.level) : undefined;
   if (existing === undefined) {
     if (policy === undefined)
       return rejection('BAD_REQUEST', 'unknownPolicy', { prefix }, { field: 'prefix' });
@@ -67,11 +67,24 @@ export function visitsManyVersions(
   return false;
 }
 
-function mergeSettings(existing: Policy | undefined, request: RequestOf<'set-policy'>): Policy {
+function mergeSettings(
+  existing: Policy | undefined,
+  request: RequestOf<'set-policy'>,
+  level: number,
+): Policy {
   const settings = POLICY_SETTINGS.filter(name => !request.unset?.includes(name))
     .map(name => [name, request[name] ?? existing?.[name]])
     .filter(([, setting]) => setting !== undefined);
-  return { prefix: request.prefix, ...Object.fromEntries(settings) };
+  const policy: Policy = { prefix: request.prefix, ...Object.fromEntries(settings) };
+  const isStandard =
+    request.schema === undefined ? existing?.isStandard : level >= FEATURE_LEVEL.standardSchemas;
+  return isStandard && policy.schema !== undefined ? { ...policy, isStandard } : policy;
+}
+
+/** The reply marks the exception: a schema that a cluster has kept from an earlier feature level. */
+function describePolicy({ isStandard, ...policy }: Policy, level: number): ListedPolicy {
+  const isLegacy = policy.schema !== undefined && !isStandard && level >= FEATURE_LEVEL.standardSchemas;
+  return isLegacy ? { ...policy, legacySchema: true } : policy;
 }
 
 /** A page of the policies that apply to some key that has the requested prefix, and that the user may read. */
@@ -84,17 +97,18 @@ export function listPolicies(
   const permissions = store.access.isOn ? store.access.permissionsOf(login) : undefined;
   const readable = permissions?.all === false ? [...permissions.read, ...permissions.write] : [''];
   const visible = readable.filter(granted => overlap(granted, prefix));
-  const policies: Policy[] = [];
+  const policies: ListedPolicy[] = [];
   let bytesLeft = MAX_PAGE_BYTES;
   for (const policy of store.policies.all()) {
     if (after !== undefined && byCodePoint(policy.prefix, after) <= 0) continue;
     if (!overlap(policy.prefix, prefix) || !visible.some(granted => overlap(granted, policy.prefix)))
       continue;
-    bytesLeft -= jsonBytesOf(policy) + 1;
+    const listed = describePolicy(policy, store.level);
+    bytesLeft -= jsonBytesOf(listed) + 1;
     const last = policies.at(-1);
     if (last !== undefined && (policies.length === limit || bytesLeft < 0))
       return { ok: true, rev: store.rev, policies, next: last.prefix };
-    policies.push(policy);
+    policies.push(listed);
   }
   return { ok: true, rev: store.rev, policies, next: null };
 }

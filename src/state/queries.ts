@@ -72,7 +72,7 @@ export function* readRangeInSteps(
       ? yield* authorizeRange(store, query, login, meter)
       : store.access.checkPermission(login, query, store);
   if (denial !== undefined) return failed(denial);
-  if (query.op === 'validate') return yield* validate(store, query);
+  if (query.op === 'validate') return yield* validate(store, query, login);
   const maxBytes = maxReplyBytes ?? MAX_PAGE_BYTES;
   // Only protocols that do not send JSON lines ask for more than a line.
   return yield* range(store, query, { maxBytes, isJson: maxBytes <= MAX_PAGE_BYTES }, meter);

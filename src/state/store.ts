@@ -320,7 +320,7 @@ export class Store {
     this.tokenKey = undefined;
     const requiredLevels = [
       this.access.minFeatureLevel,
-      this.policies.size > 0 ? FEATURE_LEVEL.policies : 1,
+      this.policies.minFeatureLevel,
       this.quotaUsage.hasKeys ? FEATURE_LEVEL.keyOwners : 1,
       this.leases.idLevel,
       this.leases.hasImplicitLeases ? FEATURE_LEVEL.implicitLeases : 1,

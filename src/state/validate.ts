@@ -1,6 +1,8 @@
+import { rootKeyOf } from '../document/paths.ts';
 import { rangeOf } from '../kv/key-range.ts';
-import type { Validation } from '../schema/key-schema.ts';
-import { checkValue, MAX_WORK_PER_REQUEST, within } from '../schema/write-validation.ts';
+import { documentViolations, type KeyView } from '../schema/document-validation.ts';
+import { type Budget, MAX_WORK_PER_REQUEST, type Validation, within } from '../schema/work.ts';
+import { checkValue } from '../schema/write-validation.ts';
 import { byCodePoint } from '../wire/key-order.ts';
 import type { RequestOf } from '../wire/ops.ts';
 import type { Violation } from '../wire/policy-ops.ts';
@@ -9,13 +11,17 @@ import type { Store, Work } from './store.ts';
 
 /** Keeps a reply well below the size of a line. */
 const MAX_VIOLATIONS_PER_PAGE = 100;
-/** A page ends after this much work (see `ValueRule.workFor`), so that it does not time out. */
+/** A page ends after this much work (see `schema/work.ts`), so that it does not time out. */
 const MAX_WORK_PER_PAGE = 5_000_000;
 const WORK_PER_KEY = 100;
 
 /** Validates one value without writing it, or a page of the stored keys. This read never affects replicated state. */
-export function* validate(store: Store, query: RequestOf<'validate'>): Work<ReplyOf<'validate'>> {
-  const validation = query.key === undefined ? validatePage(store, query) : validateKey(store, query);
+export function* validate(
+  store: Store,
+  query: RequestOf<'validate'>,
+  login?: number,
+): Work<ReplyOf<'validate'>> {
+  const validation = query.key === undefined ? validatePage(store, query, login) : validateKey(store, query);
   for (let step = validation.next(); ; step = validation.next()) {
     if (step.done) return { ok: true, rev: store.rev, ...step.value };
     yield;
@@ -31,8 +37,12 @@ function* validateKey(store: Store, { key = '', value = '' }: RequestOf<'validat
   };
 }
 
-function* validatePage(store: Store, { prefix = '', after }: RequestOf<'validate'>): Validation<Page> {
-  const violations: Violation[] = [];
+function* validatePage(
+  store: Store,
+  { prefix = '', after }: RequestOf<'validate'>,
+  login?: number,
+): Validation<Page> {
+  const violations = after ? [] : yield* violationsOfRootKey(store, prefix, login);
   const { from, to } = rangeOf({ prefix });
   let work = 0;
   let last: string | undefined;
@@ -47,16 +57,44 @@ function* validatePage(store: Store, { prefix = '', after }: RequestOf<'validate
     last = key;
     yield WORK_PER_KEY;
   }
-  return { violations, next: null };
+  return { violations: [...violations, ...(yield* violationsOfDocuments(store, prefix))], next: null };
+}
+
+/** The document of `/app/` may be the value of `/app`, which a permission for the prefix does not cover. */
+function* violationsOfRootKey(
+  store: Store,
+  prefix: string,
+  login: number | undefined,
+): Validation<Violation[]> {
+  const key = rootKeyOf(prefix);
+  const [policy, entry] = [store.policies.get(prefix), store.get(key)];
+  if (key === prefix || policy?.schema === undefined || entry === undefined) return [];
+  if (store.access.checkPermission(login, { op: 'get', key }) !== undefined) return [];
+  return yield* violationsOf(store, key, entry.value, { workLeft: MAX_WORK_PER_REQUEST });
+}
+
+/** The broken rules that span keys, as far as they are about keys with the prefix. */
+function* violationsOfDocuments(store: Store, prefix: string): Validation<Violation[]> {
+  const violations: Violation[] = [];
+  for (const policy of store.policies.withSchemas()) {
+    if (violations.length >= MAX_VIOLATIONS_PER_PAGE) break;
+    if (!policy.isStandard || !(policy.prefix.startsWith(prefix) || prefix.startsWith(policy.prefix)))
+      continue;
+    for (const violation of yield* documentViolations(policy, keyViewOf(store)))
+      if (violation.key.startsWith(prefix)) violations.push(violation);
+  }
+  return violations.slice(0, MAX_VIOLATIONS_PER_PAGE);
+}
+
+export function keyViewOf(store: Store): KeyView {
+  return {
+    get: key => store.get(key),
+    entriesWithPrefix: prefix => store.entriesInRange(rangeOf({ prefix })),
+  };
 }
 
 /** Only the first violation, which is the one that a write would be rejected for. */
-function* violationsOf(
-  store: Store,
-  key: string,
-  value: string,
-  budget: { workLeft: number },
-): Validation<Violation[]> {
+function* violationsOf(store: Store, key: string, value: string, budget: Budget): Validation<Violation[]> {
   for (const policy of store.policies.schemasOf(key)) {
     const found = yield* within(budget, checkValue(policy, key, value));
     if (found === undefined)

@@ -1,10 +1,60 @@
-import { valueWritesOf } from '../schema/write-validation.ts';
+import { rootKeyOf } from '../document/paths.ts';
+import { type KeyRange, rangeOf } from '../kv/key-range.ts';
+import { maySpanKeys } from '../schema/policy-schemas.ts';
+import { storesValue, valueWritesOf } from '../schema/write-validation.ts';
+import { operationsOf } from '../wire/key-ops.ts';
+import { byCodePoint, prefixEnd } from '../wire/key-order.ts';
 import type { WriteRequest } from '../wire/ops.ts';
-import type { LoggedViolation } from '../wire/policy-ops.ts';
+import type { LoggedViolation, Violation } from '../wire/policy-ops.ts';
 import { type Rejection, rejection } from '../wire/rejection.ts';
+import type { Policies, Policy } from './policies.ts';
 
-/** A write as the leader logs it, with the schema violations that it has found. */
-export type ValidatedWrite = WriteRequest & { readonly violations?: readonly LoggedViolation[] };
+/** What the leader has found wrong with a write, and logs with it. */
+export interface Findings {
+  /** The rules that single keys break. Each rejects the write if its operation is executed. */
+  readonly violations?: readonly LoggedViolation[];
+  /** A rule that spans keys. The leader knows that the write would otherwise succeed, so this rejects it outright. */
+  readonly documentViolation?: Violation;
+}
+
+export type ValidatedWrite = WriteRequest & Findings;
+
+const NO_POLICIES: readonly Policy[] = [];
+
+/** The policies whose schemas a write could violate, whichever branch it takes. */
+export function schemasAffectedBy(write: WriteRequest, policies: Policies): readonly Policy[] {
+  if (policies.size === 0) return NO_POLICIES;
+  if (write.op === 'set' && write.keep === undefined) return policies.schemasOf(write.key);
+  const affected = new Set<Policy>();
+  let removed: KeyRange | undefined;
+  for (const op of write.op === 'txn' ? operationsOf(write) : [write]) {
+    if (op.op === 'remove' && (op.key === undefined || op.to !== undefined))
+      removed = hullOf(rangeOf(op), removed);
+    else if (op.op === 'set' || op.op === 'add' || op.op === 'remove')
+      for (const policy of policies.schemasOf(op.key ?? ''))
+        if (storesValue(op) || maySpanKeys(policy)) affected.add(policy);
+  }
+  if (removed !== undefined)
+    for (const policy of policies.withSchemas())
+      if (maySpanKeys(policy) && comesNear(removed, policy)) affected.add(policy);
+  return [...affected];
+}
+
+/** One range that covers both. A transaction can have too many to compare each with each policy. */
+function hullOf(range: KeyRange, other = range): KeyRange {
+  const [from = ''] = [range.from, other.from].sort(byCodePoint);
+  const ends = range.to === undefined || other.to === undefined ? [] : [range.to, other.to];
+  return { from, to: ends.sort(byCodePoint)[1] };
+}
+
+/** Whether a range has a key between the root key of a policy and the end of its prefix. */
+function comesNear({ from, to }: KeyRange, { prefix }: Policy): boolean {
+  const end = prefixEnd(prefix);
+  return (
+    (to === undefined || byCodePoint(rootKeyOf(prefix), to) < 0) &&
+    (end === undefined || byCodePoint(from, end) < 0)
+  );
+}
 
 /** The violations of each operation in a transaction; undefined if there are none. */
 export function violationsByOperation(
@@ -26,8 +76,10 @@ export function checkViolations(
   sum = 0,
 ): Rejection | undefined {
   const violation = violations?.find(({ from = sum, to = sum }) => from <= sum && sum <= to);
-  if (violation === undefined) return undefined;
-  const { key, prefix, rule, reason } = violation;
+  return violation && rejectionFor(violation);
+}
+
+export function rejectionFor({ key, prefix, rule, reason }: Violation): Rejection {
   return rejection(
     'BAD_REQUEST',
     'schemaViolation',

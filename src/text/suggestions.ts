@@ -27,7 +27,7 @@ function isOneEditApart(word: string, other: string): boolean {
 }
 
 /** The number of edits (insert, delete, replace, swap of neighbours) between two words: optimal string alignment. */
-function editDistance(a: string, b: string): number {
+export function editDistance(a: string, b: string): number {
   let twoRowsUp: number[] = [];
   let previousRow = Array.from({ length: b.length + 1 }, (_, column) => column);
   for (let row = 1; row <= a.length; row += 1) {

@@ -51,6 +51,8 @@ export const FEATURE_LEVEL = {
   binaryKeys: 8,
   /** Prefixes can have policies. */
   policies: 8,
+  /** A new schema is any JSON Schema, and its rules that span keys are enforced (see `schema/legacy-schema.ts`). */
+  standardSchemas: 9,
   /** Policies keep no versions of a key that has only had a lease (see `state/kept-versions.ts`). */
   unkeptLeasedKeys: 9,
   /** A forwarded renewal can overtake the other requests of its node. */

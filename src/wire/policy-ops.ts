@@ -26,8 +26,15 @@ export interface PolicySettings {
   readonly keepVersions?: number;
   /** Globs, relative to the prefix, for the keys whose values tools should mask. Nodes only store them. */
   readonly sensitive?: readonly string[];
-  /** The text of a JSON Schema whose properties are the key paths below the prefix. */
+  /** The text of a JSON Schema for the document that the keys below the prefix form. */
   readonly schema?: string;
+}
+
+/** A policy in the reply to `policies`. */
+export interface ListedPolicy extends PolicySettings {
+  readonly prefix: string;
+  /** The schema was set before feature level 9, and keeps the meaning that it had then. */
+  readonly legacySchema?: true;
 }
 
 /** A value that does not meet the schema of a policy. */

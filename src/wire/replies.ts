@@ -8,7 +8,7 @@
 import type { NodeAddress } from './address.ts';
 import type { LeaseId, RoleLimits } from './fields.ts';
 import type { OpName } from './ops.ts';
-import type { PolicySettings, Violation } from './policy-ops.ts';
+import type { ListedPolicy, Violation } from './policy-ops.ts';
 import type { Success } from './reply.ts';
 import type { MemberStatus, Role, Status } from './status.ts';
 
@@ -54,7 +54,7 @@ interface Replies<Id extends LeaseId> {
   'set-policy': Success & Partial<Pick<ReplyOf<'validate'>, 'violations' | 'next'>>;
   'remove-policy': Success;
   purge: Success & { readonly purged: number };
-  policies: Page & { readonly policies: readonly (PolicySettings & { readonly prefix: string })[] };
+  policies: Page & { readonly policies: readonly ListedPolicy[] };
   validate: Page & { readonly violations: readonly Violation[] };
   clients: Page<number> & { readonly node: string; readonly clients: readonly ConnectedClient[] };
   init: MembersReply & { readonly cluster: string };

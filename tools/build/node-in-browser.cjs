@@ -63,6 +63,11 @@ const dirname = (/** @type {string} */ path) => path.replace(/\/[^/]*$/, '') || 
 const LIBRARIES = {
   'sorted-btree': () => require('sorted-btree'),
   'ajv/dist/2020.js': () => require('ajv/dist/2020.js'),
+  'ajv/dist/compile/validate/index.js': () => require('ajv/dist/compile/validate/index.js'),
+  'ajv/dist/compile/index.js': () => require('ajv/dist/compile/index.js'),
+  'ajv/dist/core.js': () => require('ajv/dist/core.js'),
+  'ajv-formats/dist/formats.js': () => require('ajv-formats/dist/formats.js'),
+  'jsonc-parser': () => require('jsonc-parser/lib/esm/main.js'),
   re2js: () => require('re2js'),
 };
 

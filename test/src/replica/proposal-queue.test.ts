@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import type { Responder } from '../../../src/ports/requests.ts';
-import { ProposalQueue } from '../../../src/replica/proposal-queue.ts';
+import { type PendingWrite, ProposalQueue } from '../../../src/replica/proposal-queue.ts';
 import type { WriteRequest } from '../../../src/wire/ops.ts';
 
 const TARGET_MS = 500;
@@ -23,7 +23,8 @@ describe('the writes that wait to be logged', () => {
     const logged: WriteRequest[] = [];
     queue.drain(({ request }) => {
       queue.onLogged(SIZE);
-      return logged.push(request) > 0;
+      logged.push(request);
+      return 'done';
     });
     return logged;
   }
@@ -59,6 +60,35 @@ describe('the writes that wait to be logged', () => {
     queue.sweep(100);
     expect(drain(), 'a copy goes ahead only once').to.deep.equal([]);
     expect(queue.takeAll().map(({ request }) => request.op)).to.deep.equal(['set', 'renew', 'renew']);
+  });
+
+  it('a deferred write holds back only its pipeline and its session, whose renewal goes ahead once', () => {
+    const pipeline = { rev: 0 };
+    const orders: [fields: object, Partial<Responder>][] = [
+      [{}, { pipeline }],
+      [{}, { forwardedPipeline: 7 }],
+      [{ session: 1 }, {}],
+      [{}, { forwardedPipeline: 0 }],
+    ];
+    for (const key of ['slow', 'next'])
+      for (const [fields, responder] of orders) add({ ...SET, ...fields, key }, responder);
+    add({ ...SET, key: 'other' }, { pipeline: { rev: 0 } });
+    add({ op: 'renew', lease: 1 }, { pipeline });
+    const passed: unknown[] = [];
+    const propose = ({ request, responder }: PendingWrite) => {
+      if (request.op === 'set' && request.key === 'slow') return 'defer';
+      passed.push(request.op === 'set' ? `${request.key} ${responder.forwardedPipeline}` : request.op);
+      return 'done';
+    };
+    queue.drain(propose);
+    queue.drain(propose);
+    expect(passed).to.deep.equal(['next 0', 'other undefined', 'renew']);
+    expect(
+      queue
+        .takeAll()
+        .map(({ request }) => ('key' in request ? request.key : request.op))
+        .join(),
+    ).to.equal('slow,slow,slow,slow,next,next,next,renew');
   });
 
   it('a write whose client has timed out is dropped, and no longer counts', () => {

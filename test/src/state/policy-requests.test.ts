@@ -99,7 +99,7 @@ describe('listing policies', () => {
     const pageWith = (extraBytes: number) => {
       const store = storeAfter(setPolicy('/a'), setPolicy('/b'));
       const schema = 'x'.repeat(MAX_PAGE_BYTES / 2 - '{"prefix":"/a","schema":""},'.length + extraBytes);
-      store.policies.all = () => ['/a', '/b'].map(prefix => ({ prefix, schema }));
+      store.policies.all = () => ['/a', '/b'].map(prefix => ({ prefix, schema, isStandard: true }));
       return pageOf(store);
     };
     expect([0, 1].map(pageWith)).to.deep.equal(['/a /b, next null', '/a, next /a']);

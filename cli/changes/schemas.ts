@@ -1,0 +1,70 @@
+/* The schemas of a cluster, for the commands that apply them themselves. */
+import type { Client } from '../../client/client.ts';
+import { pathOf, rootKeyOf, shapeAt } from '../../src/document/paths.ts';
+import { ANY_SHAPE, type Shape } from '../../src/document/shape.ts';
+import { loadSchema, type SchemaPolicy } from '../../src/schema/policy-schemas.ts';
+import type { StandardSchema } from '../../src/schema/standard-schema.ts';
+import { finish } from '../../src/schema/work.ts';
+import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
+import { policiesOf } from './sensitive.ts';
+
+/** The policies whose schemas describe a whole document. Legacy schemas apply to each key on its own. */
+export async function standardPolicies(client: Client): Promise<SchemaPolicy[]> {
+  const policies = (await policiesOf(client)).filter(
+    ({ schema, legacySchema }) => schema !== undefined && !legacySchema,
+  );
+  // A node of version 0.5.0 has only legacy schemas, and does not say so.
+  if (
+    policies.length === 0 ||
+    Number((await client.request('status', {})).level) < FEATURE_LEVEL.standardSchemas
+  )
+    return [];
+  return policies.map(({ prefix, schema }) => ({ prefix, schema, isStandard: true }));
+}
+
+/** The schema of one of the `standardPolicies`. */
+export function schemaOf(policy: SchemaPolicy): StandardSchema {
+  const schema = finish(loadSchema(policy)) as StandardSchema;
+  schema.meter.removeLimit();
+  return schema;
+}
+
+/** The shape of the document of a prefix, according to the policies above and below it. */
+export function shapeOfPrefix(policies: readonly SchemaPolicy[], prefix: string): Shape {
+  const key = rootKeyOf(prefix);
+  const inner = policies.filter(
+    policy => policy.prefix.startsWith(`${key}/`) && rootKeyOf(policy.prefix) !== key,
+  );
+  const shapes = policies.flatMap(policy => {
+    const isRoot = rootKeyOf(policy.prefix) === key;
+    if (!isRoot && !key.startsWith(policy.prefix)) return [];
+    const { shape } = schemaOf(policy);
+    return isRoot ? shape : shapeAt(pathOf(policy.prefix, key), shape);
+  });
+  return combine(shapes, inner, key);
+}
+
+/** The innermost schema decides how a text is read, and each can demand or reject an empty value. */
+function combine(shapes: readonly Shape[], inner: readonly SchemaPolicy[], key: string): Shape {
+  if (inner.length === 0 && shapes.length <= 1) return shapes[0] ?? ANY_SHAPE;
+  return {
+    types: shapes.findLast(({ types }) => types !== undefined)?.types,
+    declaredName: name =>
+      shapes.map(shape => shape.declaredName(name)).findLast(found => found !== undefined),
+    member(name) {
+      const child = `${key}/${name}`;
+      const own = inner.filter(({ prefix }) => rootKeyOf(prefix) === child);
+      const members = [...shapes.map(shape => shape.member(name)), shapeOfPrefix(own, `${child}/`)];
+      const below = inner.filter(policy => policy.prefix.startsWith(`${child}/`) && !own.includes(policy));
+      return combine(
+        members.filter(shape => shape !== ANY_SHAPE),
+        below,
+        child,
+      );
+    },
+    whenEmpty(type) {
+      const treatments = shapes.map(shape => shape.whenEmpty(type));
+      return (['reject', 'store'] as const).find(treatment => treatments.includes(treatment)) ?? 'omit';
+    },
+  };
+}

@@ -1,0 +1,155 @@
+/* The keywords that look at one value and have no subschemas. Ajv checks them. */
+import { createRequire } from 'node:module';
+import type { Ajv2020, ErrorObject, KeywordDefinition, Options, ValidateFunction } from 'ajv/dist/2020.js';
+import { isObject } from '../wire/json.ts';
+import type { SchemaObject } from './keywords.ts';
+import { CHARACTERS_PER_UNIT, type Meter, type Validation } from './work.ts';
+
+export const ASSERTION_KEYWORDS: ReadonlySet<string> = new Set([
+  ...['type', 'enum', 'const', 'format', 'minLength', 'maxLength', 'minItems', 'maxItems', 'uniqueItems'],
+  ...['minimum', 'maximum', 'exclusiveMinimum', 'exclusiveMaximum', 'multipleOf'],
+  ...['required', 'minProperties', 'maxProperties'],
+]);
+
+/** Compiled assertions, with the sizes that bound their work. */
+interface Compiled {
+  readonly validate: ValidateFunction;
+  readonly work: number;
+  /** How often `validate` may list the names of an object. */
+  readonly objectScans: number;
+}
+
+/** For a shorter list, Ajv generates code for each item, which takes long to compile. */
+const MIN_LOOPED_ITEMS = 8;
+const WORK_PER_UNIQUE_CHARACTER = 4;
+const WORK_PER_COMPILATION = 5_000;
+/** Loading Ajv takes about 100 ms. These parts of it are loaded first, each in a step of its own. */
+const AJV_PARTS = ['ajv/dist/compile/validate/index.js', 'ajv/dist/compile/index.js', 'ajv/dist/core.js'];
+
+/** Compiles the assertions of one schema when they are first needed. Ajv retains whatever it compiles. */
+export class Assertions {
+  readonly #meter: Meter;
+  readonly #compiled = new Map<SchemaObject, Compiled>();
+  /** Most subschemas have the same assertions as many others. */
+  readonly #byText = new Map<string, Compiled>();
+  #ajv: Ajv2020 | undefined;
+
+  constructor(meter: Meter) {
+    this.#meter = meter;
+  }
+
+  /** Must be run before `check`. */
+  *load(): Validation<void> {
+    yield* loadAjv();
+    this.#ajv = createAjv({
+      allErrors: true,
+      strictSchema: false,
+      strictTypes: false,
+      meta: false,
+      validateSchema: false,
+      formats: formats(),
+    });
+    for (const definition of REPLACED_KEYWORDS)
+      this.#ajv.removeKeyword(definition.keyword as string).addKeyword(definition);
+    yield WORK_PER_COMPILATION;
+  }
+
+  /** The errors of a value. Throws a `TooExpensiveError`. */
+  check(assertions: SchemaObject, value: unknown): readonly ErrorObject[] {
+    const { validate, work, objectScans } = this.#compiled.get(assertions) ?? this.#compile(assertions);
+    this.#meter.charge(work);
+    if (typeof value === 'string') this.#meter.charge(value.length / CHARACTERS_PER_UNIT);
+    else if (objectScans > 0 && isObject(value)) this.#meter.charge(objectScans * Object.keys(value).length);
+    else if (assertions.uniqueItems && Array.isArray(value))
+      this.#meter.charge(WORK_PER_UNIQUE_CHARACTER * JSON.stringify(value).length);
+    // The formats are regular expressions, and some of them backtrack.
+    const mayBacktrack = typeof value === 'string' && 'format' in assertions;
+    const isValid = mayBacktrack ? this.#meter.runWithTimeout(() => validate(value)) : validate(value);
+    const errors = isValid ? [] : (validate.errors ?? []);
+    const typeError = errors.find(({ keyword }) => keyword === 'type');
+    return typeError === undefined ? errors : [typeError];
+  }
+
+  #compile(assertions: SchemaObject): Compiled {
+    const text = JSON.stringify(assertions);
+    let compiled = this.#byText.get(text);
+    if (compiled === undefined) {
+      const { minProperties, maxProperties } = assertions;
+      this.#meter.charge(WORK_PER_COMPILATION);
+      compiled = {
+        validate: (this.#ajv as Ajv2020).compile(assertions),
+        work: text.length / CHARACTERS_PER_UNIT,
+        objectScans:
+          objectConstantsOf(assertions).length + Number((minProperties ?? maxProperties) !== undefined),
+      };
+      this.#byText.set(text, compiled);
+    }
+    this.#compiled.set(assertions, compiled);
+    return compiled;
+  }
+}
+
+export function constantsOf(assertions: SchemaObject = {}): readonly unknown[] {
+  return 'const' in assertions ? [assertions.const] : ((assertions.enum ?? []) as unknown[]);
+}
+
+export function objectConstantsOf(assertions: SchemaObject): object[] {
+  return constantsOf(assertions).filter(isObject);
+}
+
+/** A node without schemas never does this. */
+export function* loadAjv(): Validation<void> {
+  for (const part of AJV_PARTS) {
+    createRequire(import.meta.url)(part);
+    yield WORK_PER_COMPILATION;
+  }
+}
+
+export function createAjv(options: Options): Ajv2020 {
+  const library = createRequire(import.meta.url)('ajv/dist/2020.js') as typeof import('ajv/dist/2020.js');
+  const loops = { loopEnum: MIN_LOOPED_ITEMS, loopRequired: MIN_LOOPED_ITEMS };
+  return new library.Ajv2020({ ...options, ...loops, ownProperties: true, logger: false });
+}
+
+export function isKnownFormat(name: string): boolean {
+  return Object.hasOwn(formats(), name);
+}
+
+function formats(): typeof import('ajv-formats/dist/formats.js').fullFormats {
+  return createRequire(import.meta.url)('ajv-formats/dist/formats.js').fullFormats;
+}
+
+const REPLACED_KEYWORDS: readonly KeywordDefinition[] = [
+  // Ajv divides in binary, and so finds that 1234567.89 is no multiple of 0.01.
+  {
+    keyword: 'multipleOf',
+    type: 'number',
+    errors: false,
+    error: { message: ({ schema }) => `must be multiple of ${schema}` },
+    validate: (divisor: number, value: number) => isMultiple(value, divisor),
+  },
+  // Ajv compares each item with each other one.
+  {
+    keyword: 'uniqueItems',
+    type: 'array',
+    errors: false,
+    error: { message: 'must NOT have duplicate items' },
+    validate: (isUnique: boolean, items: unknown[]) =>
+      !isUnique || new Set(items.map(canonicalJson)).size === items.length,
+  },
+];
+
+const MIN_QUOTIENT_TOLERANCE = 1e-9;
+
+/** A decimal fraction has a rounding error, which grows with the quotient. An integer has none. */
+function isMultiple(value: number, divisor: number): boolean {
+  const quotient = value / divisor;
+  const roundingError = Number.isInteger(divisor) ? 0 : 2 * Number.EPSILON * Math.abs(quotient);
+  return Math.abs(quotient - Math.round(quotient)) <= Math.max(MIN_QUOTIENT_TOLERANCE, roundingError);
+}
+
+function canonicalJson(value: unknown): string {
+  if (Array.isArray(value)) return `[${value.map(canonicalJson)}]`;
+  if (!isObject(value)) return typeof value === 'string' ? JSON.stringify(value) : String(value);
+  return `{${Object.entries(value).map(canonicalJson).sort()}}`;
+}

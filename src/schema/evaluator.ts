@@ -1,0 +1,385 @@
+/*
+ * Applies a schema to a document. Ajv can be interrupted neither while it compiles a schema nor while it validates, and
+ * knows nothing of keys. So this file follows the keywords that lead to subschemas, in steps, and leaves the assertions
+ * about each value to Ajv.
+ */
+import type { ErrorObject } from 'ajv/dist/2020.js';
+import { DocumentNode } from '../document/document.ts';
+import { ANY_SHAPE, allowsType, jsonTypeOf, readValue } from '../document/shape.ts';
+import { isObject } from '../wire/json.ts';
+import { excerpt } from '../wire/text.ts';
+import { type Assertions, constantsOf, objectConstantsOf } from './assertions.ts';
+import type { SchemaShape } from './schema-shape.ts';
+import {
+  closureOf,
+  inPlaceOf,
+  onlyBranchForObjects,
+  propertySchemasOf,
+  type Subschema,
+  type Types,
+} from './subschema.ts';
+import { CHARACTERS_PER_UNIT, type Meter, TooExpensiveError, type Validation } from './work.ts';
+
+/** A rule that a value breaks. It never contains the value, which may be a secret. */
+export interface BrokenRule {
+  /** A keyword of JSON Schema such as `maximum`, or `limit` if the value cannot be validated. */
+  readonly rule: string;
+  /** Such as `must be <= 500`. */
+  readonly reason: string;
+}
+
+export interface Finding extends BrokenRule {
+  /** The key that holds the value, or the parent of the keys that form it. */
+  readonly node: DocumentNode;
+  /** The name that a `required` misses below `node`. */
+  readonly missingName?: string | undefined;
+}
+
+export interface EvaluationOptions {
+  /**
+   * `key`: the first rule that a document of one key breaks, leaving out those that span keys.
+   * `document`: all broken rules that span keys, or that apply only because of one that does.
+   */
+  readonly subject: 'key' | 'document';
+  /**
+   * How to read a text that may be a string or something else. `shape`: once, for the whole document. `rule`: as each
+   * subschema for its key expects it.
+   */
+  readonly reading: 'shape' | 'rule';
+}
+
+/** A value in the document. */
+interface Place {
+  readonly node: DocumentNode;
+  /** For an object that consists of keys, its members are their nodes. */
+  readonly value: unknown;
+  readonly isKeys: boolean;
+  /** For a part of a stored value: the whole that it is a member or an item of. */
+  readonly parent?: Place;
+  readonly name?: string | number;
+}
+
+/** Where findings go. */
+interface Sink {
+  readonly findings: Finding[];
+  readonly stopsAtFirst: boolean;
+  /** False while only rules for single keys have led here, in an evaluation that leaves those out. */
+  readonly isActive: boolean;
+}
+
+/** The names or indexes that some subschema has applied to; undefined if no `unevaluated…` keyword asks. */
+type Evaluated = Set<string | number> | undefined;
+
+const WORK_PER_SUBSCHEMA = 15;
+const WORK_PER_MEMBER = 5;
+/** Also bounds the memory of the findings. */
+const WORK_PER_FINDING = 200;
+/** Each level takes a few frames of the stack. */
+const MAX_DEPTH = 400;
+
+export class Evaluation {
+  /** Whether another `reading` could give other findings. */
+  hasAmbiguousText = false;
+  readonly #assertions: Assertions;
+  readonly #meter: Meter;
+  readonly #options: EvaluationOptions;
+  /** The parsed text or the members of each node. */
+  readonly #values = new Map<DocumentNode, unknown>();
+  #depth = 0;
+
+  constructor(assertions: Assertions, meter: Meter, options: EvaluationOptions) {
+    this.#assertions = assertions;
+    this.#meter = meter;
+    this.#options = options;
+  }
+
+  /** The first rule that a JSON value breaks, if it has nothing to do with keys. Throws a `TooExpensiveError`. */
+  static *checkValue(
+    assertions: Assertions,
+    meter: Meter,
+    schema: Subschema,
+    value: unknown,
+  ): Validation<BrokenRule | undefined> {
+    const sink: Sink = { findings: [], stopsAtFirst: true, isActive: true };
+    const evaluation = new Evaluation(assertions, meter, { subject: 'key', reading: 'shape' });
+    yield* evaluation.#apply(schema, { node: NO_KEY, value, isKeys: false }, sink, undefined);
+    return sink.findings[0];
+  }
+
+  /** Throws a `TooExpensiveError`. */
+  *run(schema: Subschema, root: DocumentNode): Validation<Finding[]> {
+    const isKey = this.#options.subject === 'key';
+    const sink = { findings: [], stopsAtFirst: isKey, isActive: isKey };
+    yield* this.#apply(schema, this.#placeOf(root, schema), sink, undefined);
+    return sink.findings;
+  }
+
+  *#apply(schema: Subschema, place: Place, sink: Sink, outer: Evaluated): Validation<void> {
+    if (isFull(sink) || !(sink.isActive || place.isKeys)) return;
+    this.#meter.charge(WORK_PER_SUBSCHEMA);
+    if (this.#meter.isDue) yield this.#meter.take();
+    if (schema.isFalse) return this.#report(sink, place, notAllowed(place));
+    if (place.isKeys && !allowsType(schema.types, 'object'))
+      return this.#report(sink, place, this.#options.subject === 'key' ? BELOW_A_VALUE : HAS_KEYS_BELOW);
+    this.#depth += 1;
+    if (this.#depth > MAX_DEPTH) throw new TooExpensiveError();
+    const { value } = place;
+    const evaluated =
+      (schema.unevaluatedProperties ?? schema.unevaluatedItems) ? new Set<string | number>() : outer;
+    // On an object of keys, all assertions and conditions span keys.
+    const spanning = !place.isKeys
+      ? sink
+      : this.#options.subject === 'key'
+        ? undefined
+        : { ...sink, isActive: true };
+
+    if (spanning !== undefined) this.#assert(schema, place, spanning);
+    for (const child of schema.allOf) yield* this.#apply(child, place, sink, evaluated);
+    for (const keyword of UNIONS) {
+      if (schema[keyword] === undefined) continue;
+      const only = place.isKeys ? onlyBranchForObjects(schema[keyword]) : undefined;
+      if (only !== undefined) yield* this.#apply(only, place, sink, evaluated);
+      else if (spanning !== undefined) yield* this.#applyUnion(schema, keyword, place, spanning, evaluated);
+    }
+    if (spanning !== undefined && (schema.not ?? schema.condition ?? schema.dependentSchemas) !== undefined)
+      yield* this.#applyConditions(schema, place, spanning, evaluated);
+    if (Array.isArray(value)) yield* this.#applyToItems(schema, place, sink, evaluated);
+    else if (isObject(value)) yield* this.#applyToMembers(schema, place, sink, spanning, evaluated);
+
+    if (evaluated !== outer) for (const name of evaluated ?? []) outer?.add(name);
+    this.#depth -= 1;
+  }
+
+  /** Whether a value meets a subschema. Only then do the members that it has evaluated count. */
+  *#holds(schema: Subschema, place: Place, outer?: Evaluated): Validation<boolean> {
+    const sink = { findings: [], stopsAtFirst: true, isActive: true };
+    const evaluated = outer && new Set<string | number>();
+    yield* this.#apply(schema, place, sink, evaluated);
+    if (sink.findings.length > 0) return false;
+    for (const name of evaluated ?? []) outer?.add(name);
+    return true;
+  }
+
+  #assert(schema: Subschema, place: Place, sink: Sink): void {
+    const { assertions, pattern } = schema;
+    const { value, node, isKeys } = place;
+    if (assertions !== undefined) {
+      const subject = isKeys && objectConstantsOf(assertions).length > 0 ? this.#wholeValueOf(node) : value;
+      for (const error of this.#assertions.check(assertions, subject))
+        if (!isFull(sink)) this.#report(sink, place, describeError(error, schema, place));
+    }
+    if (
+      pattern !== undefined &&
+      typeof value === 'string' &&
+      !isFull(sink) &&
+      !pattern.test(value, this.#meter)
+    )
+      this.#report(sink, place, { rule: 'pattern', reason: `must match pattern "${pattern.source}"` });
+  }
+
+  *#applyUnion(
+    schema: Subschema,
+    rule: Union,
+    place: Place,
+    sink: Sink,
+    evaluated: Evaluated,
+  ): Validation<void> {
+    if (isFull(sink)) return;
+    let matches = 0;
+    for (const branch of schema[rule] ?? []) {
+      if (yield* this.#holds(branch, place, evaluated)) matches += 1;
+      if (rule === 'oneOf' ? matches > 1 : matches > 0 && evaluated === undefined) break;
+    }
+    if (rule === 'oneOf' ? matches === 1 : matches > 0) return;
+    const reason = `must match ${rule === 'oneOf' ? 'exactly one' : 'a'} schema in ${rule}`;
+    this.#report(sink, place, { rule, reason });
+  }
+
+  *#applyConditions(schema: Subschema, place: Place, sink: Sink, evaluated: Evaluated): Validation<void> {
+    const { not, condition, dependentSchemas = [] } = schema;
+    if (not !== undefined && !isFull(sink) && (yield* this.#holds(not, place)))
+      this.#report(sink, place, { rule: 'not', reason: 'must NOT be valid' });
+    if (condition !== undefined && !isFull(sink)) {
+      const branch = (yield* this.#holds(condition.test, place, evaluated))
+        ? condition.ifTrue
+        : condition.ifFalse;
+      if (branch !== undefined) yield* this.#apply(branch, place, sink, evaluated);
+    }
+    if (!isObject(place.value)) return;
+    this.#meter.charge(dependentSchemas.length);
+    for (const [name, dependent] of dependentSchemas)
+      if (Object.hasOwn(place.value, name)) yield* this.#apply(dependent, place, sink, evaluated);
+  }
+
+  *#applyToMembers(
+    schema: Subschema,
+    place: Place,
+    sink: Sink,
+    spanning: Sink | undefined,
+    evaluated: Evaluated,
+  ): Validation<void> {
+    const { properties, patternProperties, additionalProperties, propertyNames, nestedProperties } = schema;
+    const unevaluated = spanning && schema.unevaluatedProperties;
+    if (
+      (properties ?? patternProperties ?? additionalProperties ?? propertyNames ?? unevaluated) === undefined
+    )
+      return;
+    const names = Object.keys(place.value as object);
+    this.#meter.charge(names.length);
+    for (const name of names) {
+      if (isFull(sink)) return;
+      this.#meter.charge(WORK_PER_MEMBER);
+      if (this.#meter.isDue) yield this.#meter.take();
+      if (propertyNames !== undefined && sink.isActive) {
+        const member = this.#memberOf(place, name, propertyNames);
+        if (!(yield* this.#holds(propertyNames, { ...member, value: name, isKeys: false })))
+          this.#report(sink, member, INVALID_NAME);
+      }
+      const children = propertySchemasOf(schema, name, this.#meter);
+      // Spares the parsing of a value to which no rule will apply.
+      if (sink.isActive || place.node.members?.get(name)?.visibleText === undefined)
+        for (const child of children)
+          yield* this.#apply(child, this.#memberOf(place, name, child), sink, undefined);
+      if (children.length === 0 && unevaluated && !evaluated?.has(name))
+        yield* this.#apply(unevaluated, this.#memberOf(place, name, unevaluated), spanning, undefined);
+      if (children.length > 0 || unevaluated) evaluated?.add(name);
+    }
+    if (nestedProperties !== undefined && couldBeKeys(place))
+      yield* this.#apply(nestedProperties, place, sink, undefined);
+  }
+
+  *#applyToItems(schema: Subschema, place: Place, sink: Sink, evaluated: Evaluated): Validation<void> {
+    const { prefixItems, items, contains, unevaluatedItems } = schema;
+    if ((prefixItems ?? items ?? contains ?? unevaluatedItems) === undefined) return;
+    let matches = 0;
+    for (const [index, value] of (place.value as unknown[]).entries()) {
+      if (isFull(sink)) return;
+      this.#meter.charge(WORK_PER_MEMBER);
+      if (this.#meter.isDue) yield this.#meter.take();
+      const item = { node: place.node, value, isKeys: false, parent: place, name: index };
+      const isMatch = contains !== undefined && (yield* this.#holds(contains.schema, item));
+      if (isMatch) matches += 1;
+      const child =
+        prefixItems?.[index] ?? items ?? (isMatch || evaluated?.has(index) ? undefined : unevaluatedItems);
+      if (child !== undefined) yield* this.#apply(child, item, sink, undefined);
+      if (child !== undefined || isMatch) evaluated?.add(index);
+    }
+    if (contains === undefined || (contains.min <= matches && matches <= contains.max)) return;
+    const bound = matches < contains.min ? `at least ${contains.min}` : `at most ${contains.max}`;
+    this.#report(sink, place, { rule: 'contains', reason: `must contain ${bound} valid item(s)` });
+  }
+
+  #memberOf(object: Place, name: string, schema: Subschema): Place {
+    const value = (object.value as Readonly<Record<string, unknown>>)[name];
+    if (object.isKeys) return this.#placeOf(value as DocumentNode, schema);
+    return { node: object.node, value, isKeys: false, parent: object, name };
+  }
+
+  /** The value of a node, as `schema` is to see it. */
+  #placeOf(node: DocumentNode, schema: Subschema): Place {
+    const text = node.visibleText;
+    if (text !== undefined) return { node, value: this.#read(node, text, schema), isKeys: false };
+    if (!this.#values.has(node)) {
+      this.#meter.charge(WORK_PER_MEMBER * (node.members?.size ?? 0));
+      this.#values.set(node, Object.fromEntries(node.members ?? []));
+    }
+    return { node, value: this.#values.get(node), isKeys: true };
+  }
+
+  #read(node: DocumentNode, text: string, schema: Subschema): unknown {
+    const { reading } = this.#options;
+    const { types, certainTypes } = node.shape as SchemaShape;
+    if (certainTypes?.size === 1 && certainTypes.has('string')) return text;
+    if (!this.#values.has(node)) {
+      this.#meter.charge(text.length / CHARACTERS_PER_UNIT);
+      this.#values.set(node, readValue(text, undefined));
+    }
+    const value = this.#values.get(node);
+    const valueIf = (expected: Types) => (allowsType(expected, jsonTypeOf(value)) ? value : text);
+    if (valueIf(certainTypes) === text || !allowsType(certainTypes, 'string')) return valueIf(certainTypes);
+    this.hasAmbiguousText = true;
+    if (reading === 'shape') return valueIf(types);
+    return this.#namesText(schema, text) ? text : valueIf(schema.types ?? types);
+  }
+
+  /** Whether a text is one of the constants of a subschema, as `"1"` is in `{"enum":["1",2]}`. */
+  #namesText(schema: Subschema, text: string): boolean {
+    const constants = closureOf([schema], inPlaceOf).map(({ assertions }) => constantsOf(assertions));
+    this.#meter.charge(constants.reduce((sum, { length }) => sum + WORK_PER_SUBSCHEMA + length, 0));
+    return constants.some(values => values.includes(text));
+  }
+
+  #wholeValueOf(root: DocumentNode): unknown {
+    const nodes = [root];
+    for (const { text = '', members } of nodes) {
+      this.#meter.charge(WORK_PER_SUBSCHEMA + text.length / CHARACTERS_PER_UNIT);
+      for (const member of members?.values() ?? []) nodes.push(member);
+    }
+    return root.toJSON();
+  }
+
+  #report(sink: Sink, place: Place, broken: Omit<Finding, 'node'>): void {
+    if (!sink.isActive || isFull(sink)) return;
+    this.#meter.charge(sink.stopsAtFirst ? WORK_PER_SUBSCHEMA : WORK_PER_FINDING);
+    const reason = place.parent === undefined ? broken.reason : `at ${pointerOf(place)} ${broken.reason}`;
+    sink.findings.push({ rule: broken.rule, reason, missingName: broken.missingName, node: place.node });
+  }
+}
+
+const UNIONS = ['anyOf', 'oneOf'] as const;
+type Union = (typeof UNIONS)[number];
+
+const NO_KEY = new DocumentNode('', ANY_SHAPE);
+
+export const NOT_DECLARED: BrokenRule = {
+  rule: 'additionalProperties',
+  reason: 'is not a key that the schema allows',
+};
+export const BELOW_A_VALUE: BrokenRule = {
+  rule: 'type',
+  reason: 'is below a key that must be a single value',
+};
+const HAS_KEYS_BELOW: BrokenRule = { rule: 'type', reason: 'must be a single value, without keys below it' };
+export const NOT_AN_OBJECT: BrokenRule = {
+  rule: 'type',
+  reason: 'must be a JSON object; or write the keys below it',
+};
+const INVALID_NAME: BrokenRule = {
+  rule: 'propertyNames',
+  reason: 'has a name that the schema does not allow',
+};
+
+function describeError(
+  error: ErrorObject,
+  { assertions, requiredBy }: Subschema,
+  place: Place,
+): Omit<Finding, 'node'> {
+  const { keyword, message = 'is invalid', params } = error;
+  if (keyword === 'required') {
+    const rule = requiredBy?.rule ?? keyword;
+    const cause = requiredBy === undefined ? '' : ` when ${excerpt(requiredBy.name)} is present`;
+    if (place.isKeys) return { rule, reason: `is required${cause}`, missingName: params.missingProperty };
+    return { rule, reason: message + cause };
+  }
+  if (params.type === 'object' && place.parent === undefined) return NOT_AN_OBJECT;
+  const allowed =
+    keyword === 'const' || keyword === 'enum' ? `: ${JSON.stringify(assertions?.[keyword])}` : '';
+  return { rule: keyword, reason: message + allowed };
+}
+
+function notAllowed({ name }: Place): BrokenRule {
+  return typeof name === 'number' ? { rule: 'false', reason: 'is not allowed' } : NOT_DECLARED;
+}
+
+function isFull({ findings, stopsAtFirst }: Sink): boolean {
+  return stopsAtFirst && findings.length > 0;
+}
+
+/** Whether an object could also be stored as keys, which one in a list cannot. */
+function couldBeKeys({ node, parent, name }: Place): boolean {
+  return parent === undefined ? node !== NO_KEY : typeof name === 'string' && couldBeKeys(parent);
+}
+
+function pointerOf({ parent, name }: Place): string {
+  return parent === undefined ? '' : `${pointerOf(parent)}/${name}`;
+}

@@ -1,0 +1,63 @@
+/* Loads the schema of a policy when it is first needed. The leader has checked it before it was stored. */
+import type { BrokenRule } from './evaluator.ts';
+import { LegacySchema } from './legacy-schema.ts';
+import { type KeyRules, StandardSchema } from './standard-schema.ts';
+import { TooExpensiveError, type Validation } from './work.ts';
+
+export interface SchemaPolicy {
+  readonly prefix: string;
+  readonly schema?: string | undefined;
+  /** The schema was set at `FEATURE_LEVEL.standardSchemas` or later. */
+  readonly isStandard?: boolean;
+}
+
+const TOO_EXPENSIVE: BrokenRule = {
+  rule: 'limit',
+  reason: 'is too large to be validated against its schema',
+};
+
+/** A policy object is replaced whenever the policy changes. */
+const loaded = new WeakMap<SchemaPolicy, KeyRules>();
+
+/** This is not charged, or the first request after an election would have a smaller budget than the next. */
+export function* loadSchema(policy: SchemaPolicy): Validation<KeyRules> {
+  const known = loaded.get(policy);
+  if (known !== undefined) return known;
+  const loading = (policy.isStandard ? StandardSchema : LegacySchema).load(
+    policy.prefix,
+    JSON.parse(policy.schema ?? '{}'),
+  );
+  for (let step = loading.next(); ; step = loading.next()) {
+    if (step.done) {
+      loaded.set(policy, step.value);
+      return step.value;
+    }
+    yield 0;
+  }
+}
+
+/** Whether a schema has a rule such as `required`. One that is not loaded yet may. */
+export function maySpanKeys(policy: SchemaPolicy): boolean {
+  const schema = loaded.get(policy);
+  return schema instanceof StandardSchema ? schema.spansKeys : policy.isStandard === true;
+}
+
+/** Runs a check with the schema of a policy. No schema or value may stop a node, so a failure is a broken rule. */
+export function* withSchema<Result>(
+  policy: SchemaPolicy,
+  check: (schema: KeyRules) => Validation<Result>,
+  onFailure: (broken: BrokenRule) => Result,
+): Validation<Result> {
+  let schema = loaded.get(policy);
+  let result: Result;
+  try {
+    schema ??= yield* loadSchema(policy);
+    result = yield* check(schema);
+  } catch (error) {
+    // A deeply nested value overflows the stack, and Ajv throws when it compares objects that have a "valueOf".
+    const isTooLarge = error instanceof TooExpensiveError || error instanceof RangeError;
+    result = onFailure(isTooLarge ? TOO_EXPENSIVE : { rule: 'limit', reason: 'cannot be validated' });
+  }
+  yield schema?.meter.take() ?? 0;
+  return result;
+}

@@ -1,0 +1,119 @@
+import { NAMING_KEYWORDS, type SchemaObject } from './keywords.ts';
+import type { Validation } from './work.ts';
+
+/** Where a value is in the schema: its name or index, and that of each value around it. */
+export interface Location {
+  readonly parent: Location | undefined;
+  readonly name: string;
+}
+
+/** A value in the schema. The root has no location. */
+export interface Located {
+  readonly value: unknown;
+  readonly location: Location | undefined;
+}
+
+/** The arguments of these keywords are data, in which `$id` is only a name. */
+const DATA_KEYWORDS: ReadonlySet<string> = new Set(['const', 'enum', 'default', 'examples']);
+const DEFAULT_BASE = 'schema:/';
+/** Each nested `$id` could otherwise lengthen the address of the next. */
+const MAX_ADDRESS_LENGTH = 2_048;
+const WORK_PER_OBJECT = 50;
+
+export function childOf({ value, location }: Located, name: string): Located {
+  const isMember = typeof value === 'object' && value !== null && Object.hasOwn(value, name);
+  return {
+    value: isMember ? (value as SchemaObject)[name] : undefined,
+    location: { parent: location, name },
+  };
+}
+
+export function namesOf(location: Location | undefined): string[] {
+  const names: string[] = [];
+  for (let step = location; step !== undefined; step = step.parent) names.push(step.name);
+  return names.reverse();
+}
+
+/** Resolves the references within one schema. Nothing is ever fetched. */
+export class References {
+  readonly #root: Located;
+  /** By absolute address. That of an anchor has a fragment. */
+  readonly #targets = new Map<string, Located>();
+  readonly #bases = new Map<unknown, string>();
+
+  constructor(root: unknown) {
+    this.#root = { value: root, location: undefined };
+    this.#targets.set(DEFAULT_BASE, this.#root);
+  }
+
+  /** Finds all identifiers and anchors. Draft 4 has `id` in place of `$id`. */
+  *index(idKeyword: 'id' | '$id'): Validation<void> {
+    const pending: [Located, base: string, hasNames: boolean][] = [[this.#root, DEFAULT_BASE, false]];
+    for (const [located, outerBase, hasNames] of pending) {
+      const object = located.value as SchemaObject;
+      if (this.#bases.has(object)) continue;
+      const base = this.#register(located, object[idKeyword], outerBase);
+      for (const anchor of [object.$anchor, object.$dynamicAnchor])
+        if (typeof anchor === 'string') this.#register(located, `#${anchor}`, base);
+      this.#bases.set(object, base);
+      for (const [name, value] of Object.entries(object))
+        if (typeof value === 'object' && value !== null && (hasNames || !DATA_KEYWORDS.has(name)))
+          pending.push([childOf(located, name), base, !hasNames && NAMING_KEYWORDS.has(name)]);
+      yield WORK_PER_OBJECT;
+    }
+  }
+
+  /** Returns the base address for everything inside the object. */
+  #register(located: Located, id: unknown, base: string): string {
+    const [address, fragment] = (typeof id === 'string' && splitAddress(id, base)) || [base, ''];
+    for (const target of [address, `${address}#${fragment}`])
+      if (!this.#targets.has(target)) this.#targets.set(target, located);
+    return address;
+  }
+
+  /** The target of the reference that `keyword` has in a schema; `remote` if it is in another file. */
+  resolve(source: SchemaObject, keyword: string): Located | 'remote' | undefined {
+    const reference = String(source[keyword]);
+    const [address, fragment = ''] = splitAddress(reference, this.#bases.get(source) ?? DEFAULT_BASE) ?? [];
+    const resource = this.#targets.get(address ?? '');
+    if (resource === undefined) return 'remote';
+    const isPointer = fragment === '' || fragment.startsWith('/');
+    const target = isPointer ? follow(resource, fragment) : this.#targets.get(`${address}#${fragment}`);
+    if (target !== undefined) return keyword === '$ref' ? target : this.#outermost(target, fragment);
+    // Tools that put an `$id` on every subschema still mean the root, and some do not escape a name.
+    return reference.startsWith('#/') ? follow(this.#root, reference.slice(1)) : undefined;
+  }
+
+  /** A validation always starts at the root, so a dynamic anchor there overrides all others. */
+  #outermost(target: Located, anchor: string): Located {
+    const outer = this.#targets.get(`${this.#bases.get(this.#root.value)}#${anchor}`);
+    const isDynamic = ({ value }: Located) =>
+      (value as SchemaObject).$dynamicAnchor === anchor || (value as SchemaObject).$recursiveAnchor === true;
+    return outer !== undefined && target.value !== null && isDynamic(target) && isDynamic(outer)
+      ? outer
+      : target;
+  }
+}
+
+/** An absolute address, and its decoded fragment; undefined if the reference is malformed. */
+function splitAddress(reference: string, base: string): [address: string, fragment: string] | undefined {
+  const [, relative = '', fragment = ''] = /^([^#]*)#?(.*)$/s.exec(reference) ?? [];
+  if (relative !== '' && !URL.canParse(relative, base)) return undefined;
+  const address = relative === '' ? base : new URL(relative, base).href;
+  if (address.length > MAX_ADDRESS_LENGTH) return undefined;
+  try {
+    return [address, decodeURIComponent(fragment)];
+  } catch {
+    return [address, fragment];
+  }
+}
+
+/** Follows a JSON Pointer (RFC 6901). */
+function follow(start: Located, pointer: string): Located | undefined {
+  const names = pointer.split('/').slice(1);
+  const target = names.reduce(
+    (parent, name) => childOf(parent, name.replaceAll('~1', '/').replaceAll('~0', '~')),
+    start,
+  );
+  return target.value === undefined ? undefined : target;
+}

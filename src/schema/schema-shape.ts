@@ -1,0 +1,158 @@
+import { allowsType, type Shape, trimName } from '../document/shape.ts';
+import {
+  certainForObjects,
+  closureOf,
+  inPlaceOf,
+  intersectionOf,
+  propertySchemasOf,
+  type Subschema,
+  spansKeys,
+  type Types,
+  unionOf,
+} from './subschema.ts';
+import type { Meter } from './work.ts';
+
+/** What all shapes of one schema share. */
+interface Context {
+  readonly meter: Meter;
+  /** A recursive schema has endlessly many shapes. */
+  cacheableShapes: number;
+}
+
+/** The subschemas that lead to one place. */
+interface Sources {
+  /** Every valid document meets these. */
+  readonly certain: readonly Subschema[];
+  /** These apply under a condition, or are part of one. */
+  readonly possible: readonly Subschema[];
+  /** Whether a rule of the parent depends on the presence of this member. */
+  readonly isCounted: boolean;
+}
+
+const MAX_CACHED_SHAPES = 10_000;
+const WORK_PER_SUBSCHEMA = 10;
+
+/** What a schema says about one place in a document, as far as it is known without the document. */
+export class SchemaShape implements Shape {
+  readonly types: Types;
+  /** The types that are valid whatever the rest of the document is. `types` may be a guess; this is not. */
+  readonly certainTypes: Types;
+  readonly #context: Context;
+  readonly #sources: Sources;
+  #object: ObjectRules | undefined;
+  #members: Map<string, SchemaShape> | undefined;
+
+  static of(root: Subschema, meter: Meter): SchemaShape {
+    const context = { meter, cacheableShapes: MAX_CACHED_SHAPES };
+    return new SchemaShape(context, { certain: [root], possible: [], isCounted: false });
+  }
+
+  private constructor(context: Context, sources: Sources) {
+    this.#context = context;
+    this.#sources = sources;
+    const { certain, possible } = sources;
+    this.certainTypes = intersectionOf(certain.map(({ types }) => types));
+    this.types =
+      this.certainTypes ?? (possible.length > 0 ? unionOf(possible.map(({ types }) => types)) : undefined);
+  }
+
+  /** The subschemas that every valid value here meets. Their `source` has its description, range and choices. */
+  get subschemas(): Subschema[] {
+    return this.#closureOf(this.#sources.certain, ({ allOf }) => allOf);
+  }
+
+  /** Whether the keys below this place must be validated together. */
+  get spansKeys(): boolean {
+    return this.#objectRules.spansKeys;
+  }
+
+  declaredName(trimmedName: string): string | undefined {
+    return this.#objectRules.names.get(trimmedName);
+  }
+
+  member(name: string): SchemaShape {
+    const cached = this.#members?.get(name);
+    if (cached !== undefined) return cached;
+    const context = this.#context;
+    const { certain, possible, names, countedNames, countsAllNames } = this.#objectRules;
+    const schemasIn = (parents: readonly Subschema[]) => {
+      context.meter.charge(WORK_PER_SUBSCHEMA * parents.length);
+      return parents.flatMap(parent => propertySchemasOf(parent, name, context.meter));
+    };
+    const sources = { certain: schemasIn(certain), possible: schemasIn(possible) };
+    // That one branch forbids a name says nothing about it, if another one allows unknown names.
+    const isOpen = (parent: Subschema) =>
+      parent.properties !== undefined && parent.additionalProperties === undefined;
+    if (sources.possible.every(({ isFalse }) => isFalse) && possible.some(isOpen)) sources.possible = [];
+    if (sources.certain.length === 0)
+      sources.possible.push(...certain.flatMap(({ unevaluatedProperties }) => unevaluatedProperties ?? []));
+    const member = new SchemaShape(context, {
+      ...sources,
+      isCounted: countsAllNames || countedNames.has(name),
+    });
+    if (context.cacheableShapes > 0 && names.get(trimName(name)) === name) {
+      context.cacheableShapes -= 1;
+      this.#members ??= new Map();
+      this.#members.set(name, member);
+    }
+    return member;
+  }
+
+  whenEmpty(type: 'null' | 'object'): 'omit' | 'store' | 'reject' {
+    if (!allowsType(this.certainTypes, type)) return 'reject';
+    const { isCounted, possible } = this.#sources;
+    const matters = isCounted || possible.length > 0 || (type === 'object' && this.spansKeys);
+    return matters && allowsType(this.types, type) ? 'store' : 'omit';
+  }
+
+  get #objectRules(): ObjectRules {
+    if (this.#object !== undefined) return this.#object;
+    const certain = this.#closureOf(this.#sources.certain, certainForObjects);
+    const isCertain = new Set(certain);
+    const all = this.#closureOf([...certain, ...this.#sources.possible], inPlaceOf);
+    const possible = all.filter(schema => !isCertain.has(schema) && allowsType(schema.types, 'object'));
+    const declared = all.flatMap(({ properties }) => [...(properties?.keys() ?? [])]);
+    const counted = all.flatMap(countedNamesOf);
+    this.#context.meter.charge(WORK_PER_SUBSCHEMA * (declared.length + counted.length));
+    this.#object = {
+      certain,
+      possible,
+      spansKeys: certain.some(spansKeys),
+      names: new Map(declared.map(name => [trimName(name), name])),
+      countedNames: new Set(counted),
+      countsAllNames: all.some(countsAllNames),
+    };
+    return this.#object;
+  }
+
+  #closureOf(start: readonly Subschema[], next: (schema: Subschema) => Subschema[]): Subschema[] {
+    return closureOf(start, schema => {
+      const children = next(schema);
+      this.#context.meter.charge(WORK_PER_SUBSCHEMA + children.length);
+      return children;
+    });
+  }
+}
+
+/** The subschemas that apply if the value at a place is an object, and what they say about its names. */
+interface ObjectRules {
+  readonly certain: readonly Subschema[];
+  readonly possible: readonly Subschema[];
+  readonly spansKeys: boolean;
+  /** The declared names, by their trimmed form. */
+  readonly names: ReadonlyMap<string, string>;
+  readonly countedNames: ReadonlySet<string>;
+  readonly countsAllNames: boolean;
+}
+
+/** The names whose presence a subschema tests. */
+function countedNamesOf({ assertions = {}, dependentSchemas = [] }: Subschema): string[] {
+  return [...((assertions.required ?? []) as string[]), ...dependentSchemas.map(([name]) => name)];
+}
+
+function countsAllNames({ assertions = {}, propertyNames, types }: Subschema): boolean {
+  const keywords = ['minProperties', 'maxProperties', 'enum', 'const'];
+  return (
+    allowsType(types, 'object') && (propertyNames !== undefined || keywords.some(name => name in assertions))
+  );
+}

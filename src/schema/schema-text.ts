@@ -1,0 +1,152 @@
+/* Checks the text of a schema before it is stored, and says on which line each remark applies. */
+import { createRequire } from 'node:module';
+import type { Node } from 'jsonc-parser';
+import { describeJsonFault } from '../text/json-fault.ts';
+import { isObject, parseJson } from '../wire/json.ts';
+import { escapeInvisible, excerpt, truncateText } from '../wire/text.ts';
+import { KEYWORDS, NAMING_KEYWORDS } from './keywords.ts';
+import { type Remark, readSchema } from './reader.ts';
+import { type Location, namesOf } from './references.ts';
+import type { Validation } from './work.ts';
+
+export interface SchemaReport {
+  /** Why the schema is refused, in the order of the text. Each is a line such as `line 4, at /type: …`. */
+  readonly problems: readonly string[];
+  /** The keywords that have no effect, each once, such as `"x-order" (line 4 and 12 more)`. */
+  readonly ignored: readonly string[];
+}
+
+/** Nothing that works with a schema may overflow the stack. */
+const MAX_NESTING_DEPTH = 1_000;
+const WORK_PER_VALUE = 10;
+
+export function* checkSchemaText(text: string): Validation<SchemaReport> {
+  const schema = parseJson(text);
+  const refuse = (problem: string) => ({ problems: [problem], ignored: [] });
+  if (schema === undefined) return refuse(`it is not valid JSON${describeJsonFault(text)}`);
+  if (!isObject(schema)) return refuse('it is not a JSON object');
+  if (depthOf(schema) > MAX_NESTING_DEPTH)
+    return refuse(`it is nested more than ${MAX_NESTING_DEPTH} levels deep`);
+  const { problems, ignored, sources } = yield* readSchema(schema);
+  const source = new SourceText(text);
+  const repeats = yield* source.findRepeatedRules(schema, sources);
+  const located = [...repeats, ...(yield* source.locate(problems))].sort((a, b) => a.line - b.line);
+  const ignoredLines = new Map<string, number[]>();
+  for (const { text, line } of (yield* source.locate(ignored)).sort((a, b) => a.line - b.line))
+    ignoredLines
+      .set(text, ignoredLines.get(text) ?? [])
+      .get(text)
+      ?.push(line);
+  return {
+    problems: located.map(
+      ({ line, pointer, text }) => `line ${line}${pointer === '' ? '' : `, at ${pointer}`}: ${text}`,
+    ),
+    ignored: [...ignoredLines].map(
+      ([text, [line, ...others]]) =>
+        `${text} (line ${line}${others.length === 0 ? '' : ` and ${others.length} more`})`,
+    ),
+  };
+}
+
+interface LineRemark {
+  readonly line: number;
+  readonly pointer: string;
+  readonly text: string;
+}
+
+/** The positions in a text that is valid JSON. `JSON.parse` has none, and hides repeated names. */
+class SourceText {
+  readonly #text: string;
+  readonly #root: Node;
+  readonly #lineStarts: readonly number[];
+  readonly #children = new Map<Node, ReadonlyMap<string, Node>>();
+
+  constructor(text: string) {
+    const { parseTree } = createRequire(import.meta.url)('jsonc-parser') as typeof import('jsonc-parser');
+    this.#text = text;
+    this.#root = parseTree(text) as Node;
+    this.#lineStarts = [0, ...[...text.matchAll(/\r\n?|\n/g)].map(({ index }) => index + 1)];
+  }
+
+  *locate(remarks: readonly Remark[]): Validation<LineRemark[]> {
+    const located: LineRemark[] = [];
+    for (const { location, text } of remarks) {
+      const names = namesOf(location);
+      const node = names.reduce((parent, name) => this.#childrenOf(parent).get(name) ?? parent, this.#root);
+      located.push(this.#remarkAt(node, location, text));
+      yield WORK_PER_VALUE * names.length;
+    }
+    return located;
+  }
+
+  /** Finds each name that replaces a different rule of the same name. A repeated annotation drops no rule. */
+  *findRepeatedRules(schema: object, sources: ReadonlySet<unknown>): Validation<LineRemark[]> {
+    const found: LineRemark[] = [];
+    const pending: [Node, value: unknown, Location | undefined, hasNames: boolean][] = [
+      [this.#root, schema, undefined, false],
+    ];
+    for (const [node, value, parent, hasNames] of pending) {
+      const children = this.#childrenOf(node);
+      const isSchema = sources.has(value);
+      for (const [name, child] of entriesOf(node)) {
+        const last = children.get(name) as Node;
+        const location = { parent, name };
+        if (child === last && child.children !== undefined)
+          pending.push([
+            child,
+            Reflect.get(value as object, name),
+            location,
+            isSchema && NAMING_KEYWORDS.has(name),
+          ]);
+        const isRule = hasNames || (isSchema && (KEYWORDS.has(name) || NAMING_KEYWORDS.has(name)));
+        if (child !== last && isRule && this.#jsonOf(child) !== this.#jsonOf(last)) {
+          const problem = `${excerpt(name)} is repeated, and replaces the one on line ${this.#lineOf(child)}`;
+          found.push(this.#remarkAt(last, location, `${problem}; merge the two`));
+        }
+        yield WORK_PER_VALUE;
+      }
+    }
+    return found;
+  }
+
+  #childrenOf(node: Node): ReadonlyMap<string, Node> {
+    const children = this.#children.get(node) ?? new Map(entriesOf(node));
+    this.#children.set(node, children);
+    return children;
+  }
+
+  #jsonOf({ offset, length }: Node): string {
+    return JSON.stringify(JSON.parse(this.#text.slice(offset, offset + length)));
+  }
+
+  #remarkAt(node: Node, location: Location | undefined, text: string): LineRemark {
+    const pointer = location === undefined ? '' : `/${namesOf(location).join('/')}`;
+    return { line: this.#lineOf(node), pointer: escapeInvisible(truncateText(pointer, 200)), text };
+  }
+
+  /** The line of a member is that of its name. */
+  #lineOf(node: Node): number {
+    const { offset } = node.parent?.type === 'property' ? node.parent : node;
+    let [low, high] = [0, this.#lineStarts.length];
+    while (low < high) {
+      const middle = (low + high) >> 1;
+      if ((this.#lineStarts[middle] as number) <= offset) low = middle + 1;
+      else high = middle;
+    }
+    return low;
+  }
+}
+
+function entriesOf({ type, children = [] }: Node): [name: string, value: Node][] {
+  if (type === 'array') return children.map((child, index) => [String(index), child]);
+  return children.map(({ children: [name, value] = [] }) => [name?.value, value as Node]);
+}
+
+function depthOf(root: object): number {
+  let depth = 0;
+  for (let level = [root]; level.length > 0 && depth <= MAX_NESTING_DEPTH; depth += 1)
+    level = level.flatMap(value =>
+      Object.values(value).filter(child => typeof child === 'object' && child !== null),
+    );
+  return depth;
+}

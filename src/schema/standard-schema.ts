@@ -1,0 +1,99 @@
+import { Document, type DocumentNode } from '../document/document.ts';
+import { pathOf, shapeAt } from '../document/paths.ts';
+import { allowsType } from '../document/shape.ts';
+import { escapeInvisible, truncateText } from '../wire/text.ts';
+import { Assertions } from './assertions.ts';
+import { type BrokenRule, Evaluation, type EvaluationOptions, type Finding } from './evaluator.ts';
+import { readSchema } from './reader.ts';
+import { SchemaShape } from './schema-shape.ts';
+import { closureOf, inPlaceOf, newSubschema, type Subschema, spansKeys, typesNamed } from './subschema.ts';
+import { Meter, type Validation } from './work.ts';
+
+/** What a schema of either era says about single keys. */
+export interface KeyRules {
+  readonly meter: Meter;
+  /** The first rule that a key breaks on its own. */
+  checkKey(key: string, text: string): Validation<BrokenRule | undefined>;
+  /** The subschemas that every valid value of a key meets. */
+  subschemasOf(key: string): Validation<Subschema[]>;
+}
+
+const MAX_REASON_LENGTH = 200;
+const WORK_PER_KEY = 30;
+
+/** A JSON Schema for the document of a prefix. */
+export class StandardSchema implements KeyRules {
+  readonly prefix: string;
+  readonly shape: SchemaShape;
+  /** Whether it has a rule such as `required`, for which the keys must be validated together. */
+  readonly spansKeys: boolean;
+  readonly meter = new Meter();
+  readonly #assertions = new Assertions(this.meter);
+  readonly #root: Subschema;
+
+  static *load(prefix: string, source: unknown): Validation<StandardSchema> {
+    const schema = new StandardSchema(prefix, (yield* readSchema(source)).root);
+    yield* schema.#assertions.load();
+    return schema;
+  }
+
+  private constructor(prefix: string, root: Subschema) {
+    this.prefix = prefix;
+    // A prefix is an object, unless its schema says otherwise.
+    const asObject = { types: typesNamed(['object']), assertions: { type: 'object' }, allOf: [root] };
+    this.#root = root.types === undefined ? { ...newSubschema(), ...asObject } : root;
+    this.shape = SchemaShape.of(this.#root, this.meter);
+    this.spansKeys = closureOf([root], subschemasForKeys).some(spansKeys);
+  }
+
+  newDocument(): Document {
+    return new Document(this.prefix, this.shape);
+  }
+
+  *checkKey(key: string, text: string): Validation<BrokenRule | undefined> {
+    const document = this.newDocument();
+    this.meter.charge(WORK_PER_KEY);
+    document.add(key, text);
+    const [finding] = yield* this.#evaluate(document.root, 'key');
+    return finding && brokenRuleOf(finding);
+  }
+
+  *subschemasOf(key: string): Validation<Subschema[]> {
+    const { subschemas } = shapeAt(pathOf(this.prefix, key), this.shape) as SchemaShape;
+    yield this.meter.take();
+    return subschemas;
+  }
+
+  /** The broken rules that span keys. Where they apply, the document must have all keys. */
+  checkDocument({ root }: Document): Validation<Finding[]> {
+    return this.#evaluate(root, 'document');
+  }
+
+  /** Texts that are stored alike share one verdict, so a document is valid if either reading of them is. */
+  *#evaluate(root: DocumentNode, subject: EvaluationOptions['subject']): Validation<Finding[]> {
+    const first = new Evaluation(this.#assertions, this.meter, { subject, reading: 'shape' });
+    const findings = yield* first.run(this.#root, root);
+    if (findings.length === 0 || !first.hasAmbiguousText) return findings;
+    const others = yield* new Evaluation(this.#assertions, this.meter, { subject, reading: 'rule' }).run(
+      this.#root,
+      root,
+    );
+    return others.length < findings.length ? others : findings;
+  }
+}
+
+export function brokenRuleOf({ rule, reason }: BrokenRule): BrokenRule {
+  return { rule, reason: escapeInvisible(truncateText(reason, MAX_REASON_LENGTH)) };
+}
+
+/** The subschemas that may apply to the same object of keys, or to one below it. */
+function subschemasForKeys(schema: Subschema): Subschema[] {
+  const { types, properties, patternProperties = [], additionalProperties } = schema;
+  if (!allowsType(types, 'object')) return [];
+  const members = [...(properties?.values() ?? []), ...patternProperties.map(([, child]) => child)];
+  return [
+    ...inPlaceOf(schema),
+    ...members,
+    ...(additionalProperties === undefined ? [] : [additionalProperties]),
+  ];
+}

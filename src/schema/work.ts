@@ -1,0 +1,112 @@
+/*
+ * No schema or value may stall a node, so a validation is a generator that yields the work it has done. The caller
+ * runs it in time slices, and ends it when a budget is used up. One unit of work takes up to 100 ns.
+ */
+import { createRequire } from 'node:module';
+import type { Context, Script } from 'node:vm';
+
+export type Validation<Result> = Generator<number, Result, void>;
+
+/** What is left of the work of one request. */
+export interface Budget {
+  workLeft: number;
+}
+
+/** This much work takes up to two seconds. */
+export const MAX_WORK_PER_REQUEST = 20_000_000;
+/** The limit for one operation that cannot be interrupted, such as a match. */
+export const MAX_WORK_PER_OPERATION = 1_000_000;
+export const CHARACTERS_PER_UNIT = 16;
+const WORK_PER_STEP = 2_000;
+const MAX_WORK_PER_STEP = 2 * MAX_WORK_PER_OPERATION;
+const UNITS_PER_MS = 10_000;
+
+/** A busy machine can make any attempt time out, so only the failure of the last one counts. */
+const TIMEOUTS_MS = [1, 10, 100];
+/** Starting and stopping the thread that enforces a timeout. */
+const WORK_PER_TIMEOUT = 2_000;
+
+export class TooExpensiveError extends Error {}
+
+/** Counts the work since a validation last yielded. */
+export class Meter {
+  #work = 0;
+  #maxWork = MAX_WORK_PER_STEP;
+
+  /** For a command, which has nothing else to do meanwhile and takes no steps. */
+  removeLimit(): void {
+    this.#maxWork = Number.POSITIVE_INFINITY;
+  }
+
+  get isDue(): boolean {
+    return this.#work >= WORK_PER_STEP;
+  }
+
+  /** Call it before the work. Throws a `TooExpensiveError` if the step would take too long. */
+  charge(work: number): void {
+    this.#work += Math.min(work, MAX_WORK_PER_STEP);
+    if (this.#work >= this.#maxWork) throw new TooExpensiveError();
+  }
+
+  /** Ends a step, and returns the work to yield. */
+  take(): number {
+    const work = this.#work;
+    this.#work = 0;
+    return work;
+  }
+
+  /** Runs code whose work cannot be estimated, because it may backtrack. Throws a `TooExpensiveError`. */
+  runWithTimeout(run: () => boolean): boolean {
+    for (const timeout of TIMEOUTS_MS) {
+      this.charge(WORK_PER_TIMEOUT);
+      const result = attempt(run, timeout);
+      if (result !== undefined) return result;
+      this.charge(timeout * UNITS_PER_MS);
+    }
+    throw new TooExpensiveError();
+  }
+}
+
+let sandbox: { readonly script: Script; readonly context: Context } | undefined;
+
+/** Only `vm` can interrupt a regular expression. Returns undefined after a timeout. */
+function attempt(run: () => boolean, timeout: number): boolean | undefined {
+  if (sandbox === undefined) {
+    // The web page imports this module, and has no `vm`.
+    const vm = createRequire(import.meta.url)('node:vm') as typeof import('node:vm');
+    sandbox = { script: new vm.Script('run()'), context: vm.createContext() };
+  }
+  let result: boolean | undefined;
+  sandbox.context.run = () => {
+    result = run();
+  };
+  try {
+    sandbox.script.runInContext(sandbox.context, { timeout });
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'ERR_SCRIPT_EXECUTION_TIMEOUT') throw error;
+  } finally {
+    sandbox.context.run = undefined;
+  }
+  return result;
+}
+
+/** Runs a validation until it has used up a budget. Returns undefined if it did not finish. */
+export function* within<Result>(
+  budget: Budget,
+  validation: Validation<Result>,
+): Validation<Result | undefined> {
+  for (let step = validation.next(); ; step = validation.next()) {
+    if (step.done) return step.value;
+    budget.workLeft -= step.value;
+    if (budget.workLeft < 0) return undefined;
+    yield step.value;
+  }
+}
+
+/** Runs a validation without a pause, where no node waits for it. */
+export function finish<Result>(validation: Validation<Result>): Result {
+  for (;;) {
+    const { done, value } = validation.next();
+    if (done) return value;
+  }
+}

@@ -1,0 +1,49 @@
+import { schemaOf } from '../../../cli/changes/schemas.ts';
+import { flatten } from '../../../src/document/flatten.ts';
+import { type ConfigMap, treeOf } from '../../../src/document/tree.ts';
+import { addedViolations, type KeyView } from '../../../src/schema/document-validation.ts';
+import type { SchemaPolicy } from '../../../src/schema/policy-schemas.ts';
+import { finish } from '../../../src/schema/work.ts';
+import { checkValue } from '../../../src/schema/write-validation.ts';
+
+export const property = (schema: unknown): object => ({ properties: { a: schema } });
+
+export function policyWith(schema: object, isStandard = true, prefix = '/p/'): SchemaPolicy {
+  return { prefix, schema: JSON.stringify(schema), isStandard };
+}
+
+/** The rule that the value at a path breaks on its own, or `valid`. */
+export function ruleOf(policy: SchemaPolicy, path: string, value: string): string {
+  return finish(checkValue(policy, `/p/${path}`, value))[0]?.rule ?? 'valid';
+}
+
+/** Values by path. One in a list has a lease. */
+export type Keys = Readonly<Record<string, string | [string]>>;
+
+function viewOf(keys: Keys): KeyView {
+  const entries = Object.entries(keys).map(
+    ([path, value]) =>
+      [`/p/${path}`, typeof value === 'string' ? { value } : { value: value[0], lease: 1 }] as const,
+  );
+  const byKey = new Map<string, { value: string }>(entries);
+  return {
+    get: key => byKey.get(key),
+    entriesWithPrefix: prefix => entries.filter(([key]) => key.startsWith(prefix)),
+  };
+}
+
+/** The violations of rules that span keys that a change adds, each as `key rule`. */
+export function addedBy(policy: SchemaPolicy, before: Keys, after: Keys): string[] {
+  const paths = Object.keys({ ...before, ...after }).filter(
+    path => JSON.stringify(before[path]) !== JSON.stringify(after[path]),
+  );
+  const change = { before: viewOf(before), after: viewOf(after), keys: paths.map(path => `/p/${path}`) };
+  return finish(addedViolations(policy, change)).map(({ key, rule }) => `${key} ${rule}`);
+}
+
+/** Whether a file can be imported into an empty prefix. */
+export function accepts(policy: SchemaPolicy, file: object): boolean {
+  const { values, misfits } = flatten([treeOf(file) as ConfigMap], schemaOf(policy).shape);
+  const areKeysValid = [...values].every(([path, value]) => ruleOf(policy, path, value) === 'valid');
+  return misfits.length === 0 && areKeysValid && addedBy(policy, {}, Object.fromEntries(values)).length === 0;
+}
