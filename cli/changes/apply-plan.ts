@@ -75,9 +75,7 @@ export async function applyPlan(
     return reportNoResult(invocation, `${command}: ${problem}; review it again with --dry-run`);
   }
   const violations = await findViolations(client, () =>
-    plan.differences.flatMap(({ path, after }) =>
-      after === null ? [] : { key: target + path, value: after },
-    ),
+    plan.differences.map(({ path, after }) => ({ key: target + path, value: after })),
   );
   if (violations.length > 0) {
     const status = rejectViolations(command, violations);

@@ -1,31 +1,89 @@
-import type { Client, Violation } from '../../client/client.ts';
+import { type Client, ClientError, type Violation } from '../../client/client.ts';
+import { rootKeyOf } from '../../src/document/paths.ts';
+import { addedViolations, isInDocument } from '../../src/schema/document-validation.ts';
+import type { SchemaPolicy } from '../../src/schema/policy-schemas.ts';
+import { finish } from '../../src/schema/work.ts';
+import { Store } from '../../src/state/store.ts';
+import { keyViewOf } from '../../src/state/validate.ts';
 import { isLargeValue } from '../../src/wire/fields.ts';
 import { formatCount, printError, quoteIfNeeded } from '../program/output.ts';
+import { schemaOf, standardPolicies } from './schemas.ts';
 import { policiesOf } from './sensitive.ts';
 
 const MAX_PRINTED_VIOLATIONS = 20;
 const MAX_CONCURRENT_CHECKS = 64;
 
-/** Validates the values of a command that writes many keys, so that it can stop before the first write. */
-export async function findViolations(
-  client: Client,
-  entries: () => AsyncIterable<{ key: string; value: string }> | Iterable<{ key: string; value: string }>,
-): Promise<Violation[]> {
-  const prefixes = (await policiesOf(client)).flatMap(({ prefix, schema }) =>
-    schema === undefined ? [] : prefix,
-  );
-  if (prefixes.length === 0) return [];
+/** A write to one key. A null removes it. */
+export interface PlannedWrite {
+  readonly key: string;
+  readonly value: string | null;
+  readonly isLeased?: boolean;
+}
+
+type PlannedWrites = () => AsyncIterable<PlannedWrite> | Iterable<PlannedWrite>;
+
+/** Validates the writes of a command as one revision, without making them, so that it can stop before the first. */
+export async function findViolations(client: Client, writes: PlannedWrites): Promise<Violation[]> {
+  const policies = (await policiesOf(client)).filter(({ schema }) => schema !== undefined);
+  if (policies.length === 0) return [];
   const violations: Violation[] = [];
   const batch: { key: string; value: string }[] = [];
   const checkBatch = async () =>
     violations.push(...(await Promise.all(batch.splice(0).map(entry => client.validate(entry)))).flat());
-  for await (const { key, value } of entries()) {
+  const standard = await standardPolicies(client);
+  const documentWrites = new Map<SchemaPolicy, PlannedWrite[]>();
+  for await (const { key, value, isLeased } of writes()) {
     // Only a write can carry a large value, and the node validates it then.
-    if (prefixes.some(prefix => key.startsWith(prefix)) && !isLargeValue(value)) batch.push({ key, value });
+    if (value !== null && !isLargeValue(value) && policies.some(policy => isInDocument(policy, key)))
+      batch.push({ key, value });
     if (batch.length === MAX_CONCURRENT_CHECKS) await checkBatch();
+    // A key with a lease is not part of a document.
+    for (const policy of spanningPolicies(standard, key))
+      documentWrites
+        .set(policy, documentWrites.get(policy) ?? [])
+        .get(policy)
+        ?.push({ key, value: isLeased ? null : value });
   }
   await checkBatch();
+  for (const [policy, planned] of documentWrites)
+    violations.push(...(await checkDocument(client, policy, planned)));
   return violations;
+}
+
+/** The policies under which a key must be validated, and so written, together with others. */
+export function spanningPolicies(policies: readonly SchemaPolicy[], key: string): SchemaPolicy[] {
+  return policies.filter(policy => isInDocument(policy, key) && schemaOf(policy).spansKeys);
+}
+
+async function checkDocument(
+  client: Client,
+  policy: SchemaPolicy,
+  writes: readonly PlannedWrite[],
+): Promise<Violation[]> {
+  const before = new Store();
+  try {
+    const rootKey = rootKeyOf(policy.prefix);
+    for await (const { key, value, lease } of client.list(policy.prefix, { values: true }))
+      if (lease === undefined) before.put(key, value ?? '');
+    const root = rootKey === '' ? undefined : await client.get(rootKey).catch(ignoreDenial);
+    if (typeof root?.value === 'string' && root.lease === undefined) before.put(rootKey, root.value);
+  } catch (error) {
+    // The user may not read the whole document. The leader checks it when it is written.
+    return ignoreDenial(error) ?? [];
+  }
+  before.commit();
+  const after = new Store(before);
+  for (const { key, value } of writes) {
+    if (value === null) after.delete(key);
+    else after.put(key, value);
+  }
+  const change = { before: keyViewOf(before), after: keyViewOf(after), keys: writes.map(({ key }) => key) };
+  return finish(addedViolations(policy, change));
+}
+
+function ignoreDenial(error: unknown): undefined {
+  if (error instanceof ClientError && error.code === 'DENIED') return undefined;
+  throw error;
 }
 
 export function printViolations(command: string, violations: readonly Violation[]): void {

@@ -9,7 +9,7 @@ import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { isLargeValue } from '../../src/wire/fields.ts';
 import { escapeInvisible, truncateText } from '../../src/wire/text.ts';
 import { policiesOf } from '../changes/sensitive.ts';
-import { findViolations } from '../changes/violations.ts';
+import { findViolations, type PlannedWrite } from '../changes/violations.ts';
 import { reportHealth } from '../cluster/status.ts';
 import type { ConsoleApi, HistoryEntry, PolicyView, Target } from './api.ts';
 import { diffOf, displayValue, listedDiffs, type ValueChange } from './diffs.ts';
@@ -134,9 +134,7 @@ export function createBackend(currentClient: () => Client): ConsoleApi {
           diff: listedDiff(difference, isMasked(key, difference.before, difference.after)),
         };
       });
-      const writes = plan.differences.flatMap(({ path, after }) =>
-        after === null ? [] : { key: base + path, value: after },
-      );
+      const writes = plan.differences.map(({ path, after }) => ({ key: base + path, value: after }));
       const rejections = await rejectionsOf(currentClient(), writes);
       return { plan: id, changes, leasedKeys: plan.leased.length, rejections };
     },
@@ -191,10 +189,7 @@ async function latestEvents(
 }
 
 /** Why the cluster would reject these values. The reasons never quote a value. */
-async function rejectionsOf(
-  client: Client,
-  entries: readonly { key: string; value: string }[],
-): Promise<string[]> {
+async function rejectionsOf(client: Client, entries: readonly PlannedWrite[]): Promise<string[]> {
   const violations = await findViolations(client, () => entries);
   return violations.map(({ key, reason, rule }) => `${escapeInvisible(key)} ${reason} (rule "${rule}")`);
 }

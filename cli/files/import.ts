@@ -1,13 +1,15 @@
 import { type Client, ClientError, type GetReply, type WriteOptions } from '../../client/client.ts';
+import { transactionOf } from '../../client/recipes/one-revision.ts';
 import { hashOfText } from '../../src/state/digest.ts';
 import { isBinaryKey } from '../../src/wire/binary-key.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { isLargeValue } from '../../src/wire/fields.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
+import { shapeOfPrefix, standardPolicies } from '../changes/schemas.ts';
 import { loadMasking, MASK, REVEAL_FLAG } from '../changes/sensitive.ts';
-import { findViolations, rejectViolations } from '../changes/violations.ts';
-import { batchesOf, largeFieldFor } from '../keys/batches.ts';
+import { findViolations, rejectViolations, spanningPolicies } from '../changes/violations.ts';
+import { batchesOf } from '../keys/batches.ts';
 import { containsName, keyPrefix } from '../keys/prefix.ts';
 import { type ClientCommand, clientCommand, printConfirmation } from '../program/command-context.ts';
 import { type Invocation, MESSAGE_FLAG, messageOf, UsageError } from '../program/command-spec.ts';
@@ -105,6 +107,7 @@ cluster, and its value in the source.
         format: parseFormatFlag(invocation),
         documents: parseDocumentFlag(invocation),
         asBytes: flags.bytes === true,
+        shapeOf: async prefix => shapeOfPrefix(await standardPolicies(client), prefix),
       }),
     );
     try {
@@ -123,7 +126,15 @@ cluster, and its value in the source.
       if (source.warnings.size > 0) progress.end();
       if (!flags.quiet)
         for (const warning of source.warnings) printError(`import: ${source.name}: ${warning}`);
-      const violations = await findViolations(client, () => writesFromSource(source, scan));
+      const policies = await standardPolicies(client);
+      let spansKeys = false;
+      const keyViolations = await findViolations(client, async function* () {
+        for await (const write of withRemovals(writesFromSource(source, scan), [...staleKeys])) {
+          spansKeys ||= spanningPolicies(policies, write.key).length > 0;
+          yield { key: write.key, value: write.op === 'set' ? write.value : null };
+        }
+      });
+      const violations = [...(source.misfits ?? []), ...keyViolations];
       if (violations.length > 0) return rejectViolations('import', violations);
       if (flags.compare)
         return await compareAll(writesFromSource(source, scan), staleKeys, client, invocation, scan.count);
@@ -135,6 +146,7 @@ cluster, and its value in the source.
         progress,
         scan.count,
         messageOf(invocation),
+        spansKeys,
       );
       progress.end();
       if (scan.leased > 0 && !flags.quiet)
@@ -307,7 +319,10 @@ async function* writesFromSource(
   }
 }
 
-/** Writes all batches, and returns the counts of imported, unchanged and removed keys. */
+/**
+ * Writes all batches, and returns the counts of imported, unchanged and removed keys. A rule such as `required` needs one
+ * revision, since it may not hold after only some batches.
+ */
 async function writeAll(
   setOps: AsyncIterable<KeyWrite>,
   staleKeys: readonly string[],
@@ -315,11 +330,14 @@ async function writeAll(
   progress: ProgressReporter,
   total: number,
   options: WriteOptions,
+  isOneRevision: boolean,
 ): Promise<{ imported: number; unchanged: number; removed: number }> {
   const counts = { imported: 0, unchanged: 0, removed: 0 };
   const pendingRemovals = staleKeys.toReversed();
   async function apply(batch: readonly KeyWrite[]): Promise<void> {
-    const writes = (await effectiveWrites(batch, client)).map(({ op }) => op);
+    const writes: KeyWrite[] = [];
+    for await (const part of batchesOf(batch, op => [op]))
+      writes.push(...(await effectiveWrites(part, client)).map(({ op }) => op));
     const removed = writes.filter(({ op }) => op === 'remove').length;
     await writeBatch(writes, client, options);
     counts.imported += writes.length - removed;
@@ -331,11 +349,12 @@ async function writeAll(
     });
   }
   try {
-    for await (const batch of batchesOf(withRemovals(setOps, pendingRemovals), op => [op])) {
+    const writesOf = (op: KeyWrite) => (isOneRevision ? [] : [op]);
+    for await (const batch of batchesOf(withRemovals(setOps, pendingRemovals), writesOf)) {
       try {
         await apply(batch);
       } catch (error) {
-        if (!isQuotaError(error) || staleKeys.length === 0) throw error;
+        if (isOneRevision || !isQuotaError(error) || staleKeys.length === 0) throw error;
         // Removals normally come last, but a user who has reached the quota needs to free space now. Quotas are checked
         // per transaction, so pair each new key with the removal of a stale key in the same transaction.
         const pairs = batch.map((op): KeyWrite[] => {
@@ -448,8 +467,7 @@ async function compareAll(
 async function writeBatch(writes: readonly KeyWrite[], client: Client, options: WriteOptions): Promise<void> {
   if (writes.length === 0) return;
   try {
-    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-    await client.txn({ then: writes, ...largeFieldFor(writes) }, options);
+    await client.txn(transactionOf(writes), options);
   } catch (error) {
     if (!(error instanceof ClientError) || error.code !== 'WRONG_STAGE') throw error;
     for (const { op, ...fields } of writes) await client.request(op, { ...fields, ...options });

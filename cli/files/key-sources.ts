@@ -1,14 +1,17 @@
 import { statSync } from 'node:fs';
 import { gunzipIfNeeded } from '../../src/disk/backup-file.ts';
+import type { Misfit } from '../../src/document/flatten.ts';
+import type { Shape } from '../../src/document/shape.ts';
 import { decodeText, textLines } from '../../src/files/text-file.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { key as keyField, value as valueField } from '../../src/wire/fields.ts';
 import { LARGE_LIMITS, LIMITS } from '../../src/wire/limits.ts';
-import { directoryPrefix, joinKey } from '../keys/prefix.ts';
+import type { Violation } from '../../src/wire/policy-ops.ts';
+import { directoryPrefix, joinKey, keyPrefix } from '../keys/prefix.ts';
 import { UsageError } from '../program/command-spec.ts';
 import { quoteIfNeeded } from '../program/output.ts';
 import { consulItems, type ExportedItem, etcdItems, lineItems, objectItems } from './exported-items.ts';
-import { SettingsError } from './formats/tree.ts';
+import { type ParseOptions, SettingsError } from './formats/tree.ts';
 import { detectLayout, type Format, isEditedExport } from './input-layout.ts';
 import { readKeyFiles } from './key-directory.ts';
 import { RepeatableInput } from './repeatable-input.ts';
@@ -41,6 +44,8 @@ export interface KeySource {
   readonly etcdRev?: number;
   /** Warnings about the input. The set is complete only after the input has been read. */
   readonly warnings: ReadonlySet<string>;
+  /** The nulls and empty objects that a schema rejects. They have no keys. Complete only after the input has been read. */
+  readonly misfits?: readonly Violation[];
   read(): AsyncIterable<SourceItem>;
   close(): Promise<void>;
 }
@@ -54,6 +59,8 @@ export interface SourceOptions {
   readonly documents: readonly number[] | undefined;
   /** Whether the files of a directory are binary data. */
   readonly asBytes?: boolean;
+  /** What the schemas say about the document of a prefix. It is called only for a configuration file. */
+  readonly shapeOf?: (prefix: string) => Promise<Shape>;
 }
 
 /** Opens a file, standard input (`-`), or a directory. */
@@ -91,6 +98,15 @@ async function fileSource(from: string, input: RepeatableInput, options: SourceO
       `fields other than "key" and "value" are ignored, such as ${quoteIfNeeded(layout.ignoredFields?.[0] ?? '')}; --format json imports each field`,
     );
   let settings: ReadonlyMap<string, string> | undefined;
+  const misfits: Violation[] = [];
+  const onMisfit = ({ path, expected = new Set() }: Misfit) => {
+    const types = [...expected].filter(type => type !== 'integer' || !expected.has('number'));
+    const broken =
+      types.length === 0
+        ? { rule: 'additionalProperties', reason: 'is not a key that the schema allows' }
+        : { rule: 'type', reason: `must be ${types.join(',')}` };
+    misfits.push({ key: joinKey(prefix, path), prefix, ...broken });
+  };
 
   async function* items(): AsyncGenerator<ExportedItem> {
     switch (layout.kind) {
@@ -103,7 +119,10 @@ async function fileSource(from: string, input: RepeatableInput, options: SourceO
       case 'etcd':
         return yield* etcdItems(text(), layout, message => warnings.add(message));
       case 'settings':
-        settings ??= await readSettings(text(), name, layout.formats, options, warnings);
+        settings ??= await readSettings(text(), name, layout.formats, options, warnings, {
+          shape: await options.shapeOf?.(keyPrefix(prefix)),
+          onMisfit,
+        });
         for (const [key, value] of settings)
           yield { location: quoteIfNeeded(key.slice(0, LIMITS.key)), key, value };
     }
@@ -114,6 +133,7 @@ async function fileSource(from: string, input: RepeatableInput, options: SourceO
     isZeroBytes: await isEmpty(bytes()),
     ...(layout.kind === 'etcd' && { etcdRev: layout.rev }),
     warnings,
+    misfits,
     async *read() {
       for await (const { location, key, value, isLeased = false } of items())
         yield validateItem({ key: joinKey(prefix, key), value, isLeased }, location);
@@ -129,6 +149,7 @@ async function readSettings(
   formats: readonly SettingFormat[],
   { documents, format: chosenFormat }: SourceOptions,
   warnings: Set<string>,
+  schemaOptions: Pick<ParseOptions, 'shape' | 'onMisfit'>,
 ): Promise<Map<string, string>> {
   let text = '';
   for await (const chunk of chunks) {
@@ -144,6 +165,7 @@ async function readSettings(
   for (const format of prefersEnv ? new Set(['env', ...formats] as const) : formats) {
     try {
       const settings = await parseSettings(text, format, {
+        ...schemaOptions,
         documents,
         warn: message => warnings.add(message),
       });

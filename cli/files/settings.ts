@@ -57,7 +57,12 @@ export async function parseSettings(
   options: ParseOptions,
 ): Promise<Map<string, string>> {
   const { parse } = await PARSERS[format]();
-  const { values: settings, omittedNulls } = flattenText(text.replace(/\r\n?/g, '\n'), parse, options);
+  const {
+    values: settings,
+    omittedNulls,
+    misfits,
+  } = flattenText(text.replace(/\r\n?/g, '\n'), parse, options);
+  for (const misfit of misfits) options.onMisfit?.(misfit);
   if (omittedNulls.length > 0)
     options.warn(
       `${formatCount(omittedNulls.length, 'null setting')} skipped: ${formatTruncatedList(omittedNulls)}`,
@@ -72,7 +77,7 @@ export async function parseSettings(
 
 function flattenText(text: string, parse: Parser, options: ParseOptions): FlatDocument {
   try {
-    return flatten(selectDocuments(parseText(text, parse, options), options.documents));
+    return flatten(selectDocuments(parseText(text, parse, options), options.documents), options.shape);
   } catch (error) {
     if (!(error instanceof DocumentError)) throw error;
     const { path, message } = error;

@@ -5,7 +5,7 @@ import { LIMITS } from '../../src/wire/limits.ts';
 import { endsWithName, keyBytes } from '../../src/wire/text.ts';
 import { describeUnprotected } from '../changes/lost-protection.ts';
 import { policiesOf } from '../changes/sensitive.ts';
-import { findViolations, rejectViolations } from '../changes/violations.ts';
+import { findViolations, type PlannedWrite, rejectViolations } from '../changes/violations.ts';
 import { clientCommand, printConfirmation, printNote, reportNoResult } from '../program/command-context.ts';
 import { MESSAGE_FLAG, messageOf, UsageError } from '../program/command-spec.ts';
 import {
@@ -70,7 +70,7 @@ are never touched. If an application keeps writing the old names, those keys are
       const message = `${formatCount(taken.length, 'key')} would be replaced, such as ${quoteIfNeeded(taken[0] ?? '')}`;
       return reportNoResult(invocation, `move: ${message}; nothing was renamed (--overwrite replaces them)`);
     }
-    const violations = await findViolations(client, () => mover.copies());
+    const violations = await findViolations(client, () => mover.writes());
     if (violations.length > 0) return rejectViolations('move', violations);
     const policies = await policiesOf(client);
     const loss = await describeUnprotected(
@@ -156,10 +156,12 @@ class KeyMover {
     return this.#listEntries(this.from, true);
   }
 
-  /** The keys as they would be after the move. */
-  async *copies(): AsyncGenerator<{ key: string; value: string }> {
-    for await (const { key, value } of this.originals())
-      yield { key: this.#newKeyOf(key), value: value ?? '' };
+  /** What the move would write. */
+  async *writes(): AsyncGenerator<PlannedWrite> {
+    for await (const { key, value, lease } of this.originals()) {
+      yield { key: this.#newKeyOf(key), value: value ?? '', isLeased: lease !== undefined };
+      yield { key, value: null };
+    }
   }
 
   /** Renames all keys. Yields each revision, with the number of keys in it. */

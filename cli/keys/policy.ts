@@ -2,6 +2,8 @@ import type { Client } from '../../client/client.ts';
 import type { PolicyChange } from '../../client/recipes/policies.ts';
 import { readSmallFile } from '../../src/files/small-file.ts';
 import { decodeTextFile } from '../../src/files/text-file.ts';
+import { checkSchemaText } from '../../src/schema/schema-text.ts';
+import { finish } from '../../src/schema/work.ts';
 import { describeJsonFault } from '../../src/text/json-fault.ts';
 import { describeSystemError, isSystemError } from '../../src/wire/errors.ts';
 import { MAX_KEPT_VERSIONS } from '../../src/wire/policy-ops.ts';
@@ -53,8 +55,8 @@ Kept versions are not subject to the limits of the history, and count toward mem
 "policy purge" discards them for a key and all keys under it. Lowering or removing --keep-versions discards the excess at once.
 None of this erases a value from the recent history, or from backups.
 
-The properties of the schema are the key paths below PREFIX. A write must meet the schemas of all policies above its key. Stored
-keys that violate a new schema are reported and left unchanged, and the exit status is still 0.
+The schema is a JSON Schema of draft 4 to 2020-12 for the document that the keys below PREFIX form. A write must meet the schemas of
+all policies above its key. Stored keys that violate a new schema are reported and left unchanged, and the exit status is still 0.
 
 --sensitive replaces the list of globs. It only masks values on display, and is not encryption. Globs match key names, not
 the fields of a JSON value: db/password also masks the whole key db, but */password does not.
@@ -146,13 +148,16 @@ async function resolvePrefix({ args: [subcommand, prefix] }: Invocation, client:
   return (await client.policies()).some(policy => policy.prefix === prefix) ? prefix : keyPrefix(prefix);
 }
 
-function parseSettings({ args, flags }: Invocation): PolicyChange {
+function parseSettings(invocation: Invocation): PolicyChange {
+  const { args, flags } = invocation;
   const names = Object.keys(SETTING_FLAGS);
   if (names.every(name => flags[name] === undefined))
     throw new UsageError(`policy set: give at least one of ${names.map(name => `--${name}`).join(', ')}`);
   const { 'keep-versions': count, sensitive, schema } = flags;
   return {
-    ...(schema !== undefined && { schema: schema === 'none' ? null : readSchema(String(schema)) }),
+    ...(schema !== undefined && {
+      schema: schema === 'none' ? null : readSchema(invocation, String(schema)),
+    }),
     ...(count !== undefined && { keepVersions: count === 'none' ? null : parseVersionCount(String(count)) }),
     ...(sensitive !== undefined && {
       sensitive:
@@ -163,11 +168,27 @@ function parseSettings({ args, flags }: Invocation): PolicyChange {
   };
 }
 
-function readSchema(file: string): string {
+/** The node gets the schema without its white space, so only this command can name the lines of the file. */
+function readSchema(invocation: Invocation, file: string): string {
+  const text = readJsonFile(file);
+  const { problems, ignored } = finish(checkSchemaText(text));
+  const name = quoteIfNeeded(file);
+  for (const problem of problems) printError(`policy set: ${name}: ${problem}`);
+  if (problems.length > 0)
+    throw new UsageError(
+      `policy set: ${name} has ${formatCount(problems.length, 'problem')}; the policy is unchanged`,
+    );
+  if (ignored.length > 0)
+    printNote(invocation, `policy set: ${name}: these keywords have no effect: ${ignored.join(', ')}`);
+  return JSON.stringify(JSON.parse(text));
+}
+
+function readJsonFile(file: string): string {
   let text = '';
   try {
     text = decodeTextFile(readSmallFile(file), file);
-    return JSON.stringify(JSON.parse(text));
+    JSON.parse(text);
+    return text;
   } catch (error) {
     if (isSystemError(error)) throw new UsageError(`policy set: ${describeSystemError(error, file)}`);
     if (!(error instanceof SyntaxError)) throw error;

@@ -1,12 +1,7 @@
 import type { Proposal } from '../raft/log.ts';
 import { type Command, isCommand } from '../state/command-levels.ts';
 import { apply, startLongCommand } from '../state/commands.ts';
-import {
-  type HistoryBounds,
-  NO_HISTORY,
-  type Revision,
-  UNBOUNDED_HISTORY,
-} from '../state/history.ts';
+import { type HistoryBounds, NO_HISTORY, type Revision, UNBOUNDED_HISTORY } from '../state/history.ts';
 import { Store, type Work } from '../state/store.ts';
 import { type KeyOp, operationsOf } from '../wire/key-ops.ts';
 import type { Outcome } from '../wire/reply.ts';

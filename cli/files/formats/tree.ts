@@ -1,3 +1,5 @@
+import type { Misfit } from '../../../src/document/flatten.ts';
+import type { Shape } from '../../../src/document/shape.ts';
 import type { ConfigNode } from '../../../src/document/tree.ts';
 import { quoteIfNeeded } from '../../program/output.ts';
 
@@ -13,6 +15,10 @@ export interface ConfigDocument {
 export interface ParseOptions {
   /** The numbers of the documents to read, starting at 1. Later ones override earlier ones. */
   readonly documents?: readonly number[] | undefined;
+  /** What the schemas say about the document. */
+  readonly shape?: Shape | undefined;
+  /** Reports a null or an empty object that the shape rejects. */
+  onMisfit?(misfit: Misfit): void;
   /** Reports something that does not prevent the import, but that the user may not expect. */
   warn(message: string): void;
 }

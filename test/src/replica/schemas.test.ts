@@ -5,10 +5,10 @@ import { Etcd3 } from 'etcd3';
 import { type Client, type ClientError, connect } from '../../../client/client.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { backUpAndRestore, clientAs, logIn } from '../../shared/features.ts';
+import { backUpAndRestore, clientAs, logIn, waitForLatestLevel } from '../../shared/features.ts';
 import { long } from '../../shared/long.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
-import { simulated } from '../../shared/simulated.ts';
+import { advance, simulated } from '../../shared/simulated.ts';
 import { skip } from '../../shared/skip.ts';
 import { ANY_PORT, TestCluster } from '../../shared/test-cluster.ts';
 
@@ -128,7 +128,7 @@ describe(
     });
 
     it('a schema that cannot be enforced leaves the policy unchanged', async () => {
-      const file = cluster.write('schema.json', '\ufeff{"required":["size"]}\r\n');
+      const file = cluster.write('schema.json', '\ufeff{"requird":["size"],\r\n"type":7}\r\n');
       const { status, err } = await cluster.run(
         'policy',
         'set',
@@ -138,7 +138,7 @@ describe(
         '--schema',
         file,
       );
-      expect([status, err.includes('"required" cannot be enforced')]).to.deep.equal([2, true]);
+      expect([status, err.match(/line \d/g)]).to.deep.equal([2, ['line 1', 'line 2']]);
       expect(await admin.policies()).to.deep.equal([]);
     });
 
@@ -170,6 +170,109 @@ describe(
       expect((await admin.range('/p/', { to: '/p0' })).count).to.equal(0);
     });
 
+    it('a user may read a prefix whose end is not text, in a transaction that is validated', async () => {
+      await admin.setPolicy('/тип', { schema: SCHEMA });
+      await logIn(cluster, { write: ['/тип'] });
+      // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+      const write = { then: [{ op: 'range', key: '/тип', to: '/тир' }, set('/тип/size', '1')] };
+      expect(await clientAs(cluster, 'app').request('txn', write)).to.include({ succeeded: true });
+    });
+
+    it('the value of the key that a prefix names is validated as its document', async () => {
+      await admin.set('/app/config', '{"size":501}');
+      const { violations } = await admin.setPolicy('/app/config/', { schema: SCHEMA });
+      expect(violations?.map(({ key, reason }) => `${key} ${reason}`)).to.deep.equal([
+        '/app/config at /size must be <= 500',
+      ]);
+      expect((await failureOf<ClientError>(admin.set('/app/config', '{"size":-1}'))).failure).to.include({
+        rule: 'minimum',
+      });
+    });
+
+    long.it('a schema from before the upgrade keeps its verdicts, until it is set again', async () => {
+      await admin.setPolicy('/p/', { keepVersions: 1 });
+      admin = await backUpAndRestore(cluster, { holdsLevel: true });
+      const schema = { properties: { labels: { type: ['object', 'null'] } } };
+      const refusal = await failureOf<ClientError>(admin.setPolicy('/p/', { schema: { required: ['a'] } }));
+      expect(refusal.message).to.include('feature level 9');
+      await admin.setPolicy('/p/', { schema });
+      await admin.request('hold-level', { on: false });
+      await waitForLatestLevel(admin);
+      await admin.setPolicy('/p/', { keepVersions: 2 });
+      const policyOf = async () => (await admin.policies()).find(({ prefix }) => prefix === '/p/');
+      expect(await policyOf()).to.include({ legacySchema: true });
+      expect((await failureOf<ClientError>(admin.set('/p/labels/a', 'x'))).failure).to.include({
+        rule: 'type',
+      });
+      await admin.setPolicy('/p/', { schema });
+      expect(await policyOf()).to.deep.equal({
+        prefix: '/p/',
+        keepVersions: 2,
+        schema: JSON.stringify(schema),
+      });
+      await admin.set('/p/labels/a', 'x');
+    });
+
+    long.it('import stores what the schema needs of a file in one revision, or nothing', async () => {
+      const properties = {
+        digest: { type: ['string', 'null'] },
+        notes: { additionalProperties: { type: 'string' } },
+        tag: { type: 'string' },
+      };
+      const schema = cluster.write(
+        'schema.json',
+        JSON.stringify({ required: ['a0', 'a299', 'limits'], properties, 'x-order': 1 }),
+      );
+      expect((await cluster.run('policy', 'set', '/p/app', '--schema', schema)).err).to.include(
+        '"x-order" (line 1)',
+      );
+      const numbered = Array.from({ length: 300 }, (_, index) => `a${index}: 1`);
+      const importLines = (...lines: string[]) =>
+        cluster.run(
+          'import',
+          cluster.write('app.yaml', ['app:', ...numbered, ...lines].join('\n  ')),
+          '--prefix',
+          '/p',
+        );
+      const { rev } = await admin.ping();
+      expect((await importLines('tag: null')).err)
+        .to.include('/p/app/tag must be string')
+        .and.include('/p/app/limits is required');
+      expect(
+        await importLines('limits: {}', 'digest:', 'other: {}', 'notes: {example.com/team: shop}'),
+      ).to.include({ status: 0 });
+      const values = await Promise.all(
+        ['limits', 'digest', 'other', 'notes/example.com/team'].map(path => admin.get(`/p/app/${path}`)),
+      );
+      expect(values.map(({ value }) => value)).to.deep.equal(['{}', null, null, 'shop']);
+      expect(values[0]?.rev).to.equal(rev + 1);
+    });
+
+    long.it('move and promote are judged by what they remove too', async () => {
+      await admin.setPolicy('/p/', { schema: { oneOf: [{ required: ['a'] }, { required: ['b'] }] } });
+      await admin.set('/p/a', '1');
+      await admin.set('/s/a', '2');
+      expect((await cluster.run('move', '/p/a', '/p/c')).err).to.include('/p/ must match exactly one schema');
+      expect(await cluster.run('move', '/p/a', '/p/b')).to.include({ status: 0 });
+      expect(await cluster.run('promote', '/s/', '/p/', '--dry-run')).to.include({ status: 2 });
+      expect(await cluster.run('promote', '/s/', '/p/', '--prune')).to.include({ status: 0 });
+    });
+
+    long.it('a rule that spans keys is reported when it is set, and enforced after a restore', async () => {
+      await admin.set('/p/db/host', 'a');
+      const { violations } = await admin.setPolicy('/p/', {
+        schema: { properties: { db: { required: ['host', 'port'] } } },
+      });
+      expect(violations).to.deep.equal([
+        { key: '/p/db/port', prefix: '/p/', rule: 'required', reason: 'is required' },
+      ]);
+      await admin.set('/p/db/port', '1');
+      admin = await backUpAndRestore(cluster);
+      expect((await failureOf<ClientError>(admin.remove('/p/db/host'))).failure).to.include({
+        rule: 'required',
+      });
+    });
+
     it('edit keeps the text that was rejected', async function () {
       if (process.platform === 'win32') skip(this, 'the editor is a shell command');
       await admin.setPolicy('/p/', { schema: SCHEMA });
@@ -179,6 +282,71 @@ describe(
       expect([status, readFileSync(file, 'utf8')]).to.deep.equal([2, '5O\n']);
       rmSync(dirname(file), { recursive: true });
     });
+  }),
+);
+
+describe(
+  'the rules that span keys in a cluster',
+  simulated(() => {
+    const cluster = TestCluster.forSuite();
+    const schema = {
+      anyOf: [{ required: ['a'] }, { required: ['b'] }],
+      if: { required: ['small'] },
+      // biome-ignore lint/suspicious/noThenProperty: a keyword of JSON Schema
+      then: { properties: { count: { maximum: 1 } } },
+    };
+    const txn = (then: object[], fields = {}) => client.request('txn', { then, ...fields });
+    const ruleOf = (write: Promise<unknown>) =>
+      write.then(
+        () => 'ok',
+        (error: ClientError) => error.failure.rule ?? error.code,
+      );
+    let client: Client;
+
+    beforeEach(async () => {
+      client = cluster.client();
+      await client.setPolicy('/p/', { schema });
+      await client.request('remove', { prefix: '/p/' });
+      await txn([set('/p/a', '1'), set('/p/small', 'true'), set('/p/count', '1')]);
+    });
+
+    it('every kind of write is judged by the document that it leaves', async () => {
+      const removeA = { op: 'remove', key: '/p/a' };
+      const writes: [write: () => Promise<unknown>, rule: string][] = [
+        [() => client.remove('/p/a'), 'anyOf'],
+        [() => client.request('remove', { prefix: '/p/a' }), 'anyOf'],
+        [() => client.request('remove', { key: '/', to: '/p/b' }), 'anyOf'],
+        [() => client.request('remove', { key: '/p/a', if: { value: '2' } }), 'CONFLICT'],
+        [() => client.add('/p/count'), 'maximum'],
+        [() => client.request('set', { key: '/p/a', value: '', keep: 'value', ttl: 5 }), 'anyOf'],
+        [() => client.set('/p', '{"c":1}'), 'anyOf'],
+        [() => txn([], { if: { key: '/p/a', absent: true }, else: [removeA] }), 'anyOf'],
+        [() => txn([removeA], { if: { key: '/p/a', absent: true } }), 'ok'],
+        [() => txn([removeA, set('/p/b', '1')]), 'ok'],
+        [() => client.request('remove', { prefix: '/' }), 'ok'],
+      ];
+      for (const [write, rule] of writes) expect(await ruleOf(write()), String(write)).to.equal(rule);
+    });
+
+    long.it(
+      'of two concurrent writes that are valid only alone, one is rejected, also if the leader fails',
+      async () => {
+        for (const crashAfterMs of [undefined, 0, 1, 2, 4]) {
+          await txn([set('/p/a', '1'), set('/p/b', '1')]);
+          const [leader = '', ...followers] = await cluster.idsFromLeader();
+          const clients = followers.map(id => cluster.client([id]));
+          await Promise.all(clients.map(each => each.set('/other', '')));
+          const rules = Promise.all(clients.map((each, index) => ruleOf(each.remove(`/p/${'ab'[index]}`))));
+          if (crashAfterMs !== undefined) {
+            await advance(crashAfterMs);
+            cluster.node(leader).kill();
+          }
+          expect(await rules).to.have.members(['ok', 'anyOf']);
+          if (crashAfterMs !== undefined) await cluster.node(leader).start();
+          await cluster.waitForEqualState();
+        }
+      },
+    );
   }),
 );
 
@@ -201,7 +369,15 @@ long.describe('schemas over gRPC', () => {
       .value('501')
       .exec()
       .catch(error => error);
+    await client.setPolicy('/p/', { schema: { ...SCHEMA, required: ['size'] } });
+    await client.set('/p/other', '');
+    const removalError = await etcd
+      .delete()
+      .key('/p/size')
+      .exec()
+      .catch(error => error);
     etcd.close();
+    expect(removalError.message).to.include('rule "required"');
     expect(etcdError.message).to.include('rule "maximum"');
     expect((await client.get('/p/size')).value).to.equal('499');
     await eventually('all nodes have the same hash', async () => {
