@@ -9,7 +9,7 @@ const CONNECTION_BYTES = 4_096;
 /** Clients are asked to keep their calls within this fraction of the account. The rest is for calls in flight. */
 const ANNOUNCED_CALLS_RATIO = 0.75;
 /** A connection whose calls hold more than this waits earlier, and so leaves room for the others. */
-export const LIGHT_CONNECTION_BYTES = 524_288;
+export const LIGHT_CONNECTION_BYTES = 262_144;
 const HEAVY_CONNECTION_RATIO = 0.875;
 /** The shares of a closed connection move here, so that late releases need no check. */
 const NO_ACCOUNT = new Account(Number.POSITIVE_INFINITY);

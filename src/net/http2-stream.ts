@@ -5,8 +5,8 @@ import { Exchange, type RequestHead, type ResponseHeaders } from './exchange.ts'
 import { type ErrorName, MAX_FRAME_BYTES } from './http2-frames.ts';
 
 export const STREAM_RECEIVE_WINDOW_BYTES = 4_194_304;
-/** What a stream takes, with the objects of its call. */
-export const STREAM_BYTES = 4_096;
+/** What a stream takes, with the objects of its call. An idle watch stream has about 1,500 bytes. */
+export const STREAM_BYTES = 2_048;
 /** How long a client may keep sending a request after its HTTP response is complete. */
 const LINGER_MS = 5_000;
 

@@ -90,7 +90,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     } catch (error) {
       this.end(errorFromThrown(error));
     }
-    this.#readMessages(EMPTY_BUFFER);
+    if (this.incoming.size > 0 || this.#exchange.hasEnded) this.#readMessages(EMPTY_BUFFER);
   }
 
   async #runUnary(endpoint: Endpoint, request: object): Promise<void> {

@@ -89,6 +89,8 @@ export class Connection extends Receiver implements ConnectionHandler {
   readonly #pendingWithId = new PendingSet();
   /** Requests that later lines wait for: a login, which changes their user, or one that waits for reply memory. */
   #barriers = 0;
+  /** Just one while the node lacks memory for calls. */
+  #maxPending = MAX_PENDING_REQUESTS;
   /** When the lines that are being handled were read. Their timeouts start then. */
   #readAt = 0;
   /** True while `onLine` handles a request. Other methods then leave the `#updateFlowControl` call to `onLine`. */
@@ -139,6 +141,7 @@ export class Connection extends Receiver implements ConnectionHandler {
     const { calls } = this.#flow;
     calls.add(this.pending * PENDING_REQUEST_BYTES - calls.bytes);
     this.#flow.setBufferedBytes(this.#input.unreservedBytes);
+    this.#maxPending = this.#flow.lacksCallMemory ? 1 : MAX_PENDING_REQUESTS;
   }
 
   onLine(line: string): void {
@@ -317,12 +320,11 @@ export class Connection extends Receiver implements ConnectionHandler {
   /** Backpressure: pauses reading while too much is pending or unread. Ends the connection when it has drained. */
   #updateFlowControl(): void {
     const { pending } = this;
-    const flow = this.#flow;
     const isBlocked = this.pipeline.blocked !== undefined || this.#barriers > 0;
     const isFull =
       isBlocked ||
-      pending >= MAX_PENDING_REQUESTS ||
-      (pending > 0 && (flow.requests.bytes >= MAX_PENDING_BYTES || flow.lacksCallMemory)) ||
+      pending >= this.#maxPending ||
+      (pending > 0 && this.#flow.requests.bytes >= MAX_PENDING_BYTES) ||
       this.#output.isFull;
     if (isFull !== this.#input.isPaused) {
       if (isFull) this.#input.pause();

@@ -79,7 +79,7 @@ long.describe('unauthenticated clients', function () {
       const head = 'POST /v3/kv/put HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2000000\r\n\r\n';
       return node.send('etcd', `${head}{"value":"${'v'.repeat(1_500_000)}`).resume();
     },
-    'idle etcd watch streams': manyCalls('etcd', '/etcdserverpb.Watch/Watch', 400),
+    'idle etcd watch streams': manyCalls('etcd', '/etcdserverpb.Watch/Watch', 500),
     'idle gRPC streams': manyCalls('grpc', '/grpc.health.v1.Health/Watch', 100),
     'lease renewals': () => {
       const session = node.http2('etcd');

@@ -206,7 +206,7 @@ describe(
       let flooder: FrameClient;
 
       beforeEach(async () => {
-        host = new TestHost({ calls: 512 * 4_096 });
+        host = new TestHost({ calls: 512 * 2_048 });
         flooder = new FrameClient(undefined, host);
         expect(limitIn(await flooder.send(open(600)))).to.equal(384);
         await advance(10);
@@ -226,7 +226,7 @@ describe(
         flooder.socket.destroy();
         await advance(1);
         other.session.sweep(now());
-        expect([limitIn(await other.send()), host.bytesOf('calls')]).to.deep.equal([384, 10 * 4_096]);
+        expect([limitIn(await other.send()), host.bytesOf('calls')]).to.deep.equal([384, 10 * 2_048]);
       });
 
       it('a client that is not being read is pinged, so that its disconnect is noticed', async () => {

@@ -234,7 +234,7 @@ describe(
     long.it(
       'a client that wants more streams than the node has memory for queues them, and loses none',
       async () => {
-        host = new TestHost({ calls: 256 * 4_096 });
+        host = new TestHost({ calls: 256 * 2_048 });
         respond = ({ stream }) => void host.clock.after(100, () => stream.end(0));
         const client = open();
         await once(client, 'remoteSettings');
