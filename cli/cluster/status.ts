@@ -38,7 +38,8 @@ async function printStatus(context: CommandContext, prefix: string): Promise<num
   }
   if (context.isJson) return 0;
   const probes = await probeMembers(seedStatus, context.signal);
-  await print(prefix + formatStatus(seedStatus, probes));
+  const memoryLines = process.stdout.isTTY ? formatMemory(seedStatus) : '';
+  await print(prefix + formatStatus(seedStatus, probes) + memoryLines);
   return isClusterAvailable(seedStatus, probes) ? 0 : 1;
 }
 
@@ -170,6 +171,15 @@ export function formatStatus(seedStatus: StatusReply, probes: readonly MemberPro
   const members = rows.map(row => (row.endsWith(' NO') ? colourise('bad', row) : row));
   const heading = escapeInvisible(formatHeading(seedStatus));
   return [heading, '', colourise('heading', head), ...members, '', ...findingLines].join('\n');
+}
+
+/** The accounts of the memory ledger that hold a megabyte or more, largest first. */
+export function formatMemory({ node, memory = {} }: Pick<StatusReply, 'node' | 'memory'>): string {
+  const accounts = Object.entries(memory)
+    .filter(([, bytes]) => bytes >= 1_000_000)
+    .sort(([, a], [, b]) => b - a)
+    .map(([account, bytes]) => `${account} ${Math.round(bytes / 1_000_000)} MB`);
+  return accounts.length === 0 ? '' : `\n\n${escapeInvisible(`Memory of ${node}: ${accounts.join(', ')}`)}`;
 }
 
 function formatHeading(seedStatus: StatusReply): string {

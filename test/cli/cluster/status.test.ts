@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import {
   collectFindings,
-  formatStatus as describeStatus,
+  formatMemory, formatStatus as describeStatus,
   isClusterAvailable,
   type MemberProbe,
 } from '../../../cli/cluster/status.ts';
@@ -372,3 +372,11 @@ describe(
     });
   }),
 );
+
+describe('the memory in the status on a terminal', () => {
+  it('the accounts with a megabyte or more are listed, largest first, and nothing for an older node', () => {
+    const memory = { keys: 2_400_000, log: 999_999, runtime: 8_000_000 };
+    expect(formatMemory({ node: 'n1', memory })).to.equal('\n\nMemory of n1: runtime 8 MB, keys 2 MB');
+    expect(formatMemory({ node: 'n1' })).to.equal('');
+  });
+});
