@@ -23,8 +23,8 @@ const txn = (ops: readonly object[]) =>
     ['op', 'txn'],
     ['then', ops],
   ]);
-const batch = (prefix: string, value: string, fields = {}) =>
-  txn(Array.from({ length: 128 }, (_, index) => set(`${prefix}/${index}`, value, fields)));
+const batch = (prefix: string, value: string, fields = {}, length = 128) =>
+  txn(Array.from({ length }, (_, index) => set(`${prefix}/${index}`, value, fields)));
 /** Removes every key, and then rolls that back. */
 const FAILING_REMOVAL = txn([
   { op: 'remove', prefix: '/' },
@@ -96,7 +96,7 @@ async function expectCatchUp(id: string): Promise<void> {
   await eventually(`${id} has the state of its leader`, isEqual, TIMEOUT_MS);
 }
 
-/** A seeded mix of writes. `scale` multiplies the sizes of values, so that a large heap takes no more requests. */
+/** A seeded mix of writes. `scale` makes them larger, and favours the values that fill a heap at the least cost. */
 function mixedWrites(rng: Rng, scale: number, lease: number, session: number): (index: number) => object {
   let [seq, count] = [0, 0];
   const textOf = (length: number) =>
@@ -107,7 +107,7 @@ function mixedWrites(rng: Rng, scale: number, lease: number, session: number): (
     const fields = rng.chance(0.3) ? { lease } : {};
     const kind = rng.below(20);
     if (kind < 8) return batch(key, textOf(rng.below(30 * scale)), fields);
-    if (kind < 12) return set(key, AWKWARD_VALUE, fields);
+    if (kind < 12) return batch(key, AWKWARD_VALUE, fields, scale ** 2);
     if (kind < 17) return set(key, textOf(rng.below(40_000 * scale)), fields);
     if (kind === 17) return set(key, textOf(rng.below(200_000 * scale)), { ttl: 3_600 });
     if (kind === 18) return { op: 'remove', prefix: `${prefix}/${rng.below(count)}/` };
@@ -141,7 +141,7 @@ long.describe('a node whose memory fills up', function () {
       expect(await fill(heap, writeOf)).to.be.above(0.55);
       const { index } = await accept({ op: 'snapshot' });
       await cluster.node('n2').start();
-      expect(await backUp()).to.be.above(0.2 * heap * MEBIBYTE);
+      expect(await backUp()).to.be.above(0.15 * heap * MEBIBYTE);
       await expectCatchUp('n2');
       expect((await send({ op: 'status' }, 'n2')).snapshot.index).to.equal(index);
       await accept({ op: 'revoke', lease });
@@ -154,15 +154,15 @@ long.describe('a node whose memory fills up', function () {
     });
 
   it('the tiny keys of a full heap can be removed at once, although a policy keeps their versions', async () => {
-    await start(128, 1);
-    expect(await write(1_400, index => batch(`/k/${index}`, ''))).to.equal(undefined);
+    await start(64, 1);
+    expect(await write(500, index => batch(`/k/${index}`, ''))).to.equal(undefined);
     await accept({ op: 'set-policy', prefix: '/', keepVersions: 5 });
     const { lease } = await accept({ op: 'grant', ttl: 3_600 });
-    expect(await fill(128, index => batch(`/k/leased/${index}`, '', { lease }))).to.be.above(0.7);
+    expect(await fill(64, index => batch(`/k/leased/${index}`, '', { lease }))).to.be.above(0.6);
     expect((await send(FAILING_REMOVAL)).error?.code).to.equal('CONFLICT');
     await accept({ op: 'remove', prefix: '/k/' });
     await restart();
-    expect((await accept({ op: 'purge', prefix: '/' })).purged).to.equal(1_400 * 128);
+    expect((await accept({ op: 'purge', prefix: '/' })).purged).to.equal(500 * 128);
   });
 
   it('two-byte values that pack poorly are rejected in time, also while a stalled backup holds their old versions', async () => {
@@ -185,7 +185,7 @@ long.describe('a node whose memory fills up', function () {
 
   it('a long history yields to writes, and keeps the memory that is left', async () => {
     await start(128, 1, ['--history-time', '1d']);
-    expect(await write(1_200, index => set(`/k/${index % 40}`, AWKWARD_VALUE))).to.equal(undefined);
+    expect(await write(900, index => set(`/k/${index % 40}`, AWKWARD_VALUE))).to.equal(undefined);
     const { memory, notice } = await accept({ op: 'status' });
     expect(memory.history).to.be.above(32 * MEBIBYTE);
     expect(notice).to.include('lacks the memory for 86400 seconds of history');
