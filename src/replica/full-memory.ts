@@ -75,12 +75,18 @@ export function checkMemory(
   return lacksMemory('keeping the versions of these keys', reserveBytes, 'choose a prefix with fewer keys');
 }
 
-/** A read-only transaction adds no keys, but its session retains the results. That is tolerated up to a limit. */
+/**
+ * A read-only transaction adds no keys, but its session retains the results. That is tolerated up to a limit. New
+ * sessions are tolerated for longer, since the client library opens one before it removes a key.
+ */
 function keepsData(request: WriteRequest, { memory, ledger }: Context): boolean {
   if (addsData(request)) return true;
-  if (request.op !== 'txn' || request.session === undefined) return false;
-  const isReadOnly = operationsOf(request).every(({ op }) => KEY_OPS[op].right !== 'write');
-  return isReadOnly && memory.usage.sessions > ledger.accounts.sessions.maxBytes;
+  const isRetainedRead =
+    request.op === 'txn' &&
+    request.session !== undefined &&
+    operationsOf(request).every(({ op }) => KEY_OPS[op].right !== 'write');
+  const growsSessions = isRetainedRead || (request.op === 'session' && memory.isExhausted);
+  return growsSessions && memory.usage.sessions > ledger.accounts.sessions.maxBytes;
 }
 
 /** What a policy adds to the reserve: from now on, removing one of its keys keeps a version. */

@@ -62,6 +62,15 @@ describe('full memory', () => {
       expect(isAccepted(request)).to.equal(true);
   });
 
+  it('a full node opens sessions until they are about to exhaust its memory', () => {
+    const node = new FakeNode();
+    const isAcceptedAt = (ratio: number) => {
+      node.ledger.accounts.sessions.set(ratio * node.heap.capacityBytes);
+      return check(node, { op: 'session' }, { isFull: true }) === 'ok';
+    };
+    expect([0.8, 0.86].map(isAcceptedAt)).to.eql([true, false]);
+  });
+
   it('the largest consumer of memory is named, and connections are never blamed for the rest', () => {
     const usage = { ...new FakeNode().memory.usage, runtime: 9, keys: 1, leases: 2_000_001 };
     expect(describeMemoryUse(usage)).to.include('leases (3 MB): revoke some, or start');
