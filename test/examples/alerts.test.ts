@@ -154,7 +154,7 @@ long.describe('examples/alerts.yaml', function () {
   it('promtool accepts the rules', () => {
     const { status, stdout, stderr } = spawnSync('promtool', ['check', 'rules', RULES], { encoding: 'utf8' });
     expect(status, `${stdout}${stderr}`).to.equal(0);
-    expect(readFileSync(RULES, 'utf8').match(/- alert:/g)).to.have.length(12);
+    expect(readFileSync(RULES, 'utf8').match(/- alert:/g)).to.have.length(13);
   });
 
   it('a healthy cluster fires no alert, and a member that is down fires RaftlineMemberAway', async () => {
@@ -361,5 +361,15 @@ long.describe('examples/alerts.yaml', function () {
     // The last value may have filled the memory.
     const memoryFullAlerts = metric(text, 'raftline_needs_attention') === 1 ? ['RaftlineNeedsAttention'] : [];
     expectAlerts(directory, [text], ['RaftlineHeapNearlyFull', ...memoryFullAlerts, ...alertsOfThisDisk()]);
+  });
+
+  it('a heap that is too small for the data of another node fires one alert', async () => {
+    const node = await serve('', ['--max-old-space-size=96']);
+    await backUp(node);
+    const text = await scrape(node.http);
+    const larger = text
+      .replace(/^(raftline_(heap_limit|memory_free)_bytes) .*/gm, '$1 1000000000')
+      .replace(/^(raftline_memory_bytes\{account="keys"\}) .*/m, '$1 70000000');
+    expectAlerts(directory, [text, larger], ['RaftlineHeapTooSmall', ...alertsOfThisDisk()]);
   });
 });

@@ -1,7 +1,8 @@
 import { expect } from 'chai';
 import {
   collectFindings,
-  formatMemory, formatStatus as describeStatus,
+  formatStatus as describeStatus,
+  formatMemory,
   isClusterAvailable,
   type MemberProbe,
 } from '../../../cli/cluster/status.ts';
