@@ -226,9 +226,9 @@ export class ClientRequests implements RaftService {
     const { identity, login } = responder;
     const { access } = this.store;
     if (identity === undefined || access.limitsOf(login)?.rate === undefined) return undefined;
-    if (responder.skipsRateLimit === true) return undefined;
+    if (responder.waiveRateLimit?.(false)) return undefined;
     const rateFailure = this.#rateLimiter.checkRate(access, login, request, this.#clock.now());
-    return rateFailure === undefined || responder.waiveRateLimit?.() ? undefined : rateFailure;
+    return rateFailure === undefined || responder.waiveRateLimit?.(true) ? undefined : rateFailure;
   }
 
   #handlerOf({ op }: Request): RequestHandler {

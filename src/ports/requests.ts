@@ -79,10 +79,11 @@ export interface Responder {
   readonly maxReplyBytes?: number | undefined;
   /** Set on a forwarded write whose sender accepts results larger than a line. See `RequestForwarder.onApplied`. */
   readonly ticket?: string | undefined;
-  /** Set on a request that continues work which was already admitted. Its user's rate limit does not count it. */
-  readonly skipsRateLimit?: boolean;
-  /** Called if the request exceeds its user's rate limit. Returns true to admit it nevertheless. */
-  waiveRateLimit?(): boolean;
+  /**
+   * Returns true to admit a request whatever its user's rate limit says, because it completes work that was admitted.
+   * It is asked before the request is counted, and again if the request exceeds the limit.
+   */
+  waiveRateLimit?(isExceeded: boolean): boolean;
   /** Set on a forwarded write: only the leader of this term may execute it. */
   readonly term?: number | undefined;
   /** Set on a forwarded write that must take effect after the earlier ones from its node. */

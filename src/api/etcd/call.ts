@@ -21,7 +21,7 @@ export interface Call {
   /** The size of a unary call's request as protobuf. It is computed on each access. */
   readonly requestBytes?: number;
   /** Set by `asFollowUp`. */
-  readonly skipsRateLimit?: boolean;
+  readonly isFollowUp?: boolean;
   /**
    * Registers a listener for when the client cancels the call or disconnects. Returns a function that removes it, so
    * that listeners do not accumulate on a long-lived stream.
@@ -103,12 +103,12 @@ export interface EtcdNode {
 }
 
 /** A copy of the call that ignores cancellation, for requests that must complete. */
-export function withoutCancellation({ identity, connection }: Call, { skipsRateLimit = false } = {}): Call {
+export function withoutCancellation({ identity, connection }: Call, { isFollowUp = false } = {}): Call {
   return {
     identity,
     connection,
     deadline: Number.POSITIVE_INFINITY,
-    skipsRateLimit,
+    isFollowUp,
     onCancelled: () => () => {},
   };
 }
@@ -118,7 +118,7 @@ export function withoutCancellation({ identity, connection }: Call, { skipsRateL
  * that a call which was admitted can finish or undo its work.
  */
 export function asFollowUp(call: Call): Call {
-  return withoutCancellation(call, { skipsRateLimit: true });
+  return withoutCancellation(call, { isFollowUp: true });
 }
 
 /** A copy of the call with all permissions, for reading what etcd shows to more users than raftline does. */

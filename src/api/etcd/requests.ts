@@ -136,7 +136,7 @@ export const MAX_REPLY_BYTES = MAX_LARGE_RESULT_CHARACTERS;
 
 class EtcdRequest extends PendingRequest {
   readonly maxReplyBytes: number;
-  readonly skipsRateLimit: boolean;
+  readonly #isFollowUp: boolean;
 
   constructor(
     server: Frontend,
@@ -152,10 +152,11 @@ class EtcdRequest extends PendingRequest {
       ? Math.min(MAX_REPLY_BYTES, server.ledger.accounts.replies.maxBytes)
       : MAX_REPLY_BYTES;
     this.deadline = Math.min(this.deadline, call.deadline);
-    this.skipsRateLimit = call.skipsRateLimit === true;
+    this.#isFollowUp = call.isFollowUp === true;
   }
 
-  waiveRateLimit(): boolean {
+  waiveRateLimit(isExceeded: boolean): boolean {
+    if (!isExceeded) return this.#isFollowUp;
     return admitLockRelease(this.server.service.store, this.login, this.request);
   }
 }

@@ -292,16 +292,24 @@ long.describe(
         expect((await node.send(GET, ann)).code).to.equal('ok');
         const { error, ms } = await node.send(GET, ann);
         expect([error?.resource, ms, node.routed.length]).to.deep.equal(['rate', 100, 1]);
-        expect((await node.send(GET, ann, { skipsRateLimit: true })).code).to.equal('ok');
+        expect((await node.send(GET, ann, { waiveRateLimit: () => true })).code).to.equal('ok');
         expect((await node.send(GET, {}, { identity: undefined, ...ann })).code).to.equal('ok');
       });
 
-      it('an adapter can waive the limit, and is asked only when it is exceeded', async () => {
+      it('an adapter can waive the limit before a request is counted, or when it is exceeded', async () => {
         const node = new ScriptedNode(storeWithUsers());
-        const waivers = [true, false];
-        const send = async () =>
-          (await node.send(GET, node.as('ann'), { waiveRateLimit: () => waivers.shift() === true })).ok;
-        expect([await send(), await send(), await send()]).to.deep.equal([true, true, false]);
+        const send = async (waivedIf?: boolean) =>
+          (
+            await node.send(GET, node.as('ann'), {
+              waiveRateLimit: (isExceeded: boolean) => isExceeded === waivedIf,
+            })
+          ).ok;
+        expect([await send(false), await send(), await send(true), await send()]).to.deep.equal([
+          true,
+          true,
+          true,
+          false,
+        ]);
       });
     });
 

@@ -89,7 +89,7 @@ describe(
         'l/a 11',
       ]);
       expect(
-        node.calls.map(({ skipsRateLimit }) => skipsRateLimit).lastIndexOf(false),
+        node.calls.map(({ isFollowUp }) => isFollowUp).lastIndexOf(false),
         'only the first request is rate-limited',
       ).to.equal(0);
     });

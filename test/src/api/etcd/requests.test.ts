@@ -119,13 +119,13 @@ describe(
       await send(GET);
       answer = () => undefined;
       const [call, client, order] = [
-        Object.assign(new RecordingCall(), { skipsRateLimit: true }),
+        Object.assign(new RecordingCall(), { isFollowUp: true }),
         {},
         [] as string[],
       ];
       void bridge.send(GET as Any, call, client as Any).then(() => order.push('reply'));
-      expect(served.at(-2)).to.include({ skipsRateLimit: false });
-      expect(served.at(-1)).to.include({ identity: call.identity, client, skipsRateLimit: true });
+      expect(served.slice(-2).map(each => each.waiveRateLimit(false))).to.deep.equal([false, true]);
+      expect(served.at(-1)).to.include({ identity: call.identity, client });
       served.at(-1).reply({ ok: true }, () => order.push('notification'));
       await advance(1);
       expect(order).to.deep.equal(['reply', 'notification']);
