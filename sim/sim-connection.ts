@@ -1,6 +1,6 @@
 import { LineRequest, Pipeline } from '../src/api/lines/pipeline.ts';
 import type { Clock, Timer } from '../src/ports/clock.ts';
-import { type Client, timeoutOf } from '../src/ports/requests.ts';
+import { type Client, NATIVE_WATCH_TERMS, timeoutOf } from '../src/ports/requests.ts';
 import { OWNER_LOGIN } from '../src/state/access.ts';
 import type { Request } from '../src/wire/ops.ts';
 import { type Outcome, outcomeOfError } from '../src/wire/reply.ts';
@@ -17,8 +17,10 @@ export interface SimConnectionOptions {
  * incoming lines while the pipeline applies backpressure.
  */
 export class SimConnection implements Client {
+  readonly watchTerms = NATIVE_WATCH_TERMS;
   readonly pipeline: Pipeline;
   readonly isFull = false;
+  readonly isStalled = false;
   readonly isClosed = false;
   readonly #options: SimConnectionOptions;
   readonly #unread: Request[] = [];

@@ -1,5 +1,10 @@
 import { isDeepStrictEqual } from 'node:util';
-import type { Client, ClientListener, Notification } from '../src/ports/requests.ts';
+import {
+  type Client,
+  type ClientListener,
+  NATIVE_WATCH_TERMS,
+  type Notification,
+} from '../src/ports/requests.ts';
 import type { RequestOf } from '../src/wire/ops.ts';
 import type { Outcome } from '../src/wire/reply.ts';
 import type { ClientContext } from './attempt.ts';
@@ -192,6 +197,7 @@ interface ConnectionEvents {
 }
 
 class Connection implements Client {
+  readonly watchTerms = NATIVE_WATCH_TERMS;
   readonly node: SimNode;
   lastReceivedAt: number;
   readonly #context: SimWatcherOptions;
@@ -235,6 +241,10 @@ class Connection implements Client {
     return this.#isReadingPaused || this.#inFlightCount > 8;
   }
 
+  get isStalled(): boolean {
+    return this.#isReadingPaused;
+  }
+
   send(request: RequestOf<'watch'>): void {
     const { timeline, rng } = this.#context;
     timeline.after(100 + rng.exponential(300), () => {
@@ -244,10 +254,14 @@ class Connection implements Client {
     });
   }
 
-  push(notification: Notification): void {
-    const push = JSON.parse(`{${notification.text}}`) as WatchMessage;
+  push(notifications: readonly Notification[]): void {
+    for (const { parts } of notifications) this.#pushLine(parts.join(''));
+  }
+
+  #pushLine(text: string): void {
+    const push = JSON.parse(`{${text}}`) as WatchMessage;
     const { ledger, guard, trace, name } = this.#context;
-    trace(() => `${this.node.id} notifies ${name}: ${notification.text.slice(0, 80)}`);
+    trace(() => `${this.node.id} notifies ${name}: ${text.slice(0, 80)}`);
     guard(() => {
       const { rev: last } = ledger.model;
       if (push.rev === undefined || push.rev <= last) return;

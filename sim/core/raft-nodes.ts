@@ -3,6 +3,7 @@ import type { NodeMessage } from '../../src/peers/codec.ts';
 import type { Clock } from '../../src/ports/clock.ts';
 import {
   type Client,
+  NATIVE_WATCH_TERMS,
   type Notification,
   type Responder,
   timeoutOf,
@@ -335,13 +336,16 @@ function needsRealNodes(op: string): ReturnType<typeof failure> {
 
 /** The client connection of the web UI's user. Its watch events appear in the UI's event list. */
 class PageClient implements Client {
+  readonly watchTerms = NATIVE_WATCH_TERMS;
   readonly isFull = false;
+  readonly isStalled = false;
   readonly isClosed = false;
   readonly push: Client['push'];
 
   constructor(push: (text: string) => void) {
-    this.push = ({ fields }: Notification, watch) =>
-      push(JSON.stringify({ ...(watch && { watch }), ...fields }));
+    this.push = (notifications: readonly Notification[], watch) => {
+      for (const { fields } of notifications) push(JSON.stringify({ ...(watch && { watch }), ...fields }));
+    };
   }
 
   setListener(): void {}

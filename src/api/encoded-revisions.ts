@@ -2,8 +2,7 @@ import type { NotifiedRevision } from '../ports/requests.ts';
 import type { Work } from '../state/store.ts';
 
 /** The events of a large revision, in the encoding of a gRPC or etcd client. */
-export interface EncodedRevision {
-  readonly revision: NotifiedRevision;
+interface EncodedRevision {
   readonly bytes: number;
   /** Undefined if they were only measured. They must then be encoded again, at the client's pace. */
   readonly chunks: readonly Buffer[] | undefined;
@@ -32,7 +31,7 @@ export function* encodeOnce(
     chunks?.push(chunk);
     yield;
   }
-  const encoded = { revision, bytes, chunks: keep === 'one chunk' ? [Buffer.concat(chunks ?? [])] : chunks };
+  const encoded = { bytes, chunks: keep === 'one chunk' ? [Buffer.concat(chunks ?? [])] : chunks };
   if (encoding !== undefined) cache.set(encoding, encoded);
   return encoded;
 }

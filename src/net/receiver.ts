@@ -1,7 +1,14 @@
-import type { Client, ClientListener, Notification } from '../ports/requests.ts';
+import {
+  type Client,
+  type ClientListener,
+  NATIVE_WATCH_TERMS,
+  type Notification,
+} from '../ports/requests.ts';
+import type { Work } from '../state/store.ts';
 
 /** A connection or a call to which watches and backups push. It tells them when it drains, and when it closes. */
 export abstract class Receiver implements Client {
+  readonly watchTerms = NATIVE_WATCH_TERMS;
   readonly #receivers: Set<Receiver>;
   #listener: ClientListener | undefined;
   #isClosed = false;
@@ -10,8 +17,9 @@ export abstract class Receiver implements Client {
     this.#receivers = connection.receivers.add(this);
   }
 
-  abstract push(notification: Notification, watch?: number): void;
+  abstract push(notifications: readonly Notification[], watch?: number): Work<void> | void;
   abstract readonly isFull: boolean;
+  abstract readonly isStalled: boolean;
 
   get isClosed(): boolean {
     return this.#isClosed;

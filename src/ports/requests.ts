@@ -112,32 +112,42 @@ export interface Identity {
 
 /** The client of a request. A watch or a backup pushes notifications to it until the connection closes. */
 export interface Client {
-  readonly identity?: Identity;
-  /** Sends a notification. `watch` is the id of the watch that it belongs to. */
-  push(notification: Notification, watch?: number): void;
-  /** Sends several small revisions of a lagging watch as one message. Missing if the protocol has no such message. */
-  pushBatch?(notifications: readonly Notification[], watch: number): void;
+  readonly watchTerms: WatchTerms;
   /**
-   * Whether a watch may be acknowledged before the leader has confirmed its permission. Its events still wait for that,
-   * and it is closed if the permission is gone.
+   * Sends one notification, or consecutive revisions of a watch. `watch` is the id of the watch that they belong to.
+   * A large revision comes alone (see `NotifiedRevision.isLarge`). If the protocol has to encode it, this returns the steps
+   * that do so. The last step sends it, and the caller may give up before that.
    */
-  readonly allowsEarlyAck?: boolean;
-  /** Whether `prepare` and `push` also take a revision that is too large for JSON (see `Notification.isOversized`). */
-  readonly acceptsAnyRevisionSize?: boolean;
-  /**
-   * Encodes a large revision (see `Notification.isLarge`) for this client's protocol. The caller drives the generator
-   * in time slices, and then calls `push`.
-   */
-  prepare?(notification: Notification, watch: number): Generator<void, void, void>;
+  push(notifications: readonly Notification[], watch?: number): Generator<void, void, void> | void;
   /** Backpressure: true while so much output is unread that nothing more should be pushed. */
   readonly isFull: boolean;
-  /** True while a large revision is written at the client's pace. The protocol then detects a stall itself. */
-  readonly isReceivingLargeRevision?: boolean;
+  /** Whether the client has stopped reading, as `Backlog` defines it. */
+  readonly isStalled: boolean;
   /** True once the connection is closed. */
   readonly isClosed: boolean;
   /** A client has only one listener. */
   setListener(listener: ClientListener): void;
 }
+
+/** What a protocol promises about its watches. */
+export interface WatchTerms {
+  /**
+   * Whether a watch is acknowledged only after the leader has confirmed its permission. Otherwise its events still wait
+   * for that, and it is closed if the permission is gone.
+   */
+  readonly ack: 'after barrier' | 'before barrier';
+  /** A revision that is longer than this as JSON ends the watch. */
+  readonly maxRevisionCharacters: number;
+}
+
+/** No JSON is built for a longer revision, which protects the memory of this node and its clients. */
+export const MAX_NOTIFICATION_CHARACTERS = 67_108_864;
+
+/** The terms of PROTOCOL.md. */
+export const NATIVE_WATCH_TERMS: WatchTerms = {
+  ack: 'after barrier',
+  maxRevisionCharacters: MAX_NOTIFICATION_CHARACTERS,
+};
 
 /** Connection events for a source of notifications, such as a watch. */
 export interface ClientListener {
@@ -164,16 +174,13 @@ export function routeOf(request: Request): 'log' | 'leader' | undefined {
 
 type Fields = Readonly<Record<string, unknown>>;
 
-/** A revision with more events or characters than this is encoded incrementally. */
-const MAX_EVENTS_PER_ITERATION = 20_000;
-const MAX_CHARACTERS_PER_ITERATION = 8_388_608;
-/** The size limit for one revision as JSON, which protects the memory of this node and its clients. */
-export const MAX_NOTIFICATION_CHARACTERS = 67_108_864;
-
 export interface NotifiedRevision {
   readonly rev: number;
-  readonly events: number;
-  /** The size as JSON. Infinite above `MAX_NOTIFICATION_CHARACTERS`. */
+  /** Whether a protocol must encode it in chunks, and not read the notification's `fields`. */
+  readonly isLarge: boolean;
+  /** The size of its keys and values. */
+  readonly bytes: number;
+  /** The length as JSON. Infinite above `MAX_NOTIFICATION_CHARACTERS`. */
   readonly characters: number;
   /** Yields the notification's fields in order, with a few events at a time. */
   chunks(): Iterable<Fields>;
@@ -200,20 +207,6 @@ export class Notification {
     this.revision = revision;
   }
 
-  /** Whether a protocol must encode it in chunks, and not read `fields`. */
-  get isLarge(): boolean {
-    if (this.revision === undefined) return false;
-    return (
-      this.revision.events > MAX_EVENTS_PER_ITERATION ||
-      this.revision.characters > MAX_CHARACTERS_PER_ITERATION
-    );
-  }
-
-  /** Whether it is available only in chunks, and has no JSON. */
-  get isOversized(): boolean {
-    return this.revision?.characters === Number.POSITIVE_INFINITY;
-  }
-
   get fields(): Fields {
     if (typeof this.#fields === 'function') this.#fields = this.#fields();
     return this.#fields;
@@ -223,14 +216,5 @@ export class Notification {
   get parts(): readonly string[] {
     this.#parts ??= [JSON.stringify(this.fields).slice(1, -1)];
     return this.#parts;
-  }
-
-  get text(): string {
-    return this.parts.length === 1 ? (this.parts[0] as string) : this.parts.join('');
-  }
-
-  /** The length of `text`. */
-  get size(): number {
-    return this.parts.reduce((sum, { length }) => sum + length, 0);
   }
 }

@@ -62,7 +62,7 @@ export function sendBackup(
           bytes >= CHUNK_BYTES || (records % RECORDS_PER_DEADLINE_CHECK === 0 && clock.now() >= sliceDeadline)
         );
       });
-      client.push(new Notification({ chunk }));
+      client.push([new Notification({ chunk })]);
       if (text.hash !== undefined) return { ok: true, ...reply };
     }
     return undefined;

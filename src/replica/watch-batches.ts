@@ -1,70 +1,98 @@
 import type { Notification } from '../ports/requests.ts';
-import type { History, KeyEvent } from '../state/history.ts';
+import type { Revision } from '../state/history.ts';
 import type { Work } from '../state/store.ts';
-import { runToCompletion } from '../state/work.ts';
-import { charactersOf, type WatchGroup } from './watcher.ts';
+import type { ReplicaContext } from './context.ts';
+import { bytesOfEvents, EventSerializer } from './event-serializer.ts';
+import type { WatchGroup } from './watch-groups.ts';
 
-/** A batch is built in one step, so these limits bound the work as well as the message. */
-const MAX_BATCH_CHARACTERS = 65_536;
+/** The limits of a batch. Only its first revision may exceed them, and is then alone in it. */
+const MAX_BATCH_BYTES = 65_536;
 const MAX_SCANNED_EVENTS = 1_024;
-const MAX_CACHED_CHARACTERS = 2_097_152;
+const MAX_CACHED_BYTES = 2_097_152;
+const LONG_BATCH_TTL_MS = 5_000;
 
-/** The notifications of a group for consecutive revisions, up to but excluding `nextRev`. */
+/** The notifications of a group for the revisions from `firstRev` up to but excluding `nextRev`. There may be none. */
 export interface WatchBatch {
-  readonly notifications: readonly Notification[];
+  readonly firstRev: number;
   readonly nextRev: number;
-  readonly characters: number;
+  readonly notifications: readonly Notification[];
+  readonly bytes: number;
 }
 
-type BuildNotification = (group: WatchGroup, rev: number, events: readonly KeyEvent[]) => Work<Notification>;
-
 /**
- * Batches small revisions for lagging watchers. The watchers of a group that are at the same revision get the same
- * batch, so it is encoded once, and the cost per watcher does not depend on the number of revisions.
+ * Reads the history in batches. The watchers of a group that are at the same revision get the same batch, so it is
+ * serialised and encoded once.
  */
 export class WatchBatches {
-  readonly #buildNotification: BuildNotification;
+  readonly #context: Pick<ReplicaContext, 'store' | 'clock'>;
+  readonly #serializer = new EventSerializer();
   /** By group and first revision. */
   readonly #cache = new Map<WatchGroup, Map<number, WatchBatch>>();
-  #cachedCharacters = 0;
+  #cachedBytes = 0;
+  /**
+   * Each group's latest batch above the limits, which nothing evicts. After a node failure many watchers replay it at
+   * once, and a copy for each could exhaust the heap.
+   */
+  readonly #longBatches = new Map<WatchGroup, { readonly batch: WatchBatch; usedAt: number }>();
 
-  constructor(buildNotification: BuildNotification) {
-    this.#buildNotification = buildNotification;
+  constructor(context: Pick<ReplicaContext, 'store' | 'clock'>) {
+    this.#context = context;
   }
 
-  /** A batch that starts at `from` and ends at `lastRev` at the latest. Undefined if `from` is large or compacted. */
-  get(history: History, group: WatchGroup, from: number, lastRev: number): WatchBatch | undefined {
-    const cached = this.#cache.get(group)?.get(from);
-    if (cached !== undefined) return cached;
-    const batch = this.#build(history, group, from, lastRev);
-    if (batch.nextRev === from) return undefined;
-    if (group.watchers.size === 1) return batch;
-    if (this.#cachedCharacters >= MAX_CACHED_CHARACTERS) this.clear();
-    this.#cachedCharacters += batch.characters;
-    this.#cache.set(group, (this.#cache.get(group) ?? new Map()).set(from, batch));
+  /** The batch of a watcher that is catching up. Undefined if `firstRev` is compacted. */
+  *read(group: WatchGroup, firstRev: number): Work<WatchBatch | undefined> {
+    const { store, clock } = this.#context;
+    const long = this.#longBatches.get(group);
+    if (long?.batch.firstRev === firstRev) {
+      long.usedAt = clock.now();
+      return long.batch;
+    }
+    const cached = this.#cache.get(group)?.get(firstRev);
+    const revision = store.history.at(firstRev);
+    if (cached !== undefined || revision === undefined) return cached;
+    const batch = yield* this.build(group, firstRev, yield* group.select(revision), store.rev);
+    if (batch.bytes > MAX_BATCH_BYTES) this.#longBatches.set(group, { batch, usedAt: clock.now() });
+    else if (group.watchers.size > 1) {
+      if (this.#cachedBytes >= MAX_CACHED_BYTES) this.#clearCache();
+      this.#cachedBytes += batch.bytes;
+      this.#cache.set(group, (this.#cache.get(group) ?? new Map()).set(firstRev, batch));
+    }
     return batch;
   }
 
-  clear(): void {
-    this.#cache.clear();
-    this.#cachedCharacters = 0;
-  }
-
-  #build(history: History, group: WatchGroup, from: number, lastRev: number): WatchBatch {
-    const notifications: Notification[] = [];
-    let [rev, scannedEvents, characters] = [from, 0, 0];
+  /** Starts a batch with the group's events of one revision, and adds the revisions up to `lastRev` that fit. */
+  *build(group: WatchGroup, firstRev: number, firstEvents: Revision, lastRev: number): Work<WatchBatch> {
+    const { prev = false, who = false } = group.selection;
+    const { history } = this.#context.store;
+    // Taken from the history in one step, since it may be compacted between steps.
+    const matches = [];
+    let [rev, bytes, scannedEvents] = [firstRev, 0, 0];
     for (; rev <= lastRev; rev += 1) {
-      const revision = history.at(rev);
+      const revision = rev === firstRev ? firstEvents : history.at(rev);
       if (revision === undefined) break;
       scannedEvents += revision.length;
-      if (scannedEvents > MAX_SCANNED_EVENTS) break;
-      const events = revision.filter(({ key }) => group.includes(key));
+      if (rev > firstRev && scannedEvents > MAX_SCANNED_EVENTS) break;
+      const events = rev === firstRev ? revision : revision.filter(({ key }) => group.includes(key));
       if (events.length === 0) continue;
-      const total = characters + charactersOf(events, group.selection.prev);
-      if (total > MAX_BATCH_CHARACTERS) break;
-      notifications.push(runToCompletion(this.#buildNotification(group, rev, events)));
-      characters = total;
+      const total = bytes + bytesOfEvents(events, prev);
+      if (rev > firstRev && total > MAX_BATCH_BYTES) break;
+      matches.push({ rev, events, author: who ? history.attributionOf(rev) : undefined });
+      bytes = total;
     }
-    return { notifications, nextRev: rev, characters };
+    const notifications: Notification[] = [];
+    for (const { rev, events, author } of matches)
+      notifications.push(yield* this.#serializer.notificationOf(rev, events, prev, author));
+    return { firstRev, nextRev: rev, notifications, bytes };
+  }
+
+  sweep(now: number): void {
+    this.#clearCache();
+    for (const [group, { usedAt }] of this.#longBatches)
+      if (now - usedAt > LONG_BATCH_TTL_MS) this.#longBatches.delete(group);
+  }
+
+  #clearCache(): void {
+    this.#cache.clear();
+    this.#cachedBytes = 0;
   }
 }

@@ -1,32 +1,24 @@
 import type { Client } from '../ports/requests.ts';
+import type { ReplicaContext } from './context.ts';
+import type { Reads } from './reads.ts';
+import type { WatchBatch } from './watch-batches.ts';
 
-/** A client earns one millisecond of pause credit each time it reads this many characters (8 MB/s). */
-const READ_CHARACTERS_PER_MS = 8_192;
-/** The shared pause budget grows by one millisecond each time the node applies this many characters (4 MB/s). */
+/** How much of the history, in its own unit, a client that is still reading may lag before the node pauses. */
+const MAX_LAG_CHARACTERS = 2_097_152;
+/** A client earns one millisecond of pause credit each time it reads this much (8 MB/s). */
+const READ_BYTES_PER_MS = 8_192;
+/** The shared pause budget grows by one millisecond each time the history grows by this much (4 MB/s). */
 const APPLIED_CHARACTERS_PER_MS = 4_096;
-/** The fixed cost added to each notification's length, since a client spends time on each one. */
-const NOTIFICATION_OVERHEAD_CHARACTERS = 256;
+/** The fixed cost added to each notification's size, since a client spends time on each one. */
+const NOTIFICATION_OVERHEAD_BYTES = 256;
 /** The maximum pause credit that a client, or the node, can accumulate. */
 export const MAX_PAUSE_MS = 100;
-/** The polling interval during a pause. Any delay beyond this interval is not charged to the pause. */
-export const PAUSE_CHECK_INTERVAL_MS = 1;
+/** The length of one pause. If its timer is late, the rest is not charged. */
+const PAUSE_MS = 1;
 /** The longest that consecutive pauses may delay the entries that were committed when the first pause started. */
 export const MAX_APPLY_DELAY_MS = 1_500;
 
-/** The entries that a pause holds back. */
-interface Backlog {
-  readonly commit: number;
-  readonly applied: number;
-  /** Whether any request is waiting for these entries. Writes wait only at the leader. */
-  readonly isAwaited: boolean;
-}
-
-interface ReaderCredit {
-  /** When the client last had capacity for a notification. */
-  readonly readAt: number;
-  /** The value of `#pausedMs` at which the client's pause credit runs out. */
-  readonly creditUntil: number;
-}
+type Context = Pick<ReplicaContext, 'store' | 'core' | 'clock' | 'scheduleReadyCycle'>;
 
 /**
  * Flow control between applying entries and the clients that have fallen behind on their watches.
@@ -39,64 +31,69 @@ interface ReaderCredit {
  * clients there are, the node keeps a minimum write rate, and no entry waits long enough for its request to time out.
  */
 export class WatchPacing {
-  readonly #readers = new WeakMap<Client, ReaderCredit>();
+  readonly #context: Context;
+  readonly #reads: Pick<Reads, 'isWaiting'>;
+  /** For each client, the value of `#pausedMs` at which its credit runs out. */
+  readonly #creditUntil = new WeakMap<Client, number>();
   #pausedMs = 0;
-  /** The pause budget left for all clients together, and the applied-character total at its last update. */
+  #isPaused = false;
+  /** The pause budget left for all clients together, and the history's running total at its last update. */
   #budgetMs = MAX_PAUSE_MS;
   #appliedCharacters = 0;
-  #pausedAt: number | undefined;
   /** The commit index that pauses are delaying, when the delay started, and the backlog when it was last extended. */
-  #hold = { commit: 0, since: 0, entries: 0 };
+  #hold = { commitIndex: 0, since: 0, entries: 0 };
 
-  get isPaused(): boolean {
-    return this.#pausedAt !== undefined;
+  constructor(context: Context, reads: Pick<Reads, 'isWaiting'>) {
+    this.#context = context;
+    this.#reads = reads;
   }
 
-  /** Records that a client which is behind had capacity for a notification. */
-  recordRead(client: Client, characters: number, now: number): void {
-    const remainingCreditMs = Math.max(0, (this.#readers.get(client)?.creditUntil ?? 0) - this.#pausedMs);
-    const earnedMs = (characters + NOTIFICATION_OVERHEAD_CHARACTERS) / READ_CHARACTERS_PER_MS;
-    const creditUntil = this.#pausedMs + Math.min(remainingCreditMs + earnedMs, MAX_PAUSE_MS);
-    this.#readers.set(client, { readAt: now, creditUntil });
-  }
-
-  lastReadAt(client: Client): number {
-    return this.#readers.get(client)?.readAt ?? Number.NEGATIVE_INFINITY;
+  /** Records that a client which is behind had capacity for a batch. */
+  recordRead(client: Client, { notifications, bytes }: Pick<WatchBatch, 'notifications' | 'bytes'>): void {
+    const earnedMs = (bytes + notifications.length * NOTIFICATION_OVERHEAD_BYTES) / READ_BYTES_PER_MS;
+    const creditUntil = Math.max(this.#creditUntil.get(client) ?? 0, this.#pausedMs) + earnedMs;
+    this.#creditUntil.set(client, Math.min(creditUntil, this.#pausedMs + MAX_PAUSE_MS));
   }
 
   hasCredit(client: Client): boolean {
-    return (this.#readers.get(client)?.creditUntil ?? 0) > this.#pausedMs;
+    return (this.#creditUntil.get(client) ?? 0) > this.#pausedMs;
   }
 
   /**
-   * Starts a pause and returns true, unless the budget is spent or entries have been delayed too long.
-   * `appliedCharacters` is the cumulative size of all applied revisions.
+   * Returns true if the next entry has to wait for a client with credit that has reached `rev`. When the pause ends,
+   * `onResume` is called and another Ready cycle is scheduled.
    */
-  pause(backlog: Backlog, appliedCharacters: number, now: number): boolean {
-    const earnedMs = Math.max(0, appliedCharacters - this.#appliedCharacters) / APPLIED_CHARACTERS_PER_MS;
-    this.#appliedCharacters = appliedCharacters;
+  pausesFor(rev: number, onResume: () => void): boolean {
+    const { store, clock, scheduleReadyCycle } = this.#context;
+    if (this.#isPaused || !store.history.isFarBehind(rev, MAX_LAG_CHARACTERS)) return this.#isPaused;
+    const { addedCharacters } = store.history;
+    const earnedMs = Math.max(0, addedCharacters - this.#appliedCharacters) / APPLIED_CHARACTERS_PER_MS;
+    this.#appliedCharacters = addedCharacters;
     this.#budgetMs = Math.min(this.#budgetMs + earnedMs, MAX_PAUSE_MS);
-    if (!this.#mayDelayApply(backlog, now) || this.#budgetMs <= 0) return false;
-    this.#pausedAt = now;
+    const now = clock.now();
+    if (!this.#mayDelayApply(now) || this.#budgetMs <= 0) return false;
+    this.#isPaused = true;
+    // Use a timer, since busy-waiting would take CPU time from a client on the same machine.
+    clock.after(PAUSE_MS, () => {
+      const elapsedMs = Math.min(clock.now() - now, PAUSE_MS);
+      this.#pausedMs += elapsedMs;
+      this.#budgetMs -= elapsedMs;
+      this.#isPaused = false;
+      onResume();
+      scheduleReadyCycle();
+    });
     return true;
   }
 
-  #mayDelayApply({ commit: commitIndex, applied: lastApplied, isAwaited }: Backlog, now: number): boolean {
-    if (lastApplied >= this.#hold.commit)
-      this.#hold = { commit: commitIndex, since: now, entries: Number.POSITIVE_INFINITY };
+  #mayDelayApply(now: number): boolean {
+    const { role, commitIndex, lastApplied } = this.#context.core.state;
+    if (lastApplied >= this.#hold.commitIndex)
+      this.#hold = { commitIndex, since: now, entries: Number.POSITIVE_INFINITY };
     if (now - this.#hold.since < MAX_APPLY_DELAY_MS) return true;
     // Extend the delay only at a follower whose backlog is shrinking, and on which no request is waiting.
     const entries = commitIndex - lastApplied;
-    if (isAwaited || entries >= this.#hold.entries) return false;
-    this.#hold = { commit: commitIndex, since: now, entries };
+    if (role === 'leader' || this.#reads.isWaiting || entries >= this.#hold.entries) return false;
+    this.#hold = { commitIndex, since: now, entries };
     return true;
-  }
-
-  /** Ends the current pause. */
-  resume(now: number): void {
-    const elapsedMs = Math.min(now - (this.#pausedAt ?? now), PAUSE_CHECK_INTERVAL_MS);
-    this.#pausedAt = undefined;
-    this.#pausedMs += elapsedMs;
-    this.#budgetMs -= elapsedMs;
   }
 }

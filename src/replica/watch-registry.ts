@@ -1,4 +1,4 @@
-import { type Client, type ClientListener, Notification, type Responder } from '../ports/requests.ts';
+import { type Client, Notification, type Responder } from '../ports/requests.ts';
 import { type Access, limitReached } from '../state/access.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import type { RequestOf } from '../wire/ops.ts';
@@ -7,7 +7,8 @@ import type { ClusterStatus } from './cluster-status.ts';
 import type { ReplicaContext } from './context.ts';
 import { noLeader } from './leadership.ts';
 import type { Reads } from './reads.ts';
-import { type ClusterWatcher, Watcher, WatchGroups, type WatchSelection } from './watcher.ts';
+import { WatchGroups } from './watch-groups.ts';
+import type { Watcher, WatcherState } from './watcher.ts';
 
 const MAX_WATCHES_PER_CONNECTION = 10_000;
 /** The watches that are acknowledged early within this time share one read barrier. */
@@ -18,36 +19,26 @@ const NO_WATCHERS: ReadonlyMap<number, never> = new Map<number, never>();
 
 type Context = Pick<ReplicaContext, 'store' | 'core' | 'clock' | 'hasHeartbeats'>;
 
-interface ClientWatches extends ClientListener {
-  readonly watchers: Map<number, Watcher | ClusterWatcher>;
-  /** The user of each watch, including those that have an id but have not started yet. */
-  readonly userByWatchId: Map<number, number>;
-}
-
-/** Delivers events to key watchers. Implemented by `Watches`. */
-interface Dispatcher {
-  onAdd(watcher: Watcher): void;
-  /** Called when watchers are no longer `isUnconfirmed`. */
-  onConfirm(): void;
-  onRemove(watcher: Watcher): void;
-  onDrain(): void;
-  /** Finishes dispatching the current revision, and returns the last revision sent to up-to-date watchers. */
-  finishRevision(): number;
+/** Moves the cursors of watchers. Implemented by `Watches`. */
+interface Delivery {
+  setState(watcher: Watcher, state: WatcherState): void;
+  onDrain(client: Client): void;
+  /** The first revision that a watcher has not been sent. */
+  cursorOf(watcher: Watcher): number;
 }
 
 /** Opens and closes the watches of all connections: their ids, limits, quotas and permissions. */
 export class WatchRegistry {
+  readonly watchers = new Set<Watcher>();
   readonly groups = new WatchGroups();
   readonly #context: Context;
   readonly #reads: Pick<Reads, 'confirm' | 'isPaused'>;
   readonly #cluster: Pick<ClusterStatus, 'events'>;
-  readonly #dispatcher: Dispatcher;
-  readonly #watchesByClient = new Map<Client, ClientWatches>();
+  readonly #delivery: Delivery;
+  readonly #watchersByClient = new Map<Client, Map<number, Watcher>>();
   /** Outlives the watches of a client, since a closing connection still gets replies, and their ids must differ. */
   readonly #lastWatchIdByClient = new WeakMap<Client, number>();
-  readonly #clusterWatchers = new Set<ClusterWatcher>();
-  readonly #countByUser = new Map<number, number>();
-  #count = 0;
+  readonly #countByUser = new Map<number | undefined, number>();
   /** The unconfirmed watchers whose read barrier has not been requested yet. */
   readonly #unconfirmed: Watcher[] = [];
   /** The users and permissions against which the watches were last checked. */
@@ -57,25 +48,17 @@ export class WatchRegistry {
     context: Context,
     reads: Pick<Reads, 'confirm' | 'isPaused'>,
     cluster: Pick<ClusterStatus, 'events'>,
-    dispatcher: Dispatcher,
+    delivery: Delivery,
   ) {
     this.#context = context;
     this.#reads = reads;
     this.#cluster = cluster;
-    this.#dispatcher = dispatcher;
+    this.#delivery = delivery;
     this.#access = context.store.access;
   }
 
-  get count(): number {
-    return this.#count;
-  }
-
-  watchersOf(client: Client): ReadonlyMap<number, Watcher | ClusterWatcher> {
-    return this.#watchesByClient.get(client)?.watchers ?? NO_WATCHERS;
-  }
-
-  *allWatchers(): Generator<Watcher | ClusterWatcher> {
-    for (const { watchers } of this.#watchesByClient.values()) yield* watchers.values();
+  watchersOf(client: Client): ReadonlyMap<number, Watcher> {
+    return this.#watchersByClient.get(client) ?? NO_WATCHERS;
   }
 
   watch(client: Client, request: RequestOf<'watch'>, responder: Responder): void {
@@ -84,8 +67,11 @@ export class WatchRegistry {
       const message = `this connection has reached its limit of ${MAX_WATCHES_PER_CONNECTION} watches; cancel some, or open another connection`;
       responder.reply(failed(failure('BUSY', message)));
     } else if (core.membership.isRemoved) responder.reply(failed(noLeader(core)));
-    else if (request.cluster) this.#watchCluster(client, responder);
-    else this.#watchKeys(client, request, responder);
+    else if (this.#mayAckEarly(client, request, responder))
+      this.#open(client, request, responder, watcher => this.#confirmLater(watcher));
+    else if (this.#needsBarrier(request))
+      this.#reads.confirm(responder, () => this.#open(client, request, responder));
+    else this.#open(client, request, responder);
   }
 
   unwatch(client: Client, watchId: number, responder: Responder): void {
@@ -99,179 +85,143 @@ export class WatchRegistry {
     responder.reply({ ok: true, rev: this.#context.store.rev });
   }
 
-  #watchKeys(client: Client, request: RequestOf<'watch'>, responder: Responder): void {
-    const { store } = this.#context;
-    // A watch without `from`, or from a revision beyond the next local one, needs a read barrier. With access control
-    // on, every watch does, since this node may not know yet that a user was removed. While reads are paused, the
-    // history is still being loaded.
-    if (this.#mayAckEarly(client, request, responder)) this.#openWatch(client, request, responder, true);
-    else if (
-      request.from === undefined ||
-      request.from > store.rev + 1 ||
-      store.access.isOn ||
-      this.#reads.isPaused
-    ) {
-      this.#reads.confirm(responder, () => this.#openWatch(client, request, responder));
-    } else this.#openWatch(client, request, responder);
+  /**
+   * A watch without `from`, or from a revision beyond the next local one, needs a read barrier. With access control on,
+   * every watch of keys does, since this node may not know yet that a user was removed. While reads are paused, the
+   * history is still being loaded.
+   */
+  #needsBarrier({ cluster, from }: RequestOf<'watch'>): boolean {
+    const { rev, access } = this.#context.store;
+    return !cluster && (from === undefined || from > rev + 1 || access.isOn || this.#reads.isPaused);
   }
 
-  /**
-   * Whether the read barrier can follow the reply. A client that creates thousands of watches sequentially then does
-   * not wait for the leader each time. Its first watch does, so that it does not stay on a partitioned node.
-   */
+  /** A client's first watch waits for the barrier in any case, so that the client does not stay on a partitioned node. */
   #mayAckEarly(client: Client, request: RequestOf<'watch'>, { login }: Responder): boolean {
     const { access, rev } = this.#context.store;
-    if (!access.isOn || client.allowsEarlyAck !== true || request.from !== rev + 1) return false;
+    if (!access.isOn || client.watchTerms.ack !== 'before barrier' || request.from !== rev + 1) return false;
     return this.watchersOf(client).size > 0 && access.checkPermission(login, request) === undefined;
   }
 
   #confirmLater(watcher: Watcher): void {
-    watcher.isUnconfirmed = true;
+    this.#delivery.setState(watcher, { is: 'unconfirmed' });
     if (this.#unconfirmed.push(watcher) > 1) return;
-    this.#context.clock.after(CONFIRM_DELAY_MS, () => this.#confirm(this.#unconfirmed.splice(0)));
-  }
-
-  /** After the barrier, `checkPermissions` closes the watchers that were opened under outdated permissions. */
-  #confirm(watchers: readonly Watcher[]): void {
-    const reply = (outcome: Outcome) => {
-      for (const watcher of watchers)
-        if (!outcome.ok && watcher.group.watchers.has(watcher)) this.close(watcher, outcome.error);
-    };
-    this.#reads.confirm({ deadline: Number.POSITIVE_INFINITY, reply }, () => {
-      this.checkPermissions();
-      for (const watcher of watchers) watcher.isUnconfirmed = false;
-      this.#dispatcher.onConfirm();
+    this.#context.clock.after(CONFIRM_DELAY_MS, () => {
+      const watchers = this.#unconfirmed.splice(0);
+      const reply = (outcome: Outcome) => {
+        if (!outcome.ok) for (const each of watchers) this.close(each, outcome.error);
+      };
+      this.#reads.confirm({ deadline: Number.POSITIVE_INFINITY, reply }, () => {
+        for (const each of watchers) if (each.state.is !== 'closed') this.#start(each);
+      });
     });
   }
 
-  #openWatch(client: Client, request: RequestOf<'watch'>, responder: Responder, isEarly = false): void {
-    const { key, prefix = '', from, prev = false, who = false } = request;
-    const { store, clock, core, hasHeartbeats } = this.#context;
-    const { rev, history, access } = store;
-    const { login } = responder;
-    const nextRev = Math.max(1, from ?? rev + 1);
-    const compactedRev = Math.max(history.compacted, history.inherited);
-    const denial = access.checkPermission(login, toWatchRequest({ key, prefix }));
-    if (denial !== undefined) responder.reply(failed(denial));
-    else if (nextRev <= compactedRev) responder.reply(failed(compactedFailure(compactedRev)));
-    else if (nextRev > rev + 1) {
-      // Before stage 5 there is no read barrier, so a follower may be missing committed revisions.
-      const mayLag = !hasHeartbeats && core.state.role !== 'leader';
-      responder.reply(failed(futureRevisionFailure(rev, mayLag)));
-    } else {
-      const watchId = this.#allocateWatchId(client, responder);
-      if (watchId === undefined) return;
-      responder.reply({ ok: true, rev, watch: watchId }, () => {
-        const clientWatches = this.#watchesByClient.get(client);
-        if (clientWatches === undefined) return; // the client has disconnected
-        const group = this.groups.getOrCreate({ key, prefix, prev, who });
-        const watcher = new Watcher(client, watchId, login, group, nextRev, clock.now());
-        if (nextRev <= rev) watcher.replayEndRev = rev;
-        this.#add(clientWatches, watcher);
-        group.watchers.add(watcher);
-        if (isEarly) this.#confirmLater(watcher);
-        this.#dispatcher.onAdd(watcher);
-      });
-    }
-  }
-
-  #watchCluster(client: Client, responder: Responder): void {
+  #open(
+    client: Client,
+    request: RequestOf<'watch'>,
+    responder: Responder,
+    onReplied = (watcher: Watcher) => this.#start(watcher),
+  ): void {
     const { store, clock } = this.#context;
+    const { rev, access } = store;
     const { login } = responder;
-    const denial = store.access.checkPermission(login, CLUSTER_WATCH);
-    if (denial !== undefined) {
-      responder.reply(failed(denial));
+    const { from } = request;
+    const nextRev = Math.max(1, from ?? rev + 1);
+    const rejection =
+      access.checkPermission(login, request) ?? this.#checkStart(nextRev) ?? this.#checkQuota(login);
+    if (rejection !== undefined) {
+      responder.reply(failed(rejection));
       return;
     }
-    const watchId = this.#allocateWatchId(client, responder);
-    if (watchId === undefined) return;
-    responder.reply({ ok: true, rev: store.rev, watch: watchId }, () => {
-      const clientWatches = this.#watchesByClient.get(client);
-      if (clientWatches === undefined) return;
-      const watcher: ClusterWatcher = { client, id: watchId, login, notifiedAt: clock.now() };
-      this.#add(clientWatches, watcher);
-      this.#clusterWatchers.add(watcher);
-      client.push(new Notification({ events: this.#cluster.events }), watchId);
+    const id = (this.#lastWatchIdByClient.get(client) ?? 0) + 1;
+    this.#lastWatchIdByClient.set(client, id);
+    const watcher: Watcher = {
+      client,
+      id,
+      login,
+      user: access.idOf(login),
+      group: this.groups.getOrCreate(request),
+      openedRev: rev,
+      state: { is: 'opening' },
+      nextRev,
+      sentRev: 0,
+      notifiedAt: clock.now(),
+    };
+    this.#add(watcher);
+    responder.reply({ ok: true, rev, watch: id }, () => {
+      if (watcher.state.is === 'opening') onReplied(watcher);
     });
   }
 
-  /** If the user's quota is exhausted, replies with the error and returns undefined. */
-  #allocateWatchId(client: Client, responder: Responder): number | undefined {
-    const { access } = this.#context.store;
-    const { login } = responder;
-    const user = access.idOf(login);
-    const { most: maxWatches = Number.POSITIVE_INFINITY } = access.limitsOf(login)?.watches ?? {};
-    const userWatchCount = user === undefined ? 0 : (this.#countByUser.get(user) ?? 0);
-    if (userWatchCount >= maxWatches) {
-      responder.reply(failed(limitReached(access, login, 'watches')));
-      return undefined;
-    }
-    let clientWatches = this.#watchesByClient.get(client);
-    if (clientWatches === undefined) {
-      clientWatches = {
-        watchers: new Map(),
-        userByWatchId: new Map(),
-        onDrain: () => this.#dispatcher.onDrain(),
-        onClose: () => this.#removeClient(client),
-        onShutDown: () => this.#closeAllOf(client, failure('SHUTTING_DOWN', SHUTDOWN_MESSAGE)),
-      };
-      this.#watchesByClient.set(client, clientWatches);
-      client.setListener(clientWatches);
-    }
-    const watchId = (this.#lastWatchIdByClient.get(client) ?? 0) + 1;
-    this.#lastWatchIdByClient.set(client, watchId);
-    // `setListener` may have removed a client that has already disconnected.
-    if (user !== undefined && this.#watchesByClient.has(client)) {
-      clientWatches.userByWatchId.set(watchId, user);
-      this.#countByUser.set(user, userWatchCount + 1);
-    }
-    return watchId;
+  #checkStart(nextRev: number): Failure | undefined {
+    const { store, core, hasHeartbeats } = this.#context;
+    const compactedRev = Math.max(store.history.compacted, store.history.inherited);
+    if (nextRev <= compactedRev) return compactedFailure(compactedRev);
+    if (nextRev <= store.rev + 1) return undefined;
+    // Before stage 5 there is no read barrier, so a follower may be missing committed revisions.
+    return futureRevisionFailure(store.rev, !hasHeartbeats && core.state.role !== 'leader');
   }
 
-  #releaseQuota({ userByWatchId }: ClientWatches, watchId: number): void {
-    const user = userByWatchId.get(watchId);
-    if (user === undefined) return;
-    userByWatchId.delete(watchId);
+  #checkQuota(login: number | undefined): Failure | undefined {
+    const { access } = this.#context.store;
+    const { most = Number.POSITIVE_INFINITY } = access.limitsOf(login)?.watches ?? {};
+    const count = this.#countByUser.get(access.idOf(login)) ?? 0;
+    return count < most ? undefined : limitReached(access, login, 'watches');
+  }
+
+  /** Lets a watcher receive events, unless it has lost its permission while it waited for its reply or its barrier. */
+  #start(watcher: Watcher): void {
+    const { client, group, nextRev } = watcher;
+    const { rev, access } = this.#context.store;
+    if (nextRev > rev || group.selection.cluster) this.#delivery.setState(watcher, { is: 'live' });
+    else if (nextRev <= watcher.openedRev) this.#delivery.setState(watcher, { is: 'replaying' });
+    else this.#delivery.setState(watcher, { is: 'lagging', matchedBytes: group.matchedBytes });
+    const denial = access.checkPermission(watcher.login, group.selection);
+    if (denial !== undefined) this.close(watcher, denial);
+    else if (group.selection.cluster)
+      client.push([new Notification({ events: this.#cluster.events })], watcher.id);
+  }
+
+  #add(watcher: Watcher): void {
+    const { client, user } = watcher;
+    const known = this.#watchersByClient.get(client);
+    this.#watchersByClient.set(client, (known ?? new Map()).set(watcher.id, watcher));
+    this.#countByUser.set(user, (this.#countByUser.get(user) ?? 0) + 1);
+    this.watchers.add(watcher);
+    watcher.group.watchers.add(watcher);
+    if (known !== undefined) return;
+    // Last, because a client that has already disconnected calls `onClose` at once.
+    client.setListener({
+      onDrain: () => this.#delivery.onDrain(client),
+      onShutDown: () =>
+        this.#closeAll(this.watchersOf(client).values(), failure('SHUTTING_DOWN', SHUTDOWN_MESSAGE)),
+      onClose: () => {
+        for (const each of this.watchersOf(client).values()) this.#remove(each);
+        this.#watchersByClient.delete(client);
+      },
+    });
+  }
+
+  #remove(watcher: Watcher): void {
+    const { client, user, group } = watcher;
+    this.#delivery.setState(watcher, { is: 'closed' });
+    this.#watchersByClient.get(client)?.delete(watcher.id);
     const remaining = (this.#countByUser.get(user) ?? 0) - 1;
     if (remaining > 0) this.#countByUser.set(user, remaining);
     else this.#countByUser.delete(user);
+    this.watchers.delete(watcher);
+    group.watchers.delete(watcher);
+    this.groups.release(group);
   }
 
-  #add({ watchers }: ClientWatches, watcher: Watcher | ClusterWatcher): void {
-    watchers.set(watcher.id, watcher);
-    this.#count += 1;
-  }
-
-  #remove(watcher: Watcher | ClusterWatcher): void {
-    const clientWatches = this.#watchesByClient.get(watcher.client);
-    if (!clientWatches?.watchers.delete(watcher.id)) return;
-    this.#releaseQuota(clientWatches, watcher.id);
-    this.#count -= 1;
-    if (!(watcher instanceof Watcher)) {
-      this.#clusterWatchers.delete(watcher);
-      return;
-    }
-    this.#dispatcher.onRemove(watcher);
-    watcher.group.watchers.delete(watcher);
-    this.groups.release(watcher.group);
-  }
-
-  #removeClient(client: Client): void {
-    const clientWatches = this.#watchesByClient.get(client);
-    if (clientWatches === undefined) return;
-    for (const watcher of [...clientWatches.watchers.values()]) this.#remove(watcher);
-    for (const watchId of [...clientWatches.userByWatchId.keys()]) this.#releaseQuota(clientWatches, watchId);
-    this.#watchesByClient.delete(client);
-  }
-
-  /** Sends leader and membership events to all cluster watches. */
+  /** Sends leader and membership events to all cluster watches. They have no history, so they cannot lag. */
   onClusterChange(events: readonly object[]): void {
-    if (this.#clusterWatchers.size === 0) return;
-    const notification = new Notification({ events });
-    for (const watcher of this.#clusterWatchers) {
+    const notifications = [new Notification({ events })];
+    for (const watcher of this.groups.cluster.watchers) {
+      if (watcher.state.is !== 'live') continue;
       watcher.notifiedAt = this.#context.clock.now();
       if (watcher.client.isFull) this.close(watcher, slowConsumerFailure());
-      else watcher.client.push(notification, watcher.id);
+      else watcher.client.push(notifications, watcher.id);
     }
   }
 
@@ -280,41 +230,32 @@ export class WatchRegistry {
     const { access } = this.#context.store;
     if (access === this.#access) return;
     this.#access = access;
-    for (const watcher of [...this.allWatchers()]) {
-      const isKeyWatch = watcher instanceof Watcher;
-      const request = isKeyWatch ? toWatchRequest(watcher.group.selection) : CLUSTER_WATCH;
-      const denial = access.checkPermission(watcher.login, request);
+    for (const watcher of this.watchers) {
+      const denial = access.checkPermission(watcher.login, watcher.group.selection);
       if (denial !== undefined) this.close(watcher, denial);
     }
   }
 
-  close(watcher: Watcher | ClusterWatcher, reason: Failure): void {
+  /** Ends a watch with a last notification. One that is still opening cannot get it, and is checked when it starts. */
+  close(watcher: Watcher, reason: Failure): void {
+    if (watcher.state.is === 'opening' || watcher.state.is === 'closed') return;
     this.#remove(watcher);
     const { definite, retry, ...closed } = reason;
-    watcher.client.push(new Notification({ closed }), watcher.id);
+    watcher.client.push([new Notification({ closed })], watcher.id);
   }
 
   closeAllIfRemoved(): void {
     const { core } = this.#context;
-    if (!core.membership.isRemoved) return;
-    for (const client of [...this.#watchesByClient.keys()]) this.#closeAllOf(client, noLeader(core));
+    if (core.membership.isRemoved && this.watchers.size > 0) this.#closeAll(this.watchers, noLeader(core));
   }
 
-  /** Closes all watches of a client, each with the first revision that it has not been sent. */
-  #closeAllOf(client: Client, reason: Failure): void {
-    const dispatchedRev = this.#dispatcher.finishRevision();
-    const resumeRevOf = ({ isBehind, nextRev }: Watcher) =>
-      isBehind ? nextRev : Math.max(nextRev, dispatchedRev + 1);
-    for (const watcher of [...this.watchersOf(client).values()])
-      this.close(watcher, watcher instanceof Watcher ? { ...reason, resume: resumeRevOf(watcher) } : reason);
+  /** Tells each watch of keys the revision at which to resume. */
+  #closeAll(watchers: Iterable<Watcher>, reason: Failure): void {
+    for (const watcher of watchers) {
+      const resume = this.#delivery.cursorOf(watcher);
+      this.close(watcher, watcher.group.selection.cluster ? reason : { ...reason, resume });
+    }
   }
-}
-
-const CLUSTER_WATCH: RequestOf<'watch'> = { op: 'watch', cluster: true };
-
-/** The part of a watch request that names the keys. */
-function toWatchRequest({ key, prefix }: Pick<WatchSelection, 'key' | 'prefix'>): RequestOf<'watch'> {
-  return key === undefined ? { op: 'watch', prefix } : { op: 'watch', key };
 }
 
 export function compactedFailure(rev: number): Failure {

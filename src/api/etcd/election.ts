@@ -91,7 +91,7 @@ export function createElectionService(node: EtcdNode) {
           call.send({ header: node.header(event.mod), kv: keyValueOf(event) });
         }
       } finally {
-        events.end();
+        events.close();
       }
     }
   }

@@ -1,4 +1,5 @@
-import type { Client, ClientListener, Notification } from '../../ports/requests.ts';
+import { Receiver } from '../../net/receiver.ts';
+import type { Notification } from '../../ports/requests.ts';
 import type { Failure } from '../../wire/errors.ts';
 import { asFollowUp, type Call, type EtcdNode } from './call.ts';
 import type { Entry } from './entries.ts';
@@ -13,22 +14,23 @@ export interface KeyEvent extends Entry {
 const MAX_BUFFERED_EVENTS = 64;
 
 /** A queue of the events on a few keys, for a call that waits on them. */
-export class KeyEvents implements Client {
+export class KeyEvents extends Receiver {
+  readonly isStalled = false;
   readonly #node: EtcdNode;
   readonly #call: Call;
   readonly #events: KeyEvent[] = [];
   readonly #removeCancelListener: () => void;
-  #listener: ClientListener | undefined;
   #error: EtcdError | undefined;
   #wakeReader: (() => void) | undefined;
-  #isClosed = false;
 
   constructor(node: EtcdNode, call: Call) {
+    // Not among the connection's receivers, since the client has not requested these watches.
+    super({ receivers: new Set() });
     this.#node = node;
     this.#call = asFollowUp(call);
     this.#removeCancelListener = call.onCancelled(() => {
       this.#fail(new EtcdError('CANCELLED', 'etcdserver: request canceled'));
-      this.end();
+      this.close();
     });
   }
 
@@ -48,7 +50,7 @@ export class KeyEvents implements Client {
       this.throwIfFailed();
       const wasFull = this.isFull;
       const event = this.#events.shift();
-      if (wasFull) this.#listener?.onDrain();
+      if (wasFull) this.drain();
       if (event !== undefined) return event;
       await new Promise<void>(resolve => {
         this.#wakeReader = resolve;
@@ -56,12 +58,14 @@ export class KeyEvents implements Client {
     }
   }
 
-  push({ fields }: Notification): void {
-    const { events = [], closed } = fields as { events?: readonly KeyEvent[]; closed?: Failure };
-    for (const event of events) this.#events.push(event); // `push(...events)` could overflow the stack
-    if (closed === undefined) this.#wakeReader?.();
-    else if (closed.code === 'UNAUTHENTICATED') this.#fail(loginError(closed, this.#call.identity));
-    else this.#fail(errorFromFailure(closed));
+  push(notifications: readonly Notification[]): void {
+    for (const { fields } of notifications) {
+      const { events = [], closed } = fields as { events?: readonly KeyEvent[]; closed?: Failure };
+      for (const event of events) this.#events.push(event); // `push(...events)` could overflow the stack
+      if (closed === undefined) this.#wakeReader?.();
+      else if (closed.code === 'UNAUTHENTICATED') this.#fail(loginError(closed, this.#call.identity));
+      else this.#fail(errorFromFailure(closed));
+    }
   }
 
   #fail(error: EtcdError): void {
@@ -73,18 +77,8 @@ export class KeyEvents implements Client {
     return this.#events.length >= MAX_BUFFERED_EVENTS;
   }
 
-  get isClosed(): boolean {
-    return this.#isClosed;
-  }
-
-  setListener(listener: ClientListener): void {
-    if (this.#isClosed) listener.onClose();
-    else this.#listener = listener;
-  }
-
-  end(): void {
-    this.#isClosed = true;
+  override close(): void {
     this.#removeCancelListener();
-    this.#listener?.onClose();
+    super.close();
   }
 }

@@ -1,13 +1,14 @@
 /* A watch response with many events or long values is encoded and written in chunks, each of which fits in a fragment. */
 import type { NotifiedRevision } from '../../ports/requests.ts';
 import type { Work } from '../../state/store.ts';
-import { type EncodedRevision, encodeOnce } from '../encoded-revisions.ts';
+import { runToCompletion } from '../../state/work.ts';
+import { encodeOnce } from '../encoded-revisions.ts';
 import type { StreamCall } from './call.ts';
 import type { WatchRequest, WatchResponse } from './schema.ts';
-import { type EventFilter, type NodeEvent, splitIntoFragments, toEtcdEvent } from './watch-events.ts';
+import { type EventFilter, splitIntoFragments, toEtcdEvents } from './watch-events.ts';
 
 /** A larger revision is not kept in encoded form, since a few copies would exceed the account of unread replies. */
-const MAX_BUFFERED_CHARACTERS = 16_777_216;
+const MAX_BUFFERED_BYTES = 16_777_216;
 const EMPTY_CHUNK = Buffer.alloc(0);
 
 type WatchCall = StreamCall<WatchRequest, WatchResponse>;
@@ -18,25 +19,34 @@ interface EventOptions {
   readonly wantsFragments: boolean;
 }
 
-/** A revision that is too large to keep is encoded only to measure it, because a gRPC message starts with its size. */
-export function encodeRevision(
+/**
+ * Encodes a revision in steps, and sends it in the last one. A revision that is too large to keep is encoded only to
+ * measure it, because a gRPC message starts with its size, and again as the client reads it.
+ */
+export function* sendLargeRevision(
   call: WatchCall,
+  message: WatchResponse,
   revision: NotifiedRevision,
-  { filter }: EventOptions,
-): Work<EncodedRevision> {
+  { filter, wantsFragments }: EventOptions,
+): Work<void> {
+  const encode = () => encodeChunks(call, revision, filter);
   const encoding = filter === undefined ? call.encoding : undefined;
-  const keep = revision.characters > MAX_BUFFERED_CHARACTERS ? 'size' : 'chunks';
-  return encodeOnce(revision, encoding, encodeChunks(call, revision, filter), keep);
+  const keep = revision.bytes > MAX_BUFFERED_BYTES ? 'size' : 'chunks';
+  const { chunks, bytes } = yield* encodeOnce(revision, encoding, encode(), keep);
+  if (bytes === 0) return;
+  const steps = writeChunks(call, message, chunks ?? encode(), bytes, wantsFragments);
+  if (chunks === undefined || call.isPacing) call.sendPaced(steps);
+  else runToCompletion(steps);
 }
 
 /** Writes a revision as one message, or in fragments if the client wants that. Each step writes one chunk. */
-export function* writeRevision(
+function* writeChunks(
   call: WatchCall,
   message: WatchResponse,
-  { revision, bytes, chunks: keptChunks }: EncodedRevision,
-  { filter, wantsFragments }: EventOptions,
+  chunks: Iterable<Buffer>,
+  bytes: number,
+  wantsFragments: boolean,
 ): Work<void> {
-  const chunks = keptChunks ?? encodeChunks(call, revision, filter);
   if (!wantsFragments) {
     yield* call.sendWithItems(message, 'events', chunks, bytes);
     return;
@@ -62,7 +72,7 @@ function* encodeChunks(
   filter: EventFilter | undefined,
 ): Generator<Buffer> {
   for (const fields of revision.chunks()) {
-    const events = (fields.events as readonly NodeEvent[]).map(event => toEtcdEvent(event, revision.rev));
+    const events = toEtcdEvents(fields);
     const fragments = splitIntoFragments(filter?.(events) ?? events);
     if (fragments.length === 0) yield EMPTY_CHUNK;
     for (const fragment of fragments) yield call.encodeItems('events', fragment);

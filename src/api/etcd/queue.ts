@@ -103,7 +103,7 @@ export class WaitQueue {
       const isUnknownLease = error instanceof EtcdError && error.failure?.code === 'LEASE_NOT_FOUND';
       throw isUnknownLease ? new EtcdError('UNKNOWN', error.message) : error;
     } finally {
-      events.end();
+      events.close();
     }
   }
 

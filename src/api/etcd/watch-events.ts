@@ -9,7 +9,7 @@ const FRAGMENT_BYTES = 1_572_864;
 const EVENT_OVERHEAD_BYTES = 64;
 
 /** An event, with the key's previous state if the client requested it. */
-export type NodeEvent = KeyEvent & { readonly prev?: Omit<Entry, 'key'> | null };
+type NodeEvent = KeyEvent & { readonly prev?: Omit<Entry, 'key'> | null };
 
 /** Reduces events to what the client gets. */
 export type EventFilter = (events: readonly Event[]) => readonly Event[];
@@ -33,12 +33,17 @@ export function createEventFilter(
       .map(event => (event.kv.modRevision === compactionRev ? withoutPrevKv(event) : event));
 }
 
-export function toEtcdEvent(event: NodeEvent, rev: number): Event {
-  const { type, key, prev } = event;
-  const etcdEvent: Writable<Event> =
-    type === 'set' ? { kv: keyValueOf(event) } : { type: EVENT.DELETE, kv: { key, modRevision: rev } };
-  if (prev) etcdEvent.prevKv = keyValueOf({ key, ...prev });
-  return etcdEvent;
+/** Converts the events of a notification, or of one of its chunks. */
+export function toEtcdEvents({ rev, events }: Readonly<Record<string, unknown>>): Event[] {
+  return (events as readonly NodeEvent[]).map(event => {
+    const { type, key, prev } = event;
+    const etcdEvent: Writable<Event> =
+      type === 'set'
+        ? { kv: keyValueOf(event) }
+        : { type: EVENT.DELETE, kv: { key, modRevision: Number(rev) } };
+    if (prev) etcdEvent.prevKv = keyValueOf({ key, ...prev });
+    return etcdEvent;
+  });
 }
 
 /** Splits a revision's events into fragments that each fit in one message. A single event is never split. */

@@ -1,29 +1,27 @@
 import { Receiver } from '../../net/receiver.ts';
 import { sleep } from '../../ports/clock.ts';
-import type { Identity, Notification } from '../../ports/requests.ts';
+import type { Notification, WatchTerms } from '../../ports/requests.ts';
 import type { Work } from '../../state/store.ts';
-import { runToCompletion } from '../../state/work.ts';
 import { ERRORS, type Failure } from '../../wire/errors.ts';
 import { byCodePoint, prefixEnd } from '../../wire/key-order.ts';
 import type { RequestOf } from '../../wire/ops.ts';
 import type { Success } from '../../wire/reply.ts';
-import type { EncodedRevision } from '../encoded-revisions.ts';
 import type { EtcdNode, StreamCall } from './call.ts';
 import { decodeKey } from './entries.ts';
 import { EtcdError, errorFromFailure, errorFromThrown } from './errors.ts';
 import type { Writable } from './key-ops.ts';
-import { encodeRevision, writeRevision } from './large-revisions.ts';
+import { sendLargeRevision } from './large-revisions.ts';
 import type { Int64, ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse } from './schema.ts';
-import {
-  createEventFilter,
-  type EventFilter,
-  type NodeEvent,
-  splitIntoFragments,
-  toEtcdEvent,
-} from './watch-events.ts';
+import { createEventFilter, type EventFilter, splitIntoFragments, toEtcdEvents } from './watch-events.ts';
 
 /** The watch id of a response that concerns no watch, or all watches of the stream. */
 const NO_WATCH_ID = -1;
+
+/** etcd's clients create thousands of watches, and wait for each `created` response before they request the next. */
+const ETCD_WATCH_TERMS: WatchTerms = {
+  ack: 'before barrier',
+  maxRevisionCharacters: Number.POSITIVE_INFINITY,
+};
 
 /** etcd's Watch service. A stream multiplexes any number of watches. */
 export function createWatchService(node: EtcdNode) {
@@ -38,18 +36,15 @@ interface Watch {
   readonly number: number;
   /** The start revision that the client requested; 0 if it named none. */
   readonly from: number;
-  /** A large revision between `prepare` and `push`. */
-  prepared: EncodedRevision | undefined;
   readonly wantsProgress: boolean;
   readonly wantsFragments: boolean;
   /** Undefined if the client gets all events unchanged. */
   readonly filter: EventFilter | undefined;
 }
 
+/** A notification without events: progress, or the end of a watch. */
 interface WatchNotification {
   readonly rev?: number;
-  readonly progress?: boolean;
-  readonly events?: readonly NodeEvent[];
   readonly closed?: Pick<Failure, 'code' | 'message' | 'compacted'>;
 }
 
@@ -58,18 +53,14 @@ interface WatchNotification {
  * clients match `created` responses to them by order.
  */
 class WatchStream extends Receiver {
-  /** etcd's clients wait for each `created` response before they request the next watch. */
-  readonly allowsEarlyAck = true;
-  readonly acceptsAnyRevisionSize = true;
+  override readonly watchTerms = ETCD_WATCH_TERMS;
   readonly #node: EtcdNode;
   readonly #call: StreamCall<WatchRequest, WatchResponse>;
   readonly #watches = new Map<Int64, Watch>();
   readonly #watchesByNumber = new Map<number, Watch>();
   #nextId = 0;
   #requestChain: Promise<void> = Promise.resolve();
-  /** Whether a progress request is being handled, and whether another has arrived meanwhile. */
-  #isReportingProgress = false;
-  #isProgressRequested = false;
+  #progress: 'idle' | 'requested' | 'reporting' = 'idle';
 
   constructor(node: EtcdNode, call: StreamCall<WatchRequest, WatchResponse>) {
     super(call.connection);
@@ -80,16 +71,12 @@ class WatchStream extends Receiver {
     call.onCancelled(() => this.close());
   }
 
-  get identity(): Identity {
-    return this.#call.identity;
-  }
-
   get isFull(): boolean {
     return this.#call.isFull;
   }
 
-  get isReceivingLargeRevision(): boolean {
-    return this.#call.isPacing;
+  get isStalled(): boolean {
+    return this.#call.isStalled;
   }
 
   #receive(request: WatchRequest): Promise<void> {
@@ -103,10 +90,7 @@ class WatchStream extends Receiver {
     if (this.isClosed) return;
     if (createRequest !== null) await this.#create(createRequest);
     else if (cancelRequest !== null) await this.#cancel(cancelRequest.watchId);
-    else if (progressRequest !== null) {
-      this.#isProgressRequested = true;
-      if (!this.#isReportingProgress) void this.#reportProgress();
-    }
+    else if (progressRequest !== null) void this.#reportProgress();
   }
 
   async #create(request: WatchCreateRequest): Promise<void> {
@@ -127,7 +111,6 @@ class WatchStream extends Receiver {
         id,
         number: Number(number),
         from,
-        prepared: undefined,
         wantsProgress: request.progressNotify,
         wantsFragments: request.fragment,
         filter: createEventFilter(filters, includes, this.#isCompactionRev(from, rev) ? from : undefined),
@@ -208,13 +191,9 @@ class WatchStream extends Receiver {
     const watch = this.#watches.get(id);
     if (watch === undefined) return;
     this.#removeWatch(watch);
-    this.#unwatch(watch);
-    this.#call.send({ header: await this.#fetchHeader(), watchId: id, canceled: true });
-  }
-
-  #unwatch({ number }: Watch): void {
     // Ignore errors, since the node may have closed the watch concurrently.
-    this.#node.send({ op: 'unwatch', watch: number }, this.#call, this).catch(() => {});
+    this.#node.send({ op: 'unwatch', watch: watch.number }, this.#call, this).catch(() => {});
+    this.#call.send({ header: await this.#fetchHeader(), watchId: id, canceled: true });
   }
 
   #removeWatch({ id, number }: Watch): void {
@@ -227,9 +206,11 @@ class WatchStream extends Receiver {
    * the client is behind on reading. One response covers all progress requests that arrive meanwhile.
    */
   async #reportProgress(): Promise<void> {
-    this.#isReportingProgress = true;
-    while (this.#isProgressRequested && this.#watches.size > 0) {
-      this.#isProgressRequested = false;
+    const wasIdle = this.#progress === 'idle';
+    this.#progress = 'requested';
+    if (!wasIdle) return;
+    while (this.#progress === 'requested' && this.#watches.size > 0) {
+      this.#progress = 'reporting';
       const reply = await this.#node.send({ op: 'progress' }, this.#call, this).catch(() => undefined);
       if (reply === undefined) continue; // the client reads too slowly, and can repeat its request
       // Clients resume all watches from the reported revision, so skip the report if any watch starts after it.
@@ -237,66 +218,37 @@ class WatchStream extends Receiver {
       if (haveAllWatchesStarted)
         this.#call.send({ header: this.#node.header(reply.rev), watchId: NO_WATCH_ID });
     }
-    this.#isReportingProgress = false;
+    this.#progress = 'idle';
   }
 
-  *prepare({ revision }: Notification, number: number): Work<void> {
+  push(notifications: readonly Notification[], number = 0): Work<void> | undefined {
     const watch = this.#watchesByNumber.get(number);
-    if (watch !== undefined && revision !== undefined && revision.rev >= watch.from)
-      watch.prepared = yield* encodeRevision(this.#call, revision, watch);
+    const first = notifications[0];
+    if (watch === undefined || first === undefined) return undefined;
+    if (first.revision === undefined) {
+      const { closed, rev = 0 } = first.fields as WatchNotification;
+      if (closed !== undefined) this.#onWatchClosed(watch, closed);
+      // Only on request: clients that have not asked for progress expect an event in every message.
+      else if (watch.wantsProgress && rev >= watch.from)
+        this.#call.send({ header: this.#node.header(rev), watchId: watch.id });
+    } else if (first.revision.rev < watch.from) {
+      // The node cannot start a watch in the future, so it sends revisions that the client did not request.
+      const requested = notifications.filter(({ revision }) => Number(revision?.rev) >= watch.from);
+      return this.push(requested, number);
+    } else if (first.revision.isLarge) {
+      const message = { header: this.#node.header(first.revision.rev), watchId: watch.id };
+      return sendLargeRevision(this.#call, message, first.revision, watch);
+    } else this.#sendEvents(watch, this.#batchOf(notifications));
+    return undefined;
   }
 
-  #sendPrepared(watch: Watch): void {
-    const { id, prepared } = watch;
-    watch.prepared = undefined;
-    if (prepared === undefined || prepared.bytes === 0) return;
-    const message = { header: this.#node.header(prepared.revision.rev), watchId: id };
-    const steps = writeRevision(this.#call, message, prepared, watch);
-    if (prepared.chunks === undefined || this.#call.isPacing) this.#call.sendPaced(steps);
-    else runToCompletion(steps);
-  }
-
-  push(notification: Notification, number = 0): void {
-    const watch = this.#watchesByNumber.get(number);
-    if (watch === undefined) return;
-    const { revision } = notification;
-    if (revision !== undefined && revision.rev < watch.from) return;
-    if (revision !== undefined && notification.isLarge) {
-      this.#sendPrepared(watch);
-      return;
-    }
-    const { closed, rev = 0, progress } = notification.fields as WatchNotification;
-    if (closed !== undefined) this.#onWatchClosed(watch, closed);
-    else if (rev < watch.from) return;
-    else if (progress === undefined) this.#sendEvents(watch, this.#batchOf(notification, rev));
-    // Only on request: clients that have not asked for progress expect an event in every message.
-    else if (watch.wantsProgress) this.#call.send({ header: this.#node.header(rev), watchId: watch.id });
-  }
-
-  /** As in etcd, one message can carry several revisions of a watch that is catching up. */
-  pushBatch(notifications: readonly Notification[], number: number): void {
-    const watch = this.#watchesByNumber.get(number);
-    if (watch === undefined) return;
-    const revOf = (notification: Notification | undefined) => notification?.revision?.rev ?? 0;
-    if (revOf(notifications[0]) < watch.from) {
-      for (const notification of notifications) this.push(notification, number);
-      return;
-    }
+  /** As in etcd, one message can carry several revisions. */
+  #batchOf(notifications: readonly Notification[]): EventBatch {
     let batch = batchCache.get(notifications);
     if (batch === undefined) {
-      const events = notifications.flatMap(each => this.#batchOf(each, revOf(each)).events);
-      batch = { header: this.#node.header(revOf(notifications.at(-1))), events };
+      const events = notifications.flatMap(({ fields }) => toEtcdEvents(fields));
+      batch = { header: this.#node.header(Number(notifications.at(-1)?.revision?.rev)), events };
       batchCache.set(notifications, batch);
-    }
-    this.#sendEvents(watch, batch);
-  }
-
-  #batchOf(notification: Notification, rev: number): EventBatch {
-    let batch = batchCache.get(notification);
-    if (batch === undefined) {
-      const { events = [] } = notification.fields as WatchNotification;
-      batch = { header: this.#node.header(rev), events: events.map(event => toEtcdEvent(event, rev)) };
-      batchCache.set(notification, batch);
     }
     return batch;
   }
@@ -385,5 +337,5 @@ function toWatchedRange(key: Buffer, end: Buffer): WatchedRange {
 /** The events of one or more revisions, shared by all watches on the same keys. */
 type EventBatch = Required<Pick<WatchResponse, 'header' | 'events'>>;
 
-/** Converted once per notification, and shared by all streams. */
-const batchCache = new WeakMap<Notification | readonly Notification[], EventBatch>();
+/** Converted once, and shared by all streams. */
+const batchCache = new WeakMap<readonly Notification[], EventBatch>();

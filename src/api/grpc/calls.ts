@@ -197,9 +197,15 @@ export class StreamCall extends Receiver {
     this.#call.end();
   };
 
-  *prepare(notification: Notification): Work<void> {
-    const { revision } = notification;
-    if (revision === undefined) return;
+  push(notifications: readonly Notification[]): Work<void> | undefined {
+    for (const notification of notifications) {
+      if (notification.revision?.isLarge) return this.#sendLarge(notification, notification.revision);
+      this.#send(notification);
+    }
+    return undefined;
+  }
+
+  *#sendLarge(notification: Notification, revision: NotifiedRevision): Work<void> {
     const replyType = this.#method.reply;
     try {
       const { chunks = [] } = yield* encodeOnce(
@@ -210,8 +216,9 @@ export class StreamCall extends Receiver {
       );
       encodedNotifications.set(notification, { replyType, bytes: chunks[0] as Buffer });
     } catch {
-      // `push` hits the same error, and ends the call with it.
+      // `#send` hits the same error, and ends the call with it.
     }
+    this.#send(notification);
   }
 
   /** Concatenated protobuf messages decode as one, with the lists joined. */
@@ -219,7 +226,7 @@ export class StreamCall extends Receiver {
     for (const fields of revision.chunks()) yield encode(this.#method, fields);
   }
 
-  push(notification: Notification): void {
+  #send(notification: Notification): void {
     if (this.isClosed) return;
     const rev = notification.revision?.rev ?? 0;
     const closed = rev === 0 ? notification.fields.closed : undefined;

@@ -202,14 +202,15 @@ function isOutsideHistory(code: string): boolean {
 /** Receives the notifications of a watch, and completes at the first event. */
 class LongPoll extends Receiver {
   readonly isFull = false;
+  readonly isStalled = false;
   #resolve: (reason?: Failure) => void = () => {};
   readonly done = new Promise<Failure | undefined>(resolve => {
     this.#resolve = resolve;
   });
 
-  push(notification: Notification): void {
-    const { revision } = notification;
-    const { closed } = revision === undefined ? notification.fields : {};
+  push([notification]: readonly Notification[]): void {
+    const revision = notification?.revision;
+    const closed = revision === undefined ? notification?.fields.closed : undefined;
     if (revision === undefined && closed === undefined) return; // a progress notification
     const { code, message, ...details } = (closed ?? {}) as { code?: ErrorCode; message?: string };
     const isChange = code === undefined || isOutsideHistory(code);

@@ -280,11 +280,12 @@ export class Connection extends Receiver implements ConnectionHandler {
     if (this.#output.add(reply)) this.#server.flushLater(this);
   }
 
-  push(notification: Notification, watch?: number): void {
-    const { parts } = notification;
+  push(notifications: readonly Notification[], watch?: number): void {
     const head = watch === undefined ? '{' : `{"watch":${watch},`;
-    if (parts.length === 1) this.send(`${head}${parts[0]}}`);
-    else if (this.#output.addLongLine([head, ...parts, '}'])) this.#server.flushLater(this);
+    for (const { parts } of notifications) {
+      if (parts.length === 1) this.send(`${head}${parts[0]}}`);
+      else if (this.#output.addLongLine([head, ...parts, '}'])) this.#server.flushLater(this);
+    }
   }
 
   #onDrain(): void {

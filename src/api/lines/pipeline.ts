@@ -5,6 +5,7 @@ import { isMutating, type Request } from '../../wire/ops.ts';
 import { encodeReply, failed, type Outcome } from '../../wire/reply.ts';
 
 interface RequestSource extends Client {
+  readonly identity?: Identity;
   readonly pipeline: Pipeline;
   logIn?(credentials: Pick<Identity, 'login'>): void;
   onReplied(pending: LineRequest, outcome: Outcome): void;

@@ -6,7 +6,7 @@ import { currentPlatform } from '../../../client/platform.ts';
 import { REAL_FILE_SYSTEM } from '../../../src/disk/file-system.ts';
 import { loadSnapshot, SnapshotSource } from '../../../src/disk/snapshot-format.ts';
 import type { Clock } from '../../../src/ports/clock.ts';
-import type { Client } from '../../../src/ports/requests.ts';
+import { type Client, NATIVE_WATCH_TERMS } from '../../../src/ports/requests.ts';
 import { NO_CONFIGURATION } from '../../../src/raft/configuration.ts';
 import { sendBackup } from '../../../src/replica/backup.ts';
 import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
@@ -37,6 +37,8 @@ describe('a backup whose client does not read', () => {
       every: (_, run) => defer(run),
     };
     const client: Client = {
+      watchTerms: NATIVE_WATCH_TERMS,
+      isStalled: false,
       push: () => {},
       isFull: true,
       get isClosed() {

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { EventSerializer } from '../../../src/replica/event-serializer.ts';
+import { bytesOfEvents, EventSerializer } from '../../../src/replica/event-serializer.ts';
 import type { KeyEvent } from '../../../src/state/history.ts';
 import { runToCompletion } from '../../../src/state/work.ts';
 import { IS_MUTATION_RUN, long } from '../../shared/long.ts';
@@ -22,20 +22,27 @@ describe('the serialisation of watch events', () => {
   it('the JSON of a notification equals its fields, with or without previous values and author', () => {
     const events = [eventOf('new', 'old'), eventOf('next')];
     const attributed = runToCompletion(serializer.notificationOf(7, events, false, { date: 0, user: 'ann' }));
-    for (const { text, fields } of [serialize(events), serialize(events, true), attributed])
-      expect(`{${text}}`).to.equal(JSON.stringify(fields));
+    for (const { parts, fields } of [serialize(events), serialize(events, true), attributed])
+      expect(`{${parts.join('')}}`).to.equal(JSON.stringify(fields));
     expect(attributed.fields).to.include({ rev: 7, user: 'ann' });
   });
 
   it('a long notification is split into parts, and serialised in steps of one part or 64 events', () => {
     const events = Array(3).fill(eventOf('x'.repeat(40_000)));
-    const { parts, size, revision } = serialize(events);
-    expect([parts.length, revision?.events]).to.deep.equal([2, 3]);
-    expect(revision?.characters).to.be.closeTo(size, 1);
+    const { parts, revision } = serialize(events);
+    expect([parts.length, revision?.isLarge]).to.deep.equal([2, false]);
+    expect(revision?.characters).to.be.closeTo(parts.join('').length, 1);
     const pausesFor = (all: KeyEvent[]) => [...serializer.notificationOf(7, all, false)].length;
     expect(
       [events, ...[63, 64, 128].map(count => Array(count).fill(eventOf('')))].map(pausesFor),
     ).to.deep.equal([1, 0, 1, 2]);
+  });
+
+  it('events count in bytes, with their previous values only on request, and are large above 8 MiB', () => {
+    const events = [eventOf('x'.repeat(80), 'я'.repeat(80))];
+    expect([false, true].map(withPrev => bytesOfEvents(events, withPrev))).to.deep.equal([120, 296]);
+    const isLarge = (length: number) => serialize([eventOf({ length })]).revision?.isLarge;
+    expect([8_380_000, 8_390_000].map(isLarge)).to.deep.equal([false, true]);
   });
 
   it('a chunk ends after 1,024 events or 1 MB of the values that it carries', () => {
@@ -62,21 +69,13 @@ describe('the serialisation of watch events', () => {
     ['8,192 events', 8_192, ''],
     ['8 MB', 8, 'x'.repeat(1_048_576)],
   ] as const)
-    long.unless(IS_MUTATION_RUN)(
-      `an event stays cached until two generations of ${limit} have followed its last use`,
-      () => {
-        const fillGeneration = () => {
-          for (let done = 0; done < count; done += 8)
-            serialize(Array.from({ length: 8 }, () => eventOf(value)));
-        };
-        const [kept, dropped] = [countedEvent(), countedEvent()];
-        serialize([kept, dropped]);
-        fillGeneration();
-        serialize([eventOf(''), eventOf(''), kept]);
-        expect(serialized).to.equal(2);
-        fillGeneration();
-        serialize([eventOf(''), dropped, kept]);
-        expect(serialized).to.equal(3);
-      },
-    );
+    long.unless(IS_MUTATION_RUN)(`the cache is emptied after ${limit}`, () => {
+      const event = countedEvent();
+      const timesSerializedAfter = (others: number) => {
+        for (let n = 0; n < others; n += 1) serialize([eventOf(value)]);
+        serialize([event]);
+        return serialized;
+      };
+      expect([0, count - 1, 2].map(timesSerializedAfter)).to.deep.equal([1, 1, 2]);
+    });
 });

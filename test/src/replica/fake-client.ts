@@ -1,14 +1,24 @@
 /** A node with only its watches, and a client whose capacity a test controls. */
-import type { Client, ClientListener, Notification, Responder } from '../../../src/ports/requests.ts';
+import {
+  type Client,
+  type ClientListener,
+  NATIVE_WATCH_TERMS,
+  type Notification,
+  type Responder,
+} from '../../../src/ports/requests.ts';
 import { Watches } from '../../../src/replica/watches.ts';
 import type { WatchRequest } from '../../../src/wire/ops.ts';
 import { Call, FakeNode, type Fields } from './fake-node.ts';
 
 export class FakeClient implements Client {
   readonly pushed: Fields[] = [];
+  /** The number of revisions in each push. */
+  readonly batchSizes: number[] = [];
+  readonly watchTerms = NATIVE_WATCH_TERMS;
   isClosed = false;
+  isStalled = false;
   listener: ClientListener | undefined;
-  /** How many more notifications it takes before it is full. */
+  /** How many more notifications it takes before it is full. A batch may exceed that. */
   capacity: number;
 
   constructor(capacity = Number.POSITIVE_INFINITY) {
@@ -19,9 +29,10 @@ export class FakeClient implements Client {
     return this.capacity <= 0;
   }
 
-  push(notification: Notification): void {
-    this.pushed.push(notification.fields);
-    this.capacity -= 1;
+  push(notifications: readonly Notification[]): void {
+    for (const { fields } of notifications) this.pushed.push(fields);
+    if (notifications[0]?.revision !== undefined) this.batchSizes.push(notifications.length);
+    this.capacity -= notifications.length;
   }
 
   setListener(listener: ClientListener): void {
@@ -42,15 +53,9 @@ export class FakeClient implements Client {
   }
 }
 
-/** Takes batches and early acknowledgements, like a stream of the etcd port. */
+/** Takes early acknowledgements, like a stream of the etcd port. */
 export class FakeStream extends FakeClient {
-  readonly allowsEarlyAck = true;
-  readonly batchSizes: number[] = [];
-
-  pushBatch(notifications: readonly Notification[]): void {
-    this.batchSizes.push(notifications.length);
-    for (const notification of notifications) this.push(notification);
-  }
+  override readonly watchTerms = { ...NATIVE_WATCH_TERMS, ack: 'before barrier' } as const;
 }
 
 export class WatchingNode extends FakeNode {

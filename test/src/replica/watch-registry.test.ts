@@ -171,9 +171,21 @@ describe('opening and closing watches', () => {
     expect(slow.pushed[1]?.closed).to.have.all.keys('code', 'message');
   });
 
-  it('a shutdown finishes the current revision, and tells each key watch where to resume', () => {
+  it('a watch that loses its permission before its reply is sent gets no event, and ends after the reply', () => {
+    limitAnn();
+    const starts: ((() => void) | undefined)[] = [];
+    node.watch(client, { key: '/a' }, { login: ANN, reply: (_, onSent) => starts.push(onSent) });
+    node.apply({ op: 'set-user', user: 'ann', roles: [], by: ROOT });
+    node.write();
+    expect(client.log).to.equal('');
+    starts[0]?.();
+    node.write();
+    expect([client.log, node.watches.count]).to.deep.equal(['DENIED', 0]);
+  });
+
+  it('a shutdown in the middle of a revision tells each key watch where to resume', () => {
     const [slow, late] = [new FakeClient(1), new FakeClient()];
-    for (const each of [slow, client]) node.watch(each);
+    for (const each of [client, slow, client]) node.watch(each);
     node.watch(client, CLUSTER);
     node.write(2);
     node.set(3);
@@ -183,7 +195,7 @@ describe('opening and closing watches', () => {
     for (const each of [slow, client, late]) each.listener?.onShutDown();
     const resumes = ({ pushed }: FakeClient) =>
       pushed.filter(({ closed }) => closed).map(({ closed }) => closed.resume);
-    expect([slow, client, late].map(resumes)).to.deep.equal([[2], [4, undefined], [6]]);
-    expect(client.log).to.equal('cluster 1 2 3 SHUTTING_DOWN SHUTTING_DOWN');
+    expect([slow, client, late].map(resumes)).to.deep.equal([[2], [4, 3, undefined], [6]]);
+    expect(client.log).to.equal('cluster 1 1 2 2 3 SHUTTING_DOWN SHUTTING_DOWN SHUTTING_DOWN');
   });
 });

@@ -1,11 +1,13 @@
 import { expect } from 'chai';
 import { TIME_SLICE_MS } from '../../../src/ports/clock.ts';
 import type { Notification } from '../../../src/ports/requests.ts';
-import { FakeClient, FakeStream, WatchingNode } from './fake-client.ts';
+import { FakeClient, WatchingNode } from './fake-client.ts';
 
 const PROGRESS = { op: 'progress' };
 /** Counts as half of the backlog at which a stalled watch is closed. */
 const HUGE = { length: 5_000_000, toJSON: () => '' } as unknown as string;
+/** Two of these do not fit in one batch. */
+const LONG = { length: 40_000, toJSON: () => '' } as unknown as string;
 
 describe('the delivery of revisions to watches', () => {
   let node: WatchingNode;
@@ -24,6 +26,7 @@ describe('the delivery of revisions to watches', () => {
     return client;
   }
 
+  const stalled = (client: FakeClient) => Object.assign(client, { isStalled: true });
   const keepRevisions = (revisions: number) => node.store.history.setBounds({ revisions, characters: 1e9 });
 
   it('nothing is scheduled without watches or new revisions, and one dispatch serves many cycles', () => {
@@ -49,16 +52,19 @@ describe('the delivery of revisions to watches', () => {
     expect([late.log, replaying.log]).to.deep.equal(['3', 'p2']);
   });
 
-  it('a watch that catches up gets 64 revisions before the next has its turn', () => {
-    node.write(70);
-    const [first, second] = [watching(new FakeClient(), { prefix: '', from: 1 }), new FakeClient()];
-    let firstCount = 0;
-    second.push = () => {
-      firstCount ||= first.pushed.length;
-    };
-    watching(second, { prefix: '', from: 1 });
+  it('clients that catch up take turns of one batch, however many watches they have', () => {
+    node.write(2, LONG);
+    const turns: string[] = [];
+    for (const [name, watches] of [
+      ['a', 3],
+      ['b', 1],
+    ] as const) {
+      const client = new FakeClient();
+      client.push = (_, id?: number) => void turns.push(`${name}${id}`);
+      for (let n = 0; n < watches; n += 1) watching(client, { prefix: '', from: 1 });
+    }
     node.clock.run();
-    expect([firstCount, first.pushed.length]).to.deep.equal([64, 70]);
+    expect(turns.join(' ')).to.equal('a1 b1 a2 b1 a3 a1 a2 a3');
   });
 
   it('full clients cause no further work until one of them reads', () => {
@@ -69,47 +75,31 @@ describe('the delivery of revisions to watches', () => {
     expect([node.clock.run() < 9, clients[8]?.log]).to.deep.equal([true, '1 2']);
   });
 
-  it('a watch is closed once it has read nothing for three seconds and more than 8 MB wait for it', () => {
-    node.clock.time = 1_000;
-    const [stalled, reading, drained] = [0, 0, 0].map(() => watching(new FakeClient(0))) as [
-      FakeClient,
-      FakeClient,
-      FakeClient,
-    ];
-    const small = watching(new FakeClient(0), { key: '/a' });
+  it('a watch is closed once its client is stalled and more than 8 MiB wait for it', () => {
+    const [stopped, slow] = [watching(new FakeClient(0)), watching(new FakeClient(0))];
+    const small = watching(stalled(new FakeClient(0)), { key: '/a' });
     node.write(2, HUGE);
-    node.clock.time = 2_000;
-    reading.read(1);
-    node.clock.run();
     node.write(1, '', '/b');
-    node.write(2, HUGE, '/b');
-    drained.capacity = 1;
-    node.sweepAt(4_000);
-    expect(stalled.log).to.equal('');
-    node.sweepAt(4_001);
-    expect([stalled, reading, drained, small].map(({ log }) => log)).to.deep.equal([
-      'SLOW_CONSUMER',
-      '1',
-      '',
-      '',
-    ]);
-    node.sweepAt(5_001);
-    expect(reading.log).to.equal('1 SLOW_CONSUMER');
+    node.sweepAt(9_000);
+    expect(stopped.log).to.equal('');
+    stalled(stopped);
+    node.sweepAt(9_100);
+    expect([stopped, slow, small].map(({ log }) => log)).to.deep.equal(['SLOW_CONSUMER', '', '']);
   });
 
-  for (const Reader of [FakeClient, FakeStream])
-    it(`a delivery to a ${Reader === FakeClient ? 'connection' : 'stream'} restarts the count of its backlog`, () => {
-      const client = watching(new Reader(0));
-      node.write();
-      node.write(3, HUGE);
-      client.read(1);
-      node.clock.run();
-      node.sweepAt(9_000);
-      expect(client.log).to.equal('1');
-    });
+  it('a delivery restarts the count of a backlog', () => {
+    const client = watching(new FakeClient(0));
+    node.write();
+    node.write(3, HUGE);
+    client.read(1);
+    node.clock.run();
+    stalled(client);
+    node.sweepAt(9_000);
+    expect(client.log).to.equal('1');
+  });
 
   it('the revision that finds a client full counts towards its backlog, and is not serialised for it', () => {
-    const client = watching(new FakeClient(0));
+    const client = watching(stalled(new FakeClient(0)));
     const unreadable = { length: HUGE.length, toJSON: () => expect.fail('the value was serialised') };
     node.write(3, unreadable as unknown as string);
     node.sweepAt(9_000);
@@ -118,8 +108,8 @@ describe('the delivery of revisions to watches', () => {
 
   it('dispatch yields as soon as its time slice is over', () => {
     const client = watching(new FakeClient());
-    client.push = notification => {
-      client.pushed.push(notification.fields);
+    client.push = ([notification]) => {
+      client.pushed.push(notification?.fields ?? {});
       node.clock.time += TIME_SLICE_MS;
     };
     node.set(2);
@@ -129,7 +119,7 @@ describe('the delivery of revisions to watches', () => {
 
   it('a watch that is still replaying has no backlog', () => {
     node.write();
-    const client = watching(new FakeClient(0), { prefix: '', from: 1 });
+    const client = watching(stalled(new FakeClient(0)), { prefix: '', from: 1 });
     node.write(3, HUGE);
     node.sweepAt(9_000);
     expect(client.log).to.equal('');
@@ -143,7 +133,8 @@ describe('the delivery of revisions to watches', () => {
     node.sweepAt(0);
     node.write(8);
     expect(history.compacted).to.equal(2);
-    node.sweepAt(3_001);
+    stalled(client);
+    node.sweepAt(100);
     expect(history.compacted).to.equal(4);
     client.listener?.onClose();
     watching(new FakeClient(0)).listener?.onClose();
@@ -188,51 +179,55 @@ describe('the delivery of revisions to watches', () => {
   it('the node pauses for a reading client that is far behind, with one timer, until the client has caught up', () => {
     keepRevisions(40);
     const client = watching(new FakeClient(0));
-    node.write(20);
+    node.write(20, LONG);
     expect(node.watches.dispatchBeforeApply(), 'before the client has read').to.equal(true);
-    client.read(9);
+    client.read(1);
     node.clock.run();
     expect([node.watches.dispatchBeforeApply(), node.watches.dispatchBeforeApply()]).to.deep.equal([
       false,
       false,
     ]);
     expect([node.clock.timers.size, node.takeCycle()]).to.deep.equal([1, false]);
-    node.clock.advance(1);
-    expect([node.takeCycle(), node.watches.dispatchBeforeApply()]).to.deep.equal([true, false]);
-    node.clock.advance(1);
-    expect(node.watches.dispatchBeforeApply(), 'its credit is spent').to.equal(true);
-    client.read(1);
+    let pauses = 0;
+    for (; !node.watches.dispatchBeforeApply(); pauses += 1) node.clock.advance(1);
+    expect([pauses, node.takeCycle()], 'its credit is spent').to.deep.equal([6, true]);
+    client.read(9);
     node.clock.run();
     expect(node.watches.dispatchBeforeApply(), 'a quarter of the history behind').to.equal(true);
   });
 
   it('the node does not pause for a replay', () => {
     keepRevisions(40);
-    node.write(30);
+    node.write(30, LONG);
     watching(new FakeClient(1), { prefix: '', from: 1 });
     node.clock.run();
     expect(node.watches.dispatchBeforeApply()).to.equal(true);
   });
 
-  it('a group of 64 streams gets waiting revisions in batches, but a smaller group and other clients do not', () => {
-    const streams = Array.from({ length: 62 }, () => watching(new FakeStream()));
-    const client = watching(new FakeClient());
+  it('a live group of 64 watches gets waiting revisions in batches, but a smaller group does not', () => {
+    const [client] = Array.from({ length: 63 }, () => watching(new FakeClient()));
     node.write(2);
-    expect(streams[0]?.batchSizes).to.deep.equal([]);
-    watching(new FakeStream());
+    watching(new FakeClient());
     node.write(1);
     node.write(3);
-    expect([streams[0]?.batchSizes, streams[0]?.log, client.log]).to.deep.equal([
-      [3],
-      '1 2 3 4 5 6',
-      '1 2 3 4 5 6',
-    ]);
+    expect([client?.batchSizes, client?.log]).to.deep.equal([[1, 1, 1, 3], '1 2 3 4 5 6']);
+  });
+
+  it('progress is never behind a revision that a batch has sent ahead of the dispatch', () => {
+    const [client = new FakeClient()] = Array.from({ length: 64 }, () => watching(new FakeClient()));
+    watching(client, { key: '/b' });
+    node.set(1);
+    const call = node.watch(client, PROGRESS);
+    node.set(2);
+    node.clock.cost = 4;
+    while (call.result === 'pending') node.clock.step();
+    expect([client.log, call.fields.rev]).to.deep.equal(['1 2 3', 3]);
   });
 
   it('a replay in batches ends with a progress message only if its last revision had no events', () => {
     node.write(2);
     node.write(1, '', '/b');
-    const streams = ['/a', '/b', '/c'].map(key => watching(new FakeStream(), { key, from: 1 }));
+    const streams = ['/a', '/b', '/c'].map(key => watching(new FakeClient(), { key, from: 1 }));
     node.clock.advance(0);
     expect(streams.map(({ log, batchSizes }) => [log, batchSizes])).to.deep.equal([
       ['1 2 p3', [2]],
@@ -241,7 +236,7 @@ describe('the delivery of revisions to watches', () => {
     ]);
   });
 
-  it('a requested compaction waits for a stream that has capacity, unless it replays', () => {
+  it('a requested compaction waits for a client that has capacity, unless it replays', () => {
     const compactedWith = (client: FakeClient, from: number, capacity: number) => {
       node = new WatchingNode();
       node.write(2);
@@ -252,10 +247,9 @@ describe('the delivery of revisions to watches', () => {
       node.store.history.compactThrough(4);
       return node.store.history.compacted;
     };
-    expect(compactedWith(new FakeStream(0), 3, 1)).to.equal(2);
-    expect(compactedWith(new FakeStream(0), 3, 0)).to.equal(4);
-    expect(compactedWith(new FakeStream(0), 1, 1)).to.equal(4);
-    expect(compactedWith(new FakeClient(0), 3, 1)).to.equal(4);
+    expect(compactedWith(new FakeClient(0), 3, 1)).to.equal(2);
+    expect(compactedWith(new FakeClient(0), 3, 0)).to.equal(4);
+    expect(compactedWith(new FakeClient(0), 1, 1)).to.equal(4);
   });
 
   it('a revision that is compacted before its dispatch closes only the watches that were waiting for it', () => {
@@ -274,6 +268,16 @@ describe('the delivery of revisions to watches', () => {
       'cluster',
       '11',
     ]);
+  });
+
+  it('a watch that starts among revisions that are compacted before their dispatch ends with COMPACTED', () => {
+    keepRevisions(2);
+    watching(new FakeClient(), { cluster: true });
+    node.write();
+    node.set(2);
+    const client = watching(new FakeClient());
+    node.write(9);
+    expect(client.log).to.equal('COMPACTED');
   });
 
   it('a progress request waits for dispatch and for the lagging watches of its own connection, until its deadline', () => {
@@ -299,7 +303,7 @@ describe('the delivery of revisions to watches', () => {
     expect(results()).to.equal('ok,ok,pending');
   });
 
-  it('idle watches are checked twice a second, and get no progress message while they lag or a revision is on its way', () => {
+  it('idle watches are checked twice a second, and get no progress message while they lag, nor for a revision that is on its way', () => {
     const [idle, full] = [
       watching(new FakeClient(), { key: '/b' }),
       watching(new FakeClient(0), { key: '/b' }),
@@ -312,22 +316,19 @@ describe('the delivery of revisions to watches', () => {
     for (const time of [10_100, 10_600]) node.sweepAt(time);
     expect([idle.log, full.log, lagging.log]).to.deep.equal(['p1', '', '']);
     node.set(1, '', '/b');
-    node.clock.cost = 4;
-    node.clock.step();
     node.sweepAt(30_000);
-    expect(idle.log).to.not.include('p2');
+    expect(idle.log).to.equal('p1 p1');
   });
 
-  it('a serialised revision is shared until it has been unused for five seconds', () => {
-    for (let n = 0; n < 70; n += 1) node.store.put(`/${n}`, '');
-    node.store.commit();
-    node.write(0);
+  it('a long revision is shared until it has been unused for five seconds', () => {
+    node.write(1, HUGE);
     const received = new Set<Notification>();
     const copiesAt = (time: number) => {
       node.sweepAt(time);
       watching(
         Object.assign(new FakeClient(), {
-          push: (notification: Notification) => notification.revision && received.add(notification),
+          push: ([notification]: readonly Notification[]) =>
+            void (notification?.revision && received.add(notification)),
         }),
         { prefix: '', from: 1 },
       );

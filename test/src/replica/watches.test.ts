@@ -1,14 +1,20 @@
 import { expect } from 'chai';
 import type { Clock } from '../../../src/ports/clock.ts';
-import type { Client, ClientListener, Notification, Responder } from '../../../src/ports/requests.ts';
+import {
+  type Client,
+  type ClientListener,
+  NATIVE_WATCH_TERMS,
+  type Notification,
+  type Responder,
+} from '../../../src/ports/requests.ts';
 import type { ReplicaContext } from '../../../src/replica/context.ts';
-import { MAX_APPLY_DELAY_MS, MAX_PAUSE_MS, WatchPacing } from '../../../src/replica/watch-pacing.ts';
-import { WatchGroups } from '../../../src/replica/watcher.ts';
+import { WatchGroups, type WatchSelection } from '../../../src/replica/watch-groups.ts';
+import { MAX_APPLY_DELAY_MS, MAX_PAUSE_MS } from '../../../src/replica/watch-pacing.ts';
 import { Watches } from '../../../src/replica/watches.ts';
 import { type Command, MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { apply } from '../../../src/state/commands.ts';
 import type { KeyEvent } from '../../../src/state/history.ts';
-import { Store } from '../../../src/state/store.ts';
+import { Store, type Work } from '../../../src/state/store.ts';
 import { failure } from '../../../src/wire/errors.ts';
 import type { WatchRequest } from '../../../src/wire/ops.ts';
 import { failed, type Outcome } from '../../../src/wire/reply.ts';
@@ -56,7 +62,9 @@ class ManualClock {
 /** A client that accepts a limited number of lines before it applies backpressure. */
 class Reader implements Client {
   readonly lines: Line[] = [];
+  readonly watchTerms = NATIVE_WATCH_TERMS;
   readonly isClosed = false;
+  isStalled = false;
   capacity: number;
   #listener: ClientListener | undefined;
 
@@ -64,9 +72,11 @@ class Reader implements Client {
     this.capacity = capacity;
   }
 
-  push(notifications: Notification, watch?: number): void {
-    this.lines.push(JSON.parse(`{"watch":${watch},${notifications.text}}`) as Line);
-    this.capacity -= 1;
+  push(notifications: readonly Notification[], watch?: number): Work<void> | undefined {
+    for (const { parts } of notifications)
+      this.lines.push(JSON.parse(`{"watch":${watch},${parts.join('')}}`) as Line);
+    this.capacity -= notifications.length;
+    return undefined;
   }
 
   get isFull(): boolean {
@@ -99,14 +109,14 @@ class Reader implements Client {
   }
 }
 
-/** A client that takes batches and early acknowledgements, like a stream of the etcd port. */
+/** A client that takes early acknowledgements, like a stream of the etcd port, and records its batches. */
 class StreamReader extends Reader {
-  readonly allowsEarlyAck = true;
+  override readonly watchTerms = { ...NATIVE_WATCH_TERMS, ack: 'before barrier' } as const;
   readonly batches: (readonly Notification[])[] = [];
 
-  pushBatch(notifications: readonly Notification[], watch: number): void {
+  override push(notifications: readonly Notification[], watch?: number): Work<void> | undefined {
     this.batches.push(notifications);
-    for (const notification of notifications) this.push(notification, watch);
+    return super.push(notifications, watch);
   }
 }
 
@@ -124,7 +134,7 @@ class WatchFixture {
   };
   readonly scheduleReadyCycle = () => {};
   readonly core = {
-    state: { id: 'n1', role: 'follower', commit: 0, applied: 0 },
+    state: { id: 'n1', role: 'follower', commitIndex: 0, lastApplied: 0 },
     membership: { isRemoved: false },
   };
 
@@ -163,6 +173,8 @@ class WatchFixture {
   }
 }
 
+/** Two of these values do not fit in one batch. */
+const LONG = 'x'.repeat(33_000);
 const watchAll = { op: 'watch', prefix: '' } as const;
 
 describe('watches', () => {
@@ -250,7 +262,7 @@ describe('watches', () => {
     () => {
       const fixture = new WatchFixture({ revisions: 1_000, characters: 2_000_000 });
       const reader = new Reader();
-      reader.push = () => {};
+      reader.push = () => undefined;
       const key = 'x'.repeat(1_000);
       for (let length = 1; length <= 1_000; length += 1)
         fixture.request(reader, { op: 'watch', prefix: key.slice(0, length) });
@@ -304,10 +316,10 @@ describe('watches', () => {
     const fixture = new WatchFixture();
     for (let n = 0; n < 5_000; n += 1) apply(fixture.store, { op: 'set', key: `/big/${n}`, value: 'x' });
     fixture.do({ op: 'remove', prefix: '/big/' });
-    const received = new Set<Notification>();
+    const received = new Set<Notification | undefined>();
     const addReader = () => {
       const reader = new Reader();
-      reader.push = notifications => void received.add(notifications);
+      reader.push = ([notification]) => void received.add(notification);
       fixture.request(reader, { ...watchAll, from: 5_001 });
     };
     for (let n = 0; n < 50; n += 1) addReader();
@@ -351,9 +363,9 @@ describe('watches', () => {
     const fixture = new WatchFixture();
     const [quick, slow] = [new Reader(), new Reader(2)];
     for (const reader of [quick, slow]) fixture.request(reader, watchAll);
-    for (let rev = 1; rev <= 100; rev += 1) fixture.set('/a', 'x');
+    for (let rev = 1; rev <= 10; rev += 1) fixture.set('/a', LONG);
     fixture.manualClock.run();
-    expect([quick.revs.length, slow.revs.length]).to.deep.equal([100, 2]);
+    expect([quick.revs.length, slow.revs.length]).to.deep.equal([10, 2]);
     slow.read(3);
     fixture.manualClock.run();
     expect(slow.revs).to.deep.equal([1, 2, 3, 4, 5]);
@@ -376,13 +388,14 @@ describe('watches', () => {
       }
       fixture.watches.sweep();
       expect(slow.closed, 'a short hiccup is no stall').to.equal(undefined);
-      fixture.manualClock.time += 4_000;
+      slow.isStalled = true;
       fixture.watches.sweep();
       expect(slow.revs).to.deep.equal([1]);
       expect(slow.closed).to.include({ code: 'SLOW_CONSUMER', resume: 2 });
       expect(slow.closed).to.have.all.keys('code', 'message', 'resume');
       expect(quick.revs).to.have.length(20);
       expect(fixture.watches.count).to.equal(1);
+      slow.isStalled = false;
       slow.read(100);
       expect(fixture.request(slow, { ...watchAll, from: slow.closed?.resume })).to.include({
         ok: true,
@@ -392,19 +405,6 @@ describe('watches', () => {
       expect(slow.revs).to.deep.equal(quick.revs);
     },
   );
-
-  it('a client that is still reading a large revision is not stalled', () => {
-    const fixture = new WatchFixture();
-    const reader = Object.assign(new Reader(1), { isReceivingLargeRevision: true });
-    fixture.request(reader, watchAll);
-    for (let rev = 1; rev <= 20; rev += 1) {
-      fixture.set('/a', 'x'.repeat(500_000));
-      fixture.manualClock.run();
-    }
-    fixture.manualClock.time += 4_000;
-    fixture.watches.sweep();
-    expect(reader.closed).to.equal(undefined);
-  });
 
   it('a watch that starts at an earlier revision gets a progress message when it has caught up', () => {
     const fixture = new WatchFixture();
@@ -619,8 +619,8 @@ describe('watches', () => {
     fixture.manualClock.run();
     expect(caughtUpProgress).to.deep.equal([{ ok: true, rev: 3 }]);
     expect(slowProgress).to.deep.equal([]);
-    slow.read(2);
     fixture.set('/a');
+    slow.read(1);
     fixture.manualClock.run();
     expect(slowProgress).to.deep.equal([]);
     slow.read(10);
@@ -651,15 +651,18 @@ describe('incremental encoding of a large revision for watches', () => {
     const fixture = new WatchFixture();
     const steps: number[] = [];
     const readers = [0, 1, 2].map(index => {
-      const reader: Reader = Object.assign(new Reader(), {
-        *prepare() {
-          for (let step = 0; step < ENCODING_STEPS; step += 1) {
-            steps.push(index);
-            yield;
-            onStep(reader, index);
-          }
-        },
-      });
+      const reader = new Reader();
+      const send = reader.push.bind(reader);
+      function* encode(notifications: readonly Notification[], watch?: number): Work<void> {
+        for (let step = 0; step < ENCODING_STEPS; step += 1) {
+          steps.push(index);
+          onStep(reader, index);
+          yield;
+        }
+        send(notifications, watch);
+      }
+      reader.push = (notifications, watch) =>
+        (notifications[0]?.revision?.isLarge ? encode : send)(notifications, watch);
       return reader;
     });
     for (let n = 0; n < KEY_COUNT; n += 1) apply(fixture.store, { op: 'set', key: `/${n}`, value: '' });
@@ -721,18 +724,17 @@ describe('watches of a saturated node', () => {
       this.#interval = interval;
     }
 
-    override push(notification: Notification, watch?: number): void {
-      if (notification.revision === undefined) super.push(notification, watch);
-      else {
-        this.received.push(notification.revision.rev);
-        this.capacity -= 1;
-      }
+    override push(notifications: readonly Notification[], watch?: number): Work<void> | undefined {
+      if (notifications[0]?.revision === undefined) return super.push(notifications, watch);
+      for (const { revision } of notifications) this.received.push(Number(revision?.rev));
+      this.capacity -= notifications.length;
+      return undefined;
     }
 
     poll(now: number): void {
       if (now - this.#readAt < this.#interval) return;
       this.#readAt = now;
-      this.read(1);
+      this.read(Math.min(1, this.capacity + 1));
     }
   }
 
@@ -747,10 +749,10 @@ describe('watches of a saturated node', () => {
     const result = { pausedMs: 0, maxCharacters: 0 };
     while (store.rev < lastRev) {
       const before = store.rev;
-      state.commit = Math.min(before + writers, lastRev);
-      while (store.rev < Math.min(before + 30, state.commit) && watches.dispatchBeforeApply()) {
+      state.commitIndex = Math.min(before + writers, lastRev);
+      while (store.rev < Math.min(before + 30, state.commitIndex) && watches.dispatchBeforeApply()) {
         apply(store, { op: 'set', key: `/${store.rev % 10}`, value: VALUE });
-        state.applied = store.rev;
+        state.lastApplied = store.rev;
         manualClock.time += 0.5;
         result.maxCharacters = Math.max(result.maxCharacters, store.history.characters);
       }
@@ -758,6 +760,7 @@ describe('watches of a saturated node', () => {
         manualClock.time += 0.25;
         result.pausedMs += 0.25;
       }
+      for (const fire of manualClock.timers.splice(0)) fire();
       watches.afterReadyCycle();
       for (const reader of readers) reader.poll(manualClock.time);
       manualClock.run();
@@ -802,7 +805,7 @@ describe('watches of a saturated node', () => {
     const nonReader = new TimedReader(Number.POSITIVE_INFINITY);
     const fixture = fixtureWith([nonReader]);
     const { pausedMs, maxCharacters } = saturate(fixture, [nonReader], 600);
-    fixture.manualClock.time += 4_000;
+    nonReader.isStalled = true;
     fixture.watches.sweep();
     expect(pausedMs).to.equal(0);
     expect(maxCharacters).to.be.at.most(2 * HISTORY.characters + 2 * VALUE.length);
@@ -851,22 +854,11 @@ describe('watches of a saturated node', () => {
     expect(reader.received.length).to.be.greaterThan(950);
   });
 
-  longIt('a slow watcher cannot make a follower’s lag grow without bound', () => {
-    const pacing = new WatchPacing();
-    const pausesAt = (step: number) =>
-      pacing.pause(
-        { commit: 100 * (step + 1), applied: step, isAwaited: false },
-        0,
-        step * MAX_APPLY_DELAY_MS,
-      );
-    expect([0, 1, 2, 3].map(pausesAt)).to.deep.equal([true, true, false, false]);
-  });
-
   longIt('the watches of one connection share that connection’s send capacity', () => {
     const fixture = new WatchFixture();
     const reader = new Reader(0);
     for (let count = 0; count < 2; count += 1) fixture.request(reader, watchAll);
-    for (let rev = 1; rev <= 10; rev += 1) fixture.set('/a');
+    for (let rev = 1; rev <= 10; rev += 1) fixture.set('/a', LONG);
     for (let count = 0; count < 4; count += 1) {
       reader.read(1);
       fixture.manualClock.run();
@@ -889,20 +881,20 @@ describe('finding the watches of a changed key', () => {
     const groups = new WatchGroups();
     const keys = ['', '/', '/a', '/a/b', '/a/b/c', '/b', '/é'];
     const selections = keys.flatMap(text =>
-      [false, true].flatMap(prev => [
-        { key: undefined, prefix: text, prev },
-        { key: text, prefix: '', prev },
+      [false, true].flatMap((prev): WatchSelection[] => [
+        { op: 'watch', prefix: text, prev },
+        { op: 'watch', key: text, prev },
       ]),
     );
     const allGroups = selections.map(selection => groups.getOrCreate(selection));
     expect(new Set(allGroups).size).to.equal(selections.length);
     const events = keys.slice(1).map(removed);
     const { concerned } = affectedGroups(groups, events);
-    for (const [index, { key: only, prefix }] of selections.entries()) {
+    for (const [index, { key: only, prefix = '' }] of selections.entries()) {
       const expected = events.filter(({ key }) =>
         only === undefined ? key.startsWith(prefix) : key === only,
       );
-      const group = allGroups[index] ?? groups.getOrCreate({ key: only, prefix, prev: false });
+      const group = allGroups[index] ?? groups.cluster;
       expect(concerned.get(group) ?? []).to.deep.equal(expected);
     }
     for (const group of allGroups) groups.release(group);
@@ -912,13 +904,13 @@ describe('finding the watches of a changed key', () => {
   it('the watch lookup runs in short steps, however many prefixes are watched', () => {
     const groups = new WatchGroups();
     for (let length = 0; length < 1_000; length += 1)
-      groups.getOrCreate({ key: undefined, prefix: `${'a'.repeat(length)}b`, prev: false });
+      groups.getOrCreate({ op: 'watch', prefix: `${'a'.repeat(length)}b` });
     const events = Array.from({ length: 1_000 }, (_, index) => removed(`${'a'.repeat(1_000)}${index}`));
     expect(affectedGroups(groups, events).steps).to.be.above(50);
   });
 });
 
-describe('watches of a client that takes batches', () => {
+describe('large groups of watches', () => {
   const openMany = (fixture: WatchFixture, count: number, prefixOf = (_: number) => '') =>
     Array.from({ length: count }, (_, index) => {
       const reader = new StreamReader();
@@ -943,7 +935,7 @@ describe('watches of a client that takes batches', () => {
       fixture.set(key);
       fixture.manualClock.run();
     }
-    for (const { revs, batches } of readers) expect([revs, batches]).to.deep.equal([[1, 2, 3], []]);
+    for (const { revs, batches } of readers) expect([revs, batches.length]).to.deep.equal([[1, 2, 3], 3]);
   });
 
   it('a compaction waits for the batches of a group that keeps up', () => {

@@ -40,7 +40,7 @@ describe(
     const lock = (lease = 31) => lockService()('Lock', { name: 'l', lease }, call);
     const push = async (...events: object[]) => {
       await advance(1);
-      node.clients.findLast(Boolean).push({ fields: { events } });
+      node.clients.findLast(Boolean).push([{ fields: { events } }]);
       await advance(1);
     };
     async function lockAndCancel(lease?: number): Promise<void> {
@@ -213,7 +213,7 @@ describe(
       it('their watches pause at 64 unread events, and resume when one is read', async () => {
         const events = new KeyEvents(node, call);
         events.setListener(listener);
-        events.push({ fields: { events: Array(64).fill({}) } } as Any);
+        events.push([{ fields: { events: Array(64).fill({}) } } as Any]);
         expect(events).to.include({ isFull: true, isClosed: false });
         for (const _ of [1, 2]) await events.next();
         expect([events.isFull, notices]).to.deep.equal([false, ['drain']]);
@@ -235,7 +235,7 @@ describe(
           const events = new KeyEvents(node, call);
           const next = outcomeOf(events.next());
           for (const each of [code, 'BUSY'] as const)
-            events.push({ fields: { closed: failure(each, 'why') } } as Any);
+            events.push([{ fields: { closed: failure(each, 'why') } } as Any]);
           expect(await next).to.include(text);
         }
       });

@@ -23,11 +23,10 @@ const small = (rev: number, ...keys: string[]) => ({
   fields: { rev, events: keys.map(key => setEvent(key, rev)) },
 });
 /** A large revision, with a chunk for each key. */
-const large = (rev: number, characters: number, ...keys: string[]) => ({
-  isLarge: true,
-  revision: { rev, characters, chunks: () => keys.map(key => ({ events: [setEvent(key, rev)] })) },
+const large = (rev: number, bytes: number, ...keys: string[]) => ({
+  revision: { rev, bytes, isLarge: true, chunks: () => keys.map(key => ({ events: [setEvent(key, rev)] })) },
 });
-const MAX_KEPT_CHARACTERS = 16_777_216;
+const MAX_KEPT_BYTES = 16_777_216;
 
 describe(
   'an etcd watch stream on a scripted node',
@@ -59,18 +58,18 @@ describe(
     const create = (fields: object = {}) => request({ createRequest: { key: 'a', ...fields } });
     const keysOf = (messages: Any[]) =>
       messages.map(({ events }) => events.map(({ kv }: Any) => kv.key).join(''));
-    const pushLarge = (notification: object, number = 1) => {
-      Array.from(stream.prepare(notification, number));
-      stream.push(notification, number);
-    };
+    /** Returns the number of steps that the encoding took. */
+    const pushLarge = (notification: object, number = 1) =>
+      [...(stream.push([notification], number) ?? [])].length;
 
-    it('it has the identity of its call, and accepts early acknowledgements and revisions of any size', () => {
-      expect(stream).to.include({
-        identity: call.identity,
-        allowsEarlyAck: true,
-        acceptsAnyRevisionSize: true,
+    it('it accepts early acknowledgements and revisions of any size, and is stalled when its call is', () => {
+      expect(stream.watchTerms).to.deep.equal({
+        ack: 'before barrier',
+        maxRevisionCharacters: Number.POSITIVE_INFINITY,
       });
-      expect(stream).to.include({ isFull: false, isClosed: false, isReceivingLargeRevision: false });
+      expect(stream).to.include({ isFull: false, isClosed: false, isStalled: false });
+      call.isStalled = true;
+      expect(stream.isStalled).to.equal(true);
     });
 
     it('assigned ids count up, and skip those that the client has chosen', async () => {
@@ -115,8 +114,8 @@ describe(
       await create({ key: 'b', rangeEnd: 'd' });
       await create({ key: 'b', rangeEnd: '\0' });
       await create({ key: '\0', rangeEnd: '\0' });
-      for (const number of [1, 2, 3]) stream.push(small(8, '', 'a', 'b', 'c', 'd'), number);
-      stream.push(small(9, 'a'), 1);
+      for (const number of [1, 2, 3]) stream.push([small(8, '', 'a', 'b', 'c', 'd')], number);
+      stream.push([small(9, 'a')], 1);
       const messages = await read();
       expect(keysOf(messages)).to.deep.equal(['bc', 'bcd', 'abcd']);
       expect(messages[2].events).to.have.length(5);
@@ -126,12 +125,11 @@ describe(
       node.on('watch', rejection('FUTURE_REV', { rev: REV }), { watch: 1 });
       await create({ startRevision: 10, progressNotify: true });
       expect(node.sent('watch').map(({ from }) => from)).to.deep.equal([10, 8]);
-      stream.push(small(9, 'a'), 1);
-      stream.push({ fields: { rev: 9, progress: true } }, 1);
-      expect([...stream.prepare(large(9, 1, 'a'), 1)], 'nothing is encoded').to.deep.equal([]);
-      stream.push(large(9, 1, 'a'), 1);
-      stream.pushBatch([small(9, 'a'), small(10, 'b')], 1);
-      stream.pushBatch([small(10, 'c'), small(11, 'd'), small(12, 'e')], 1);
+      stream.push([small(9, 'a')], 1);
+      stream.push([{ fields: { rev: 9, progress: true } }], 1);
+      expect(pushLarge(large(9, 1, 'a')), 'nothing is encoded').to.equal(0);
+      stream.push([small(9, 'a'), small(10, 'b')], 1);
+      stream.push([small(10, 'c'), small(11, 'd'), small(12, 'e')], 1);
       const messages = await read();
       expect(keysOf(messages)).to.deep.equal(['b', 'cde']);
       expect(messages.map(({ header }) => header.revision)).to.deep.equal([10, 12]);
@@ -142,9 +140,9 @@ describe(
     it('watches of the same keys share the converted events', async () => {
       await create();
       await create();
-      const [one, several] = [small(8, 'a'), [small(9, 'a'), small(10, 'a')]];
+      const [one, several] = [[small(8, 'a')], [small(9, 'a'), small(10, 'a')]];
       for (const number of [1, 2]) stream.push(one, number);
-      for (const number of [1, 2]) stream.pushBatch(several, number);
+      for (const number of [1, 2]) stream.push(several, number);
       const [first, second, third, fourth] = await read();
       expect(first.events).to.equal(second.events);
       expect(third.events).to.equal(fourth.events);
@@ -194,7 +192,10 @@ describe(
         node.compactTo(compactedRev);
         await create({ startRevision, prevKv: true });
         const events = [setEvent('a', startRevision, { prev: entryOf('a') })];
-        stream.push({ fields: { rev: startRevision, events } }, node.sent('watch').length);
+        stream.push(
+          [{ revision: { rev: startRevision }, fields: { rev: startRevision, events } }],
+          node.sent('watch').length,
+        );
         hasPrevious.push('prevKv' in (await read())[0].events[0]);
       }
       expect(hasPrevious).to.deep.equal([true, false, true, false, true]);
@@ -205,8 +206,8 @@ describe(
       await create();
       const cancel = { cancelRequest: { watchId: 0 } };
       expect(await request(cancel)).to.deep.equal([{ header: HEADER, watchId: 0, canceled: true }]);
-      stream.push(small(8, 'a'), 1);
-      stream.pushBatch([small(9, 'a')], 1);
+      stream.push([small(8, 'a')], 1);
+      stream.push([small(9, 'a')], 1);
       pushLarge(large(10, 1, 'a'));
       expect([await request(cancel), await request({})]).to.deep.equal([[], []]);
       expect(node.sent('unwatch')).to.deep.equal([{ op: 'unwatch', watch: 1 }]);
@@ -215,11 +216,11 @@ describe(
 
     it('a watch that the node closes is cancelled with the reason, and its id is free again', async () => {
       await create({ watchId: 5 });
-      stream.push({ fields: { closed: failure('COMPACTED', 'why', { compacted: 4 }) } }, 1);
+      stream.push([{ fields: { closed: failure('COMPACTED', 'why', { compacted: 4 }) } }], 1);
       const canceled = { header: HEADER, watchId: 5, canceled: true };
       expect(await read()).to.deep.equal([{ ...canceled, compactRevision: 5 }]);
       await create({ watchId: 5 });
-      stream.push({ fields: { closed: failure('DENIED', 'why') } }, 2);
+      stream.push([{ fields: { closed: failure('DENIED', 'why') } }], 2);
       expect(await read()).to.deep.equal([{ ...canceled, cancelReason: 'etcdserver: permission denied' }]);
     });
 
@@ -227,8 +228,8 @@ describe(
       it(`a watch that is closed with ${code} ends the stream, so that the client resumes it`, async () => {
         await create();
         await create();
-        stream.push({ fields: { closed: failure(code, 'why') } }, 1);
-        stream.push(small(8, 'a'), 2);
+        stream.push([{ fields: { closed: failure(code, 'why') } }], 1);
+        stream.push([small(8, 'a')], 2);
         expect(await read()).to.deep.equal([]);
         expect(call.endings).to.deep.equal(['UNAVAILABLE: why']);
         expect(call.connection.receivers.size).to.equal(0);
@@ -237,7 +238,7 @@ describe(
     it('the stream ends once if the headers of its cancellations cannot be fetched', async () => {
       node.on('ping', rejection('NO_LEADER'));
       for (const number of [1, 2]) await create({ watchId: number });
-      for (const number of [1, 2]) stream.push({ fields: { closed: failure('DENIED', 'why') } }, number);
+      for (const number of [1, 2]) stream.push([{ fields: { closed: failure('DENIED', 'why') } }], number);
       await read();
       expect(call.endings).to.deep.equal(['UNAVAILABLE: etcdserver: no leader']);
     });
@@ -268,7 +269,7 @@ describe(
     it('only a watch that asked for progress notifications gets them', async () => {
       await create();
       await create({ progressNotify: true });
-      for (const number of [1, 2]) stream.push({ fields: { rev: 9, progress: true } }, number);
+      for (const number of [1, 2]) stream.push([{ fields: { rev: 9, progress: true } }], number);
       expect(await read()).to.deep.equal([{ header: { revision: 9 }, watchId: 1 }]);
     });
 
@@ -297,10 +298,11 @@ describe(
       await create();
       const value = 'x'.repeat(800_000);
       const notification = {
+        revision: { rev: 8 },
         fields: { rev: 8, events: ['a', 'b', 'c'].map(key => setEvent(key, 8, { value })) },
       };
-      for (const number of [1, 2]) stream.push(notification, number);
-      stream.push(small(9, 'd'), 1);
+      for (const number of [1, 2]) stream.push([notification], number);
+      stream.push([small(9, 'd')], 1);
       const messages = await read();
       expect(keysOf(messages)).to.deep.equal(['a', 'b', 'c', 'abc', 'd']);
       expect(messages.map(({ fragment }) => fragment)).to.deep.equal([
@@ -312,19 +314,17 @@ describe(
       ]);
     });
 
-    it('a large revision that is kept in encoded form is written at once, and only once', async () => {
+    it('a large revision that is kept in encoded form is written in the last step', async () => {
       await create();
-      const revision = large(8, MAX_KEPT_CHARACTERS, 'a', 'b');
-      pushLarge(revision);
+      const revision = large(8, MAX_KEPT_BYTES, 'a', 'b');
+      for (const _ of stream.push([revision], 1)) expect(call.messages).to.deep.equal([]);
       const message = { header: { revision: 8 }, watchId: 0, bytes: 2, chunks: ['a', 'b'] };
       expect(call.messages).to.deep.equal([message]);
-      stream.push(revision, 1);
-      expect(await read()).to.deep.equal([message]);
     });
 
     it('a larger revision is written at the client’s pace, and so are the large revisions behind it', async () => {
       await create();
-      pushLarge(large(8, MAX_KEPT_CHARACTERS + 1, 'a', 'b'));
+      pushLarge(large(8, MAX_KEPT_BYTES + 1, 'a', 'b'));
       pushLarge(large(9, 1, 'c'));
       expect(call.messages).to.deep.equal([]);
       expect(call.paced.map(steps => [...steps].length)).to.deep.equal([2, 1]);
@@ -350,7 +350,7 @@ describe(
     it('a large revision is encoded in steps, once for all unfiltered watches with the same encoding', async () => {
       await create();
       const revision = large(8, 1, 'a', 'b');
-      const countSteps = () => [...stream.prepare(revision, 1)].length;
+      const countSteps = () => pushLarge(revision);
       expect([countSteps(), countSteps()]).to.deep.equal([2, 0]);
       call.encoding = 'other';
       expect(countSteps()).to.equal(2);

@@ -164,7 +164,7 @@ describe(
       const listener = { onDrain: () => (hasDrained = true), onClose: () => {}, onShutDown: () => {} };
       reader?.setListener(listener);
       client.socket.pause();
-      reader?.push(new Notification({}, parts), 1);
+      reader?.push([new Notification({}, parts)], 1);
       service.reply(0);
       expect(reader?.isFull).to.equal(true);
       await waitForPending(2);
@@ -186,7 +186,7 @@ describe(
         await waitForPending(1);
         client.socket.pause();
         const reader = service.pending[0]?.responder.client;
-        reader?.push(new Notification({}, new Array<string>(320).fill('x'.repeat(65_536))), 1);
+        reader?.push([new Notification({}, new Array<string>(320).fill('x'.repeat(65_536)))], 1);
         await advance(IDLE_TIMEOUT_MS - 100);
         expect(reader?.isClosed).to.equal(false);
         await advance(500);

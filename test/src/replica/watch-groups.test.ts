@@ -1,26 +1,12 @@
 import { expect } from 'chai';
-import {
-  charactersOf,
-  MAX_BACKLOG_CHARACTERS,
-  WatchGroup,
-  WatchGroups,
-} from '../../../src/replica/watcher.ts';
-import { EVENT_CHARACTERS, type KeyEvent } from '../../../src/state/history.ts';
+import { WatchGroup, WatchGroups } from '../../../src/replica/watch-groups.ts';
+import type { KeyEvent } from '../../../src/state/history.ts';
 import { runToCompletion } from '../../../src/state/work.ts';
 
 const removed = (key: string): KeyEvent => ({ key, entry: undefined, prev: undefined });
-const ALL = { key: undefined, prefix: '', prev: false };
+const ALL = { op: 'watch', prefix: '' } as const;
 
-describe('watchers and their groups', () => {
-  it('the size of events includes previous values only on request, and is at most half of the backlog limit', () => {
-    const event = { key: '/a', entry: { value: 'new' }, prev: { value: 'older' } } as KeyEvent;
-    expect([false, true].map(prev => charactersOf([event, event], prev))).to.deep.equal(
-      [5, 10].map(n => 2 * (EVENT_CHARACTERS + n)),
-    );
-    const huge = { key: '', entry: { value: { length: MAX_BACKLOG_CHARACTERS * 0.75 } } } as KeyEvent;
-    expect(charactersOf([huge], false)).to.equal(MAX_BACKLOG_CHARACTERS / 2);
-  });
-
+describe('groups of watchers', () => {
   it('a group selects its events in steps of 1,024', () => {
     const pausesFor = (count: number) =>
       [...new WatchGroup(ALL).select(Array(count).fill(removed('/a')))].length;
