@@ -485,8 +485,10 @@ export class Store {
     // Fast path: most writes overwrite a key without changing its owner.
     if (before !== undefined && after !== undefined && before.owner === after.owner) {
       const [newValue, oldValue] = [after.entry.value, before.entry.value];
-      this.#adjustMemory(key, before.entry, -1);
-      this.#adjustMemory(key, after.entry, 1);
+      // The size of the key cancels out, except for a pin.
+      const bytesOfKey = this.pins.size > 0 ? stringBytes(key) : 0;
+      this.#adjustMemory(bytesOfKey, before.entry, -1);
+      this.#adjustMemory(bytesOfKey, after.entry, 1);
       if (after.owner > 0) this.quotaUsage.addKeys(after.owner, 0, utf8Bytes(newValue) - utf8Bytes(oldValue));
     } else {
       if (before !== undefined) this.#adjustUsage(key, before, -1);
@@ -503,15 +505,15 @@ export class Store {
   }
 
   #adjustUsage(key: string, { entry, owner }: HashedEntry, sign: 1 | -1): void {
-    this.#adjustMemory(key, entry, sign);
+    this.#adjustMemory(stringBytes(key), entry, sign);
     if (this.#parts.countedPolicies?.size && this.policies.keepVersionsOf(key) > 0)
       this.#parts.versionedKeys += sign;
     if (owner > 0) this.quotaUsage.addKeys(owner, sign, sign * (keyBytes(key) + utf8Bytes(entry.value)));
   }
 
-  #adjustMemory(key: string, { value, mod, lease }: Entry, sign: 1 | -1): void {
+  #adjustMemory(bytesOfKey: number, { value, mod, lease }: Entry, sign: 1 | -1): void {
     const objectBytes = OBJECT_BYTES.key + (lease === undefined ? 0 : OBJECT_BYTES.attachment);
-    const bytes = sign * (objectBytes + stringBytes(key) + entryBytes(value));
+    const bytes = sign * (objectBytes + bytesOfKey + entryBytes(value));
     this.#parts.keyBytes += bytes;
     if (this.pins.size > 0) for (const pin of this.pins) if (mod <= pin.copy.rev) pin.sharedKeyBytes += bytes;
   }
