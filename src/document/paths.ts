@@ -1,4 +1,4 @@
-import { allowsType, type Shape, trimName } from './shape.ts';
+import { allowsType, type Shape } from './shape.ts';
 
 /** One level of a path. */
 export interface PathStep {
@@ -28,11 +28,8 @@ export function pathOf(prefix: string, key: string): string {
  * room for the path only that way: in a map of strings, `example.com/team` is one name.
  */
 export function splitPath(path: string, root: Shape): PathStep[] {
-  if (!path.includes('/')) {
-    const name = root.declaredName(path) ?? path;
-    const shape = root.member(name);
-    if (shape.types?.size !== 0) return [{ name, shape, end: path.length }];
-  }
+  const nested = splitAtEachSlash(path, root);
+  if (nested !== undefined) return nested;
   let deadEnds = 0;
   function search(parent: Shape, start: number): PathStep[] | undefined {
     for (const step of possibleSteps(path, start, parent)) {
@@ -47,6 +44,30 @@ export function splitPath(path: string, root: Shape): PathStep[] {
     return undefined;
   }
   return search(root, 0) ?? firstSplit(path, root);
+}
+
+/** A fast path for what the search tries first. Undefined if that does not fit, or a declared name may have a slash. */
+function splitAtEachSlash(path: string, root: Shape): PathStep[] | undefined {
+  const steps: PathStep[] = [];
+  let last = { shape: root, end: -1 };
+  for (const segment of path.split('/')) {
+    const start = last.end + 1;
+    const declared = last.shape.declaredName(segment);
+    const end = start + segment.length;
+    if (declared === undefined && end < path.length && declaresLongerName(path, start, last.shape)) return undefined;
+    const name = declared ?? segment;
+    const step = { name, shape: last.shape.member(name), end };
+    const { types } = step.shape;
+    if (end < path.length ? !allowsType(types, 'object') : types?.size === 0) return undefined;
+    steps.push(step);
+    last = step;
+  }
+  return steps;
+}
+
+function declaresLongerName(path: string, start: number, parent: Shape): boolean {
+  for (const [text] of leadingNames(path, start)) if (parent.declaredName(text) !== undefined) return true;
+  return false;
 }
 
 /** The shape at a path. */
@@ -90,6 +111,6 @@ function* leadingNames(path: string, start: number): Generator<[name: string, en
     const slash = path.indexOf('/', end + 1);
     end = slash === -1 ? path.length : slash;
     const name = path.slice(start, end);
-    if (count === 0 || trimName(name) === name) yield [name, end];
+    if (count === 0 || !(name.startsWith('/') || name.endsWith('/'))) yield [name, end];
   }
 }

@@ -29,6 +29,7 @@ interface Sources {
   readonly isCounted: boolean;
 }
 
+const OTHER_NAMES = Symbol('other names');
 const MAX_CACHED_SHAPES = 10_000;
 const WORK_PER_SUBSCHEMA = 10;
 
@@ -40,7 +41,7 @@ export class SchemaShape implements Shape {
   readonly #context: Context;
   readonly #sources: Sources;
   #object: ObjectRules | undefined;
-  #members: Map<string, SchemaShape> | undefined;
+  #members: Map<string | symbol, SchemaShape> | undefined;
 
   static of(root: Subschema, meter: Meter): SchemaShape {
     const context = { meter, cacheableShapes: MAX_CACHED_SHAPES };
@@ -71,10 +72,13 @@ export class SchemaShape implements Shape {
   }
 
   member(name: string): SchemaShape {
-    const cached = this.#members?.get(name);
-    if (cached !== undefined) return cached;
     const context = this.#context;
-    const { certain, possible, names, countedNames, countsAllNames } = this.#objectRules;
+    const { certain, possible, names, countedNames, countsAllNames, hasPatterns } = this.#objectRules;
+    const isNamed = countedNames.has(name) || names.has(name.includes('/') ? trimName(name) : name);
+    // Without patterns, all names that the schema does not mention have the same shape.
+    const cacheKey = isNamed || hasPatterns ? name : OTHER_NAMES;
+    const cached = this.#members?.get(cacheKey);
+    if (cached !== undefined) return cached;
     const schemasIn = (parents: readonly Subschema[]) => {
       context.meter.charge(WORK_PER_SUBSCHEMA * parents.length);
       return parents.flatMap(parent => propertySchemasOf(parent, name, context.meter));
@@ -90,10 +94,10 @@ export class SchemaShape implements Shape {
       ...sources,
       isCounted: countsAllNames || countedNames.has(name),
     });
-    if (context.cacheableShapes > 0 && names.get(trimName(name)) === name) {
+    if (context.cacheableShapes > 0 && (isNamed || !hasPatterns)) {
       context.cacheableShapes -= 1;
       this.#members ??= new Map();
-      this.#members.set(name, member);
+      this.#members.set(cacheKey, member);
     }
     return member;
   }
@@ -121,6 +125,7 @@ export class SchemaShape implements Shape {
       names: new Map(declared.map(name => [trimName(name), name])),
       countedNames: new Set(counted),
       countsAllNames: all.some(countsAllNames),
+      hasPatterns: all.some(({ patternProperties }) => patternProperties !== undefined),
     };
     return this.#object;
   }
@@ -143,6 +148,7 @@ interface ObjectRules {
   readonly names: ReadonlyMap<string, string>;
   readonly countedNames: ReadonlySet<string>;
   readonly countsAllNames: boolean;
+  readonly hasPatterns: boolean;
 }
 
 /** The names whose presence a subschema tests. */
