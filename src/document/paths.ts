@@ -54,7 +54,8 @@ function splitAtEachSlash(path: string, root: Shape): PathStep[] | undefined {
     const start = last.end + 1;
     const declared = last.shape.declaredName(segment);
     const end = start + segment.length;
-    if (declared === undefined && end < path.length && declaresLongerName(path, start, last.shape)) return undefined;
+    if (declared === undefined && end < path.length && declaresLongerName(path, start, last.shape))
+      return undefined;
     const name = declared ?? segment;
     const step = { name, shape: last.shape.member(name), end };
     const { types } = step.shape;
