@@ -13,9 +13,9 @@ export type WatcherState =
   | { readonly is: 'live' }
   /**
    * It has missed a dispatch. `matchedBytes` is its group's count when it last got events. `batch` is a large revision
-   * that it has yet to be sent.
+   * that it has yet to be sent, which it holds until its client stalls.
    */
-  | { readonly is: 'lagging'; readonly matchedBytes: number; readonly batch?: WatchBatch | undefined }
+  | { readonly is: 'lagging'; readonly matchedBytes: number; batch?: WatchBatch | undefined }
   | { readonly is: 'closed' };
 
 /** A cursor over the history. It buffers no events, since the history has them. */

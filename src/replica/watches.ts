@@ -294,12 +294,11 @@ export class Watches {
       const hasCredit = this.#pacing.hasCredit(client);
       for (const watcher of watchers) {
         const { state, group, nextRev, openedRev } = watcher;
-        if (
-          isStalled &&
-          state.is === 'lagging' &&
-          group.matchedBytes - state.matchedBytes > MAX_BACKLOG_BYTES
-        )
-          this.#registry.close(watcher, slowConsumerFailure(nextRev));
+        if (isStalled && state.is === 'lagging') {
+          state.batch = undefined;
+          if (group.matchedBytes - state.matchedBytes > MAX_BACKLOG_BYTES)
+            this.#registry.close(watcher, slowConsumerFailure(nextRev));
+        }
         // A watcher that holds its next revision needs only the later ones.
         const rev = state.is === 'lagging' && state.batch !== undefined ? nextRev : nextRev - 1;
         if (isStalled || rev < history.compacted) continue;

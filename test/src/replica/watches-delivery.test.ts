@@ -98,6 +98,18 @@ describe('the delivery of revisions to watches', () => {
     expect(client.log).to.equal('1');
   });
 
+  it('a watch holds a large revision beyond the history, unless its client stalls', () => {
+    keepRevisions(1);
+    const [slow, stopped] = [watching(new FakeClient(1)), watching(new FakeClient(1))];
+    for (const client of [slow, stopped]) watching(client);
+    node.write(1, { length: 9_000_000, toJSON: () => '' } as unknown as string);
+    stalled(stopped);
+    node.write(1, '', '/b');
+    for (const client of [slow, stopped]) client.read();
+    node.clock.run();
+    expect([slow.log, stopped.log]).to.deep.equal(['1 1 2 2', '1 SLOW_CONSUMER 2']);
+  });
+
   it('the revision that finds a client full counts towards its backlog, and is not serialised for it', () => {
     const client = watching(stalled(new FakeClient(0)));
     const unreadable = { length: HUGE.length, toJSON: () => expect.fail('the value was serialised') };
