@@ -3,21 +3,13 @@ import type { Revision } from '../state/history.ts';
 import type { Work } from '../state/store.ts';
 import type { ReplicaContext } from './context.ts';
 import { bytesOfEvents, EventSerializer } from './event-serializer.ts';
-import type { WatchGroup } from './watch-groups.ts';
+import type { WatchBatch, WatchGroup } from './watcher.ts';
 
 /** The limits of a batch. Only its first revision may exceed them, and is then alone in it. */
 const MAX_BATCH_BYTES = 65_536;
 const MAX_SCANNED_EVENTS = 1_024;
 const MAX_CACHED_BYTES = 2_097_152;
 const LONG_BATCH_TTL_MS = 5_000;
-
-/** The notifications of a group for the revisions from `firstRev` up to but excluding `nextRev`. There may be none. */
-export interface WatchBatch {
-  readonly firstRev: number;
-  readonly nextRev: number;
-  readonly notifications: readonly Notification[];
-  readonly bytes: number;
-}
 
 /**
  * Reads the history in batches. The watchers of a group that are at the same revision get the same batch, so it is

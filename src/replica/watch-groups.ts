@@ -1,43 +1,8 @@
 import type { KeyEvent, Revision } from '../state/history.ts';
 import type { Work } from '../state/store.ts';
-import { hasPrefix, stemOfPrefix } from '../wire/binary-key.ts';
-import type { RequestOf } from '../wire/ops.ts';
-import type { Watcher } from './watcher.ts';
+import { stemOf, WatchGroup, type WatchSelection } from './watcher.ts';
 
-const EVENTS_PER_STEP = 1_024;
 const KEY_CHARACTERS_PER_STEP = 16_384;
-
-/** What a watch selects: a key, a prefix or the cluster, and the optional fields of its events. */
-export type WatchSelection = Pick<RequestOf<'watch'>, 'op' | 'key' | 'prefix' | 'cluster' | 'prev' | 'who'>;
-
-/** The watchers that have the same selection, and so can share notifications. */
-export class WatchGroup {
-  readonly selection: WatchSelection;
-  /** The string with which every selected key starts. */
-  readonly stem: string;
-  readonly includes: (key: string) => boolean;
-  readonly watchers = new Set<Watcher>();
-  /** The running total of the events that were dispatched to this group. */
-  matchedBytes = 0;
-
-  constructor(selection: WatchSelection) {
-    const { key, prefix } = selection;
-    this.selection = selection;
-    this.stem = stemOf(selection);
-    this.includes = prefix === undefined ? other => other === key : other => hasPrefix(other, prefix);
-  }
-
-  /** Returns the events of a revision that match the group's selection. */
-  *select(revision: Revision): Work<Revision> {
-    const events: KeyEvent[] = [];
-    for (let index = 0; index < revision.length; index += 1) {
-      const event = revision[index] as KeyEvent;
-      if (this.includes(event.key)) events.push(event);
-      if (index % EVENTS_PER_STEP === EVENTS_PER_STEP - 1) yield;
-    }
-    return events;
-  }
-}
 
 /**
  * An event's groups are looked up by the hash of each prefix of its key, so its cost grows with the key's length, not
@@ -96,10 +61,6 @@ function addTo<Key, Item>(lists: Map<Key, Item[]>, key: Key, item: Item): void {
   const list = lists.get(key);
   if (list === undefined) lists.set(key, [item]);
   else list.push(item);
-}
-
-function stemOf({ key, prefix = '' }: WatchSelection): string {
-  return key ?? stemOfPrefix(prefix);
 }
 
 function isSameSelection(a: WatchSelection, b: WatchSelection): boolean {

@@ -1,7 +1,7 @@
 import type { Client } from '../ports/requests.ts';
 import type { ReplicaContext } from './context.ts';
 import type { Reads } from './reads.ts';
-import type { WatchBatch } from './watch-batches.ts';
+import type { WatchBatch } from './watcher.ts';
 
 /** How much of the history, in its own unit, a client that is still reading may lag before the node pauses. */
 const MAX_LAG_CHARACTERS = 2_097_152;

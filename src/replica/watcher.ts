@@ -1,6 +1,10 @@
-import type { Client } from '../ports/requests.ts';
-import type { WatchBatch } from './watch-batches.ts';
-import type { WatchGroup } from './watch-groups.ts';
+import type { Client, Notification } from '../ports/requests.ts';
+import type { KeyEvent, Revision } from '../state/history.ts';
+import type { Work } from '../state/store.ts';
+import { hasPrefix, stemOfPrefix } from '../wire/binary-key.ts';
+import type { RequestOf } from '../wire/ops.ts';
+
+const EVENTS_PER_STEP = 1_024;
 
 export type WatcherState =
   /** The reply with its id has not been sent yet, so nothing may be pushed. */
@@ -35,4 +39,48 @@ export interface Watcher {
   /** The last revision with events that it was sent; 0 if none. */
   sentRev: number;
   notifiedAt: number;
+}
+
+/** The notifications of a group for the revisions from `firstRev` up to but excluding `nextRev`. There may be none. */
+export interface WatchBatch {
+  readonly firstRev: number;
+  readonly nextRev: number;
+  readonly notifications: readonly Notification[];
+  readonly bytes: number;
+}
+
+/** What a watch selects: a key, a prefix or the cluster, and the optional fields of its events. */
+export type WatchSelection = Pick<RequestOf<'watch'>, 'op' | 'key' | 'prefix' | 'cluster' | 'prev' | 'who'>;
+
+/** The watchers that have the same selection, and so can share notifications. */
+export class WatchGroup {
+  readonly selection: WatchSelection;
+  /** The string with which every selected key starts. */
+  readonly stem: string;
+  readonly includes: (key: string) => boolean;
+  readonly watchers = new Set<Watcher>();
+  /** The running total of the events that were dispatched to this group. */
+  matchedBytes = 0;
+
+  constructor(selection: WatchSelection) {
+    const { key, prefix } = selection;
+    this.selection = selection;
+    this.stem = stemOf(selection);
+    this.includes = prefix === undefined ? other => other === key : other => hasPrefix(other, prefix);
+  }
+
+  /** Returns the events of a revision that match the group's selection. */
+  *select(revision: Revision): Work<Revision> {
+    const events: KeyEvent[] = [];
+    for (let index = 0; index < revision.length; index += 1) {
+      const event = revision[index] as KeyEvent;
+      if (this.includes(event.key)) events.push(event);
+      if (index % EVENTS_PER_STEP === EVENTS_PER_STEP - 1) yield;
+    }
+    return events;
+  }
+}
+
+export function stemOf({ key, prefix = '' }: WatchSelection): string {
+  return key ?? stemOfPrefix(prefix);
 }

@@ -9,11 +9,10 @@ import type { ClusterStatus } from './cluster-status.ts';
 import type { ReplicaContext } from './context.ts';
 import { bytesOfEvents } from './event-serializer.ts';
 import type { Reads } from './reads.ts';
-import { type WatchBatch, WatchBatches } from './watch-batches.ts';
-import type { WatchGroup } from './watch-groups.ts';
+import { WatchBatches } from './watch-batches.ts';
 import { WatchPacing } from './watch-pacing.ts';
 import { compactedFailure, slowConsumerFailure, WatchRegistry } from './watch-registry.ts';
-import type { Watcher } from './watcher.ts';
+import type { WatchBatch, Watcher, WatchGroup } from './watcher.ts';
 
 /** How much of the history, in its own unit, may wait for dispatch before the next entry is applied. */
 const MAX_UNDISPATCHED_CHARACTERS = 262_144;

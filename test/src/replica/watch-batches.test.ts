@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { stringBytes } from '../../../src/memory/sizes.ts';
 import { WatchBatches } from '../../../src/replica/watch-batches.ts';
-import { WatchGroup } from '../../../src/replica/watch-groups.ts';
+import { WatchGroup } from '../../../src/replica/watcher.ts';
 import { History, type KeyEvent, UNBOUNDED_HISTORY } from '../../../src/state/history.ts';
 import { runToCompletion } from '../../../src/state/work.ts';
 import { ManualClock } from './fake-node.ts';

@@ -1,5 +1,6 @@
 import { expect } from 'chai';
-import { WatchGroup, WatchGroups } from '../../../src/replica/watch-groups.ts';
+import { WatchGroups } from '../../../src/replica/watch-groups.ts';
+import { WatchGroup } from '../../../src/replica/watcher.ts';
 import type { KeyEvent } from '../../../src/state/history.ts';
 import { runToCompletion } from '../../../src/state/work.ts';
 

@@ -8,8 +8,9 @@ import {
   type Responder,
 } from '../../../src/ports/requests.ts';
 import type { ReplicaContext } from '../../../src/replica/context.ts';
-import { WatchGroups, type WatchSelection } from '../../../src/replica/watch-groups.ts';
+import { WatchGroups } from '../../../src/replica/watch-groups.ts';
 import { MAX_APPLY_DELAY_MS, MAX_PAUSE_MS } from '../../../src/replica/watch-pacing.ts';
+import type { WatchSelection } from '../../../src/replica/watcher.ts';
 import { Watches } from '../../../src/replica/watches.ts';
 import { type Command, MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { apply } from '../../../src/state/commands.ts';
