@@ -6,7 +6,10 @@ export interface ConsoleApi {
   session(request: object): Promise<Session>;
   health(request: object): Promise<Health>;
   entry(request: { key: string; reveal: boolean }): Promise<EntryView>;
+  rules(request: { key: string }): Promise<KeyRules>;
   children(request: { prefix: string }): Promise<Children>;
+  search(request: { prefix: string; text: string }): Promise<SearchResult>;
+  document(request: DocumentName): Promise<DocumentView>;
   history(request: Target & { limit: number }): Promise<History>;
   historyDiff(request: { key: string; rev: number; reveal: boolean }): Promise<Diff>;
   /** Converts the bytes of a file to a value. */
@@ -15,9 +18,30 @@ export interface ConsoleApi {
   review(request: Edit & { reveal: boolean }): Promise<Review>;
   save(request: Edit & { keepLease: boolean; message: string }): Promise<{ rev: number }>;
   remove(request: { key: string; mod: number; message: string }): Promise<{ rev: number }>;
-  planRollback(request: Target & { rev: number }): Promise<RollbackPreview>;
-  rollbackDiff(request: { plan: string; key: string; reveal: boolean }): Promise<Diff>;
-  applyRollback(request: { plan: string; message: string }): Promise<{ rev: number }>;
+
+  compare(request: Sides): Promise<Comparison>;
+  compareValues(request: Sides & { path: string; reveal: boolean }): Promise<Diff>;
+
+  planRollback(request: Target & { rev: number }): Promise<PlanPreview>;
+  /** `exclude` has patterns, separated by commas. */
+  planPromote(request: {
+    source: string;
+    target: string;
+    exclude: string;
+    prune: boolean;
+  }): Promise<PlanPreview>;
+  planDocument(request: DocumentEdit): Promise<PlanPreview>;
+  planDiff(request: { plan: string; key: string; reveal: boolean }): Promise<Diff>;
+  applyPlan(request: { plan: string; message: string }): Promise<{ rev: number }>;
+  /** The names of the last two methods in version 0.5.0. */
+  rollbackDiff: ConsoleApi['planDiff'];
+  applyRollback: ConsoleApi['applyPlan'];
+
+  /** How the stored keys of a prefix violate their schemas. */
+  violations(request: { prefix: string }): Promise<{ violations: readonly string[] }>;
+  reviewPolicy(request: PolicyEdit): Promise<PolicyReview>;
+  /** Removes the policy if all its settings are empty. */
+  savePolicy(request: PolicyEdit): Promise<{ rev: number }>;
 }
 
 /** One key, or all keys that start with `path`. */
@@ -41,10 +65,13 @@ export interface ApiFailure {
 }
 
 export interface Session {
+  /** The name that `raftline ui` was given, or else the cluster's id. */
+  readonly cluster: string | null;
   readonly user: string | null;
   /** The readable prefixes, in order. None contains another. */
   readonly readable: readonly string[];
   readonly writable: readonly string[];
+  readonly canSetPolicies: boolean;
   /** What the cluster's feature level allows. */
   readonly supportsMessages: boolean;
   readonly supportsRollback: boolean;
@@ -56,6 +83,37 @@ export interface PolicyView {
   readonly keepVersions: number | undefined;
   readonly sensitive: readonly string[];
   readonly schema: string | undefined;
+  readonly hasLegacySchema: boolean;
+  /** Differs if the settings do. */
+  readonly etag: string;
+}
+
+/** The fields of the form for a policy. An empty one has no setting, and `sensitive` has a pattern on each line. */
+export interface PolicyTexts {
+  readonly keepVersions: string;
+  readonly sensitive: string;
+  readonly schema: string;
+}
+
+export interface PolicyEdit extends PolicyTexts {
+  readonly prefix: string;
+  /** That of the policy which the edit is based on. Empty for a new policy. */
+  readonly etag: string;
+}
+
+export interface PolicyReview {
+  readonly changes: readonly { readonly setting: keyof PolicyTexts; readonly diff: Diff }[];
+  readonly warnings: readonly string[];
+  readonly rejections: readonly string[];
+}
+
+/** What the schemas say about a key. */
+export interface KeyRules {
+  readonly descriptions: readonly string[];
+  /** Phrases such as `integer` and `at most 500`. */
+  readonly limits: readonly string[];
+  /** The allowed values, if they are listed. */
+  readonly choices: readonly string[];
 }
 
 /** The parts of the output of `raftline status`. */
@@ -88,6 +146,47 @@ export interface Child extends Target {
   /** The start of the value; null for a prefix and for a sensitive value. */
   readonly preview: string | null;
   readonly isLeased: boolean;
+}
+
+export interface SearchResult {
+  readonly matches: readonly Match[];
+  readonly hasMore: boolean;
+  /** The numbers of values that were not searched. */
+  readonly maskedValues: number;
+  readonly binaryValues: number;
+}
+
+/** The first occurrence of a text in a value, with its surroundings. */
+export interface Match {
+  readonly key: string;
+  readonly isLeased: boolean;
+  readonly before: string;
+  readonly text: string;
+  readonly after: string;
+}
+
+/** `format` is `yaml` or `json`. */
+export interface DocumentName {
+  readonly prefix: string;
+  readonly format: string;
+}
+
+export interface DocumentEdit extends DocumentName {
+  /** That of the document which the text is based on. */
+  readonly version: string;
+  readonly text: string;
+}
+
+export interface DocumentView {
+  readonly text: string;
+  /** Changes whenever a key of the prefix that has no lease does. */
+  readonly version: string;
+  /** The text has all changes up to this revision. */
+  readonly rev: number;
+  /** The text that stands for each masked value, if there is one. */
+  readonly mask: string | undefined;
+  /** Which keys are left out, and why. */
+  readonly omissions: readonly string[];
 }
 
 export interface DiffLine {
@@ -128,12 +227,36 @@ export interface Review {
   readonly rejections: readonly string[];
 }
 
-export interface RollbackPreview {
+/** The two prefixes of a comparison, each at a revision. 0 stands for the present. */
+export interface Sides {
+  readonly from: string;
+  readonly fromRev: number;
+  readonly to: string;
+  readonly toRev: number;
+}
+
+export interface Comparison {
+  /** The prefixes and revisions that were read. */
+  readonly sides: Sides;
+  /** Their keys are relative to the prefixes. */
+  readonly changes: readonly KeyChange[];
+  readonly omittedChanges: number;
+  /** The number of keys that are not compared because they have a lease. */
+  readonly leasedKeys: number;
+  /** Neither side has a key. */
+  readonly isEmpty: boolean;
+}
+
+/** A change of many keys, which the server keeps until it is applied. */
+export interface PlanPreview {
   readonly plan: string;
+  /** The id that a dry run of the same change prints. */
+  readonly diffId: string;
   readonly changes: readonly KeyChange[];
   /** The number of keys that are left alone because they have a lease. */
   readonly leasedKeys: number;
-  /** Old values may violate a schema that was set later. */
+  readonly warnings: readonly string[];
+  /** Why a schema would reject the change. */
   readonly rejections: readonly string[];
 }
 

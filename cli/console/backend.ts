@@ -1,52 +1,60 @@
-import { randomUUID } from 'node:crypto';
-import type { ChangePlan, Client, HistoryEvent, Policy } from '../../client/client.ts';
+import type { Client, HistoryEvent } from '../../client/client.ts';
 import type { PageReply } from '../../client/results.ts';
-import { isSensitive } from '../../src/document/sensitive.ts';
 import { describePosition, findJsonFault } from '../../src/text/json-fault.ts';
 import { encodeBinaryValue } from '../../src/wire/binary-value.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { isLargeValue } from '../../src/wire/fields.ts';
-import { escapeInvisible, truncateText } from '../../src/wire/text.ts';
+import { truncateText } from '../../src/wire/text.ts';
 import { policiesOf } from '../changes/sensitive.ts';
-import { findViolations, type PlannedWrite } from '../changes/violations.ts';
+import { findViolations } from '../changes/violations.ts';
 import { reportHealth } from '../cluster/status.ts';
-import type { ConsoleApi, HistoryEntry, PolicyView, Target } from './api.ts';
+import { keyPrefix } from '../keys/prefix.ts';
+import type { ConsoleApi, HistoryEntry, Target } from './api.ts';
+import { compare, compareValues } from './comparison.ts';
 import { diffOf, displayValue, listedDiffs, type ValueChange } from './diffs.ts';
+import { openDocument, planDocumentEdit } from './documents.ts';
+import { rulesOf } from './key-rules.ts';
+import { describeViolations, readMasking, rethrowMasked } from './masks.ts';
+import { PendingPlans } from './pending-plans.ts';
 import { readPermissions } from './permissions.ts';
+import { reviewPolicy, savePolicy, viewOf } from './policy-edits.ts';
+import { parsePatternField } from './request-fields.ts';
+import { searchValues } from './value-search.ts';
 import { typeOfValue } from './value-type.ts';
 
 const MAX_CHILDREN = 200;
 const MAX_PREVIEW_CHARS = 200;
-/** Rollback plans wait here until the user confirms them. The oldest is dropped first. */
-const MAX_PLANS = 16;
 /** Numbers of revisions. */
 const HISTORY_WINDOWS = [64, 512, 4_096];
 
 /** Implements the console's API with the client library, so the cluster checks the permissions of each request. */
-export function createBackend(currentClient: () => Client): ConsoleApi {
-  const plans = new Map<string, { readonly base: string; readonly plan: ChangePlan }>();
-  const planOf = (id: string) =>
-    plans.get(id) ?? rejectRequest('BAD_REQUEST', 'this rollback has expired: start it again');
-
-  /** Call it after reading the values, so that it knows every policy that is older than they are. */
-  const sensitivity = async () => {
-    const policies = await policiesOf(currentClient());
-    return (key: string, ...values: (string | null)[]) => isSensitive(policies, key, ...values);
-  };
+export function createBackend(currentClient: () => Client, clusterName?: string): ConsoleApi {
+  const plans = new PendingPlans(currentClient);
+  const planDiff: ConsoleApi['planDiff'] = ({ plan, key, reveal }) => plans.diff(plan, key, reveal);
+  const applyPlan: ConsoleApi['applyPlan'] = ({ plan, message }) => plans.apply(plan, message);
+  const sensitivity = () => readMasking(currentClient());
   const maskedDiff = async (key: string, change: ValueChange, reveal: boolean) =>
     diffOf(change, !reveal && (await sensitivity())(key, change.before, change.after));
+  // A rule that spans keys can make a write fail because of another key's value.
+  const revisionOf = (write: Promise<{ readonly rev: number }>) =>
+    write.then(
+      ({ rev }) => ({ rev }),
+      error => rethrowMasked(currentClient(), error),
+    );
 
   return {
     async session() {
       const client = currentClient();
-      const [permissions, { level = 0 }, policies] = await Promise.all([
+      const [{ hasAllPermissions, ...permissions }, { cluster, level = 0 }, policies] = await Promise.all([
         readPermissions(client),
         client.status(),
         policiesOf(client),
       ]);
       return {
         ...permissions,
+        cluster: clusterName ?? cluster,
+        canSetPolicies: hasAllPermissions && level >= FEATURE_LEVEL.policies,
         supportsMessages: level >= FEATURE_LEVEL.policies,
         supportsRollback: level >= FEATURE_LEVEL.policies,
         policies: policies.map(viewOf),
@@ -62,6 +70,8 @@ export function createBackend(currentClient: () => Client): ConsoleApi {
       return { rev, value: shown, isSensitive, create, mod, version, lease: lease?.toString() };
     },
 
+    rules: async ({ key }) => rulesOf(await policiesOf(currentClient()), key),
+
     async children({ prefix }) {
       const fields = { prefix, depth: 1, values: true, limit: MAX_CHILDREN };
       const { entries = [], next } = (await currentClient().request('list', fields)) as PageReply;
@@ -74,6 +84,10 @@ export function createBackend(currentClient: () => Client): ConsoleApi {
       }));
       return { children, hasMore: next !== null };
     },
+
+    search: ({ prefix, text }) => searchValues(currentClient(), prefix, text),
+
+    document: name => openDocument(currentClient(), name),
 
     async history({ limit, ...target }) {
       const events = await latestEvents(currentClient(), target, limit + 1);
@@ -104,7 +118,8 @@ export function createBackend(currentClient: () => Client): ConsoleApi {
       if (current.mod !== mod)
         rejectRequest('CONFLICT', `the key has mod revision ${current.mod}, expected ${mod}`);
       const diff = await maskedDiff(key, { before: current.value, after: value }, reveal);
-      const rejections = await rejectionsOf(currentClient(), [{ key, value }]);
+      const violations = await findViolations(currentClient(), () => [{ key, value }]);
+      const rejections = await describeViolations(currentClient(), violations);
       return { diff, typeChange: typeChangeOf(current.value, value), rejections };
     },
 
@@ -112,45 +127,42 @@ export function createBackend(currentClient: () => Client): ConsoleApi {
       // etcd clients can write values above the usual limit, and these must be editable too.
       const large = isLargeValue(value);
       const fields = { key, value, ...writeOptions(mod, message), ...(keepLease && { keep: 'lease' }) };
-      return { rev: (await currentClient().request('set', large ? { ...fields, large } : fields)).rev };
+      return revisionOf(currentClient().request('set', large ? { ...fields, large } : fields));
     },
 
-    async remove({ key, mod, message }) {
-      return { rev: (await currentClient().remove(key, writeOptions(mod, message))).rev };
+    remove: ({ key, mod, message }) => revisionOf(currentClient().remove(key, writeOptions(mod, message))),
+
+    compare: sides => compare(currentClient(), sides),
+
+    compareValues: ({ path, reveal, ...sides }) => compareValues(currentClient(), sides, path, reveal),
+
+    async planRollback({ path, isPrefix, rev }) {
+      const plan = await currentClient().planRollback(isPrefix ? path : { key: path }, rev);
+      return plans.add({ plan, target: path, source: path });
     },
 
-    async planRollback({ path: base, isPrefix, rev }) {
-      const plan = await currentClient().planRollback(isPrefix ? base : { key: base }, rev);
-      const isMasked = await sensitivity();
-      const id = randomUUID();
-      plans.set(id, { base, plan });
-      for (const oldId of [...plans.keys()].slice(0, -MAX_PLANS)) plans.delete(oldId);
-      const listedDiff = listedDiffs();
-      const changes = plan.differences.map(difference => {
-        const key = base + difference.path;
-        return {
-          key,
-          type: difference.type,
-          diff: listedDiff(difference, isMasked(key, difference.before, difference.after)),
-        };
-      });
-      const writes = plan.differences.map(({ path, after }) => ({ key: base + path, value: after }));
-      const rejections = await rejectionsOf(currentClient(), writes);
-      return { plan: id, changes, leasedKeys: plan.leased.length, rejections };
+    async planPromote({ prune, ...request }) {
+      const [source, target] = [keyPrefix(request.source), keyPrefix(request.target)];
+      const exclude = parsePatternField('the list of excluded keys', request.exclude, [source, target]);
+      const plan = await currentClient().planPromote(source, target, { exclude, prune });
+      return plans.add({ plan, target, source });
     },
 
-    async rollbackDiff({ plan: id, key, reveal }) {
-      const { base, plan } = planOf(id);
-      const difference = plan.differences.find(({ path }) => base + path === key);
-      if (difference === undefined) rejectRequest('BAD_REQUEST', 'this rollback does not change the key');
-      return maskedDiff(key, difference, reveal);
+    planDocument: async edit => plans.add(await planDocumentEdit(currentClient(), edit)),
+
+    planDiff,
+    applyPlan,
+    rollbackDiff: planDiff,
+    applyRollback: applyPlan,
+
+    async violations({ prefix }) {
+      const client = currentClient();
+      return { violations: await describeViolations(client, await client.validate(prefix)) };
     },
 
-    async applyRollback({ plan: id, message }) {
-      const { rev } = await planOf(id).plan.apply(message === '' ? {} : { message });
-      plans.delete(id);
-      return { rev };
-    },
+    reviewPolicy: edit => reviewPolicy(currentClient(), edit),
+
+    savePolicy: edit => savePolicy(currentClient(), edit),
   };
 }
 
@@ -188,12 +200,6 @@ async function latestEvents(
   return events.slice(-count).sort((a, b) => b.rev - a.rev);
 }
 
-/** Why the cluster would reject these values. The reasons never quote a value. */
-async function rejectionsOf(client: Client, entries: readonly PlannedWrite[]): Promise<string[]> {
-  const violations = await findViolations(client, () => entries);
-  return violations.map(({ key, reason, rule }) => `${escapeInvisible(key)} ${reason} (rule "${rule}")`);
-}
-
 function typeChangeOf(before: string | null, after: string): string | undefined {
   const [from, to] = [typeOfValue(before ?? after), typeOfValue(after)];
   if (from === to) return undefined;
@@ -205,8 +211,4 @@ function typeChangeOf(before: string | null, after: string): string | undefined 
 
 function previewOf(value: string): string {
   return truncateText(displayValue(value), MAX_PREVIEW_CHARS).replace(/\r?\n\s*/g, ' ');
-}
-
-function viewOf({ prefix, keepVersions, sensitive = [], schema }: Policy): PolicyView {
-  return { prefix, keepVersions, sensitive, schema };
 }

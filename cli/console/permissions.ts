@@ -7,13 +7,19 @@ export interface Permissions {
   readonly user: string | null;
   readonly readable: readonly string[];
   readonly writable: readonly string[];
+  readonly hasAllPermissions: boolean;
 }
 
 /** The prefixes that the client's user may read and write. */
 export async function readPermissions(client: Client): Promise<Permissions> {
   const { access, all, user, read, write } = (await client.request('whoami')) as WhoamiReply;
-  if (!access || all) return { user, readable: [''], writable: [''] };
-  return { user, readable: outermost([...read, ...write]), writable: outermost(write) };
+  if (!access || all) return { user, readable: [''], writable: [''], hasAllPermissions: true };
+  return {
+    user,
+    readable: outermost([...read, ...write]),
+    writable: outermost(write),
+    hasAllPermissions: false,
+  };
 }
 
 /** Sorts prefixes, and drops those that another one covers. */

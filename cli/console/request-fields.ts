@@ -1,5 +1,7 @@
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { parseJson } from '../../src/wire/json.ts';
+import { parsePatterns } from '../changes/patterns.ts';
+import { UsageError } from '../program/command-spec.ts';
 import type { ConsoleApi } from './api.ts';
 
 type TypeName<Value> = Value extends string ? 'string' : Value extends number ? 'integer' : 'boolean';
@@ -7,22 +9,45 @@ type FieldsOf<Request> = { readonly [Name in keyof Request]: TypeName<Request[Na
 
 const TARGET = { path: 'string', isPrefix: 'boolean' } as const;
 const EDIT = { key: 'string', value: 'string', mod: 'integer' } as const;
+const DOCUMENT = { prefix: 'string', format: 'string' } as const;
+const SIDES = { from: 'string', fromRev: 'integer', to: 'string', toRev: 'integer' } as const;
+const PLANNED_KEY = { plan: 'string', key: 'string', reveal: 'boolean' } as const;
+const CONFIRMATION = { plan: 'string', message: 'string' } as const;
+const POLICY_EDIT = {
+  prefix: 'string',
+  etag: 'string',
+  keepVersions: 'string',
+  sensitive: 'string',
+  schema: 'string',
+} as const;
 
 /** All fields are required: a write without its `mod` must not become unconditional. */
 const REQUEST_FIELDS: { readonly [Name in keyof ConsoleApi]: FieldsOf<Parameters<ConsoleApi[Name]>[0]> } = {
   session: {},
   health: {},
   entry: { key: 'string', reveal: 'boolean' },
+  rules: { key: 'string' },
   children: { prefix: 'string' },
+  search: { prefix: 'string', text: 'string' },
+  document: DOCUMENT,
   history: { ...TARGET, limit: 'integer' },
   historyDiff: { key: 'string', rev: 'integer', reveal: 'boolean' },
   encodeFile: { base64: 'string' },
   review: { ...EDIT, reveal: 'boolean' },
   save: { ...EDIT, keepLease: 'boolean', message: 'string' },
   remove: { key: 'string', mod: 'integer', message: 'string' },
+  compare: SIDES,
+  compareValues: { ...SIDES, path: 'string', reveal: 'boolean' },
   planRollback: { ...TARGET, rev: 'integer' },
-  rollbackDiff: { plan: 'string', key: 'string', reveal: 'boolean' },
-  applyRollback: { plan: 'string', message: 'string' },
+  planPromote: { source: 'string', target: 'string', exclude: 'string', prune: 'boolean' },
+  planDocument: { ...DOCUMENT, version: 'string', text: 'string' },
+  planDiff: PLANNED_KEY,
+  applyPlan: CONFIRMATION,
+  rollbackDiff: PLANNED_KEY,
+  applyRollback: CONFIRMATION,
+  violations: { prefix: 'string' },
+  reviewPolicy: POLICY_EDIT,
+  savePolicy: POLICY_EDIT,
 };
 
 export function isApiMethod(name: string): name is keyof ConsoleApi {
@@ -41,4 +66,14 @@ export function parseRequest(method: keyof ConsoleApi, body: string): object {
     if (!isValid) rejectRequest('BAD_REQUEST', `${method} needs the ${type} field "${name}"`);
   }
   return request;
+}
+
+/** Parses a field with patterns as the command line does. `label` names it in an error. */
+export function parsePatternField(label: string, text: string, prefixes: readonly string[]): string[] {
+  try {
+    return text.trim() === '' ? [] : parsePatterns(label, text, prefixes);
+  } catch (error) {
+    if (error instanceof UsageError) rejectRequest('BAD_REQUEST', error.message);
+    throw error;
+  }
 }

@@ -60,9 +60,9 @@ export class ConsoleServer {
   readonly #server: Server;
 
   /** The caller owns the client, and may replace it. */
-  constructor(currentClient: () => Client) {
+  constructor(currentClient: () => Client, clusterName?: string) {
     this.#currentClient = currentClient;
-    this.#api = createBackend(currentClient);
+    this.#api = createBackend(currentClient, clusterName);
     this.#server = createServer((request, response) => {
       this.#route(request, response).catch(error => {
         if (response.headersSent) response.destroy();

@@ -8,14 +8,21 @@ const MAX_PORT = 65_535;
 
 export const ui = clientCommand({
   name: 'ui',
-  about: 'serves a web console for browsing, editing and rolling back keys',
-  usage: 'ui [--port N]',
+  about: 'serves a web console for keys, their history and their policies',
+  usage: 'ui [--port N] [--cluster-name NAME]',
   details: `Prints a URL, and serves the console on 127.0.0.1 until Ctrl-C. The console acts with the login and certificates of this
 command, so anyone on this machine who has the URL has your permissions. The token in the URL is new at each start. Give the
 addresses of several nodes, so that the console can fail over.
 
-  raftline ui --address 10.0.0.1:7001,10.0.0.2:7001 --user ann`,
-  flags: { port: { type: 'integer', value: 'N', about: 'the port to listen on (default: any free port)' } },
+  raftline ui --address 10.0.0.1:7001,10.0.0.2:7001 --user ann --cluster-name production`,
+  flags: {
+    port: { type: 'integer', value: 'N', about: 'the port to listen on (default: any free port)' },
+    'cluster-name': {
+      type: 'string',
+      value: 'NAME',
+      about: "the name in the header and the title of the page (default: the cluster's id)",
+    },
+  },
   hasSession: true,
   staysConnected: true,
   async perform({ flags }, context) {
@@ -24,7 +31,7 @@ addresses of several nodes, so that the console can fail over.
     const { client } = context;
     // Report a wrong address or login here, and not in the browser. Neither request needs a quorum.
     await Promise.all([client.status(), readPermissions(client)]);
-    const server = new ConsoleServer(() => client);
+    const server = new ConsoleServer(() => client, flags['cluster-name']?.toString());
     const url = await server.open(port).catch(({ code }: NodeJS.ErrnoException) => {
       throw new UsageError(`ui: cannot listen on port ${port} (${code}): choose another with --port`);
     });

@@ -18,9 +18,11 @@ const POLL_INTERVAL_MS = 5_000;
 const CLUSTER_VIEW_POLL_INTERVAL_MS = 2_000;
 const ANNOUNCEMENT_MS = 5_000;
 const NO_SESSION: Session = {
+  cluster: null,
   user: null,
   readable: [],
   writable: [],
+  canSetPolicies: false,
   supportsMessages: false,
   supportsRollback: false,
   policies: [],
@@ -48,8 +50,10 @@ function App() {
     return () => clearTimeout(timer);
   }, [announcement]);
   useEffect(() => {
-    document.title = `${selected?.path ? `${escapeInvisible(selected.path)} – ` : ''}raftline console`;
-  }, [selected?.path]);
+    document.title = escapeInvisible(
+      [selected?.path, session.cluster, 'raftline console'].filter(Boolean).join(' – '),
+    );
+  }, [selected?.path, session.cluster]);
 
   const setDraft = (key: string, draft: Draft | undefined) =>
     setDrafts(last => {
@@ -65,7 +69,9 @@ function App() {
     health.error?.message ??
     (isUnavailable ? health.data?.findings.join(' ') : (keys.error ?? sessionQuery.error?.message));
   return (
-    <ConsoleContext.Provider value={{ session, drafts, setDraft, clearSubmittedDraft, announce }}>
+    <ConsoleContext.Provider
+      value={{ session, reloadSession: sessionQuery.reload, drafts, setDraft, clearSubmittedDraft, announce }}
+    >
       <Header session={session} health={health} route={route} selected={selected} />
       <div class={`layout ${route.view}`}>
         <Sidebar tree={keys.tree} selected={selected} />
@@ -99,10 +105,9 @@ function View({ route, session, health, tree }: ViewProps) {
   const [root] = session.readable;
   if (root === undefined) return <h1>Your user may not read any keys</h1>;
   const home = { path: root === '' && tree?.count('/') === tree?.count('') ? '/' : root, isPrefix: true };
-  const target = 'target' in route ? route.target : home;
-  return (
-    <TargetView key={linkTo(target)} target={target} showsHistory={route.view === 'history'} tree={tree} />
-  );
+  const { view, target, baseline } =
+    'target' in route ? route : ({ view: 'value', target: home, baseline: undefined } as const);
+  return <TargetView key={linkTo(target)} target={target} tab={view} baseline={baseline} tree={tree} />;
 }
 
 interface HeaderProps {
@@ -112,7 +117,7 @@ interface HeaderProps {
   readonly selected: Target | undefined;
 }
 
-function Header({ session: { user, writable }, health, route, selected }: HeaderProps) {
+function Header({ session: { cluster, user, writable }, health, route, selected }: HeaderProps) {
   const state = health.error === undefined ? (health.data?.state ?? 'unknown') : 'unreachable';
   const { path = '', isPrefix = true } = selected ?? {};
   const parent = isPrefix ? path : path.slice(0, path.lastIndexOf('/') + 1);
@@ -120,6 +125,11 @@ function Header({ session: { user, writable }, health, route, selected }: Header
   return (
     <header>
       <strong class="brand">raftline</strong>
+      {cluster !== null && (
+        <strong class="cluster-name" title={`Cluster ${escapeInvisible(cluster)}`}>
+          {escapeInvisible(cluster)}
+        </strong>
+      )}
       <nav aria-label="Sections">
         <a href="#keys" aria-current={route.view === 'cluster' ? undefined : 'true'}>
           Keys

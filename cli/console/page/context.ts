@@ -11,6 +11,7 @@ export interface Draft {
 
 interface ConsoleState {
   readonly session: Session;
+  reloadSession(): void;
   /** By key. Drafts outlive navigation, but not the page: they may contain secrets. */
   readonly drafts: ReadonlyMap<string, Draft>;
   setDraft(key: string, draft: Draft | undefined): void;

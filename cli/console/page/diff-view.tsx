@@ -1,8 +1,8 @@
 import { useState } from 'preact/hooks';
 import { escapeInvisible } from '../../../src/wire/text.ts';
-import type { Diff, DiffLine } from '../api.ts';
+import type { Diff, DiffLine, KeyChange } from '../api.ts';
 import { useAction } from './hooks.ts';
-import { ErrorNotice, formatCount } from './parts.tsx';
+import { ErrorNotice, formatCount, KeyName } from './parts.tsx';
 
 /** How much of a long line is shown on each side of its change. */
 const CONTEXT_CHARS = 200;
@@ -14,7 +14,12 @@ interface DiffViewProps {
   load(reveal: boolean): Promise<Diff>;
 }
 
-export function DiffView({ diff, load }: DiffViewProps) {
+export function DiffView(props: DiffViewProps) {
+  // The key drops a loaded diff when a new policy masks it.
+  return <LoadableDiff key={props.diff.state} {...props} />;
+}
+
+function LoadableDiff({ diff, load }: DiffViewProps) {
   const [loaded, setLoaded] = useState<Diff>();
   const { error, run } = useAction();
   const isMasked = diff.state === 'masked';
@@ -32,6 +37,25 @@ export function DiffView({ diff, load }: DiffViewProps) {
       )}
       <ErrorNotice error={error} />
       {current.state === 'shown' && <Lines lines={current.lines} omittedLines={current.omittedLines} />}
+    </div>
+  );
+}
+
+interface KeyChangeViewProps extends Pick<DiffViewProps, 'load'> {
+  readonly change: KeyChange;
+  readonly href?: string;
+}
+
+/** The diff of one of several keys, under its name. */
+export function KeyChangeView({ change: { key, type, diff }, href, load }: KeyChangeViewProps) {
+  const name = <KeyName path={key} />;
+  return (
+    <div>
+      <p class="change-head">
+        <span class={`tag ${type}`}>{type}</span>
+        {href === undefined ? name : <a href={href}>{name}</a>}
+      </p>
+      <DiffView diff={diff} load={load} />
     </div>
   );
 }

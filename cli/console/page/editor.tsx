@@ -21,6 +21,7 @@ const HIGHLIGHT_STYLE = HighlightStyle.define(
 );
 
 interface EditorProps {
+  readonly label: string;
   readonly value: string;
   readonly isReadOnly: boolean;
   onChange(value: string): void;
@@ -63,7 +64,7 @@ export function Editor(props: EditorProps) {
         EditorState.readOnly.of(isReadOnly),
         EditorView.lineWrapping,
         EditorView.cspNonce.of(STYLE_NONCE),
-        EditorView.contentAttributes.of({ 'aria-label': 'Value', tabindex: '0' }),
+        EditorView.contentAttributes.of({ 'aria-label': props.label, tabindex: '0' }),
         EditorView.updateListener.of(({ docChanged, state: { doc } }) => {
           if (!docChanged) return;
           shown.current = { value: doc.sliceString(0, doc.length, isCrlf ? '\r\n' : '\n'), isReadOnly };

@@ -1,16 +1,15 @@
 import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
 import { formatExactLocalTime } from '../../../src/text/time.ts';
-import { escapeInvisible } from '../../../src/wire/text.ts';
 import type { HistoryEntry, Target } from '../api.ts';
 import { isCovered, useConsole } from './context.ts';
-import { DiffView } from './diff-view.tsx';
+import { DiffView, KeyChangeView } from './diff-view.tsx';
 import { useQuery } from './hooks.ts';
 import { useLiveReload } from './live-keys.ts';
-import { ErrorNotice, KeyName, Pending } from './parts.tsx';
+import { ErrorNotice, Paragraph, Pending } from './parts.tsx';
 import { call } from './requests.ts';
 import { RollbackDialog } from './rollback-dialog.tsx';
-import { linkTo } from './routes.ts';
+import { linkTo, linkToComparison } from './routes.ts';
 
 const PAGE_SIZE = 50;
 
@@ -30,12 +29,20 @@ export function HistoryView({ target }: { target: Target }) {
         Roll back to {rev}…
       </button>
     );
+  const actionsOf = (rev: number) => (
+    <span class="actions">
+      {target.isPrefix && rev !== entries[0]?.rev && (
+        <a href={linkToComparison(target.path, { rev: 0, base: target.path, baseRev: rev })}>Changes since</a>
+      )}
+      {rollbackButton(rev)}
+    </span>
+  );
   const oldest = entries.at(-1);
   return (
     <>
       <ErrorNotice error={query.error} />
       {oldest === undefined && <p class="placeholder">The retained history has no changes here.</p>}
-      <ChangeList entries={entries} showsKeys={target.isPrefix} actionsOf={rollbackButton} />
+      <ChangeList entries={entries} showsKeys={target.isPrefix} actionsOf={actionsOf} />
       {oldest !== undefined && (
         <div class="actions">
           {hasMore ? (
@@ -89,27 +96,14 @@ export function ChangeList({ entries, showsKeys = false, actionsOf }: ChangeList
               </span>
               {actionsOf?.(rev)}
             </div>
-            {message !== undefined && (
-              <p class="message">{message.split('\n').map(escapeInvisible).join('\n')}</p>
-            )}
-            {changes.map(change => (
-              <div key={change.key}>
-                {showsKeys && (
-                  <p class="change-head">
-                    <span class={`tag ${change.type}`}>{change.type}</span>
-                    <a href={linkTo({ path: change.key, isPrefix: false }, 'history')}>
-                      <KeyName path={change.key} />
-                    </a>
-                  </p>
-                )}
-                <DiffView
-                  // Drops a loaded diff when a new policy masks it.
-                  key={change.diff.state}
-                  diff={change.diff}
-                  load={reveal => call('historyDiff', { key: change.key, rev, reveal })}
-                />
-              </div>
-            ))}
+            {message !== undefined && <Paragraph text={message} />}
+            {changes.map(change => {
+              const { key, diff } = change;
+              const load = (reveal: boolean) => call('historyDiff', { key, rev, reveal });
+              if (!showsKeys) return <DiffView key={key} diff={diff} load={load} />;
+              const href = linkTo({ path: key, isPrefix: false }, 'history');
+              return <KeyChangeView key={key} change={change} href={href} load={load} />;
+            })}
           </li>
         );
       })}

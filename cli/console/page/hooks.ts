@@ -4,6 +4,7 @@ import { type ApiError, call, type Reply } from './requests.ts';
 
 /** The pause between two loads of a query, so that a busy key cannot flood the cluster with reads. */
 const MIN_RELOAD_INTERVAL_MS = 250;
+const TYPING_PAUSE_MS = 300;
 
 export interface Query<Data> {
   /** The last successful reply to this request. It stays while a reload is pending or has failed. */
@@ -101,4 +102,14 @@ export function useUnloadWarning(hasUnsavedText: boolean): void {
     addEventListener('beforeunload', warn);
     return () => removeEventListener('beforeunload', warn);
   }, [hasUnsavedText]);
+}
+
+/** A value that follows `value` once that has stopped changing, so that typing does not send a request for each key. */
+export function useSettled<Value>(value: Value): Value {
+  const [settled, setSettled] = useState(value);
+  useEffect(() => {
+    const timer = setTimeout(() => setSettled(value), TYPING_PAUSE_MS);
+    return () => clearTimeout(timer);
+  }, [value]);
+  return settled;
 }

@@ -3,6 +3,7 @@ import type { Edit, EntryView } from '../api.ts';
 import { type Draft, isCovered, useConsole } from './context.ts';
 import { ChangeList } from './history-view.tsx';
 import { useQuery } from './hooks.ts';
+import { KeyRulesView } from './key-rules-view.tsx';
 import { invalidate, useLiveReload } from './live-keys.ts';
 import { ErrorNotice, KeyName, Notice, Pending, WriteDialog } from './parts.tsx';
 import { call } from './requests.ts';
@@ -39,6 +40,7 @@ export function KeyView({ path }: { path: string }) {
     <>
       <ErrorNotice error={query.error} />
       {exists && <Facts entry={entry} canWrite={canWrite} />}
+      <KeyRulesView path={path} value={value} onChoose={canWrite ? edit : undefined} />
       {hasConflict && editToSave === undefined && (
         <Conflict path={path} draft={draft} currentMod={stored.mod} />
       )}

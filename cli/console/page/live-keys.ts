@@ -27,6 +27,15 @@ export function useLiveReload({ reload, error }: Query<unknown>, { path, isPrefi
   useInterval(reload, error === undefined ? undefined : RETRY_INTERVAL_MS);
 }
 
+/** For a query that reads a whole prefix, which is too much work for each change. A new policy must still mask its values. */
+export function useFullReload(reload: () => void): void {
+  useEffect(() => {
+    const listener = (keys: readonly string[] | undefined) => keys === undefined && reload();
+    listeners.add(listener);
+    return () => void listeners.delete(listener);
+  }, [reload]);
+}
+
 /**
  * The names of the readable keys, kept current. A hidden tab closes its stream, because a browser opens only six
  * connections to a server.

@@ -1,6 +1,7 @@
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import type { Edit } from '../api.ts';
-import { useUnloadWarning } from './hooks.ts';
+import { useSettled, useUnloadWarning } from './hooks.ts';
+import { KeyRulesView } from './key-rules-view.tsx';
 import { linkTo } from './routes.ts';
 import { SaveDialog } from './save-dialog.tsx';
 import { ValueField } from './value-field.tsx';
@@ -11,6 +12,7 @@ export function NewKeyView({ prefix }: { prefix: string }) {
   const [edit, setEdit] = useState<Edit>();
   const input = useRef<HTMLInputElement>(null);
   useLayoutEffect(() => input.current?.focus(), []);
+  const settledKey = useSettled(key);
   useUnloadWarning(value !== '');
   const isNamed = key !== '' && !(key === prefix && prefix.endsWith('/'));
   const review = () => isNamed && setEdit({ key, value, mod: 0 });
@@ -32,6 +34,7 @@ export function NewKeyView({ prefix }: { prefix: string }) {
           onInput={event => setKey(event.currentTarget.value)}
         />
       </label>
+      <KeyRulesView path={settledKey} value={value} onChoose={setValue} />
       <ValueField path={key} value={value} isReadOnly={false} onChange={setValue} onSave={review} />
       <div class="actions">
         <button type="button" class="primary" disabled={!isNamed} onClick={review}>

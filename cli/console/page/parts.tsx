@@ -26,16 +26,37 @@ export function ErrorNotice({ error }: { error: Error | undefined }) {
   return error === undefined ? null : <Notice tone="error">{error.message}</Notice>;
 }
 
-export function Rejections({ reasons }: { reasons: readonly string[] }) {
-  if (reasons.length === 0) return null;
+interface RemarksProps {
+  readonly tone: 'error' | 'warning';
+  readonly heading?: string;
+  readonly remarks: readonly string[];
+}
+
+/** A notice with a paragraph for each remark, or nothing if there is none. */
+export function Remarks({ tone, heading, remarks }: RemarksProps) {
+  if (remarks.length === 0) return null;
   return (
-    <Notice tone="error">
-      <strong>A schema rejects this change.</strong>
-      {reasons.map(reason => (
-        <p key={reason}>{reason}</p>
+    <Notice tone={tone}>
+      {heading !== undefined && <strong>{heading}</strong>}
+      {remarks.map(remark => (
+        <p key={remark}>{remark}</p>
       ))}
     </Notice>
   );
+}
+
+export function Rejections({ reasons }: { reasons: readonly string[] }) {
+  return <Remarks tone="error" heading="The cluster would reject this change." remarks={reasons} />;
+}
+
+/** Like `KeyName`, but in a sentence, where the empty prefix needs words. */
+export function PrefixName({ prefix }: { prefix: string }) {
+  return prefix === '' ? <>all keys</> : <KeyName path={prefix} />;
+}
+
+/** Text with line breaks, such as a message. */
+export function Paragraph({ text }: { text: string }) {
+  return <p class="message">{text.split(/\r?\n/).map(escapeInvisible).join('\n')}</p>;
 }
 
 /** Stands in for data that has not arrived. */
@@ -48,6 +69,8 @@ interface WriteDialogProps {
   readonly action: string;
   readonly isDestructive?: boolean;
   readonly canWrite: boolean;
+  /** The history has no message for a change of a policy. */
+  readonly takesMessage?: boolean;
   /** What to say if the write is rejected because its target has changed. */
   readonly conflictMessage: string;
   readonly children: ComponentChildren;
@@ -57,7 +80,17 @@ interface WriteDialogProps {
 
 /** Shows what a write would do, and asks for a confirmation and a message. It stays open if the write fails. */
 export function WriteDialog(props: WriteDialogProps) {
-  const { title, action, isDestructive, canWrite, conflictMessage, children, write, onClose } = props;
+  const {
+    title,
+    action,
+    isDestructive,
+    canWrite,
+    takesMessage = true,
+    conflictMessage,
+    children,
+    write,
+    onClose,
+  } = props;
   const { session } = useConsole();
   const dialog = useRef<HTMLDialogElement>(null);
   const [message, setMessage] = useState('');
@@ -95,7 +128,7 @@ export function WriteDialog(props: WriteDialogProps) {
         </section>
         {error && <Notice tone="error">{describe(error)}</Notice>}
         <footer>
-          {session.supportsMessages && (
+          {takesMessage && session.supportsMessages && (
             <input
               aria-label="Message"
               placeholder="Message for the history (optional)"
@@ -112,5 +145,20 @@ export function WriteDialog(props: WriteDialogProps) {
         </footer>
       </form>
     </dialog>
+  );
+}
+
+/** A table whose rows have the name and the value of a key. */
+export function KeyTable({ children }: { children: ComponentChildren }) {
+  return (
+    <table class="children">
+      <thead>
+        <tr>
+          <th scope="col">Name</th>
+          <th scope="col">Value</th>
+        </tr>
+      </thead>
+      <tbody>{children}</tbody>
+    </table>
   );
 }

@@ -1,14 +1,49 @@
+import { useEffect, useState } from 'preact/hooks';
 import { escapeInvisible } from '../../../src/wire/text.ts';
-import type { PolicyView } from '../api.ts';
 import type { KeyTree } from '../key-tree.ts';
-import { useConsole } from './context.ts';
-import { useQuery } from './hooks.ts';
+import { useQuery, useSettled } from './hooks.ts';
 import { useLiveReload } from './live-keys.ts';
-import { ErrorNotice, formatCount, KeyName, Pending } from './parts.tsx';
+import { ErrorNotice, formatCount, KeyName, KeyTable, Pending } from './parts.tsx';
 import { linkTo } from './routes.ts';
+import { SearchResults } from './search-results.tsx';
+
+interface PrefixViewProps {
+  readonly prefix: string;
+  readonly tree: KeyTree | undefined;
+}
+
+/** Lets the back button return to the results. The text may be a secret, so it stays out of the URL. */
+let lastSearch = { prefix: '', text: '' };
+
+export function PrefixView({ prefix, tree }: PrefixViewProps) {
+  const [text, setText] = useState(lastSearch.prefix === prefix ? lastSearch.text : '');
+  const settledText = useSettled(text);
+  useEffect(() => {
+    lastSearch = { prefix, text };
+  }, [prefix, text]);
+  return (
+    <>
+      <input
+        type="search"
+        aria-label="Search values"
+        placeholder="Search the values below this prefix"
+        spellcheck={false}
+        autocapitalize="off"
+        autocomplete="off"
+        value={text}
+        onInput={event => setText(event.currentTarget.value)}
+      />
+      {settledText === '' ? (
+        <Children prefix={prefix} tree={tree} />
+      ) : (
+        <SearchResults prefix={prefix} text={settledText} />
+      )}
+    </>
+  );
+}
 
 /** The keys and prefixes directly below a prefix. */
-export function PrefixView({ prefix, tree }: { prefix: string; tree: KeyTree | undefined }) {
+function Children({ prefix, tree }: PrefixViewProps) {
   const query = useQuery('children', { prefix });
   useLiveReload(query, { path: prefix, isPrefix: true });
   if (query.data === undefined) return <Pending error={query.error} />;
@@ -18,65 +53,26 @@ export function PrefixView({ prefix, tree }: { prefix: string; tree: KeyTree | u
   return (
     <>
       <ErrorNotice error={query.error} />
-      <table class="children">
-        <thead>
-          <tr>
-            <th scope="col">Name</th>
-            <th scope="col">Value</th>
+      <KeyTable>
+        {children.map(child => (
+          <tr key={child.path}>
+            <td>
+              <a href={linkTo(child)}>
+                <KeyName path={child.path.slice(nameStart) || child.path} />
+              </a>
+            </td>
+            <td>
+              {child.isLeased && <span class="tag">Leased</span>}
+              {child.preview !== null && <code>{escapeInvisible(child.preview)}</code>}
+              {child.preview === null && !child.isPrefix && <span class="tag">Sensitive</span>}
+              {child.isPrefix && tree && (
+                <span class="muted">{formatCount(tree.count(child.path), 'key')}</span>
+              )}
+            </td>
           </tr>
-        </thead>
-        <tbody>
-          {children.map(child => (
-            <tr key={child.path}>
-              <td>
-                <a href={linkTo(child)}>
-                  <KeyName path={child.path.slice(nameStart) || child.path} />
-                </a>
-              </td>
-              <td>
-                {child.isLeased && <span class="tag">Leased</span>}
-                {child.preview !== null && <code>{escapeInvisible(child.preview)}</code>}
-                {child.preview === null && !child.isPrefix && <span class="tag">Sensitive</span>}
-                {child.isPrefix && tree && (
-                  <span class="muted">{formatCount(tree.count(child.path), 'key')}</span>
-                )}
-              </td>
-            </tr>
-          ))}
-        </tbody>
-      </table>
+        ))}
+      </KeyTable>
       {hasMore && <p class="muted">These are the first {children.length} names. The tree has all of them.</p>}
     </>
   );
-}
-
-/** The policies that apply to a key or prefix. */
-export function Policies({ path }: { path: string }) {
-  const policies = useConsole().session.policies.filter(({ prefix }) => path.startsWith(prefix));
-  return (
-    <>
-      {policies.map(policy => (
-        <details key={policy.prefix} class="policy">
-          <summary>
-            Policy of <KeyName path={policy.prefix} />: {summarise(policy)}
-          </summary>
-          {policy.sensitive.length > 0 && (
-            <p>
-              Sensitive: <KeyName path={policy.sensitive.join(', ')} />
-            </p>
-          )}
-          {policy.schema !== undefined && <pre>{JSON.stringify(JSON.parse(policy.schema), null, 2)}</pre>}
-        </details>
-      ))}
-    </>
-  );
-}
-
-function summarise({ keepVersions, schema, sensitive }: PolicyView): string {
-  const rules = [
-    keepVersions !== undefined && `keeps ${formatCount(keepVersions, 'version')}`,
-    schema !== undefined && 'validates values',
-    sensitive.length > 0 && 'masks sensitive values',
-  ];
-  return rules.filter(Boolean).join(', ') || 'no rules';
 }

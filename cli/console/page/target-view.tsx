@@ -1,35 +1,65 @@
 import type { Target } from '../api.ts';
 import { type KeyTree, prefixesOf } from '../key-tree.ts';
+import { CompareView } from './compare-view.tsx';
 import { isCovered, useConsole } from './context.ts';
+import { DocumentTab } from './document-tab.tsx';
 import { HistoryView } from './history-view.tsx';
 import { KeyView } from './key-view.tsx';
 import { KeyName } from './parts.tsx';
-import { Policies, PrefixView } from './prefix-view.tsx';
-import { linkTo } from './routes.ts';
+import { PolicyList, PolicyTab } from './policy-tab.tsx';
+import { PrefixView } from './prefix-view.tsx';
+import { type Baseline, linkTo, type Tab } from './routes.ts';
+
+const KEY_TABS = new Map<Tab, string>([
+  ['value', 'Value'],
+  ['history', 'History'],
+]);
+const PREFIX_TABS = new Map<Tab, string>([
+  ['value', 'Keys'],
+  ['document', 'Document'],
+  ['history', 'History'],
+  ['compare', 'Compare'],
+  ['policy', 'Policy'],
+]);
 
 interface TargetViewProps {
   readonly target: Target;
-  readonly showsHistory: boolean;
+  readonly tab: Tab;
+  readonly baseline: Baseline | undefined;
   readonly tree: KeyTree | undefined;
 }
 
-/** A key or prefix: its path, its tabs and its policy. */
-export function TargetView({ target, showsHistory, tree }: TargetViewProps) {
+/** A key or prefix: its path and its tabs. */
+export function TargetView(props: TargetViewProps) {
+  const { target, tab } = props;
   const { path, isPrefix } = target;
   return (
     <>
       <h1>{path === '' ? 'All keys' : <Breadcrumbs path={path} />}</h1>
       <nav class="tabs" aria-label="Views">
-        <a href={linkTo(target)} aria-current={showsHistory ? undefined : 'page'}>
-          {isPrefix ? 'Keys' : 'Value'}
-        </a>
-        <a href={linkTo(target, 'history')} aria-current={showsHistory ? 'page' : undefined}>
-          History
-        </a>
+        {[...(isPrefix ? PREFIX_TABS : KEY_TABS)].map(([name, label]) => (
+          <a key={name} href={linkTo(target, name)} aria-current={name === tab ? 'page' : undefined}>
+            {label}
+          </a>
+        ))}
       </nav>
-      {showsHistory && <HistoryView target={target} />}
-      {!showsHistory && (isPrefix ? <PrefixView prefix={path} tree={tree} /> : <KeyView path={path} />)}
-      {!showsHistory && <Policies path={path} />}
+      <TabContent {...props} />
+    </>
+  );
+}
+
+function TabContent({ target, tab, baseline, tree }: TargetViewProps) {
+  const { policies } = useConsole().session;
+  const { path, isPrefix } = target;
+  if (tab === 'document') return <DocumentTab prefix={path} />;
+  if (tab === 'history') return <HistoryView target={target} />;
+  if (tab === 'compare')
+    return <CompareView key={JSON.stringify(baseline)} prefix={path} baseline={baseline} tree={tree} />;
+  if (tab === 'policy') return <PolicyTab prefix={path} />;
+  return (
+    <>
+      {isPrefix ? <PrefixView prefix={path} tree={tree} /> : <KeyView path={path} />}
+      <PolicyList policies={policies.filter(({ prefix }) => path.startsWith(prefix))} />
     </>
   );
 }

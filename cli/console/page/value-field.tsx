@@ -1,3 +1,4 @@
+import type { ComponentChildren } from 'preact';
 import { useMemo, useRef } from 'preact/hooks';
 import { decodeBinary, typeOfValue } from '../value-type.ts';
 import { Editor } from './editor.tsx';
@@ -10,7 +11,11 @@ const HEX_PREVIEW_BYTES = 256;
 const MAX_FILE_BYTES = 4_194_304;
 
 interface ValueFieldProps {
+  /** Its last segment names a downloaded file. */
   readonly path: string;
+  readonly label?: string;
+  /** Replaces the type and size of the value in the bar below the editor. */
+  readonly status?: ComponentChildren;
   readonly value: string;
   readonly isReadOnly: boolean;
   onChange(value: string): void;
@@ -18,7 +23,7 @@ interface ValueFieldProps {
 }
 
 /** Edits a value: text in an editor, and binary data by replacing it with a file. */
-export function ValueField({ path, ...props }: ValueFieldProps) {
+export function ValueField({ path, label = 'Value', status, ...props }: ValueFieldProps) {
   const { value, isReadOnly, onChange } = props;
   const fileInput = useRef<HTMLInputElement>(null);
   const { error, run } = useAction();
@@ -45,10 +50,14 @@ export function ValueField({ path, ...props }: ValueFieldProps) {
   return (
     <>
       <div class="value-field">
-        {type === 'binary data' ? <pre class="hex">{formatHex(bytes)}</pre> : <Editor {...props} />}
+        {type === 'binary data' ? (
+          <pre class="hex">{formatHex(bytes)}</pre>
+        ) : (
+          <Editor label={label} {...props} />
+        )}
         <div class="value-bar">
           <span class="grow">
-            {type.replace(/^a /, '')}, {formatCount(bytes.length, 'byte')}
+            {status ?? `${type.replace(/^a /, '')}, ${formatCount(bytes.length, 'byte')}`}
           </span>
           <button type="button" class="link" onClick={download}>
             Download

@@ -1,9 +1,8 @@
 import { createInterface } from 'node:readline';
 import { Readable } from 'node:stream';
 import { expect } from 'chai';
-import type { ConsoleApi, Diff, KeyFeedEvent } from '../../../cli/console/api.ts';
+import type { KeyFeedEvent } from '../../../cli/console/api.ts';
 import { createBackend } from '../../../cli/console/backend.ts';
-import { parseRequest } from '../../../cli/console/request-fields.ts';
 import { ConsoleServer } from '../../../cli/console/server.ts';
 import type { Client } from '../../../client/client.ts';
 import { eventually } from '../../shared/cluster.ts';
@@ -12,10 +11,7 @@ import { long } from '../../shared/long.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
-import { callConsole, failureOfCall, urlOf } from './console-requests.ts';
-
-const linesOf = (diff: Diff | undefined) =>
-  diff?.state === 'shown' ? diff.lines.map(({ type, text }) => `${type} ${text}`) : diff?.state;
+import { callConsole, callerOf, failureOfCall, linesOf, urlOf } from './console-requests.ts';
 
 const cluster = new TestCluster();
 let admin: Client;
@@ -48,17 +44,7 @@ describe(
   'the API of the console',
   simulated(() => {
     useCluster();
-    const api = createBackend(() => client);
-
-    /** Passes a request and its reply through JSON, as the server does. */
-    async function call<Name extends keyof ConsoleApi>(
-      name: Name,
-      request: Parameters<ConsoleApi[Name]>[0],
-    ): Promise<Awaited<ReturnType<ConsoleApi[Name]>>> {
-      return JSON.parse(
-        JSON.stringify(await api[name](parseRequest(name, JSON.stringify(request)) as never)),
-      );
-    }
+    const call = callerOf(createBackend(() => client));
 
     it('a write or deletion is rejected if the key was changed, created or deleted since it was read', async () => {
       const mod = await set('/raced', 'first');

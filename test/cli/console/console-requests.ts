@@ -1,4 +1,5 @@
-import type { ApiFailure, ConsoleApi } from '../../../cli/console/api.ts';
+import type { ApiFailure, ConsoleApi, Diff } from '../../../cli/console/api.ts';
+import { parseRequest } from '../../../cli/console/request-fields.ts';
 
 /* The requests that the page of a console would send. */
 
@@ -32,4 +33,17 @@ export async function failureOfCall(
   const response = await post(consoleUrl, name, request);
   if (response.ok) throw new Error(`${name} succeeded`);
   return (await response.json()) as ApiFailure;
+}
+
+/** Calls a backend without HTTP. Requests and replies pass through JSON, as in the server. */
+export function callerOf(api: ConsoleApi) {
+  return async <Name extends keyof ConsoleApi>(
+    name: Name,
+    request: Parameters<ConsoleApi[Name]>[0],
+  ): Promise<Awaited<ReturnType<ConsoleApi[Name]>>> =>
+    JSON.parse(JSON.stringify(await api[name](parseRequest(name, JSON.stringify(request)) as never)));
+}
+
+export function linesOf(diff: Diff | undefined): string[] | string | undefined {
+  return diff?.state === 'shown' ? diff.lines.map(({ type, text }) => `${type} ${text}`) : diff?.state;
 }

@@ -3,6 +3,7 @@ import { createRequire } from 'node:module';
 import { expect } from 'chai';
 import type { Browser, Page } from 'playwright-core';
 import { ConsoleServer } from '../../../cli/console/server.ts';
+import { KEPT_VALUE } from '../../../cli/files/prefix-document.ts';
 import type { Client } from '../../../client/client.ts';
 import { CHROMIUM, NO_BROWSER, openBrowser, openPage, stallRequest } from '../../lab/web/browser.ts';
 import { eventually } from '../../shared/cluster.ts';
@@ -21,7 +22,7 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
   let admin: Client;
   /** The console acts with this client. */
   let client: Client;
-  const server = new ConsoleServer(() => client);
+  const server = new ConsoleServer(() => client, '<b>production</b>');
   let browser: Browser;
   let consoleUrl: string;
   let page: Page;
@@ -372,6 +373,82 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
     expect(await storedValue('/undo/b')).to.equal(null);
   });
 
+  it('a policy is created in its form, and then describes keys and keeps masked values out of a search', async () => {
+    const markup = '<img src=x onerror=alert(1)>';
+    await set('/described/mode', markup);
+    await set('/described/token', `${markup} hunter5`);
+    await open('prefix', '/described/', '&policy');
+    await page.getByLabel('Sensitive keys').fill('token');
+    const schema = {
+      properties: { mode: { description: markup, enum: ['fast', markup] }, size: { maximun: 5 } },
+    };
+    const schemaEditor = page.getByRole('textbox', { name: 'Schema' });
+    await schemaEditor.fill(JSON.stringify(schema));
+    await button('Review and save…').click();
+    await shows(/line 1.*"maximun"/);
+    expect(await button('Save').isDisabled()).to.equal(true);
+    await confirm('Cancel');
+    await schemaEditor.fill(JSON.stringify(schema).replace('maximun', 'maximum'));
+    await admin.setPolicy('/described/', { keepVersions: 3 });
+    await button('Keep my changes').click();
+    await save();
+    const policy = (await admin.policies()).find(({ prefix }) => prefix === '/described/');
+    expect(policy).to.deep.include({ keepVersions: 3, sensitive: ['token'] });
+
+    await open('prefix', '/described/');
+    await page.getByRole('searchbox', { name: 'Search values' }).fill('<IMG');
+    await shows('Found in 1 value. The search skipped 1 sensitive value.');
+    expect(await page.locator('.children mark').allTextContents()).to.deep.equal(['<img']);
+    expect(await page.content()).not.to.contain('hunter5');
+    await page.locator('main').getByRole('link', { name: 'mode' }).click();
+    await page.getByRole('region', { name: 'Schema' }).getByText(markup).first().waitFor();
+    expect(await page.locator('body :is(img, b)').count()).to.equal(0);
+    expect(await page.title()).to.equal('/described/mode – <b>production</b> – raftline console');
+    await button('fast').click();
+    await save();
+    expect(await storedValue('/described/mode')).to.equal('fast');
+  });
+
+  it('a document is saved in one revision, keeps its masked values, and shows a concurrent change', async () => {
+    await admin.setPolicy('/document/', { sensitive: ['token'] });
+    await set('/document/token', 'hunter6');
+    await set('/document/old', '1');
+    await open('prefix', '/document/', '&document');
+    await shows('old: 1');
+    await page.getByRole('textbox', { name: 'Document' }).fill(`db: { port: 5432 }\ntoken: ${KEPT_VALUE}\n`);
+    const rev = await set('/document/old', 'theirs');
+    await page.getByRole('alert').getByText('theirs').waitFor();
+    expect(await button('Review and save…').isDisabled()).to.equal(true);
+    await button('Keep my text').click();
+    await save();
+    expect(await admin.get('/document/db/port')).to.include({ value: '5432', rev: rev + 1 });
+    expect([await storedValue('/document/old'), await storedValue('/document/token')]).to.deep.equal([
+      null,
+      'hunter6',
+    ]);
+    expect(await page.content()).not.to.contain('hunter6');
+  });
+
+  it('two prefixes are compared, and the promotion writes the diff in its dialog', async () => {
+    for (const path of ['size', 'db/host']) await set(`/staging/${path}`, 'reviewed');
+    await set('/production/old', '1');
+    await open('prefix', '/staging/', '&compare');
+    await page.getByLabel('with prefix').fill('/production');
+    await button('Compare').click();
+    await shows('The two differ in 3 keys.');
+    await page.getByLabel('Exclude').fill('db/*');
+    await page.getByLabel('Remove keys').check();
+    await button('Review and promote…').click();
+    await shows('This changes 2 keys in one revision.');
+    await set('/staging/size', 'edited later');
+    await confirm('Promote');
+    const values = await Promise.all(
+      ['size', 'db/host', 'old'].map(path => storedValue(`/production/${path}`)),
+    );
+    expect(values).to.deep.equal(['reviewed', null, null]);
+    await shows('The two differ in 2 keys.');
+  });
+
   it('axe finds no violation, and nothing overflows, in light and dark and at the width of a phone', async () => {
     await set('/axe/json', '{"a": 1,\n"b": "text"}');
     await set('/axe/json', '{"a": 2,\n"b": "text"}');
@@ -403,6 +480,21 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
     await open('prefix', '/axe/', '&history');
     await shows('changed');
     await check('history');
+    await admin.setPolicy('/axe/', {
+      schema: { properties: { mode: { description: 'Text', enum: ['a', 'b'] } } },
+    });
+    for (const [suffix, text] of [
+      ['&document', 'json:'],
+      ['&compare&rev=0&base=/elsewhere/&baseRev=0', 'The two differ'],
+      ['&policy', '"properties"'],
+    ] as const) {
+      await open('prefix', '/axe/', suffix);
+      await shows(text);
+      await check(suffix);
+    }
+    await open('key', '/axe/mode');
+    await button('a').waitFor();
+    await check('choices');
     await open('key', '/axe/json');
     await replaceText('{"a": 3,\n"b": "text"');
     await set('/axe/json', '{}');
@@ -460,5 +552,15 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
     await page.getByRole('link', { name: 'History' }).click();
     await shows('No older change');
     expect(await page.locator('main').getByRole('button').count()).to.equal(0);
+    await admin.setPolicy('/readable/', { keepVersions: 2 });
+    for (const [prefix, suffix, text, buttons] of [
+      ['/readable/', '&document', 'a: fixed', ['Download']],
+      ['/readable/', '&policy', 'Kept versions', ['Download']],
+      ['/writable/', '&compare&rev=0&base=/readable/&baseRev=0', 'The two differ', ['Compare']],
+    ] as const) {
+      await open('prefix', prefix, suffix);
+      await shows(text);
+      expect(await page.locator('main').getByRole('button').allTextContents(), suffix).to.deep.equal(buttons);
+    }
   });
 });

@@ -2,8 +2,10 @@ import { once } from 'node:events';
 import { type IncomingMessage, request } from 'node:http';
 import { text } from 'node:stream/consumers';
 import { expect } from 'chai';
+import { createBackend } from '../../../cli/console/backend.ts';
 import { ConsoleServer } from '../../../cli/console/server.ts';
 import type { Client } from '../../../client/client.ts';
+import { long } from '../../shared/long.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 import { failureOfCall, urlOf } from './console-requests.ts';
 
@@ -48,6 +50,25 @@ describe('the HTTP server of the console', () => {
       expect(await trySave({}, wrongUrl)).to.equal(403);
     }
   });
+
+  long.it(
+    'every method of the API has the checks of the token, the Host and the Origin, and needs POST',
+    async () => {
+      for (const name of Object.keys(createBackend(() => admin))) {
+        const methodUrl = urlOf(url, `/api/${name}`);
+        const replies = await Promise.all([
+          send(methodUrl.replace(/token=.*/, ''), {}, '{}'),
+          send(methodUrl, { host: 'example.test' }, '{}'),
+          send(methodUrl, { origin: 'http://example.test' }, '{}'),
+          send(methodUrl),
+        ]);
+        expect(
+          replies.map(({ status }) => status),
+          name,
+        ).to.deep.equal([403, 421, 403, 405]);
+      }
+    },
+  );
 
   it('a Host that is not a loopback name is rejected, even with the token', async () => {
     for (const host of ['example.test', 'localhost.example.test', '127.0.0.1.example.test:80'])

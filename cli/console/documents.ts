@@ -1,0 +1,47 @@
+import type { Client } from '../../client/client.ts';
+import { rejectRequest } from '../../src/wire/errors.ts';
+import { excerpt } from '../../src/wire/text.ts';
+import {
+  checkDocumentSize,
+  type DocumentFormat,
+  describeOmissions,
+  KEPT_VALUE,
+  planDocument,
+  readDocument,
+} from '../files/prefix-document.ts';
+import { keyPrefix } from '../keys/prefix.ts';
+import type { DocumentEdit, DocumentName, DocumentView } from './api.ts';
+import type { LocatedPlan } from './pending-plans.ts';
+
+export async function openDocument(client: Client, { prefix, format }: DocumentName): Promise<DocumentView> {
+  const { rev } = await client.request('list', { prefix: keyPrefix(prefix), limit: 1 });
+  const document = await readDocument(client, prefix, { format: formatOf(format) });
+  const { text, version, masked } = document;
+  checkDocumentSize(text);
+  const mask = masked.length > 0 ? KEPT_VALUE : undefined;
+  return { text, version, rev, mask, omissions: describeOmissions(document) };
+}
+
+export async function planDocumentEdit(client: Client, edit: DocumentEdit): Promise<LocatedPlan> {
+  const prefix = keyPrefix(edit.prefix);
+  const planned = await planDocument(
+    client,
+    { prefix, format: formatOf(edit.format), version: edit.version },
+    edit.text,
+  );
+  // One stray keystroke turns a mask into a new value, which the masked diff would not show.
+  const mangled = planned.plan.differences.find(
+    ({ before, after }) => after?.includes(KEPT_VALUE) && !before?.includes(KEPT_VALUE),
+  );
+  if (mangled !== undefined) {
+    const advice = 'leave the mask as it was, or replace all of it';
+    rejectRequest('BAD_REQUEST', `the value of ${excerpt(prefix + mangled.path)} contains a mask; ${advice}`);
+  }
+  return { ...planned, target: prefix, source: prefix };
+}
+
+function formatOf(name: string): DocumentFormat {
+  return name === 'yaml' || name === 'json'
+    ? name
+    : rejectRequest('BAD_REQUEST', 'the format must be yaml or json');
+}

@@ -1,0 +1,89 @@
+/* What the schemas say about one key, in words for its editor. */
+import type { Policy } from '../../client/client.ts';
+import { pathOf, shapeAt } from '../../src/document/paths.ts';
+import { constantsOf } from '../../src/schema/assertions.ts';
+import type { SchemaObject } from '../../src/schema/keywords.ts';
+import type { SchemaShape } from '../../src/schema/schema-shape.ts';
+import { closureOf, intersectionOf, type Subschema, type Types } from '../../src/schema/subschema.ts';
+import { schemaOf } from '../changes/schemas.ts';
+import type { KeyRules } from './api.ts';
+
+const LIMIT_PHRASES: Readonly<Record<string, (limit: unknown) => string>> = {
+  minimum: limit => `at least ${limit}`,
+  exclusiveMinimum: limit => `above ${limit}`,
+  maximum: limit => `at most ${limit}`,
+  exclusiveMaximum: limit => `below ${limit}`,
+  multipleOf: divisor => `a multiple of ${divisor}`,
+  minLength: limit => `length at least ${limit}`,
+  maxLength: limit => `length at most ${limit}`,
+  minItems: limit => `list length at least ${limit}`,
+  maxItems: limit => `list length at most ${limit}`,
+  format: name => `format ${name}`,
+};
+
+/** Describes the rules that hold whatever the other keys are. Those under a condition show up in the review. */
+export function rulesOf(policies: readonly Policy[], key: string): KeyRules {
+  const shapes = policies.flatMap(({ prefix, schema }) => {
+    if (schema === undefined || !key.startsWith(prefix) || key === prefix) return [];
+    // A legacy schema has the same annotations and limits when it is read as a standard one.
+    return shapeAt(pathOf(prefix, key), schemaOf({ prefix, schema, isStandard: true }).shape) as SchemaShape;
+  });
+  const types = intersectionOf(shapes.map(({ certainTypes }) => certainTypes));
+  const subschemas = closureOf(
+    shapes.flatMap(shape => shape.subschemas),
+    schema => [...schema.allOf, ...(alternativesOf(schema).length === 1 ? alternativesOf(schema) : [])],
+  );
+  const descriptions = subschemas.flatMap(({ source }) => [source.description ?? source.title]);
+  const choices = choicesOf(subschemas, types);
+  return {
+    descriptions: [...new Set(descriptions.filter(text => typeof text === 'string'))],
+    limits: [
+      ...new Set([...(choices.length > 0 ? [] : describeTypes(types)), ...describeLimits(subschemas)]),
+    ],
+    choices,
+  };
+}
+
+/** The branches of a union, except for `null`, with which generated schemas mark a setting as optional. */
+function alternativesOf({ anyOf, oneOf }: Subschema): readonly Subschema[] {
+  return (oneOf ?? anyOf ?? []).filter(({ types }) => !(types?.size === 1 && types.has('null')));
+}
+
+function describeTypes(types: Types): string[] {
+  if (types === undefined) return [];
+  if (types.size === 0) return ['the schema does not allow this key'];
+  return [[...types].filter(type => type !== 'integer' || !types.has('number')).join(' or ')];
+}
+
+function describeLimits(subschemas: readonly Subschema[]): string[] {
+  const all = subschemas.map(({ assertions = {} }): SchemaObject => {
+    const { minimum, exclusiveMinimum, maximum, exclusiveMaximum } = assertions;
+    // Draft 4 makes a limit exclusive with a flag, which the reader has turned into a second limit.
+    return {
+      ...assertions,
+      minimum: minimum === exclusiveMinimum ? undefined : minimum,
+      maximum: maximum === exclusiveMaximum ? undefined : maximum,
+    };
+  });
+  const limits = Object.entries(LIMIT_PHRASES).flatMap(([keyword, phrase]) =>
+    all.flatMap(assertions => (assertions[keyword] === undefined ? [] : phrase(assertions[keyword]))),
+  );
+  return [
+    ...limits,
+    ...subschemas.flatMap(({ pattern }) => (pattern === undefined ? [] : `pattern ${pattern.source}`)),
+  ];
+}
+
+/** The texts to store. Empty if the schemas do not list the values. */
+function choicesOf(subschemas: readonly Subschema[], types: Types): string[] {
+  const lists = subschemas.flatMap(schema => {
+    const branches = alternativesOf(schema).map(({ assertions }) => constantsOf(assertions));
+    const isListed = branches.length > 1 && branches.every(constants => constants.length > 0);
+    return [constantsOf(schema.assertions), isListed ? branches.flat() : []];
+  });
+  if (types?.size === 1 && types.has('boolean')) lists.push([true, false]);
+  const [first = [], ...others] = lists
+    .filter(list => list.length > 0)
+    .map(list => list.map(value => (typeof value === 'string' ? value : JSON.stringify(value))));
+  return [...new Set(first)].filter(text => others.every(list => list.includes(text)));
+}

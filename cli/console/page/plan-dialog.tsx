@@ -1,0 +1,67 @@
+import type { ComponentChildren } from 'preact';
+import type { PlanPreview } from '../api.ts';
+import { useConsole } from './context.ts';
+import { KeyChangeView } from './diff-view.tsx';
+import type { Query } from './hooks.ts';
+import { invalidate } from './live-keys.ts';
+import { formatCount, Pending, Rejections, Remarks, WriteDialog } from './parts.tsx';
+import { call } from './requests.ts';
+
+interface PlanDialogProps {
+  readonly preview: Query<PlanPreview>;
+  readonly title: ComponentChildren;
+  /** Such as `Roll back`, and `Rolled back`. */
+  readonly action: string;
+  readonly outcome: string;
+  onApplied?(): void;
+  onClose(): void;
+}
+
+/** Shows a change of many keys. The plan is not reloaded, so exactly what the user saw is applied, or nothing. */
+export function PlanDialog(props: PlanDialogProps) {
+  const { preview, title, action, outcome, onApplied, onClose } = props;
+  const { announce } = useConsole();
+  const { data, error } = preview;
+  const { plan = '', changes = [], warnings = [], rejections = [] } = data ?? {};
+  const write = async (message: string) => {
+    const { rev } = await call('applyPlan', { plan, message }).finally(() => invalidate());
+    announce(`${outcome} in revision ${rev}`);
+    onApplied?.();
+  };
+  const verb = action.toLowerCase();
+  return (
+    <WriteDialog
+      title={title}
+      action={action}
+      canWrite={changes.length > 0 && rejections.length === 0}
+      conflictMessage={`A key has changed since this diff was made. Cancel, and ${verb} again to see the new diff.`}
+      write={write}
+      onClose={onClose}
+    >
+      {data === undefined ? (
+        <Pending error={error} />
+      ) : (
+        <p>
+          {changes.length === 0
+            ? `There is nothing to ${verb}.`
+            : `This changes ${formatCount(changes.length, 'key')} in one revision.`}{' '}
+          {data.leasedKeys > 0 && `It leaves ${formatCount(data.leasedKeys, 'leased key')} alone.`}
+        </p>
+      )}
+      <Rejections reasons={rejections} />
+      <Remarks tone="warning" remarks={warnings} />
+      {changes.map(change => (
+        <KeyChangeView
+          key={change.key}
+          change={change}
+          load={reveal => call('planDiff', { plan, key: change.key, reveal })}
+        />
+      ))}
+      {changes.length > 0 && (
+        <p class="muted">
+          Diff id <code>{data?.diffId}</code>
+        </p>
+      )}
+    </WriteDialog>
+  );
+}

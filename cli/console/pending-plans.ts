@@ -1,0 +1,122 @@
+import { randomUUID } from 'node:crypto';
+import {
+  type Client,
+  ClientError,
+  type Difference,
+  type ReviewablePlan,
+  type Violation,
+} from '../../client/client.ts';
+import { rejectRequest } from '../../src/wire/errors.ts';
+import { escapeInvisible } from '../../src/wire/text.ts';
+import { findViolations } from '../changes/violations.ts';
+import { formatCount } from '../program/output.ts';
+import type { Diff, PlanPreview } from './api.ts';
+import { diffOf, listedDiffs } from './diffs.ts';
+import { describeViolations, hasMaskedMembers, readMasking, rethrowMasked } from './masks.ts';
+
+/** A plan, with what precedes its paths in the keys that it writes and in those that their values come from. */
+export interface LocatedPlan {
+  readonly plan: ReviewablePlan;
+  readonly target: string;
+  readonly source: string;
+  /** What the maker of the plan has found out already. */
+  readonly violations?: readonly Violation[];
+  readonly warnings?: readonly string[];
+}
+
+/** The oldest plan is dropped first. */
+const MAX_PLANS = 16;
+
+/** Keeps plans until the user confirms them, so that exactly the diff that was shown is applied, or nothing. */
+export class PendingPlans {
+  readonly #currentClient: () => Client;
+  readonly #plans = new Map<string, LocatedPlan>();
+
+  constructor(currentClient: () => Client) {
+    this.#currentClient = currentClient;
+  }
+
+  async add(located: LocatedPlan): Promise<PlanPreview> {
+    const { plan, target } = located;
+    const id = randomUUID();
+    this.#plans.set(id, located);
+    for (const oldId of [...this.#plans.keys()].slice(0, -MAX_PLANS)) this.#plans.delete(oldId);
+    const { isMasked, exposedCount, maskedWrites } = await this.#masksOf(located);
+    const listedDiff = listedDiffs();
+    const changes = plan.differences.map(difference => ({
+      key: target + difference.path,
+      type: difference.type,
+      diff: listedDiff(difference, isMasked(difference)),
+    }));
+    return {
+      plan: id,
+      diffId: await plan.diffId(),
+      changes,
+      leasedKeys: plan.leased.length,
+      warnings: warningsOf(located, exposedCount),
+      rejections: await this.#rejectionsOf(located, maskedWrites),
+    };
+  }
+
+  async diff(id: string, key: string, reveal: boolean): Promise<Diff> {
+    const located = this.#get(id);
+    const difference = located.plan.differences.find(({ path }) => located.target + path === key);
+    if (difference === undefined) rejectRequest('BAD_REQUEST', 'this change does not affect the key');
+    return diffOf(difference, !reveal && (await this.#masksOf(located)).isMasked(difference));
+  }
+
+  async apply(id: string, message: string): Promise<{ rev: number }> {
+    const located = this.#get(id);
+    const { rev } = await located.plan.apply(message === '' ? {} : { message }).catch(async error => {
+      if (!(error instanceof ClientError) || error.code !== 'BAD_REQUEST') throw error;
+      return rethrowMasked(this.#currentClient(), error, (await this.#masksOf(located)).maskedWrites);
+    });
+    this.#plans.delete(id);
+    return { rev };
+  }
+
+  #get(id: string): LocatedPlan {
+    return (
+      this.#plans.get(id) ?? rejectRequest('BAD_REQUEST', 'this diff has expired: review the change again')
+    );
+  }
+
+  async #masksOf({ plan, target, source }: LocatedPlan) {
+    const masking = await readMasking(this.#currentClient());
+    // A secret is the same secret on the other side, even if only one side has a policy.
+    const isMasked = ({ path, before, after }: Difference) =>
+      [...new Set([target, source])].some(base => masking(base + path, before, after));
+    const masked = plan.differences.filter(isMasked);
+    const exposed = masked.filter(
+      ({ path, after }) => after !== null && masking(source + path, after) && !masking(target + path, after),
+    );
+    const maskedWrites = masked.filter(({ after }) => hasMaskedMembers(after, true));
+    return {
+      isMasked,
+      exposedCount: exposed.length,
+      maskedWrites: new Set(maskedWrites.map(({ path }) => target + path)),
+    };
+  }
+
+  async #rejectionsOf(located: LocatedPlan, maskedWrites: ReadonlySet<string>): Promise<string[]> {
+    const { plan, target } = located;
+    const client = this.#currentClient();
+    const writes = plan.differences.map(({ path, after }) => ({ key: target + path, value: after }));
+    const found = [...(located.violations ?? []), ...(await findViolations(client, () => writes))];
+    const violations = [...new Map(found.map(violation => [JSON.stringify(violation), violation])).values()];
+    return describeViolations(client, violations, maskedWrites);
+  }
+}
+
+function warningsOf({ plan, target, warnings = [] }: LocatedPlan, exposedCount: number): string[] {
+  const exposure = `No policy of ${target} masks ${formatCount(exposedCount, 'sensitive value')} that this copies.`;
+  return [
+    ...warnings,
+    ...(exposedCount > 0 ? [exposure] : []),
+    ...plan.unmatchedPatterns.map(pattern => `The excluded pattern ${pattern} matches no key.`),
+    ...plan.withheld.map(
+      path =>
+        `${target + path} is left alone as a whole, because an excluded member of its JSON value would change.`,
+    ),
+  ].map(escapeInvisible);
+}

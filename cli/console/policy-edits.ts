@@ -1,0 +1,98 @@
+import { createHash } from 'node:crypto';
+import type { Client, Policy } from '../../client/client.ts';
+import type { PolicyChange } from '../../client/recipes/policies.ts';
+import { checkSchemaText } from '../../src/schema/schema-text.ts';
+import { finish } from '../../src/schema/work.ts';
+import { rejectRequest } from '../../src/wire/errors.ts';
+import { byCodePoint } from '../../src/wire/key-order.ts';
+import { MAX_KEPT_VERSIONS, POLICY_SETTINGS } from '../../src/wire/policy-ops.ts';
+import { describeDiscarded } from '../changes/lost-protection.ts';
+import { policiesOf } from '../changes/sensitive.ts';
+import type { PolicyEdit, PolicyReview, PolicyView } from './api.ts';
+import { diffOf } from './diffs.ts';
+import { policyTextsOf } from './policy-texts.ts';
+import { parsePatternField } from './request-fields.ts';
+
+export function viewOf(policy: Policy): PolicyView {
+  const { prefix, keepVersions, sensitive = [], schema, legacySchema = false } = policy;
+  return { prefix, keepVersions, sensitive, schema, hasLegacySchema: legacySchema, etag: etagOf(policy) };
+}
+
+export async function reviewPolicy(client: Client, edit: PolicyEdit): Promise<PolicyReview> {
+  const { prefix } = edit;
+  const { policies, stored, edited, changed, problems, ignored } = await readEdit(client, edit);
+  if (problems.length > 0) return { changes: [], warnings: [], rejections: problems };
+  const [before, after] = [policyTextsOf(stored), policyTextsOf(edited)];
+  const changes = changed.map(setting => ({
+    setting,
+    diff: diffOf({ before: before[setting] || null, after: after[setting] || null }, false),
+  }));
+  const others = policies.filter(policy => policy !== stored);
+  const newPolicies = [...others, edited].sort((a, b) => byCodePoint(a.prefix, b.prefix));
+  const discarded = describeDiscarded(prefix, policies, newPolicies);
+  const isUpgraded = stored?.legacySchema && changed.includes('schema') && edited.schema !== undefined;
+  const warnings = [
+    discarded !== undefined && `If you save this, ${discarded}.`,
+    isUpgraded && 'The schema was set by version 0.5.0. The new one has the standard meaning of JSON Schema.',
+    ignored.length > 0 && `These keywords have no effect: ${ignored.join(', ')}.`,
+  ];
+  return { changes, warnings: warnings.filter(warning => typeof warning === 'string'), rejections: [] };
+}
+
+/**
+ * The cluster has no conditions on policies, so `etag` is checked just before the write. Only the changed settings are
+ * sent: an untouched legacy schema keeps its meaning, and a concurrent change of another setting is never undone.
+ */
+export async function savePolicy(client: Client, edit: PolicyEdit): Promise<{ rev: number }> {
+  const { edited, changed, problems } = await readEdit(client, edit);
+  if (problems.length > 0) rejectRequest('BAD_REQUEST', problems.join('; '));
+  if (POLICY_SETTINGS.every(setting => edited[setting] === undefined))
+    return { rev: (await client.removePolicy(edit.prefix)).rev };
+  const change: PolicyChange = Object.fromEntries(changed.map(setting => [setting, edited[setting] ?? null]));
+  return { rev: (await client.setPolicy(edit.prefix, change)).rev };
+}
+
+/** Parses the fields of the form, and compares them with the stored policy. */
+async function readEdit(client: Client, edit: PolicyEdit) {
+  const { prefix } = edit;
+  const policies = await policiesOf(client);
+  const stored = policies.find(policy => policy.prefix === prefix);
+  if (edit.etag !== (stored === undefined ? '' : etagOf(stored)))
+    rejectRequest('CONFLICT', 'the policy has changed since it was read');
+  const problems: string[] = [];
+  const before = policyTextsOf(stored);
+
+  const count = edit.keepVersions.trim();
+  if (count !== '' && !(/^[1-9]\d*$/.test(count) && Number(count) <= MAX_KEPT_VERSIONS))
+    problems.push(`The number of kept versions must be an integer from 1 to ${MAX_KEPT_VERSIONS}, or empty.`);
+
+  // A stored pattern may contain a comma. In a new line, commas separate patterns, as on the command line.
+  const sensitive = edit.sensitive
+    .split('\n')
+    .flatMap(line =>
+      stored?.sensitive?.includes(line)
+        ? line
+        : parsePatternField('the list of sensitive keys', line, [prefix]),
+    );
+
+  const hasSchema = edit.schema.trim() !== '';
+  const isChecked = hasSchema && edit.schema !== before.schema;
+  const report = isChecked ? finish(checkSchemaText(edit.schema)) : { problems: [], ignored: [] };
+  problems.push(...report.problems.map(problem => `Schema: ${problem}`));
+
+  const edited: Policy = {
+    prefix,
+    ...(count !== '' && { keepVersions: Number(count) }),
+    ...(sensitive.length > 0 && { sensitive }),
+    ...(hasSchema && problems.length === 0 && { schema: JSON.stringify(JSON.parse(edit.schema)) }),
+  };
+  const after = policyTextsOf(edited);
+  const changed = POLICY_SETTINGS.filter(setting => before[setting] !== after[setting]);
+  return { policies, stored, edited, changed, problems, ignored: report.ignored };
+}
+
+function etagOf({ keepVersions, sensitive, schema }: Policy): string {
+  return createHash('sha256')
+    .update(JSON.stringify([keepVersions, sensitive, schema]))
+    .digest('base64url');
+}

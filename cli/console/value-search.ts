@@ -1,0 +1,61 @@
+import type { Client } from '../../client/client.ts';
+import type { PageReply } from '../../client/results.ts';
+import { isDataUrl } from '../../src/wire/binary-value.ts';
+import { rejectRequest } from '../../src/wire/errors.ts';
+import type { Match, SearchResult } from './api.ts';
+import { readMasking } from './masks.ts';
+
+const MAX_MATCHES = 200;
+const KEYS_PER_PAGE = 1_000;
+const MAX_QUERY_CHARS = 1_000;
+/** A narrow window shows only the start of an excerpt, so the match comes early. */
+const CHARS_BEFORE_MATCH = 24;
+const CHARS_AFTER_MATCH = 120;
+
+/**
+ * Finds the keys of a prefix whose values contain a text, ignoring case. Masked values are never compared with it, since
+ * even a count of matches would let a secret be guessed one character at a time.
+ */
+export async function searchValues(client: Client, prefix: string, text: string): Promise<SearchResult> {
+  if (text === '' || text.length > MAX_QUERY_CHARS)
+    rejectRequest('BAD_REQUEST', `the text to search for must have 1 to ${MAX_QUERY_CHARS} characters`);
+  // Lowercasing would change the length of some texts, and so the position of the match.
+  const pattern = new RegExp(text.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&'), 'iu');
+  const matches: Match[] = [];
+  const skipped = { maskedValues: 0, binaryValues: 0 };
+  let after: string | undefined;
+  do {
+    const fields = { prefix, values: true, limit: KEYS_PER_PAGE, after };
+    const { entries = [], next } = (await client.request('list', fields)) as PageReply;
+    const isMasked = await readMasking(client);
+    for (const entry of entries) {
+      const { key } = entry;
+      const value = entry.value ?? '';
+      if (isMasked(key, value)) skipped.maskedValues += 1;
+      else if (isDataUrl(value)) skipped.binaryValues += 1;
+      else {
+        const found = pattern.exec(value);
+        if (found === null) continue;
+        if (matches.length === MAX_MATCHES) return { matches, hasMore: true, ...skipped };
+        matches.push({ key, isLeased: entry.lease !== undefined, ...excerptOf(value, found) });
+      }
+    }
+    after = next ?? undefined;
+  } while (after !== undefined);
+  return { matches, hasMore: false, ...skipped };
+}
+
+function excerptOf(
+  value: string,
+  { index, 0: text }: RegExpExecArray,
+): Pick<Match, 'before' | 'text' | 'after'> {
+  const matchEnd = index + text.length;
+  const [start, end] = [Math.max(0, index - CHARS_BEFORE_MATCH), matchEnd + CHARS_AFTER_MATCH];
+  // A cut may split a surrogate pair.
+  const oneLine = (part: string) => part.replace(/^\p{Cs}|\p{Cs}$/gu, '').replace(/\r?\n\s*/g, ' ');
+  return {
+    before: (start > 0 ? '…' : '') + oneLine(value.slice(start, index)),
+    text,
+    after: oneLine(value.slice(matchEnd, end)) + (end < value.length ? '…' : ''),
+  };
+}
