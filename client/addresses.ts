@@ -135,7 +135,10 @@ export class AddressList {
   #failures = 0;
   /** Consecutive connections that were abandoned as silent since the last reply. */
   #silentConnections = 0;
-  readonly #failureReasons = new Map<string, string>();
+  readonly #failureReasons = new Map<
+    string,
+    { readonly reason: string; readonly code?: string | undefined }
+  >();
 
   constructor(
     addresses: readonly Address[],
@@ -249,9 +252,9 @@ export class AddressList {
     else this.#currentIndex = index;
   }
 
-  recordFailure(name: string, reason: string): void {
+  recordFailure(name: string, reason: string, code?: string): void {
     if (this.#leaderHint === undefined) this.#failures += 1;
-    this.#failureReasons.set(name, reason);
+    this.#failureReasons.set(name, { reason, code });
     this.advance();
   }
 
@@ -259,7 +262,7 @@ export class AddressList {
   recordSilence(name: string, reason: string): void {
     this.#failures = 0;
     this.#silentConnections += 1;
-    this.#failureReasons.set(name, reason);
+    this.#failureReasons.set(name, { reason });
     this.advance();
   }
 
@@ -275,6 +278,11 @@ export class AddressList {
     this.#failures = 0;
   }
 
+  /** Whether an address has refused the connection, which shows that no node runs there. */
+  get hasRefusal(): boolean {
+    return [...this.#failureReasons.values()].some(({ code }) => code === 'ECONNREFUSED');
+  }
+
   /** Every address and why it failed, on one line, in the order in which the user wrote them. */
   describeFailures(): string {
     const targets = this.#configuredNames.flatMap(configuredName =>
@@ -284,7 +292,7 @@ export class AddressList {
     const names = new Set([...configuredNames.keys(), ...this.#failureReasons.keys()]);
     const descriptions = [...names].map(name => {
       const configuredName = configuredNames.get(name) ?? name;
-      const reason = this.#failureReasons.get(name) ?? 'was not tried in time';
+      const reason = this.#failureReasons.get(name)?.reason ?? 'was not tried in time';
       return `${name}${configuredName === name ? '' : ` (${configuredName})`} ${reason}`;
     });
     return descriptions.join(', ');

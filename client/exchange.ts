@@ -429,7 +429,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
     if (link !== this.#link && link.inFlight.isIdle) link.destroy('was left');
   }
 
-  onClose(link: Link, reason: string): void {
+  onClose(link: Link, reason: string, code?: string): void {
     this.#links.delete(link);
     if (this.#lifecycle.is === 'closed') {
       if (this.#links.size === 0) this.#lifecycle.onAllLinksClosed();
@@ -439,7 +439,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
     link.inFlight.clear();
     if (link === this.#link) {
       // Losing an established connection with no requests in flight does not count as a failure of the address.
-      if (unanswered.length > 0 || !link.wasOpen) this.#addresses.recordFailure(link.name, reason);
+      if (unanswered.length > 0 || !link.wasOpen) this.#addresses.recordFailure(link.name, reason, code);
       this.#detachCurrentLink(this.#addresses.dialDelayMs());
       this.#monitor.reportDisconnected(link.name, reason, this.#addresses.isExhausted);
     }
@@ -551,8 +551,10 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
 
   #unreachableError(call: Call): ClientError {
     const errorContext = { op: call.op, address: this.address };
-    const message = `no node is reachable: ${this.#addresses.describeFailures()}`;
-    return withUncertainOutcome(call, localError('NODE_UNREACHABLE', message, errorContext));
+    const reason = this.#addresses.describeFailures();
+    const details = { reason, refused: this.#addresses.hasRefusal };
+    const error = localError('NODE_UNREACHABLE', `no node is reachable: ${reason}`, errorContext, details);
+    return withUncertainOutcome(call, error);
   }
 
   #abortCall(call: Call, signal: AbortSignal): void {

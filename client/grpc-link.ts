@@ -75,12 +75,12 @@ export class GrpcLink implements Link {
     for (const line of text.trimEnd().split('\n')) this.#sendRequest(JSON.parse(line) as RequestLine);
   }
 
-  destroy(reason: string): void {
+  destroy(reason: string, code?: string): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#calls?.close();
     // Called later, like the `close` event of a socket, so that the caller of `destroy` can finish first.
-    this.#clock.soon(() => this.#owner.onClose(this, reason));
+    this.#clock.soon(() => this.#owner.onClose(this, reason, code));
   }
 
   /** Loads gRPC only when it is used. */
@@ -96,8 +96,11 @@ export class GrpcLink implements Link {
         this.#isOpen = true;
         this.#owner.onOpen(this);
       },
-      lost: (error: Error) =>
-        this.destroy(this.lastReceivedAt === 0 ? describeGrpcFailure(error) : describeSocketError(error)),
+      lost: (error: NodeJS.ErrnoException) =>
+        this.destroy(
+          this.lastReceivedAt === 0 ? describeGrpcFailure(error) : describeSocketError(error),
+          error.code,
+        ),
     };
     this.#calls = new grpcModule.GrpcCalls(address, owner, login, tls);
   }

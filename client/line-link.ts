@@ -59,6 +59,7 @@ export class LineLink implements Link {
   /** The client has closed the connection. Further lines are ignored. */
   #isDestroyed = false;
   #closeReason: string | undefined;
+  #errorCode: string | undefined;
 
   /** With a `login`, the link logs in before it sends anything else. */
   constructor(
@@ -91,7 +92,8 @@ export class LineLink implements Link {
         this.destroy(`sent a line of more than ${maxLineBytes()} bytes`);
     });
     socket.on('drain', () => owner.onDrain(this));
-    socket.on('error', error => {
+    socket.on('error', (error: NodeJS.ErrnoException) => {
+      if (this.#closeReason === undefined) this.#errorCode = error.code;
       this.#closeReason ??= describeSocketError(error);
     });
     socket.on('close', () => {
@@ -225,7 +227,7 @@ export class LineLink implements Link {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#loginRetryTimer?.stop();
-    this.#owner.onClose(this, this.#closeReason ?? 'closed the connection');
+    this.#owner.onClose(this, this.#closeReason ?? 'closed the connection', this.#errorCode);
   }
 }
 

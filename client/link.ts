@@ -32,8 +32,8 @@ export interface LinkOwner {
   onOpen(link: Link): void;
   onDrain(link: Link): void;
   onReply(link: Link, call: Call, reply: Reply, line: string): void;
-  /** Called exactly once, as the last event of the connection. */
-  onClose(link: Link, reason: string): void;
+  /** Called exactly once, as the last event of the connection. `code`: that of a system error, such as ECONNREFUSED. */
+  onClose(link: Link, reason: string, code?: string): void;
 }
 
 /** An address to connect to, and the host name that was resolved to it, if any. */

@@ -1,5 +1,6 @@
 /** The result types that the client exports: the replies of the protocol, and what its methods make of them. */
 import type { RoleLimits } from '../src/wire/fields.ts';
+import type { Notice } from '../src/wire/notice.ts';
 import type {
   Attribution,
   Entry,
@@ -48,7 +49,7 @@ export type {
   WatchEvent,
   WhoamiReply,
 } from '../src/wire/replies.ts';
-export type { MemberStatus, Role, RoleLimits };
+export type { MemberStatus, Notice, Role, RoleLimits };
 
 /** The result of `add`. */
 export interface AddReply extends SetReply {

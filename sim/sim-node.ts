@@ -35,7 +35,12 @@ const DATA_DIR = '/data';
 /** The same interval as in the production server. */
 const SWEEP_INTERVAL_MS = 50;
 /** The part of the server that `status` needs. */
-const STUB_SERVER = { connections: 0, uptime: 0, security: NO_SECURITY } as LineServer;
+const STUB_SERVER = {
+  connections: 0,
+  uptime: 0,
+  security: NO_SECURITY,
+  notices: NO_SECURITY.notices,
+} as LineServer;
 
 export interface NodeEvents {
   onStart(node: SimNode): void;

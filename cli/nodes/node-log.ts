@@ -18,11 +18,11 @@ export class NodeLog {
     this.#unsubscribe = addEventsListener(event => this.write(event));
   }
 
-  /** Logs a state change. `text` is prefixed with the node's name. */
-  announce(event: string, text: string): void {
-    if (this.isJson)
-      console.log(this.#toJsonLine({ event, level: 'info', message: `${this.#node} ${text}` }));
-    else console.log(`raftline ${this.#node} ${text}`);
+  /** Logs a state change. Only the JSON format has the `details`. */
+  announce(event: string, message: string, details?: object): void {
+    console.log(
+      this.isJson ? this.#toJsonLine({ ...details, event, level: 'info', message }) : `raftline ${message}`,
+    );
   }
 
   /** Writes synchronously, because the process may be about to exit. */

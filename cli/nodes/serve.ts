@@ -5,7 +5,7 @@ import { format } from 'node:util';
 import { DataDirectoryError } from '../../src/disk/disk-errors.ts';
 import { disablePretenuring } from '../../src/memory/heap.ts';
 import type { MemberState, NodeOptions, RunningNode } from '../../src/node/options.ts';
-import { lostDataMessage, soleFounderHint } from '../../src/peers/handshake.ts';
+import { lostDataMessage } from '../../src/peers/handshake.ts';
 import { emitEvent, type NodeEvent } from '../../src/ports/events.ts';
 import {
   CommittedEntryConflictError,
@@ -209,7 +209,7 @@ async function serveUntilStopped(
     node.etcdAddress && `, for clients of etcd on ${node.etcdAddress}`,
   ];
   const listenersNote = extraListeners.filter(Boolean).join('');
-  log.announce('listening', `listens on ${node.address} (stage ${stage.number}${nodes})${listenersNote}`);
+  log.announce('listening', `${id} listens on ${node.address} (stage ${stage.number}${nodes})${listenersNote}`);
   notifySupervisor();
   const { security } = options;
   if (security?.isInsecure && !isLoopback(options.listen.host)) {
@@ -253,7 +253,7 @@ export async function manageMembership(
 ): Promise<void> {
   const { id, nodes = [], security, peerProxy: proxy } = options;
   let previousState = 'member' as MemberState;
-  const logJoining = (text: string) => log.announce('joining', text);
+  const logJoining = (text: string) => log.announce('joining', `${id} ${text}`);
   node.onMemberState?.(state => {
     // Bootstrapping, rejoining and `--nodes` log these states themselves, unless the node had been removed.
     const isJoinStep =
@@ -289,24 +289,21 @@ function notifySupervisor(): void {
   child.on('exit', status => status !== 0 && warnFailure(`systemd-notify exited with status ${status}`));
 }
 
-/** Describes a node's membership state, as a phrase to log after its name. */
 function describeMemberState(state: MemberState, { number }: Stage, { id, nodes }: NodeOptions): string {
   const canBeAdded = number >= OPS['add-learner'].stage;
   switch (state) {
     case 'waiting':
-      return `waits for a cluster: ${canBeAdded ? 'add it to one (raftline add-learner), or ' : ''}create one (raftline init)`;
+      return `${id} waits for a cluster: ${canBeAdded ? 'add it to one (raftline add-learner), or ' : ''}create one (raftline init)`;
     case 'lost':
-      return (
-        lostDataMessage(id).slice(id.length + 1) + (nodes?.length === 1 ? `; ${soleFounderHint(id)}` : '')
-      );
+      return lostDataMessage(id, nodes?.length === 1);
     case 'fenced':
-      return 'serves no requests, since it is a member of another cluster: raftline status says what to do';
+      return `${id} serves no requests, since it is a member of another cluster: raftline status says what to do`;
     case 'released':
-      return 'was removed from its cluster after it had lost its data: it joins again';
+      return `${id} was removed from its cluster after it had lost its data: it joins again`;
     case 'member':
-      return 'is a member of a cluster now';
+      return `${id} is a member of a cluster now`;
     case 'removed':
-      return 'was removed from its cluster, and serves no requests: stop it, or add it again with add-learner';
+      return `${id} was removed from its cluster, and serves no requests: stop it, or add it again with add-learner`;
   }
 }
 

@@ -202,7 +202,7 @@ export class RaftNodes implements Nodes {
       role: roleOf(replica.core),
       removed: isRemoved ? true : undefined,
       lost: undefined,
-      notice: undefined,
+      notices: [],
       ...replica.status,
       members: replica.members,
     };

@@ -56,10 +56,6 @@ export function diskFull(disk: string): Failure {
   return failure('NO_SPACE', `${disk} is full; free some space there, and writes resume automatically`);
 }
 
-export function diskFullNotice(node: string): string {
-  return `${node} accepts no writes, since its disk is full: free some space there, and writes resume automatically`;
-}
-
 /** Whether a file could not be opened because the process or the system has too many open files. */
 export function isOutOfDescriptors(error: unknown): boolean {
   const code = errorCodeOf(error);

@@ -4,6 +4,7 @@ import type { NamedFile } from '../files/pem.ts';
 import { checkFileSize, readSmallFile } from '../files/small-file.ts';
 import { emitEvent } from '../ports/events.ts';
 import { describeSystemError, isSystemError, rejectRequest } from '../wire/errors.ts';
+import { type Notice, notice } from '../wire/notice.ts';
 
 const POLL_INTERVAL_MS = 1_000;
 
@@ -20,7 +21,7 @@ export class CredentialFiles {
   #polledAt = 0;
   #loadedContents: string;
   #lastPolledContents: string;
-  #notice: string | undefined;
+  #notices: readonly Notice[] = [];
 
   /**
    * `load` receives the files in the order of `paths`, and throws an error that names the file if one is invalid.
@@ -43,8 +44,8 @@ export class CredentialFiles {
   }
 
   /** Why the latest reload failed, for `status`. */
-  get notice(): string | undefined {
-    return this.#notice;
+  get notices(): readonly Notice[] {
+    return this.#notices;
   }
 
   /** Called periodically. Polls never overlap, so that a slow file system cannot exhaust the thread pool. */
@@ -72,11 +73,10 @@ export class CredentialFiles {
         emitEvent({ event: 'credentials', level: 'info', message, node: this.#node });
       }
       this.#loadedContents = contents;
-      this.#notice = undefined;
+      this.#notices = [];
     } catch (error) {
-      // Avoid semicolons, which `status` uses to separate the notices of a node.
-      const reason = (error as Error).message.replaceAll('; ', ': ');
-      this.#notice = `${reason}. The earlier content stays in use at ${this.#node}`;
+      const message = `${(error as Error).message}. The earlier content stays in use at ${this.#node}`;
+      this.#notices = [notice('credentials-not-reloaded', message)];
     }
   }
 }

@@ -8,6 +8,7 @@ import { logger } from '../ports/events.ts';
 import type { Platform } from '../ports/platform.ts';
 import type { MetricsRecorder, Responder } from '../ports/requests.ts';
 import type { Address } from '../wire/address.ts';
+import type { Notice } from '../wire/notice.ts';
 import type { Request } from '../wire/ops.ts';
 import { ClientConnection, type ConnectionHandler } from './client-connection.ts';
 import {
@@ -143,9 +144,9 @@ export abstract class Frontend {
     this.#peers = new PeerAuthenticator(acceptor, this.security);
   }
 
-  /** A warning about the certificates or the cluster secret that needs an operator's attention. */
-  get notice(): string | undefined {
-    return this.security.notice;
+  /** Problems with the certificates or the cluster secret. */
+  get notices(): readonly Notice[] {
+    return this.security.notices;
   }
 
   /** The number of pending requests of the line protocol. */

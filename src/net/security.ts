@@ -4,6 +4,7 @@ import type { Identity } from '../ports/requests.ts';
 import type { Frame } from '../ports/transport.ts';
 import { isLoopback, isNodeId } from '../wire/address.ts';
 import { failure } from '../wire/errors.ts';
+import type { Notice } from '../wire/notice.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
 import { CredentialFiles } from './credential-files.ts';
 import { parseSecretFile } from './secret-file.ts';
@@ -45,9 +46,8 @@ export class Security {
     return this.tls !== undefined && !this.tls.isOptional;
   }
 
-  /** A warning about the certificates or the secret that needs an operator's attention. */
-  get notice(): string | undefined {
-    return [this.tls?.notice, this.secret?.notice].filter(Boolean).join('; ') || undefined;
+  get notices(): readonly Notice[] {
+    return [...(this.tls?.notices ?? []), ...(this.secret?.notices ?? [])];
   }
 
   identityOf(socket: Socket): Identity {
@@ -91,8 +91,8 @@ class ClusterSecret {
     });
   }
 
-  get notice(): string | undefined {
-    return this.#files.notice;
+  get notices(): readonly Notice[] {
+    return this.#files.notices;
   }
 
   sweep(now: number): void {

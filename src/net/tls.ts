@@ -18,6 +18,7 @@ import {
 import { logger } from '../ports/events.ts';
 import { certificateNodeIds, certificateUser, nodeDnsName } from '../wire/address.ts';
 import { type Failure, failure } from '../wire/errors.ts';
+import { type Notice, notice } from '../wire/notice.ts';
 import { CredentialFiles } from './credential-files.ts';
 
 /** The files are in PEM format. */
@@ -139,7 +140,7 @@ export class Tls {
 
   /**
    * Never replaces a valid certificate chain with one that is expired or not yet valid. At startup there is no previous
-   * chain, so an invalid one is accepted and reported in `notice`.
+   * chain, so an invalid one is accepted and reported in `notices`.
    */
   #rejectIfNotValidNow(chain: readonly X509Certificate[], certFile: NamedFile, caFile: NamedFile): void {
     if (this.#chain.length === 0 || this.#chain.some(x509 => describeInvalidPeriod(x509) !== undefined))
@@ -172,20 +173,20 @@ export class Tls {
     ];
   }
 
-  /** A warning about the certificates that needs an operator's attention. */
-  get notice(): string | undefined {
-    const { notice } = this.#files;
-    if (notice !== undefined) return notice;
+  /** The first problem with the certificates. */
+  get notices(): readonly Notice[] {
+    if (this.#files.notices.length > 0) return this.#files.notices;
     for (const [index, x509] of this.#chain.entries()) {
       const label = index === 0 ? `the TLS certificate of ${this.#id}` : 'the CA certificate';
       const hint =
         index === 0 ? 'renew it with raftline certs' : 'replace it as docs/guides/security.md describes';
       const reason = describeInvalidPeriod(x509);
-      if (reason !== undefined) return `${label} ${reason}: ${hint}`;
-      if (certificateExpiry(x509) - validationTime() < EXPIRY_WARNING_DAYS * DAY_MS)
-        return `${label} expires on ${formatDay(certificateExpiry(x509))}: ${hint}`;
+      if (reason !== undefined) return [notice('certificate-invalid', `${label} ${reason}: ${hint}`)];
+      const expiry = certificateExpiry(x509);
+      if (expiry - validationTime() < EXPIRY_WARNING_DAYS * DAY_MS)
+        return [notice('certificate-expiring', `${label} expires on ${formatDay(expiry)}: ${hint}`)];
     }
-    return undefined;
+    return [];
   }
 
   /**

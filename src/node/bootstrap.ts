@@ -1,9 +1,10 @@
 import { deriveClusterId } from '../disk/data-directory.ts';
-import { lostDataMessage, soleFounderHint } from '../peers/handshake.ts';
+import { lostDataMessage } from '../peers/handshake.ts';
 import type { Clock, Timer } from '../ports/clock.ts';
 import type { StatusQuery } from '../replica/membership.ts';
 import type { NodeAddress } from '../wire/address.ts';
 import { NEW_CLUSTER_OFFSET } from '../wire/limits.ts';
+import { type Notice, notice } from '../wire/notice.ts';
 import type { Outcome } from '../wire/reply.ts';
 import type { MemberStatus, Status } from '../wire/status.ts';
 
@@ -55,7 +56,7 @@ export interface BootstrapOptions {
   readonly startCluster: (peers: Readonly<Record<string, string>>) => void;
   /** Records durably that this node has lost its data. Returns false if the disk is full. */
   readonly saveDataLoss: () => boolean;
-  /** Called when `notice` may have changed. */
+  /** Called when `notices` may have changed. */
   readonly onChange: () => void;
 }
 
@@ -292,44 +293,52 @@ export class Bootstrap {
     return memberLists.length > 0 && memberLists.every(ids => !ids.includes(this.#options.id));
   }
 
-  /** What this node is waiting for and why, for the operator; undefined if it just waits for `init` or to be added. */
-  get notice(): string | undefined {
-    const { id } = this.#options;
-    if (this.#isLost)
-      return this.isAlone ? `${lostDataMessage(id)}; ${soleFounderHint(id)}` : lostDataMessage(id);
-    return [...this.#waitReasons()].join('; ') || undefined;
+  /** What this node is waiting for, and what to do. Empty if it just waits for `init` or to be added. */
+  get notices(): readonly Notice[] {
+    const { id, nodes = [] } = this.#options;
+    if (this.#isLost) return [notice('lost-data', lostDataMessage(id, this.isAlone))];
+    const members = this.#peersThatAre('member');
+    const notices = [...this.#observations.values()].flatMap(observation => {
+      if (observation.is === 'rejected') return notice('peer-rejected', observation.reason);
+      if (observation.is !== 'idle') return [];
+      return notice(
+        'awaiting-bootstrap',
+        `${id} waits, since ${observation.reason}: start both with the same list`,
+      );
+    });
+    if (members.length > 0 && !members.some(peer => this.#isListedBy(peer))) {
+      const address = nodes.find(node => node.id === id)?.address;
+      const problem = `${id} is not a member of the cluster of ${members.join(', ')}`;
+      const hint = `add it with raftline add-learner --node ${id}=${address}`;
+      return [notice('not-a-member', `${problem}: ${hint}`), ...notices];
+    }
+    const reason = this.#waitReason;
+    if (reason === undefined) return notices;
+    return [notice('awaiting-bootstrap', `${id} has no data, and ${reason}`), ...notices];
   }
 
-  /** Why this node does not start the cluster of its `--nodes`, and what to do. */
-  *#waitReasons(): Generator<string> {
-    const { id, nodes = [] } = this.#options;
-    const peersInState = (kind: PeerObservation['is']) =>
-      this.#peers.filter(peer => this.#observations.get(peer.id)?.is === kind);
-    const unreachable = peersInState('away').map(peer => peer.id);
-    const lost = peersInState('lost').map(peer => peer.id);
-    const members = peersInState('member').map(peer => peer.id);
-    const isMember = members.some(peer => this.#isListedBy(peer));
-    // Once a cluster exists, bootstrapping is bad advice.
-    if (unreachable.length > 0 && members.length === 0) {
-      const [pronoun, their] = unreachable.length === 1 ? ['it', 'its'] : ['them', 'their'];
-      const message = `${id} has no data, and waits for ${unreachable.join(', ')}, since a new cluster could outvote ${their} data`;
-      yield `${message}: start ${pronoun}, or bootstrap without ${pronoun} (see raftline init --help)`;
+  /** Mentions bootstrapping only where it is safe advice: not once a cluster exists, or is known to have existed. */
+  get #waitReason(): string | undefined {
+    const members = this.#peersThatAre('member');
+    if (members.length > 0) return `waits until ${members.join(', ')} can reach it`;
+    const lost = this.#peersThatAre('lost');
+    if (lost.length > 0) {
+      const unknown = this.#peersThatAre('away', 'rejected');
+      const hint =
+        unknown.length > 0
+          ? `bring back ${unknown.join(', ')}, which may have the only copy`
+          : 'start the node that still has it, or create a new cluster if no node does';
+      return `will not bootstrap a cluster, since ${lost.join(', ')} lost the data of an earlier one: ${hint} (see docs/guides/disaster-recovery.md)`;
     }
-    for (const observation of this.#observations.values()) {
-      if (observation.is === 'rejected') yield observation.reason;
-      if (observation.is === 'idle')
-        yield `${id} waits, since ${observation.reason}: start both with the same list`;
-    }
-    if (members.length > 0 && !isMember) {
-      const address = nodes.find(node => node.id === id)?.address;
-      const message = `${id} is not a member of the cluster of ${members.join(', ')}`;
-      yield `${message}: add it with raftline add-learner --node ${id}=${address}`;
-    } else if (members.length > 0)
-      yield `${id} has no data, and waits until ${members.join(', ')} can reach it`;
-    else if (lost.length > 0) {
-      const message = `${id} has no data, and will not bootstrap a cluster, since ${lost.join(', ')} lost the data of an earlier one`;
-      yield `${message}: start the node that still has it; if there is none, create a new cluster (see raftline init --help)`;
-    }
+    const unreachable = this.#peersThatAre('away');
+    if (unreachable.length === 0) return undefined;
+    const [pronoun, their] = unreachable.length === 1 ? ['it', 'its'] : ['them', 'their'];
+    const hint = `start ${pronoun}, or bootstrap without ${pronoun} (see raftline init --help)`;
+    return `waits for ${unreachable.join(', ')}, since a new cluster could overwrite ${their} data: ${hint}`;
+  }
+
+  #peersThatAre(...kinds: readonly (PeerObservation['is'] | undefined)[]): string[] {
+    return this.#peers.map(({ id }) => id).filter(id => kinds.includes(this.#observations.get(id)?.is));
   }
 }
 

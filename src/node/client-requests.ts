@@ -17,6 +17,7 @@ import { nodeDnsName } from '../wire/address.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import { LIMITS } from '../wire/limits.ts';
+import { formatNotices } from '../wire/notice.ts';
 import { OPS, type Request, type RequestOf } from '../wire/ops.ts';
 import { failed, type Outcome, outcomeOfError } from '../wire/reply.ts';
 import { truncateText } from '../wire/text.ts';
@@ -128,11 +129,14 @@ export class ClientRequests implements RaftService {
     const core = this.#node.replica?.core;
     if (core !== undefined) return core.membership.isRemoved ? noLeader(core) : undefined;
     const { id, status } = this.#node;
-    const message =
-      status.notice === undefined
-        ? `${id} waits for a cluster: send init with the list of its nodes, or run raftline init`
-        : `${id} belongs to no cluster, try another node: ${status.notice}`;
-    return failure('NOT_INITIALISED', message);
+    const { lost, notices } = status;
+    if (notices.length === 0) {
+      const hint = 'send init with the list of its nodes, or run raftline init';
+      return failure('NOT_INITIALISED', `${id} waits for a cluster: ${hint}`);
+    }
+    // A remote client cannot read the status of a node that has no users, so the error has these fields of it.
+    const message = `${id} belongs to no cluster, try another node: ${formatNotices(notices)}`;
+    return failure('NOT_INITIALISED', message, { ...(lost && { lost }), notices });
   }
 
   get healthMetrics(): HealthMetrics | undefined {

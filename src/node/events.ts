@@ -1,5 +1,6 @@
 import type { NodeStatus } from '../api/lines/status.ts';
 import type { NodeEvent } from '../ports/events.ts';
+import type { Notice } from '../wire/notice.ts';
 
 /** Longer than a normal election takes. */
 const NO_LEADER_WARNING_MS = 5_000;
@@ -9,6 +10,12 @@ const SNAPSHOT_EVENT_INTERVAL_MS = 60_000;
 const SILENT_MEMBER_WARNING_MS = 5_000;
 /** A problem counts as solved only after it has been absent this long, which suppresses flapping. */
 const PROBLEM_SOLVED_AFTER_MS = 10_000;
+
+/** A notice, or a silent member, which `status` shows in its member list instead. */
+interface Problem {
+  readonly code: Notice['code'] | 'member-silent';
+  readonly message: string;
+}
 
 interface Connections {
   isUp(id: string): boolean;
@@ -26,8 +33,8 @@ export class EventDetector {
   /** Set while this member has no leader. */
   #outage: { readonly since: number; isReported: boolean } | undefined;
   #snapshotReportedAt: number | undefined;
-  /** The reported problems that are still unresolved, and when each was last observed. */
-  readonly #problems = new Map<string, number>();
+  /** The reported problems that are still unresolved, by message. */
+  readonly #problems = new Map<string, { readonly code: Problem['code']; readonly lastSeenAt: number }>();
   /** Leader only: when each unresponsive member went silent. */
   readonly #silentSince = new Map<string, number>();
 
@@ -60,10 +67,9 @@ export class EventDetector {
       const disconnected = members.map(({ id }) => id).filter(id => id !== node && !connections.isUp(id));
       const unreachable = disconnected.filter(id => !connections.isRejected(id));
       const rejected = disconnected.filter(id => connections.isRejected(id));
-      const verbs = rejected.length === 1 ? ['responds', 'does'] : ['respond', 'do'];
       let reason = unreachable.length > 0 ? `, and has no connection to ${unreachable.join(', ')}` : '';
       if (rejected.length > 0)
-        reason += `; ${rejected.join(', ')} ${verbs[0]}, but ${verbs[1]} not participate (see raftline status)`;
+        reason += `, and its handshake with ${rejected.join(', ')} fails (see raftline status)`;
       const message = `${node} has had no leader for ${NO_LEADER_WARNING_MS / 1_000} s${reason}: writes and linearizable reads are blocked`;
       yield { event: 'no-leader', level: 'warn', message, ...details, away: unreachable, rejected };
       this.#leader = undefined;
@@ -92,28 +98,25 @@ export class EventDetector {
     connections: Connections,
     hasLostLeadership: boolean,
   ): Generator<NodeEvent> {
-    const { node, notice } = status;
-    const currentProblems = new Set([
-      ...(notice?.split('; ') ?? []),
-      ...this.#silentMembers(status, now, connections),
-    ]);
-    for (const message of currentProblems) {
-      if (!this.#problems.has(message)) yield { event: 'attention', level: 'warn', message, node };
-      this.#problems.set(message, now);
+    const { node, notices } = status;
+    const current = [...notices, ...this.#silentMembers(status, now, connections)];
+    for (const { code, message } of current) {
+      if (!this.#problems.has(message)) yield { event: 'attention', level: 'warn', message, node, code };
+      this.#problems.set(message, { code, lastSeenAt: now });
     }
-    for (const [problem, lastSeenAt] of this.#problems) {
-      if (currentProblems.has(problem)) continue;
+    for (const [problem, { code, lastSeenAt }] of this.#problems) {
+      if (current.some(({ message }) => message === problem)) continue;
       // Only a leader sees other members' problems. Drop them silently; the next leader reports any that persist.
       if (hasLostLeadership && lastSeenAt === this.#lastCheck?.at) this.#problems.delete(problem);
       else if (now - lastSeenAt >= PROBLEM_SOLVED_AFTER_MS) {
         this.#problems.delete(problem);
-        yield { event: 'solved', level: 'info', message: `solved: ${problem}`, node };
+        yield { event: 'solved', level: 'info', message: `solved: ${problem}`, node, code };
       }
     }
   }
 
   /** Returns a problem for each member that has not responded to this leader for a while. */
-  #silentMembers({ node, role, members }: NodeStatus, now: number, connections: Connections): string[] {
+  #silentMembers({ node, role, members }: NodeStatus, now: number, connections: Connections): Problem[] {
     const silent = members.filter(({ active }) => role === 'leader' && active === false);
     for (const id of this.#silentSince.keys())
       if (!silent.some(member => member.id === id)) this.#silentSince.delete(id);
@@ -121,10 +124,10 @@ export class EventDetector {
       const since = this.#silentSince.get(id) ?? now;
       this.#silentSince.set(id, since);
       if (now - since < SILENT_MEMBER_WARNING_MS) return [];
-      if (connections.isRejected(id))
-        return [`${id} at ${address} responds, but does not participate: see raftline status`];
-      const hint = `start it again, or run raftline remove-node ${id} if it is lost`;
-      return [`${id} at ${address} does not respond to its leader ${node}: ${hint}`];
+      const problem = connections.isRejected(id)
+        ? 'is reachable, but the handshake with it fails: see raftline status'
+        : `does not respond to its leader ${node}: start it again, or run raftline remove-node ${id} if it is lost`;
+      return { code: 'member-silent', message: `${id} at ${address} ${problem}` };
     });
   }
 }

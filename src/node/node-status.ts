@@ -1,16 +1,16 @@
 import { isIP } from 'node:net';
-import type { LineServer } from '../api/lines/server.ts';
 import type { NodeStatus } from '../api/lines/status.ts';
 import { getOwn } from '../collections/get-own.ts';
-import { diskFullNotice } from '../disk/disk-errors.ts';
 import type { Security } from '../net/security.ts';
 import type { NodeMessage } from '../peers/codec.ts';
 import { removedNodeMessage } from '../peers/handshake.ts';
 import type { Peers } from '../peers/peers.ts';
+import { MORE_MEMORY_HINT } from '../replica/full-memory.ts';
 import { roleOf } from '../replica/leadership.ts';
 import type { Replica } from '../replica/replica.ts';
 import { featuresAboveLevel, MAX_FEATURE_LEVEL } from '../state/command-levels.ts';
 import { isWildcardHost, type NodeAddress, parseAddress } from '../wire/address.ts';
+import { type Notice, notice } from '../wire/notice.ts';
 import { EMPTY_LOG } from '../wire/status.ts';
 import type { Bootstrap } from './bootstrap.ts';
 
@@ -49,7 +49,7 @@ export function bootstrapStatus(
     role: 'uninitialised',
     removed: undefined,
     lost: bootstrap?.isLost === true ? true : undefined,
-    notice: bootstrap?.notice,
+    notices: bootstrap?.notices ?? [],
     stalled: undefined,
     leader: null,
     ...EMPTY_LOG,
@@ -64,12 +64,13 @@ export function bootstrapStatus(
 /** The fields of `status` of a member, in the order of the reply. */
 export function memberStatus(
   self: LocalNode,
-  { cluster, replica, peers }: JoinedCluster,
+  joined: JoinedCluster,
   isDiskFull: boolean,
-  server: LineServer,
+  security: Security,
 ): NodeStatus {
   const { id, address, instance, stage } = self;
-  const { leader, committedConfiguration } = replica.core.state;
+  const { cluster, replica, peers } = joined;
+  const { committedConfiguration } = replica.core.state;
   const { isRemoved } = replica.core.membership;
   return {
     node: id,
@@ -84,22 +85,9 @@ export function memberStatus(
     role: roleOf(replica.core),
     removed: isRemoved ? true : undefined,
     lost: undefined,
-    notice: isRemoved
-      ? removedNodeMessage(id)
-      : joinNotices(
-          peers.notice,
-          replica.notice,
-          leader === null && addressMismatchNotice(self, replica),
-          replica.store.access.isOn &&
-            !server.security.authenticatesPeers &&
-            unauthenticatedPeersNotice(server.security, id),
-          isDiskFull && diskFullNotice(id),
-          replica.isFallingBehind
-            ? memoryExhaustedNotice(id)
-            : replica.fullMemoryCause && memoryFullNotice(id, replica.fullMemoryCause),
-          replica.historyNotice,
-          ...replica.health.notices,
-        ),
+    notices: isRemoved
+      ? [notice('removed', removedNodeMessage(id))]
+      : [...memberNotices(self, joined, isDiskFull, security)],
     ...replica.status,
     members: replica.members.map(member => {
       const etcd = member.id === id ? self.etcd : peers.etcdUrlOf(member.id);
@@ -109,15 +97,43 @@ export function memberStatus(
   };
 }
 
-/**
- * The warning that the cluster knows this node at another address; undefined if it does not. With address
- * translation, the other address may be correct.
- */
-export function addressMismatchNotice({ id, address }: NodeAddress, { core }: Replica): string | undefined {
+/** Causes come before their effects. */
+function* memberNotices(
+  self: NodeAddress,
+  { replica, peers }: JoinedCluster,
+  isDiskFull: boolean,
+  { authenticatesPeers, isInsecure }: Security,
+): Generator<Notice> {
+  const { id } = self;
+  const { isFallingBehind, fullMemoryCause } = replica;
+  yield* peers.notices;
+  if (replica.core.state.leader === null) yield* addressNotices(self, replica);
+  if (replica.store.access.isOn && !authenticatesPeers) {
+    const problem = `access control is on, but anyone who can reach ${id} can impersonate a node, and gain all permissions`;
+    const hint = `start every node with the same --secret-file or with certificates${isInsecure ? ', and without --insecure' : ''}`;
+    yield notice('unauthenticated-peers', `${problem}: ${hint}`);
+  }
+  if (isDiskFull) {
+    const hint = 'free some space there, and writes resume automatically';
+    yield notice('disk-full', `${id} accepts no writes, since its disk is full: ${hint}`);
+  }
+  if (isFallingBehind) {
+    const problem = `${id} is out of memory, so it has stopped applying entries, and is falling behind`;
+    yield notice('out-of-memory', `${problem}: ${MORE_MEMORY_HINT}`);
+  } else if (fullMemoryCause !== undefined) {
+    const problem = `${id} accepts only writes that remove keys, since its memory or that of other nodes is full`;
+    yield notice('memory-full', `${problem}, and ${fullMemoryCause}`);
+  }
+  yield* replica.notices;
+}
+
+/** Warns if the configuration has another address for this node. With address translation, that may be correct. */
+export function addressNotices({ id, address }: NodeAddress, { core }: Replica): readonly Notice[] {
   const advertised = getOwn(core.state.configuration.nodes, id);
-  if (advertised === undefined || !isDifferentAddress(advertised, address)) return undefined;
+  if (advertised === undefined || !isDifferentAddress(advertised, address)) return [];
+  const problem = `${id} listens on ${address}, but its address in the cluster is ${advertised}`;
   const hint = `if it has moved, run raftline add-learner --node ${id}=${address}`;
-  return `${id} listens on ${address}, but its cluster knows it at ${advertised}: ${hint}`;
+  return [notice('address-mismatch', `${problem}: ${hint}`)];
 }
 
 /** Whether two addresses certainly differ. A host name, or 0.0.0.0, may stand for any address. */
@@ -130,24 +146,4 @@ function isDifferentAddress(advertised: string, listening: string): boolean {
     isIP(listenAddress.host) !== 0 &&
     advertisedAddress.host !== listenAddress.host
   );
-}
-
-/** Warns that access control is ineffective while peers are not authenticated. */
-function unauthenticatedPeersNotice({ isInsecure }: Security, node: string): string {
-  const message = `access control is on, but anyone who can reach ${node} can impersonate a node, and gain all permissions`;
-  return `${message}: start every node with the same --secret-file or with certificates${isInsecure ? ', and without --insecure' : ''}`;
-}
-
-/** Joins operator notices with "; "; undefined if there are none. `EventDetector` logs each part separately. */
-export function joinNotices(...notices: readonly (string | false | undefined)[]): string | undefined {
-  return notices.filter(Boolean).join('; ') || undefined;
-}
-
-function memoryExhaustedNotice(node: string): string {
-  const message = `${node} is out of memory, so it applies no more entries, and falls behind the other nodes`;
-  return `${message}: start it with more (NODE_OPTIONS=--max-old-space-size=MEGABYTES)`;
-}
-
-function memoryFullNotice(node: string, cause: string): string {
-  return `${node} accepts only writes that remove keys, since its memory or that of other nodes is full, and ${cause}`;
 }

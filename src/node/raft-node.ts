@@ -40,10 +40,9 @@ import {
 } from './initialisation.ts';
 import { NodeMetadata, resourceShortageOf } from './node-metadata.ts';
 import {
-  addressMismatchNotice,
+  addressNotices,
   bootstrapStatus,
   type JoinedCluster,
-  joinNotices,
   type LocalNode,
   memberStatus,
 } from './node-status.ts';
@@ -264,7 +263,8 @@ export class RaftNode implements ServedNode, PeerAcceptor {
   }
 
   #logFence(peer: NodeAddress): void {
-    emitEvent({ event: 'attention', level: 'error', message: fencedNotice(this.id, peer), node: this.id });
+    const { code, message } = fencedNotice(this.id, peer);
+    emitEvent({ event: 'attention', level: 'error', message, node: this.id, code });
   }
 
   /** Stops waiting for a cluster, because this node is shutting down. */
@@ -442,9 +442,8 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     };
     this.#bootstrap?.stop();
     this.#phase = { is: 'member', cluster, replica, peers };
-    const movedNotice = addressMismatchNotice(this.#self, replica);
-    if (movedNotice !== undefined)
-      emitEvent({ event: 'attention', level: 'warn', message: movedNotice, node: id });
+    for (const { code, message } of addressNotices(this.#self, replica))
+      emitEvent({ event: 'attention', level: 'warn', message, node: id, code });
     syncPeers();
     replica.applyRecoveredEntries();
     this.#earlyRequests.release();
@@ -453,10 +452,9 @@ export class RaftNode implements ServedNode, PeerAcceptor {
   #emitEvents(): void {
     if (!hasListeners() || this.#phase.is === 'fenced') return;
     const { status } = this;
-    // Notices about certificates come from the server.
-    const notice = joinNotices(status.notice, this.#options.server().notice);
+    const notices = [...status.notices, ...this.#options.server().notices];
     const now = this.#options.clock.now();
-    for (const event of this.#eventDetector.detect({ ...status, notice }, now, this.#joined?.peers))
+    for (const event of this.#eventDetector.detect({ ...status, notices }, now, this.#joined?.peers))
       emitEvent(event);
   }
 
@@ -465,7 +463,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     const { id } = this;
     const cluster = deriveClusterId(nodes);
     const phase = this.#phase;
-    if (phase.is === 'fenced') rejectRequest('CLUSTER_MISMATCH', fencedNotice(id, phase.by));
+    if (phase.is === 'fenced') rejectRequest('CLUSTER_MISMATCH', fencedNotice(id, phase.by).message);
     checkOwnEntry(nodes, { id, address: this.#address });
     if (phase.is === 'member' && (forward !== false || phase.cluster !== cluster)) {
       const message = `${id} already belongs to cluster ${phase.cluster}`;
@@ -533,11 +531,11 @@ export class RaftNode implements ServedNode, PeerAcceptor {
       return {
         ...bootstrapStatus(this.#self, undefined),
         lost: true,
-        notice: fencedNotice(this.id, phase.by),
+        notices: [fencedNotice(this.id, phase.by)],
       };
     if (phase.is !== 'member') return bootstrapStatus(this.#self, this.#bootstrap);
     const { journal, server } = this.#options;
-    const status = memberStatus(this.#self, phase, journal.storage.isFull, server());
-    return { ...status, notice: joinNotices(status.notice, this.#splitBrainGuard.notice) };
+    const status = memberStatus(this.#self, phase, journal.storage.isFull, server().security);
+    return { ...status, notices: [...status.notices, ...this.#splitBrainGuard.notices] };
   }
 }

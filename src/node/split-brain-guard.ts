@@ -3,12 +3,13 @@ import { dialableCaller } from '../peers/handshake.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { StatusQuery } from '../replica/membership.ts';
 import type { NodeAddress } from '../wire/address.ts';
+import { type Notice, notice } from '../wire/notice.ts';
 import type { Outcome } from '../wire/reply.ts';
 
 const STATUS_TIMEOUT_MS = 1_500;
 /** A rejected peer redials about once a second. Its claim is dropped after this long without a handshake. */
 const CLAIM_TTL_MS = 5_000;
-/** Bounds the status requests in flight, and the length of the notice. */
+/** Bounds the status requests in flight, and the number of notices. */
 const MAX_CLAIMS = 8;
 
 export interface LocalCluster {
@@ -106,14 +107,13 @@ export class SplitBrainGuard {
   }
 
   /** Names the nodes of other clusters that claim this node without fencing it. */
-  get notice(): string | undefined {
-    if (this.#claims.size === 0) return undefined;
+  get notices(): readonly Notice[] {
     this.#dropExpiredClaims();
-    const notices = [...this.#claims.values()].map(
-      ({ peer }) =>
-        `${peer.id} at ${peer.address} runs another cluster that also lists ${this.#options.id} as a member: stop ${peer.id} if it is left over from an earlier cluster, and keep its data directory until you have checked the data`,
-    );
-    return notices.join('; ') || undefined;
+    return [...this.#claims.values()].map(({ peer }) => {
+      const problem = `${peer.id} at ${peer.address} runs another cluster that also lists ${this.#options.id} as a member`;
+      const hint = `stop ${peer.id} if it is left over from an earlier cluster, and keep its data directory until you have checked the data`;
+      return notice('other-cluster', `${problem}: ${hint}`);
+    });
   }
 }
 
@@ -129,11 +129,12 @@ function confirms(status: Outcome, { peer, cluster }: Claim, id: string): boolea
 }
 
 /** Why a fenced node does not serve, and what to do. */
-export function fencedNotice(id: string, peer: NodeAddress): string {
-  return [
+export function fencedNotice(id: string, peer: NodeAddress): Notice {
+  const sentences = [
     `${id} has stopped serving: it lost its disk and became part of a second cluster, but is a member of the cluster of ${peer.id} at ${peer.address}`,
-    `if the original data directory of ${id} still exists, restart ${id} with it`,
-    `otherwise run raftline remove-node ${id} --address ${peer.address}, and restart ${id} with a new data directory and --join ${peer.address}`,
-    `keep the current directory of ${id}, which has the only copy of the writes to the second cluster (to continue with them instead, see raftline recover --help)`,
-  ].join('; ');
+    `If the original data directory of ${id} still exists, restart ${id} with it`,
+    `Otherwise run raftline remove-node ${id} --address ${peer.address}, and restart ${id} with a new data directory and --join ${peer.address}`,
+    `Keep the current directory of ${id}, which has the only copy of the writes to the second cluster (to continue with them instead, see raftline recover --help)`,
+  ];
+  return notice('fenced', sentences.join('. '));
 }

@@ -218,20 +218,20 @@ export function featureLevelMismatch(handshake: RawFields, level: number): Failu
   return mismatch(`${message}: start it with the version that the other nodes run`);
 }
 
-/** Explains why a member with a new data directory must not continue, and how it can rejoin. */
-export function lostDataMessage(id: string): string {
-  const hint = `run raftline remove-node ${id} with the --address of another member (if no leader is left, see raftline recover --help)`;
-  return `${id} has lost its data, and so its votes: ${hint}, and it can join again`;
-}
-
-/** The hint appended to `lostDataMessage` if `--nodes` lists only this node, leaving no member to rejoin through. */
-export function soleFounderHint(id: string): string {
-  return `to rejoin after that, restart ${id} with --join ADDRESS in place of --nodes (to abandon the old cluster instead, stop its nodes and run raftline init --force)`;
+/**
+ * Explains why a member with a new data directory must not continue, and how it can rejoin. The `--nodes` of a sole
+ * founder lists no member to rejoin through. The CLI of 0.5.0 and earlier recognises the first words.
+ */
+export function lostDataMessage(id: string, isSoleFounder = false): string {
+  const problem = `${id} has lost its data, and must not vote`;
+  const hint = `to let it rejoin, run raftline remove-node ${id} with the --address of another member (if the cluster has no leader, see raftline recover --help)`;
+  const founderHint = `, then restart ${id} with --join ADDRESS in place of --nodes (to abandon the old cluster instead, stop its nodes and run raftline init --force)`;
+  return `${problem}: ${hint}${isSoleFounder ? founderHint : ''}`;
 }
 
 /** Why a node with the same cluster id does not belong to this cluster. */
 export function otherOriginMessage(node: string): string {
-  return `${node} has the data of another cluster, which was bootstrapped with the same list of nodes: keep its data directory, and choose one of the two clusters as raftline recover --help says`;
+  return `${node} has the data of another cluster, which was bootstrapped with the same list of nodes: keep its data directory, and choose one of the two clusters (see raftline recover --help)`;
 }
 
 export function removedNodeMessage(node: string): string {

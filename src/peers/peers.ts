@@ -7,6 +7,7 @@ import type { Codec, Frame, Transport, TransportListener } from '../ports/transp
 import { MAX_FEATURE_LEVEL } from '../state/command-levels.ts';
 import { isNodeId, type NodeAddress } from '../wire/address.ts';
 import { type Failure, failure } from '../wire/errors.ts';
+import { type Notice, notice } from '../wire/notice.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
 import { FrameReader, type ReceivedFrame } from './frames.ts';
 import {
@@ -241,8 +242,8 @@ export class Peers<Message> implements Transport<Message> {
   }
 
   /** Why peers reject this node, for `status`. */
-  get notice(): string | undefined {
-    return this.#rejections.size === 0 ? undefined : [...new Set(this.#rejections.values())].join('; ');
+  get notices(): readonly Notice[] {
+    return [...new Set(this.#rejections.values())].map(message => notice('peer-rejected', message));
   }
 
   close(): void {

@@ -9,6 +9,7 @@ import {
 } from '../state/command-levels.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
+import { type Notice, notice } from '../wire/notice.ts';
 import type { RequestOf, WriteRequest } from '../wire/ops.ts';
 import { failed } from '../wire/reply.ts';
 import { VERSION } from '../wire/version.ts';
@@ -212,14 +213,15 @@ export class ClusterFeatureLevel {
     }
   }
 
-  /** Names the connected members whose earlier version keeps the cluster at its level. */
-  get notice(): string | undefined {
+  /** Leader only: names the connected members whose earlier version keeps the cluster at its level. */
+  get notices(): readonly Notice[] {
     const { store, state, levelOf } = this.#context;
-    if (store.level >= MAX_FEATURE_LEVEL) return undefined;
+    if (state.role !== 'leader' || store.level >= MAX_FEATURE_LEVEL) return [];
     const outdatedNodes = this.#membersBelow(MAX_FEATURE_LEVEL).filter(node => levelOf(node) !== undefined);
-    if (outdatedNodes.length === 0) return undefined;
+    if (outdatedNodes.length === 0) return [];
     const subject = `${outdatedNodes.join(', ')} ${outdatedNodes.length === 1 ? 'runs' : 'run'} an earlier version`;
-    return `${subject} of raftline than ${state.id}, and the cluster stays at feature level ${store.level} until every member is upgraded`;
+    const message = `${subject} of raftline than ${state.id}, and the cluster stays at feature level ${store.level} until every member is upgraded`;
+    return [notice('outdated-members', message)];
   }
 }
 

@@ -1,5 +1,6 @@
 import type { ExtendedHeartbeat } from '../peers/heartbeat-extensions.ts';
 import type { Progress } from '../raft/progress.ts';
+import { type Notice, notice } from '../wire/notice.ts';
 import type { Stall } from '../wire/status.ts';
 import type { ReplicaContext } from './context.ts';
 import { LatencyTimer, MemberTimer } from './stall-timers.ts';
@@ -144,15 +145,14 @@ export class Health {
   }
 
   /** The stalls as notices for the operator. The wording is constant during a stall, so that it is logged once. */
-  get notices(): readonly string[] {
+  get notices(): readonly Notice[] {
     const { id, peers } = this.#context.state;
-    const stuck = peers.filter(member => this.isStuck(member));
+    const stalls = (this.stalls ?? []).flatMap(stall => this.#describeStall(stall) ?? []);
+    const describeStuck = (member: string) =>
+      `${member} responds to its leader ${id}, but has stored nothing new for over ${this.#timeoutText}: check the log, disk and memory of ${member}`;
     return [
-      ...(this.stalls ?? []).flatMap(stall => this.#describeStall(stall) ?? []),
-      ...stuck.map(
-        member =>
-          `${member} responds to its leader ${id}, but has stored nothing new for over ${this.#timeoutText}: check the log, disk and memory of ${member}`,
-      ),
+      ...stalls.map(message => notice('stalled', message)),
+      ...peers.filter(peer => this.isStuck(peer)).map(peer => notice('member-stuck', describeStuck(peer))),
     ];
   }
 
@@ -169,10 +169,10 @@ export class Health {
         if (storage.isFull) return undefined;
         return `the disk of ${id} is stalled: a write has waited over ${this.#timeoutText} for fsync, so check that disk`;
       case 'apply':
-        return `${id} has committed entries, but has applied none for over ${this.#timeoutText}: restart it if this lasts`;
+        return `${id} has committed entries, but has applied none for over ${this.#timeoutText}: restart it if this persists`;
       case 'replication':
         if (memory.isExhausted) return undefined;
-        return `${id} hears its leader ${leader}, but ${leader} has seen no progress from it for over ${this.#timeoutText}: check its disk, and the network between them`;
+        return `${id} receives heartbeats from its leader ${leader}, but ${leader} has seen no progress from it for over ${this.#timeoutText}: check its disk, and the network between them`;
       case 'commit':
         return `the cluster cannot commit writes: ${this.#commitStallCause}`;
     }

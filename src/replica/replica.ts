@@ -39,6 +39,7 @@ import { RequestRouter } from './request-router.ts';
 import { StoreMemory } from './store-memory.ts';
 import { Watches } from './watches.ts';
 import { Writes } from './writes.ts';
+import type { Notice } from '../wire/notice.ts';
 
 /** How often timeouts are checked and other periodic work runs. */
 const SWEEP_INTERVAL_MS = 100;
@@ -524,14 +525,8 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     return this.#cluster.members;
   }
 
-  /** Leader only: names the members that still have to be upgraded. */
-  get notice(): string | undefined {
-    return this.#state.role === 'leader' ? this.#featureLevel.notice : undefined;
-  }
-
-  /** Set while the history is shorter than intended, for lack of memory. */
-  get historyNotice(): string | undefined {
-    return this.#storeMemory.historyNotice;
+  get notices(): readonly Notice[] {
+    return [...this.#featureLevel.notices, ...this.#storeMemory.notices, ...this.health.notices];
   }
 
   /** Set while an operator holds the cluster's feature level. */

@@ -1,5 +1,7 @@
 import { DECODED_TO_ENCODED_RATIO } from '../memory/sizes.ts';
+import { type Notice, notice } from '../wire/notice.ts';
 import type { ReplicaContext } from './context.ts';
+import { MORE_MEMORY_HINT } from './full-memory.ts';
 
 type Context = Pick<ReplicaContext, 'store' | 'state' | 'clock' | 'memory' | 'ledger'>;
 
@@ -42,12 +44,12 @@ export class StoreMemory {
     state.isFull = memory.isFull;
   }
 
-  /** Set while the history is shorter than its retention time for lack of memory. */
-  get historyNotice(): string | undefined {
+  /** Reports a history that is shorter than its retention time for lack of memory. */
+  get notices(): readonly Notice[] {
     const { store, state, clock } = this.#context;
-    if (clock.now() >= this.#shortUntil) return undefined;
+    if (clock.now() >= this.#shortUntil) return [];
     const seconds = store.history.retentionMs / 1_000;
     const problem = `${state.id} lacks the memory for ${seconds} seconds of history, so paged lists and resumed watches may fail as compacted`;
-    return `${problem}: start it with more (NODE_OPTIONS=--max-old-space-size=MEGABYTES), or with a shorter --history-time`;
+    return [notice('short-history', `${problem}: shorten --history-time, or ${MORE_MEMORY_HINT}`)];
   }
 }

@@ -214,6 +214,7 @@ const OMITTED_WHEN_UNSET: ReadonlySet<string> = new Set([
   'Policy.sensitive',
   'PolicyReply.violations',
   'ValidateReply.next',
+  'StatusReply.notices',
   'StatusReply.stalled',
   'StatusReply.ancestors',
 ]);

@@ -1,4 +1,5 @@
 import type { NodeAddress } from './address.ts';
+import type { Notice } from './notice.ts';
 
 /** A node's role: `single` before stage 2, and `uninitialised` while it belongs to no cluster. */
 export type Role = 'single' | 'uninitialised' | 'learner' | 'follower' | 'candidate' | 'leader';
@@ -58,9 +59,11 @@ export interface Status {
   readonly removed?: boolean;
   /** Set while the node has no cluster, because it has lost its data: it has no vote until it has joined again. */
   readonly lost?: boolean;
-  /** A message for the operator, for example that the node was removed or that its disk is full. */
+  /** The problems that need an operator, such as a full disk. Missing if there are none, and before 0.6.0. */
+  readonly notices?: readonly Notice[];
+  /** The messages of `notices` on one line. */
   readonly notice?: string;
-  /** Set while something has made no progress for several seconds. `notice` has the details. */
+  /** Set while something has made no progress for several seconds. A notice has the details. */
   readonly stalled?: readonly Stall[];
   readonly leader: NodeAddress | null;
   readonly term: number;

@@ -83,7 +83,7 @@ function simulate(
       driver.recover();
       driver.elapse(1_000);
       expect(cluster.stalls).to.deep.equal({});
-      expect(driver.nodes.flatMap(node => statusOf(node).notice ?? [])).to.deep.equal([]);
+      expect(driver.nodes.flatMap(node => statusOf(node).notices)).to.deep.equal([]);
     });
     expect(violation?.message).to.equal(undefined);
   } finally {
@@ -218,7 +218,7 @@ describe('health is derived from progress', () => {
       n3.heap.fill(0.9);
       cluster.write();
       expect(cluster.stalls).to.deep.equal({ n3: ['replication'] });
-      expect(statusOf(n3).notice).to.match(/^n3 is out of memory[^;]*$/);
+      expect(statusOf(n3).notices.map(({ code }) => code)).to.deep.equal(['out-of-memory']);
       n3.heap.fill(0);
     });
   });

@@ -1,17 +1,18 @@
 import { failure } from '../../wire/errors.ts';
 import { LIMITS } from '../../wire/limits.ts';
+import { formatNotices, type Notice } from '../../wire/notice.ts';
 import { isOfKind, OPS, opsOfStage, type Request } from '../../wire/ops.ts';
 import type { ReplyOf } from '../../wire/replies.ts';
 import { failed, type Outcome } from '../../wire/reply.ts';
 import { type AllFields, EMPTY_LOG, type Status } from '../../wire/status.ts';
 import { VERSION } from '../../wire/version.ts';
 
-/** The `status` fields that the node's server supplies. Its `notice` concerns certificates. */
-type ServerStatus = Pick<Status, 'connections' | 'uptime'> & { readonly notice?: string | undefined };
+/** The `status` fields that the node's server supplies. Its `notices` concern certificates and the secret. */
+type ServerStatus = Pick<Status, 'connections' | 'uptime' | 'notices'>;
 
 /** All other fields of `status`, in the order of the reply. */
-export type NodeStatus = { readonly rev: number } & AllFields<
-  Omit<Status, 'version' | 'connections' | 'uptime'>
+export type NodeStatus = { readonly rev: number; readonly notices: readonly Notice[] } & AllFields<
+  Omit<Status, 'version' | 'notice' | keyof ServerStatus>
 >;
 
 /** The status fields of nodes in the first stages, which have no log and no watches. */
@@ -26,7 +27,7 @@ export const STATUS_WITHOUT_LOG: Omit<
   hold: undefined,
   removed: undefined,
   lost: undefined,
-  notice: undefined,
+  notices: [],
   stalled: undefined,
   memory: undefined,
   ...EMPTY_LOG,
@@ -69,8 +70,9 @@ export function handleNodeRequest(request: Request, status: NodeStatus, server: 
     case 'status': {
       const { connections, uptime } = server;
       const header = { ok: true, rev, node, address, version: VERSION } as const;
-      const notice = [details.notice, server.notice].filter(Boolean).join('; ') || undefined;
-      return { ...header, ...details, notice, keys, bytes, connections, watches, uptime, members };
+      const notices = [...details.notices, ...(server.notices ?? [])];
+      const problems = { notices: undefined, notice: formatNotices(notices) };
+      return { ...header, ...details, ...problems, keys, bytes, connections, watches, uptime, members };
     }
     case 'members':
       return { ok: true, rev, members } satisfies ReplyOf<'members'>;

@@ -1,12 +1,9 @@
 import { expect } from 'chai';
-import {
-  collectFindings,
-  formatStatus as describeStatus,
-  formatMemory,
-  isClusterAvailable,
-  type MemberProbe,
-} from '../../../cli/cluster/status.ts';
+import { ClusterHealth } from '../../../cli/cluster/cluster-health.ts';
+import type { MemberProbe } from '../../../cli/cluster/member-probes.ts';
+import { formatMemory, formatStatus, healthReportOf } from '../../../cli/cluster/status.ts';
 import type { MemberStatus, StatusReply } from '../../../client/results.ts';
+import { notice as noticeOf } from '../../../src/wire/notice.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { runInProcess } from '../../shared/program.ts';
 import { reply, startScriptedServer } from '../../shared/scripted-server.ts';
@@ -43,26 +40,47 @@ function statusOf(id: string, changes: Partial<StatusReply> = {}): StatusReply {
   };
 }
 
-function probesOf(statuses: Readonly<Record<string, StatusReply | string>>): MemberProbe[] {
+/** Why a member is unreachable. */
+interface Failure {
+  readonly ok?: never;
+  readonly reason: string;
+  readonly isRefused: boolean;
+}
+
+function probesOf(statuses: Readonly<Record<string, StatusReply | Failure>>): MemberProbe[] {
   return Object.entries(statuses).map(([id, status]) => {
     const member: MemberStatus = { id, address: address(id), role: 'voter' };
-    return typeof status === 'string' ? { member, problem: status } : { member, status };
+    return status.ok ? { member, is: 'responding', status } : { member, is: 'unreachable', ...status };
   });
 }
+
+function deniedProbe(id: string, reason = 'log in first'): MemberProbe {
+  return { member: { id, address: address(id), role: 'voter' }, is: 'denied', reason };
+}
+
+const collectFindings = (seed: StatusReply, probes: MemberProbe[]) =>
+  new ClusterHealth(seed, probes).findings;
+const isClusterAvailable = (seed: StatusReply, probes: MemberProbe[]) =>
+  new ClusterHealth(seed, probes).state !== 'unavailable';
+const describeStatus = (seed: StatusReply, probes: MemberProbe[]) =>
+  formatStatus(healthReportOf(seed, probes));
 
 const n1 = statusOf('n1');
 const n2 = statusOf('n2');
 const n3 = statusOf('n3');
-const refusedMessage = (id: string) => `${address(id)} refused the connection (ECONNREFUSED)`;
+const refused = (id: string): Failure => ({
+  reason: `${address(id)} refused the connection (ECONNREFUSED)`,
+  isRefused: true,
+});
 
 describe('the output of raftline status', () => {
   it('for a removed node, the only finding is the advice to stop the node', () => {
     const notice = 'n2 was removed from its cluster: stop it';
-    expect(collectFindings({ ...n2, removed: true, notice }, probesOf({ n2 }))).to.deep.equal([notice]);
+    expect(collectFindings({ ...n2, removed: true, notice }, probesOf({ n2 }))).to.deep.equal([`${notice}.`]);
   });
 
   it('status prints a table with a row for every member', () => {
-    const text = describeStatus(n1, probesOf({ n1, n2, n3: refusedMessage('n3') }));
+    const text = describeStatus(n1, probesOf({ n1, n2, n3: refused('n3') }));
     expect(text.split('\n')).to.deep.equal([
       'n1 at 10.0.0.1:7001 of cluster c1: revision 12, 1,234 keys; stage 6, version 0.1.0, up 1 d 2 h',
       '',
@@ -72,7 +90,7 @@ describe('the output of raftline status', () => {
       'n3      10.0.0.3:7001  voter        –       –        –    0  NO',
       '',
       'n3 does not answer: 10.0.0.3:7001 refused the connection (ECONNREFUSED).',
-      '2 of 3 voters answer: one more failure, and writes stop.',
+      '2 of 3 voters answer: the cluster cannot tolerate another failure.',
     ]);
   });
 
@@ -82,9 +100,7 @@ describe('the output of raftline status', () => {
     expect(isClusterAvailable(n2, probesOf({ n1: leader, n2, n3 }))).to.equal(false);
     expect(collectFindings(n2, probesOf({ n1: leader, n2, n3 }))).to.deep.equal([`${notice}.`]);
     const follower = statusOf('n2', { stalled: ['commit'], notice });
-    const withoutStatus = probesOf({ n1: 'log in first', n2: follower, n3 }).map(probe =>
-      probe.status === undefined ? { ...probe, isUp: true as const } : probe,
-    );
+    const withoutStatus = [deniedProbe('n1'), ...probesOf({ n2: follower, n3 })];
     expect(isClusterAvailable(follower, withoutStatus)).to.equal(false);
   });
 
@@ -94,7 +110,7 @@ describe('the output of raftline status', () => {
     const statuses = probesOf({ n1: leader, n2, n3 });
     expect(isClusterAvailable(leader, statuses)).to.equal(true);
     expect(collectFindings(leader, statuses)).to.deep.equal([
-      'n3 does not count towards the majority: one more failure, and writes stop.',
+      'n3 does not count towards the majority: the cluster cannot tolerate another failure.',
     ]);
   });
 
@@ -112,7 +128,7 @@ describe('the output of raftline status', () => {
     const statuses = probesOf({ n1, n2: statusOf('n2', { level: 3, hold }), n3 });
     expect(collectFindings(n1, statuses)).to.deep.equal([
       'All is well: all 3 members answer, and n1 leads.',
-      'The level is held at 3 since 2026-12-24 02:10 UTC, so every node can go back to the earlier version. raftline hold-level off releases it. Refused until then: add, set-role limits.',
+      'The feature level has been held at 3 since 2026-12-24 02:10 UTC, so the upgrade can be rolled back. Release it with raftline hold-level off. Disabled until then: add, set-role limits.',
     ]);
   });
 
@@ -121,7 +137,7 @@ describe('the output of raftline status', () => {
     const notice = 'n3 has lost its data';
     const statuses = probesOf({
       n1: first,
-      n2: refusedMessage('n2'),
+      n2: refused('n2'),
       n3: statusOf('n3', { notice, leader: null }),
     });
     const findings = collectFindings({ ...first, role: 'candidate', leader: null }, statuses);
@@ -136,8 +152,7 @@ describe('the output of raftline status', () => {
     const sameHash = statusOf('n2', { hash: 'a-12' });
     const other = statusOf('n3', { hash: 'b-12' });
     expect(collectFindings(first, probesOf({ n1: first, n2: sameHash, n3: other }))).to.deep.equal([
-      'n3 and n1, n2 hold different states after entry 40, as no two members may: keep a copy of each data directory ' +
-        'before anything else, and compare them with raftline log --data DIR.',
+      'The state of n3 has diverged from that of n1, n2 at or before entry 40: copy each data directory first, then compare them with raftline log --data DIR.',
     ]);
     const laggingN3 = statusOf('n3', { hash: 'b-11', applied: 39 });
     expect(collectFindings(first, probesOf({ n1: first, n2: sameHash, n3: laggingN3 }))[0]).to.match(
@@ -171,88 +186,92 @@ describe('the output of raftline status', () => {
       { n1: leaderWithoutN3, n2, n3: wiped },
       [
         `${lost}.`,
-        'n3 knows no leader; n1 leads in term 4.',
-        'n1 leads, but does not hear n3, which answers from here: one more failure, and writes stop.',
+        'n3 has no leader, but n1 is the leader of term 4.',
+        'The leader n1 gets no response from n3, which this machine can reach: the cluster cannot tolerate another failure.',
       ],
     ],
     [
       'a member has lost its data, and waits for a cluster',
       { n1, n2, n3: statusOf('n3', { role: 'uninitialised', cluster: null, notice: lost }) },
-      [`${lost}.`, '2 of 3 voters answer: one more failure, and writes stop.'],
+      [`${lost}.`, '2 of 3 voters answer: the cluster cannot tolerate another failure.'],
     ],
     [
       'the cluster is healthy, but cannot tolerate a failure',
       { n1, n2 },
       [
         'All is well: all 2 members answer, and n1 leads.',
-        'Two voters, and both are needed: when one fails, writes stop. Three outlast the loss of one.',
+        'With two voters, a single failure stops writes. A cluster of three voters tolerates one failure.',
       ],
     ],
     ['all is well', { n1, n2, n3 }, ['All is well: all 3 members answer, and n1 leads.']],
     [
       'a majority is lost',
-      { n1, n2: refusedMessage('n2'), n3: refusedMessage('n3') },
+      { n1, n2: refused('n2'), n3: refused('n3') },
       [
         'n2 does not answer: 10.0.0.2:7001 refused the connection (ECONNREFUSED).',
         'n3 does not answer: 10.0.0.3:7001 refused the connection (ECONNREFUSED).',
-        'Only 1 of 3 voters answers, and 2 are needed: no writes and no linearizable reads until more are back. If they are lost for good, see raftline recover --help.',
+        'Only 1 of 3 voters answers, and 2 are needed: writes and linearizable reads are blocked. If the others are permanently lost, see raftline recover --help.',
       ],
     ],
     [
       'a majority is working, although the client cannot reach it',
       {
         n1: statusOf('n1', { members: n1.members.map(member => ({ ...member, active: true })) }),
-        n2: 'it did not answer',
-        n3: 'it did not answer',
+        n2: { reason: 'it did not answer', isRefused: false },
+        n3: { reason: 'it did not answer', isRefused: false },
       },
       [
         'n2 does not answer: it did not answer.',
         'n3 does not answer: it did not answer.',
-        'Only 1 of 3 voters answers from here; n1 leads and has heard a majority lately, so writes go on.',
+        'Only 1 of 3 voters answers from this machine, but the leader n1 reaches a majority, so writes still commit.',
       ],
     ],
     [
       'a former leader does not know the new one yet',
       { n1, n2: formerLeader, n3 },
-      ['n2 takes n2 for the leader; n1 leads in term 4.'],
+      ['n2 considers n2 the leader, but n1 is the leader of term 4.'],
     ],
-    ['a member knows no leader', { n1, n2: candidate, n3 }, ['n2 knows no leader; n1 leads in term 4.']],
+    [
+      'a member knows no leader',
+      { n1, n2: candidate, n3 },
+      ['n2 has no leader, but n1 is the leader of term 4.'],
+    ],
     [
       'no member leads',
       { n2: candidate },
-      ['No member that answers is the leader: writes wait until there is one.'],
+      ['There is no leader among the reachable members: writes are blocked until one is elected.'],
     ],
     ['a member is far behind', { n1: withLaggard, n2, n3 }, ['n3 is 5,210 entries behind the leader.']],
     [
       'another node responds at the address of a member',
       { n1, n2: n3, n3 },
       [
-        'At 10.0.0.2:7001, where n2 should be, is n3.',
-        '2 of 3 voters answer: one more failure, and writes stop.',
+        '10.0.0.2:7001 is configured for n2, but n3 responds there.',
+        '2 of 3 voters answer: the cluster cannot tolerate another failure.',
       ],
     ],
     [
       'a member belongs to another cluster, whose leader is ignored',
       { n1: statusOf('n1', { role: 'follower' }), n2: otherCluster, n3 },
       [
-        'n2 belongs to another cluster (c2), and does not count in this one.',
-        'There are two clusters, and each may have data that the other lacks. n1 has revision 12 and 1,234 keys of cluster c1. n2 has revision 12 and 1,234 keys of cluster c2. Keep every data directory, and choose one: raftline recover --help tells how.',
-        '2 of 3 voters answer: one more failure, and writes stop.',
-        'No member that answers is the leader: writes wait until there is one.',
+        'n2 belongs to another cluster (c2), so its vote does not count.',
+        'There are two clusters, and each may have data that the other lacks. n1 has revision 12 and 1,234 keys of cluster c1. n2 has revision 12 and 1,234 keys of cluster c2. Keep every data directory, and choose one cluster (see raftline recover --help).',
+        '2 of 3 voters answer: the cluster cannot tolerate another failure.',
+        'There is no leader among the reachable members: writes are blocked until one is elected.',
       ],
     ],
     [
       'one member was removed, and another belongs to no cluster yet',
       { n1, n2: statusOf('n2', { removed: true }), n3: statusOf('n3', { cluster: null }) },
       [
-        'n2 says that it was removed from the cluster.',
+        'n2 reports that it was removed from the cluster.',
         'n3 belongs to no cluster yet.',
-        'Only 1 of 3 voters answers, and 2 are needed: no writes and no linearizable reads until more are back. If they are lost for good, see raftline recover --help.',
+        'Only 1 of 3 voters answers, and 2 are needed: writes and linearizable reads are blocked. If the others are permanently lost, see raftline recover --help.',
       ],
     ],
   ] as const) {
     it(`status reports that ${title}`, () => {
-      const [contacted = n1] = Object.values(statuses).filter(status => typeof status === 'object');
+      const [contacted = n1] = Object.values(statuses).filter(status => 'node' in status);
       expect(collectFindings(contacted, probesOf(statuses))).to.deep.equal(findings);
     });
   }
@@ -272,14 +291,14 @@ describe('the output of raftline status', () => {
     });
     for (const [statuses, expected] of [
       [{ n1, n2, n3 }, true],
-      [{ n1, n2, n3: refusedMessage('n3') }, true],
-      [{ n1, n2: refusedMessage('n2'), n3: refusedMessage('n3') }, false],
-      [{ n2, n3, n1: refusedMessage('n1') }, false],
+      [{ n1, n2, n3: refused('n3') }, true],
+      [{ n1, n2: refused('n2'), n3: refused('n3') }, false],
+      [{ n2, n3, n1: refused('n1') }, false],
       [{ n1: isolatedLeader, n2, n3 }, false],
       [{ n1, n2: otherCluster, n3: otherCluster }, false],
       [{ n1: statusOf('n1', { role: 'single' }) }, true],
     ] as const) {
-      const [contacted = n1] = Object.values(statuses).filter(status => typeof status === 'object');
+      const [contacted = n1] = Object.values(statuses).filter(status => 'node' in status);
       expect(
         isClusterAvailable(contacted, probesOf(statuses)),
         JSON.stringify(Object.keys(statuses)),
@@ -289,14 +308,11 @@ describe('the output of raftline status', () => {
 
   it('a member that denies status requests from remote clients still counts as available', () => {
     const reason = 'without access control, this node serves only clients on its own machine';
-    const deniedProbe = (id: string): MemberProbe => {
-      return { member: { id, address: address(id), role: 'voter' }, problem: reason, isUp: true };
-    };
-    const statuses = [deniedProbe('n1'), ...probesOf({ n2 }), deniedProbe('n3')];
+    const statuses = [deniedProbe('n1', reason), ...probesOf({ n2 }), deniedProbe('n3', reason)];
     expect(isClusterAvailable(n2, statuses)).to.equal(true);
     expect(collectFindings(n2, statuses)).to.deep.equal([
       'All is well: all 3 members answer, and n1 leads.',
-      `n1, n3 show no more from here: ${reason}.`,
+      `The status of n1, n3 cannot be read from this machine: ${reason}.`,
     ]);
     const leaderless = statusOf('n2', { leader: null, role: 'candidate' });
     expect(
@@ -315,20 +331,54 @@ describe('the output of raftline status', () => {
       .and.match(/raftline recover --help/);
   });
 
-  it('when a majority of voters have lost their data, status recommends recover, not remove-node', () => {
-    const isolated = statusOf('n1', { role: 'candidate', leader: null });
-    const wipedAt = (id: string) =>
-      statusOf(id, {
-        ...{ role: 'uninitialised', cluster: null, leader: null, lost: true },
-        notice: `${id} has lost its data, and so its votes: run raftline remove-node ${id}`,
-      });
-    const statuses = probesOf({ n1: isolated, n2: wipedAt('n2'), n3: wipedAt('n3') });
-    const findings = collectFindings(isolated, statuses).join('\n');
-    expect(findings).to.match(
-      /^n2, n3 have lost their data\. n1 still has it.*recover --data DIR --survivor/,
-    );
-    expect(findings).not.to.include('remove-node');
-    expect(isClusterAvailable(isolated, statuses)).to.equal(false);
+  const reports = {
+    'as notices': (message: string) => ({ notices: [noticeOf('lost-data', `reworded: ${message}`)] }),
+    'as the text of a released version': (message: string) => ({
+      notice: `${message.slice(-2)} has lost its data, and so its votes: ${message}`,
+    }),
+  };
+  for (const [form, report] of Object.entries(reports))
+    it(`when a majority of voters report lost data ${form}, status recommends recover, not remove-node`, () => {
+      const isolated = statusOf('n1', { role: 'candidate', leader: null });
+      const wipedAt = (id: string) =>
+        statusOf(id, {
+          ...{ role: 'uninitialised', cluster: null, leader: null, lost: true },
+          ...report(`run raftline remove-node ${id}`),
+        });
+      const statuses = probesOf({ n1: isolated, n2: wipedAt('n2'), n3: wipedAt('n3') });
+      const findings = collectFindings(isolated, statuses).join('\n');
+      expect(findings).to.match(
+        /^n2, n3 have lost their data.* n1 still has the data.*recover --data DIR --survivor/,
+      );
+      expect(findings).not.to.include('remove-node');
+      expect(isClusterAvailable(isolated, statuses)).to.equal(false);
+    });
+
+  it('the notice of a released version stays one finding, so that no advice loses its condition', () => {
+    const notice = 'n1 has no data: start the node that still has it; if there is none, create a new cluster';
+    const waiting = statusOf('n1', { role: 'uninitialised', cluster: null, notice });
+    expect(collectFindings(waiting, probesOf({ n1: waiting }))).to.deep.equal([`${notice}.`]);
+  });
+
+  it('a node that has lost its data points to the members that may still have it', () => {
+    const notices = [noticeOf('lost-data', 'lost')];
+    const empty = statusOf('n1', { role: 'uninitialised', cluster: null, lost: true, notices });
+    const probes = probesOf({ n1: empty, n2: refused('n2') });
+    expect(collectFindings(empty, probes)).to.deep.equal([
+      'lost.',
+      'Start n2, which may have the only copy of the data, and must not be emptied.',
+    ]);
+    expect(collectFindings(empty, [...probes, deniedProbe('n3')])).to.deep.equal([
+      'lost.',
+      'n3 is a member of a cluster: see raftline status --address 10.0.0.3:7001.',
+    ]);
+  });
+
+  it('a cluster with a notice is degraded, whatever the notice says', () => {
+    const stateWith = (other: StatusReply) => new ClusterHealth(n1, probesOf({ n1, n2: other, n3 })).state;
+    expect(stateWith(n2)).to.equal('healthy');
+    const notices = [noticeOf('certificate-expiring', 'All is well until Monday')];
+    expect(stateWith({ ...n2, notices })).to.equal('degraded');
   });
 
   it('status of a single node does not mention majorities', () => {
@@ -356,8 +406,8 @@ describe(
       );
       members.push(
         { id: 'n1', address: first.address, role: 'voter', lag: 0 },
-        { id: 'n2', address: second.address, role: 'voter', lag: 3 },
-        { id: 'n3', address: deadAddress, role: 'voter', lag: 9 },
+        { id: 'n2', address: second.address, role: 'voter', lag: 3, active: true },
+        { id: 'n3', address: deadAddress, role: 'voter', lag: 9, active: true },
       );
       const { status, out } = await runInProcess(['status', '--address', first.address]);
       expect(status).to.equal(0);
@@ -366,10 +416,30 @@ describe(
       expect(out).to.include(`n3 does not answer: ${deadAddress} refused the connection (ECONNREFUSED).`);
       expect(first.received, 'the seed node is queried only once').to.have.length(1);
       await second.close();
-      // Only a minority is left, and the exit status reports that.
+      // Two members refuse connections, so a majority is down, although the leader has not noticed yet.
       expect((await runInProcess(['status', '--address', first.address])).status).to.equal(1);
       expect((await runInProcess(['status', '--json', '--address', first.address])).status).to.equal(0);
       await first.close();
+    });
+
+    it('status recognises lost data in the error that a released node sends to remote clients', async () => {
+      const members: MemberStatus[] = [];
+      const survivor = await startScriptedServer((request, socket) =>
+        reply(socket, request.id, statusOf('n1', { members, role: 'candidate', leader: null })),
+      );
+      const message =
+        'n2 belongs to no cluster, try another node: n2 has lost its data, and so its votes: run raftline remove-node n2';
+      const error = { code: 'NOT_INITIALISED', message, definite: true, retry: true };
+      const empty = await startScriptedServer((request, socket) =>
+        socket.write(`${JSON.stringify({ id: request.id, ok: false, error })}\n`),
+      );
+      members.push(
+        { id: 'n1', address: survivor.address, role: 'voter' },
+        { id: 'n2', address: empty.address, role: 'voter' },
+      );
+      const { out } = await runInProcess(['status', '--address', survivor.address]);
+      expect(out).to.include('raftline recover --data DIR --survivor').and.not.include('remove-node');
+      await Promise.all([survivor.close(), empty.close()]);
     });
   }),
 );

@@ -92,7 +92,7 @@ describe('raftline serve in a cluster that changes', function () {
       expect(moved.errors).to.not.contain('looks for it');
       await moved.end();
       const misplaced = await serve('n2', 2);
-      const message = `n2 listens on ${addressAt(2)}, but its cluster knows it at ${addressAt(1)}`;
+      const message = `n2 listens on ${addressAt(2)}, but its address in the cluster is ${addressAt(1)}`;
       await eventually(`the log contains: ${message}`, () => misplaced.errors.includes(message));
       const { out } = await run(['status', '--address', addressAt(2)]);
       expect(out).to.contain(`raftline add-learner --node n2=${addressAt(2)}`);
@@ -160,7 +160,7 @@ describe('raftline serve in a cluster that changes', function () {
       await third.waitForOutput(/is a voter now/);
       await third.end();
       rmSync(join(data, 'n3'), { recursive: true });
-      const message = 'n3 has lost its data, and so its votes: run raftline remove-node n3';
+      const message = 'n3 has lost its data, and must not vote: to let it rejoin, run raftline remove-node n3';
       const waitingNode = await serve('n3', 2);
       await waitingNode.waitForOutput(new RegExp(message));
       await waitingNode.end();

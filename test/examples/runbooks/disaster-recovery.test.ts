@@ -108,7 +108,7 @@ long.describe(
           await advance(2_000);
           await waitForFinding(n2, status, /n2 has no data, and waits for n1/);
           await n1.start();
-          await waitForFinding(n1, status, /n2 has lost its data.*n3 has lost its data.*raftline recover/s);
+          await waitForFinding(n1, status, /n2, n3 have lost their data.*raftline recover --data DIR --survivor/);
           await recoverQuorum(n1, [1, 2, 3], async () => {});
         }));
 

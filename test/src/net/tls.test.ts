@@ -310,7 +310,7 @@ describe('TLS', () => {
         writeFileSync(ownCertificates.path('n2.crt'), cert);
         writeFileSync(ownCertificates.path('n2.key'), key);
         const security = ownCertificates.security('n2');
-        notices.push(security.notice?.replace(/\d{4}-\d\d-\d\d/, 'DAY'));
+        notices.push(security.notices[0]?.message.replace(/\d{4}-\d\d-\d\d/, 'DAY'));
       }
       expect(notices).to.deep.equal([
         'the CA certificate expires on DAY: replace it as docs/guides/security.md describes',

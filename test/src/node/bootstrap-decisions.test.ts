@@ -1,9 +1,10 @@
 import { expect } from 'chai';
 import { deriveClusterId } from '../../../src/disk/data-directory.ts';
 import { Bootstrap, type BootstrapOptions, hasClientData } from '../../../src/node/bootstrap.ts';
-import { lostDataMessage, soleFounderHint } from '../../../src/peers/handshake.ts';
+import { lostDataMessage } from '../../../src/peers/handshake.ts';
 import { failure } from '../../../src/wire/errors.ts';
 import { NEW_CLUSTER_OFFSET } from '../../../src/wire/limits.ts';
+import { formatNotices, notice as noticeOf } from '../../../src/wire/notice.ts';
 import { failed, type Outcome } from '../../../src/wire/reply.ts';
 import { long } from '../../shared/long.ts';
 import { advance, now, simulated, simulation } from '../../shared/simulated.ts';
@@ -132,7 +133,7 @@ long.describe(
         },
       );
       expect(node.bootstrap.mayJoinSoon, 'before any reply').to.equal(true);
-      expect(node.bootstrap.notice).to.equal(undefined);
+      expect(node.bootstrap.notices).to.deep.equal([]);
       node.bootstrap.stop();
       for (const respond of pending) respond();
       expect(node.starts).to.deep.equal([]);
@@ -147,7 +148,7 @@ long.describe(
         false,
         false,
       ]);
-      expect(unlisted.bootstrap).to.deep.include({ mayJoinSoon: false, notice: undefined, members: [] });
+      expect(unlisted.bootstrap).to.deep.include({ mayJoinSoon: false, notices: [], members: [] });
       expect(alone.bootstrap.members).to.deep.equal([{ id: 'n1', address: 'n1:7001', role: 'voter' }]);
     });
 
@@ -159,7 +160,7 @@ long.describe(
         'is down',
         AWAY,
         true,
-        'n1 has no data, and waits for n3, since a new cluster could outvote its data: start it, or bootstrap without it (see raftline init --help)',
+        'n1 has no data, and waits for n3, since a new cluster could overwrite its data: start it, or bootstrap without it (see raftline init --help)',
       ],
       ['rejects it', REJECTS, false, 'it has another secret'],
       [
@@ -180,7 +181,7 @@ long.describe(
         'has lost its data',
         { ...EMPTY, lost: true },
         false,
-        'n1 has no data, and will not bootstrap a cluster, since n3 lost the data of an earlier one: start the node that still has it; if there is none, create a new cluster (see raftline init --help)',
+        'n1 has no data, and will not bootstrap a cluster, since n3 lost the data of an earlier one: start the node that still has it, or create a new cluster if no node does (see docs/guides/disaster-recovery.md)',
       ],
       ['is a member that lists it', MEMBER, true, unreached],
       ['is a member without data that has not connected', EMPTY_MEMBER, true, unreached],
@@ -196,17 +197,29 @@ long.describe(
       it(`a node waits, says why, and ${mayJoinSoon ? 'holds' : 'rejects'} requests if a peer ${condition}`, () => {
         const { starts, bootstrap } = start({ n2: EMPTY, n3 });
         expect(starts).to.deep.equal([]);
-        expect(bootstrap).to.include({ mayJoinSoon, notice });
+        expect([bootstrap.mayJoinSoon, formatNotices(bootstrap.notices)]).to.deep.equal([
+          mayJoinSoon,
+          notice,
+        ]);
       });
 
     it('the notice names every reason to wait', () => {
-      expect(start().bootstrap.notice).to.match(
+      expect(formatNotices(start().bootstrap.notices)).to.match(
         /for n2, n3, since .* their data: start them, or .* without them/,
       );
-      expect(start({ n3: REJECTS }).bootstrap.notice).to.match(/waits for n2, .*; it has another secret$/);
-      expect(start({ n2: MEMBER, n3: { ...MEMBER, ...WITHOUT_N1 } }).bootstrap.notice).to.equal(
-        'n1 has no data, and waits until n2, n3 can reach it',
+      expect(formatNotices(start({ n3: REJECTS }).bootstrap.notices)).to.match(
+        /waits for n2, .*; it has another secret$/,
       );
+      expect(
+        formatNotices(start({ n2: MEMBER, n3: { ...MEMBER, ...WITHOUT_N1 } }).bootstrap.notices),
+      ).to.equal('n1 has no data, and waits until n2, n3 can reach it');
+    });
+
+    it('after a loss of data, no new cluster is suggested while a node that may have the only copy is missing', () => {
+      for (const n3 of [AWAY, REJECTS])
+        expect(formatNotices(start({ n2: { ...EMPTY, lost: true }, n3 }).bootstrap.notices))
+          .to.include('bring back n3, which may have the only copy')
+          .and.not.match(/new cluster|bootstrap without|raftline init/);
     });
 
     it('requests stop waiting after three seconds if the cluster has a leader without this node', async () => {
@@ -277,10 +290,10 @@ long.describe(
 
     it('a node has lost its data if any member expects another directory, or a founder has another cluster', () => {
       for (const node of [start().handshake('n9', 'old disk'), start().handshake('n2', undefined, 'other')])
-        expect(node.bootstrap).to.include({
+        expect(node.bootstrap).to.deep.include({
           isLost: true,
           mayJoinSoon: false,
-          notice: lostDataMessage('n1'),
+          notices: [noticeOf('lost-data', lostDataMessage('n1'))],
         });
     });
 
@@ -299,7 +312,7 @@ long.describe(
       const node = start({ n2: EMPTY, n3: EMPTY }, { isLost: true }).handshake('n2', 'disk-n1');
       const alone = start({}, { isLost: true, nodes: listOf('n1') });
       expect([node.starts, alone.starts]).to.deep.equal([[], []]);
-      expect(alone.bootstrap.notice).to.equal(`${lostDataMessage('n1')}; ${soleFounderHint('n1')}`);
+      expect(formatNotices(alone.bootstrap.notices)).to.include('restart n1 with --join');
     });
 
     it('an empty node has lost its data if its cluster, or a successor, has a leader and does not list it', () => {
@@ -317,7 +330,7 @@ long.describe(
     });
 
     it('a node does not advise bootstrapping while a peer is a member', () => {
-      expect(start({ n2: MEMBER }).bootstrap.notice).to.equal(
+      expect(formatNotices(start({ n2: MEMBER }).bootstrap.notices)).to.equal(
         'n1 has no data, and waits until n2 can reach it',
       );
     });

@@ -67,7 +67,16 @@ class ScriptedNode {
   mayJoinSoon = false;
   isBootstrapping = false;
   isShuttingDown = false;
-  status: object = { rev: 0, node: 'n1', stage: 8, role: 'follower', cluster: 'c', leader: null, hash: 'h' };
+  status: object = {
+    rev: 0,
+    node: 'n1',
+    stage: 8,
+    role: 'follower',
+    cluster: 'c',
+    leader: null,
+    hash: 'h',
+    notices: [],
+  };
 
   constructor(store?: Store, platform: Platform = currentPlatform()) {
     this.store = store;
@@ -137,7 +146,7 @@ long.describe(
       const node = new ScriptedNode();
       const { requests } = node;
       expect((await node.send(GET)).error?.message).to.match(/^n1 waits for a cluster: send init/);
-      node.status = { notice: 'n2 is down' };
+      node.status = { notices: [{ message: 'n2 is down' }] };
       for (const request of [
         GET,
         { op: 'auth', user: 'a', password: 'b' },

@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import type { NodeStatus } from '../../../src/api/lines/status.ts';
 import { EventDetector } from '../../../src/node/events.ts';
+import { notice as noticeOf } from '../../../src/wire/notice.ts';
 import { EMPTY_LOG } from '../../../src/wire/status.ts';
 
 const members = ['n1', 'n2', 'n3'].map(id => ({ id, address: `${id}:7001`, role: 'voter' as const }));
@@ -11,11 +12,15 @@ const HEALTHY: NodeStatus = {
   ancestors: undefined,
   hold: undefined,
   stalled: undefined,
-  ...{ stage: 8, role: 'follower', removed: undefined, lost: undefined, notice: undefined, leader: null },
+  ...{ stage: 8, role: 'follower', removed: undefined, lost: undefined, notices: [], leader: null },
   ...{ keys: 0, bytes: 0, memory: undefined, watches: 0, members },
 };
 
 const leader = (id: string) => ({ id, address: `${id}:7001` });
+
+const withNotices = (...messages: string[]) => ({
+  notices: messages.map(text => noticeOf('disk-full', text)),
+});
 
 /** The events that are reported for a node that is polled in these states, one second apart. */
 function eventsFor(...statuses: Partial<NodeStatus>[]): string[] {
@@ -69,28 +74,45 @@ describe('the events of a node', () => {
   it('a problem is reported when it appears, when it is resolved, and when it recurs', () => {
     const notice = 'the disk is full';
     const idleSeconds = Array.from({ length: 11 }, () => ({}));
-    const lines = eventsFor({}, { notice }, { notice }, ...idleSeconds, { notice }, { notice });
+    const lines = eventsFor(
+      {},
+      withNotices(notice),
+      withNotices(notice),
+      ...idleSeconds,
+      withNotices(notice),
+      withNotices(notice),
+    );
     expect(lines).to.deep.equal([notice, `solved: ${notice}`, notice]);
   });
 
   it('a flapping problem is not reported as resolved', () => {
     const notice = 'the memory is full';
-    const flapping = Array.from({ length: 120 }, (_, second) => (second % 3 === 0 ? { notice } : {}));
+    const flapping = Array.from({ length: 120 }, (_, second) =>
+      second % 3 === 0 ? withNotices(notice) : {},
+    );
     expect(eventsFor({}, ...flapping)).to.deep.equal([notice]);
   });
 
   it('simultaneous problems are reported separately', () => {
     const [disk, memory] = ['the disk is full', 'the memory is full'];
-    const twoNotices = { notice: `${disk}; ${memory}` };
-    const diskNotices = Array.from({ length: 12 }, () => ({ notice: disk }));
-    expect(eventsFor({}, { notice: disk }, twoNotices, ...diskNotices)).to.deep.equal([
+    const twoNotices = withNotices(disk, memory);
+    const diskNotices = Array.from({ length: 12 }, () => withNotices(disk));
+    expect(eventsFor({}, withNotices(disk), twoNotices, ...diskNotices)).to.deep.equal([
       disk,
       memory,
       `solved: ${memory}`,
     ]);
   });
 
-  it('a member that responds but does not participate is not reported as unreachable', () => {
+  it('a notice is logged whole, with its code, whatever punctuation it contains', () => {
+    const message = 'start the node that has the data; if there is none, create a new cluster';
+    const status = { ...HEALTHY, cluster: null, notices: [noticeOf('awaiting-bootstrap', message)] };
+    expect(new EventDetector().detect(status, 0)).to.deep.equal([
+      { event: 'attention', level: 'warn', message, node: 'n1', code: 'awaiting-bootstrap' },
+    ]);
+  });
+
+  it('a member whose handshake fails is not reported as unreachable', () => {
     const withInactiveN3 = members.map(member => ({ ...member, active: member.id !== 'n3' }));
     const status = {
       ...HEALTHY,
@@ -104,7 +126,9 @@ describe('the events of a node', () => {
     const logged = [0, 6_000]
       .flatMap(now => events.detect(status, now, connections))
       .map(({ message }) => message);
-    expect(logged.at(-1)).to.equal('n3 at n3:7001 responds, but does not participate: see raftline status');
+    expect(logged.at(-1)).to.equal(
+      'n3 at n3:7001 is reachable, but the handshake with it fails: see raftline status',
+    );
   });
 
   it('a member that does not respond is reported, but a quick restart is not', () => {
@@ -136,7 +160,7 @@ describe('the events of a node', () => {
     ]);
   });
 
-  it('a missing-leader report names the disconnected members, and those that respond but do not participate', () => {
+  it('a missing-leader report names the disconnected members, and those whose handshake fails', () => {
     const events = new EventDetector();
     const lines = Array.from({ length: 7 }, (_, second) =>
       events.detect({ ...HEALTHY, term: 1 }, second * 1_000, {
@@ -145,7 +169,7 @@ describe('the events of a node', () => {
       }),
     ).flat();
     expect(lines.map(({ message }) => message)).to.deep.equal([
-      'n1 has had no leader for 5 s, and has no connection to n3; n2 responds, but does not participate (see raftline status): writes and linearizable reads are blocked',
+      'n1 has had no leader for 5 s, and has no connection to n3, and its handshake with n2 fails (see raftline status): writes and linearizable reads are blocked',
     ]);
   });
 
@@ -180,7 +204,7 @@ describe('the events of a node', () => {
       rejected: [],
     });
     expect(reportWith({ isUp: () => false, isRejected: () => true })?.message).to.include(
-      '5 s; n2, n3 respond, but do not participate',
+      '5 s, and its handshake with n2, n3 fails',
     );
   });
 
@@ -203,14 +227,16 @@ describe('the events of a node', () => {
   });
 
   it('a problem counts as solved after exactly ten seconds', () => {
-    const linesAfter = (seconds: number) => eventsFor({}, { notice: 'full' }, ...Array(seconds).fill({}));
+    const linesAfter = (seconds: number) => eventsFor({}, withNotices('full'), ...Array(seconds).fill({}));
     expect([linesAfter(9), linesAfter(10)]).to.deep.equal([['full'], ['full', 'solved: full']]);
   });
 
   it('a problem that ended before its node lost the leadership is still reported as solved', () => {
     const leading = { term: 1, role: 'leader' as const, leader: leader('n1') };
     const following = Array(10).fill({ term: 2, leader: leader('n2') });
-    expect(eventsFor({ ...leading, notice: 'full' }, leading, ...following)).to.include('solved: full');
+    expect(eventsFor({ ...leading, ...withNotices('full') }, leading, ...following)).to.include(
+      'solved: full',
+    );
   });
 
   it('only a leader reports a silent member, after exactly five seconds without interruption', () => {

@@ -113,7 +113,9 @@ long.describe(
         expect(hold.since).to.be.within(heldFrom, date());
       }
       expect((await cluster.run('status')).out).to.match(
-        new RegExp(`The level is held at ${OLD_LEVEL} since .* Refused until then: .*${NEW_REQUEST.op}`),
+        new RegExp(
+          `The feature level has been held at ${OLD_LEVEL} since .* Disabled until then: .*${NEW_REQUEST.op}`,
+        ),
       );
       const released = `the level of the cluster is ${MAX_FEATURE_LEVEL}, and nobody holds it\n`;
       expect(await cluster.run('hold-level', 'off')).to.deep.equal({ status: 0, out: released, err: '' });

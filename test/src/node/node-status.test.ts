@@ -1,6 +1,5 @@
 import { expect } from 'chai';
-import type { LineServer } from '../../../src/api/lines/server.ts';
-import { diskFullNotice } from '../../../src/disk/disk-errors.ts';
+import type { Security } from '../../../src/net/security.ts';
 import type { Bootstrap } from '../../../src/node/bootstrap.ts';
 import { bootstrapStatus, type JoinedCluster, memberStatus } from '../../../src/node/node-status.ts';
 import { removedNodeMessage } from '../../../src/peers/handshake.ts';
@@ -31,20 +30,23 @@ function statusOf(changes: Partial<typeof HEALTHY> = {}) {
   const replica = {
     core: { state, membership: { isRemoved } },
     store: { ancestors, level: MAX_FEATURE_LEVEL, access: { isOn: isAccessOn } },
-    health: { notices: [], isStuck: (id: string) => id === 'n3' },
+    notices: [],
+    health: { isStuck: (id: string) => id === 'n3' },
     members: [{ id: 'n1' }, { id: 'n2' }, { id: 'n3' }],
     ...changes.replica,
   };
-  const peers = { etcdUrlOf: (id: string) => (id === 'n2' ? 'http://n2:2379' : undefined) };
+  const peers = { notices: [], etcdUrlOf: (id: string) => (id === 'n2' ? 'http://n2:2379' : undefined) };
   const joined = { cluster: 'c', replica, peers } as unknown as JoinedCluster;
-  const server = { security: { authenticatesPeers, isInsecure: changes.isInsecure } } as LineServer;
-  return memberStatus({ ...SELF, address: listening }, joined, isDiskFull, server);
+  const security = { authenticatesPeers, isInsecure: changes.isInsecure } as Security;
+  return memberStatus({ ...SELF, address: listening }, joined, isDiskFull, security);
 }
+
+const codesOf = (changes: Partial<typeof HEALTHY>) => statusOf(changes).notices.map(({ code }) => code);
 
 describe('the status of a node', () => {
   it('a healthy member has no notice, and lists the etcd URLs and the stuck members', () => {
     expect(statusOf()).to.deep.include({
-      ...{ notice: undefined, removed: undefined, ancestors: undefined, hold: undefined },
+      ...{ notices: [], removed: undefined, ancestors: undefined, hold: undefined },
       members: [
         { id: 'n1', etcd: SELF.etcd },
         { id: 'n2', etcd: 'http://n2:2379' },
@@ -61,9 +63,9 @@ describe('the status of a node', () => {
   });
 
   it('a removed node reports only its removal', () => {
-    expect(statusOf({ isRemoved: true, isDiskFull: true })).to.include({
+    expect(statusOf({ isRemoved: true, isDiskFull: true })).to.deep.include({
       removed: true,
-      notice: removedNodeMessage('n1'),
+      notices: [{ code: 'removed', severity: 'error', message: removedNodeMessage('n1') }],
     });
   });
 
@@ -78,27 +80,30 @@ describe('the status of a node', () => {
 
   it('a full disk and full memory are reported, and exhausted memory replaces full memory', () => {
     const replica = { fullMemoryCause: 'keys use it' };
-    const [disk, memory] = statusOf({ isDiskFull: true, replica }).notice?.split('; ') ?? [];
-    expect(disk).to.equal(diskFullNotice('n1'));
-    expect(memory).to.match(/^n1 accepts only writes that remove keys, .* keys use it$/);
-    expect(statusOf({ replica: { ...replica, isFallingBehind: true } }).notice).to.match(
-      /^n1 is out of memory[^;]*$/,
+    expect(codesOf({ isDiskFull: true, replica })).to.deep.equal(['disk-full', 'memory-full']);
+    expect(statusOf({ replica }).notices[0]?.message).to.match(
+      /^n1 accepts only writes that remove keys, .* keys use it$/,
     );
+    expect(codesOf({ replica: { ...replica, isFallingBehind: true } })).to.deep.equal(['out-of-memory']);
   });
 
   it('access control comes with a warning unless peers are authenticated', () => {
-    expect(statusOf({ isAccessOn: true }).notice).to.match(/can impersonate a node.*--secret-file/);
-    expect(statusOf({ isAccessOn: true, authenticatesPeers: true }).notice).to.equal(undefined);
+    expect(statusOf({ isAccessOn: true }).notices[0]?.message).to.match(
+      /can impersonate a node.*--secret-file/,
+    );
+    expect(codesOf({ isAccessOn: true, authenticatesPeers: true })).to.deep.equal([]);
   });
 
   it('the warning mentions --insecure only to a node that has the flag', () => {
-    expect(statusOf({ isAccessOn: true }).notice).not.to.include('--insecure');
-    expect(statusOf({ isAccessOn: true, isInsecure: true }).notice).to.include('without --insecure');
+    expect(statusOf({ isAccessOn: true }).notices[0]?.message).not.to.include('--insecure');
+    expect(statusOf({ isAccessOn: true, isInsecure: true }).notices[0]?.message).to.include(
+      'without --insecure',
+    );
   });
 
   it('a node without a leader warns if its cluster certainly knows it at another address', () => {
     const warns = (advertised: string, listening: string) =>
-      statusOf({ leader: null, advertised, listening }).notice !== undefined;
+      codesOf({ leader: null, advertised, listening }).includes('address-mismatch');
     expect(warns('host:7001', 'host:7002'), 'another port').to.equal(true);
     expect(warns('10.0.0.1:7001', '10.0.0.2:7001'), 'another IP address').to.equal(true);
     expect(warns('10.0.0.1:7001', '10.0.0.1:7001'), 'the same address').to.equal(false);
@@ -106,6 +111,6 @@ describe('the status of a node', () => {
     expect(warns('host:7001', '10.0.0.1:7001'), 'an advertised name').to.equal(false);
     expect(warns('10.0.0.1:7001', 'host:7001'), 'a name to listen on').to.equal(false);
     expect(warns('', 'host:7001'), 'not yet a member').to.equal(false);
-    expect(statusOf({ advertised: 'host:7002' }).notice, 'with a leader').to.equal(undefined);
+    expect(codesOf({ advertised: 'host:7002' }), 'with a leader').to.deep.equal([]);
   });
 });

@@ -266,7 +266,7 @@ long.describe(
         await node.stop();
         node.address = '';
         await node.start({ holdsLevel: true });
-        expect(warnings()[0]).to.match(/^n1 listens on \S+ but its cluster knows it at/);
+        expect(warnings()[0]).to.match(/^n1 listens on \S+ but its address in the cluster is/);
         expect(identityOf(node), 'the highest level is not held').to.not.have.property('hold');
         expect((await cluster.request('n1', { ...GET, read: 'stale' })).value).to.equal('1');
       });
@@ -348,7 +348,7 @@ long.describe(
         await watcher.close();
         await advance(500);
         await node.restart();
-        const notice = fencedNotice('n1', { id: 'n2', address: peer.address });
+        const notice = fencedNotice('n1', { id: 'n2', address: peer.address }).message;
         expect(events.map(({ message }) => message)).to.deep.equal([notice, notice]);
         expect(await status()).to.include({ lost: true, notice, cluster: null });
         expect((await peer.dial(node, { cluster: id })).error?.code).to.equal('NOT_INITIALISED');

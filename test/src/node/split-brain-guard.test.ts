@@ -41,7 +41,7 @@ function outcomeIn({ local, handshake, status }: GuardInputs): 'fenced' | 'repor
   };
   guard.inspect({ ...hello, ...handshake });
   if (isFenced) return 'fenced';
-  return guard.notice === undefined ? 'ignored' : 'reported';
+  return guard.notices.length === 0 ? 'ignored' : 'reported';
 }
 
 describe('a node that another cluster claims as its member', () => {
@@ -132,11 +132,7 @@ describe('the claims that a node reports', () => {
       call(...callers);
       for (const respond of world.pending.splice(0)) respond();
     };
-    const claimants = () =>
-      guard.notice
-        ?.split('; ')
-        .map(notice => notice[0])
-        .join('');
+    const claimants = () => guard.notices.map(({ message }) => message[0]).join('') || undefined;
     return { world, call, claim, claimants };
   }
 

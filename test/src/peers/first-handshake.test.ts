@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { currentPlatform } from '../../../client/platform.ts';
 import type { LineServer } from '../../../src/api/lines/server.ts';
+import { NO_SECURITY } from '../../../src/net/security.ts';
 import { RaftNode } from '../../../src/node/raft-node.ts';
 import { raftCodec } from '../../../src/peers/codec.ts';
 import { Raft } from '../../../stages/8-membership/raft.ts';
@@ -43,12 +44,19 @@ describe(
           platform: currentPlatform(),
           clock: currentPlatform().clock,
           random: () => 0.5,
-          server: () => ({ connections: 0, uptime: 0 }) as LineServer,
+          server: () =>
+            ({
+              connections: 0,
+              uptime: 0,
+              security: NO_SECURITY,
+              notices: NO_SECURITY.notices,
+            }) as LineServer,
         },
         '127.0.0.1:7001',
       );
     });
     afterEach(async () => {
+      node.stopWaiting();
       node.stop();
       await journals.clean();
     });
@@ -96,6 +104,7 @@ describe(
       });
 
       it(`a node that is added to a cluster when ${description} becomes a member at the next handshake`, () => {
+        node.start({ address: '127.0.0.1:7001' }, undefined);
         const { instance } = node.status;
         injectFault[description]();
         const rejected = sendHandshake('c', { expects: instance, address: '127.0.0.1:7002' });
@@ -108,7 +117,7 @@ describe(
 
     it('status reports a full disk until space is freed', async () => {
       node.startCluster([{ id: 'n1', address: '127.0.0.1:7001' }]);
-      expect(node.status.notice).to.equal(undefined);
+      expect(node.status.notices).to.deep.equal([]);
       disk.freeBytes = 0; // makes the node's upcoming write of its own vote fail
       await eventually('status reports the full disk', () =>
         /^n1 accepts no writes, since its disk is full/.test(notice()),
@@ -116,7 +125,7 @@ describe(
       freeDisk();
       await eventually('the notice is cleared', () => notice() === '');
     });
-    const notice = () => node.status.notice ?? '';
+    const notice = () => node.status.notices[0]?.message ?? '';
 
     it('a disk error during a handshake is fatal', () => {
       bootstrap();

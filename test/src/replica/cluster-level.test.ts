@@ -188,12 +188,12 @@ describe('the feature level of a cluster', () => {
   });
 
   it('a notice names the connected members that keep the level down', () => {
-    expect(level.notice).to.equal(undefined);
+    expect(level.notices).to.deep.equal([]);
     Object.assign(node.levels, { n2: undefined, n3: 4 });
-    expect(level.notice).to.match(/^n3 runs an earlier version/);
+    expect(level.notices[0]?.message).to.match(/^n3 runs an earlier version/);
     node.levels.n2 = 5;
-    expect(level.notice).to.match(/^n2, n3 run an earlier version/);
+    expect(level.notices[0]?.message).to.match(/^n2, n3 run an earlier version/);
     node.store.raiseFeatureLevel(MAX);
-    expect(level.notice).to.equal(undefined);
+    expect(level.notices).to.deep.equal([]);
   });
 });

@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import type { ExtendedHeartbeat } from '../../../src/peers/heartbeat-extensions.ts';
 import { Health } from '../../../src/replica/health.ts';
+import { formatNotices } from '../../../src/wire/notice.ts';
 import { FakeNode } from './fake-node.ts';
 
 const HEARTBEAT = { type: 'heartbeat', term: 2 } as ExtendedHeartbeat;
@@ -34,7 +35,7 @@ describe('the health of a replica', () => {
   it('a disk is stalled once an fsync has been seen pending for five seconds, until it completes', () => {
     pendingSyncs = 1;
     expect([run(5_000), run(250)]).to.deep.equal([[], ['disk']]);
-    expect(health.notices.join()).to.match(/^the disk of n1 is stalled: a write has waited over 5 s/);
+    expect(formatNotices(health.notices)).to.match(/^the disk of n1 is stalled: a write has waited over 5 s/);
     health.sample(2, 2);
     expect(health.stalls).to.equal(undefined);
   });
@@ -50,7 +51,7 @@ describe('the health of a replica', () => {
     node.follow('n2');
     node.state.commitIndex = 11;
     expect([run(8_000), run(250)]).to.deep.equal([[], ['apply']]);
-    expect(health.notices.join()).to.include('has applied none for over 8 s');
+    expect(formatNotices(health.notices)).to.include('has applied none for over 8 s');
   });
 
   it('a leader whose disk is full cannot commit, even if its whole log is committed', () => {
@@ -58,7 +59,7 @@ describe('the health of a replica', () => {
     expect(run(6_000)).to.deep.equal([]);
     pendingSyncs = 1;
     expect(run(6_000)).to.deep.equal(['disk', 'commit']);
-    expect(health.notices).to.deep.equal([
+    expect(health.notices.map(({ message }) => message)).to.deep.equal([
       'the cluster cannot commit writes: the disk of its leader n1 is full',
     ]);
   });
@@ -67,17 +68,17 @@ describe('the health of a replica', () => {
     node.state.log.last.index = 11;
     node.setProgress('n2', { matchIndex: 11 });
     expect([run(5_000), run(250)]).to.deep.equal([[], ['commit']]);
-    expect(health.notices).to.have.length(2);
-    expect(health.notices[0]).to.include('waited over 5 s for n1, n3 to store them');
-    expect(health.notices[1]).to.match(/^n3 responds to its leader n1, but has stored nothing new/);
+    expect(health.notices.map(({ code }) => code)).to.deep.equal(['stalled', 'member-stuck']);
+    expect(health.notices[0]?.message).to.include('waited over 5 s for n1, n3 to store them');
+    expect(health.notices[1]?.message).to.match(/^n3 responds to its leader n1, but has stored nothing new/);
     expect(health.annotate('n2', HEARTBEAT)).to.deep.equal({ ...HEARTBEAT, stalled: true });
     expect(health.annotate('n3', HEARTBEAT)).to.deep.equal({ ...HEARTBEAT, stalled: true, stuck: true });
     node.state.durableIndex = 11;
     run(250);
-    expect(health.notices[0]).to.include('for n3 to store them');
+    expect(health.notices[0]?.message).to.include('for n3 to store them');
     node.state.commitIndex = 11;
     run(250);
-    expect(health.notices[0]).to.include('takes over 5 s to apply them');
+    expect(health.notices[0]?.message).to.include('takes over 5 s to apply them');
   });
 
   it('the stalls of a leader end with its leadership, and do not return in a later term', () => {
@@ -128,7 +129,7 @@ describe('the health of a replica', () => {
     run(2_000);
     health.onHeartbeat({ ...HEARTBEAT, stuck: true });
     expect([run(750), run(250)]).to.deep.equal([[], ['replication']]);
-    expect(health.notices.join()).to.match(/^n1 hears its leader n2, but/);
+    expect(formatNotices(health.notices)).to.match(/^n1 receives heartbeats from its leader n2, but/);
     node.heap.fill(0.9);
     expect(health.notices, 'the notice about memory gives the cause').to.deep.equal([]);
     health.onHeartbeat(HEARTBEAT);
@@ -146,7 +147,7 @@ describe('the health of a replica', () => {
     node.follow('n2');
     health.onHeartbeat({ ...HEARTBEAT, stalled: true });
     health.onHeartbeat({ ...HEARTBEAT, term: 1 });
-    expect(health.notices.join()).to.include('see the status or the log of its leader n2');
+    expect(formatNotices(health.notices)).to.include('see the status or the log of its leader n2');
     node.follow(null);
     expect(health.stalls).to.equal(undefined);
     node.follow('n3', 3);

@@ -361,10 +361,10 @@ describe('the Ready cycle of a replica', () => {
     node = new ScriptedNode(4);
     node.levels.n3 = 4;
     node.replica.onReportedRemoved();
-    expect([node.replica.notice, node.calls.splice(0)]).to.deep.equal([undefined, ['removed']]);
+    expect([node.replica.notices, node.calls.splice(0)]).to.deep.equal([[], ['removed']]);
     node.lead();
     node.replica.onReportedRemoved();
-    expect([node.replica.notice?.slice(0, 7), node.calls]).to.deep.equal(['n3 runs', []]);
+    expect([node.replica.notices[0]?.code, node.calls]).to.deep.equal(['outdated-members', []]);
   });
 
   it('a stopped replica has answered every request, and does nothing more', () => {

@@ -76,7 +76,7 @@ describe('stall detection for the state machine', () => {
     const { health, run } = nodeWithBacklog('leader');
     run(6, 0);
     expect(health.stalls).to.deep.equal(['apply', 'commit']);
-    expect(health.notices).to.include(
+    expect(health.notices.map(({ message }) => message)).to.include(
       'the cluster cannot commit writes: its leader n1 takes over 5 s to apply them',
     );
   });

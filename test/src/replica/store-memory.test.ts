@@ -32,7 +32,7 @@ describe('the extended history of a node with an etcd port', () => {
     const { write, seconds, retention } = startStore(100_000_000);
     write(400);
     expect(seconds()).to.be.within(300, 305);
-    expect(retention.historyNotice).to.equal(undefined);
+    expect(retention.notices).to.deep.equal([]);
   });
 
   long.unless(IS_MUTATION_RUN)(
@@ -41,10 +41,10 @@ describe('the extended history of a node with an etcd port', () => {
       const { write, seconds, retention } = startStore(4_000_000);
       write(300);
       expect(seconds()).to.be.within(100, 200);
-      expect(retention.historyNotice).to.include('n1 lacks the memory for 300 seconds of history');
+      expect(retention.notices[0]?.message).to.include('n1 lacks the memory for 300 seconds of history');
       write(700, '');
       expect(seconds()).to.be.at.least(300);
-      expect(retention.historyNotice).to.equal(undefined);
+      expect(retention.notices).to.deep.equal([]);
     },
   );
 
@@ -72,7 +72,7 @@ describe('the extended history of a node with an etcd port', () => {
     });
     write(20);
     expect(store.history.bytes).to.be.within(98_000, 100_000);
-    expect(retention.historyNotice).to.include('n1 lacks the memory for 300 seconds of history');
+    expect(retention.notices[0]?.message).to.include('n1 lacks the memory for 300 seconds of history');
   });
 
   it('a compaction on request causes no notice', () => {
@@ -80,7 +80,7 @@ describe('the extended history of a node with an etcd port', () => {
     write(50);
     apply(store, { op: 'compact', rev: store.rev });
     write(1);
-    expect(retention.historyNotice).to.equal(undefined);
+    expect(retention.notices).to.deep.equal([]);
   });
 
   it('a snapshot has only the history that a node without an etcd port would keep', () => {

@@ -125,7 +125,7 @@ describe(
         await cluster.start('n3');
         const { error } = await cluster.addLearner('n3', 'n1');
         expect(error).to.include({ code: 'CLUSTER_MISMATCH', definite: true });
-        expect(error?.message).to.contain('remove-node').and.to.contain('join again');
+        expect(error?.message).to.contain('remove-node').and.to.contain('rejoin');
         expect(await cluster.status('n3')).to.include({ role: 'uninitialised' });
         await eventually('n3 reports that it lost its data', async () =>
           /lost its data/.test((await cluster.status('n3')).notice),
@@ -196,7 +196,7 @@ describe(
         await cluster.start('n2', { nodes });
         // n1 has recorded a different data directory for n2.
         await eventually('n2 reports that it lost its data', async () =>
-          /^n2 has lost its data.* join again$/.test((await cluster.status('n2')).notice),
+          /^n2 has lost its data.* rejoin/.test((await cluster.status('n2')).notice),
         );
         const { error } = await cluster.request('n1', { op: 'set', key: '/b', value: '1', timeout: 1_000 });
         expect(error?.code).to.be.oneOf(['NO_LEADER', 'TIMEOUT']);

@@ -57,7 +57,7 @@ export const lastingFaults = {
   },
   'long-partition': {
     description: 'for over 10 s one node cannot receive or cannot send, or no node reaches any other',
-    cause: /does not (answer|respond to its leader|hear)|no leader|No member that answers is the leader/,
+    cause: /does not (answer|respond to its leader)|gets no response from|no leader/,
     nodes: 3,
     draw: (rng, ids) =>
       rng.chance(0.3)

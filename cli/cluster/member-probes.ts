@@ -1,0 +1,110 @@
+/** Asks each member of a cluster for its status, and decides which of the replies belong to that cluster. */
+import { ClientError, connect } from '../../client/client.ts';
+import type { MemberStatus, Notice, StatusReply } from '../../client/results.ts';
+
+const MEMBER_TIMEOUT_MS = 1_500;
+
+/** A notice of a node before 0.6.0 has no code. */
+export type ReportedNotice = Pick<Notice, 'message'> & Partial<Notice>;
+
+/** How a member responded to `status`. */
+export type MemberProbe = { readonly member: MemberStatus } & (
+  | { readonly is: 'responding'; readonly status: StatusReply }
+  /** It is up, but does not allow this client to read its status. */
+  | { readonly is: 'denied'; readonly reason: string }
+  /** It belongs to no cluster. Such a node has no users, so it sends remote clients only an error with these facts. */
+  | { readonly is: 'uninitialised'; readonly isLost: boolean; readonly notices: readonly ReportedNotice[] }
+  /** A refused connection shows that the node is down, and not just cut off from this machine. */
+  | { readonly is: 'unreachable'; readonly reason: string; readonly isRefused: boolean }
+);
+
+/** Queries all members concurrently, except the seed node, which has already replied. */
+export function probeMembers(seed: StatusReply, signal?: AbortSignal): Promise<MemberProbe[]> {
+  const self: MemberStatus = { id: seed.node, address: seed.address, role: 'voter' };
+  const members = seed.members.some(({ id }) => id === seed.node) ? seed.members : [self, ...seed.members];
+  return Promise.all(
+    members.map(async (member): Promise<MemberProbe> => {
+      return member.id === seed.node
+        ? { member, is: 'responding', status: seed }
+        : probeMember(member, signal);
+    }),
+  );
+}
+
+async function probeMember(member: MemberStatus, signal: AbortSignal | undefined): Promise<MemberProbe> {
+  try {
+    return { member, is: 'responding', status: await fetchStatus(member, signal, {}) };
+  } catch (error) {
+    if (!(error instanceof Error)) throw error;
+    const { message } = error;
+    const failure = error instanceof ClientError ? error.failure : undefined;
+    if (failure?.code === 'NODE_UNREACHABLE') {
+      const { reason = message, refused } = failure;
+      return { member, is: 'unreachable', reason: String(reason), isRefused: refused === true };
+    }
+    // A node that has lost its data has no users, so every login fails there. Retry without one.
+    const status = await fetchStatus(member, signal, { user: '' }).catch(() => undefined);
+    if (status !== undefined) return { member, is: 'responding', status };
+    if (failure?.code === 'NOT_INITIALISED') {
+      const details = failure as Pick<StatusReply, 'lost' | 'notices'>;
+      const notices = details.notices ?? releasedNotices(member.id, message);
+      const isLost = details.lost === true || notices.some(({ code }) => code === 'lost-data');
+      return { member, is: 'uninitialised', isLost, notices };
+    }
+    if (failure?.code === 'UNAUTHENTICATED' || failure?.code === 'DENIED')
+      return { member, is: 'denied', reason: message };
+    return { member, is: 'unreachable', reason: message, isRefused: false };
+  }
+}
+
+async function fetchStatus(
+  { address }: MemberStatus,
+  signal: AbortSignal | undefined,
+  login: { readonly user?: string },
+): Promise<StatusReply> {
+  await using client = connect(address, { failFast: true, timeout: MEMBER_TIMEOUT_MS, ...login });
+  return await client.status(signal && { signal });
+}
+
+export function statusOf(probe: MemberProbe): StatusReply | undefined {
+  return probe.is === 'responding' ? probe.status : undefined;
+}
+
+export function hasLostData(probe: MemberProbe): boolean {
+  return probe.is === 'uninitialised' ? probe.isLost : statusOf(probe)?.lost === true;
+}
+
+export function noticesOf(probe: MemberProbe): readonly ReportedNotice[] {
+  if (probe.is === 'uninitialised') return probe.notices;
+  return probe.is === 'responding' ? noticesIn(probe.status) : [];
+}
+
+export function noticesIn({ node, notices, notice }: StatusReply): readonly ReportedNotice[] {
+  return notices ?? (notice === undefined ? [] : releasedNotices(node, notice));
+}
+
+/**
+ * Nodes before 0.6.0 send only text. It is kept whole, since a part may be dangerous advice on its own. Its wording can
+ * no longer change, so it is safe to recognise the one code that the findings depend on.
+ */
+function releasedNotices(id: string, message: string): ReportedNotice[] {
+  return [{ message, ...(message.includes(`${id} has lost its data`) && { code: 'lost-data' }) }];
+}
+
+/** How the node at a member's address differs from the expected member. The table shows this in place of its role. */
+type Mismatch = 'another node' | 'removed' | 'no cluster' | 'another cluster' | 'no data';
+
+export function mismatchOf(seed: StatusReply, probe: MemberProbe): Mismatch | undefined {
+  // An uninitialised seed has no cluster id to compare with.
+  if (probe.is === 'uninitialised' && seed.cluster !== null) return 'no cluster';
+  if (probe.is !== 'responding') return undefined;
+  const { member, status } = probe;
+  if (status.node !== member.id) return 'another node';
+  if (status.removed === true) return 'removed';
+  if (seed.cluster === null) return undefined;
+  if (status.cluster !== seed.cluster) return status.cluster === null ? 'no cluster' : 'another cluster';
+  if (seed.origin === undefined || seed.origin === status.origin) return undefined;
+  // A node without an origin is new or has lost its data, and its vote does not count until it has received the log.
+  // Otherwise, two clusters have the same id because they were bootstrapped with the same list of nodes.
+  return status.origin === undefined ? 'no data' : 'another cluster';
+}
