@@ -4,6 +4,7 @@ import { MS } from './event-loop.ts';
 import { playScenario } from './scenarios.ts';
 import type { SimNode } from './sim-node.ts';
 import { type SimulateOptions, simulate } from './simulate.ts';
+import type { Violation } from './violation.ts';
 import type { World } from './world.ts';
 
 const FRAME_INTERVAL_MS = 10;
@@ -36,7 +37,7 @@ interface SentMessage extends MessageView {
 export class Replay implements SceneSource, TimeControl {
   pace = 0.1;
   readonly end: number;
-  readonly violation: string | undefined;
+  readonly violation: Violation | undefined;
   /** A description of the run and its outcome. */
   readonly description: string;
   readonly #frames: Frame[] = [];
@@ -56,12 +57,12 @@ export class Replay implements SceneSource, TimeControl {
       typeof seedOrScenario === 'string'
         ? playScenario(seedOrScenario, undefined, startRecording)
         : simulate(seedOrScenario, { ...options, onWorld: startRecording }).violation;
-    this.violation = violation?.message;
+    this.violation = violation;
     const title =
       typeof seedOrScenario === 'string'
         ? `The scenario “${seedOrScenario}”: nodes with the whole production code.`
         : `Seed ${seedOrScenario} of the simulator: nodes with the whole production code, under random faults.`;
-    this.description = `${title} ${this.violation ?? 'No rule was violated.'}`;
+    this.description = `${title} ${violation?.message ?? 'No rule was violated.'}`;
     this.end = finish();
   }
 

@@ -1,10 +1,12 @@
 export class Violation extends Error {
   readonly property: string;
+  readonly details: string;
 
   constructor(property: string, details: string) {
     super(`${property}: ${details}`);
     this.name = 'Violation';
     this.property = property;
+    this.details = details;
   }
 }
 

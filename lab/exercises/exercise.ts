@@ -21,6 +21,8 @@ export type TestSelection =
 interface BaseExercise {
   /** The stage number and a short name for the rule: `6/up-to-date`. */
   readonly name: string;
+  /** The name in 0.5.0 and earlier, which still works on the command line and in existing workspaces. */
+  readonly formerName?: string;
   /** The task, in one line. */
   readonly title: string;
   /** The section of the paper that states the rule. */

@@ -157,7 +157,7 @@ function runInWorker(job: WorkerJob, signal: AbortSignal | undefined): Promise<V
     const testTimer = setTimeout(() => {
       const limit = `${TEST_TIMEOUT_MS / 1_000} s`;
       finish(
-        `This test did not finish within ${limit}: ${currentTest}. Does your code loop or wait for ever?`,
+        `This test did not finish within ${limit}: ${currentTest}. Does your code loop or wait forever?`,
       );
     }, TEST_TIMEOUT_MS);
     signal?.addEventListener('abort', stop);
@@ -173,7 +173,7 @@ function runInWorker(job: WorkerJob, signal: AbortSignal | undefined): Promise<V
         failures.push(report);
       }
     });
-    worker.on('error', (error: Error) => finish(`The program does not run with your file: ${error.message}`));
-    worker.on('exit', () => finish('Your code has exited the process.'));
+    worker.on('error', (error: Error) => finish(`The tests cannot run with your file: ${error.message}`));
+    worker.on('exit', () => finish('Your code exited the process.'));
   });
 }

@@ -11,15 +11,16 @@ import { type ReplayServer, serveReplay } from './replay.ts';
 import { describeFailures, MAX_LINE_CHARS } from './report.ts';
 import { Workspace } from './workspace.ts';
 
-const USAGE = `usage: npm run learn                   lists the exercises, and what is done
-       npm run learn 6/up-to-date      sets one up, and judges your file each time you save it
+const USAGE = `usage: npm run learn                   lists the exercises and your progress
+       npm run learn 6/up-to-date      sets one up, and tests your file each time you save it
        npm run learn 6/up-to-date -- FLAG
 
-  --once     judges your file once, and exits with 0 if every test passes, or else with 1
-  --hint     opens the next hint
-  --film     shows on a page how your code breaks the rule
-  --again    begins the exercise again; your file is kept beside the new one`;
-const FLAGS = ['--once', '--hint', '--film', '--again', '--help'];
+  --once     tests your file once, and exits with 0 if every test passes, or else with 1
+  --hint     shows the next hint
+  --replay   shows in the browser how your code violates the rule
+  --again    restarts the exercise, and keeps your file with the suffix .old`;
+/** `film` is the former name of `replay`. */
+const FLAGS = ['--once', '--hint', '--replay', '--film', '--again', '--help'];
 
 /** Unlike `fs.watch`, polling also sees a file that an editor replaces. */
 const POLL_INTERVAL_MS = 150;
@@ -32,8 +33,8 @@ const printParagraph = (text: string, indent = '') => {
 };
 
 function listExercises(): void {
-  print(colourise('heading', 'Write the rules of a production Raft, and find the bugs in it.'));
-  print('The course goes from the top to the bottom. Each stage has its text in stages/.');
+  print(colourise('heading', 'Implement the rules of a production Raft, and find the bugs planted in it.'));
+  print('Work through the exercises in order. Each stage is explained in its README in stages/.');
   print(
     'The paper is at https://raft.github.io/raft.pdf, and the thesis at https://github.com/ongardie/dissertation.',
   );
@@ -62,7 +63,7 @@ function printIntroduction(exercise: Exercise): void {
   if (workspace.isOutdated(exercise)) {
     print();
     printParagraph(
-      `The project has changed ${fileOf(exercise)} since you began. If your file no longer fits, begin again with --again.`,
+      `${fileOf(exercise)} has changed since you started. If your file no longer works with the project, restart with --again.`,
     );
   }
 }
@@ -73,7 +74,7 @@ function printVerdict(exercise: Exercise, verdict: Verdict): void {
   if (isPassed(verdict)) {
     print(colourise('good', tests === 1 ? 'Done: the test passes.' : `Done: all ${tests} tests pass.`));
     print();
-    print(`What production does (${fileOf(exercise)}):`);
+    print(`What the production code does (${fileOf(exercise)}):`);
     printParagraph(exercise.production, '  ');
     return;
   }
@@ -94,29 +95,29 @@ function openHint(exercise: Exercise): void {
 
 async function startReplay(exercise: Exercise): Promise<ReplayServer | undefined> {
   if (scenarioOf(exercise) === undefined) {
-    print('\nThis exercise has no film.');
+    print('\nThis exercise has no replay.');
     return undefined;
   }
   let replay: ReplayServer | undefined;
-  print('\nMaking the film …');
+  print('\nBuilding the replay …');
   try {
     replay = await serveReplay(exercise, workspace.readAttempt(exercise));
   } catch (error) {
-    print(`\nThe film cannot be made: ${messageOf(error)}`);
+    print(`\nThe replay could not be built: ${messageOf(error)}`);
     return undefined;
   }
   print();
   if (replay === undefined)
-    printParagraph('There is nothing to see: with your file, no rule is broken in the film.');
+    printParagraph('There is nothing to replay: your code violates no rule in this scenario.');
   else {
-    print('Watch your code break the rule, second by second, while this runs:');
+    print('While this command runs, you can watch your code violate the rule at:');
     print(`  ${replay.address}`);
   }
   return replay;
 }
 
 async function judgeOnce(exercise: Exercise): Promise<boolean> {
-  print('\nJudging your file …');
+  print('\nTesting your file …');
   const verdict = await judge(exercise, workspace.readAttempt(exercise));
   printVerdict(exercise, verdict);
   if (isPassed(verdict)) completeExercise(exercise);
@@ -143,12 +144,12 @@ async function watchAndJudge(exercise: Exercise): Promise<void> {
       const controller = new AbortController();
       current = controller;
       let verdict: Verdict;
-      print('\nJudging your file …');
+      print('\nTesting your file …');
       try {
         verdict = await judge(exercise, workspace.readAttempt(exercise), controller.signal);
       } catch (error) {
         // An editor may be replacing the file right now. The next save triggers another run.
-        if (workspace.has(exercise)) print(`\nYour file could not be judged: ${messageOf(error)}`);
+        if (workspace.has(exercise)) print(`\nYour file could not be tested: ${messageOf(error)}`);
         return;
       }
       if (controller.signal.aborted) return;
@@ -158,7 +159,7 @@ async function watchAndJudge(exercise: Exercise): Promise<void> {
         resolve();
         return;
       }
-      print('\nSave the file to be judged again. Type "hint" or "film" for help, and "quit" to end.');
+      print('\nSave the file to rerun the tests. Type "hint" or "replay" for help, or "quit" to exit.');
       if (exercise.kind === 'find the bug' && verdict.error === undefined)
         replayServer ??= startReplay(exercise);
     };
@@ -168,12 +169,12 @@ async function watchAndJudge(exercise: Exercise): Promise<void> {
     input.on('line', async line => {
       const word = line.trim();
       if (word === 'hint') openHint(exercise);
-      else if (word === 'film') {
+      else if (word === 'replay' || word === 'film') {
         const last = replayServer;
         replayServer =
           last?.then(replay => replay?.close()).then(() => startReplay(exercise)) ?? startReplay(exercise);
       } else if (word === 'quit') resolve();
-      else if (word !== '') print('Type "hint", "film" or "quit".');
+      else if (word !== '') print('Type "hint", "replay" or "quit".');
     });
     judgeNow();
   });
@@ -197,7 +198,7 @@ async function main(args: readonly string[]): Promise<number> {
     listExercises();
     return 0;
   }
-  const exercise = EXERCISES.find(other => other.name === name);
+  const exercise = EXERCISES.find(other => other.name === name || other.formerName === name);
   if (exercise === undefined) {
     console.error(`raftline: unknown exercise ${name}; npm run learn lists them`);
     return 2;
@@ -209,7 +210,7 @@ async function main(args: readonly string[]): Promise<number> {
   }
   printIntroduction(exercise);
   if (flags.includes('--once')) return (await judgeOnce(exercise)) ? 0 : 1;
-  if (flags.includes('--film')) {
+  if (flags.includes('--replay') || flags.includes('--film')) {
     const replay = await startReplay(exercise);
     if (replay === undefined) return 0;
     await new Promise(() => {}); // Ctrl-C ends the process

@@ -2,6 +2,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'no
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { replayUrl } from '../../sim/summary.ts';
+import type { Violation } from '../../sim/violation.ts';
 import { truncateText } from '../../src/wire/text.ts';
 import { PageServer } from '../cluster/page-server.ts';
 import { type Exercise, fileOf, PROJECT_ROOT, scenarioOf } from './exercise.ts';
@@ -33,13 +34,13 @@ export function serveReplay(exercise: Exercise, attempt: Attempt): Promise<Repla
     const site = mkdtempSync(join(BUILD_COPIES_DIR, 'replay-'));
     const cleanUp = () => rmSync(site, { recursive: true, force: true, maxRetries: 5 });
     try {
-      const about = `These nodes run your code. ${describeViolation(violation)} Let time go on with the round button below, and watch.`;
+      const about = `These nodes run your code. ${describeViolation(violation)} Press the play button below to watch.`;
       const server = new PageServer({ root: await buildReplaySite(site, tree, about) });
       copyLearnerModule(site, tree, fileOf(exercise).replace(/\.ts$/, '.js'));
       const { hash } = new URL(replayUrl(scenario, end / 1_000));
       return {
         address: `${await server.open()}${hash}`,
-        violation,
+        violation: violation.message,
         close: () => server.close().then(cleanUp),
       };
     } catch (error) {
@@ -50,9 +51,9 @@ export function serveReplay(exercise: Exercise, attempt: Attempt): Promise<Repla
 }
 
 /** Formats a violation for the page, without a stack trace. */
-function describeViolation(violation: string): string {
-  const [, rule, details = ''] = /^(.+?): (.*)/.exec(violation) ?? [];
-  return `One second from now they break the rule “${rule}”: ${truncateText(details, MAX_VIOLATION_CHARS)}.`;
+function describeViolation({ property, details }: Violation): string {
+  const [firstLine = ''] = details.split('\n', 1);
+  return `In one second, they violate the rule “${property}”: ${truncateText(firstLine, MAX_VIOLATION_CHARS)}.`;
 }
 
 /** Copies the learner's module into the site, so that the page's sandbox runs it and displays its source. */

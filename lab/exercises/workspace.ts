@@ -38,8 +38,13 @@ export class Workspace {
     return `${this.#directoryOf(exercise)}/${basename(fileOf(exercise))}`;
   }
 
-  #directoryOf({ name }: Exercise): string {
-    return `${this.#root}/${name.replace('/', '-')}`;
+  #directoryOf(exercise: Exercise): string {
+    return `${this.#root}/${this.#storedNameOf(exercise).replace('/', '-')}`;
+  }
+
+  /** An exercise that was started under its former name keeps its directory and its progress. */
+  #storedNameOf({ name, formerName }: Exercise): string {
+    return formerName !== undefined && Object.hasOwn(this.#progress, formerName) ? formerName : name;
   }
 
   fileOf(exercise: Exercise): string {
@@ -75,7 +80,7 @@ export class Workspace {
   }
 
   isDone(exercise: Exercise): boolean {
-    return this.#progress[exercise.name]?.isDone === true;
+    return this.#progress[this.#storedNameOf(exercise)]?.isDone === true;
   }
 
   markDone(exercise: Exercise): void {
@@ -84,13 +89,16 @@ export class Workspace {
 
   /** Whether the original has changed since the learner's file was made from it. */
   isOutdated(exercise: Exercise): boolean {
-    const { source } = this.#progress[exercise.name] ?? {};
+    const { source } = this.#progress[this.#storedNameOf(exercise)] ?? {};
     return source !== undefined && source !== hashOf(exercise);
   }
 
   /** Reveals one more hint, and returns all revealed hints. */
   revealHint(exercise: Exercise): readonly string[] {
-    const hints = Math.min(exercise.hints.length, (this.#progress[exercise.name]?.hints ?? 0) + 1);
+    const hints = Math.min(
+      exercise.hints.length,
+      (this.#progress[this.#storedNameOf(exercise)]?.hints ?? 0) + 1,
+    );
     this.#saveProgress(exercise, { hints });
     return exercise.hints.slice(0, hints);
   }
@@ -109,8 +117,9 @@ export class Workspace {
 
   #saveProgress(exercise: Exercise, update: Partial<ExerciseProgress>): void {
     const progress = this.#progress;
-    const before = progress[exercise.name] ?? { isDone: false, hints: 0, source: hashOf(exercise) };
-    const updated = { ...progress, [exercise.name]: { ...before, ...update } };
+    const name = this.#storedNameOf(exercise);
+    const before = progress[name] ?? { isDone: false, hints: 0, source: hashOf(exercise) };
+    const updated = { ...progress, [name]: { ...before, ...update } };
     writeFileSync(this.#progressFile, `${JSON.stringify(updated, undefined, 2)}\n`);
   }
 }

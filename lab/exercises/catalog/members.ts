@@ -8,12 +8,13 @@ const MEMBERSHIP_SCHEDULE_TESTS = { file: 'stages/8-membership/schedules' };
 /** Stages 7 and 8: snapshots, and membership changes. */
 export const MEMBER_EXERCISES: readonly Exercise[] = [
   {
-    name: '7/what-stays',
+    name: '7/log-after-snapshot',
+    formerName: '7/what-stays',
     kind: 'write the rule',
-    title: 'keep the entries after a snapshot, if they are the right ones',
+    title: 'keep the entries after a snapshot only if the log matches it',
     paper: '§7, the paragraph on InstallSnapshot; Figure 13, steps 6 and 7',
     story:
-      'A follower has got a snapshot up to entry 80 from its leader. Its own log goes up to 90. Are the last ten entries the continuation of that snapshot, or are they left over from a leader that had lost its majority?',
+      'A follower receives a snapshot up to entry 80 from its leader. Its own log ends at entry 90. Do the last ten entries continue that snapshot, or are they left over from a leader that had lost its majority?',
     file: 'src/raft/state.ts',
     rule: 'decide whether this log continues the snapshot, whose last entry has `index` and `term`. If it does, the entries after the snapshot stay. Otherwise the whole log is discarded.',
     code: 'const logMatches = this.log.termAt(index) === term;',
@@ -24,20 +25,21 @@ export const MEMBER_EXERCISES: readonly Exercise[] = [
       SNAPSHOT_SCHEDULE_TESTS,
     ],
     hints: [
-      'You know this comparison from stage 4: a message names the entry before its entries.',
-      '`this.log.termAt(index)` is the term of the entry that this log has there.',
-      'The end of the log says nothing here. Only the entry at the index of the snapshot does.',
+      'This is the consistency check of stage 4, where a request identifies the entry that precedes its entries.',
+      "`this.log.termAt(index)` is the term of this log's entry at that index.",
+      "The length of the log proves nothing. Only the entry at the snapshot's index does.",
     ],
     production:
-      'The snapshot is the entry before, and the Log Matching Property does the rest. The entries that stay may have been acknowledged to the leader. If the follower discarded them, a committed entry could lose its majority.',
+      "The snapshot's last entry plays the role of the previous entry, and the Log Matching Property does the rest. The follower may already have acknowledged the later entries. If it discarded them, a committed entry could lose its majority.",
   },
   {
-    name: '7/for-the-others',
+    name: '7/log-retention',
+    formerName: '7/for-the-others',
     kind: 'write the rule',
-    title: 'keep the log for a node that is catching up',
+    title: 'retain the log for a follower that is catching up',
     paper: '§7, second half',
     story:
-      'A leader has made a snapshot, and removes the entries that the snapshot replaces. A follower was about to get just these entries. So it gets a snapshot instead. While that is on its way, the leader makes the next snapshot and removes the entries after the first. The follower needs another snapshot, and so on for ever.',
+      'A leader takes a snapshot, and compacts its log. A follower still needed some of those entries, so it is sent the snapshot instead. During the transfer, the leader takes the next snapshot and compacts again. The follower then needs another snapshot, and never catches up.',
     file: 'stages/7-compaction/snapshots.ts',
     rule: 'return a list with the highest index up to which the log can be discarded without making this follower need a snapshot, or an empty list if nothing is to be retained for it. See `LogRetention`.',
     code: 'return isHeldFor(id) ? [matchIndex] : [];',
@@ -49,20 +51,21 @@ export const MEMBER_EXERCISES: readonly Exercise[] = [
       SNAPSHOT_SCHEDULE_TESTS,
     ],
     hints: [
-      'The line before does the same for a node that is getting a snapshot: it names the index of that snapshot.',
-      'The log is not held for a node that is down, or it would grow for as long as that node is away.',
+      'The previous line does the same for a node that is receiving a snapshot: it returns the index of that snapshot.',
+      'The log is not retained for a node that is down, or it would grow for as long as the outage lasts.',
       'Entries that were sent may still be lost. Only acknowledged ones count.',
     ],
     production:
-      'The log is kept for every node that is reachable and behind, up to 1 GiB (`serve --catch-up-bytes`). This limit matters as much as the rule: one slow node must not fill the disk of the leader.',
+      "The log is retained for every reachable node that is behind, up to 1 GiB (`serve --catch-up-bytes`). The limit matters as much as the rule: one slow node must not fill the leader's disk.",
   },
   {
-    name: '7/back-in-time',
+    name: '7/stale-snapshot',
+    formerName: '7/back-in-time',
     kind: 'find the bug',
-    title: 'a node goes back in time',
+    title: 'the state of a node goes backwards',
     paper: '§7; Figure 13',
     story:
-      'A follower has applied entry 90. Then a snapshot arrives that was sent a while ago, and it ends at entry 80. The node takes it.',
+      'A follower has applied entry 90. Then a delayed snapshot arrives, which ends at entry 80, and the follower installs it.',
     mutant: 'a snapshot that is behind the log is installed',
     tests: [
       { file: 'stages/7-compaction/follower-install' },
@@ -70,20 +73,20 @@ export const MEMBER_EXERCISES: readonly Exercise[] = [
       SNAPSHOT_SCHEDULE_TESTS,
     ],
     hints: [
-      'Somebody has to ask whether the snapshot has anything new. Which method is that?',
-      'What does this node know for certain, and up to which index? All of that is in its own state already.',
+      'Something must check whether the snapshot contains anything new. Which method does that?',
+      'Up to which index does this node know that its log is committed? A snapshot that ends there adds nothing.',
       'Look at `needsSnapshot`: compare the index of the snapshot with the commit index.',
     ],
     production:
-      'Only a snapshot that goes beyond the commit index is installed. The question is asked when the transfer is complete, since the log may have grown in the meantime. `State.restore` checks it once more, and stops the node rather than roll it back.',
+      'A snapshot is installed only if it goes beyond the commit index. The check runs when the transfer is complete, since the log may have grown in the meantime. `State.restore` checks again, and stops the node rather than roll it back.',
   },
   {
     name: '8/joint',
     kind: 'write the rule',
-    title: 'need two majorities while the members change',
+    title: 'require both majorities in a joint configuration',
     paper: '§6, "joint consensus"',
     story:
-      'Three voters become five. The nodes cannot all learn of it at the same moment. For a while, two of the old three are a majority to some, and three of the new five to others. Each group could elect its own leader.',
+      'A cluster grows from three voters to five. The nodes cannot all switch configurations at the same moment. For a while, some nodes take two of the old three voters for a majority, and others three of the new five. Each group could elect its own leader.',
     file: 'src/raft/configuration.ts',
     rule: 'return the quorum of a configuration. While `old` is set, the change from those voters to `voters` is under way, and no two groups may be able to decide independently.',
     code: 'return old === undefined ? new Quorum(voters) : new Quorum(voters, old);',
@@ -95,12 +98,12 @@ export const MEMBER_EXERCISES: readonly Exercise[] = [
       MEMBERSHIP_SCHEDULE_TESTS,
     ],
     hints: [
-      'A majority of all voters together is not enough: it may have none of the old ones.',
+      'A majority of the union of both sets is not enough: it may include none of the old voters.',
       'Read the constructor of `Quorum` below.',
       'Each set of voters is one argument. An empty set never has a majority.',
     ],
     production:
-      'All decisions ask the same `Quorum`: elections, commits and reads. So joint consensus is in one place, and stage 4 counts with the same code as stage 8.',
+      'Elections, commits and reads all use the same `Quorum`. So joint consensus is implemented in one place, and stage 4 counts acknowledgements with the same code as stage 8.',
   },
   {
     name: '8/one-change',
@@ -108,44 +111,45 @@ export const MEMBER_EXERCISES: readonly Exercise[] = [
     title: 'allow one membership change at a time',
     paper: '§6; thesis §4.1',
     story:
-      'The change from {1,2,3} to {3,4,5} is under way, and somebody asks for {5,6,7}. Two majorities must always share a node. Do those of the first and the last set?',
+      'A change from {1,2,3} to {3,4,5} is in progress when an operator requests {5,6,7}. Any two majorities must overlap. Do those of the first and the last set?',
     file: 'stages/8-membership/membership.ts',
-    rule: 'decide whether the last membership change is over, so that the next one may start. Ordinary writes must not delay it.',
+    rule: 'decide whether the previous membership change is complete, so that the next one may start. Ordinary writes must not delay it.',
     code: 'const isStable = commitIndex >= configurationIndex && configuration.old === undefined;',
     stub: 'const isStable = true;',
     tests: [PAPER_TESTS, MEMBERSHIP_SCHEDULE_TESTS],
     hints: [
       'A change takes two entries: the joint configuration, and then the final one.',
-      '`configurationIndex` is the entry of the latest configuration, and `configuration.old` is set while it is joint.',
-      'The change is over when the second of its two entries can no longer be lost.',
+      '`configurationIndex` is the index of the latest configuration, and `configuration.old` is set while it is joint.',
+      'The change is complete once the second of its two entries can no longer be lost.',
     ],
     production:
-      'Before this rule there is another one: the leader must have committed an entry of its own term. Without that, its latest configuration may be one that is about to be lost. The first version of the one-server change lacked it, and nobody noticed for a year (Ongaro, raft-dev 2015).',
+      'Another rule is checked first: the leader must have committed an entry of its current term. Otherwise, its latest configuration may be one that is about to be overwritten. The original single-server change algorithm lacked that rule, and the bug went unnoticed for a year (Ongaro, raft-dev 2015).',
   },
   {
-    name: '8/taken-back',
+    name: '8/truncated-configuration',
+    formerName: '8/taken-back',
     kind: 'find the bug',
-    title: 'a configuration that no log has any more still decides',
+    title: 'a truncated configuration stays in effect',
     paper: '§6',
     story:
-      'A leader appends a new configuration, and is cut off before anybody else has it. The next leader replaces that entry. One node still counts majorities by a configuration that no log has any more.',
+      'A leader appends a new configuration, and is partitioned before it can replicate the entry. The next leader overwrites that entry. But one node still computes majorities from a configuration that is no longer in any log.',
     mutant: 'a truncated configuration still counts',
     tests: [PAPER_TESTS, MEMBERSHIP_SCHEDULE_TESTS],
     hints: [
-      'A configuration counts from the moment in which it is in the log. For how long?',
-      'Which method removes entries from the log? What else has to go with them?',
+      'A configuration takes effect as soon as it is in the log. When must it stop being in effect?',
+      'Which method removes entries from the log? What else must be removed with them?',
       '`#configurations` has one item for each configuration in the log. Compare `append` with `truncate`.',
     ],
     production:
-      'The configurations are kept beside the log, and are removed together with their entries. Then the one before counts again. This is why a node needs more than the latest configuration.',
+      'Configurations are tracked alongside the log, and are removed together with their entries. The previous configuration then takes effect again. That is why a node must keep more than the latest one.',
   },
   {
     name: '8/removed-leader',
     kind: 'write the rule',
-    title: 'a removed leader does not count itself',
+    title: 'a removed leader must not count itself',
     paper: '§6, "the cluster leader may not be part of the new configuration"; thesis §4.2.2',
     story:
-      'The new configuration leaves out the leader itself. It leads until that configuration is committed. Your file counts as Figure 2 does, for members that never change: this leader, and every node that it sends to. But now some of these nodes have no vote.',
+      'The new configuration excludes the leader, which keeps leading until that configuration is committed. Your file counts replicas as Figure 2 does for a fixed membership: the leader, and every node that it replicates to. But now some of those nodes are not voters.',
     file: 'stages/4-log-replication/replication.ts',
     rule: 'find the highest index that is durable on enough nodes to be committed under the current configuration, which may be joint, have learners, or lack this leader.',
     code: `    const index = state.quorum.majorityValue(id =>
@@ -160,11 +164,11 @@ export const MEMBER_EXERCISES: readonly Exercise[] = [
       MEMBERSHIP_SCHEDULE_TESTS,
     ],
     hints: [
-      'Do not ask who gets the log. Ask who votes: `state.quorum` knows.',
-      '`majorityValue` takes a function from the id of a voter to a number, and returns what a majority has reached. It never asks about a node without a vote.',
-      'Of this node, `state.durableIndex` counts, and of another one its `matchIndex` in `state.progress`.',
+      'What matters is not which nodes receive the log, but which are voters. `state.quorum` knows them.',
+      "`majorityValue` takes a function from a voter's id to a number, and returns the highest number that a majority has reached. It calls the function only for voters.",
+      'Use `state.durableIndex` for this node, and the `matchIndex` in `state.progress` for the others.',
     ],
     production:
-      'There is no special case for a removed leader, nor for learners: the quorum asks its voters, and nobody else. After the configuration is committed, the leader hands over to the best voter, and steps down. You have now written the rules that hold raftline together.',
+      'There is no special case for a removed leader or for learners: the quorum consults only its voters. Once the configuration is committed, the leader transfers leadership to the most up-to-date voter, and steps down. You have now written the core rules of raftline.',
   },
 ];

@@ -1,6 +1,6 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { EXERCISES } from '../../../lab/exercises/catalog.ts';
@@ -77,14 +77,14 @@ long.describe('npm run learn', function () {
   it('an exercise’s tests are rerun each time its file is saved, until they all pass', async () => {
     const before = ORIGINALS.map(file => readFileSync(join(PROJECT_ROOT, file), 'utf8'));
     const run = learn('2/majority');
-    await waitForOutput(run, 'Judging your file');
+    await waitForOutput(run, 'Testing your file');
     await waitForOutput(run, '6 of 12 tests fail.');
     await waitForOutput(run, 'expected: replies to the client');
     edit(WRONG_SOLUTION, 'proposal.written.size >= majority');
     await waitForOutput(run, '7 of 12 tests fail.');
     edit('proposal.written.size >= majority', CORRECT_SOLUTION);
     expect(await run.exit).to.equal(0);
-    expect(run.output).to.include('Done: all 12 tests pass.').and.include('What production does');
+    expect(run.output).to.include('Done: all 12 tests pass.').and.include('What the production code does');
     expect(run.output, 'the next one, and not the first').to.include('Next: npm run learn 3/varint');
     expect(ORIGINALS.map(file => readFileSync(join(PROJECT_ROOT, file), 'utf8'))).to.deep.equal(before);
     const list = learn();
@@ -127,6 +127,20 @@ long.describe('npm run learn', function () {
     await learn('2/majority', '--again', '--hint').exit;
     expect(readFileSync(FILE, 'utf8')).to.include(WRONG_SOLUTION);
     expect(readFileSync(`${FILE}.old`, 'utf8')).to.include(CORRECT_SOLUTION);
+  });
+
+  it('the former name of an exercise still works, and so does a workspace that uses it', async () => {
+    const root = join(PROJECT_ROOT, DIRECTORY);
+    expect(await learn('6/patience', '--hint').exit).to.equal(0);
+    renameSync(join(root, '6-election-timeout'), join(root, '6-patience'));
+    writeFileSync(join(root, 'progress.json'), JSON.stringify({ '6/patience': { isDone: true, hints: 1 } }));
+    const list = learn();
+    await list.exit;
+    const hint = learn('6/election-timeout', '--hint');
+    await hint.exit;
+    expect(list.output).to.match(/done +6\/election-timeout/);
+    expect(hint.output).to.include('Hint 2 of 3');
+    expect(existsSync(join(root, '6-election-timeout'))).to.equal(false);
   });
 
   it('an unknown exercise or flag is rejected, and no file is created', async () => {

@@ -48,7 +48,7 @@ const OTHER_SOLUTIONS: readonly (readonly [name: string, code: string])[] = [
   return [[...bytes.subarray(from, end + 1)].reduceRight((sum, byte) => sum * 128 + (byte % 128), 0), end + 1];`,
   ],
   [
-    '4/entry-before',
+    '4/consistency-check',
     'const before = log.termAt(prevIndex);\n    const isSame = before !== undefined && before === prevTerm;\n    if (!isSame) {',
   ],
   [
@@ -59,12 +59,12 @@ const OTHER_SOLUTIONS: readonly (readonly [name: string, code: string])[] = [
     if (firstNewOffset === entries.length) firstNewOffset = -1;`,
   ],
   ['4/majority', '  return values.toSorted((a, b) => b - a)[Math.floor(values.length / 2)] ?? 0;'],
-  ['6/patience', 'this.#electionTimeout = Math.round(electionTicks * (1 + this.#random()));'],
+  ['6/election-timeout', 'this.#electionTimeout = Math.round(electionTicks * (1 + this.#random()));'],
   [
     '6/up-to-date',
     'const isUpToDate = lastTerm === lastEntry.term ? lastIndex >= lastEntry.index : lastTerm > lastEntry.term;',
   ],
-  ['7/for-the-others', 'if (isHeldFor(id)) return [matchIndex];\n      return [];'],
+  ['7/log-retention', 'if (isHeldFor(id)) return [matchIndex];\n      return [];'],
   ['8/joint', 'const sets = [voters, old].filter(set => set !== undefined);\n  return new Quorum(...sets);'],
 ];
 

@@ -49,7 +49,7 @@ export const WRONG_SOLUTIONS: Readonly<Record<string, Readonly<Record<string, Wr
     'a match skips the other tests':
       "if (condition.mod !== undefined) return mod === condition.mod ? undefined : 'mod';",
   },
-  '1/send-again': {
+  '1/retry': {
     'everything is retried': 'this.#outbox.push(call);',
     'only get is retried': `if (call.op === 'get') this.#outbox.push(call); else ${GIVE_UP}`,
     'only reads are retried': `if (call.isSafe) this.#outbox.push(call); else ${GIVE_UP}`,
@@ -77,7 +77,7 @@ export const WRONG_SOLUTIONS: Readonly<Record<string, Readonly<Record<string, Wr
     'the field is not named':
       "if (field.type === 'string' && !isUtf8(content)) rejectRequest('BAD_ENCODING', 'not UTF-8');",
   },
-  '4/entry-before': {
+  '4/consistency-check': {
     'no term check without entries':
       'if (prevIndex > log.last.index || (entries.length > 0 && log.termAt(prevIndex) !== prevTerm)) {',
     'only the last entry can match': 'if (log.last.index !== prevIndex || log.last.term !== prevTerm) {',
@@ -114,7 +114,7 @@ export const WRONG_SOLUTIONS: Readonly<Record<string, Readonly<Record<string, Wr
       'state.commitTo(Math.min(leaderCommit, entries.length > 0 ? log.last.index : prevIndex));',
     ],
   },
-  '4/acknowledged-and-lost': {
+  '4/lost-write': {
     'only messages with entries wait': [
       `state.send${ACKNOWLEDGEMENT}`,
       `state[entries.length > 0 ? 'sendWhenDurable' : 'send']${ACKNOWLEDGEMENT}`,
@@ -128,7 +128,7 @@ export const WRONG_SOLUTIONS: Readonly<Record<string, Readonly<Record<string, Wr
       "(from, { type: 'appended', term, match: Math.min(matchIndex, state.durableIndex) });",
     ],
   },
-  '5/count-answers': {
+  '5/check-quorum': {
     'the leader does not count':
       'this.#state.hasQuorum = quorum.hasMajority(voter => progress.get(voter)?.isActive === true);',
     'one follower is enough': `this.#state.hasQuorum = progress.size === 0 || ${ACTIVE_COUNT} > 0;`,
@@ -161,7 +161,7 @@ export const WRONG_SOLUTIONS: Readonly<Record<string, Readonly<Record<string, Wr
     'only messages of a leader': 'if (isFromLeader(message)) this.#becomeFollower(message.term);',
     'the message is dropped': 'this.#becomeFollower(message.term); return false;',
   },
-  '6/patience': {
+  '6/election-timeout': {
     'drawn once':
       'this.#electionTimeout ||= electionTicks + Math.floor(this.#random() * (electionTicks + 1));',
     'no minimum': 'this.#electionTimeout = Math.floor(this.#random() * 2 * electionTicks);',
@@ -190,7 +190,7 @@ export const WRONG_SOLUTIONS: Readonly<Record<string, Readonly<Record<string, Wr
     'the current term':
       'const isUpToDate = lastTerm > state.term || (lastTerm === state.term && lastIndex >= lastEntry.index);',
   },
-  '6/own-term': {
+  '6/current-term': {
     'the term of the last entry': unlessCommittable('log.last.term !== state.term'),
     'the term of the first uncommitted entry': unlessCommittable(
       'log.termAt(state.commitIndex + 1) !== state.term',
@@ -225,14 +225,14 @@ export const WRONG_SOLUTIONS: Readonly<Record<string, Readonly<Record<string, Wr
     'cleared by a follower': withText('this.#state.progress.clear();', 'this.#votes.clear();'),
     'only the own vote is cleared': withText(CAMPAIGN, 'this.#votes.delete(state.id);'),
   },
-  '7/what-stays': {
+  '7/log-after-snapshot': {
     'nothing stays': 'const logMatches = false;',
     'the term of the last entry':
       'const logMatches = this.log.last.index >= index && this.log.last.term === term;',
     'a later term matches': 'const logMatches = (this.log.termAt(index) ?? 0) >= term;',
     'a missing entry matches': 'const logMatches = (this.log.termAt(index) ?? term) === term;',
   },
-  '7/for-the-others': {
+  '7/log-retention': {
     'held for every node': 'return [matchIndex];',
     'one entry too few': 'return isHeldFor(id) ? [matchIndex + 1] : [];',
     'the whole log': 'return isHeldFor(id) ? [log.base.index] : [];',
@@ -240,7 +240,7 @@ export const WRONG_SOLUTIONS: Readonly<Record<string, Readonly<Record<string, Wr
       'return isHeldFor(id) ? [(progress.get(id)?.nextIndex ?? 1) - 1] : [];',
     'only while probing': "return isHeldFor(id) && mode === 'probe' ? [matchIndex] : [];",
   },
-  '7/back-in-time': {
+  '7/stale-snapshot': {
     'the commit index itself': [
       NEEDS_SNAPSHOT,
       "return this.#state.role !== 'leader' && index >= this.#state.commitIndex;",
@@ -277,7 +277,7 @@ export const WRONG_SOLUTIONS: Readonly<Record<string, Readonly<Record<string, Wr
     'the whole log must be committed':
       'const isStable = commitIndex === this.#state.log.last.index && configuration.old === undefined;',
   },
-  '8/taken-back': {
+  '8/truncated-configuration': {
     'only the latest is removed': withText(
       TRUNCATE,
       'if (this.configurationIndex >= from) this.#setConfigurations(this.#configurations.slice(0, -1));',

@@ -50,7 +50,7 @@ async function loseReply(
 }
 
 describe(
-  'stage 1: requests on a lost connection (exercise 1/send-again)',
+  'stage 1: requests on a lost connection (exercise 1/retry)',
   simulated(() => {
     const set: Send = client => client.set('/k', 'v');
     const cases: readonly (readonly [string, string, Send, boolean, string])[] = [

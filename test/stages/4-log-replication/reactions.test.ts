@@ -60,7 +60,7 @@ function itAppends(
   });
 }
 
-describe('stage 4: the consistency check (exercise 4/entry-before)', () => {
+describe('stage 4: the consistency check (exercise 4/consistency-check)', () => {
   itAppends('entries after a matching entry are accepted', [1, 1], [2, 1, [4]], [1, 1, 4]);
   itAppends('an empty log accepts the first entry', [], [0, 0, [4]], [4]);
   itAppends('entries after a gap are rejected', [1, 1], [3, 1, [4]]);
@@ -125,7 +125,7 @@ describe('stage 4: the commit index of a follower (exercise 4/unchecked-commit)'
   }
 });
 
-describe('stage 4: acknowledgements (exercise 4/acknowledged-and-lost)', () => {
+describe('stage 4: acknowledgements (exercise 4/lost-write)', () => {
   const NEW_ENTRY: Append = [1, 1, [4]];
   const acknowledgements = (envelopes: readonly Envelope[], when: string) =>
     envelopes.flatMap(({ message }) =>

@@ -21,7 +21,7 @@ function describeLeader(voterCount: number, learnerCount = 0): string {
   return `n1 leads the voters ${listOf(nodeIds(voterCount))}${withoutVote}`;
 }
 
-describe('stage 5: the quorum check (exercise 5/count-answers)', () => {
+describe('stage 5: the quorum check (exercise 5/check-quorum)', () => {
   const describeQuorum = (hasQuorum: boolean) => (hasQuorum ? 'has a quorum' : 'has no quorum');
   for (const [title, voters, learners, before, responsive, hasQuorum] of [
     ['three of five voters are a quorum', 5, 0, ['n2', 'n3'], ['n2', 'n3'], true],

@@ -66,7 +66,7 @@ describe('stage 6: a message of a later term (exercise 6/later-term)', () => {
   }
 });
 
-describe('stage 6: the election timeout (exercise 6/patience)', () => {
+describe('stage 6: the election timeout (exercise 6/election-timeout)', () => {
   const CAMPAIGNS = 20;
   for (const [title, first, later, min, max] of [
     ['the shortest timeout is electionTicks', 0, 0, 10, 11],
@@ -142,7 +142,7 @@ describe('stage 6: the election restriction (exercise 6/up-to-date)', () => {
   }
 });
 
-describe('stage 6: entries of earlier terms (exercise 6/own-term)', () => {
+describe('stage 6: entries of earlier terms (exercise 6/current-term)', () => {
   for (const [title, match, commitIndex] of [
     ['an entry of an old term is not committed by counting', 2, 1],
     ['an entry of the previous term is not committed by counting', 3, 1],

@@ -8,7 +8,7 @@ import { initialState, ScriptedNode, termsOf } from '../../shared/scripted-node.
 const describeSnapshot = (index: number, term: number) =>
   `a snapshot that ends with entry ${index} of term ${term}`;
 
-describe('stage 7: the log after a snapshot is installed (exercise 7/what-stays)', () => {
+describe('stage 7: the log after a snapshot is installed (exercise 7/log-after-snapshot)', () => {
   const describeLog = (index: number, terms: readonly number[]) =>
     `has a log that starts after entry ${index}, with the terms ${listOf(terms)}`;
   for (const [title, log, index, term, retained] of [
@@ -35,7 +35,7 @@ describe('stage 7: the log after a snapshot is installed (exercise 7/what-stays)
   }
 });
 
-describe('stage 7: retaining the log for followers (exercise 7/for-the-others)', () => {
+describe('stage 7: retaining the log for followers (exercise 7/log-retention)', () => {
   for (const [title, match, isHeld, base] of [
     ['the entries that a follower has not acknowledged are retained', 3, true, 3],
     ['nothing is retained for a follower that is down', 3, false, 6],
@@ -64,7 +64,7 @@ describe('stage 7: retaining the log for followers (exercise 7/for-the-others)',
   }
 });
 
-describe('stage 7: stale snapshots (exercise 7/back-in-time)', () => {
+describe('stage 7: stale snapshots (exercise 7/stale-snapshot)', () => {
   const LOG = [1, 1, 1, 1, 1];
   const describeDecision = (isInstalled: boolean) => `${isInstalled ? 'installs' : 'ignores'} the snapshot`;
   for (const [title, role, index, term, isInstalled] of [

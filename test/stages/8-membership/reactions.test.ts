@@ -86,7 +86,7 @@ describe('stage 8: one change at a time (exercise 8/one-change)', () => {
   }
 });
 
-describe('stage 8: truncated configurations (exercise 8/taken-back)', () => {
+describe('stage 8: truncated configurations (exercise 8/truncated-configuration)', () => {
   const describeVoters = (voters: readonly string[]) => `counts majorities among ${listOf(voters)}`;
   for (const [title, from, voterCount] of [
     ['a configuration before the truncated entries stays in effect', 4, 5],
