@@ -39,7 +39,7 @@ interleaved rounds, and the result is the ratio between them: the median of the 
   --quick          fewer and shorter rounds
   --table NAME,…   only these tables: limit, etcd, open, values, security, snapshots, crowds, workloads
   --only WORD,…    only rows with one of these words in their name, and the rows that they are compared with
-  --rounds N       the rounds of the table workloads, which runs etcd's own benchmark tool and needs Go (default 1)
+  --rounds N       the number of rounds for the table "workloads", which runs etcd's own benchmark tool and needs Go (default 1)
   --etcd PATH      the etcd binary to compare with (default: built with Go, or else found on PATH)
   --directory DIR  where the nodes keep their data during the run. It must be on a real disk, or fsync costs nothing
   --json FILE      also writes all results to this file
@@ -48,8 +48,8 @@ interleaved rounds, and the result is the ratio between them: the median of the 
 
 Each of these flags measures something else instead:
 
-  --beside PROGRAM compares this version with another one, such as ../before/dist/raftline.cjs. Its tables are beside and
-                   beside-values
+  --beside PROGRAM compares this version with another one, such as ../before/dist/raftline.cjs. Its tables are "beside"
+                   and "beside-values"
   --transports     JSON lines against gRPC, for clients and between nodes: bytes and requests per second
   --scale          a large store: how long a restart, a snapshot and its transfer take. This runs for a few minutes
   --keys N         with --scale: the number of keys (default 1000000)
@@ -78,7 +78,9 @@ function selectTables(
 
 function selectRows({ rows }: Table, only: readonly string[] | undefined): Table['rows'] {
   if (only === undefined) return rows;
-  const matching = rows.filter(({ name }) => only.some(word => name.includes(word)));
+  const matching = rows.filter(({ name, formerName }) =>
+    only.some(word => name.includes(word) || formerName?.includes(word)),
+  );
   const needed = new Set(matching.flatMap(row => [row.name, row.baseline, row.rateOf]));
   return rows.filter(({ name }) => needed.has(name));
 }

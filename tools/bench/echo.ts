@@ -48,5 +48,5 @@ process.stdin.on('end', () => process.exit(0)).resume();
 // Raise the default backlog of 511: a client that overflows the backlog retries only after a second.
 server.listen({ port: 0, host: '127.0.0.1', backlog: LISTEN_BACKLOG }, () => {
   const address = server.address();
-  if (typeof address === 'object' && address !== null) console.log(`listens on 127.0.0.1:${address.port}`);
+  if (typeof address === 'object' && address !== null) console.log(`127.0.0.1:${address.port}`);
 });

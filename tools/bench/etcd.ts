@@ -52,11 +52,12 @@ export const ETCD_LOAD_PROGRAM = goOutput('etcd-load');
 export function buildWithGo(moduleDir: string, source: string, name: string): string | undefined {
   const program = goOutput(name);
   if (spawnSync('go', ['version']).status !== 0) return undefined;
-  if (!existsSync(program)) console.error(`building ${name} with Go, once: this can take minutes`);
+  if (!existsSync(program))
+    console.error(`building ${name} with Go: this happens once, and can take minutes`);
   const cwd = fileURLToPath(new URL(`../../../${moduleDir}`, import.meta.url));
   const built = spawnSync('go', ['build', '-o', program, source], { cwd, encoding: 'utf8' });
   if (built.status === 0) return program;
-  console.error(`Go cannot build ${name}, so this runs without it: ${built.stderr}`);
+  console.error(`Go cannot build ${name}, so the benchmark runs without it: ${built.stderr}`);
   return undefined;
 }
 

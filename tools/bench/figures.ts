@@ -30,8 +30,8 @@ const snapshots: Figure = {
   name: 'snapshots',
   title: 'Writes during a snapshot',
   about:
-    'One node and 64 callers. The median latency while a snapshot is written, divided by that just before, and the longest ' +
-    'time without any reply.',
+    'One node and 64 callers. "latency" is the median latency during a snapshot, relative to the median just before it. ' +
+    '"pause" is the longest interval without a reply.',
   estimateMs: isQuick => (isQuick ? 15_000 : 70_000),
   async measure(directory, isQuick) {
     const stores = [
@@ -57,8 +57,8 @@ const crowds: Figure = {
   name: 'crowds',
   title: 'Many clients, leases and waiters',
   about:
-    'One node. How long clients take to connect at once, how long a write waits while many leases expire, and the bytes ' +
-    'with which the next client gets a lock.',
+    'One node. The time for many clients to connect simultaneously, the latency of a write during a mass lease expiry, ' +
+    'and the network traffic of handing a lock to the next waiter.',
   estimateMs: isQuick => (isQuick ? 80_000 : 160_000),
   async measure(directory, isQuick) {
     const lines: FigureLine[] = [];
@@ -82,7 +82,7 @@ const crowds: Figure = {
     );
     for (const waiters of [10, 1_000]) {
       const name = `a lock with ${waiters.toLocaleString('en')} waiters`;
-      const goal = 'the same for any queue';
+      const goal = 'independent of the queue length';
       await addLine({ name, unit: 'bytes', digits: 0, goal }, () => measureHandover(directory, waiters));
     }
     return lines;

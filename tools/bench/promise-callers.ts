@@ -25,7 +25,7 @@ function clientOf({ clientKind, address }: Pick<Task, 'clientKind' | 'address'>)
 function connectRaftline(clientKind: ClientKind, address: string): PromiseClient {
   const caPath = address.startsWith('raftlines:') ? process.env[CA_PATH_ENV] : undefined;
   const client = connect(clientKind === 'grpc' ? `grpc://${address}` : address, {
-    session: clientKind !== 'unnumbered',
+    session: clientKind !== 'sessionless',
     ...(caPath !== undefined && { tls: { ca: readFileSync(caPath) } }),
   });
   return {
@@ -61,7 +61,7 @@ export async function openPromiseCallers(task: Task, latencies: Histogram): Prom
   const keys = keysOf(task.size);
   const value = valueOfSize(task.size);
   if (task.op === 'get' && (await client.get(keys[0] ?? '')) !== value)
-    throw new Error(`${task.clientKind} read another value from ${keys[0]} than it wrote`);
+    throw new Error(`${task.clientKind} did not read back the value that it wrote to ${keys[0]}`);
   const inFlight = new Set<Promise<void>>();
   let next = 0;
   let isStopped = false;

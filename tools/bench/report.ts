@@ -11,16 +11,16 @@ export interface MeasuredTable {
 const MAX_LOAD_CPU_SHARE = 0.95;
 
 const COLUMNS: readonly (readonly [string, number])[] = [
-  ['', -30],
+  ['', -34],
   ['ratio', 8],
-  ['spread', 15],
+  ['min…max', 15],
   ['goal', 8],
   ['ops/s', 10],
   ['p50 ms', 9],
   ['p99 ms', 9],
-  ['p99.9', 9],
-  ['servers', 9],
-  ['load', 8],
+  ['p99.9 ms', 10],
+  ['server CPU', 12],
+  ['client CPU', 12],
 ];
 
 const formatLine = (cells: readonly string[]): string =>
@@ -72,7 +72,7 @@ export function printRemarks(tables: readonly MeasuredTable[]): void {
   const measurements = tables.flatMap(({ measurements: tableMeasurements }) => tableMeasurements);
   if (measurements.some(({ loadCpu }) => loadCpu > MAX_LOAD_CPU_SHARE)) {
     console.log(
-      '\n! in the column "load": the load generator was the bottleneck, so the server may be faster than this',
+      '\n! in the column "client CPU": the load generator was the bottleneck, so the server may be faster than this',
     );
   }
   if (measurements.some(isGoalMissed)) {

@@ -23,10 +23,10 @@ export function requestLines(op: Operation, size: number, keyCount?: number): st
 }
 
 /**
- * How requests reach a server: as prepared lines on sockets, or through a client library. `unnumbered` is our client without a
+ * How requests reach a server: as prepared lines on sockets, or through a client library. `sessionless` is our client without a
  * session. `etcd-go` is etcd's own Go client, in the program `etcd-load`.
  */
-export type ClientKind = 'lines' | 'raftline' | 'unnumbered' | 'grpc' | 'etcd3' | 'etcd-go';
+export type ClientKind = 'lines' | 'raftline' | 'sessionless' | 'grpc' | 'etcd3' | 'etcd-go';
 
 export interface Task {
   /** With several addresses, separated by commas, callers of the kind `lines` are spread over them. */

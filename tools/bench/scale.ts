@@ -105,23 +105,22 @@ export async function scale(keys: number, directory: string): Promise<void> {
     const addresses = Object.fromEntries(members.map(({ id, address }) => [id, address]));
     await first.client.request('init', { nodes: addresses, force: true });
     const { heap: emptyHeap } = await first.processStats('memory');
-    await measure('write every key, by one client', [first], async () => fill(await findLeader(), keys));
+    await measure('write every key from one client', [first], async () => fill(await findLeader(), keys));
     await measureStart('restart and replay the log', second);
-    await measure('nothing, for a second', [first], () => sleep(1_000));
+    await measure('idle for one second', [first], () => sleep(1_000));
     await measure('snapshot', [first], () => first.client.request('snapshot', {}));
     await second.client.request('snapshot', {});
     const { snapshot, log } = await first.client.status();
-    console.log(`${mebibytes(snapshot?.bytes)} of snapshot, ${mebibytes(log?.bytes)} of log behind it`);
+    console.log(`${mebibytes(snapshot?.bytes)} of snapshot, ${mebibytes(log?.bytes)} of log after it`);
     await measureStart('restart from the snapshot', second);
     const leader = await findLeader();
     await leader.processStats();
-    await measureStart('install at an empty node', third, leader);
+    await measureStart('install on an empty node', third, leader);
     const hashes = await Promise.all(nodes.map(({ client }) => client.request('hash', {})));
-    if (new Set(hashes.map(({ hash }) => hash)).size > 1) throw new Error('the nodes differ');
+    if (new Set(hashes.map(({ hash }) => hash)).size > 1)
+      throw new Error('the state hashes of the nodes differ');
     const { heap } = await first.processStats('memory');
-    console.log(
-      `\nmemory: ${Math.round((heap - emptyHeap) / keys)} bytes of heap for each key of 12 to 14 bytes`,
-    );
+    console.log(`\nmemory: ${Math.round((heap - emptyHeap) / keys)} bytes of heap per key of 12 to 14 bytes`);
   } finally {
     await Promise.all(nodes.map(node => node.stop()));
   }

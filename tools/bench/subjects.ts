@@ -23,8 +23,7 @@ export function echo(size: number): Subject {
     name: 'echo',
     start: async () => {
       const script = fileURLToPath(new URL('echo.js', import.meta.url));
-      const { child, line } = await startProcess(process.execPath, [script, String(size)]);
-      const address = line.replace('listens on ', '');
+      const { child, line: address } = await startProcess(process.execPath, [script, String(size)]);
       return { address, pids: [child.pid ?? 0], stop: () => stopProcess(child) };
     },
   };

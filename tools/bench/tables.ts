@@ -24,6 +24,8 @@ export interface Load {
 
 export interface Row {
   readonly name: string;
+  /** The name in 0.5.0 and earlier, which `--only` still matches. */
+  readonly formerName?: string;
   readonly subject: Subject;
   readonly clientKind: ClientKind;
   readonly op: Operation;
@@ -72,8 +74,12 @@ function comparedWith(other: string, rows: readonly Row[]): Row[] {
   return rows.map(row => ({ ...row, baseline: `${OP_LABELS[row.op]}, ${other}` }));
 }
 
-function withLabel(label: string, rows: readonly Row[]): Row[] {
-  return rows.map(row => ({ ...row, name: `${row.name}, ${label}` }));
+function withLabel(label: string, rows: readonly Row[], formerLabel = label): Row[] {
+  return rows.map(row => ({
+    ...row,
+    name: `${row.name}, ${label}`,
+    formerName: `${row.name}, ${formerLabel}`,
+  }));
 }
 
 function withGoals(goals: Readonly<Record<Operation, readonly number[]>>, rows: readonly Row[]): Row[] {
@@ -86,7 +92,7 @@ function echoComparisonTable(): Table {
     name: 'limit',
     title: 'Compared with an echo server',
     about:
-      'Compared with a server on the same platform that only parses each line, and answers with as many bytes. Each ' +
+      'The baseline is a Node.js server that only parses each line, and sends a reply of the same size. Each ' +
       'caller has its own socket. Values have 100 bytes. Reads are linearizable.',
     loads: [...CLOSED_LOOP_LOADS, PIPELINED_LOAD],
     shows: 'ratio',
@@ -109,7 +115,7 @@ function etcdTable(etcd: Etcd): Table {
   const other = etcdCluster(etcd, 3);
   const raftline = cluster(3);
   const compared = (rows: readonly Row[]) => comparedWith(other.name, rows);
-  const withoutSessions = rowsOf(raftline, 'unnumbered').filter(row => row.op === 'set');
+  const withoutSessions = rowsOf(raftline, 'sessionless').filter(row => row.op === 'set');
   return {
     name: 'etcd',
     title: 'Client libraries, compared with etcd',
@@ -117,17 +123,17 @@ function etcdTable(etcd: Etcd): Table {
       `Both clusters have three nodes and default settings. This is etcd ${etcd.version}. All callers share one client, ` +
       'which is connected to the leader. Values have 100 bytes. Reads are linearizable. ' +
       (etcd.hasGoClient
-        ? 'The load for etcd comes from its own Go client. '
-        : 'The load for etcd comes from its Node client (the package etcd3), which is slower than etcd itself. ' +
+        ? 'etcd is driven by its own Go client. '
+        : 'etcd is driven by its Node.js client (the package etcd3), which is the bottleneck. ' +
           'Install Go to measure with its own Go client. ') +
-      'Our client numbers its writes in a session, so that a retry is applied only once. ' +
-      'The clients of etcd do not. “Unnumbered” is our client without these numbers.',
+      "raftline's client uses a session for exactly-once writes, which etcd's clients lack. " +
+      '`session: false` turns off exactly-once writes.',
     loads: CLOSED_LOOP_LOADS,
     shows: 'ratio',
     rows: [
       ...rowsOf(other, etcdClientKind(etcd)),
       ...compared(rowsOf(raftline, 'raftline')),
-      ...compared(withLabel('unnumbered', withoutSessions)),
+      ...compared(withLabel('session: false', withoutSessions, 'unnumbered')),
     ],
   };
 }
@@ -139,11 +145,11 @@ function openLoopTable(etcd: Etcd | undefined): Table {
   const etcdRows = etcd === undefined ? [] : rowsOf(etcdCluster(etcd, 3), etcdClientKind(etcd));
   return {
     name: 'open',
-    title: 'Latency at half the maximum',
+    title: 'Latency at half the maximum throughput',
     about:
-      'Requests come at a fixed rate: half of what 64 callers reach when each waits for its reply. Latency counts from ' +
-      'the moment when a request was due. Rows with “same rate” have the rate of the rows above them. The echo shows how ' +
-      'much of the latency comes from the load generator. The last rows use a client library, as the rows of etcd do.',
+      'An open loop: requests are sent at half the closed-loop throughput of 64 callers. Latency is measured from the ' +
+      'scheduled send time. Rows marked “same rate” use the rate of the rows above them. The echo rows show how much ' +
+      'latency the load generator adds. The last rows use a client library, like the etcd rows.',
     loads: [{ ...CONCURRENT_LOAD, share: 0.5 }],
     shows: 'latency',
     rows: [
@@ -166,7 +172,7 @@ function securityTable(): Table {
   const goals = { set: [0.95, 0.95], get: [0.95, 0.95] };
   return {
     name: 'security',
-    title: 'What security costs',
+    title: 'The cost of access control and TLS',
     about:
       'Three nodes. All callers share one client, which is connected to the leader. Values have 100 bytes.',
     loads: CLOSED_LOOP_LOADS.slice(1),
@@ -199,7 +205,7 @@ function valuesTable(etcd: Etcd | undefined): Table {
   return {
     name: 'values',
     title: 'Larger values',
-    about: 'As in the table “Client libraries”, with 64 callers and values of 1, 10 and 100 KiB.',
+    about: 'The setup of the table “Client libraries”, with 64 callers and values of 1, 10 and 100 KiB.',
     loads: [CONCURRENT_LOAD],
     shows: 'ratio',
     rows: largeValueRows(etcd && etcdCluster(etcd, 3), etcd ? etcdClientKind(etcd) : 'etcd3', 2),
@@ -214,7 +220,7 @@ export function comparisonTables(program: string): Table[] {
     {
       name: 'beside',
       title: 'Compared with another version',
-      about: `Compared with the nodes of ${program}. Each caller has its own socket. Values have 100 bytes. Reads are linearizable.`,
+      about: `The baseline is ${program}. Each caller has its own socket. Values have 100 bytes. Reads are linearizable.`,
       loads: [...CLOSED_LOOP_LOADS, PIPELINED_LOAD],
       shows: 'ratio',
       rows: [1, 3].flatMap(size => {
@@ -226,7 +232,7 @@ export function comparisonTables(program: string): Table[] {
     {
       name: 'beside-values',
       title: 'Compared with another version, with larger values',
-      about: `Compared with the nodes of ${program}. 64 callers share one client, which is connected to the leader.`,
+      about: `The baseline is ${program}. 64 callers share one client, which is connected to the leader.`,
       loads: [CONCURRENT_LOAD],
       shows: 'ratio',
       rows: largeValueRows(otherVersion(3), 'raftline', 0.97),
@@ -247,7 +253,7 @@ export function transportsTable(): Table {
       ...rowsOf(lines, 'raftline'),
       ...comparedWith(lines.name, [
         ...rowsOf(grpc, 'raftline'),
-        ...withLabel('client too', rowsOf(grpc, 'grpc')),
+        ...withLabel('gRPC client', rowsOf(grpc, 'grpc'), 'client too'),
       ]),
     ],
   };

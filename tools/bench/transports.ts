@@ -13,9 +13,8 @@ const IDLE_SAMPLE_MS = 2_000;
 
 export const transportBytes: Figure = {
   name: 'bytes',
-  title: 'Bytes of one operation',
-  about:
-    'The request with its reply, and the messages between three nodes, without the headers of TCP and IP.',
+  title: 'Bytes per operation',
+  about: 'The request and its reply, and the messages between three nodes, excluding TCP and IP headers.',
   estimateMs: () => 15_000,
   measure: async directory => [
     ...(await countBytes('lines', directory)),

@@ -4,8 +4,8 @@ import type { Run, WorkloadRow } from './workload-runs.ts';
 
 export const WORKLOADS_TITLE = "Workloads of etcd's benchmark tool";
 export const WORKLOADS_ABOUT =
-  'Three nodes each, with the connections spread over all of them. Each cell has the ratio of raftline to etcd, and ' +
-  'then their two figures. "!" marks a missed goal.';
+  'Three nodes each, with the connections spread over all of them. Each cell has the ratio of raftline to etcd, ' +
+  'followed by both measurements (raftline / etcd). "!" marks a missed goal.';
 
 /** The table is printed as Markdown, one row at a time. */
 export const WORKLOADS_HEADER =
