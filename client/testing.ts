@@ -1,6 +1,7 @@
-import { type ChildProcess, spawn } from 'node:child_process';
+import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process';
 import type { Socket } from 'node:net';
 import { join } from 'node:path';
+import { createInterface } from 'node:readline';
 import { PACKAGE } from '../src/wire/version.ts';
 import { connect } from './client.ts';
 
@@ -25,7 +26,7 @@ export interface TestStore {
  */
 export async function startStore(): Promise<TestStore> {
   const binaryPath = join(PACKAGE.directory, 'dist', 'raftline.cjs');
-  const flags = ['--temporary', '--listen', '127.0.0.1:0', '--stop-with-stdin'];
+  const flags = ['--temporary', '--listen', '127.0.0.1:0', '--stop-with-stdin', '--log-format', 'json'];
   // Windows kills attached children along with their parent, before the store could remove its data (see uv_spawn).
   const detached = process.platform === 'win32';
   const child = spawn(process.execPath, [binaryPath, 'serve', ...flags], {
@@ -64,21 +65,21 @@ function childEnvironment(): NodeJS.ProcessEnv {
   );
 }
 
-function waitForAddress(child: ChildProcess): Promise<string> {
-  const { stdout, stderr } = child;
+/** Both pipes are read for as long as the node runs, so that it never blocks on them. */
+function waitForAddress(child: ChildProcessWithoutNullStreams): Promise<string> {
   return new Promise((resolve, reject) => {
-    child.on('error', reject);
-    let printed = '';
-    const onOutput = (text: string) => {
-      printed += text;
-      const [, address] = / listens on (\S+)\s/.exec(printed) ?? [];
-      if (address === undefined) return;
-      // Keep draining the pipes, so that the node never blocks on them.
-      for (const output of [stdout, stderr]) output?.off('data', onOutput).resume();
-      resolve(address);
+    let errors = '';
+    const onErrorOutput = (text: string) => {
+      errors += text;
     };
-    stdout?.setEncoding('utf8').on('data', onOutput);
-    stderr?.setEncoding('utf8').on('data', onOutput);
-    child.on('close', () => reject(new Error(`the store did not start: ${printed}`)));
+    child.stderr.setEncoding('utf8').on('data', onErrorOutput);
+    createInterface(child.stdout).on('line', line => {
+      const { event, address } = JSON.parse(line);
+      if (event !== 'listening') return;
+      child.stderr.off('data', onErrorOutput).resume();
+      resolve(address);
+    });
+    child.on('error', reject);
+    child.on('close', () => reject(new Error(`the store did not start: ${errors}`)));
   });
 }

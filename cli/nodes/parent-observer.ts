@@ -1,6 +1,6 @@
 import type { NodeInspector } from '../../src/node/options.ts';
 import { messageViewOf } from '../../src/replica/view.ts';
-import type { NodeReport, ReportRequest } from '../../src/wire/status.ts';
+import type { ListeningReport, NodeReport, ReportRequest } from '../../src/wire/status.ts';
 
 /** Messages beyond this limit are counted, but not included in a report. */
 const MAX_REPORTED_MESSAGES = 100;
@@ -24,6 +24,11 @@ export function serveParentObserver(internals: NodeInspector): void {
   });
   // The channel must not keep the process running.
   process.channel?.unref();
+}
+
+/** Does nothing without an IPC channel. The parent may have just exited, so a send error is ignored. */
+export function sendToParent(report: ListeningReport | NodeReport): void {
+  process.send?.(report, undefined, undefined, () => {});
 }
 
 function isObserveRequest(message: unknown): message is ReportRequest {
@@ -52,8 +57,7 @@ function startReporting(internals: NodeInspector, { every, isDetailed }: ReportR
       messages: messagesWithAge,
       counts,
     };
-    // The parent may have just exited, so ignore a send error.
-    process.send?.(update, undefined, undefined, () => {});
+    sendToParent(update);
     lastViewJson = text;
     messages = [];
     counts = {};

@@ -22,7 +22,7 @@ import type { Command } from '../program/command-spec.ts';
 import { endWithNpm } from '../program/npm.ts';
 import { formatCount, ignoreWriteErrors, printError } from '../program/output.ts';
 import { NodeLog } from './node-log.ts';
-import { serveParentObserver } from './parent-observer.ts';
+import { sendToParent, serveParentObserver } from './parent-observer.ts';
 import { insecureWarning } from './security-options.ts';
 import {
   type ClusterBootstrap,
@@ -203,13 +203,16 @@ async function serveUntilStopped(
   if (node.inspector !== undefined) serveParentObserver(node.inspector);
   const size = options.nodes?.length ?? (stage.hasPeers ? undefined : 1);
   const nodes = size === undefined ? '' : `, ${formatCount(size, 'node')}`;
+  const { address, grpcAddress, httpAddress, etcdAddress } = node;
   const extraListeners = [
-    node.grpcAddress && `, for gRPC on ${node.grpcAddress}`,
-    node.httpAddress && `, for HTTP on ${node.httpAddress}`,
-    node.etcdAddress && `, for clients of etcd on ${node.etcdAddress}`,
+    grpcAddress && `, for gRPC on ${grpcAddress}`,
+    httpAddress && `, for HTTP on ${httpAddress}`,
+    etcdAddress && `, for clients of etcd on ${etcdAddress}`,
   ];
   const listenersNote = extraListeners.filter(Boolean).join('');
-  log.announce('listening', `${id} listens on ${node.address} (stage ${stage.number}${nodes})${listenersNote}`);
+  const banner = `${id} listens on ${address} (stage ${stage.number}${nodes})${listenersNote}`;
+  log.announce('listening', banner, { address, grpcAddress, httpAddress, etcdAddress });
+  sendToParent({ raftline: 'listening', httpAddress, etcdAddress });
   notifySupervisor();
   const { security } = options;
   if (security?.isInsecure && !isLoopback(options.listen.host)) {

@@ -6,7 +6,7 @@ import split2 from 'split2';
 import { setPromptedPassword } from '../../client/login.ts';
 import { openSocket, resolveTls } from '../../client/tls.ts';
 import { type NodeAddress, parseAddress } from '../../src/wire/address.ts';
-import type { NodeReport, ReportRequest } from '../../src/wire/status.ts';
+import type { ListeningReport, NodeReport, ReportRequest } from '../../src/wire/status.ts';
 import { PACKAGE } from '../../src/wire/version.ts';
 import { describeExit, type Exit, type LabNode, NoReplyError } from './commands.ts';
 import { LineConnection } from './line-connection.ts';
@@ -114,12 +114,12 @@ export class NodeProcess implements LabNode {
       detached: true,
       windowsHide: true,
       env: environmentOfNode(),
-      stdio: pausesItself
-        ? ['pipe', 'pipe', 'pipe', 'ipc', 'pipe']
-        : ['pipe', 'pipe', 'pipe', ...(onReport === undefined ? [] : ['ipc' as const])],
+      stdio: ['pipe', 'pipe', 'pipe', 'ipc', ...(pausesItself ? ['pipe' as const] : [])],
     }) as ChildProcessWithoutNullStreams;
     this.#child = child;
-    child.on('message', report => onReport?.(this, report as NodeReport));
+    child.on('message', (report: NodeReport | ListeningReport) => {
+      if (report.raftline === 'report') onReport?.(this, report);
+    });
     child.on('error', error => this.#stderr.push(error.message));
     for (const pipe of [child.stdin, child.stdio[PAUSE_PIPE_FD]]) pipe?.on('error', () => {});
     child.stderr.pipe(split2()).on('data', (line: string) => this.#onStderrLine(line));
@@ -128,24 +128,25 @@ export class NodeProcess implements LabNode {
     await this.#waitUntilListening(child);
   }
 
-  async #waitUntilListening(child: ChildProcess): Promise<void> {
+  async #waitUntilListening(child: ChildProcessWithoutNullStreams): Promise<void> {
     let hasTimedOut = false;
     const timer = setTimeout(() => {
       hasTimedOut = true;
       child.kill('SIGKILL');
     }, START_TIMEOUT_MS);
-    const output = child.stdout?.pipe(split2());
-    const isListening = await new Promise<boolean>(resolve => {
-      output?.on('data', (line: string) => {
-        if (!line.includes(' listens on ')) return;
-        this.etcdAddress = /for clients of etcd on (\S+)/.exec(line)?.[1];
-        this.httpAddress = /for HTTP on ([^\s,]+)/.exec(line)?.[1];
-        resolve(true);
-      });
-      child.on('close', () => resolve(false));
+    const listening = await new Promise<ListeningReport | undefined>(resolve => {
+      const onReport = (report: NodeReport | ListeningReport | undefined) => {
+        if (report?.raftline === 'listening') resolve(report);
+      };
+      child.on('message', onReport).on('close', () => resolve(undefined));
+      if (this.program === PROGRAM) child.stdout.resume();
+      else child.stdout.pipe(split2()).on('data', (line: string) => onReport(parseReleasedBanner(line)));
     });
     clearTimeout(timer);
-    if (!isListening) throw new StartFailure(this.id, hasTimedOut ? undefined : this.#exit, this.#stderr);
+    if (listening === undefined)
+      throw new StartFailure(this.id, hasTimedOut ? undefined : this.#exit, this.#stderr);
+    this.etcdAddress = listening.etcdAddress;
+    this.httpAddress = listening.httpAddress;
     if (this.#state === 'starting') this.#state = 'running';
     if (this.#reportSettings !== undefined) this.configureReporting(this.#reportSettings);
   }
@@ -243,6 +244,16 @@ export class NodeProcess implements LabNode {
   #notRunningError(): Error {
     return new Error(`${this.id} is not running: it is ${this.#state}`);
   }
+}
+
+/**
+ * Nodes before 0.6.0 send no `ListeningReport`, but the upgrade tests and benchmarks run them. Their banner can no
+ * longer change.
+ */
+function parseReleasedBanner(line: string): ListeningReport | undefined {
+  if (!line.includes(' listens on ')) return undefined;
+  const httpAddress = /for HTTP on ([^\s,]+)/.exec(line)?.[1];
+  return { raftline: 'listening', httpAddress, etcdAddress: /for clients of etcd on (\S+)/.exec(line)?.[1] };
 }
 
 /** A node reads from this pipe while it is paused on Windows. */

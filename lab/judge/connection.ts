@@ -15,6 +15,8 @@ export interface Reply {
   readonly line?: string;
   /** Whether the program sent something, but no newline. */
   readonly isIncomplete?: boolean;
+  /** Whether nothing listens at the address. */
+  readonly isRefused?: boolean;
   readonly fields: Readonly<Record<string, unknown>>;
 }
 
@@ -51,7 +53,13 @@ export class Connection extends LineConnection {
     } while (!this.isClosed && deadline.remainingMs > 0);
     const problem = this.#describeSilence();
     void this.close();
-    return { ok: false, problem, isIncomplete: this.unread !== '', fields: {} };
+    return {
+      ok: false,
+      problem,
+      isIncomplete: this.unread !== '',
+      isRefused: this.error?.code === 'ECONNREFUSED',
+      fields: {},
+    };
   }
 
   #describeSilence(): string {

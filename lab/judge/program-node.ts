@@ -113,7 +113,7 @@ export class ProgramNode {
       await sleep(PING_INTERVAL_MS, undefined, { signal })
     ) {
       const isLast = deadline.remainingMs === 0;
-      const { ok, problem, isIncomplete } = await this.request({ op: 'ping' }, startTimeoutMs / 4);
+      const { ok, problem, isIncomplete, isRefused } = await this.request({ op: 'ping' }, startTimeoutMs / 4);
       if (ok) return;
       // The program has started, so a retry would get the same reply.
       if (isIncomplete)
@@ -121,7 +121,7 @@ export class ProgramNode {
           hint: 'End every reply with a newline, and flush it.',
         });
       if (!isLast) continue;
-      const failure = problem === 'connection refused' ? `listen on ${this.address}` : 'answer ping';
+      const failure = isRefused ? `listen on ${this.address}` : 'answer ping';
       const message = `${this.id} did not ${failure} within ${Math.round(startTimeoutMs / 1_000)} s: ${problem}`;
       throw new Violation('startup', message, { hint: STARTUP_HINT });
     }

@@ -132,6 +132,13 @@ export interface ReportRequest {
   readonly pace: number;
 }
 
+/** What a node sends to its parent over the IPC channel, if there is one, once it accepts connections. */
+export interface ListeningReport {
+  readonly raftline: 'listening';
+  readonly httpAddress: string | undefined;
+  readonly etcdAddress: string | undefined;
+}
+
 /** What has changed since a node's last report. */
 export interface NodeReport {
   readonly raftline: 'report';
