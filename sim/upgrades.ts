@@ -25,9 +25,9 @@ export class RollingUpgrades {
     world.onOutdated = (node, error) => {
       // A node that was downgraded before it learnt of the new feature level finds that level in the log or in a
       // snapshot.
-      const isInSnapshot =
-        error.message.includes('a snapshot') && world.ledger.model.level > MAX_FEATURE_LEVEL;
-      if (isInSnapshot || error.message.includes('upgrade to feature level')) this.#upgrade(node);
+      const command = error.command as { readonly op: string } | undefined;
+      const isInSnapshot = command === undefined && world.ledger.model.level > MAX_FEATURE_LEVEL;
+      if (isInSnapshot || command?.op === 'upgrade') this.#upgrade(node);
       else onOutdated(node, error);
     };
     world.rewriteRequest = useNewOperation;

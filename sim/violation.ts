@@ -17,8 +17,9 @@ export function violated(property: string, details: string): never {
 /** The property that any uncaught exception violates. */
 export const NO_EXCEPTION_PROPERTY = 'no node throws an exception';
 
-/** The names of the errors with which a node reports lost data (see `src/raft/safety-errors.ts`). */
-const DATA_LOSS_ERRORS: ReadonlySet<string> = new Set([
+/** The errors with which a node stops itself, by name, since each build in a simulation has its own classes. */
+const SAFETY_ERRORS: ReadonlySet<string> = new Set([
+  'BrokenInvariantError',
   'CommittedEntryConflictError',
   'StateDivergedError',
   'LostEntriesError',
@@ -28,8 +29,7 @@ const DATA_LOSS_ERRORS: ReadonlySet<string> = new Set([
 /** The violation for an exception: a broken invariant of the production code, or another exception. */
 export function violationFromError(source: string, error: unknown): Violation {
   const message = messageOf(error);
-  const isDataLoss = error instanceof Error && DATA_LOSS_ERRORS.has(error.name);
-  if (isDataLoss || /^(broken invariant|journal): /.test(message)) {
+  if (error instanceof Error && SAFETY_ERRORS.has(error.name)) {
     return new Violation("the node's own invariants", `${source}: ${message}`);
   }
   const details = error instanceof Error ? (error.stack ?? message) : message;

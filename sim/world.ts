@@ -1,5 +1,6 @@
 import { type DataDirectoryError, errorCodeOf } from '../src/disk/disk-errors.ts';
 import type { NodeMessage } from '../src/peers/codec.ts';
+import type { OutdatedVersionError } from '../src/state/command-levels.ts';
 import type { Request } from '../src/wire/ops.ts';
 import type { Outcome } from '../src/wire/reply.ts';
 import type { ClientContext, RequestSender } from './attempt.ts';
@@ -61,7 +62,7 @@ export class World {
     this.fail(new Violation('no disk fails by itself', `${node.id}: ${error.message}`));
   };
   /** Called when a node stops because its version does not support a log entry. */
-  onOutdated: (node: SimNode, error: Error) => void = (node, error) => {
+  onOutdated: (node: SimNode, error: OutdatedVersionError) => void = (node, error) => {
     this.fail(
       new Violation('no member gets an entry that its version does not know', `${node.id}: ${error.message}`),
     );
@@ -352,7 +353,7 @@ export class World {
     onThrow: (node, error) => {
       // An uncaught exception terminates the process.
       if (errorCodeOf(error) === 'EIO') this.onFatal(node, error as Error);
-      else if ((error as Error).name === 'Outdated') this.onOutdated(node, error as Error);
+      else if ((error as Error).name === 'Outdated') this.onOutdated(node, error as OutdatedVersionError);
       else this.fail(error instanceof Violation ? error : violationFromError(node.id, error));
     },
     onFatal: (node, error) => {
@@ -379,7 +380,7 @@ export class World {
 /** Whether an injected fault explains a failed start. Completing a snapshot installation, for example, needs space. */
 function isDiskFault({ disk }: SimNode, error: unknown): boolean {
   if (errorCodeOf(error) === 'EIO' || errorCodeOf(error) === 'ENOSPC') return true;
-  return Number.isFinite(disk.freeBytes) && messageOf(error).includes('the disk is full');
+  return Number.isFinite(disk.freeBytes) && (error as DataDirectoryError).problem === 'full';
 }
 
 /** Starts a node, and switches it to the next version if that version wrote its data directory. */

@@ -165,6 +165,7 @@ function reportRenderError(error: unknown, { args: [path = ''] }: Invocation): n
     return 2;
   }
   if (!/^(Parse|Render|Tokenization|UndefinedVariable|Assertion)Error$/.test(name)) throw error;
+  // LiquidJS appends the position to its messages, and has no codes for its errors.
   const [, text = message, file = path, line, column] =
     /^(.*?)(?:, file:(.*))?, line:(\d+), col:(\d+)$/s.exec(message) ?? [];
   const location =

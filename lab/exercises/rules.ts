@@ -1,39 +1,65 @@
 import type { TestResult } from './test-worker.ts';
 
-/** Maps the name of each violated invariant to a full statement of the rule. */
-const RULES: readonly (readonly [property: string, rule: string])[] = [
-  ['Election Safety', 'At most one leader can be elected in a term (Figure 3, §5.2).'],
-  ['Leader Append-Only', 'A leader never overwrites or deletes entries of its own log (Figure 3, §5.3).'],
+/** Each rule of the paper in full, with the properties by which the checkers of the simulator report a violation. */
+const RULES: readonly (readonly [rule: string, ...properties: string[]])[] = [
   [
-    'Log Matching',
+    'At most one leader can be elected in a term (Figure 3, §5.2).',
+    'Election Safety',
+    'Election Safety (Figure 3)',
+  ],
+  [
+    'A leader never overwrites or deletes entries of its own log (Figure 3, §5.3).',
+    'Leader Append-Only',
+    'Leader Append-Only (Figure 3)',
+  ],
+  [
     'If two logs have an entry with the same index and term, they are equal up to that entry (Figure 3, §5.3).',
+    'Log Matching',
+    'Log Matching (Figure 3)',
   ],
   [
-    'Leader Completeness',
     'An entry that is committed in one term is in the log of every leader of a later term (Figure 3, §5.4).',
+    'Leader Completeness',
+    'Leader Completeness (Figure 3)',
   ],
-  ['State Machine Safety', 'No two nodes apply different entries at the same index (Figure 3, §5.4.3).'],
-  ['one vote a term', 'A node votes for at most one candidate in a term (§5.2).'],
-  ['durable', 'A node writes its term, its vote and its entries to the disk before it answers (Figure 2).'],
-  ['durability', 'An entry is committed only when it is on the disks of a majority (§5.3).'],
-  ['no vote before its fsync', 'A node writes its vote to the disk before it answers (Figure 2).'],
-  ['no reply before its fsync', 'A node writes entries to the disk before it answers (Figure 2).'],
-  ['linearizable', 'Each read sees every write that was acknowledged before it began (§8).'],
-  ['monotonic commit', 'What is committed stays committed: the commit index never goes back (Figure 2).'],
-  ['monotonic term', 'Terms only increase (§5.1).'],
-  ['has not applied the last command', 'When all faults are over, every node gets every entry (§5.3).'],
-  ['leaders at the end: ', 'When all faults are over, one leader is elected, and stays (§5.2).'],
+  [
+    'No two nodes apply different entries at the same index (Figure 3, §5.4.3).',
+    'State Machine Safety',
+    'State Machine Safety (Figure 3)',
+  ],
+  ['A node votes for at most one candidate in a term (§5.2).', 'one vote a term'],
+  [
+    'A node persists its term, its vote and its entries before it responds (Figure 2).',
+    'durable answers',
+    'durable votes',
+    'durable entries',
+    'no vote before its fsync',
+    'no reply before its fsync',
+  ],
+  [
+    'An entry is committed only once it is durable on a majority (§5.3).',
+    'durability',
+    'nothing is committed before it is durable on a majority',
+  ],
+  [
+    'Each read sees every write that was acknowledged before it began (§8).',
+    'linearizable histories',
+    'linearizable reads',
+    'linearizable writes',
+  ],
+  ['The commit index never decreases (Figure 2).', 'monotonic commit', 'the commit index never decreases'],
+  ['Terms never decrease (§5.1).', 'monotonic term', 'terms never decrease'],
+  ['Once all faults are repaired, every node receives every entry (§5.3).', 'replication after recovery'],
+  ['Once all faults are repaired, one stable leader is elected (§5.2).', 'one leader after recovery'],
 ];
 
-/** States the Raft rule that a failed test violated; undefined if the failure names no rule from the paper. */
-export function ruleOf({ message = '' }: TestResult): string | undefined {
-  return RULES.find(([property]) => message.includes(property))?.[1];
+/** States the Raft rule that a failed test violated; undefined if it is no rule from the paper. */
+export function ruleOf({ property = '' }: TestResult): string | undefined {
+  return RULES.find(([, ...properties]) => properties.includes(property))?.[0];
 }
 
 /** The most informative failures first: one for each violated rule, then the others. */
 export function mostInformative(failures: readonly TestResult[]): readonly TestResult[] {
-  const firstPerRule = RULES.flatMap(
-    ([property]) => failures.find(({ message }) => message?.includes(property)) ?? [],
-  );
-  return [...new Set([...firstPerRule, ...failures.filter(failure => ruleOf(failure) === undefined)])];
+  const firstPerRule = RULES.flatMap(([rule]) => failures.find(failure => ruleOf(failure) === rule) ?? []);
+  return [...firstPerRule, ...failures.filter(failure => ruleOf(failure) === undefined)];
 }

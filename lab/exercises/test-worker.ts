@@ -2,6 +2,7 @@ import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { parentPort, workerData } from 'node:worker_threads';
 import Mocha from 'mocha';
+import type { Violation } from '../../sim/violation.ts';
 import type { TestSelection } from './exercise.ts';
 
 /** The compiled program with the learner's file in it, and the tests to run there. */
@@ -26,6 +27,8 @@ export interface TestResult {
   readonly file: string | undefined;
   /** Why it failed; undefined if it passed. */
   readonly message: string | undefined;
+  /** The property that the simulator found violated, if any. */
+  readonly property?: string | undefined;
   /** The line of the learner's file where an exception came from. */
   readonly location: string | undefined;
   /** Set by the failure of a reaction test. */
@@ -46,7 +49,13 @@ async function playScenario(tree: string, name: string): Promise<void> {
   const { playScenario: play } = module as SimulatorScenarios;
   report({ starting: name });
   const violation = play(name);
-  report({ title: name, file: undefined, message: violation?.message, location: locationOf(violation) });
+  report({
+    title: name,
+    file: undefined,
+    message: violation?.message,
+    property: violation?.property,
+    location: locationOf(violation),
+  });
 }
 
 async function runFile(tree: string, selection: Extract<TestSelection, { file: string }>): Promise<void> {
@@ -62,6 +71,7 @@ async function runFile(tree: string, selection: Extract<TestSelection, { file: s
       title,
       file,
       message: error && messageOf(error),
+      property: (causeOf(error) as Partial<Violation> | undefined)?.property,
       location: locationOf(error),
       reaction: error?.reaction,
     });
@@ -95,11 +105,15 @@ function messageOf(error: Error): string {
   return `${prefix && `${prefix}: `}got ${texts[0]}, and not ${texts[1]}`;
 }
 
+/** A randomized test wraps the original error to add its seed. */
+function causeOf(error: Error | undefined): Error | undefined {
+  return error?.cause instanceof Error ? error.cause : error;
+}
+
 /** The line of the learner's file that an error came from, if it did. */
 function locationOf(error: Error | undefined): string | undefined {
-  const cause = error?.cause instanceof Error ? error.cause : error;
   const { path } = workerData as WorkerJob;
-  const [, line] = cause?.stack?.replaceAll('\\', '/').split(`${path}:`) ?? [];
+  const [, line] = causeOf(error)?.stack?.replaceAll('\\', '/').split(`${path}:`) ?? [];
   return line && `${path}:${Number.parseInt(line, 10)}`;
 }
 

@@ -3,6 +3,7 @@ import { type Chapters, DEFAULT_TIMING, type LogCore, type Timing } from '../../
 import type { Entry } from '../../src/raft/log.ts';
 import type { Envelope, InstallSnapshot, Message, ReadGrant } from '../../src/raft/messages.ts';
 import type { InitialState } from '../../src/raft/state.ts';
+import { violated } from '../violation.ts';
 import { CoreInvariants, entriesOf } from './core-invariants.ts';
 import {
   configurationWithVoters,
@@ -443,9 +444,7 @@ export class CoreCluster {
     // Ignore grants that match no read: duplicates, and grants for a request that has since been retried.
     if (minIndex === undefined) return;
     if (grant.index < minIndex)
-      throw new Error(
-        `linearizable reads are broken: ${node.id} may answer at ${grant.index}, not ${minIndex}`,
-      );
+      violated('linearizable reads', `${node.id} may answer at ${grant.index}, not ${minIndex}`);
     node.grantedReads.push(grant);
   }
 

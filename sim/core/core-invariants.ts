@@ -1,6 +1,7 @@
 import type { Entry, Position } from '../../src/raft/log.ts';
 import type { Envelope, Message } from '../../src/raft/messages.ts';
 import type { State } from '../../src/raft/state.ts';
+import { violated } from '../violation.ts';
 import { type DurableState, hasEntry, lastIndexOf } from './model-disk.ts';
 
 interface LastChecked {
@@ -19,7 +20,7 @@ export function entriesOf({ log }: State): readonly Entry[] {
 }
 
 function assertProperty(isTrue: boolean, property: string, details: string): asserts isTrue {
-  if (!isTrue) throw new Error(`${property} is broken: ${details}`);
+  if (!isTrue) violated(property, details);
 }
 
 /**

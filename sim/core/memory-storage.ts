@@ -11,6 +11,7 @@ import type {
   Storage,
   StorageListener,
 } from '../../src/ports/storage.ts';
+import { BrokenInvariantError } from '../../src/raft/invariant-error.ts';
 import type { Entry, Position, Proposal, Vote } from '../../src/raft/log.ts';
 import { ImageReader } from '../../src/state/image.ts';
 import type { Store, Work } from '../../src/state/store.ts';
@@ -267,7 +268,7 @@ class MemorySnapshots implements SnapshotStorage<Store> {
 
   save(incoming: MemoryIncoming, done: (snapshotInfo: SnapshotInfo) => void): void {
     const { header, lines } = incoming;
-    if (header === undefined) throw new Error('broken invariant: an incomplete snapshot is saved');
+    if (header === undefined) throw new BrokenInvariantError('an incomplete snapshot is saved');
     incoming.isSaving = true;
     this.#schedule(SYNC_LATENCY_MS, () => done(this.#storeFile(header, lines)));
   }

@@ -5,7 +5,7 @@ import { type Failure, failure } from '../wire/errors.ts';
  * What is wrong with a data directory. `future`: a later version wrote it. `foreign`: it belongs to another node or
  * cluster.
  */
-type DataProblem = 'damaged' | 'foreign' | 'future' | 'in use' | 'unusable';
+type DataProblem = 'damaged' | 'foreign' | 'full' | 'future' | 'in use' | 'unusable';
 
 /** The error for a data directory that a node must not run on. Nothing in the directory was changed. */
 export class DataDirectoryError extends Error {

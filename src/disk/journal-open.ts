@@ -2,11 +2,12 @@ import { accessSync, constants, existsSync } from 'node:fs';
 import type { Clock } from '../ports/clock.ts';
 import { emitEvent } from '../ports/events.ts';
 import type { RecoveredState } from '../ports/storage.ts';
+import { BrokenInvariantError } from '../raft/invariant-error.ts';
 import type { Position } from '../raft/log.ts';
 import { Store } from '../state/store.ts';
 import { describeSystemError } from '../wire/errors.ts';
 import { DataDirectory, type DirectoryLock, lockDirectory, RESTORE_STAGING_DIR } from './data-directory.ts';
-import { DataDirectoryError, errorCodeOf, throwCorruption } from './disk-errors.ts';
+import { DataDirectoryError, errorCodeOf, isNoSpace, throwCorruption } from './disk-errors.ts';
 import {
   AppendFile,
   DIRECTORY_OPEN_FLAGS,
@@ -209,7 +210,7 @@ class JournalOpener {
     const directory = this.#directory;
     const { replay, vote } = startupState;
     const segment = replay.segments.at(-1);
-    if (segment === undefined) throw new Error('broken invariant: the log has no segments');
+    if (segment === undefined) throw new BrokenInvariantError('the log has no segments');
     const spare = new SpareDescriptor(files, directory.path);
     this.#cleanUpSnapshots(startupState);
     const current = this.#openForWriting(segment.path, segment.bytes, replay.isTorn);
@@ -304,7 +305,7 @@ class JournalOpener {
     );
     if (!current.append(`${encodeResetRecord(base)}\n`)) {
       const message = `${current.path}: the disk is full; free some space, then start this node again`;
-      throw new DataDirectoryError('unusable', message, current.path);
+      throw new DataDirectoryError('full', message, current.path);
     }
     this.#files.fsyncNow(current.fd);
   }
@@ -325,7 +326,7 @@ function makeDirectory(files: FileSystem, path: string): void {
     files.makeDirectory(path);
   } catch (error) {
     const message = `${path} cannot be used as a data directory: ${describeSystemError(error as Error, path)}`;
-    throw new DataDirectoryError('unusable', message, path);
+    throw new DataDirectoryError(isNoSpace(error) ? 'full' : 'unusable', message, path);
   }
 }
 

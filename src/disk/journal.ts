@@ -1,5 +1,6 @@
 import type { Clock, Timer } from '../ports/clock.ts';
 import type { Batch, LogExtent, Storage, StorageListener } from '../ports/storage.ts';
+import { BrokenInvariantError } from '../raft/invariant-error.ts';
 import { type Entry, isNonNegativeInteger, type Position, type Proposal, type Vote } from '../raft/log.ts';
 import type { Store } from '../state/store.ts';
 import { parseJson } from '../wire/json.ts';
@@ -120,7 +121,7 @@ export class Journal implements Storage<Store> {
     if (vote !== undefined) accepted.voteTerm = vote.term;
     if (resetTo !== undefined) {
       if (resetTo.index <= accepted.commit)
-        throw new Error(
+        throw new BrokenInvariantError(
           `journal: cannot restart the log at ${resetTo.index}: the commit index is ${accepted.commit}`,
         );
       accepted.index = resetTo.index;
@@ -130,25 +131,29 @@ export class Journal implements Storage<Store> {
     const first = entries[0];
     if (first !== undefined && first.index <= accepted.index) {
       if (first.index <= Math.max(accepted.commit, this.#log.base.index)) {
-        throw new Error(`journal: entry ${first.index} would replace a committed one`);
+        throw new BrokenInvariantError(`journal: entry ${first.index} would replace a committed one`);
       }
       accepted.index = first.index - 1;
       accepted.term = 0;
     }
     for (const { index, term } of entries) {
       if (index !== accepted.index + 1)
-        throw new Error(`journal: entry ${index} cannot follow entry ${accepted.index}`);
+        throw new BrokenInvariantError(`journal: entry ${index} cannot follow entry ${accepted.index}`);
       if (term < accepted.term)
-        throw new Error(`journal: entry ${index} of term ${term} cannot follow term ${accepted.term}`);
+        throw new BrokenInvariantError(
+          `journal: entry ${index} of term ${term} cannot follow term ${accepted.term}`,
+        );
       accepted.index = index;
       accepted.term = term;
     }
     if (accepted.term > accepted.voteTerm) {
-      throw new Error(`journal: entry term ${accepted.term} exceeds current term ${accepted.voteTerm}`);
+      throw new BrokenInvariantError(
+        `journal: entry term ${accepted.term} exceeds current term ${accepted.voteTerm}`,
+      );
     }
     if (commit === undefined) return;
     if (commit > accepted.index)
-      throw new Error(`journal: commit index ${commit} exceeds last index ${accepted.index}`);
+      throw new BrokenInvariantError(`journal: commit index ${commit} exceeds last index ${accepted.index}`);
     accepted.commit = Math.max(accepted.commit, commit);
   }
 
@@ -279,7 +284,7 @@ export class Journal implements Storage<Store> {
   read(from: number, to: number, maxBytes: number): readonly Entry[] {
     const { base, last } = this.#log;
     if (from <= base.index || from > this.#acceptedTail.index) {
-      throw new RangeError(
+      throw new BrokenInvariantError(
         `journal: entry ${from} is outside the log (${base.index + 1} to ${this.#acceptedTail.index})`,
       );
     }

@@ -1,5 +1,6 @@
 import { join } from 'node:path';
 import type { LogExtent } from '../ports/storage.ts';
+import { BrokenInvariantError } from '../raft/invariant-error.ts';
 import type { Entry, Position } from '../raft/log.ts';
 import { parseJson } from '../wire/json.ts';
 import { isNoSpace, throwCorruption } from './disk-errors.ts';
@@ -200,7 +201,7 @@ export class SegmentedLog {
     while (from + batch.entries.length <= to && batch.bytesLeft > 0) {
       const nextIndex = from + batch.entries.length;
       const run = index.find(nextIndex);
-      if (run === undefined) throw new RangeError(`journal: entry ${nextIndex} was never written`);
+      if (run === undefined) throw new BrokenInvariantError(`journal: entry ${nextIndex} was never written`);
       const { path } =
         this.#closedSegments.find(({ first }) => first === run.segment) ?? this.#currentSegment();
       const isCurrent = path === this.#file.path;
@@ -240,8 +241,8 @@ export class SegmentedLog {
     if (count === 0) return;
     const first = firstIndexes[count] ?? this.#currentFirstIndex;
     if (first > this.#base.index + 1)
-      throw new Error(
-        `broken invariant: the segments would start at entry ${first}, but the log base is ${this.#base.index}`,
+      throw new BrokenInvariantError(
+        `the segments would start at entry ${first}, but the log base is ${this.#base.index}`,
       );
     // Remove oldest first, so that a crash leaves no gap. If a removal fails, the next compaction retries.
     const firstUnremoved = this.#closedSegments

@@ -1,4 +1,5 @@
 import type { Configuration } from './configuration.ts';
+import { BrokenInvariantError } from './invariant-error.ts';
 import type { Position, Proposal } from './log.ts';
 import type { Message, Ready } from './messages.ts';
 import type { LogRetention } from './progress.ts';
@@ -109,7 +110,7 @@ export type ChangeBlocker = 'not-leading' | 'no-op' | 'change' | 'transfer';
 
 /** The host never takes snapshots before stage 7. */
 function unsupported(): never {
-  throw new Error('broken invariant: this stage has no snapshots');
+  throw new BrokenInvariantError('this stage has no snapshots');
 }
 
 /**

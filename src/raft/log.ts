@@ -1,3 +1,5 @@
+import { BrokenInvariantError } from './invariant-error.ts';
+
 /** An entry of the replicated log (§5.3): a command for the state machine, and the term in which the leader received it. */
 export interface Entry {
   readonly index: number;
@@ -93,10 +95,10 @@ export class Log {
   append(entries: readonly Entry[]): void {
     for (const entry of entries) {
       if (entry.index !== this.#last.index + 1) {
-        throw new Error(`broken invariant: entry ${entry.index} cannot follow entry ${this.#last.index}`);
+        throw new BrokenInvariantError(`entry ${entry.index} cannot follow entry ${this.#last.index}`);
       }
       if (entry.term < this.#last.term) {
-        throw new Error(`broken invariant: log term decreases from ${this.#last.term} to ${entry.term}`);
+        throw new BrokenInvariantError(`log term decreases from ${this.#last.term} to ${entry.term}`);
       }
       if (entry.term !== this.#termRuns.at(-1)?.term)
         this.#termRuns.push({ firstIndex: entry.index, term: entry.term });
@@ -108,7 +110,7 @@ export class Log {
 
   /** Removes the entry at this index and all that follow it. */
   truncate(from: number): void {
-    if (from <= this.#base.index) throw new Error(`broken invariant: entry ${from} is compacted`);
+    if (from <= this.#base.index) throw new BrokenInvariantError(`entry ${from} is compacted`);
     if (from > this.#last.index) return;
     const term = this.termAt(from - 1) ?? this.#base.term;
     while ((this.#termRuns.at(-1)?.firstIndex ?? 0) >= from) this.#termRuns.pop();
@@ -127,7 +129,7 @@ export class Log {
   compact(index: number): void {
     if (index <= this.#base.index) return;
     const term = this.termAt(index);
-    if (term === undefined) throw new Error(`broken invariant: index ${index} is past the end of the log`);
+    if (term === undefined) throw new BrokenInvariantError(`index ${index} is past the end of the log`);
     const obsoleteRuns = this.#termRuns.findIndex(
       (_, runIndex) => (this.#termRuns[runIndex + 1]?.firstIndex ?? this.#last.index + 1) > index + 1,
     );
@@ -164,7 +166,7 @@ export class Log {
   range(from: number, to: number): Entry[] {
     const first = this.firstCachedIndex;
     if (from < first)
-      throw new Error(`broken invariant: entry ${from} is not in memory; the cache starts at ${first}`);
+      throw new BrokenInvariantError(`entry ${from} is not in memory; the cache starts at ${first}`);
     return this.#cache.slice(from - first, to + 1 - first);
   }
 

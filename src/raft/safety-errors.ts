@@ -1,7 +1,15 @@
 import type { Position } from './log.ts';
 
+/** A bug in raftline. The node stops instead of continuing in a state that should be impossible. */
+export class BrokenInvariantError extends Error {
+  constructor(details: string) {
+    super(`broken invariant: ${details}`);
+    this.name = 'BrokenInvariantError';
+  }
+}
+
 /*
- * Raft assumes that stable storage never loses a vote or an acknowledged entry. These errors are thrown when a node
+ * Raft assumes that stable storage never loses a vote or an acknowledged entry. The errors below are thrown when a node
  * finds evidence that it has, typically because a data directory was restored from an old copy. The node stops
  * without touching its data, and the message tells the operator how to recover.
  */

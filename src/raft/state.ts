@@ -1,4 +1,5 @@
 import { type Configuration, isConfiguration, Quorum, quorumOf } from './configuration.ts';
+import { BrokenInvariantError } from './invariant-error.ts';
 import { type Entry, Log, type Position, type Vote } from './log.ts';
 import type { Envelope, InstallSnapshot, Message, ReadGrant, Ready } from './messages.ts';
 import type { Progress } from './progress.ts';
@@ -105,9 +106,9 @@ export class State {
     this.#durableIndex = this.log.last.index;
     this.#setConfigurations([{ index: base.index, configuration }, ...configurationsIn(entries)]);
     if (this.#commitIndex > this.log.last.index)
-      throw new Error('broken invariant: commit index is past the end of the log');
+      throw new BrokenInvariantError('commit index is past the end of the log');
     if (this.log.last.term > vote.term)
-      throw new Error(`broken invariant: log term ${this.log.last.term} exceeds current term ${vote.term}`);
+      throw new BrokenInvariantError(`log term ${this.log.last.term} exceeds current term ${vote.term}`);
   }
 
   /** The configuration at the base, and those in the log after it, oldest first. */
@@ -141,7 +142,7 @@ export class State {
 
   get #latestConfiguration(): IndexedConfiguration {
     const latest = this.#configurations.at(-1);
-    if (latest === undefined) throw new Error('broken invariant: a node without a configuration');
+    if (latest === undefined) throw new BrokenInvariantError('a node without a configuration');
     return latest;
   }
 
@@ -197,7 +198,7 @@ export class State {
 
   #indexedConfigurationAt(index: number): IndexedConfiguration {
     const found = this.#configurations.findLast(indexed => indexed.index <= index);
-    if (found === undefined) throw new Error(`broken invariant: entry ${index} is compacted`);
+    if (found === undefined) throw new BrokenInvariantError(`entry ${index} is compacted`);
     return found;
   }
 
@@ -205,8 +206,8 @@ export class State {
   setTermAndVote(term: number, votedFor: string | null): void {
     const isSecondVote = term === this.term && this.votedFor !== null && votedFor !== this.votedFor;
     if (term < this.term || isSecondVote) {
-      throw new Error(
-        `broken invariant: ${this.id} voted for ${this.votedFor} in term ${this.term}, and cannot vote for ${votedFor} in ${term}`,
+      throw new BrokenInvariantError(
+        `${this.id} voted for ${this.votedFor} in term ${this.term}, and cannot vote for ${votedFor} in ${term}`,
       );
     }
     if (term > this.term) this.leader = null;
@@ -237,9 +238,9 @@ export class State {
   /** Removes the entries from an index on, which conflict with the leader's log (§5.3). They were never committed. */
   truncate(from: number): void {
     if (from <= this.#commitIndex)
-      throw new Error(`broken invariant: ${from} is committed and cannot be truncated`);
+      throw new BrokenInvariantError(`${from} is committed and cannot be truncated`);
     if (this.role === 'leader' && from <= this.log.last.index)
-      throw new Error(`broken invariant: leader ${this.id} cannot truncate its own log at ${from}`);
+      throw new BrokenInvariantError(`leader ${this.id} cannot truncate its own log at ${from}`);
     this.log.truncate(from);
     this.#durableIndex = Math.min(this.#durableIndex, from - 1);
     for (const batch of this.#pendingBatches) batch.last = Math.min(batch.last, from - 1);
@@ -253,18 +254,16 @@ export class State {
     const { index, term } = snapshot;
     if (index <= this.#snapshot.index) return;
     if (index > this.#applyingIndex)
-      throw new Error(
-        `broken invariant: snapshot index ${index} exceeds applied index ${this.#applyingIndex}`,
-      );
+      throw new BrokenInvariantError(`snapshot index ${index} exceeds applied index ${this.#applyingIndex}`);
     if (this.log.termAt(index) !== term)
-      throw new Error(`broken invariant: snapshot at index ${index}, term ${term} does not match the log`);
+      throw new BrokenInvariantError(`snapshot at index ${index}, term ${term} does not match the log`);
     this.#snapshot = snapshot;
   }
 
   /** Discards the entries up to `base`, which the snapshot must cover. */
   compactLog(base: number): void {
     if (base > this.#snapshot.index)
-      throw new Error(`broken invariant: cannot compact the log to ${base}, past the snapshot`);
+      throw new BrokenInvariantError(`cannot compact the log to ${base}, past the snapshot`);
     if (base <= this.log.base.index) return;
     this.log.compact(base);
     this.#setConfigurations(
@@ -279,8 +278,8 @@ export class State {
   restore(snapshot: Position, configuration: Configuration): boolean {
     const { index, term } = snapshot;
     if (index <= this.#commitIndex || this.role === 'leader')
-      throw new Error(
-        `broken invariant: ${this.id} cannot restore snapshot ${index} at commit index ${this.#commitIndex}`,
+      throw new BrokenInvariantError(
+        `${this.id} cannot restore snapshot ${index} at commit index ${this.#commitIndex}`,
       );
     const logMatches = this.log.termAt(index) === term;
     const laterConfigurations = logMatches
@@ -319,7 +318,7 @@ export class State {
   /** Raises the commit index. A lower one is ignored. */
   commitTo(index: number): void {
     if (index > this.log.last.index)
-      throw new Error(`broken invariant: ${index} is committed but not in the log`);
+      throw new BrokenInvariantError(`${index} is committed but not in the log`);
     if (index > this.#commitIndex) this.#commitIndex = index;
   }
 

@@ -4,6 +4,7 @@ import { logger } from '../ports/events.ts';
 import type { Responder } from '../ports/requests.ts';
 import type { SnapshotHeader, SnapshotInfo, SnapshotStorage } from '../ports/storage.ts';
 import type { SnapshotCore } from '../raft/core.ts';
+import { BrokenInvariantError } from '../raft/invariant-error.ts';
 import type { Entry, Position } from '../raft/log.ts';
 import type { InstallSnapshot } from '../raft/messages.ts';
 import type { State } from '../raft/state.ts';
@@ -205,7 +206,7 @@ export class Compaction {
 
   #positionOf(index: number): Position {
     const term = this.#state.log.termAt(index);
-    if (term === undefined) throw new Error(`broken invariant: applied entry ${index} is not in the log`);
+    if (term === undefined) throw new BrokenInvariantError(`applied entry ${index} is not in the log`);
     return { index, term };
   }
 

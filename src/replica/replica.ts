@@ -10,6 +10,7 @@ import type { RecoveredState, Storage, StorageListener } from '../ports/storage.
 import type { Transport, TransportListener } from '../ports/transport.ts';
 import { NO_CONFIGURATION } from '../raft/configuration.ts';
 import { type Core, DEFAULT_TIMING, type Timing } from '../raft/core.ts';
+import { BrokenInvariantError } from '../raft/invariant-error.ts';
 import type { Entry, Position } from '../raft/log.ts';
 import type { AppendEntries, Envelope, Message, StoredEntryRange } from '../raft/messages.ts';
 import type { InitialState, State } from '../raft/state.ts';
@@ -17,6 +18,7 @@ import { isCommand, type LevelHold } from '../state/command-levels.ts';
 import { DEFAULT_HISTORY, type HistoryBounds } from '../state/history.ts';
 import { estimateReplyBytes } from '../state/reply-size.ts';
 import { Store, type Work } from '../state/store.ts';
+import type { Notice } from '../wire/notice.ts';
 import { OPS } from '../wire/ops.ts';
 import { type AllFields, EMPTY_LOG, type LogStatus, type MemberStatus, type Status } from '../wire/status.ts';
 import { ClusterFeatureLevel } from './cluster-level.ts';
@@ -39,7 +41,6 @@ import { RequestRouter } from './request-router.ts';
 import { StoreMemory } from './store-memory.ts';
 import { Watches } from './watches.ts';
 import { Writes } from './writes.ts';
-import type { Notice } from '../wire/notice.ts';
 
 /** How often timeouts are checked and other periodic work runs. */
 const SWEEP_INTERVAL_MS = 100;
@@ -388,7 +389,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
   ): void {
     const entries = this.#storage.read(from, lastIndex, MAX_DISK_READ_BYTES);
     const lastEntry = entries.at(-1);
-    if (lastEntry === undefined) throw new Error(`broken invariant: entry ${from} is not on disk`);
+    if (lastEntry === undefined) throw new BrokenInvariantError(`entry ${from} is not on disk`);
     const size = entries.reduce((sum, entry) => sum + entry.size, 0);
     this.#state.progress.get(to)?.onStoredEntriesSent(lastEntry.index, size);
     this.#transport.send(to, { ...header, entries });

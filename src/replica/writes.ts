@@ -414,6 +414,7 @@ export class Writes {
       throw new OutdatedVersionError(
         this.#state.id,
         `entry ${index} of the log contains ${describeUnknownCommand(command)}`,
+        command,
       );
     const outcome = isCommand(command) ? this.#applyCommand(term, command) : undefined;
     if (this.#longCommand !== undefined) return false;

@@ -216,11 +216,15 @@ export class FutureFormatError extends Error {}
 
 /** The cluster has committed an entry that this version cannot apply. The node must stop, or it would diverge. */
 export class OutdatedVersionError extends Error {
-  constructor(id: string, reason: string) {
+  /** The command of the entry; undefined if it is a snapshot that this version cannot read. */
+  readonly command: unknown;
+
+  constructor(id: string, reason: string, command?: unknown) {
     super(
       `${id} is stopping with its data intact: ${reason}. Start it with the version that the other nodes run, or a later one`,
     );
     this.name = 'Outdated';
+    this.command = command;
   }
 }
 

@@ -1,4 +1,5 @@
 import { BTree, type Tree } from '../kv/b-tree.ts';
+import { BrokenInvariantError } from '../raft/invariant-error.ts';
 import { compareLeases, type LeaseId, levelOfLeaseId } from '../wire/fields.ts';
 import type { KeyOrder } from '../wire/key-order.ts';
 import { Deadlines } from './deadlines.ts';
@@ -133,7 +134,7 @@ export class Leases {
   delete(id: LeaseId): void {
     const lease = this.#leases.get(id);
     if (lease === undefined) return;
-    if (lease.keys > 0) throw new Error(`broken invariant: lease ${id} ends before its ${lease.keys} keys`);
+    if (lease.keys > 0) throw new BrokenInvariantError(`lease ${id} ends before its ${lease.keys} keys`);
     this.#unindex(lease);
     this.#leases.delete(id);
     this.#skippedIds.delete(id);
@@ -201,7 +202,7 @@ export class Leases {
 
   #adjustKeyCount(id: LeaseId, delta: number): Lease {
     const lease = this.#leases.get(id);
-    if (lease === undefined) throw new Error(`broken invariant: a key refers to missing lease ${id}`);
+    if (lease === undefined) throw new BrokenInvariantError(`a key refers to missing lease ${id}`);
     // The hash of a lease does not include the number of its keys, because the hash of each key includes its lease.
     const updated = newLease(lease, lease.deadline, lease.keys + delta);
     this.#leases.set(id, updated);

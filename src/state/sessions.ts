@@ -1,5 +1,6 @@
 import { BTree, type Tree } from '../kv/b-tree.ts';
 import { OBJECT_BYTES } from '../memory/sizes.ts';
+import { BrokenInvariantError } from '../raft/invariant-error.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import { LONG_STRING_LENGTH } from '../wire/json.ts';
 import { type Rejection, rejection } from '../wire/rejection.ts';
@@ -168,7 +169,7 @@ export class Session implements LazyDigestItem {
   /** Drops the result with the lowest `seq`, and raises the floor. `touch` must follow, to invalidate the hash. */
   dropOldestResult(): RetainedResult {
     const oldest = this.#results.shift();
-    if (oldest === undefined) throw new Error(`broken invariant: session ${this.id} has no result`);
+    if (oldest === undefined) throw new BrokenInvariantError(`session ${this.id} has no result`);
     this.#adjustTotals(oldest, -1);
     this.#floor = oldest.seq;
     return oldest;
@@ -369,7 +370,7 @@ export class Sessions {
   #evictLeastRecentlyUsed(featureLevel: number): void {
     const [[, id] = [0, 0]] = this.#evictionOrder.due(Number.POSITIVE_INFINITY, 1);
     const session = this.#sessions.get(id);
-    if (session === undefined) throw new Error('broken invariant: no session has a result to evict');
+    if (session === undefined) throw new BrokenInvariantError('no session has a result to evict');
     const writable = this.#copyOnWrite(session);
     this.#removeFromTotals(writable);
     this.#evict(writable, 0, featureLevel);
@@ -388,7 +389,7 @@ export class Sessions {
         this.#deadlines.delete(checkAt, id);
         const session = this.#sessions.get(id);
         if (session === undefined)
-          throw new Error(`broken invariant: a deadline refers to missing session ${id}`);
+          throw new BrokenInvariantError(`a deadline refers to missing session ${id}`);
         // Decide by the last use, not by `checkAt`, which can differ on a node that was restored from a snapshot.
         if (isDue(deadlineOf(session), now)) this.#delete(session);
         else this.#deadlines.add(deadlineOf(session), id);

@@ -1,3 +1,4 @@
+import { BrokenInvariantError } from '../../src/raft/invariant-error.ts';
 import type { Entry, Proposal } from '../../src/raft/log.ts';
 import type {
   AppendEntries,
@@ -81,7 +82,7 @@ export class Replication {
   /** Leader only: appends commands to the log and returns the index of the first. */
   propose(proposals: readonly Proposal[]): number {
     const { log, term, role } = this.#state;
-    if (role !== 'leader') throw new Error(`broken invariant: only the leader can propose`);
+    if (role !== 'leader') throw new BrokenInvariantError(`only the leader can propose`);
     const firstIndex = log.last.index + 1;
     const entries = proposals.map(
       ({ command, size, line, bytes }, offset): Entry => ({
@@ -276,7 +277,5 @@ export class Replication {
 }
 
 function throwTooFarBehind({ matchIndex }: Progress): never {
-  throw new Error(
-    `broken invariant: a follower needs entry ${matchIndex + 1}, which the leader has compacted`,
-  );
+  throw new BrokenInvariantError(`a follower needs entry ${matchIndex + 1}, which the leader has compacted`);
 }

@@ -5,6 +5,7 @@ import {
   jointConfiguration,
 } from '../../src/raft/configuration.ts';
 import type { ChangeBlocker, Timing } from '../../src/raft/core.ts';
+import { BrokenInvariantError } from '../../src/raft/invariant-error.ts';
 import type { Message } from '../../src/raft/messages.ts';
 import { bestSuccessor, Progress } from '../../src/raft/progress.ts';
 import type { IndexedConfiguration, State } from '../../src/raft/state.ts';
@@ -150,8 +151,8 @@ export class Membership {
   proposeChange(to: Configuration, force: boolean): void {
     const { configuration: from, log } = this.#state;
     if (this.changeBlocker !== undefined)
-      throw new Error(`broken invariant: ${this.#state.id} cannot change the members: ${this.changeBlocker}`);
-    if (to.voters.length === 0) throw new Error('broken invariant: configuration has no voters');
+      throw new BrokenInvariantError(`${this.#state.id} cannot change the members: ${this.changeBlocker}`);
+    if (to.voters.length === 0) throw new BrokenInvariantError('configuration has no voters');
     if (haveSameVoters(from, to)) {
       this.#appendConfiguration(to);
       return;

@@ -1,4 +1,5 @@
 import { CoreCluster, type CoreClusterOptions } from '../../sim/core/core-cluster.ts';
+import { violated } from '../../sim/violation.ts';
 import { DEFAULT_TIMING } from '../../src/raft/core.ts';
 import { Random } from '../../tools/shared/random.ts';
 import { RUNS_LONG_TESTS } from './long.ts';
@@ -98,11 +99,12 @@ class Schedule {
     }
     const [leader, ...others] = cluster.leaders;
     if (leader === undefined || others.length > 0)
-      throw new Error(`leaders at the end: ${cluster.leaders.join(', ') || 'none'}`);
+      violated('one leader after recovery', `the leaders are ${cluster.leaders.join(', ') || 'none'}`);
     cluster.propose(leader, 'last');
     cluster.deliverAll();
     for (const id of Object.keys(cluster.core(leader).state.configuration.nodes)) {
-      if (cluster.applied(id).at(-1) !== 'last') throw new Error(`${id} has not applied the last command`);
+      if (cluster.applied(id).at(-1) !== 'last')
+        violated('replication after recovery', `${id} has not applied the last command`);
     }
   }
 

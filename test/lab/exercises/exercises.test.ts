@@ -25,6 +25,7 @@ import {
   withAttempt,
 } from '../../../lab/exercises/judge.ts';
 import { serveReplay } from '../../../lab/exercises/replay.ts';
+import { ruleOf } from '../../../lab/exercises/rules.ts';
 import { tsconfigFor } from '../../../lab/exercises/workspace.ts';
 import { parseRoute } from '../../../lab/web/address.ts';
 import type { Scene } from '../../../sim/core/scene.ts';
@@ -190,6 +191,13 @@ describe('the exercises', () => {
     });
     expect(leaders.map(({ id }) => id)).to.deep.equal(['n1']);
     expect(events.at(-1)).to.include({ kind: 'alarm' });
+  });
+
+  long.it('a failed random schedule is explained by the rule that it violates', async () => {
+    const exercise = EXERCISES.find(({ name }) => name === '6/two-leaders') as Exercise;
+    const { failures } = await verdictFor(exercise, brokenSourceOf(exercise));
+    const schedule = failures.find(({ file }) => file?.endsWith('schedules.test.ts'));
+    expect(schedule && ruleOf(schedule)).to.match(/^A node persists its term, its vote/);
   });
 
   long.describe('each exercise', () => {

@@ -172,7 +172,7 @@ describe(
         expect(storage.read(77, 400, size * 10.5)).to.have.length(10);
         expect(summarize(storage.read(333, 400, 1))).to.deep.equal(summarize(written.slice(332, 333)));
         expect(storage.read(500, 900, 1e9)).to.have.length(1);
-        expect(() => storage.read(501, 501, 1)).to.throw(RangeError);
+        expect(() => storage.read(501, 501, 1)).to.throw('broken invariant');
         expect(storage.read(4, 4, 1)[0]?.line).to.equal(written[3]?.line);
       };
       check(journal);
@@ -231,7 +231,7 @@ describe(
       expect(Number.parseInt(basename(after[0] ?? ''), 10), 'what comes after 12 stays').to.be.within(2, 13);
       expect(journal.storage.extent).to.include({ first: 18, last: 30 });
       expect(journal.storage.extent.bytes).to.be.within(1, bytes - 1);
-      expect(() => journal.storage.read(17, 20, 100)).to.throw(RangeError);
+      expect(() => journal.storage.read(17, 20, 100)).to.throw('broken invariant');
       expect(summarize(journal.storage.read(18, 30, 1e9))).to.deep.equal(summarize(entries(18, 30)));
       await journal.close();
       await expectCorruption(path, 'is missing');
