@@ -76,7 +76,7 @@ async function bootstrapOrJoin(registry: Registry, instance: string, options: Di
   const founders = await retry(options, () => registry.waitForFounders(size, logWaiting, signal));
   if (founders.some(({ id }) => id === self.id)) {
     await bootstrapCluster(founders, options);
-    log(`begins a cluster of ${founders.map(({ id }) => id).join(', ')}`);
+    log(`bootstraps a cluster of ${founders.map(({ id }) => id).join(', ')}`);
   } else {
     const seeds = founders.map(({ address }) => address);
     await joinCluster({ self, seeds, wantsVote: false, log, signal, security, proxy });

@@ -80,7 +80,7 @@ export async function retry<T>(
       return await action();
     } catch (error) {
       if (signal.aborted || !(error instanceof RaftlineError) || !mayRetry(error)) throw error;
-      if (!reportedCodes.has(error.code)) log(`cannot join yet, and tries again: ${error.message}`);
+      if (!reportedCodes.has(error.code)) log(`cannot join yet, and will retry: ${error.message}`);
       reportedCodes.add(error.code);
     }
     await sleep(delayMs, signal);
@@ -246,7 +246,7 @@ class JoinProcedure {
     if (ownMember === undefined) await assertNotRemoved(status, this.#send, this.#options);
     if (ownMember?.address !== address) {
       const message =
-        ownMember === undefined ? 'is a learner now, and catches up' : `has the address ${address} now`;
+        ownMember === undefined ? 'is a learner now, and is catching up' : `has the address ${address} now`;
       this.#pendingStep = { message, isDone: current => current?.address === address };
       await this.#addAsLearner();
       this.#completeStep();
@@ -285,7 +285,7 @@ async function assertNotWipedMember(responder: StatusReply, options: JoinOptions
   if (ownStatus === undefined || isSameCluster(clusterIdOf(ownStatus), clusterIdOf(responder))) return;
   const isReplacement = responder.rev >= NEW_CLUSTER_OFFSET && responder.cluster !== ownStatus.cluster;
   if (isReplacement || !ownStatus.members.some(({ id }) => id === responder.node)) return;
-  const message = `${responder.node} at ${responder.address} answers for a second cluster, and may have lost its disk`;
+  const message = `${responder.node} at ${responder.address} belongs to a second cluster, and may have lost its disk`;
   throw new RaftlineError(failure('CLUSTER_MISMATCH', message, { retry: true }));
 }
 

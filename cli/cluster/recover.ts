@@ -158,7 +158,7 @@ async function recoverDirectory(
   for (const problem of problems) await print(`${problem}.`);
   if (loss !== undefined) await printLogLoss(salvaged.replay.last, loss);
   if (problems.length > 0 && !isOnlyVoter) {
-    const message = `If the other nodes have a leader, stop here: they have everything, and ${node} can join them again.`;
+    const message = `If the other nodes have a leader, stop here: they have all committed writes, and ${node} can rejoin them.`;
     await print(message);
   }
   if (identity.fencedBy !== undefined) {
@@ -169,7 +169,7 @@ async function recoverDirectory(
   }
   await printRecoveryPlan(salvaged, identity, isOnlyVoter);
   if (!isConfirmed) {
-    await print('\nNothing was changed. Run it again with --yes to do it.');
+    await print('\nNothing was changed. Run it again with --yes to recover.');
     return 0;
   }
   const newClusterId = identity.recovering === undefined ? successorClusterId(identity) : cluster;
@@ -194,13 +194,13 @@ async function recoverDirectory(
 
 async function printLogLoss(index: number, { last, commit }: LogLoss): Promise<void> {
   if (last <= index) {
-    await print(`Its log is whole up to entry ${index}. No entry can be read after the damage.`);
+    await print(`Its log is intact up to entry ${index}. No entry can be read after the damage.`);
     return;
   }
-  await print(`Its log is whole up to entry ${index}. The entries after that, up to ${last}, are lost.`);
+  await print(`Its log is intact up to entry ${index}. The entries after that, up to ${last}, are lost.`);
   const message =
     commit > index
-      ? `Those up to ${commit} were committed: changes are lost that clients were told are done.`
+      ? `Those up to ${commit} were committed: acknowledged writes are lost.`
       : 'Nothing shows that any of them was committed. If the power failed, they were probably never acknowledged.';
   await print(message);
 }
@@ -225,7 +225,9 @@ async function printRecoveryPlan(
     await print(`${entries} after that may or may not have been committed: all are kept.`);
   }
   if (!isOnlyVoter)
-    await print('Changes that only other nodes have are lost. This node cannot know whether there are any.');
+    await print(
+      'Any writes that only other nodes have are lost. This node cannot tell whether there are any.',
+    );
   if (isOnlyVoter && others.length === 0) return;
   const removed = others.join(', ') || 'no other node';
   await print(`Removed from the cluster: ${removed}. Never start a removed node again with its old data.`);

@@ -302,7 +302,7 @@ function describeMemberState(state: MemberState, { number }: Stage, { id, nodes 
     case 'fenced':
       return `${id} serves no requests, since it is a member of another cluster: raftline status says what to do`;
     case 'released':
-      return `${id} was removed from its cluster after it had lost its data: it joins again`;
+      return `${id} was removed from its cluster after it had lost its data, and is rejoining`;
     case 'member':
       return `${id} is a member of a cluster now`;
     case 'removed':

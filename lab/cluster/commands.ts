@@ -112,12 +112,12 @@ export const COMMANDS: Readonly<Record<string, LabCommand>> = {
   },
   kill: {
     usage: 'kill n2',
-    about: 'SIGKILL: ends the node at once',
+    about: 'SIGKILL: crashes the node',
     run: forEachNamedNode('is killed', node => node.kill()),
   },
   stop: {
     usage: 'stop n2',
-    about: 'SIGTERM: lets the node shut down',
+    about: 'SIGTERM: shuts the node down gracefully',
     run: forEachNamedNode('is stopped', node => {
       const isRunning = node.pid !== undefined || node.state === 'running' || node.state === 'paused';
       if (!isRunning) throw new Error(`${node.id} is not running: it is ${node.state}`);
@@ -148,7 +148,7 @@ export const COMMANDS: Readonly<Record<string, LabCommand>> = {
       cluster.partition(groups);
       const others = cluster.ids.filter(id => !groups.flat().includes(id));
       const sides = (others.length > 0 ? [...groups, others] : groups).map(group => group.join(','));
-      return sides.length > 1 ? `cut: ${sides.join(' | ')}` : 'one side holds them all: nothing is cut';
+      return sides.length > 1 ? `cut: ${sides.join(' | ')}` : 'all nodes are on one side: no link is cut';
     },
   },
   cut: {
@@ -158,7 +158,7 @@ export const COMMANDS: Readonly<Record<string, LabCommand>> = {
   },
   mend: {
     usage: 'mend n1 n2',
-    about: 'ends the cut from n1 to n2',
+    about: 'restores the link from n1 to n2',
     run: forNodePair('mend', (from, to) => `whole: ${from} → ${to}`),
   },
   reset: {
@@ -168,15 +168,15 @@ export const COMMANDS: Readonly<Record<string, LabCommand>> = {
   },
   heal: {
     usage: 'heal',
-    about: 'ends every cut, and delivers what was held back; delays stay',
+    about: 'restores all links, and delivers held messages; delays remain',
     run: withoutArguments('heal', cluster => {
       cluster.heal();
       const delayNotes = cluster.delays.map(
-        ([id, milliseconds]) => `${describeDelay(id, milliseconds)} still: delay ${id} 0 ends that`,
+        ([id, milliseconds]) => `${describeDelay(id, milliseconds)}: delay ${id} 0 removes the delay`,
       );
       const pauseNotes = cluster.nodes
         .filter(({ state }) => state === 'paused')
-        .map(({ id }) => `${id} is paused still: resume ${id} ends that`);
+        .map(({ id }) => `${id} is still paused: resume ${id} continues it`);
       return ['no link is cut', ...delayNotes, ...pauseNotes].join('\n');
     }),
   },
@@ -207,7 +207,7 @@ export const COMMANDS: Readonly<Record<string, LabCommand>> = {
   },
   load: {
     usage: 'load on|off|50',
-    about: `changes keys below /load/ all the time, at any node: ${DEFAULT_WRITES_PER_SECOND} or N times per second`,
+    about: `writes keys under /load/ continuously, at any node: ${DEFAULT_WRITES_PER_SECOND} or N times per second`,
     run: (cluster, args) => {
       const digits = args === 'on' ? `${DEFAULT_WRITES_PER_SECOND}` : args === 'off' ? '0' : args;
       const rate = Number(digits);
@@ -219,7 +219,7 @@ export const COMMANDS: Readonly<Record<string, LabCommand>> = {
   },
   add: {
     usage: 'add [n6]',
-    about: 'adds a node: first as a learner, then as a voter when it has everything',
+    about: 'adds a node: first as a learner, then as a voter once it has caught up',
     matches: (_cluster, args) => !args.startsWith('/'),
     run: async (cluster, args) => {
       const [requestedId, ...extra] = parseIds(args);
@@ -230,7 +230,7 @@ export const COMMANDS: Readonly<Record<string, LabCommand>> = {
   },
   remove: {
     usage: 'remove n3',
-    about: 'removes a node from the cluster, and ends it; to remove a key of that name: @n1 remove n3',
+    about: 'removes a node from the cluster, and stops it; to remove a key of that name: @n1 remove n3',
     matches: (cluster, args) => {
       const ids = parseIds(args);
       return ids.length > 0 && ids.every(id => cluster.ids.includes(id));

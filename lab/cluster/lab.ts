@@ -37,10 +37,10 @@ const MAX_NODES = 25;
 /** `raftline lab`: runs a local cluster, with a prompt for requests and fault injection. */
 export const lab: Command = {
   name: 'lab',
-  about: 'a whole cluster of real node processes on this machine, with a prompt',
+  about: 'runs a local cluster of real processes, with a prompt for requests and faults',
   usage: 'lab [STAGE] [--nodes N] [--data DIR] [--secure]',
   details: `Starts the nodes, prints their addresses, and takes commands: help lists them. Without a terminal it takes the same
-commands from standard input, one a line; when that ends without quit, it runs until SIGTERM or Ctrl-C. Nothing is left
+commands from standard input, one per line; if the input ends without quit, it runs until SIGTERM or Ctrl-C. Nothing is left
 running afterwards.
 
   raftline lab
@@ -54,11 +54,11 @@ Stages: ${STAGES.map(stage => `${stage.number} ${stage.title}`).join(', ')}.`,
     data: {
       type: 'string',
       value: 'DIR',
-      about: `where the nodes keep their data, from stage ${FIRST_STAGE_WITH_DATA} on; by default a new folder that is removed at the end`,
+      about: `the data directory, from stage ${FIRST_STAGE_WITH_DATA} on (default: a temporary directory, removed on exit)`,
     },
     secure: {
       type: 'boolean',
-      about: `with TLS, a certificate for each client, and from stage ${OPS.access.stage} on access control`,
+      about: `enable TLS with client certificates, and access control from stage ${OPS.access.stage} on`,
     },
   },
   arity: [0, 1],
@@ -239,13 +239,15 @@ function formatBanner(
   const hasDefaultPorts = addresses.includes(DEFAULT_ADDRESS);
   const dataDescription = data
     ? `${data}${isTemporary ? ' (removed at the end)' : ''}`
-    : 'in memory alone, at this stage';
+    : 'in memory only, at this stage';
   const rows = nodes.map(node => [node.id, node.address, String(node.pid)]);
   const etcd = nodes.flatMap(({ etcdAddress = [] }) => etcdAddress).join(',');
   const size = `${nodes.length} ${nodes.length === 1 ? 'node' : 'nodes'}`;
   return [
     `raftline lab, stage ${stage.number} (${stage.title}), ${size}`,
-    ...(hasDefaultPorts ? [] : [`the usual ports from ${FIRST_PORT} are in use: these are others`]),
+    ...(hasDefaultPorts
+      ? []
+      : [`the default ports from ${FIRST_PORT} are in use, so the nodes use other ports`]),
     '',
     formatTable(['node', 'address', 'pid'], rows),
     '',

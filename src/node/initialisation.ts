@@ -155,7 +155,7 @@ function throwAlreadyInitialised(
     initialised.length === 0
       ? 'nothing was changed'
       : `${initialised.join(', ')} started with this list, and can join another cluster only with another data directory`;
-  const errorMessage = `${id} at ${address} has meanwhile started with another list (${message}); ${consequence}`;
+  const errorMessage = `${id} at ${address} was bootstrapped concurrently with another list (${message}); ${consequence}`;
   throw new RaftlineError(
     failure('ALREADY_INITIALISED', errorMessage, { definite: initialised.length === 0, begun: initialised }),
   );

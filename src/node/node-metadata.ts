@@ -7,7 +7,7 @@ import { type Failure, failure } from '../wire/errors.ts';
 export function resourceShortageOf(error: unknown, id: string): Failure | undefined {
   if (isNoSpace(error)) return diskFull(`the disk of ${id}`);
   if (!isOutOfDescriptors(error)) return undefined;
-  return failure('BUSY', `${id} has no file descriptor left; it continues when some are free`);
+  return failure('BUSY', `${id} has run out of file descriptors; it continues when some are released`);
 }
 
 /**

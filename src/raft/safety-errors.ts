@@ -1,15 +1,7 @@
 import type { Position } from './log.ts';
 
-/** A bug in raftline. The node stops instead of continuing in a state that should be impossible. */
-export class BrokenInvariantError extends Error {
-  constructor(details: string) {
-    super(`broken invariant: ${details}`);
-    this.name = 'BrokenInvariantError';
-  }
-}
-
 /*
- * Raft assumes that stable storage never loses a vote or an acknowledged entry. The errors below are thrown when a node
+ * Raft assumes that stable storage never loses a vote or an acknowledged entry. These errors are thrown when a node
  * finds evidence that it has, typically because a data directory was restored from an old copy. The node stops
  * without touching its data, and the message tells the operator how to recover.
  */
@@ -76,7 +68,7 @@ export class StateDivergedError extends Error {
  * acknowledged write; otherwise this node may hold the last copy. So the operator has to check first.
  */
 export const REJOIN_HINT =
-  'If raftline status shows a leader at the other nodes, they have everything: keep this directory, remove this node with ' +
+  'If raftline status shows a leader at the other nodes, they have all committed writes: keep this directory, remove this node with ' +
   'raftline remove-node, and rejoin it with a new, empty directory';
 
 /**

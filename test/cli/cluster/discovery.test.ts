@@ -61,7 +61,7 @@ describe(
 
     it('a node that has lost its data is not accepted again under its id', async () => {
       const founders = [await discover('a'), await discover('b'), await discover('c')];
-      for (const founder of founders) await founder.logs('begins a cluster of');
+      for (const founder of founders) await founder.logs('bootstraps a cluster of');
       kill('a');
       cluster.node('a').wipe();
       const error = await failureOf((await discover('a')).exit);
@@ -95,7 +95,7 @@ describe(
       async () => {
         const [a, b] = [await discover('a'), await discover('b')];
         await a.logs('2 of 3 have registered');
-        for (const node of [a, b, await discover('c')]) await node.logs('begins a cluster of');
+        for (const node of [a, b, await discover('c')]) await node.logs('bootstraps a cluster of');
         await cluster.client(['a']).set('/order', '66');
         await (await discover('d')).logs('is a learner now');
         await advance(1_000);
@@ -134,7 +134,7 @@ long.describe('raftline serve --discovery', () => {
       programs.push(program);
       return program;
     }
-    await serve('a', first, '1').waitForOutput(/begins a cluster of a/);
+    await serve('a', first, '1').waitForOutput(/bootstraps a cluster of a/);
     expect(await runInProcess(['set', '/a', '1', '--address', first, '--timeout', '60s'])).to.include({
       status: 0,
     });

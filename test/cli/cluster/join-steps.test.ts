@@ -75,7 +75,7 @@ describe(
         });
       await join();
       expect(reported.filter(text => !text.startsWith('cannot join yet'))).to.deep.equal([
-        'is a learner now, and catches up',
+        'is a learner now, and is catching up',
         'is a voter now',
       ]);
       // A restarted node is already a member, so it reports no steps.

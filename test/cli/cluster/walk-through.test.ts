@@ -128,9 +128,7 @@ describe('raftline serve in a cluster that changes', function () {
       board.register('n2', addressAt(1));
       board.register('n3', addressAt(2));
       const second = await serve('n2', 1, '--join', addressAt(0), '--peer-proxy', board.proxyOf('n2'));
-      await second.waitForOutput(
-        /n2 cannot join yet, and tries again: .*the proxy responded with status 404/,
-      );
+      await second.waitForOutput(/n2 cannot join yet, and will retry: .*the proxy responded with status 404/);
       expect(await roles()).to.deep.equal({ n1: 'voter' });
       board.register('n1', addressAt(0));
       await second.waitForOutput(/n2 is a voter now/);
@@ -160,7 +158,8 @@ describe('raftline serve in a cluster that changes', function () {
       await third.waitForOutput(/is a voter now/);
       await third.end();
       rmSync(join(data, 'n3'), { recursive: true });
-      const message = 'n3 has lost its data, and must not vote: to let it rejoin, run raftline remove-node n3';
+      const message =
+        'n3 has lost its data, and must not vote: to let it rejoin, run raftline remove-node n3';
       const waitingNode = await serve('n3', 2);
       await waitingNode.waitForOutput(new RegExp(message));
       await waitingNode.end();

@@ -108,7 +108,11 @@ long.describe(
           await advance(2_000);
           await waitForFinding(n2, status, /n2 has no data, and waits for n1/);
           await n1.start();
-          await waitForFinding(n1, status, /n2, n3 have lost their data.*raftline recover --data DIR --survivor/);
+          await waitForFinding(
+            n1,
+            status,
+            /n2, n3 have lost their data.*raftline recover --data DIR --survivor/,
+          );
           await recoverQuorum(n1, [1, 2, 3], async () => {});
         }));
 
@@ -148,7 +152,7 @@ long.describe(
           await corrupt(n3, steps);
           await site.stop(1, 2);
           const dryRun = steps.next();
-          expect(await n3.run(dryRun)).to.include('Its log is whole up to entry');
+          expect(await n3.run(dryRun)).to.include('Its log is intact up to entry');
           await n3.run(`${dryRun} ${steps.quote('--yes')}`);
           await n3.start();
           await site.expectCluster([3]);

@@ -295,7 +295,7 @@ describe('raftline lab', () => {
       const isPortFree = (await canOpen(defaultBlock?.claim)) && (await canOpen(7_001));
       const [first, second] = await Promise.all([lab(['0']), lab(['0'])]);
       for (const program of [first, second]) {
-        if (isPortFree) expect(program.output).to.contain('the usual ports from 7001 are in use');
+        if (isPortFree) expect(program.output).to.contain('the default ports from 7001 are in use');
         await program.sendAndWait('ping', /pong/);
       }
       expect(first.nodes[0]?.address).not.to.equal(second.nodes[0]?.address);
@@ -441,7 +441,7 @@ describe('raftline lab', () => {
       const startedAt = performance.now();
       await program.sendAndWait('@n2 set /a 2', /"ok":true/);
       expect(performance.now() - startedAt).to.be.at.least(299);
-      await program.sendAndWait('heal', /n2 is 300 ms away still: delay n2 0 ends that/);
+      await program.sendAndWait('heal', /n2 is 300 ms away: delay n2 0 removes the delay/);
     });
 
     long.it(

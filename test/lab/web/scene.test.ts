@@ -171,7 +171,9 @@ describe('the simulated cluster in the browser', () => {
     const sandbox = new Sandbox({ stage: 7, size: 3, seed: 1 });
     sandbox.goTo(1_200);
     await sandbox.execute('pause n3');
-    expect(await sandbox.execute('heal')).to.equal('no link is cut\nn3 is paused still: resume n3 ends that');
+    expect(await sandbox.execute('heal')).to.equal(
+      'no link is cut\nn3 is still paused: resume n3 continues it',
+    );
   });
 });
 

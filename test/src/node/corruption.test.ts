@@ -66,8 +66,8 @@ describe(
       expect(status).to.equal(0);
       expect(out)
         .to.include(position)
-        .and.to.match(/whole up to entry \d+\. The entries after that, up to \d+, are lost/);
-      expect(out, 'the log has commit indexes after the hole').to.include('clients were told are done');
+        .and.to.match(/intact up to entry \d+\. The entries after that, up to \d+, are lost/);
+      expect(out, 'the log has commit indexes after the hole').to.include('acknowledged writes are lost');
       expect(out).to.include('Nothing was changed');
       expect(contents(data)).to.deep.equal(before);
 
