@@ -5,6 +5,16 @@ import { UsageError } from '../program/command-spec.ts';
 import { quoteIfNeeded } from '../program/output.ts';
 import { describePast } from './past.ts';
 
+/** For the parts of the library's plans, which only send requests. The CLI has no namespaces. */
+export function contextOf(client: Client): ClientContext {
+  const unchanged = (key: string) => key;
+  return {
+    request: client.request.bind(client),
+    absoluteKey: unchanged,
+    canonicalKey: unchanged,
+  } as ClientContext;
+}
+
 /** Resolves names as the library would, so that the output can show whether `/app` stands for `/app/`. */
 export async function selectKeys(
   command: string,
@@ -12,8 +22,7 @@ export async function selectKeys(
   names: readonly string[],
   when?: number | Date,
 ): Promise<readonly KeySelection[]> {
-  const request = client.request.bind(client) as ClientContext['request'];
-  const selections = await resolveNames({ request, absoluteKey: key => key }, names, {}, when);
+  const selections = await resolveNames(contextOf(client), names, {}, when);
   if (selections !== undefined) return selections;
   throw new UsageError(`${command}: end both names with a slash, or neither: /a/ /b/ or /a /b`);
 }

@@ -50,8 +50,8 @@ export async function findViolations(client: Client, writes: PlannedWrites): Pro
   return violations;
 }
 
-/** The policies under which a key must be validated, and so written, together with others. */
-export function spanningPolicies(policies: readonly SchemaPolicy[], key: string): SchemaPolicy[] {
+/** The policies under which a key must be validated together with others. */
+function spanningPolicies(policies: readonly SchemaPolicy[], key: string): SchemaPolicy[] {
   return policies.filter(policy => isInDocument(policy, key) && schemaOf(policy).spansKeys);
 }
 

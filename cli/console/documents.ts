@@ -1,14 +1,13 @@
 import type { Client } from '../../client/client.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
-import { excerpt } from '../../src/wire/text.ts';
 import {
   checkDocumentSize,
   type DocumentFormat,
   describeOmissions,
-  KEPT_VALUE,
   planDocument,
   readDocument,
 } from '../files/prefix-document.ts';
+import { KEPT_VALUE } from '../files/settings.ts';
 import { keyPrefix } from '../keys/prefix.ts';
 import type { DocumentEdit, DocumentName, DocumentView } from './api.ts';
 import type { LocatedPlan } from './pending-plans.ts';
@@ -29,14 +28,6 @@ export async function planDocumentEdit(client: Client, edit: DocumentEdit): Prom
     { prefix, format: formatOf(edit.format), version: edit.version },
     edit.text,
   );
-  // One stray keystroke turns a mask into a new value, which the masked diff would not show.
-  const mangled = planned.plan.differences.find(
-    ({ before, after }) => after?.includes(KEPT_VALUE) && !before?.includes(KEPT_VALUE),
-  );
-  if (mangled !== undefined) {
-    const advice = 'leave the mask as it was, or replace all of it';
-    rejectRequest('BAD_REQUEST', `the value of ${excerpt(prefix + mangled.path)} contains a mask; ${advice}`);
-  }
   return { ...planned, target: prefix, source: prefix };
 }
 

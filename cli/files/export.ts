@@ -4,11 +4,11 @@ import ndjson from 'ndjson';
 import { ClientError } from '../../client/client.ts';
 import { loadBackup } from '../../src/disk/backup-file.ts';
 import { isSensitive } from '../../src/document/sensitive.ts';
-import { ANY_SHAPE } from '../../src/document/shape.ts';
 import { isBinaryKey, keyToBytes } from '../../src/wire/binary-key.ts';
 import { decodeBinaryValue, isDataUrl } from '../../src/wire/binary-value.ts';
 import { escapeControls, escapeInvisible } from '../../src/wire/text.ts';
 import { resolvePast } from '../changes/past.ts';
+import { shapeOfPrefix, standardPolicies } from '../changes/schemas.ts';
 import { loadMasking, REVEAL_FLAG } from '../changes/sensitive.ts';
 import { directoryPrefix, joinKey, keyPrefix } from '../keys/prefix.ts';
 import { clientCommand, printConfirmation, printNote } from '../program/command-context.ts';
@@ -32,12 +32,11 @@ import {
   type DocumentView,
   describeOmissions,
   documentOf,
-  KEPT_VALUE,
   parseDocumentFormat,
   readPrefix,
   type StoredEntry,
 } from './prefix-document.ts';
-import { MAX_SETTINGS_CHARS } from './settings.ts';
+import { KEPT_VALUE, MAX_SETTINGS_CHARS } from './settings.ts';
 
 const exportFromCluster = clientCommand({
   name: 'export',
@@ -96,8 +95,8 @@ memory. If the history cannot establish the keys at that point, nothing is expor
   async perform(invocation, { client, signal }) {
     const options = signal === undefined ? {} : { signal };
     const when = await resolvePast('export', invocation, client, invocation.args[0] ?? '');
-    const rules: RuleReader = async () => ({
-      shape: ANY_SHAPE,
+    const rules: RuleReader = async prefix => ({
+      shape: shapeOfPrefix(await standardPolicies(client), prefix),
       isMasked: await loadMasking(invocation, client),
     });
     async function* readNow(prefix: string): AsyncGenerator<StoredEntry> {
@@ -137,8 +136,11 @@ async function exportFromBackup(invocation: Invocation): Promise<number> {
     }
   }
   const policies = state.policies.all();
-  return exportAll(invocation, read, async () => ({
-    shape: ANY_SHAPE,
+  return exportAll(invocation, read, async prefix => ({
+    shape: shapeOfPrefix(
+      policies.filter(({ isStandard }) => isStandard),
+      prefix,
+    ),
     isMasked: (key, value) => !invocation.flags.reveal && isSensitive(policies, key, value),
   }));
 }

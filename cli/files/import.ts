@@ -1,5 +1,4 @@
-import { type Client, ClientError, type GetReply, type WriteOptions } from '../../client/client.ts';
-import { transactionOf } from '../../client/recipes/one-revision.ts';
+import type { Client } from '../../client/client.ts';
 import { hashOfText } from '../../src/state/digest.ts';
 import { isBinaryKey } from '../../src/wire/binary-key.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
@@ -8,10 +7,15 @@ import { isLargeValue } from '../../src/wire/fields.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { shapeOfPrefix, standardPolicies } from '../changes/schemas.ts';
 import { loadMasking, MASK, REVEAL_FLAG } from '../changes/sensitive.ts';
-import { findViolations, rejectViolations, spanningPolicies } from '../changes/violations.ts';
-import { batchesOf } from '../keys/batches.ts';
+import { findViolations, rejectViolations } from '../changes/violations.ts';
 import { containsName, keyPrefix } from '../keys/prefix.ts';
-import { type ClientCommand, clientCommand, printConfirmation } from '../program/command-context.ts';
+import {
+  type ClientCommand,
+  clientCommand,
+  printConfirmation,
+  printNote,
+  reportNoResult,
+} from '../program/command-context.ts';
 import { type Invocation, MESSAGE_FLAG, messageOf, UsageError } from '../program/command-spec.ts';
 import {
   formatCount,
@@ -21,48 +25,51 @@ import {
   printError,
   quoteIfNeeded,
 } from '../program/output.ts';
+import { findRemovals, type ImportCounts, type ImportedKey, ImportPlan, readEntries } from './import-plan.ts';
 import { FORMATS, type Format } from './input-layout.ts';
 import { summariseProblems } from './key-directory.ts';
 import { type KeySource, openSource } from './key-sources.ts';
+import { KEPT_VALUE, rejectKeptValue } from './settings.ts';
 
-/** What an import does to a key. */
-type KeyWrite =
-  | { readonly op: 'set'; readonly key: string; readonly value: string }
-  | { readonly op: 'remove'; readonly key: string };
+const NO_DIFF_ID = 'the change does not fit in one revision, so it has no diff id';
 
 export const importKeys: ClientCommand = clientCommand({
   name: 'import',
   hasSession: true,
   about: 'writes keys from a file, a directory or another store',
   usage:
-    'import [FILE | DIRECTORY | -] [--prefix PREFIX] [--format FORMAT] [--document N] [--prune] [--compare]',
+    'import [FILE | DIRECTORY | -] [--prefix PREFIX] [--format FORMAT] [--document N] [--prune] [--compare | --dry-run] [--diff-id ID]',
   details: `Reads a FILE, a DIRECTORY, or standard input. Recognises the output of raftline export, consul kv export and
 etcdctl get -w json. The input may be gzip-compressed.
 
 In a configuration file (.env, .json, .toml, .yaml, .properties or .ini), each setting becomes a key: in YAML, "db: {host: x}" is
 the key db/host. Values are kept as written, so 007 and 1.10 keep their digits. A list becomes one JSON value, and a setting
 that is null is skipped. JSON may have comments. If a YAML or Spring properties file has several documents, --document 2 reads the
-second, and --document 1,2 applies the second over the first.
+second, and --document 1,2 applies the second over the first. The value "${KEPT_VALUE}", which export --format prints for
+a secret, leaves its key as it is.
 
 In a DIRECTORY, each file becomes a key with the file's content as its value. .git, names that start with "..", and files such
 as .DS_Store are ignored. Binary files need --bytes, which reads what raftline export --to DIRECTORY --bytes wrote.
 
 The whole input is validated first. If anything is invalid, such as an oversized file or a corrupt line, nothing is written and the
-error names it. Unchanged keys are skipped, so they cause no watch events. The others are written in batches of ${LIMITS.operations}, each in one
-revision. Keys that had a lease are skipped, because they would never expire. Empty input is an error, because the command feeding
-it may have failed; --allow-empty accepts it.
+error names it. Unchanged keys are skipped, so they cause no watch events. The others are written in one revision, or in batches
+of ${LIMITS.operations} if they exceed about 1 MB. Keys that had a lease are skipped, because they would never expire. Empty input is an error,
+because the command feeding it may have failed; --allow-empty accepts it.
 
 PREFIX is prepended to each key, with a slash after a name: /copy and app/db give /copy/app/db. With --prune, keys under PREFIX
 that are not in the DIRECTORY or configuration file are removed, except those with a lease.
 
---compare is a dry run. It prints a line for each key that would change, and exits with 1 if there is any. Each line has the state
+--compare writes nothing. It prints a line for each key that would change, and exits with 1 if there is any. Each line has the state
 ("missing", "different", "leased" if the value matches but the key has a lease, or "extra" with --prune), the key, its value in the
 cluster, and its value in the source.
+
+--dry-run prints the same lines, but exits with 0, and prints the id of the diff on standard error. With
+--diff-id, nothing is written and the exit status is 1 unless the diff still has that id. Only a change of one revision has an id.
 
   raftline import app.ndjson
   raftline import config.yaml --prefix /app/
   raftline import config/ --prefix /app/ --prune
-  raftline import config/ --prefix /app/ --prune --compare     what this would change
+  raftline import config/ --prefix /app/ --prune --dry-run     what this would change
   consul kv export app/ | raftline import --prefix /
   etcdctl get --prefix / -w json | raftline import`,
   flags: {
@@ -83,7 +90,15 @@ cluster, and its value in the source.
     },
     bytes: { type: 'boolean', about: 'import the files of a DIRECTORY byte for byte, including binary ones' },
     prune: { type: 'boolean', about: 'also remove keys that are not in the DIRECTORY or configuration file' },
-    compare: { type: 'boolean', about: 'print what would change, and write nothing' },
+    compare: {
+      type: 'boolean',
+      about: 'print what would change, write nothing, and exit with 1 if anything differs',
+    },
+    'dry-run': {
+      type: 'boolean',
+      about: 'print what would change and the id of that diff, and write nothing',
+    },
+    'diff-id': { type: 'string', value: 'ID', about: 'apply only the diff with this id' },
     ...REVEAL_FLAG,
     yes: { type: 'boolean', about: 'allow --prune for the whole store, as with the prefix /' },
     'allow-empty': { type: 'boolean', about: 'accept an input of zero bytes' },
@@ -91,7 +106,7 @@ cluster, and its value in the source.
     ...PROGRESS_FLAG,
     json: {
       type: 'boolean',
-      about: 'print the numbers of keys as a JSON object, or with --compare one for each key',
+      about: 'print the numbers of keys as a JSON object, or with --compare or --dry-run one for each key',
     },
   },
   arity: [0, 1],
@@ -100,6 +115,8 @@ cluster, and its value in the source.
     const { flags } = invocation;
     if (from === '-' && process.stdin.isTTY)
       throw new UsageError('import: missing argument FILE or DIRECTORY, and standard input is a terminal');
+    if (flags.compare && (flags['dry-run'] || flags['diff-id'] !== undefined))
+      throw new UsageError('import: --compare cannot be combined with --dry-run or --diff-id');
     const progress = new ProgressReporter(flags.progress === true);
     const source = await withNothingWrittenNote(
       openSource(from, {
@@ -118,39 +135,54 @@ cluster, and its value in the source.
         );
       const scan = await withNothingWrittenNote(scanSource(source, prefix !== undefined, progress));
       await checkFeatureLevel(scan, client);
-      const staleKeys = prefix === undefined ? [] : await findStaleKeys(scan.keys, prefix, client);
-      if (scan.count === 0 && staleKeys.length > 0)
+      await checkKeptKeys(scan, client);
+      const isGuarded = flags['dry-run'] === true || flags['diff-id'] !== undefined;
+      const needsValues = isGuarded || flags.compare === true;
+      const removals = prefix === undefined ? [] : await findRemovals(client, prefix, scan.keys, needsValues);
+      if (scan.count === 0 && removals.length > 0)
         throw new UsageError(
           `import: ${quoteIfNeeded(source.name)} has no files or settings, and --prune would remove all keys below ${quoteIfNeeded(prefix ?? '')}`,
         );
       if (source.warnings.size > 0) progress.end();
-      if (!flags.quiet)
-        for (const warning of source.warnings) printError(`import: ${source.name}: ${warning}`);
-      const policies = await standardPolicies(client);
-      let spansKeys = false;
+      for (const warning of source.warnings) printNote(invocation, `import: ${source.name}: ${warning}`);
       const keyViolations = await findViolations(client, async function* () {
-        for await (const write of withRemovals(writesFromSource(source, scan), [...staleKeys])) {
-          spansKeys ||= spanningPolicies(policies, write.key).length > 0;
-          yield { key: write.key, value: write.op === 'set' ? write.value : null };
-        }
+        yield* keysToWrite(source, scan);
+        for (const { key } of removals) yield { key, value: null };
       });
       const violations = [...(source.misfits ?? []), ...keyViolations];
       if (violations.length > 0) return rejectViolations('import', violations);
-      if (flags.compare)
-        return await compareAll(writesFromSource(source, scan), staleKeys, client, invocation, scan.count);
-      if (!flags.quiet) await warnOfLowerRevision(source, client, progress);
-      const counts = await writeAll(
-        writesFromSource(source, scan),
-        staleKeys,
-        client,
-        progress,
-        scan.count,
-        messageOf(invocation),
-        spansKeys,
-      );
+      const isDryRun = flags.compare === true || flags['dry-run'] === true;
+      if (!flags.quiet && !flags.compare) await warnOfLowerRevision(source, client, progress);
+      const counts = { imported: 0, unchanged: scan.keptKeys.length, removed: 0 };
+      const describeProgress = () => {
+        const [done] = formatCount(counts.imported + counts.unchanged, 'key').split(' ');
+        return `${done} of ${formatCount(scan.count, 'key')} imported`;
+      };
+      const onProgress = () => isDryRun || progress.update(describeProgress);
+      const keys = keysToWrite(source, scan);
+      const plan = await ImportPlan.read(client, { keys, removals, isGuarded, counts, onProgress });
+      const approvedId = flags['diff-id'];
+      if (approvedId !== undefined && !(await hasDiffId(plan, String(approvedId)))) {
+        progress.end();
+        const problem = `the diff no longer has the id ${quoteIfNeeded(String(approvedId))}, so nothing was written`;
+        return reportNoResult(invocation, `import: ${problem}; review it again with --dry-run`);
+      }
+      if (isDryRun) {
+        progress.end();
+        return await previewPlan(plan, invocation, client, scan.count);
+      }
+      await plan.apply(messageOf(invocation)).catch(error => {
+        progress.end();
+        if (counts.imported + counts.removed > 0)
+          printError(`import: stopped after ${formatCounts(counts)}; run the import again`);
+        throw error;
+      });
       progress.end();
-      if (scan.leased > 0 && !flags.quiet)
-        printError(`import: ${formatCount(scan.leased, 'key')} skipped because of a lease in the source`);
+      if (scan.leased > 0)
+        printNote(
+          invocation,
+          `import: ${formatCount(scan.leased, 'key')} skipped because of a lease in the source`,
+        );
       if (flags.json) await print(JSON.stringify(counts));
       else await printConfirmation(invocation, formatCounts(counts));
       return 0;
@@ -199,7 +231,7 @@ function parseDocumentFlag({ flags: { document } }: Invocation): number[] | unde
 function prunedPrefix({ prefix }: KeySource, { flags }: Invocation): string | undefined {
   if (!flags.prune) return undefined;
   if (prefix === undefined) throw new UsageError('import: --prune needs a DIRECTORY or a configuration file');
-  if (containsName(prefix) || flags.yes || flags.compare) return keyPrefix(prefix);
+  if (containsName(prefix) || flags.yes || flags.compare || flags['dry-run']) return keyPrefix(prefix);
   const message = `import: --prune would remove every other key under ${quoteIfNeeded(prefix)}, the whole store`;
   throw new UsageError(`${message}: limit it with --prefix, such as /app/, or add --yes`);
 }
@@ -220,6 +252,8 @@ interface SourceScan {
   readonly leased: number;
   /** All keys, if they are needed to find those to remove. */
   readonly keys: ReadonlySet<string>;
+  /** The keys whose values are masked in the source. */
+  readonly keptKeys: readonly string[];
   /** The index of the last occurrence of each duplicate key. */
   readonly repeated: ReadonlyMap<string, number>;
   /** The first key that is binary or has a large value, which older clusters reject. */
@@ -233,12 +267,13 @@ async function scanSource(
   progress: ProgressReporter,
 ): Promise<SourceScan> {
   const keys = new Set<string>();
+  const keptKeys: string[] = [];
   const problems: string[] = [];
   const duplicates = new DuplicateDetector();
   let keyCount = 0;
   let leased = 0;
   let extendedKey: string | undefined;
-  for await (const { key, value = '', fault, isLeased } of source.read()) {
+  for await (const { key, value = '', fault, isLeased, isKept } of source.read()) {
     if (fault !== undefined) problems.push(fault);
     else if (isLeased) leased += 1;
     else {
@@ -246,6 +281,7 @@ async function scanSource(
       duplicates.add(key);
       if (isLargeValue(value) || isBinaryKey(key)) extendedKey ??= key;
       if (needsKeys) keys.add(key);
+      if (isKept) keptKeys.push(key);
     }
     progress.update(() => `${formatCount(keyCount, 'key')} read`);
   }
@@ -261,7 +297,7 @@ async function scanSource(
       if (!isLeased && duplicateHashes.has(hashKey(key))) repeated.set(key, index);
       index += 1;
     }
-  return { count: keyCount, leased, keys, repeated, extendedKey };
+  return { count: keyCount, leased, keys, keptKeys, repeated, extendedKey };
 }
 
 /** Fails before the first write if the cluster would reject a later one. */
@@ -272,6 +308,12 @@ async function checkFeatureLevel({ extendedKey }: SourceScan, client: Client): P
   throw new UsageError(
     `import: ${quoteIfNeeded(extendedKey)} ${problem}, which requires feature level ${needed}; nothing was written`,
   );
+}
+
+/** A masked export must not create another prefix without its secrets. */
+async function checkKeptKeys({ keptKeys }: SourceScan, client: Client): Promise<void> {
+  const entries = await readEntries(client, keptKeys);
+  for (const [index, key] of keptKeys.entries()) if (entries[index] === undefined) rejectKeptValue(key);
 }
 
 /** Finds duplicate keys with only 8 bytes per key, because a source can have many millions. */
@@ -303,173 +345,64 @@ function hashKey(key: string): number {
 }
 
 /** The keys to write. For a duplicate key, the last value wins. */
-async function* writesFromSource(
-  source: KeySource,
-  { repeated }: SourceScan,
-): AsyncGenerator<Extract<KeyWrite, { op: 'set' }>> {
+async function* keysToWrite(source: KeySource, { repeated }: SourceScan): AsyncGenerator<ImportedKey> {
   let index = -1;
-  for await (const { key, value, isLeased } of source.read()) {
+  for await (const { key, value, isLeased, isKept } of source.read()) {
     index += 1;
-    if (isLeased || (repeated.get(key) ?? index) !== index) continue;
+    if (isLeased || isKept || (repeated.get(key) ?? index) !== index) continue;
     if (value === undefined)
       throw new UsageError(
         `import: ${quoteIfNeeded(key)} changed during the import and cannot be read; run the import again`,
       );
-    yield { op: 'set', key, value };
+    yield { key, value };
   }
 }
 
-/**
- * Writes all batches, and returns the counts of imported, unchanged and removed keys. A rule such as `required` needs one
- * revision, since it may not hold after only some batches.
- */
-async function writeAll(
-  setOps: AsyncIterable<KeyWrite>,
-  staleKeys: readonly string[],
-  client: Client,
-  progress: ProgressReporter,
-  total: number,
-  options: WriteOptions,
-  isOneRevision: boolean,
-): Promise<{ imported: number; unchanged: number; removed: number }> {
-  const counts = { imported: 0, unchanged: 0, removed: 0 };
-  const pendingRemovals = staleKeys.toReversed();
-  async function apply(batch: readonly KeyWrite[]): Promise<void> {
-    const writes: KeyWrite[] = [];
-    for await (const part of batchesOf(batch, op => [op]))
-      writes.push(...(await effectiveWrites(part, client)).map(({ op }) => op));
-    const removed = writes.filter(({ op }) => op === 'remove').length;
-    await writeBatch(writes, client, options);
-    counts.imported += writes.length - removed;
-    counts.removed += removed;
-    counts.unchanged += batch.length - writes.length;
-    progress.update(() => {
-      const [written] = formatCount(counts.imported + counts.unchanged, 'key').split(' ');
-      return `${written} of ${formatCount(total, 'key')} imported`;
-    });
-  }
-  try {
-    const writesOf = (op: KeyWrite) => (isOneRevision ? [] : [op]);
-    for await (const batch of batchesOf(withRemovals(setOps, pendingRemovals), writesOf)) {
-      try {
-        await apply(batch);
-      } catch (error) {
-        if (isOneRevision || !isQuotaError(error) || staleKeys.length === 0) throw error;
-        // Removals normally come last, but a user who has reached the quota needs to free space now. Quotas are checked
-        // per transaction, so pair each new key with the removal of a stale key in the same transaction.
-        const pairs = batch.map((op): KeyWrite[] => {
-          const key = pendingRemovals.pop();
-          return key === undefined ? [op] : [{ op: 'remove', key }, op];
-        });
-        for await (const group of batchesOf(pairs, pair => pair)) await apply(group.flat());
-      }
-    }
-    return counts;
-  } catch (error) {
-    progress.end();
-    if (counts.imported + counts.removed > 0)
-      printError(`import: stopped after ${formatCounts(counts)}; run the import again`);
-    throw error;
-  }
-}
-
-function formatCounts({ imported, unchanged, removed }: Readonly<Record<string, number>>): string {
-  const parts = [`${formatCount(imported ?? 0, 'key')} imported`];
+function formatCounts({ imported, unchanged, removed }: ImportCounts): string {
+  const parts = [`${formatCount(imported, 'key')} imported`];
   if (unchanged) parts.push(`${formatCount(unchanged, 'key')} unchanged`);
   if (removed) parts.push(`${formatCount(removed, 'key')} removed`);
   return parts.join(', ');
 }
 
-/** Keys with this prefix that are not in the source. Keys with a lease are left out. */
-async function findStaleKeys(
-  sourceKeys: ReadonlySet<string>,
-  prefix: string,
-  client: Client,
-): Promise<string[]> {
-  const staleKeys: string[] = [];
-  for await (const { key, lease } of client.list(prefix, { values: true }))
-    if (lease === undefined && !sourceKeys.has(key)) staleKeys.push(key);
-  return staleKeys;
+async function hasDiffId(plan: ImportPlan, id: string): Promise<boolean> {
+  if (!plan.isOneRevision) throw new UsageError(`import: ${NO_DIFF_ID}; nothing was written`);
+  return (await plan.diffId()) === id;
 }
 
-/** Yields the `set` operations, and then a `remove` for each key popped from `pendingRemovals`. */
-async function* withRemovals(
-  setOps: AsyncIterable<KeyWrite>,
-  pendingRemovals: string[],
-): AsyncGenerator<KeyWrite> {
-  yield* setOps;
-  for (let key = pendingRemovals.pop(); key !== undefined; key = pendingRemovals.pop())
-    yield { op: 'remove', key };
-}
-
-/** The operations of a batch that would change something, each with the current value of its key. */
-async function effectiveWrites(
-  batch: readonly KeyWrite[],
-  client: Client,
-): Promise<{ readonly op: KeyWrite; readonly now: string | null }[]> {
-  const currentEntries = await readEntries(batch, client);
-  return batch.flatMap((op, index) => {
-    const { value: now = null, lease } = currentEntries[index] ?? {};
-    // A key with a lease must be rewritten even if its value matches, or it would expire.
-    const changesKey = op.op === 'remove' ? now !== null : now !== op.value || lease !== undefined;
-    return changesKey ? [{ op, now }] : [];
-  });
-}
-
-/** Reads keys concurrently. Reads that fail because of the rate quota are retried sequentially. */
-async function readEntries(batch: readonly KeyWrite[], client: Client): Promise<GetReply[]> {
-  const results = await Promise.allSettled(batch.map(({ key }) => client.get(key)));
-  const entries: GetReply[] = [];
-  for (const [index, result] of results.entries()) {
-    if (result.status === 'rejected' && !isQuotaError(result.reason)) throw result.reason;
-    entries.push(result.status === 'fulfilled' ? result.value : await client.get(batch[index]?.key ?? ''));
-  }
-  return entries;
-}
-
-function isQuotaError(error: unknown): boolean {
-  return error instanceof ClientError && error.code === 'LIMIT_REACHED';
-}
-
-/** Prints what an import would change, and resolves with the exit status. */
-async function compareAll(
-  setOps: AsyncIterable<KeyWrite>,
-  staleKeys: readonly string[],
-  client: Client,
+/** Prints what an import would change, for --compare or --dry-run, and resolves with the exit status. */
+async function previewPlan(
+  plan: ImportPlan,
   invocation: Invocation,
+  client: Client,
   total: number,
 ): Promise<number> {
-  let isEqual = true;
+  const { compare, json, quiet } = invocation.flags;
   const isMasked = await loadMasking(invocation, client);
-  for await (const batch of batchesOf(withRemovals(setOps, staleKeys.toReversed()), op => [op])) {
-    for (const { op, now } of await effectiveWrites(batch, client)) {
-      isEqual = false;
-      const value = op.op === 'remove' ? null : op.value;
-      const state =
-        value === null ? 'extra' : now === null ? 'missing' : now === value ? 'leased' : 'different';
-      const mask = (text: string | null) => (text !== null && isMasked(op.key) ? MASK : text);
-      const fields = { key: op.key, now: mask(now), value: mask(value) };
-      if (invocation.flags.json)
-        await print(JSON.stringify({ state, ...fields, ...(isMasked(op.key) && { masked: true }) }));
-      else if (!invocation.flags.quiet)
-        await print(
-          [state, ...Object.values(fields).map(text => (text === null ? '' : quoteIfNeeded(text)))].join(
-            '\t',
-          ),
-        );
-    }
+  let count = 0;
+  for await (const { key, before, after } of plan.changes()) {
+    count += 1;
+    const [now, value] = [before?.value ?? null, after?.value ?? null];
+    const state =
+      value === null ? 'extra' : now === null ? 'missing' : now === value ? 'leased' : 'different';
+    const masked = isMasked(key, now, value);
+    const mask = (text: string | null) => (text !== null && masked ? MASK : text);
+    const fields = { key, now: mask(now), value: mask(value) };
+    const columns = Object.values(fields).map(text => (text === null ? '' : quoteIfNeeded(text)));
+    if (json) await print(JSON.stringify({ state, ...fields, ...(masked && { masked }) }));
+    else if (!quiet) await print([state, ...columns].join('\t'));
   }
-  if (isEqual) await printConfirmation(invocation, `${formatCount(total, 'key')} compared: equal`);
-  return isEqual ? 0 : 1;
-}
-
-/** Writes a batch in one revision. Stages before 4 have no transactions, so there the keys are written one by one. */
-async function writeBatch(writes: readonly KeyWrite[], client: Client, options: WriteOptions): Promise<void> {
-  if (writes.length === 0) return;
-  try {
-    await client.txn(transactionOf(writes), options);
-  } catch (error) {
-    if (!(error instanceof ClientError) || error.code !== 'WRONG_STAGE') throw error;
-    for (const { op, ...fields } of writes) await client.request(op, { ...fields, ...options });
+  if (compare) {
+    if (count === 0) await printConfirmation(invocation, `${formatCount(total, 'key')} compared: equal`);
+    return count === 0 ? 0 : 1;
   }
+  await printConfirmation(
+    invocation,
+    `${formatCount(count, 'key')} would change (dry run: nothing was written)`,
+  );
+  const advice = plan.isOneRevision
+    ? `to apply only this diff, use --diff-id ${await plan.diffId()}`
+    : NO_DIFF_ID;
+  printNote(invocation, `import: ${advice}`);
+  return 0;
 }

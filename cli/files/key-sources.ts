@@ -15,7 +15,13 @@ import { type ParseOptions, SettingsError } from './formats/tree.ts';
 import { detectLayout, type Format, isEditedExport } from './input-layout.ts';
 import { readKeyFiles } from './key-directory.ts';
 import { RepeatableInput } from './repeatable-input.ts';
-import { MAX_SETTINGS_CHARS, parseSettings, type SettingFormat } from './settings.ts';
+import {
+  KEPT_VALUE,
+  MAX_SETTINGS_CHARS,
+  parseSettings,
+  type SettingFormat,
+  violationOf,
+} from './settings.ts';
 
 /** An indented `name: value` or the start of a block scalar. The .env parser would accept and misread both. */
 const NESTED_YAML = /^[ \t]+[\w.-]+:\s|^[\w.-]+:[ \t]+[|>][-+\d]*[ \t]*(?:#.*)?$/m;
@@ -29,6 +35,8 @@ export interface SourceItem {
   readonly fault?: string;
   /** Leased keys are skipped, because their imported copies would never expire. */
   readonly isLeased?: boolean;
+  /** The value is masked in the source, so the key keeps its own. */
+  readonly isKept?: boolean;
 }
 
 /** The keys to import, which can be iterated repeatedly. Only configuration files are held in memory. */
@@ -86,27 +94,20 @@ export async function openSource(from: string, options: SourceOptions): Promise<
 async function fileSource(from: string, input: RepeatableInput, options: SourceOptions): Promise<KeySource> {
   const name = from === '-' ? 'standard input' : from;
   const bytes = () => decompress(input, name);
+  const warnings = new Set<string>();
   const text = () => decodeText(bytes(), name);
   const layout = await detectLayout(from, options.format, text);
   const isSettings = layout.kind === 'settings';
   if (!isSettings && options.documents !== undefined)
     throw new UsageError('import: --document applies only to a configuration file');
   const prefix = options.prefix ?? (isSettings ? '/' : '');
-  const warnings = new Set<string>();
   if ('ignoredFields' in layout)
     warnings.add(
       `fields other than "key" and "value" are ignored, such as ${quoteIfNeeded(layout.ignoredFields?.[0] ?? '')}; --format json imports each field`,
     );
   let settings: ReadonlyMap<string, string> | undefined;
   const misfits: Violation[] = [];
-  const onMisfit = ({ path, expected = new Set() }: Misfit) => {
-    const types = [...expected].filter(type => type !== 'integer' || !expected.has('number'));
-    const broken =
-      types.length === 0
-        ? { rule: 'additionalProperties', reason: 'is not a key that the schema allows' }
-        : { rule: 'type', reason: `must be ${types.join(',')}` };
-    misfits.push({ key: joinKey(prefix, path), prefix, ...broken });
-  };
+  const onMisfit = (misfit: Misfit) => misfits.push(violationOf(prefix, misfit));
 
   async function* items(): AsyncGenerator<ExportedItem> {
     switch (layout.kind) {
@@ -136,7 +137,10 @@ async function fileSource(from: string, input: RepeatableInput, options: SourceO
     misfits,
     async *read() {
       for await (const { location, key, value, isLeased = false } of items())
-        yield validateItem({ key: joinKey(prefix, key), value, isLeased }, location);
+        yield validateItem(
+          { key: joinKey(prefix, key), value, isLeased, isKept: isSettings && value === KEPT_VALUE },
+          location,
+        );
     },
     close: () => input.close(),
   };

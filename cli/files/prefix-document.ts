@@ -1,12 +1,13 @@
 /* A prefix as the text of one YAML or JSON document, and back. `export`, `edit` and the console share it. */
 import { createHash } from 'node:crypto';
 import type { Client, ReviewablePlan, Violation } from '../../client/client.ts';
-import type { ClientContext } from '../../client/recipes/context.ts';
 import { readState } from '../../client/recipes/key-state.ts';
 import { Document } from '../../src/document/document.ts';
-import { ANY_SHAPE, type Shape } from '../../src/document/shape.ts';
+import type { Shape } from '../../src/document/shape.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { escapeControls, excerpt } from '../../src/wire/text.ts';
+import { shapeOfPrefix, standardPolicies } from '../changes/schemas.ts';
+import { contextOf } from '../changes/selection.ts';
 import { loadMasking, type Masking } from '../changes/sensitive.ts';
 import { findViolations } from '../changes/violations.ts';
 import { keyPrefix } from '../keys/prefix.ts';
@@ -14,13 +15,11 @@ import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { formatCount, quoteIfNeeded } from '../program/output.ts';
 import type { Escaper } from './formats/printer.ts';
 import { SettingsError } from './formats/tree.ts';
-import { MAX_SETTINGS_CHARS, parseSettings } from './settings.ts';
+import { KEPT_VALUE, MAX_SETTINGS_CHARS, parseSettings, rejectKeptValue, violationOf } from './settings.ts';
 
 const DOCUMENT_FORMATS = ['yaml', 'json'] as const;
 export type DocumentFormat = (typeof DOCUMENT_FORMATS)[number];
 
-/** Stands in for a masked value. Wherever a document is read, it means that the key keeps its value. */
-export const KEPT_VALUE = '(sensitive, not shown)';
 /** Below the nesting depth that a file may have. */
 const MAX_PATH_SEGMENTS = 100;
 
@@ -117,9 +116,10 @@ export async function readDocument(
 ): Promise<DocumentText & DocumentOrigin> {
   const prefix = keyPrefix(name);
   const { entries, version } = await readPrefix(client, prefix);
+  const shape = shapeOfPrefix(await standardPolicies(client), prefix);
   const isMasked = await loadMasking({ args: [], childArgv: [], flags: { reveal } }, client);
   return {
-    ...(await documentOf(prefix, entries, { format, shape: ANY_SHAPE, isMasked })),
+    ...(await documentOf(prefix, entries, { format, shape, isMasked })),
     prefix,
     format,
     version,
@@ -138,12 +138,15 @@ export async function planDocument(
   const { prefix, format } = origin;
   const warnings: string[] = [];
   checkDocumentSize(text);
-  const settings = await parseSettings(text, format, { warn: message => warnings.push(message) }).catch(
-    error => {
-      if (!(error instanceof SettingsError)) throw error;
-      return rejectRequest('BAD_REQUEST', `the document cannot be read as ${format}: ${error.message}`);
-    },
-  );
+  const misfits: Violation[] = [];
+  const settings = await parseSettings(text, format, {
+    shape: shapeOfPrefix(await standardPolicies(client), prefix),
+    onMisfit: misfit => misfits.push(violationOf(prefix, misfit)),
+    warn: message => warnings.push(message),
+  }).catch(error => {
+    if (!(error instanceof SettingsError)) throw error;
+    return rejectRequest('BAD_REQUEST', `the document cannot be read as ${format}: ${error.message}`);
+  });
   const { rev, entries } = await readUnchanged(client, origin);
   const values = new Map<string, string | null>();
   for (const { key, lease } of entries) {
@@ -162,12 +165,18 @@ export async function planDocument(
   const [leased] = plan.leased;
   if (leased !== undefined)
     rejectRequest('BAD_REQUEST', `${excerpt(prefix + leased)} has a lease; leave it out of the document`);
-  const violations = await findViolations(client, () =>
-    plan.differences.flatMap(({ path, after }) =>
-      after === null ? [] : { key: prefix + path, value: after },
-    ),
+  // One stray keystroke turns a mask into a new value, which a masked diff would not show.
+  const mangled = plan.differences.find(
+    ({ before, after }) => after?.includes(KEPT_VALUE) && !before?.includes(KEPT_VALUE),
   );
-  return { plan, violations, warnings };
+  if (mangled !== undefined) {
+    const advice = 'leave the mask as it was, or replace all of it';
+    rejectRequest('BAD_REQUEST', `the value of ${excerpt(prefix + mangled.path)} contains a mask; ${advice}`);
+  }
+  const violations = await findViolations(client, () =>
+    plan.differences.map(({ path, after }) => ({ key: prefix + path, value: after })),
+  );
+  return { plan, violations: [...misfits, ...violations], warnings };
 }
 
 export function checkDocumentSize({ length }: string): void {
@@ -175,20 +184,12 @@ export function checkDocumentSize({ length }: string): void {
     rejectRequest('TOO_LARGE', `the document exceeds ${MAX_SETTINGS_CHARS} characters; use a longer prefix`);
 }
 
-export function rejectKeptValue(key: string): never {
-  rejectRequest(
-    'BAD_REQUEST',
-    `${excerpt(key)} is masked, but has no stored value to keep; fill in its value`,
-  );
-}
-
 /** Reads all keys with a prefix at one revision. */
 export async function readPrefix(
   client: Client,
   prefix: string,
 ): Promise<{ readonly rev: number; readonly version: string; readonly entries: readonly StoredEntry[] }> {
-  const context = { request: client.request.bind(client) } as ClientContext;
-  const state = await readState(context, { keys: prefix, base: prefix }, {});
+  const state = await readState(contextOf(client), { keys: prefix, base: prefix }, {});
   const entries = [...state.entries.values()];
   const hash = createHash('sha256');
   for (const { key, mod, lease } of entries) if (lease === undefined) hash.update(JSON.stringify([key, mod]));

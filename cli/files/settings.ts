@@ -1,6 +1,10 @@
-import { type FlatDocument, flatten } from '../../src/document/flatten.ts';
+import { type FlatDocument, flatten, type Misfit } from '../../src/document/flatten.ts';
 import { type ConfigMap, DocumentError } from '../../src/document/tree.ts';
 import { findInvisibleCharacter } from '../../src/text/json-fault.ts';
+import { rejectRequest } from '../../src/wire/errors.ts';
+import type { Violation } from '../../src/wire/policy-ops.ts';
+import { excerpt } from '../../src/wire/text.ts';
+import { joinKey } from '../keys/prefix.ts';
 import { formatCount, quoteIfNeeded } from '../program/output.ts';
 import { type ConfigDocument, type ParseOptions, type Parser, SettingsError } from './formats/tree.ts';
 
@@ -23,6 +27,8 @@ const PARSERS: Readonly<Record<SettingFormat, () => Promise<{ parse: Parser }>>>
 
 /** The maximum size of a configuration file. The parsers need much more memory than the text itself. */
 export const MAX_SETTINGS_CHARS = 1_048_576;
+/** Stands in for a masked value. In any configuration file, it means that the key keeps its value. */
+export const KEPT_VALUE = '(sensitive, not shown)';
 const MAX_LISTED_ITEMS = 5;
 /** Matches a Windows path such as `"C:\new"` in which the parser has expanded the backslash as an escape. */
 const MANGLED_WINDOWS_PATH = /^[A-Za-z]:[\b\f\n\r\t]\w/;
@@ -73,6 +79,23 @@ export async function parseSettings(
       `a backslash in a Windows path was read as an escape; write \\\\ or / in ${formatTruncatedList(paths)}`,
     );
   return settings;
+}
+
+/** The rule that a null or an empty object breaks. It has no key, so no node can report it. */
+export function violationOf(prefix: string, { path, expected = new Set() }: Misfit): Violation {
+  const types = [...expected].filter(type => type !== 'integer' || !expected.has('number'));
+  const broken =
+    types.length === 0
+      ? { rule: 'additionalProperties', reason: 'is not a key that the schema allows' }
+      : { rule: 'type', reason: `must be ${types.join(',')}` };
+  return { key: joinKey(prefix, path), prefix, ...broken };
+}
+
+export function rejectKeptValue(key: string): never {
+  rejectRequest(
+    'BAD_REQUEST',
+    `${excerpt(key)} is masked, but has no stored value to keep; fill in its value, or set the key first`,
+  );
 }
 
 function flattenText(text: string, parse: Parser, options: ParseOptions): FlatDocument {

@@ -14,11 +14,11 @@ import {
   checkDocumentSize,
   type DocumentFormat,
   describeOmissions,
-  KEPT_VALUE,
   parseDocumentFormat,
   planDocument,
   readDocument,
 } from '../files/prefix-document.ts';
+import { KEPT_VALUE } from '../files/settings.ts';
 import { clientCommand, printConfirmation, printNote } from '../program/command-context.ts';
 import { type Invocation, MESSAGE_FLAG, messageOf, UsageError } from '../program/command-spec.ts';
 import { printError, quoteIfNeeded } from '../program/output.ts';

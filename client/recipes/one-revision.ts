@@ -26,10 +26,20 @@ function hasLargeValue(writes: readonly TxnOp[]): boolean {
   return writes.some(write => write.op === 'set' && isLargeValue(write.value));
 }
 
-export function checkFitsOneRevision(context: ClientContext, writes: readonly TxnOp[]): void {
+function measure(context: ClientContext, writes: readonly TxnOp[]): { bytes: number; maxBytes: number } {
   const maxBytes = (hasLargeValue(writes) ? LARGE_LIMITS : LIMITS).line - RESERVED_BYTES;
-  const bytes = jsonBytesOf(writes) + writes.length * jsonBytesOf(context.absoluteKey(''));
-  if (bytes <= maxBytes && writes.length <= MAX_WRITES_PER_REVISION) return;
+  return { bytes: jsonBytesOf(writes) + writes.length * jsonBytesOf(context.absoluteKey('')), maxBytes };
+}
+
+export function fitsOneRevision(context: ClientContext, writes: readonly TxnOp[]): boolean {
+  if (writes.length > MAX_WRITES_PER_REVISION) return false;
+  const { bytes, maxBytes } = measure(context, writes);
+  return bytes <= maxBytes;
+}
+
+export function checkFitsOneRevision(context: ClientContext, writes: readonly TxnOp[]): void {
+  if (fitsOneRevision(context, writes)) return;
+  const { bytes, maxBytes } = measure(context, writes);
   const size = `the change has ${writes.length} keys and ${bytes} bytes`;
   const limit = `one revision can have ${MAX_WRITES_PER_REVISION} keys and ${maxBytes} bytes`;
   const message = `${size}, but ${limit}; nothing was written. Change a longer prefix at a time, or exclude some keys`;

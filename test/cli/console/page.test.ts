@@ -3,7 +3,7 @@ import { createRequire } from 'node:module';
 import { expect } from 'chai';
 import type { Browser, Page } from 'playwright-core';
 import { ConsoleServer } from '../../../cli/console/server.ts';
-import { KEPT_VALUE } from '../../../cli/files/prefix-document.ts';
+import { KEPT_VALUE } from '../../../cli/files/settings.ts';
 import type { Client } from '../../../client/client.ts';
 import { CHROMIUM, NO_BROWSER, openBrowser, openPage, stallRequest } from '../../lab/web/browser.ts';
 import { eventually } from '../../shared/cluster.ts';

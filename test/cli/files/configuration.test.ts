@@ -435,13 +435,13 @@ describe(
         expect((await run(...args)).out).to.equal('leased\t/compared/same\ta\ta\n');
       });
 
-      long.it('import batches many keys into few revisions', async () => {
+      long.it('import writes many keys in one revision, and larger changes in several', async () => {
         const before = await revision();
         const lines = Array.from({ length: 1_000 }, (_, n) =>
           JSON.stringify({ key: `/batch/${n % 999}`, value: `${n}` }),
         );
         expect((await pipe(lines.join('\n'), 'import')).out).to.equal('999 keys imported\n');
-        expect((await revision()) - before).to.equal(8);
+        expect((await revision()) - before).to.equal(1);
         expect((await client.get('/batch/0')).value).to.equal('999');
         const largeLines = Array.from({ length: 4 }, (_, n) =>
           JSON.stringify({ key: `/large/${n}`, value: 'x'.repeat(500_000) }),

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { parse as parseYaml } from 'yaml';
-import { documentOf, KEPT_VALUE, planDocument, readDocument } from '../../../cli/files/prefix-document.ts';
-import { parseSettings } from '../../../cli/files/settings.ts';
+import { documentOf, planDocument, readDocument } from '../../../cli/files/prefix-document.ts';
+import { KEPT_VALUE, parseSettings } from '../../../cli/files/settings.ts';
 import type { Client } from '../../../client/client.ts';
 import { Rng } from '../../../sim/core/rng.ts';
 import { ANY_SHAPE } from '../../../src/document/shape.ts';
@@ -151,6 +151,7 @@ describe(
       const failureFor = (text: string) => failureOf<RaftlineError>(planDocument(client, document, text));
       for (const [text, reason] of [
         ['a: [', 'cannot be read as yaml'],
+        [document.text.replace('shown)', 'shown)x'), 'contains a mask'],
         ['# nothing', 'is empty'],
         [document.text.replace('password:', 'secret:'), '"/p/db/secret" is masked'],
         [`${document.text}lock: mine`, '"/p/lock" has a lease'],

@@ -180,12 +180,32 @@ describe(
         }
       });
 
-      long.it('an import that exceeds a quota reports how many keys it wrote', async () => {
+      long.it(
+        'import --prune can replace all keys at the key quota even if that takes several revisions',
+        async () => {
+          const importAsEd = await importerFor('ed', { write: ['/ed/'], limits: { keys: 600 } });
+          const prefix = `/ed/${'p'.repeat(950)}/`;
+          for (const name of ['OLD', 'NEW'])
+            expect(
+              await importAsEd(
+                repeat(600, n => `${name}${n}=1`),
+                '--prefix',
+                prefix,
+                '--prune',
+              ),
+            ).to.include({ status: 0, err: '' });
+          expect(Object.keys(await valuesOf(prefix)).map(key => key.slice(0, 3))).to.deep.equal(
+            Array(600).fill('NEW'),
+          );
+        },
+      );
+
+      long.it('an import in batches that exceeds a quota reports how many keys it wrote', async () => {
         const importAsCy = await importerFor('cy', { write: ['/cy/'], limits: { keys: 200 } });
         const { status, err } = await importAsCy(
-          repeat(300, n => `A${n}=1`),
+          repeat(3_000, n => `A${n}=1`),
           '--prefix',
-          '/cy/',
+          `/cy/${'p'.repeat(400)}/`,
         );
         expect(status).not.to.equal(0);
         expect(err).to.include('stopped after 128 keys imported').and.include('LIMIT_REACHED');

@@ -1,0 +1,191 @@
+/*
+ * The plan of an import. It has the id and the transaction of the client's plans, but reads only the keys that it
+ * writes: the source may not fit in memory, and other keys of the prefix may be busy or unreadable.
+ */
+import { type Client, ClientError, type Entry, type TxnOp, type WriteOptions } from '../../client/client.ts';
+import { diffIdOf, type Replacement } from '../../client/recipes/diff-id.ts';
+import {
+  fitsOneRevision,
+  MAX_WRITES_PER_REVISION,
+  transactionOf,
+} from '../../client/recipes/one-revision.ts';
+import { KEY_OPS } from '../../src/wire/key-ops.ts';
+import { LARGE_LIMITS, LIMITS } from '../../src/wire/limits.ts';
+import { contextOf } from '../changes/selection.ts';
+import { batchesOf } from '../keys/batches.ts';
+
+export interface ImportedKey {
+  readonly key: string;
+  readonly value: string;
+}
+
+/** What an import has done so far. */
+export interface ImportCounts {
+  imported: number;
+  unchanged: number;
+  removed: number;
+}
+
+export interface ImportGoal {
+  readonly keys: AsyncIterable<ImportedKey>;
+  readonly removals: readonly Replacement[];
+  /** Whether the change may be applied only to the values that were read. Otherwise the last writer wins. */
+  readonly isGuarded: boolean;
+  /** The plan updates these, and then calls `onProgress`. */
+  readonly counts: ImportCounts;
+  onProgress(): void;
+}
+
+export class ImportPlan {
+  readonly #client: Client;
+  readonly #goal: ImportGoal;
+  /** The first changes. Reading stops when they no longer fit in one revision. */
+  readonly #head: Replacement[] = [];
+  readonly #unread: AsyncGenerator<Replacement>;
+  #isOneRevision = false;
+
+  static async read(client: Client, goal: ImportGoal): Promise<ImportPlan> {
+    const plan = new ImportPlan(client, goal);
+    plan.#isOneRevision = (await plan.#readHead()) && (await plan.#fits());
+    return plan;
+  }
+
+  private constructor(client: Client, goal: ImportGoal) {
+    this.#client = client;
+    this.#goal = goal;
+    this.#unread = this.#readChanges();
+  }
+
+  get isOneRevision(): boolean {
+    return this.#isOneRevision;
+  }
+
+  /** Unless the plan is one revision, this can be iterated only once. */
+  async *changes(removals = this.#goal.removals): AsyncGenerator<Replacement> {
+    yield* this.#head;
+    yield* this.#unread;
+    yield* removals;
+  }
+
+  /** Only a plan of one revision has an id. */
+  diffId(): Promise<string> {
+    return diffIdOf(contextOf(this.#client), this.#wholeChange, {});
+  }
+
+  async apply(options: WriteOptions): Promise<void> {
+    try {
+      if (this.#isOneRevision) return await this.#commit(this.#wholeChange, options);
+    } catch (error) {
+      // A node also limits the work of a transaction, which only it can tell.
+      if (this.#goal.isGuarded || !hasCode(error, 'TOO_LARGE')) throw error;
+    }
+    const removals = [...this.#goal.removals];
+    for await (const batch of batchesOf(this.changes([]), change => [writeOf(change)])) {
+      try {
+        await this.#commit(batch, options);
+      } catch (error) {
+        if (!hasCode(error, 'LIMIT_REACHED') || removals.length === 0) throw error;
+        // Removals normally come last, but a user who has reached the quota needs to free space now. Quotas are checked
+        // per transaction, so pair each new key with the removal of a stale key in the same transaction.
+        const pairs = batch.map(change => [...removals.splice(-1), change]);
+        for await (const group of batchesOf(pairs, pair => pair.map(change => writeOf(change))))
+          await this.#commit(group.flat(), options);
+      }
+    }
+    for await (const batch of batchesOf(removals, change => [writeOf(change)]))
+      await this.#commit(batch, options);
+  }
+
+  get #wholeChange(): Replacement[] {
+    return [...this.#head, ...this.#goal.removals];
+  }
+
+  /** Resolves with whether it has read all changes. */
+  async #readHead(): Promise<boolean> {
+    for (let chars = 0; chars <= LARGE_LIMITS.line && this.#head.length <= MAX_WRITES_PER_REVISION; ) {
+      const { done, value: change } = await this.#unread.next();
+      if (done) return true;
+      this.#head.push(change);
+      chars += change.key.length + (change.after?.value?.length ?? 0);
+    }
+    return false;
+  }
+
+  async #fits(): Promise<boolean> {
+    const writes = this.#wholeChange.map(change => writeOf(change, this.#goal.isGuarded));
+    if (!fitsOneRevision(contextOf(this.#client), writes)) return false;
+    return (
+      writes.length <= LIMITS.operations || ((await this.#client.status()).level ?? 0) >= KEY_OPS.txn.level
+    );
+  }
+
+  async *#readChanges(): AsyncGenerator<Replacement> {
+    const { keys, counts, onProgress } = this.#goal;
+    for await (const batch of batchesOf(keys, item => [{ op: 'set', ...item }])) {
+      const entries = await readEntries(
+        this.#client,
+        batch.map(({ key }) => key),
+      );
+      for (const [index, { key, value }] of batch.entries()) {
+        const before = entries[index];
+        // A key with a lease must be rewritten even if its value matches, or it would expire.
+        if (before?.value === value && before.lease === undefined) counts.unchanged += 1;
+        else yield { key, before, after: { value } };
+      }
+      onProgress();
+    }
+  }
+
+  /** Stages before 4 have no transactions, so there the keys are written one by one. */
+  async #commit(changes: readonly Replacement[], options: WriteOptions): Promise<void> {
+    const { isGuarded, counts, onProgress } = this.#goal;
+    const writes = changes.map(change => writeOf(change, isGuarded));
+    try {
+      if (writes.length > 0) await this.#client.txn(transactionOf(writes), options);
+    } catch (error) {
+      if (isGuarded || !hasCode(error, 'WRONG_STAGE')) throw error;
+      for (const { op, ...fields } of writes) await this.#client.request(op, { ...fields, ...options });
+    }
+    for (const { after } of changes) counts[after === undefined ? 'removed' : 'imported'] += 1;
+    onProgress();
+  }
+}
+
+/** The removals of the keys with a prefix that the source lacks. Keys with a lease are left alone. */
+export async function findRemovals(
+  client: Client,
+  prefix: string,
+  sourceKeys: ReadonlySet<string>,
+  needsValues: boolean,
+): Promise<Replacement[]> {
+  const removals: Replacement[] = [];
+  for await (const entry of client.list(prefix, { values: true }))
+    if (entry.lease === undefined && !sourceKeys.has(entry.key))
+      removals.push({ key: entry.key, before: needsValues ? entry : undefined, after: undefined });
+  return removals;
+}
+
+/** Reads keys concurrently. Reads that fail because of the rate quota are retried sequentially. */
+export async function readEntries(client: Client, keys: readonly string[]): Promise<(Entry | undefined)[]> {
+  const results = await Promise.allSettled(keys.map(key => client.get(key)));
+  const entries: (Entry | undefined)[] = [];
+  for (const [index, result] of results.entries()) {
+    if (result.status === 'rejected' && !hasCode(result.reason, 'LIMIT_REACHED')) throw result.reason;
+    const entry = result.status === 'fulfilled' ? result.value : await client.get(keys[index] ?? '');
+    entries.push(entry.value === null ? undefined : entry);
+  }
+  return entries;
+}
+
+function writeOf({ key, before, after }: Replacement, isGuarded = false): TxnOp {
+  const guard = isGuarded && {
+    if: before?.mod === undefined ? { absent: true as const } : { mod: before.mod },
+  };
+  return after === undefined
+    ? { op: 'remove', key, ...guard }
+    : { op: 'set', key, value: after.value ?? '', ...guard };
+}
+
+function hasCode(error: unknown, code: string): boolean {
+  return error instanceof ClientError && error.code === code;
+}

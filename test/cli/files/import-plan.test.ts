@@ -1,0 +1,162 @@
+import { expect } from 'chai';
+import { ImportPlan } from '../../../cli/files/import-plan.ts';
+import type { Client } from '../../../client/client.ts';
+import { encodeBinaryValue } from '../../../src/wire/binary-value.ts';
+import { backUpAndRestore, logIn, startHeldAt } from '../../shared/features.ts';
+import { long } from '../../shared/long.ts';
+import { simulated } from '../../shared/simulated.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
+import { allowWarnings } from '../../shared/warnings.ts';
+
+const lines = (count: number, value: string) =>
+  Array.from({ length: count }, (_, index) => `k${index}: ${value}\n`).join('');
+
+describe(
+  'the plan of an import',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest({ nodes: 1 });
+    let client: Client;
+    allowWarnings('attention');
+
+    beforeEach(() => {
+      client = cluster.client();
+    });
+
+    const importText = (text: string, ...flags: string[]) =>
+      cluster.run('import', cluster.write('values.yaml', text), '--prefix', '/p/', '--prune', ...flags);
+    const revision = async () => (await client.get('/p/none')).rev;
+    async function idOf(text: string): Promise<string> {
+      const { status, err } = await importText(text, '--dry-run');
+      const [, id = ''] = /--diff-id ([\da-f]{32})\n$/.exec(err) ?? [];
+      expect([status, id.length], err).to.deep.equal([0, 32]);
+      return id;
+    }
+
+    it('sets and removes more keys than one batch has in one revision', async () => {
+      const { rev } = await client.set('/p/old', '');
+      expect(await importText(lines(130, 'a'))).to.include({ out: '130 keys imported, 1 key removed\n' });
+      expect(await revision()).to.equal(rev + 1);
+    });
+
+    long.it('a change that exceeds one revision has no id, and is written in batches', async () => {
+      const text = `k: &large ${'x'.repeat(400_000)}\n${lines(3, '*large')}`;
+      const dryRun = await importText(text, '--dry-run', '--json');
+      expect([dryRun.status, dryRun.out.split('\n').length]).to.deep.equal([0, 5]);
+      expect(dryRun.err).to.include('has no diff id');
+      expect(await importText(text, '--diff-id', 'abc')).to.include({ status: 2 });
+      expect(await revision()).to.equal(0);
+      expect(await importText(text)).to.include({ out: '4 keys imported\n' });
+      expect(await importText(text.replace('k2: *large', 'k2: small'), '--dry-run'))
+        .to.have.property('err')
+        .that.includes('--diff-id');
+      expect(await revision()).to.equal(2);
+    });
+
+    long.it('a cluster that cannot nest transactions gets batches', async () => {
+      client = await startHeldAt(cluster, '0.2.0');
+      const before = await revision();
+      expect(await importText(lines(130, 'a'))).to.include({ status: 0 });
+      expect(await revision()).to.equal(before + 2);
+    });
+
+    it('--diff-id applies the reviewed diff, and none that an edit of the file or the prefix has altered', async () => {
+      await client.set('/p/лого', 'old');
+      const text = 'лого: !!binary /w==\n';
+      const id = await idOf(text);
+      expect(await importText(`${text}more: 1`, '--diff-id', id)).to.include({ status: 1 });
+      await client.set('/p/extra', '1');
+      expect(await importText(text, '--diff-id', id)).to.include({ status: 1 });
+      expect(await client.get('/p/лого')).to.include({ value: 'old' });
+      await client.set('/p/extra', '1', { ttl: 600 });
+      expect(await importText(text, '--diff-id', id)).to.include({ status: 0, out: '1 key imported\n' });
+      expect(await client.get('/p/лого')).to.include({ value: encodeBinaryValue(Buffer.of(0xff)) });
+    });
+
+    it('a write between reading and committing fails only an import that was reviewed', async () => {
+      async function applyAfterWrite(isGuarded: boolean): Promise<unknown> {
+        async function* keys() {
+          yield { key: '/p/a', value: 'mine' };
+        }
+        const counts = { imported: 0, unchanged: 0, removed: 0 };
+        const plan = await ImportPlan.read(client, {
+          keys: keys(),
+          removals: [],
+          isGuarded,
+          counts,
+          onProgress() {},
+        });
+        await client.set('/p/a', 'theirs');
+        const code = await plan.apply({}).catch(error => error.code);
+        return [code, (await client.get('/p/a')).value];
+      }
+      for (const _ of ['a new key', 'an existing key'])
+        expect(await applyAfterWrite(true)).to.deep.equal(['CONFLICT', 'theirs']);
+      expect(await applyAfterWrite(false)).to.deep.equal([undefined, 'mine']);
+    });
+
+    long.it('a user who may only read gets the id, which a writer applies', async () => {
+      await client.set('/p/a', '1');
+      await logIn(cluster, { read: ['/p/'] });
+      const id = await idOf('a: 2');
+      cluster.env.RAFTLINE_USER = 'root';
+      expect(await importText('a: 2', '--diff-id', id)).to.include({ status: 0 });
+    });
+
+    long.it('an import that exceeds a quota writes no key', async () => {
+      client = await logIn(cluster, { write: ['/p/'], limits: { keys: 200 } });
+      const before = await revision();
+      expect(await importText(lines(300, 'a'))).to.include({ status: 4 });
+      expect(await revision()).to.equal(before);
+    });
+
+    it('a masked value keeps the stored one, and is rejected if there is none', async () => {
+      const text = 'password: (sensitive, not shown)\nsize: 1\n';
+      expect((await importText(text)).err).to.include('"/p/password" is masked');
+      await client.set('/p/password', 'hunter2');
+      expect(await importText(text)).to.include({ out: '1 key imported, 1 key unchanged\n' });
+      expect(await client.get('/p/password')).to.include({ value: 'hunter2' });
+    });
+
+    long.it(
+      'importing an exported document changes nothing, also after a restore and with auth',
+      async () => {
+        await client.setPolicy('/p/', { sensitive: ['*/password'] });
+        const values = {
+          ...{
+            db: '{"password":"hunter2"}',
+            'db/host': 'x',
+            cache: '{ "ttl": 1 }',
+            flag: 'on',
+            'flag/why': '',
+          },
+          ...{
+            none: 'null',
+            empty: '{}',
+            'dir/': '1.10',
+            'a//b': '[1, 2]',
+            logo: encodeBinaryValue(Buffer.of(0xff)),
+          },
+        };
+        for (const [path, value] of Object.entries(values)) await client.set(`/p/${path}`, value);
+        const id = await idOf('flag: off');
+        client = await backUpAndRestore(cluster);
+        expect(await idOf('flag: off')).to.equal(id);
+        await client.set('/p/db', values.db);
+        expect(await idOf('flag: off'), 'the id covers the revision of a secret').not.to.equal(id);
+        await client.set('/p/lock', 'me', { ttl: 600 });
+        client = await logIn(cluster, { write: ['/p/'], limits: { keys: 1 } });
+        for (const format of ['yaml', 'json']) {
+          const { out } = await cluster.run('export', '/p', '--format', format);
+          expect(out).not.to.include('hunter2');
+          expect(await importText(out, '--format', format)).to.include({
+            out: '0 keys imported, 10 keys unchanged\n',
+          });
+          cluster.env.VISUAL = `sh ${cluster.write('editor.sh', 'echo >> "$1"')}`;
+          expect(await cluster.run('edit', '/p', '--format', format)).to.include({
+            out: '/p/ is unchanged\n',
+          });
+        }
+      },
+    );
+  }),
+);
