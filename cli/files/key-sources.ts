@@ -1,4 +1,6 @@
+import { isUtf8 } from 'node:buffer';
 import { statSync } from 'node:fs';
+import { Readable } from 'node:stream';
 import { gunzipIfNeeded } from '../../src/disk/backup-file.ts';
 import type { Misfit } from '../../src/document/flatten.ts';
 import type { Shape } from '../../src/document/shape.ts';
@@ -20,6 +22,7 @@ import {
   MAX_SETTINGS_CHARS,
   parseSettings,
   type SettingFormat,
+  settingFormatsOf,
   violationOf,
 } from './settings.ts';
 
@@ -95,7 +98,10 @@ async function fileSource(from: string, input: RepeatableInput, options: SourceO
   const name = from === '-' ? 'standard input' : from;
   const bytes = () => decompress(input, name);
   const warnings = new Set<string>();
-  const text = () => decodeText(bytes(), name);
+  const isProperties = (options.format ?? settingFormatsOf(from)[0]) === 'properties';
+  const latin1 = isProperties ? await readIfLatin1(bytes()) : undefined;
+  if (latin1 !== undefined) warnings.add('it is not UTF-8, so it is read as ISO 8859-1, as in Java');
+  const text = () => (latin1 === undefined ? decodeText(bytes(), name) : Readable.from([latin1]));
   const layout = await detectLayout(from, options.format, text);
   const isSettings = layout.kind === 'settings';
   if (!isSettings && options.documents !== undefined)
@@ -185,6 +191,18 @@ async function readSettings(
     }
   }
   throw primaryError;
+}
+
+/** The text of a file that is not UTF-8, in the traditional encoding of properties files. */
+async function readIfLatin1(chunks: AsyncIterable<Buffer>): Promise<string | undefined> {
+  let text = '';
+  for await (const chunk of chunks) {
+    text += chunk.toString('latin1');
+    if (text.length > MAX_SETTINGS_CHARS) return undefined;
+  }
+  // These suggest UTF-16, a Windows code page, or UTF-8 with a few bad bytes.
+  const isOtherEncoding = /^\xef\xbb\xbf|[\0\x80-\x9f]|[\xc2\xc3][\xa0-\xbf]/.test(text);
+  return isOtherEncoding || isUtf8(Buffer.from(text, 'latin1')) ? undefined : text;
 }
 
 async function isEmpty(chunks: AsyncIterable<Buffer>): Promise<boolean> {

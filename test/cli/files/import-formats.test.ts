@@ -14,7 +14,10 @@ describe('detecting and reading the input of import', () => {
 
   async function read(name: string, content: string | object, format?: Format) {
     const file = join(directory, name);
-    writeFileSync(file, typeof content === 'string' ? content : JSON.stringify(content));
+    writeFileSync(
+      file,
+      typeof content === 'string' || Buffer.isBuffer(content) ? content : JSON.stringify(content),
+    );
     const source = await openSource(file, { prefix: '', format, documents: undefined });
     const keys: Record<string, string | undefined> = {};
     for await (const { key, value } of source.read()) keys[key] = value;
@@ -27,6 +30,17 @@ describe('detecting and reading the input of import', () => {
       () => 'accepted',
       error => error.message,
     );
+
+  it('a properties file that is not UTF-8 is read as Latin-1, unless it looks like another encoding', async () => {
+    const latin1 = Buffer.from('greeting=Grüße', 'latin1');
+    const { keys, warnings } = await read('a.properties', latin1);
+    expect([keys, warnings.includes('ISO 8859-1')]).to.deep.equal([{ greeting: 'Grüße' }, true]);
+    for (const content of ['greeting=Grüße', Buffer.from('\ufeffgreeting=Grüße', 'utf16le')])
+      expect(await read('a.properties', content)).to.deep.equal({ keys, warnings: '' });
+    for (const bytes of [Buffer.from('price=\x80', 'latin1'), Buffer.concat([Buffer.from('a=ü\n'), latin1])])
+      expect(await rejectionOf('a.properties', bytes)).to.include('not UTF-8');
+    expect(await rejectionOf('a.env', latin1)).to.include('not UTF-8');
+  });
 
   it('JSON with comments is recognised, whatever the comments contain', async () => {
     for (const text of ['// shop\n{"a":1}', '/* shop */{"a":1}', '{ // 5" }\n"a":1,}', '{"a":1} // {"b":2}'])
