@@ -1,45 +1,80 @@
+import { execFile } from 'node:child_process';
 import { readFileSync } from 'node:fs';
+import { promisify } from 'node:util';
 import { expect } from 'chai';
 import { splitWords } from '../../cli/program/split-words.ts';
 import { long } from '../shared/long.ts';
+import { PROGRAM } from '../shared/program.ts';
 import { simulated } from '../shared/simulated.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
 
 const guide = readFileSync(new URL('../../../docs/guides/safe-changes.md', import.meta.url), 'utf8');
-const blocksOf = (text: string, language: string) =>
-  [...text.matchAll(new RegExp(`^\`\`\`${language}\\n([\\s\\S]*?)^\`\`\`$`, 'gm'))].map(
-    ([, block = '']) => block,
-  );
+
+function blocksOf(text: string): { language: string; content: string }[] {
+  return [...text.matchAll(/^```(\w+)\n([\s\S]*?)^```$/gm)].map(([, language = '', content = '']) => ({
+    language,
+    content,
+  }));
+}
+
+/** Saves the files that a part of the guide shows, and runs its commands, in the order of the text. */
+async function follow(cluster: TestCluster, part: string): Promise<void> {
+  expect(part).to.include('$ raftline');
+  for (const { language, content } of blocksOf(part)) {
+    if (language === 'yaml') cluster.write('values.yaml', content);
+    if (language === 'json') cluster.write('values.schema.json', content);
+    for (const step of content.split(/^\$ raftline /m).slice(1)) {
+      const [command = '', ...expected] = step.split('\n');
+      const args = splitWords(command).map(word => (word.startsWith('values.') ? cluster.path(word) : word));
+      const { out, err } = await cluster.run(...args);
+      expect((out + err).replace(/127\.0\.0\.1:\d+/, '127.0.0.1:7001'), command).to.equal(
+        expected.join('\n'),
+      );
+    }
+  }
+}
+
+long.describe('the scripts in the guide to safe changes', () => {
+  const cluster = TestCluster.forEachTest({ nodes: 1 });
+
+  it('the CI job promotes the diff that the pull request has, and no other', async function () {
+    this.timeout(120_000);
+    await follow(cluster, guide.split('## Promote')[0] ?? '');
+    const [propose, deploy] = blocksOf(guide).filter(({ language }) => language === 'sh');
+    const run = (script = '') =>
+      promisify(execFile)(
+        'sh',
+        ['-c', `git() { :; }; raftline() { "${process.execPath}" "${PROGRAM}" "$@"; }; ${script}`],
+        {
+          cwd: cluster.temporaryDirectory,
+          env: { ...process.env, RAFTLINE_ADDRESS: cluster.address('n1') },
+        },
+      ).then(
+        () => 'passed',
+        () => 'failed',
+      );
+    const client = cluster.client();
+    expect(await run(propose?.content)).to.equal('passed');
+    for (const [staged, outcome, promoted] of [
+      ['30', 'failed', null],
+      ['20', 'passed', '20'],
+    ] as const) {
+      await client.set('/staging/pageSize', staged);
+      expect(await run(deploy?.content)).to.equal(outcome);
+      expect(await client.get('/production/pageSize')).to.include({ value: promoted });
+    }
+  });
+});
 
 long.describe(
   'the guide to safe changes',
   simulated(() => {
     const cluster = TestCluster.forEachTest({ nodes: 3 });
 
-    async function runCommands(part: string): Promise<void> {
-      const steps = blocksOf(part, 'console')
-        .join('')
-        .split(/^\$ raftline /m)
-        .slice(1);
-      expect(steps).not.to.deep.equal([]);
-      for (const step of steps) {
-        const [command = '', ...expected] = step.split('\n');
-        const args = splitWords(command).map(word =>
-          /\.(yaml|json)$/.test(word) ? cluster.path(word) : word,
-        );
-        const { out, err } = await cluster.run(...args);
-        expect((out + err).replace(/127\.0\.0\.1:\d+/, '127.0.0.1:7001'), command).to.equal(
-          expected.join('\n'),
-        );
-      }
-    }
-
     it('its commands print what it shows, with a rollback after 100,000 writes and a leader kill', async function () {
       this.timeout(600_000);
-      cluster.write('shop.yaml', blocksOf(guide, 'yaml').join(''));
-      cluster.write('schema.json', blocksOf(guide, 'json').join(''));
       const [before = '', after = ''] = guide.split('## Roll back');
-      await runCommands(before);
+      await follow(cluster, before);
       const client = cluster.client();
       await Promise.all(
         Array.from({ length: 200 }, async (_, worker) => {
@@ -50,7 +85,7 @@ long.describe(
       await client.close();
       cluster.node(await cluster.leader()).kill();
       await cluster.leader();
-      await runCommands(after);
+      await follow(cluster, after);
     });
   }),
 );
