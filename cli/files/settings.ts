@@ -6,7 +6,13 @@ import type { Violation } from '../../src/wire/policy-ops.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import { joinKey } from '../keys/prefix.ts';
 import { formatCount, quoteIfNeeded } from '../program/output.ts';
-import { type ConfigDocument, type ParseOptions, type Parser, SettingsError } from './formats/tree.ts';
+import {
+  type ConfigDocument,
+  InvisibleCharacterError,
+  type ParseOptions,
+  type Parser,
+  SettingsError,
+} from './formats/tree.ts';
 
 /*
  * Flattens a configuration file into names and string values. The parsers in `formats` are loaded on demand, and
@@ -113,7 +119,7 @@ function parseText(text: string, parse: Parser, options: ParseOptions): ConfigDo
     return parse(text, options);
   } catch (error) {
     // The parsers do not point out invisible characters.
-    const needsHint = error instanceof SettingsError && !error.message.includes('invisible');
+    const needsHint = error instanceof SettingsError && !(error instanceof InvisibleCharacterError);
     const cause = needsHint ? findInvisibleCharacter(text) : undefined;
     throw cause === undefined ? error : new SettingsError(`${(error as Error).message}; ${cause}`);
   }

@@ -1,5 +1,6 @@
 import type { Entry } from '../kv/keyspace.ts';
 import { entryBytes, OBJECT_BYTES, stringBytes } from '../memory/sizes.ts';
+import { BrokenInvariantError } from '../raft/invariant-error.ts';
 
 /** The change of one key in a revision. */
 export interface KeyEvent {
@@ -302,7 +303,7 @@ export class History {
 
   #chunkOf(rev: number): HistoryChunk {
     const chunk = this.#chunks[Math.floor((rev - this.#firstRev) / REVISIONS_PER_CHUNK)];
-    if (chunk === undefined) throw new Error(`broken invariant: revision ${rev} is not in the history`);
+    if (chunk === undefined) throw new BrokenInvariantError(`revision ${rev} is not in the history`);
     return chunk;
   }
 

@@ -29,6 +29,8 @@ export type Parser = (text: string, options: ParseOptions) => ConfigDocument[];
 /** A file that cannot be converted to settings. The message says where and why, and what to do. */
 export class SettingsError extends Error {}
 
+export class InvisibleCharacterError extends SettingsError {}
+
 /** Copying from a web page or joining files leaves these characters, which parsers do not treat as white space. */
 const INVISIBLE_AT_EDGE = /^(?! )[\p{Zs}\u200b\u2060\ufeff]|(?! )[\p{Zs}\u200b\u2060\ufeff]$/u;
 
@@ -45,5 +47,6 @@ export function rejectDuplicate(line: number, name: string): never {
 }
 
 export function rejectInvisibleSpace(line: number): never {
-  rejectLine(line, 'has an invisible character in place of a space or next to a name; retype it');
+  const reason = 'has an invisible character in place of a space or next to a name; retype it';
+  throw new InvisibleCharacterError(`line ${line} ${reason}`);
 }
