@@ -58,8 +58,8 @@ None of this erases a value from the recent history, or from backups.
 The schema is a JSON Schema of draft 4 to 2020-12 for the document that the keys below PREFIX form. A write must meet the schemas of
 all policies above its key. Stored keys that violate a new schema are reported and left unchanged, and the exit status is still 0.
 
---sensitive replaces the list of globs. It only masks values on display, and is not encryption. Globs match key names, not
-the fields of a JSON value: db/password also masks the whole key db, but */password does not.
+--sensitive replaces the list of globs. It only masks values on display, and is not encryption. Globs also match the members
+of a JSON object, and then mask the whole value: */password masks the key db while it holds {"password":"x"}.
 
   raftline policy set /production/ --keep-versions 50
   raftline policy set /production/ --schema schema.json

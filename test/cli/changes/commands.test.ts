@@ -190,10 +190,12 @@ describe(
       await client.setPolicy('/prod/', { sensitive: ['*/password'] });
       const rev = String(await setAll({ '/prod/db': '{"password":"secret"}' }));
       await setAll({ '/prod/db': '{"host":"h"}' });
+      const file = cluster.write('app.json', '{"db":"{\\"password\\":\\"secret\\"}"}');
       for (const args of [
         ['diff', '/prod/', '--rev', rev],
         ['history', '/prod/db', '--json'],
         ['changes', '/prod/'],
+        ['import', file, '--prefix', '/prod/', '--compare'],
       ])
         expect((await run(...args)).out, args[0])
           .to.include('(sensitive)')
