@@ -228,13 +228,15 @@ export class Model {
   #applyAtomically(write: WriteRequest, login: Login): ExpectedReply {
     const lastLease = this.#lastLease;
     const leases = new Set(this.leases.keys());
+    const isDryRun = write.op === 'txn' && write.dryRun === true;
     const reply = replyOf(() => {
       const fields = this.#execute(write, login);
+      if (isDryRun) return { rev: this.rev, ...fields };
       if (this.keys.hasUncommitted) this.#commitKeys('message' in write ? write.message : undefined);
       this.#removeEmptyImplicitLeases();
       return { rev: this.rev, ...fields };
     });
-    if (reply.code === undefined) return reply;
+    if (reply.code === undefined && !isDryRun) return reply;
     this.keys.rollback();
     this.#lastLease = lastLease;
     for (const id of this.leases.keys()) if (!leases.has(id)) this.leases.delete(id);

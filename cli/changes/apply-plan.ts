@@ -1,4 +1,4 @@
-import type { PlanOptions, ReviewablePlan } from '../../client/client.ts';
+import { ClientError, type PlanOptions, type ReviewablePlan } from '../../client/client.ts';
 import { baseOf } from '../../client/recipes/key-selection.ts';
 import { containsName } from '../keys/prefix.ts';
 import {
@@ -33,7 +33,7 @@ A key that matches --exclude is neither written nor removed, and may change mean
 for any characters, including slashes, and a pattern also covers the keys below it. A JSON value is left alone as a whole if an
 excluded member of it would change. That causes a warning, as does a pattern that matches nothing.
 
---dry-run also checks schemas, and prints the id of the diff on standard error. With --diff-id, nothing is written and the
+--dry-run also checks schemas and quotas, and prints the id of the diff on standard error. With --diff-id, nothing is written and the
 exit status is 1 unless the diff still has that id. The id does not reveal sensitive values.`;
 
 export function planOptionsOf(
@@ -82,6 +82,7 @@ export async function applyPlan(
     printNote(invocation, `${command}: to change the other keys, leave these out with --exclude`);
     return status;
   }
+  if (isDryRun) await checkIfPermitted(command, invocation, plan, options);
   if (plan.differences.length === 0)
     await printConfirmation(invocation, `${quoteIfNeeded(target)} is up to date, and nothing was written`);
   else if (isDryRun) await printConfirmation(invocation, `${summary} (dry run: nothing was written)`);
@@ -109,6 +110,21 @@ function warningsOf(
         `${quoteIfNeeded(target + path)} is left alone as a whole, because an excluded member of its JSON value would change`,
     ),
   ];
+}
+
+/** A reviewer may be allowed only to read. */
+async function checkIfPermitted(
+  command: string,
+  invocation: Invocation,
+  plan: ReviewablePlan,
+  options: PlanOptions,
+): Promise<void> {
+  try {
+    await plan.check(options);
+  } catch (error) {
+    if (!(error instanceof ClientError) || error.code !== 'DENIED') throw error;
+    printNote(invocation, `${command}: warning: this user cannot apply the diff: ${error.message}`);
+  }
 }
 
 /** Scripts are not asked, unless the target is a prefix such as `/`, which may come from an unset variable. */

@@ -42,6 +42,11 @@ export interface ReviewablePlan extends PromotePlan {
    * change, so the id can carry an approval to another process.
    */
   diffId(options?: CallOptions): Promise<string>;
+  /**
+   * Rejects as `apply` would because of a permission, a schema or a quota, but writes nothing. Below feature level 9
+   * it checks nothing.
+   */
+  check(options?: CallOptions): Promise<void>;
 }
 
 export interface ApplyOptions extends CallOptions {
@@ -164,7 +169,7 @@ function actionsOf(
   { base, rev }: KeyState,
   replacements: readonly Replacement[],
   guard: TargetGuard,
-): Pick<ReviewablePlan, 'diffId' | 'apply'> {
+): Pick<ReviewablePlan, 'diffId' | 'check' | 'apply'> {
   const unguardedWrites = replacements.map(({ key, after }) =>
     after === undefined
       ? { op: 'remove' as const, key }
@@ -181,6 +186,12 @@ function actionsOf(
     });
   return {
     diffId: (options = {}) => diffIdOf(context, replacements, options),
+    async check(options = {}) {
+      if (writes.length === 0) return;
+      const { level = 0 } = await context.request('status', {}, options);
+      if (level >= FEATURE_LEVEL.dryRuns)
+        await send({ ...transactionOf(unguardedWrites), dryRun: true }, options);
+    },
     async apply({ message, ...options } = {}) {
       if (writes.length === 0) return { rev };
       let key = guard.isComplete ? undefined : await guard.findChangedKey(options);

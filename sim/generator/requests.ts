@@ -58,6 +58,7 @@ export class RequestGenerator {
           .writes()
           .map(([weight, make]) => [3 * weight, () => ({ ...make(), ...this.#policies.message() })] as const),
         [24, () => ({ ...keys.txn(), ...this.#policies.message() })],
+        [1, () => ({ ...keys.txn(), dryRun: rng.chance(0.9) })],
         [0.5, () => keys.deepestTxn()],
         [0.5, () => ({ ...keys.set(), large: true })],
         [0.2, () => ({ ...keys.deepestTxn(1, rng.pick([8, 50, 129])), large: true })],

@@ -53,7 +53,7 @@ interface TxnPlan {
 /**
  * Runs `then` if all conditions hold, and `else` otherwise. Each operation sees the effects of those before it, and all
  * writes share one revision. Everything is rolled back if an operation fails, the results exceed the reply size limit,
- * or the work limit or a quota is exceeded.
+ * or the work limit or a quota is exceeded. A dry run is always rolled back.
  */
 export function* transact(
   store: Store,
@@ -74,6 +74,7 @@ export function* transact(
     yield* rollBack(store, lastId);
     return outcome;
   }
+  if (request.dryRun) yield* rollBack(store, lastId);
   const rev = store.hasChanged ? yield* store.commitInSteps() : store.rev;
   return { ok: true, rev, succeeded: plan.succeeded, results: outcome };
 }

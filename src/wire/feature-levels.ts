@@ -57,4 +57,6 @@ export const FEATURE_LEVEL = {
   unkeptLeasedKeys: 9,
   /** A forwarded renewal can overtake the other requests of its node. */
   overtakingRenewals: 9,
+  /** A `txn` with `dryRun` is checked like any other, and then rolled back. */
+  dryRuns: 9,
 } as const;

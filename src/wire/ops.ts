@@ -133,7 +133,7 @@ export const OPS = {
     writesValue: true,
     needsTime: false,
     about:
-      'txn then [if, else, message, large]: atomically executes the operations in then if all conditions hold, and those in else otherwise',
+      'txn then [if, else, message, large, dryRun]: atomically executes the operations in then if all conditions hold, and those in else otherwise',
     example:
       '{"op":"txn","if":{"key":"/app/db","exists":true},"then":[{"op":"set","key":"/app/ready","value":"yes"}]}',
     // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
@@ -143,6 +143,7 @@ export const OPS = {
       else: fromLevel(1, keyOps),
       message: writeMessage,
       large: fromLevel(8, flag),
+      dryRun: fromLevel(9, flag),
       ...SESSION_FIELDS,
     },
   },

@@ -100,7 +100,7 @@ describe(
       const rollback = ['rollback', '/p', '--rev', String((await client.set('/p/a', '1')).rev)];
       await client.set('/p/big', 'b'.repeat(100));
       await client.set('/p/a', '2');
-      for (const flag of ['--yes']) {
+      for (const flag of ['--dry-run', '--yes']) {
         const { status, err } = await cluster.run(...rollback, flag);
         expect(status, flag).to.equal(4);
         expect(err).to.include('exclude keys such as /p/big').and.not.include('purge');
