@@ -256,7 +256,7 @@ export interface PlanPreview {
   /** The number of keys that are left alone because they have a lease. */
   readonly leasedKeys: number;
   readonly warnings: readonly string[];
-  /** Why a schema would reject the change. */
+  /** Why the cluster would reject the change: a schema, a permission or a quota. */
   readonly rejections: readonly string[];
 }
 

@@ -6,7 +6,7 @@ import {
   type ReviewablePlan,
   type Violation,
 } from '../../client/client.ts';
-import { rejectRequest } from '../../src/wire/errors.ts';
+import { RaftlineError, rejectRequest } from '../../src/wire/errors.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 import { findViolations } from '../changes/violations.ts';
 import { formatCount } from '../program/output.ts';
@@ -104,7 +104,15 @@ export class PendingPlans {
     const writes = plan.differences.map(({ path, after }) => ({ key: target + path, value: after }));
     const found = [...(located.violations ?? []), ...(await findViolations(client, () => writes))];
     const violations = [...new Map(found.map(violation => [JSON.stringify(violation), violation])).values()];
-    return describeViolations(client, violations, maskedWrites);
+    if (violations.length > 0) return describeViolations(client, violations, maskedWrites);
+    // The dry run finds what a permission or a quota would stop.
+    try {
+      await plan.check().catch(error => rethrowMasked(client, error, maskedWrites));
+      return [];
+    } catch (error) {
+      if (error instanceof RaftlineError && !error.retry) return [error.message];
+      throw error;
+    }
   }
 }
 

@@ -429,10 +429,12 @@ describe(
         expect((await call('rules', { key: '/other/db' })).descriptions).to.deep.equal([]);
       });
 
-      it('a change is rejected as a whole if a permission is missing or a quota would be exceeded', async () => {
+      it('a review names a missing permission or an exceeded quota, and the change is then rejected', async () => {
         const denied = await planEdit('/shared/', () => 'a: 9');
+        expect(denied.rejections).to.have.length(1);
         expect(await failureOf(apply(denied))).to.include({ code: 'DENIED' });
         const tooMany = await planPromote('/shared/', '/own/');
+        expect(tooMany.rejections.join()).to.contain('quota of user app');
         expect(await failureOf(apply(tooMany))).to.include({ code: 'LIMIT_REACHED' });
         await apply(await planPromote('/shared/', '/own/', 'c'));
         expect(await storedIn('/own/')).to.deep.equal({ a: '1', b: '2' });
