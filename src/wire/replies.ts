@@ -12,8 +12,12 @@ import type { ListedPolicy, Violation } from './policy-ops.ts';
 import type { Success } from './reply.ts';
 import type { MemberStatus, Role, Status } from './status.ts';
 
-/** The reply to a successful request. This does not compile while an operation is missing from `Replies`. */
-export type ReplyOf<Op extends OpName, Id extends LeaseId = LeaseId> = Replies<Id>[Op];
+/** The reply to a successful request. */
+export type ReplyOf<Op extends OpName, Id extends LeaseId = LeaseId> = (Replies<Id> & Record<Untyped, Success>)[Op];
+
+/** An operation without a reply type is one compile error here, instead of one wherever a reply is used. */
+type Untyped = Exclude<OpName, keyof Replies<LeaseId>>;
+true satisfies [Untyped] extends [never] ? true : `add ${Untyped} to Replies`;
 
 interface Replies<Id extends LeaseId> {
   help: HelpReply;
