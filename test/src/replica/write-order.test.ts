@@ -16,6 +16,7 @@ function setUp() {
     state,
     clock: { now: () => 0 },
     ledger,
+    store: { level: 0 },
     memory: new Headroom(ledger),
     leaderTimeout: 1_000,
     storage: { isFull: false },
