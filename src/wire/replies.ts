@@ -13,7 +13,8 @@ import type { Success } from './reply.ts';
 import type { MemberStatus, Role, Status } from './status.ts';
 
 /** The reply to a successful request. */
-export type ReplyOf<Op extends OpName, Id extends LeaseId = LeaseId> = (Replies<Id> & Record<Untyped, Success>)[Op];
+export type ReplyOf<Op extends OpName, Id extends LeaseId = LeaseId> = (Replies<Id> &
+  Record<Untyped, Success>)[Op];
 
 /** An operation without a reply type is one compile error here, instead of one wherever a reply is used. */
 type Untyped = Exclude<OpName, keyof Replies<LeaseId>>;
