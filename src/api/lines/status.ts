@@ -71,7 +71,7 @@ export function handleNodeRequest(request: Request, status: NodeStatus, server: 
       const { connections, uptime } = server;
       const header = { ok: true, rev, node, address, version: VERSION } as const;
       const notices = [...details.notices, ...(server.notices ?? [])];
-      const problems = { notices: undefined, notice: formatNotices(notices) };
+      const problems = { notices: notices.length > 0 ? notices : undefined, notice: formatNotices(notices) };
       return { ...header, ...details, ...problems, keys, bytes, connections, watches, uptime, members };
     }
     case 'members':

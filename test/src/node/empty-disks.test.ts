@@ -5,6 +5,7 @@ import { expect } from 'chai';
 import { connect } from '../../../client/client.ts';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { BOOTSTRAP_DELAY_MS } from '../../../src/node/options.ts';
+import { messageTypeOf, toMessage } from '../../../src/wire/grpc.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually, startCluster } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
@@ -54,6 +55,9 @@ describe(
       expect((await cluster.request('n2', { op: 'get', key: '/app/db' })).error?.code).to.equal(
         'NOT_INITIALISED',
       );
+      const { notices, notice } = await cluster.status('n2');
+      expect(notices).to.deep.equal([{ code: 'lost-data', severity: 'error', message: notice }]);
+      expect(toMessage(messageTypeOf('StatusReply'), { notices }), 'over gRPC').to.deep.include({ notices });
       expect((await runStatusCommand('n2')).status).to.equal(1);
       await start('n1');
       expect((await cluster.request('n1', { op: 'get', key: '/app/db', read: 'stale' })).value).to.equal(
