@@ -129,7 +129,7 @@ describe(
 
     it('a disk error during a handshake is fatal', () => {
       bootstrap();
-      disk.failures.set('open node.json', 'EIO');
+      disk.failures.set('open node.json.tmp', 'EIO');
       expect(() => sendHandshake(node.status.cluster ?? '')).to.throw('EIO');
     });
   }),
