@@ -173,7 +173,9 @@ describe('health is derived from progress', () => {
         expect(cluster.stalls.n1).to.include('commit');
       }
       for (const { disk } of nodes) disk.syncLatencyUs = latency;
-      cluster.driver.elapse(20_000);
+      // A sync that has begun keeps its duration, which is exponentially distributed.
+      const isRecovered = () => Object.keys(cluster.stalls).length === 0;
+      cluster.driver.waitUntil(isRecovered, 'the last slow sync ends', 20 * 8_000);
     });
   });
 
