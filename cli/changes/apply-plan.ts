@@ -113,10 +113,10 @@ function warningsOf(
 }
 
 /** A reviewer may be allowed only to read. */
-async function checkIfPermitted(
+export async function checkIfPermitted(
   command: string,
   invocation: Invocation,
-  plan: ReviewablePlan,
+  plan: Pick<ReviewablePlan, 'check'>,
   options: PlanOptions,
 ): Promise<void> {
   try {

@@ -5,6 +5,7 @@
 import { type Client, ClientError, type Entry, type TxnOp, type WriteOptions } from '../../client/client.ts';
 import { diffIdOf, type Replacement } from '../../client/recipes/diff-id.ts';
 import {
+  dryRun,
   fitsOneRevision,
   MAX_WRITES_PER_REVISION,
   transactionOf,
@@ -70,6 +71,21 @@ export class ImportPlan {
   /** Only a plan of one revision has an id. */
   diffId(): Promise<string> {
     return diffIdOf(contextOf(this.#client), this.#wholeChange, {});
+  }
+
+  /** Rejects if a quota or a permission would stop the change. Only a plan of one revision can be checked. */
+  async check(): Promise<void> {
+    if (!this.#isOneRevision) return;
+    try {
+      await dryRun(
+        contextOf(this.#client),
+        this.#wholeChange.map(change => writeOf(change)),
+        {},
+      );
+    } catch (error) {
+      // `apply` writes such a change in batches.
+      if (!hasCode(error, 'TOO_LARGE')) throw error;
+    }
   }
 
   async apply(options: WriteOptions): Promise<void> {

@@ -5,6 +5,7 @@ import { RaftlineError } from '../../src/wire/errors.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { isLargeValue } from '../../src/wire/fields.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
+import { checkIfPermitted } from '../changes/apply-plan.ts';
 import { shapeOfPrefix, standardPolicies } from '../changes/schemas.ts';
 import { loadMasking, MASK, REVEAL_FLAG } from '../changes/sensitive.ts';
 import { findViolations, rejectViolations } from '../changes/violations.ts';
@@ -396,6 +397,7 @@ async function previewPlan(
     if (count === 0) await printConfirmation(invocation, `${formatCount(total, 'key')} compared: equal`);
     return count === 0 ? 0 : 1;
   }
+  await checkIfPermitted('import', invocation, plan, {});
   await printConfirmation(
     invocation,
     `${formatCount(count, 'key')} would change (dry run: nothing was written)`,

@@ -13,7 +13,7 @@ import { diffIdOf, type Replacement } from './diff-id.ts';
 import { Exclusion } from './exclusion.ts';
 import { baseOf, type KeySelection, resolveScopes } from './key-selection.ts';
 import { type KeyState, readPastState, readState } from './key-state.ts';
-import { checkFitsOneRevision, transactionOf } from './one-revision.ts';
+import { checkFitsOneRevision, dryRun, transactionOf } from './one-revision.ts';
 import { TargetGuard } from './target-guard.ts';
 
 /** The writes that make a target equal to another state. Nothing is written until `apply` is called. */
@@ -180,24 +180,20 @@ function actionsOf(
     return condition === undefined ? write : { ...write, if: [condition] };
   });
   checkFitsOneRevision(context, writes);
-  const send = (fields: object, options: CallOptions) =>
-    context.request('txn', { ...fields }, options).catch((error: unknown) => {
-      throw explainRefusal(error, replacements);
-    });
+  const explain = (error: unknown): never => {
+    throw explainRefusal(error, replacements);
+  };
   return {
     diffId: (options = {}) => diffIdOf(context, replacements, options),
-    async check(options = {}) {
-      if (writes.length === 0) return;
-      const { level = 0 } = await context.request('status', {}, options);
-      if (level >= FEATURE_LEVEL.dryRuns)
-        await send({ ...transactionOf(unguardedWrites), dryRun: true }, options);
-    },
+    check: (options = {}) => dryRun(context, unguardedWrites, options).catch(explain),
     async apply({ message, ...options } = {}) {
       if (writes.length === 0) return { rev };
       let key = guard.isComplete ? undefined : await guard.findChangedKey(options);
       if (key === undefined) {
         const conditions = guard.conditions.length > 0 ? guard.conditions : undefined;
-        const reply = await send({ ...transactionOf(writes), if: conditions, message }, options);
+        const reply = await context
+          .request('txn', { ...transactionOf(writes), if: conditions, message }, options)
+          .catch(explain);
         if (reply.succeeded) return { rev: reply.rev };
         // The conflict is certain, even if the key cannot be found out.
         key = await guard.findChangedKey(options).catch(() => undefined);

@@ -1,9 +1,10 @@
 /* Packs many writes into one transaction, so that they share a revision. */
+import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { isLargeValue } from '../../src/wire/fields.ts';
 import { jsonBytesOf } from '../../src/wire/json.ts';
 import { LARGE_LIMITS, LIMITS } from '../../src/wire/limits.ts';
 import { localError } from '../errors.ts';
-import type { Txn, TxnOp } from '../options.ts';
+import type { CallOptions, Txn, TxnOp } from '../options.ts';
 import type { ClientContext } from './context.ts';
 
 /** One transaction holds the others, each with as many writes as it may have. */
@@ -19,6 +20,18 @@ export function transactionOf(writes: readonly TxnOp[]): Txn {
     nested.push({ op: 'txn', then: writes.slice(start, start + LIMITS.operations) });
   // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
   return { ...(hasLargeValue(writes) && { large: true }), then: nested.length > 1 ? nested : writes };
+}
+
+/** Rejects if the cluster would refuse these writes now. Older clusters have no dry runs, so nothing is checked there. */
+export async function dryRun(
+  context: ClientContext,
+  writes: readonly TxnOp[],
+  options: CallOptions,
+): Promise<void> {
+  if (writes.length === 0) return;
+  const { level = 0 } = await context.request('status', {}, options);
+  if (level >= FEATURE_LEVEL.dryRuns)
+    await context.request('txn', { ...transactionOf(writes), dryRun: true }, options);
 }
 
 /** A value that was written through the etcd port may exceed the ordinary limits. */

@@ -102,9 +102,10 @@ describe(
       expect(await importText('a: 2', '--diff-id', id)).to.include({ status: 0 });
     });
 
-    long.it('an import that exceeds a quota writes no key', async () => {
+    long.it('an import that exceeds a quota fails its dry run, and writes no key', async () => {
       client = await logIn(cluster, { write: ['/p/'], limits: { keys: 200 } });
       const before = await revision();
+      expect(await importText(lines(300, 'a'), '--dry-run')).to.include({ status: 4 });
       expect(await importText(lines(300, 'a'))).to.include({ status: 4 });
       expect(await revision()).to.equal(before);
     });
