@@ -35,7 +35,7 @@ function stateOf(store: Store): unknown {
   const records = [...serializeStore(store)];
   const history = records.findIndex(record => Object.hasOwn(record as object, 'history'));
   const usage = [...store.access.users()].map(([, { id }]) => ({ ...store.quotaUsage.forUser(id) }));
-  return { records: records.slice(0, history), usage };
+  return { records: JSON.parse(JSON.stringify(records.slice(0, history))), usage };
 }
 
 /** Applies a log to one store straight through, and to another that often restarts or installs a snapshot. */
