@@ -59,7 +59,7 @@ scenario('a follower catches up on entries with large conditions', { segmentByte
   const leader = startAtLatestLevel(driver);
   driver.world.kill(driver.node(3));
   const condition = { key: '/config', value: 'x'.repeat(900_000) };
-  for (let count = 0; count < 24; count += 1) {
+  for (let count = 0; count < 40; count += 1) {
     const write = driver.write(leader, { op: 'set', key: '/a', value: `${count}`, if: [condition] });
     driver.expectRejected(write, 'CONFLICT', 'a write with a large condition');
   }
