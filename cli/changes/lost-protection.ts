@@ -78,3 +78,16 @@ function samplesOf({ prefix: base, policies }: Place): Copied[] {
     .filter(key => key.startsWith(base))
     .map(key => ({ key }));
 }
+
+/** `--sensitive` replaces the whole list, so a typo in it uncovers a secret. */
+export function describeUnmasked(
+  prefix: string,
+  before: readonly Policy[],
+  after: readonly Policy[],
+): string | undefined {
+  const patternsIn = (policies: readonly Policy[]) =>
+    policies.find(policy => policy.prefix === prefix)?.sensitive ?? [];
+  const removed = patternsIn(before).filter(pattern => !patternsIn(after).includes(pattern));
+  if (removed.length === 0) return undefined;
+  return `the policy no longer masks ${removed.map(pattern => JSON.stringify(pattern)).join(', ')}`;
+}

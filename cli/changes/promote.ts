@@ -1,8 +1,12 @@
+import type { Client, ReviewablePlan } from '../../client/client.ts';
 import { baseOf } from '../../client/recipes/key-selection.ts';
 import { truncateText } from '../../src/wire/text.ts';
 import { clientCommand } from '../program/command-context.ts';
+import { printError } from '../program/output.ts';
 import { applyPlan, PLAN_FLAGS, PLAN_HELP, planOptionsOf } from './apply-plan.ts';
+import { describeUnprotected } from './lost-protection.ts';
 import { selectKeys } from './selection.ts';
+import { policiesOf } from './sensitive.ts';
 
 export const promote = clientCommand({
   name: 'promote',
@@ -27,10 +31,27 @@ ${PLAN_HELP}
       ...planOptionsOf('promote', invocation, context),
       prune: invocation.flags.prune === true,
     };
-    return applyPlan('promote', invocation, context, await client.planPromote(from, to, options), {
+    const plan = await client.planPromote(from, to, options);
+    await warnOfLostMasks(client, plan, baseOf(from), baseOf(to));
+    return applyPlan('promote', invocation, context, plan, {
       target: { keys: to },
       source: { keys: from },
       defaultMessage: `promoted from ${truncateText(baseOf(from))}`,
     });
   },
 });
+
+/** Environments may differ in their schemas and kept versions on purpose, but a secret is one in both. */
+async function warnOfLostMasks(
+  client: Client,
+  plan: ReviewablePlan,
+  from: string,
+  to: string,
+): Promise<void> {
+  const policies = (await policiesOf(client)).map(({ prefix, sensitive = [] }) => ({ prefix, sensitive }));
+  const copied = plan.differences.flatMap(({ path, after }) =>
+    typeof after === 'string' ? [{ key: from + path, value: after }] : [],
+  );
+  const loss = await describeUnprotected({ prefix: from, policies }, { prefix: to, policies }, copied);
+  if (loss !== undefined) printError(`promote: warning: ${loss}`);
+}

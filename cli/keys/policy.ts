@@ -8,7 +8,7 @@ import { describeJsonFault } from '../../src/text/json-fault.ts';
 import { describeSystemError, isSystemError } from '../../src/wire/errors.ts';
 import { MAX_KEPT_VERSIONS } from '../../src/wire/policy-ops.ts';
 import { endsWithName } from '../../src/wire/text.ts';
-import { describeDiscarded } from '../changes/lost-protection.ts';
+import { describeDiscarded, describeUnmasked } from '../changes/lost-protection.ts';
 import { parsePatterns } from '../changes/patterns.ts';
 import { policiesOf } from '../changes/sensitive.ts';
 import { printViolations } from '../changes/violations.ts';
@@ -127,7 +127,7 @@ of a JSON object, and then mask the whole value: */password masks the key db whi
   },
 );
 
-/** Changes the policy of a prefix, and says if that has discarded versions. */
+/** Changes the policy of a prefix, and says if that has discarded versions or removed masks. */
 async function notingLosses<Reply>(
   invocation: Invocation,
   client: Client,
@@ -136,8 +136,9 @@ async function notingLosses<Reply>(
 ): Promise<Reply> {
   const before = await policiesOf(client);
   const reply = await change();
-  const loss = describeDiscarded(prefix, before, await policiesOf(client));
-  if (loss !== undefined) printNote(invocation, `policy ${invocation.args[0]}: ${loss}`);
+  const after = await policiesOf(client);
+  for (const loss of [describeDiscarded(prefix, before, after), describeUnmasked(prefix, before, after)])
+    if (loss !== undefined) printNote(invocation, `policy ${invocation.args[0]}: ${loss}`);
   return reply;
 }
 

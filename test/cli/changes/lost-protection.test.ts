@@ -32,11 +32,28 @@ describe('the protection that a copy loses', () => {
 });
 
 describe(
-  'a mirror of a prefix with a policy',
+  'a copy of a prefix with a policy',
   simulated(() => {
     const cluster = TestCluster.forEachTest({ nodes: 1 });
 
-    it('warns that the copy has none', async () => {
+    it('promote warns only if it copies a secret to a place without a mask', async () => {
+      const client = cluster.client();
+      await client.setPolicy('/a/', { sensitive: ['password'], keepVersions: 2 });
+      await client.set('/a/size', '1');
+      expect((await cluster.run('promote', '/a/', '/b/', '--dry-run')).err).not.to.include('warning');
+      await client.set('/a/password', 'secret');
+      expect((await cluster.run('promote', '/a/', '/b/', '--dry-run')).err).to.include(
+        'under /b/, sensitive values are not masked',
+      );
+    });
+
+    it('policy set names the patterns that no longer mask anything', async () => {
+      await cluster.client().setPolicy('/a/', { sensitive: ['db/password', 'key'] });
+      const { err } = await cluster.run('policy', 'set', '/a/', '--sensitive', 'db.password,key');
+      expect(err).to.include('the policy no longer masks "db/password"\n');
+    });
+
+    it('a mirror warns that the copy has none', async () => {
       const client = cluster.client();
       await client.setPolicy('/a/', { sensitive: ['password'] });
       await client.set('/a/password', 'secret');
