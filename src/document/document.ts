@@ -90,9 +90,19 @@ export class Document {
  */
 export function expandValue(path: string, text: string): ReadonlyMap<string, string> {
   const value = readValue(text, new Set(['object']));
-  const members = isObject(value) && unlessTooComplex(() => flatten([treeOf(value) as ConfigMap]).values);
+  const members = isObject(value) && (unlessTooComplex(() => flatten([treeOf(value) as ConfigMap]).values) ?? leavesOf(value, text));
   if (!members || members.size === 0) return new Map([[path, text]]);
   return new Map([...members].map(([name, member]) => [path === '' ? name : `${path}/${name}`, member]));
+}
+
+/** For an object that cannot be stored as keys. Each leaf gets the whole text, so any change counts as its change. */
+function leavesOf(object: object, text: string): Map<string, string> {
+  const leaves = new Map<string, string>();
+  const pending: [path: string, value: unknown][] = Object.entries(object);
+  for (const [path, value] of pending)
+    if (!isObject(value)) leaves.set(path, text);
+    else for (const [name, member] of Object.entries(value)) pending.push([`${path}/${name}`, member]);
+  return leaves;
 }
 
 function treeOfMembers({ members }: DocumentNode, depth: number, parseList: ListParser): ConfigMap {

@@ -108,3 +108,10 @@ describe('the keys of a document', () => {
     }
   });
 });
+
+describe('the paths that a JSON value covers', () => {
+  it('include its members even if some of their names cannot be keys', () => {
+    for (const others of ['"/":"index"', '"":1', '"a/b":1,"a":{"b":2}'])
+      expect([...expandValue('db', `{"password":"x",${others}}`).keys()]).to.include('db/password');
+  });
+});
