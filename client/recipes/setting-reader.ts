@@ -1,4 +1,4 @@
-import { Document, type DocumentNode, hidesKeysBelow } from '../../src/document/document.ts';
+import { Document, type DocumentNode } from '../../src/document/document.ts';
 import { trimName } from '../../src/document/shape.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import type { Entry } from '../results.ts';
@@ -80,15 +80,12 @@ export class SettingReader {
   /** Undefined if nothing is stored at or below the key. */
   #readKey(key: string, defaultValue: unknown): ParseResult | undefined {
     const text = this.#cache.get(key);
-    const kind = kindOf(defaultValue);
-    const mayNest = kind === 'object' || kind === 'null';
-    if (text !== undefined && (!mayNest || hidesKeysBelow(text) || this.#nodeAt(key).members === undefined))
-      return parseLikeDefault(text, defaultValue);
-    if (!mayNest) return undefined;
-    const declared = Object.entries(defaultValue ?? {});
+    if (text !== undefined) return parseLikeDefault(text, defaultValue);
+    if (kindOf(defaultValue) !== 'object') return undefined;
+    const declared = Object.entries(defaultValue as object);
     if (declared.length === 0) {
       const node = this.#nodeAt(key);
-      return isEmpty(node) ? undefined : { value: kind === 'null' ? node.toJSON() : textsOf(node) };
+      return isEmpty(node) ? undefined : { value: textsOf(node) };
     }
     const stored = declared.flatMap(([name, fallback]) =>
       this.#readProperty(this.#keyOf(`${key}/`, name), fallback).map(value => [name, value] as const),
@@ -126,8 +123,8 @@ function isEmpty({ text, members }: DocumentNode): boolean {
 }
 
 /** An empty object as the default stands for nested maps of strings. */
-function textsOf({ visibleText, members = new Map() }: DocumentNode): unknown {
-  return visibleText ?? Object.fromEntries([...members].map(([name, member]) => [name, textsOf(member)]));
+function textsOf({ text, members = new Map() }: DocumentNode): unknown {
+  return text ?? Object.fromEntries([...members].map(([name, member]) => [name, textsOf(member)]));
 }
 
 type ParseResult = { readonly value: unknown } | { readonly problem: string };

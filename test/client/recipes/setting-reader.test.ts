@@ -40,19 +40,19 @@ describe(
       return { ...settings };
     }
 
-    it('a null default reads the object that the keys below it form', async () => {
+    it('a null default reads only its own key', async () => {
       const stored = { 'banner/text': 'Sale', 'banner/days': '3', 'banners/x': '1' };
       expect(await settingsFor('/null/', stored, { banner: null })).to.deep.equal({
-        banner: { text: 'Sale', days: 3 },
+        banner: null,
       });
     });
 
-    it('a stored null or empty object does not hide the keys below it, as for a schema', async () => {
-      const stored = { db: '{}', 'db/port': '1', tags: 'null', 'tags/a': '2', alone: '{}' };
+    it('a stored empty object hides the keys below it', async () => {
+      const stored = { db: '{}', 'db/port': '1', tags: '{}', 'tags/a': '2', alone: '{}' };
       const defaults = { db: { host: 'h', port: 0 }, tags: {}, alone: { a: 1 } };
       expect(await settingsFor('/empty/', stored, defaults)).to.deep.equal({
-        db: { host: 'h', port: 1 },
-        tags: { a: '2' },
+        db: {},
+        tags: {},
         alone: {},
       });
     });
