@@ -4,6 +4,7 @@ import { endsWithName } from '../../src/wire/text.ts';
 import { keyPrefix } from '../keys/prefix.ts';
 import { printNote } from '../program/command-context.ts';
 import { type Flag, type Invocation, UsageError } from '../program/command-spec.ts';
+import { printError } from '../program/output.ts';
 import { formatLocalTime, parseTimeSpans, type TimeSpan } from '../program/times.ts';
 
 export const PAST_FLAGS: Readonly<Record<string, Flag>> = {
@@ -12,8 +13,9 @@ export const PAST_FLAGS: Readonly<Record<string, Flag>> = {
 };
 
 /**
- * A time that `changes` shows must select its version. It is rounded down to the second, so it stands for the end of
- * that second. When daylight saving time ends, it may also have occurred twice, and the changes of `name` decide.
+ * A time in whole seconds means the start of that second, since scripts record it just before a write. Piped output
+ * rounds the time of a change down to that form, hence the warning. When daylight saving time ends, a time may also
+ * have occurred twice, and the changes of `name` decide.
  */
 export async function resolvePast(
   command: string,
@@ -31,15 +33,19 @@ export async function resolvePast(
     0,
     revisions.findIndex(revs => revs.length > 0),
   );
+  const { first, last } = spans[index] as TimeSpan;
   const all = revisions.flat();
-  if (all.length > 1) {
-    const problem = `revisions from ${all[0]} to ${all.at(-1)} have that time`;
+  const lastRev = revisions[index]?.at(-1);
+  if (last > first && lastRev !== undefined)
+    printError(
+      `${command}: warning: --at means the start of that second; to include its changes, use --rev ${lastRev}`,
+    );
+  else if (all.length > 1)
     printNote(
       invocation,
-      `${command}: ${problem}; using ${revisions[index]?.at(-1)}, and --rev selects another`,
+      `${command}: revisions ${all[0]} to ${all.at(-1)} share that time; using ${lastRev} (use --rev to choose another)`,
     );
-  }
-  return new Date((spans[index] as TimeSpan).last);
+  return new Date(first);
 }
 
 /** The revisions in which the key `name` or one below it changed, apart from leased keys. */

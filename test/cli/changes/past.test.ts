@@ -29,9 +29,17 @@ describe(
       return rev;
     }
     async function shownTimes(prefix: string): Promise<string[]> {
-      const rows = (await cluster.run('changes', prefix)).out.split('\n').map(line => line.split('\t'));
-      return rows.filter(row => row[3] === 'set').map(([time = '']) => time);
+      const lines = (await cluster.run('changes', prefix, '--json')).out.trim().split('\n');
+      return lines.map(line => JSON.parse(line)).flatMap(({ type, time }) => (type === 'set' ? [time] : []));
     }
+
+    it('a time in whole seconds means the start of that second, with a warning that names its revision', async () => {
+      const rev = await setSlowly('/p/a', 'good', 'bad');
+      const [time = ''] = (await cluster.run('changes', '/p/')).out.trim().split('\n').at(-1)?.split('\t') ?? [];
+      expect(time).to.match(/^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d$/);
+      expect((await cluster.run('rollback', '/p/', '--at', time)).err).to.include(`use --rev ${rev}\n`);
+      expect(await read('/p/a')).to.equal('good');
+    });
 
     it('each time that changes shows selects its version', async () => {
       await setSlowly('/p/a', '0', '1', '2');
@@ -39,7 +47,6 @@ describe(
       await compact();
       const times = await shownTimes('/p/');
       for (const [index, time] of times.entries()) {
-        expect(time).to.match(/^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d$/);
         expect(JSON.parse((await cluster.run('export', '/p/', '--at', time)).out).value).to.equal(
           String(index),
         );
@@ -58,7 +65,7 @@ describe(
       ]);
       await setSlowly('/p/a', '3');
       const { err } = await cluster.run('rollback', '/p/', '--at', (await shownTimes('/p/'))[0] ?? '');
-      expect(err).to.include(`from ${first} to ${last} have that time; using ${last}`);
+      expect(err).to.include(`${first} to ${last} share that time; using ${last}`);
       expect(await read('/p/a')).to.equal('2');
     });
 
