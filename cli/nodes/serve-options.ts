@@ -95,7 +95,7 @@ const COMPACTION_FLAGS: Readonly<Record<string, Flag>> = {
   'compact-bytes': {
     type: 'integer',
     value: 'BYTES',
-    about: `compact the log after this many bytes or after --compact-entries, whichever comes first (default: 16 times the size of the last snapshot, ${MIN_SNAPSHOT_INTERVAL_BYTES} to ${MAX_SNAPSHOT_INTERVAL_BYTES})`,
+    about: `compact the log after this many bytes or after --compact-entries, whichever comes first (default: 16 times the size of the last snapshot, ${MIN_SNAPSHOT_INTERVAL_BYTES} to ${MAX_SNAPSHOT_INTERVAL_BYTES}; more for a snapshot above 16 MiB, and less with a small heap)`,
     min: 1,
   },
   'catch-up-bytes': {
