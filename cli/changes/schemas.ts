@@ -2,6 +2,8 @@
 import type { Client } from '../../client/client.ts';
 import { pathOf, rootKeyOf, shapeAt } from '../../src/document/paths.ts';
 import { ANY_SHAPE, type Shape } from '../../src/document/shape.ts';
+import { isInDocument } from '../../src/schema/document-validation.ts';
+import { whyNotLegacy } from '../../src/schema/legacy-subset.ts';
 import { loadSchema, type SchemaPolicy } from '../../src/schema/policy-schemas.ts';
 import type { StandardSchema } from '../../src/schema/standard-schema.ts';
 import { finish } from '../../src/schema/work.ts';
@@ -20,6 +22,17 @@ export async function standardPolicies(client: Client): Promise<SchemaPolicy[]> 
   )
     return [];
   return policies.map(({ prefix, schema }) => ({ prefix, schema, isStandard: true }));
+}
+
+/**
+ * Tells for a key whether `import` rejects a null or an empty object that the schema forbids there. Under a schema that
+ * version 0.5.0 accepts too, scripts rely on these being left out.
+ */
+export async function rejectsEmptyValues(client: Client): Promise<(key: string) => boolean> {
+  const policies = (await standardPolicies(client)).filter(
+    ({ schema = '{}' }) => finish(whyNotLegacy(JSON.parse(schema))) !== undefined,
+  );
+  return key => policies.some(policy => isInDocument(policy, key));
 }
 
 /** The schema of one of the `standardPolicies`. */

@@ -6,7 +6,7 @@ import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { isLargeValue } from '../../src/wire/fields.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { checkIfPermitted } from '../changes/apply-plan.ts';
-import { shapeOfPrefix, standardPolicies } from '../changes/schemas.ts';
+import { rejectsEmptyValues, shapeOfPrefix, standardPolicies } from '../changes/schemas.ts';
 import { loadMasking, MASK, REVEAL_FLAG } from '../changes/sensitive.ts';
 import { findViolations, rejectViolations } from '../changes/violations.ts';
 import { containsName, keyPrefix } from '../keys/prefix.ts';
@@ -150,7 +150,7 @@ cluster, and its value in the source.
         yield* keysToWrite(source, scan);
         for (const { key } of removals) yield { key, value: null };
       });
-      const violations = [...(source.misfits ?? []), ...keyViolations];
+      const violations = [...(await rejectedMisfits(source.misfits, client, invocation)), ...keyViolations];
       if (violations.length > 0) return rejectViolations('import', violations);
       const isDryRun = flags.compare === true || flags['dry-run'] === true;
       if (!flags.quiet && !flags.compare) await warnOfLowerRevision(source, client, progress);
@@ -364,6 +364,15 @@ function formatCounts({ imported, unchanged, removed }: ImportCounts): string {
   if (unchanged) parts.push(`${formatCount(unchanged, 'key')} unchanged`);
   if (removed) parts.push(`${formatCount(removed, 'key')} removed`);
   return parts.join(', ');
+}
+
+/** The nulls and empty objects of a file that stop the import. The others are left out with a note. */
+async function rejectedMisfits(misfits: KeySource['misfits'] = [], client: Client, invocation: Invocation): Promise<NonNullable<KeySource['misfits']>> {
+  if (misfits.length === 0) return [];
+  const isRejected = await rejectsEmptyValues(client);
+  for (const { key } of misfits.filter(({ key }) => !isRejected(key)))
+    printNote(invocation, `import: ${quoteIfNeeded(key)} is left out: its schema does not allow an empty value`);
+  return misfits.filter(({ key }) => isRejected(key));
 }
 
 async function hasDiffId(plan: ImportPlan, id: string): Promise<boolean> {

@@ -17,7 +17,7 @@ import { type ConfigMap, type ConfigNode, DocumentError, treeOf, unquotedValue }
 
 type ListParser = (json: string) => ConfigNode;
 
-export function hidesKeysBelow(text: string | undefined): boolean {
+function hidesKeysBelow(text: string | undefined): boolean {
   return text !== 'null' && text !== '{}';
 }
 
