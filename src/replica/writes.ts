@@ -323,7 +323,12 @@ export class Writes {
 
   /** Routes the writes that were waiting for a leader. */
   onLeaderChange(): void {
-    if (this.#state.leader === null) return;
+    const { leader, role, log } = this.#state;
+    if (leader === null) return;
+    // Proposals of an earlier term that were truncated would otherwise fill the window of `ProposalQueue` for good.
+    if (role === 'leader')
+      for (const [index] of this.#proposed)
+        if (index > log.last.index) this.#replyOutcomeUnknown(index, 'the leader changed');
     for (const pending of this.#awaitingLeader.splice(0)) this.#route(pending);
   }
 

@@ -288,6 +288,15 @@ describe('writes at the leader', () => {
     expect(calls[1]?.fields).to.include({ code: 'LEADER_LOST', definite: false });
   });
 
+  it('a re-elected leader gives up the writes that were truncated from its log', () => {
+    const calls = [node.propose(set('/a')), node.propose(set('/b'))];
+    node.follow('n2');
+    node.state.log.last = { index: 11, term: 2 };
+    node.lead();
+    node.writes.onLeaderChange();
+    expect(calls.map(({ result }) => result)).to.deep.equal(['pending', 'LEADER_LOST']);
+  });
+
   long.unless(IS_MUTATION_RUN)('a long command is applied in time slices, and a snapshot replaces it', () => {
     for (let n = 0; n < 2_048; n += 1) node.store.put(`/${n}`, '');
     node.store.commit();
