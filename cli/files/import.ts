@@ -5,6 +5,7 @@ import { RaftlineError } from '../../src/wire/errors.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { isLargeValue } from '../../src/wire/fields.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
+import type { Violation } from '../../src/wire/policy-ops.ts';
 import { checkIfPermitted } from '../changes/apply-plan.ts';
 import { rejectsEmptyValues, shapeOfPrefix, standardPolicies } from '../changes/schemas.ts';
 import { loadMasking, MASK, REVEAL_FLAG } from '../changes/sensitive.ts';
@@ -367,11 +368,18 @@ function formatCounts({ imported, unchanged, removed }: ImportCounts): string {
 }
 
 /** The nulls and empty objects of a file that stop the import. The others are left out with a note. */
-async function rejectedMisfits(misfits: KeySource['misfits'] = [], client: Client, invocation: Invocation): Promise<NonNullable<KeySource['misfits']>> {
+async function rejectedMisfits(
+  misfits: readonly Violation[] = [],
+  client: Client,
+  invocation: Invocation,
+): Promise<Violation[]> {
   if (misfits.length === 0) return [];
   const isRejected = await rejectsEmptyValues(client);
   for (const { key } of misfits.filter(({ key }) => !isRejected(key)))
-    printNote(invocation, `import: ${quoteIfNeeded(key)} is left out: its schema does not allow an empty value`);
+    printNote(
+      invocation,
+      `import: ${quoteIfNeeded(key)} is left out: its schema does not allow an empty value`,
+    );
   return misfits.filter(({ key }) => isRejected(key));
 }
 

@@ -90,7 +90,9 @@ export class Document {
  */
 export function expandValue(path: string, text: string): ReadonlyMap<string, string> {
   const value = readValue(text, new Set(['object']));
-  const members = isObject(value) && (unlessTooComplex(() => flatten([treeOf(value) as ConfigMap]).values) ?? leavesOf(value, text));
+  const members =
+    isObject(value) &&
+    (unlessTooComplex(() => flatten([treeOf(value) as ConfigMap]).values) ?? leavesOf(value, text));
   if (!members || members.size === 0) return new Map([[path, text]]);
   return new Map([...members].map(([name, member]) => [path === '' ? name : `${path}/${name}`, member]));
 }

@@ -35,7 +35,8 @@ describe(
 
     it('a time in whole seconds means the start of that second, with a warning that names its revision', async () => {
       const rev = await setSlowly('/p/a', 'good', 'bad');
-      const [time = ''] = (await cluster.run('changes', '/p/')).out.trim().split('\n').at(-1)?.split('\t') ?? [];
+      const [time = ''] =
+        (await cluster.run('changes', '/p/')).out.trim().split('\n').at(-1)?.split('\t') ?? [];
       expect(time).to.match(/^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d$/);
       expect((await cluster.run('rollback', '/p/', '--at', time)).err).to.include(`use --rev ${rev}\n`);
       expect(await read('/p/a')).to.equal('good');
