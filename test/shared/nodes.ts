@@ -5,7 +5,7 @@ import { findStage } from '../../lab/cluster/cluster.ts';
 import { type HostedNodeOptions, startHostedNode } from '../../sim/system/node.ts';
 import type { NodeOptions, RunningNode } from '../../src/node/options.ts';
 import { systemPlatform } from '../../src/ports/platform.ts';
-import { type Limits, ledgerWith } from '../src/net/test-host.ts';
+import { type Limits, ledgerWith } from './ledger.ts';
 import { isSimulated, simulation } from './simulated.ts';
 
 /** The options of a node in a test. By default, the system chooses the port. */

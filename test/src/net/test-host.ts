@@ -1,15 +1,10 @@
 import { Socket } from 'node:net';
 import { currentPlatform } from '../../../client/platform.ts';
 import { FlowControl } from '../../../src/memory/flow-control.ts';
-import { type AccountName, Ledger } from '../../../src/memory/ledger.ts';
 import { ClientConnection } from '../../../src/net/client-connection.ts';
 import { withoutRaft } from '../../../src/net/raft-service.ts';
 import { NO_SECURITY } from '../../../src/net/security.ts';
-import { UNLIMITED_HEAP } from '../../../src/ports/memory.ts';
-
-export type Limits = { readonly [Name in AccountName]?: number };
-
-export const ledgerWith = (limits: Limits = {}): Ledger => new Ledger(UNLIMITED_HEAP, limits);
+import { type Limits, ledgerWith } from '../../shared/ledger.ts';
 
 /** What connections need of a front end, without its ports and sweeps. */
 export class TestHost {

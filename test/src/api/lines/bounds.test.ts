@@ -4,7 +4,7 @@ import { long } from '../../../shared/long.ts';
 import type { TestOptions } from '../../../shared/nodes.ts';
 import { advance, simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
-import { ledgerWith } from '../../net/test-host.ts';
+import { ledgerWith } from '../../../shared/ledger.ts';
 import { connectorTo, fillPage, LIST_PAGE, MEBIBYTE } from './line-helpers.ts';
 
 describe(

@@ -6,7 +6,7 @@ import { eventually } from '../../../shared/cluster.ts';
 import { long } from '../../../shared/long.ts';
 import { ManualService } from '../../../shared/manual-service.ts';
 import { advance, simulated } from '../../../shared/simulated.ts';
-import { ledgerWith } from '../../net/test-host.ts';
+import { ledgerWith } from '../../../shared/ledger.ts';
 
 const KIBIBYTE = 1_024;
 const IDLE_TIMEOUT_MS = 30_000;

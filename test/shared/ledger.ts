@@ -1,0 +1,6 @@
+import { type AccountName, Ledger } from '../../src/memory/ledger.ts';
+import { UNLIMITED_HEAP } from '../../src/ports/memory.ts';
+
+export type Limits = { readonly [Name in AccountName]?: number };
+
+export const ledgerWith = (limits: Limits = {}): Ledger => new Ledger(UNLIMITED_HEAP, limits);
