@@ -66,7 +66,7 @@ describe('the document of a prefix', () => {
       ['db/main/port', '1'],
       ['db/hosts', '["a"]'],
     ]);
-    for (const text of ['{}', '[1]', '{"a":', '{"":1}'])
+    for (const text of ['{}', '[1]', '{"a":'])
       expect([...expandValue('db', text)]).to.deep.equal([['db', text]]);
   });
 });

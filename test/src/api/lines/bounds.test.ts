@@ -1,10 +1,10 @@
 import { expect } from 'chai';
 import { eventually } from '../../../shared/cluster.ts';
+import { ledgerWith } from '../../../shared/ledger.ts';
 import { long } from '../../../shared/long.ts';
 import type { TestOptions } from '../../../shared/nodes.ts';
 import { advance, simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
-import { ledgerWith } from '../../../shared/ledger.ts';
 import { connectorTo, fillPage, LIST_PAGE, MEBIBYTE } from './line-helpers.ts';
 
 describe(

@@ -3,10 +3,10 @@ import type { ServerOptions } from '../../../../src/net/frontend.ts';
 import { Notification } from '../../../../src/ports/requests.ts';
 import { LineClient } from '../../../../tools/shared/line-client.ts';
 import { eventually } from '../../../shared/cluster.ts';
+import { ledgerWith } from '../../../shared/ledger.ts';
 import { long } from '../../../shared/long.ts';
 import { ManualService } from '../../../shared/manual-service.ts';
 import { advance, simulated } from '../../../shared/simulated.ts';
-import { ledgerWith } from '../../../shared/ledger.ts';
 
 const KIBIBYTE = 1_024;
 const IDLE_TIMEOUT_MS = 30_000;
