@@ -1,6 +1,7 @@
 import { Socket } from 'node:net';
 import { currentPlatform } from '../../../client/platform.ts';
 import { FlowControl } from '../../../src/memory/flow-control.ts';
+import type { AccountName } from '../../../src/memory/ledger.ts';
 import { ClientConnection } from '../../../src/net/client-connection.ts';
 import { withoutRaft } from '../../../src/net/raft-service.ts';
 import { NO_SECURITY } from '../../../src/net/security.ts';
