@@ -1,7 +1,7 @@
 import { isOfKind, OPS, type Request, type WriteRequest } from '../src/wire/ops.ts';
 import type { Outcome, Success } from '../src/wire/reply.ts';
 import { type Ledger, markOf } from './ledger.ts';
-import { type KeyRead, MAX_PAYLOAD_BYTES, readKeys } from './model/reads.ts';
+import { type KeyRead, MAX_PAYLOAD_BYTES, readKeys, repliesWithoutLeased } from './model/reads.ts';
 import { abbreviate, matches } from './model/replies.ts';
 import { NO_EXCEPTION_PROPERTY, violated } from './violation.ts';
 
@@ -60,7 +60,12 @@ export class ReplyChecker {
     if (rev > model.rev)
       violated('nothing is shown before it is committed', `${node} shows revision ${rev} of ${model.rev}`);
     const expected = { fields: readKeys(model.keys, request, rev, MAX_PAYLOAD_BYTES) };
-    if (!matches(outcome, expected)) {
+    const omitsLeasedKeys = (): boolean => {
+      for (const fields of repliesWithoutLeased(model.keys, request, rev, MAX_PAYLOAD_BYTES))
+        if (matches(outcome, { fields })) return true;
+      return false;
+    };
+    if (!matches(outcome, expected) && !omitsLeasedKeys()) {
       const message = `${node} at ${rev}: ${abbreviate(request)} got ${abbreviate(outcome)}, not ${abbreviate(expected)}`;
       violated('a read shows the store as it was', message);
     }
