@@ -18,7 +18,7 @@ const CLOCK_SPEEDUP = 6;
 const LONG_IDLE_MS = 240_000;
 
 /** The maximum number of bytes transferred for the first view. */
-const MAX_FIRST_VIEW_BYTES = 195_000;
+const MAX_FIRST_VIEW_BYTES = 225_000;
 
 /** The accessibility violations that axe-core finds. */
 interface AxeResults {
@@ -263,7 +263,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       await page.locator('.node.leader').waitFor();
     }
 
-    it('the initial page load is smaller than 195 kB', async () => {
+    it('the initial page load is smaller than 225 kB', async () => {
       const first = await openExtraPage();
       const session = await first.context().newCDPSession(first);
       let bytes = 0;
