@@ -41,13 +41,24 @@ export function readKeys(keys: VersionedKeys, request: KeyRead, rev: number, max
  * The other correct replies to a read of a past revision. A node that serves it from kept versions may omit any key that
  * had a lease then and has changed since, because policies need not keep such versions.
  */
-export function* repliesWithoutLeased(keys: VersionedKeys, request: KeyRead, rev: number, maxBytes: number): Generator<Fields> {
+export function* repliesWithoutLeased(
+  keys: VersionedKeys,
+  request: KeyRead,
+  rev: number,
+  maxBytes: number,
+): Generator<Fields> {
   if (request.op !== 'range' || request.rev === undefined) return;
   const entries = keys.select(request, request.rev);
-  const optional = entries.filter(({ key, lease, mod }) => lease !== undefined && keys.get(key, rev).mod !== mod);
+  const optional = entries.filter(
+    ({ key, lease, mod }) => lease !== undefined && keys.get(key, rev).mod !== mod,
+  );
   for (let subset = 1; subset < 2 ** optional.length; subset += 1) {
     const omitted = optional.filter((_, index) => (subset >> index) & 1);
-    yield range(entries.filter(entry => !omitted.includes(entry)), request, maxBytes);
+    yield range(
+      entries.filter(entry => !omitted.includes(entry)),
+      request,
+      maxBytes,
+    );
   }
 }
 

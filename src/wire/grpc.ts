@@ -333,7 +333,7 @@ function unsetValueOf(field: SchemaField, name: string): unknown {
 }
 
 function fromPairs([name, content]: readonly [string, string], pairs: readonly Message[]): Fields {
-  return Object.fromEntries(pairs.map(pair => [pair[name] ?? '', pair[content]]));
+  return Object.fromEntries(pairs.map(pair => [pair[name] ?? '', decodeInt64(pair[content])]));
 }
 
 function fromValue(field: SchemaField, content: unknown, isRequest: boolean): unknown {

@@ -15,6 +15,7 @@ import {
   METHODS,
   type Message,
   type Method,
+  messageTypeOf,
   toMessage,
 } from '../../../src/wire/grpc.ts';
 import { STAGES } from '../../../stages/stages.ts';
@@ -131,6 +132,7 @@ const SESSION: readonly (readonly [op: string, fields: object])[] = [
 /** Fields that differ between any two runs, whatever the transport. */
 const VOLATILE_FIELDS = [
   'uptime',
+  'memory',
   'log',
   'term',
   'applied',
@@ -294,6 +296,11 @@ describe('the same requests over gRPC and the line protocol', function () {
 });
 
 describe('a client over gRPC', () => {
+  it('gets the accounts of the memory ledger as numbers', () => {
+    const memory = [{ account: 'keys', bytes: { low: 5, high: 1 } }];
+    expect(fromMessage(messageTypeOf('StatusReply'), { memory }).memory).to.deep.equal({ keys: 2 ** 32 + 5 });
+  });
+
   long.it('a client reaches a distant node whose HTTP/2 handshake takes more than a second', async () => {
     const node = await startNode(0, { grpcListen: { host: '127.0.0.1', port: 0 } });
     const [outbound, inbound] = [new Link('client', 'node'), new Link('node', 'client')];
