@@ -126,7 +126,7 @@ describe('stage 8: handshakes between nodes', () => {
     expect(lost).to.include({ code: 'CLUSTER_MISMATCH', retry: false });
     expect(lost?.message)
       .to.contain('remove-node')
-      .and.to.contain('if no leader is left, see raftline recover');
+      .and.to.contain('if the cluster has no leader, see raftline recover');
   });
 
   it('a peer with a new data directory is accepted if it has a newer configuration', () => {

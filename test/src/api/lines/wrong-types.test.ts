@@ -80,7 +80,7 @@ const IS_VALID_BY_FIELD: Readonly<Record<string, (sample: string) => boolean>> =
   },
   seen: isInteger,
   window: isPositive,
-  ...{ message: isString, large: isBoolean, bytes: isBoolean },
+  ...{ message: isString, dryRun: isBoolean, large: isBoolean, bytes: isBoolean },
   ...{ keepVersions: isPositive, sensitive: isList, unset: isList },
   schema: sample => isString(sample) || isObject(sample),
   ...{
