@@ -61,7 +61,8 @@ describe(
       await cluster.stop(other);
       await cluster.waitForEqualState(leader, follower);
       const { snapshot } = await cluster.status(follower);
-      expect(snapshot.bytes).to.be.above(3 * LARGE_VALUE.length);
+      // It may be the first snapshot, followed by the log, if the leader began that transfer as the follower stopped.
+      expect(snapshot.bytes).to.be.above(2 * LARGE_VALUE.length);
       expect(bytesSent(leader, follower), 'little is sent twice').to.be.below(9 * LARGE_VALUE.length);
       await expectSameLeader();
     });
