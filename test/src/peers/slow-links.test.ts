@@ -52,6 +52,8 @@ describe(
 
     long.it('a snapshot with large values is installed over a slow link', async () => {
       await cluster.stop(follower);
+      // While the leader takes the follower to be reachable, it would begin to send the first snapshot.
+      await advance(5_000);
       for (let round = 0; round < 3; round += 1) {
         for (const key of ['/a', '/b']) await cluster.set(leader, `${key}${round}`, LARGE_VALUE);
         for (const id of [leader, other]) await cluster.request(id, { op: 'snapshot' });
@@ -61,8 +63,7 @@ describe(
       await cluster.stop(other);
       await cluster.waitForEqualState(leader, follower);
       const { snapshot } = await cluster.status(follower);
-      // It may be the first snapshot, followed by the log, if the leader began that transfer as the follower stopped.
-      expect(snapshot.bytes).to.be.above(2 * LARGE_VALUE.length);
+      expect(snapshot.bytes).to.be.above(3 * LARGE_VALUE.length);
       expect(bytesSent(leader, follower), 'little is sent twice').to.be.below(9 * LARGE_VALUE.length);
       await expectSameLeader();
     });
