@@ -93,7 +93,7 @@ describe(
       expect([user.flow.requests.reserve(100), user.flow.requests.reserve(1)]).to.deep.equal([true, false]);
     });
 
-    it('what a connection holds follows it when access control is switched on, and when it logs in', () => {
+    it('a connection’s memory changes account when access control is switched on, and when it logs in', () => {
       const host = new TestHost();
       const connection = host.connect();
       connection.flow.requests.reserve(100);
@@ -104,7 +104,7 @@ describe(
       expect([host.bytesOf('requests'), host.bytesOf('anonymous')]).to.deep.equal([100, 0]);
     });
 
-    it('whatever clients do, every account is empty once they have closed, even if their calls end later', () =>
+    it('every account is empty once all clients have closed, even if their calls end later', () =>
       withSeed(async random => {
         const host = new TestHost({ anonymous: 8 * MIB, replies: 8 * MIB, requests: 8 * MIB });
         const connections = Array.from({ length: 30 }, () => host.connect());

@@ -54,7 +54,7 @@ describe('a read-only transaction', () => {
     expect(read(store, txnOf([])).error.code).to.equal('UNAUTHENTICATED');
   });
 
-  it('what a past range has beyond the permitted prefix must have been empty at its revision', () => {
+  it('a past range may exceed the permitted prefix only if the excess was empty at its revision', () => {
     const store = storeWithAnn({ read: ['п'] }, set('п'));
     const before = store.rev;
     write(store, set('\udcd0\udcc0', 'x', { by: 2 }));
