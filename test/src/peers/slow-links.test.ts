@@ -52,18 +52,17 @@ describe(
 
     long.it('a snapshot with large values is installed over a slow link', async () => {
       await cluster.stop(follower);
-      // While the leader takes the follower to be reachable, it would begin to send the first snapshot.
+      // The leader retains its log for a follower until it finds it unreachable.
       await advance(5_000);
-      for (let round = 0; round < 3; round += 1) {
-        for (const key of ['/a', '/b']) await cluster.set(leader, `${key}${round}`, LARGE_VALUE);
-        for (const id of [leader, other]) await cluster.request(id, { op: 'snapshot' });
-      }
+      // One snapshot only: a leader finishes the transfer that it has begun, even if there is a newer one.
+      for (let key = 0; key < 6; key += 1) await cluster.set(leader, `/${key}`, LARGE_VALUE);
+      for (const id of [leader, other]) await cluster.request(id, { op: 'snapshot' });
       throttle(5_000_000);
       await cluster.node(follower).start();
       await cluster.stop(other);
       await cluster.waitForEqualState(leader, follower);
       const { snapshot } = await cluster.status(follower);
-      expect(snapshot.bytes).to.be.above(3 * LARGE_VALUE.length);
+      expect(snapshot.bytes).to.be.above(6 * LARGE_VALUE.length);
       expect(bytesSent(leader, follower), 'little is sent twice').to.be.below(9 * LARGE_VALUE.length);
       await expectSameLeader();
     });
