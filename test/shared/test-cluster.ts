@@ -308,6 +308,12 @@ export class TestCluster {
     }
   }
 
+  /** Limits the bandwidth between every two nodes. */
+  throttle(bitsPerSecond: number): void {
+    for (const id of this.ids)
+      for (const other of this.ids) simulation().network.throttle(id, other, bitsPerSecond);
+  }
+
   /** Repairs all faults, and closes all clients. */
   async reset(): Promise<void> {
     this.#repairNetwork();
@@ -324,6 +330,7 @@ export class TestCluster {
     if (!isSimulated()) return;
     this.heal();
     for (const id of this.ids) this.delay(id, 0);
+    this.throttle(Number.POSITIVE_INFINITY);
   }
 
   async #closeClients(): Promise<void> {

@@ -13,11 +13,6 @@ describe(
     let [leader, follower, other] = ['', '', ''];
     let term = 0;
 
-    function throttle(bitsPerSecond: number): void {
-      for (const id of cluster.ids)
-        for (const peer of cluster.ids) simulation().network.throttle(id, peer, bitsPerSecond);
-    }
-
     function bytesSent(from: string, to: string): number {
       const sockets = simulation().network.socketsOf(from, to);
       return sockets.reduce((sum, { bytesWritten }) => sum + bytesWritten, 0);
@@ -33,7 +28,7 @@ describe(
     }
 
     it('an entry that takes several election timeouts to arrive is sent once, and deposes nobody', async () => {
-      throttle(1_000_000);
+      cluster.throttle(1_000_000);
       const start = now();
       expect(await cluster.set(leader, '/a', 'x'.repeat(250_000))).to.include({ ok: true });
       expect(now() - start).to.be.at.least(2_000);
@@ -44,7 +39,7 @@ describe(
 
     for (const megabits of [5, 10])
       long.it(`writes of 900 kB commit at ${megabits} Mbit/s, also when they are forwarded`, async () => {
-        throttle(megabits * 1_000_000);
+        cluster.throttle(megabits * 1_000_000);
         for (const id of [leader, follower, other, leader, follower, other])
           expect(await cluster.set(id, '/a', LARGE_VALUE)).to.include({ ok: true });
         await expectSameLeader();
@@ -57,7 +52,7 @@ describe(
       // One snapshot only: a leader finishes the transfer that it has begun, even if there is a newer one.
       for (let key = 0; key < 6; key += 1) await cluster.set(leader, `/${key}`, LARGE_VALUE);
       for (const id of [leader, other]) await cluster.request(id, { op: 'snapshot' });
-      throttle(5_000_000);
+      cluster.throttle(5_000_000);
       await cluster.node(follower).start();
       await cluster.stop(other);
       await cluster.waitForEqualState(leader, follower);
@@ -71,7 +66,7 @@ describe(
       long.it(`reads and renewals at ${role} do not wait for a backlog of large writes`, async () => {
         const id = role === 'the leader' ? leader : follower;
         const { lease } = await cluster.request(id, { op: 'grant', ttl: 3 });
-        throttle(5_000_000);
+        cluster.throttle(5_000_000);
         const writer = await LineClient.connect(cluster.address(id));
         const write = { op: 'set', key: '/a', value: 'x'.repeat(400_000), timeout: 60_000 };
         writer.send(...Array(20).fill(write));
