@@ -20,7 +20,7 @@ const PAGE = fileURLToPath(new URL('../../../docs/guides/migration.md', import.m
 /** A command that runs until Ctrl-C. */
 const LONG_RUNNING_COMMAND = /^(raftline|etcdctl) (watch|elect|register)\b/;
 
-/** One section of the page: pairs of commands, and the lines that move data. */
+/** One section of the page: pairs of commands, and the commands that move data. */
 function sectionOf(name: string) {
   const text =
     readFileSync(PAGE, 'utf8')
@@ -28,7 +28,8 @@ function sectionOf(name: string) {
       .find(part => part.startsWith(name)) ?? '';
   const rows = [...text.matchAll(/^\| `(.*)` \| `(.*)` \|$/gm)];
   const unescapeCell = (cell = '') => cell.replaceAll('\\|', '|');
-  const [from = '', to = ''] = /^```sh\n([\s\S]*?)\n```$/m.exec(text)?.[1]?.split('\n') ?? [];
+  // An indented line continues a command.
+  const [from = '', to = ''] = /^```sh\n([\s\S]*?)\n```$/m.exec(text)?.[1]?.split(/\n(?! )/) ?? [];
   return {
     rows: rows.map(
       ([, foreignCommand, raftlineCommand]) =>

@@ -142,8 +142,8 @@ function createShell(directory: string): Shell {
 
 function guideCommand(start: string): string {
   const command = readFileSync(GUIDE, 'utf8')
-    .split('\n')
-    .find(line => line.startsWith(start));
+    .split(/\n(?! )/) // an indented line continues a command
+    .find(text => text.startsWith(start));
   if (command === undefined) throw new Error(`the migration guide has no command "${start}"`);
   return command;
 }
