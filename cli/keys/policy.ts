@@ -6,7 +6,7 @@ import { checkSchemaText } from '../../src/schema/schema-text.ts';
 import { finish } from '../../src/schema/work.ts';
 import { describeJsonFault } from '../../src/text/json-fault.ts';
 import { describeSystemError, isSystemError } from '../../src/wire/errors.ts';
-import { MAX_KEPT_VERSIONS } from '../../src/wire/policy-ops.ts';
+import { MAX_KEPT_VERSIONS } from '../../src/wire/limits.ts';
 import { endsWithName } from '../../src/wire/text.ts';
 import { describeDiscarded, describeUnmasked } from '../changes/lost-protection.ts';
 import { parsePatterns } from '../changes/patterns.ts';

@@ -6,12 +6,7 @@ import { currentPlatform } from '../../client/platform.ts';
 import { DataDirectory } from '../../src/disk/data-directory.ts';
 import { REAL_FILE_SYSTEM } from '../../src/disk/file-system.ts';
 import { DEFAULT_SEGMENT_BYTES } from '../../src/disk/segmented-log.ts';
-import {
-  BOOTSTRAP_DELAY_MS,
-  type NodeOptions,
-  TRANSPORTS,
-  type TransportName,
-} from '../../src/node/options.ts';
+import { type NodeOptions, TRANSPORTS, type TransportName } from '../../src/node/options.ts';
 import { queryNode } from '../../src/peers/query-node.ts';
 import { systemPlatform } from '../../src/ports/platform.ts';
 import { DEFAULT_TIMING, type Timing } from '../../src/raft/core.ts';
@@ -33,6 +28,7 @@ import {
   parseNodes,
 } from '../../src/wire/address.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
+import { BOOTSTRAP_DELAY_MS } from '../../src/wire/limits.ts';
 import { OPS } from '../../src/wire/ops.ts';
 import { FIRST_STAGE_WITH_DATA, STAGES, type Stage } from '../../stages/stages.ts';
 import type { Flag, Invocation } from '../program/command-spec.ts';

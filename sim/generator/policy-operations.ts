@@ -1,11 +1,11 @@
-import { MAX_MESSAGE_BYTES } from '../../src/wire/fields.ts';
+import { MAX_WRITE_MESSAGE_BYTES } from '../../src/wire/limits.ts';
 import type { RequestOf, WriteRequest } from '../../src/wire/ops.ts';
 import type { Rng } from '../core/rng.ts';
 import type { ModelSchema } from '../model/schemas.ts';
 import type { Model } from '../model.ts';
 import { type KeyOperations, listOf, sometimes, weighted } from './key-operations.ts';
 
-const MESSAGES = ['', 'raise the page size', 'zwölf\n"😀"', '\u0001'.repeat(MAX_MESSAGE_BYTES)];
+const MESSAGES = ['', 'raise the page size', 'zwölf\n"😀"', '\u0001'.repeat(MAX_WRITE_MESSAGE_BYTES)];
 const PROPERTY_NAMES = ['a/1', 'a/2', 'a/count', 'b', 'n', '1', '2', 'count', 'x'];
 const GLOBS = ['*', 'db/password', 'tls/**', 'ü'];
 

@@ -1,9 +1,7 @@
 import type { Service } from '../ports/requests.ts';
+import { MAX_APPLY_BACKLOG } from '../wire/limits.ts';
 import type { Outcome } from '../wire/reply.ts';
 import { type Stall, type Status, tolerableFailures } from '../wire/status.ts';
-
-/** A backlog of up to this many entries is applied quickly enough for the node to count as ready. */
-const MAX_APPLY_BACKLOG = 10_000;
 
 /** Health checks need no login, so they get these short reasons instead of the `notice` of the node. */
 const STALL_REASONS: Readonly<Record<Stall, (node: string) => string>> = {

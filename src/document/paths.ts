@@ -1,3 +1,4 @@
+import { MAX_NAME_SEGMENTS } from '../wire/limits.ts';
 import { allowsType, type Shape } from './shape.ts';
 
 /** One level of a path. */
@@ -8,7 +9,6 @@ export interface PathStep {
   readonly end: number;
 }
 
-export const MAX_NAME_SEGMENTS = 32;
 /** A path can be split in exponentially many ways. */
 const MAX_DEAD_ENDS = 128;
 

@@ -2,7 +2,7 @@ import { hasPrefix, stemOfPrefix } from '../wire/binary-key.ts';
 import { failure } from '../wire/errors.ts';
 import { jsonStringBytes, LONG_STRING_LENGTH } from '../wire/json.ts';
 import { byCodePoint, prefixEnd } from '../wire/key-order.ts';
-import { LIMITS } from '../wire/limits.ts';
+import { LIMITS, MAX_KEYS_LISTED_BY_AGE } from '../wire/limits.ts';
 import type { RequestOf } from '../wire/ops.ts';
 import type { ReplyOf } from '../wire/replies.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
@@ -13,8 +13,6 @@ import { ABSENT_ENTRY } from './replies.ts';
 export const MAX_PAGE_BYTES = LIMITS.line - 16_384;
 /** An upper bound for the JSON of an entry without its key and value. */
 const ENTRY_OVERHEAD_BYTES = 128;
-/** A limit is needed because listing by age scans every key with the prefix. */
-const MAX_KEYS_LISTED_BY_AGE = 65_536;
 
 /** One page of the keys with a prefix: in key order, or by age if the query has `since` or `before`. */
 export function list(

@@ -1,11 +1,4 @@
-/** Backpressure: a connection or a call is given no more work while it has this much output unread. */
-export const MAX_UNREAD_BYTES = 1_048_576;
-/** A client makes progress when it reads this much, or all of its unread output. */
-const MIN_PROGRESS_BYTES = 65_536;
-/** A client without progress for this long is stalled. It loses what it holds as soon as that is needed elsewhere. */
-const STALLED_AFTER_MS = 3_000;
-/** A stalled client that keeps alive more than its unread output is cut off after this long, needed or not. */
-export const STALL_TIMEOUT_MS = 30_000;
+import { CLIENT_STALLED_AFTER_MS, MAX_UNREAD_BYTES, MIN_PROGRESS_BYTES } from '../wire/limits.ts';
 
 /** The time for which the node has been running. It stands still while the process is paused or blocked. */
 export interface RunTime {
@@ -37,7 +30,7 @@ export class Backlog {
   }
 
   get isStalled(): boolean {
-    return this.stalledMs > STALLED_AFTER_MS;
+    return this.stalledMs > CLIENT_STALLED_AFTER_MS;
   }
 
   /** `bytes` is negative when the client has read. Returns true if `stalledMs` starts again. */

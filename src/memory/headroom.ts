@@ -2,10 +2,10 @@
  * How much memory a node has left, from its ledger and from measurements of its heap. docs/design/memory.md has the
  * reasons for the limits.
  */
+
+import { FULL_MEMORY_RATIO } from '../wire/limits.ts';
 import type { AccountName, Ledger } from './ledger.ts';
 
-/** The share of the heap for the state and the runtime. The rest is for requests, snapshots and garbage. */
-const STATE_RATIO = 0.65;
 /** The share for the state at its peak: with the snapshots in flight, and during the removal of all keys. */
 const PEAK_RATIO = 0.88;
 /** The share that one write may reach while it is applied. */
@@ -27,7 +27,7 @@ export type MemoryUsage = Readonly<Record<AccountName | 'runtime', number>>;
 export function snapshotLimitsOf({ heap }: Ledger): { stateBytes: number; storeBytes: number } {
   return {
     stateBytes: LIMIT_RATIO * heap.capacityBytes - MIN_RUNTIME_BYTES,
-    storeBytes: STATE_RATIO * heap.capacityBytes - MIN_RUNTIME_BYTES,
+    storeBytes: FULL_MEMORY_RATIO * heap.capacityBytes - MIN_RUNTIME_BYTES,
   };
 }
 
@@ -66,7 +66,7 @@ export class Headroom {
 
   /** How much data can still be added. Negative beyond the limits. The history does not count, since it yields. */
   get freeBytes(): number {
-    return Math.min(STATE_RATIO * this.#capacityBytes - this.#stateBytes, this.reservableBytes);
+    return Math.min(FULL_MEMORY_RATIO * this.#capacityBytes - this.#stateBytes, this.reservableBytes);
   }
 
   /** How much more can be reserved for removals. */

@@ -3,19 +3,10 @@ import { failure } from '../wire/errors.ts';
 import type { OpName } from '../wire/ops.ts';
 import type { ClientConnection } from './client-connection.ts';
 
-/** Backpressure: a connection or a stream is not read while this many of its requests are pending. */
-export const MAX_PENDING_REQUESTS = 1_024;
 /** What the objects of a pending request take, apart from its content. */
 export const PENDING_REQUEST_BYTES = 512;
-/** How long a client may take to send the rest of a request. */
-export const REQUEST_TIMEOUT_MS = 30_000;
-/** An HTTP/2 connection is pinged after this much silence, and closed if it does not answer within the timeout. */
-export const KEEP_ALIVE_INTERVAL_MS = 60_000;
-export const KEEP_ALIVE_TIMEOUT_MS = 20_000;
 /** How long a client has to close its side after the last reply. */
 export const LINGER_MS = 2_000;
-/** How long a shutdown waits for the pending requests of clients. */
-export const SHUTDOWN_TIMEOUT_MS = 3_000;
 
 /**
  * The TCP accept backlog. With the Node.js default of 511, an excess client waits a second before it retransmits its

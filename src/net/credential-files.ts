@@ -4,9 +4,8 @@ import type { NamedFile } from '../files/pem.ts';
 import { checkFileSize, readSmallFile } from '../files/small-file.ts';
 import { emitEvent } from '../ports/events.ts';
 import { describeSystemError, isSystemError, rejectRequest } from '../wire/errors.ts';
+import { CREDENTIAL_POLL_INTERVAL_MS } from '../wire/limits.ts';
 import { type Notice, notice } from '../wire/notice.ts';
-
-const POLL_INTERVAL_MS = 1_000;
 
 /**
  * Certificate, key or secret files that are reloaded when they change, without a restart. If the new contents are
@@ -50,7 +49,7 @@ export class CredentialFiles {
 
   /** Called periodically. Polls never overlap, so that a slow file system cannot exhaust the thread pool. */
   sweep(now: number): void {
-    if (!this.#isReloadable || this.#isPolling || now - this.#polledAt < POLL_INTERVAL_MS) return;
+    if (!this.#isReloadable || this.#isPolling || now - this.#polledAt < CREDENTIAL_POLL_INTERVAL_MS) return;
     this.#polledAt = now;
     this.#isPolling = true;
     void this.#poll().then(() => {

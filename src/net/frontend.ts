@@ -8,17 +8,15 @@ import { logger } from '../ports/events.ts';
 import type { Platform } from '../ports/platform.ts';
 import type { MetricsRecorder, Responder } from '../ports/requests.ts';
 import type { Address } from '../wire/address.ts';
+import { KEEP_ALIVE_INTERVAL_MS, PARTIAL_REQUEST_TIMEOUT_MS, SHUTDOWN_TIMEOUT_MS } from '../wire/limits.ts';
 import type { Notice } from '../wire/notice.ts';
 import type { Request } from '../wire/ops.ts';
 import { ClientConnection, type ConnectionHandler } from './client-connection.ts';
 import {
   availableDescriptors,
-  KEEP_ALIVE_INTERVAL_MS,
   LISTEN_BACKLOG,
   MAX_OVERFLOW_CONNECTIONS,
   OverflowConnections,
-  REQUEST_TIMEOUT_MS,
-  SHUTDOWN_TIMEOUT_MS,
 } from './client-limits.ts';
 import { RATE_PERIOD_MS } from './client-record.ts';
 import { type Protocol, ProtocolSniffer } from './protocol-sniffer.ts';
@@ -112,7 +110,7 @@ export abstract class Frontend {
     this.flowControl = new FlowControl(this.ledger, this.clock);
     this.service = service;
     this.security = options.security ?? NO_SECURITY;
-    this.partialLineTimeoutMs = options.partialLineTimeoutMs ?? REQUEST_TIMEOUT_MS;
+    this.partialLineTimeoutMs = options.partialLineTimeoutMs ?? PARTIAL_REQUEST_TIMEOUT_MS;
     this.#maxClients = options.maxConnections ?? 16_384;
   }
 

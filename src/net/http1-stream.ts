@@ -1,8 +1,8 @@
 import type { ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { Duplex } from 'node:stream';
+import { PARTIAL_REQUEST_TIMEOUT_MS } from '../wire/limits.ts';
 import type { ClientConnection, ConnectionHandler } from './client-connection.ts';
-import { REQUEST_TIMEOUT_MS } from './client-limits.ts';
 import { Http1Exchange } from './http1-exchange.ts';
 
 /** Reading stops when this much input waits. Below that it goes on, so that a disconnect is noticed. */
@@ -87,7 +87,7 @@ export class Http1Stream extends Duplex implements ConnectionHandler {
     const waitedMs = now - this.#changedAt;
     this.exchange?.handler?.sweep(now);
     if (this.isIdle && (this.#isShuttingDown || waitedMs >= KEEP_ALIVE_TIMEOUT_MS)) this.destroy();
-    else if (this.exchange === undefined && waitedMs >= REQUEST_TIMEOUT_MS && this.writable)
+    else if (this.exchange === undefined && waitedMs >= PARTIAL_REQUEST_TIMEOUT_MS && this.writable)
       this.emit('error', Object.assign(new Error('request timeout'), { code: 'ERR_HTTP_REQUEST_TIMEOUT' }));
     else if (this.#socket.readableEnded && waitedMs >= HALF_CLOSED_TIMEOUT_MS) this.end();
   }

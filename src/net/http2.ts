@@ -1,11 +1,10 @@
 import type { Socket } from 'node:net';
 import { TransientMap } from '../collections/transient-map.ts';
-import { MAX_UNREAD_BYTES } from '../memory/backlog.ts';
 import { type ConnectionFlow, LIGHT_CONNECTION_BYTES } from '../memory/connection-flow.ts';
 import type { Clock } from '../ports/clock.ts';
+import { KEEP_ALIVE_INTERVAL_MS, KEEP_ALIVE_TIMEOUT_MS, MAX_UNREAD_BYTES } from '../wire/limits.ts';
 import { BdpPings } from './bdp-pings.ts';
 import type { ClientConnection, ConnectionHandler } from './client-connection.ts';
-import { KEEP_ALIVE_INTERVAL_MS, KEEP_ALIVE_TIMEOUT_MS } from './client-limits.ts';
 import type { ResponseHeaders } from './exchange.ts';
 import { HeaderDecoder, ReplyHeaderEncoder } from './hpack.ts';
 import { type Headers, hasRequestPseudoHeaders, isPseudoHeader } from './http2-fields.ts';

@@ -5,6 +5,7 @@ import { emitEvent } from '../ports/events.ts';
 import type { Platform } from '../ports/platform.ts';
 import type { Access } from '../state/access.ts';
 import { type Failure, failure } from '../wire/errors.ts';
+import { FAILED_LOGINS_BEFORE_WARNING } from '../wire/limits.ts';
 import { PasswordCache } from './password-cache.ts';
 
 /** 16 MiB and about 0.2 s of CPU time per hash, the minimum that OWASP recommends for scrypt. */
@@ -19,8 +20,6 @@ const MAX_BACKOFF_MS = 1_000;
 const REJECTION_DELAY_MS = 200;
 const FAILURE_RETENTION_MS = 600_000;
 const MAX_TRACKED_ENTRIES = 10_000;
-/** Failed logins are counted per pair of user and address. */
-const FAILURES_BEFORE_WARNING = 20;
 const MAX_WAITING_PER_ADDRESS = 32;
 const MAX_WAITING_ATTEMPTS = 1_024;
 /** The memory charged per attempt that joins a pending check, since such attempts outlive their connections. */
@@ -216,7 +215,7 @@ export class PasswordVerifier {
     this.#failedLogins.delete(source);
     const count = (previous?.count ?? 0) + 1;
     this.#failedLogins.set(source, { count, lastFailedAt: now });
-    if (count === FAILURES_BEFORE_WARNING) {
+    if (count === FAILED_LOGINS_BEFORE_WARNING) {
       // Omit the user name, since the user may have typed the password there by mistake.
       const [address = ''] = source.split(' ');
       const message = `${address} has sent ${count} wrong passwords for one user`;

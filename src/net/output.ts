@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
-import { MAX_UNREAD_BYTES } from '../memory/backlog.ts';
 import type { ConnectionFlow } from '../memory/connection-flow.ts';
+import { MAX_UNREAD_BYTES } from '../wire/limits.ts';
 
 /** For fairness, reading from a connection pauses once it has this much output in one event-loop iteration. */
 const MAX_CHARS_PER_TICK = 65_536;

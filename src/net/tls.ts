@@ -18,6 +18,7 @@ import {
 import { logger } from '../ports/events.ts';
 import { certificateNodeIds, certificateUser, nodeDnsName } from '../wire/address.ts';
 import { type Failure, failure } from '../wire/errors.ts';
+import { CERTIFICATE_WARNING_DAYS } from '../wire/limits.ts';
 import { type Notice, notice } from '../wire/notice.ts';
 import { CredentialFiles } from './credential-files.ts';
 
@@ -56,8 +57,6 @@ export interface CertifiedNames {
  */
 export const TLS_HANDSHAKE = 0x16;
 
-/** `status` warns when a certificate expires in fewer days than this. */
-const EXPIRY_WARNING_DAYS = 14;
 const DAY_MS = 86_400_000;
 
 const log = logger('tls');
@@ -183,7 +182,7 @@ export class Tls {
       const reason = describeInvalidPeriod(x509);
       if (reason !== undefined) return [notice('certificate-invalid', `${label} ${reason}: ${hint}`)];
       const expiry = certificateExpiry(x509);
-      if (expiry - validationTime() < EXPIRY_WARNING_DAYS * DAY_MS)
+      if (expiry - validationTime() < CERTIFICATE_WARNING_DAYS * DAY_MS)
         return [notice('certificate-expiring', `${label} expires on ${formatDay(expiry)}: ${hint}`)];
     }
     return [];

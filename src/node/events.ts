@@ -1,13 +1,10 @@
 import type { NodeStatus } from '../api/lines/status.ts';
 import type { NodeEvent } from '../ports/events.ts';
+import { NO_LEADER_WARNING_MS, SILENT_MEMBER_WARNING_MS } from '../wire/limits.ts';
 import type { Notice } from '../wire/notice.ts';
 
-/** Longer than a normal election takes. */
-const NO_LEADER_WARNING_MS = 5_000;
 /** Rate-limits snapshot events. A busy node takes a snapshot every few seconds. */
 const SNAPSHOT_EVENT_INTERVAL_MS = 60_000;
-/** Longer than a restart takes. */
-const SILENT_MEMBER_WARNING_MS = 5_000;
 /** A problem counts as solved only after it has been absent this long, which suppresses flapping. */
 const PROBLEM_SOLVED_AFTER_MS = 10_000;
 

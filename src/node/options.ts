@@ -10,9 +10,6 @@ import type { Address, NodeAddress } from '../wire/address.ts';
 export const TRANSPORTS = ['lines', 'grpc'] as const;
 export type TransportName = (typeof TRANSPORTS)[number];
 
-/** The `bootstrapDelayMs` of `serve`: up to 225 ms until a member redials a closed port, plus the handshake. */
-export const BOOTSTRAP_DELAY_MS = 400;
-
 /** The options of a node, for all stages. */
 export interface NodeOptions extends ServerOptions {
   readonly id: string;

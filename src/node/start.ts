@@ -15,9 +15,10 @@ import { limitsForHeap, maxReplayBytes, NO_COMPACTION } from '../replica/compact
 import type { StatusQuery } from '../replica/membership.ts';
 import type { RaftStage } from '../replica/replica.ts';
 import { viewOf } from '../replica/view.ts';
-import { DEFAULT_HISTORY, ETCD_HISTORY_TIME_MS } from '../state/history.ts';
+import { DEFAULT_HISTORY } from '../state/history.ts';
 import { formatAddress } from '../wire/address.ts';
 import { rejectRequest } from '../wire/errors.ts';
+import { ETCD_HISTORY_TIME_MS } from '../wire/limits.ts';
 import { OPS } from '../wire/ops.ts';
 import { outcomeOfError } from '../wire/reply.ts';
 import type { NodeInspector, NodeOptions, RunningNode } from './options.ts';

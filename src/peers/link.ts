@@ -6,13 +6,12 @@ import { emitEvent, logger } from '../ports/events.ts';
 import type { Platform } from '../ports/platform.ts';
 import type { Frame } from '../ports/transport.ts';
 import type { NodeAddress } from '../wire/address.ts';
+import { PEER_CONNECT_TIMEOUT_MS } from '../wire/limits.ts';
 import { AddressRotation } from './dialling.ts';
 import { controlHandshake, type Handshake } from './handshake.ts';
 import { Outbox, type WriteBatch } from './outbox.ts';
 import type { Dial, LinkEvents, PeerLink } from './peers.ts';
 
-/** The timeout for opening a connection, including the handshake. */
-const CONNECT_TIMEOUT_MS = 2_000;
 /**
  * The reconnect delay doubles after each failure, with ±50% jitter. It is measured from the start of the previous
  * attempt, so an attempt that timed out is retried almost immediately.
@@ -232,7 +231,7 @@ class Link<Encoded> implements PeerLink {
   }
 
   #startConnectTimer(): void {
-    this.#connectTimer = this.#route.platform.clock.after(CONNECT_TIMEOUT_MS, () => {
+    this.#connectTimer = this.#route.platform.clock.after(PEER_CONNECT_TIMEOUT_MS, () => {
       if (this.#connection?.isStuck) this.#startConnectTimer();
       else this.#onBroken('connection timed out');
     });

@@ -5,6 +5,7 @@ import type { RawFields } from '../net/security.ts';
 import { describeTrustError } from '../net/tls.ts';
 import type { Clock, Timer } from '../ports/clock.ts';
 import type { Platform } from '../ports/platform.ts';
+import { PEER_RECEIPT_TIMEOUT_MS } from '../wire/limits.ts';
 import { connectToNode, type PendingConnection } from './dialling.ts';
 import { type EncodedFrame, encodeFrame } from './frames.ts';
 import {
@@ -19,8 +20,6 @@ import {
 import type { Dial } from './peers.ts';
 
 const RECEIPT_CHECK_INTERVAL_MS = 250;
-/** A healthy peer that is receiving messages sends a receipt at least every 250 ms. */
-const RECEIPT_TIMEOUT_MS = 4_000;
 
 /** The `lines` transport, optionally through an HTTP proxy. */
 export function dialLines(options: LinkOptions): Dial {
@@ -95,7 +94,7 @@ class OutgoingLines implements OutgoingConnection {
       sendHandshake: message => socket.write(`${JSON.stringify(message)}\n`),
       finishHandshake: ({ receipts }) => {
         lines.removeAllListeners('data');
-        const onTimeout = () => events.onBroken(`received nothing for ${RECEIPT_TIMEOUT_MS} ms`);
+        const onTimeout = () => events.onBroken(`received nothing for ${PEER_RECEIPT_TIMEOUT_MS} ms`);
         const expectReceipt = receipts === true ? watchReceipts(socket, this.#clock, onTimeout) : undefined;
         return (messages, done) => {
           writeFrames(socket, messages, done);
@@ -135,7 +134,7 @@ function watchReceipts(socket: Socket, clock: Clock, onTimeout: () => void): () 
   let missedChecks = 0;
   const check = (): void => {
     missedChecks += 1;
-    if (missedChecks * RECEIPT_CHECK_INTERVAL_MS >= RECEIPT_TIMEOUT_MS) onTimeout();
+    if (missedChecks * RECEIPT_CHECK_INTERVAL_MS >= PEER_RECEIPT_TIMEOUT_MS) onTimeout();
   };
   const stop = (): void => {
     timer?.stop();

@@ -1,5 +1,5 @@
 import { failure, timeoutMessage } from '../wire/errors.ts';
-import { defaultTimeoutMs } from '../wire/limits.ts';
+import { defaultTimeoutMs, MAX_NOTIFICATION_CHARACTERS } from '../wire/limits.ts';
 import { isMutating, OPS, type Request } from '../wire/ops.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
 
@@ -139,9 +139,6 @@ export interface WatchTerms {
   /** A revision that is longer than this as JSON ends the watch. */
   readonly maxRevisionCharacters: number;
 }
-
-/** No JSON is built for a longer revision, which protects the memory of this node and its clients. */
-export const MAX_NOTIFICATION_CHARACTERS = 67_108_864;
 
 /** The terms of PROTOCOL.md. */
 export const NATIVE_WATCH_TERMS: WatchTerms = {

@@ -1,8 +1,8 @@
 import type { StateHashCheck } from '../peers/heartbeat-extensions.ts';
 import { StateDivergedError } from '../raft/safety-errors.ts';
+import { HASH_CHECK_INTERVAL_MS } from '../wire/limits.ts';
 import type { ReplicaContext } from './context.ts';
 
-const CHECK_INTERVAL_MS = 1_000;
 /** How long the leader waits for more hashes when nodes disagree and no hash has a majority. */
 const DISPUTE_TIMEOUT_MS = 5_000;
 
@@ -65,7 +65,10 @@ export class ConsistencyChecker {
     if (this.#term === state.term) {
       if (this.#isDisputed) this.#compareHashes();
       const elapsedMs = clock.now() - this.#checkStartedAt;
-      if (elapsedMs < (this.#isDisputed ? DISPUTE_TIMEOUT_MS + CHECK_INTERVAL_MS : CHECK_INTERVAL_MS)) return;
+      if (
+        elapsedMs < (this.#isDisputed ? DISPUTE_TIMEOUT_MS + HASH_CHECK_INTERVAL_MS : HASH_CHECK_INTERVAL_MS)
+      )
+        return;
     }
     this.#checkStartedAt = clock.now();
     this.#isDisputed = false;

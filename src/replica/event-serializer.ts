@@ -1,8 +1,9 @@
 import { stringBytes } from '../memory/sizes.ts';
-import { MAX_NOTIFICATION_CHARACTERS, Notification } from '../ports/requests.ts';
+import { Notification } from '../ports/requests.ts';
 import { fieldsOfAttribution, fieldsOfEvent } from '../state/change-list.ts';
 import type { Attribution, KeyEvent, Revision } from '../state/history.ts';
 import type { Work } from '../state/store.ts';
+import { MAX_NOTIFICATION_CHARACTERS } from '../wire/limits.ts';
 
 const EVENTS_PER_STEP = 64;
 /** The cache is emptied as a whole when it reaches this size. Deleting the oldest items of a `Map` is slow. */

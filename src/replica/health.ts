@@ -1,12 +1,11 @@
 import type { ExtendedHeartbeat } from '../peers/heartbeat-extensions.ts';
 import type { Progress } from '../raft/progress.ts';
+import { NODE_STALLED_AFTER_MS } from '../wire/limits.ts';
 import { type Notice, notice } from '../wire/notice.ts';
 import type { Stall } from '../wire/status.ts';
 import type { ReplicaContext } from './context.ts';
 import { LatencyTimer, MemberTimer } from './stall-timers.ts';
 
-/** Work pending this long is stalled. The value equals the default request timeout, so writes are failing by then. */
-const STALL_TIMEOUT_MS = 5_000;
 /** Caps the time that one sample adds, so that a pause of this process is not reported as a peer or disk stall. */
 const MAX_SAMPLE_MS = 250;
 /** How long the leader must keep reporting this node as stuck, since the first heartbeats after any outage do so. */
@@ -42,7 +41,7 @@ export class Health {
   constructor(context: Context) {
     this.#context = context;
     // Scale with the election timeout, which is longer for clusters with high latency.
-    this.#timeoutMs = Math.max(STALL_TIMEOUT_MS, context.leaderTimeout);
+    this.#timeoutMs = Math.max(NODE_STALLED_AFTER_MS, context.leaderTimeout);
     this.#sampledAt = context.clock.now();
     this.#diskTimer = new LatencyTimer(this.#timeoutMs);
   }

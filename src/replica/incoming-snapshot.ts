@@ -8,6 +8,7 @@ import type { InstallSnapshot } from '../raft/messages.ts';
 import type { State } from '../raft/state.ts';
 import { FutureFormatError, OutdatedVersionError } from '../state/command-levels.ts';
 import type { Store } from '../state/store.ts';
+import { SNAPSHOT_TIMEOUT_MS } from '../wire/limits.ts';
 import type { Compaction } from './compaction.ts';
 import type { ReplicaContext } from './context.ts';
 
@@ -15,8 +16,6 @@ const log = logger('snapshots');
 
 /** Limits the buffered chunks. The limit exceeds a leader's in-flight window, so normally no chunk is dropped. */
 const MAX_BUFFERED_BYTES = 8_388_608;
-/** An incomplete snapshot is discarded after this long without a chunk. */
-const SNAPSHOT_TIMEOUT_MS = 60_000;
 
 type Context = Pick<ReplicaContext, 'core' | 'state' | 'storage' | 'clock' | 'ledger' | 'scheduleReadyCycle'>;
 

@@ -3,14 +3,12 @@ import type { Client, Responder } from '../ports/requests.ts';
 import { readRangeInSteps, type ScanQuery } from '../state/queries.ts';
 import { Store, type Work } from '../state/store.ts';
 import { failure } from '../wire/errors.ts';
+import { MAX_QUEUED_READS } from '../wire/limits.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
 import type { ReplicaContext } from './context.ts';
 import { shuttingDown } from './leadership.ts';
 
 type Context = Pick<ReplicaContext, 'store' | 'clock'>;
-
-/** Each queued read may pin a copy of the store. The limit exceeds what one line-protocol connection can queue. */
-export const MAX_QUEUED_READS = 2_048;
 
 /** A read that has run for this long lets the other clients go first, and then continues. */
 const MAX_TURN_MS = 500;

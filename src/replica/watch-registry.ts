@@ -1,6 +1,7 @@
 import { type Client, Notification, type Responder } from '../ports/requests.ts';
 import { type Access, limitReached } from '../state/access.ts';
 import { type Failure, failure } from '../wire/errors.ts';
+import { MAX_WATCHES_PER_CONNECTION } from '../wire/limits.ts';
 import type { RequestOf } from '../wire/ops.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
 import type { ClusterStatus } from './cluster-status.ts';
@@ -10,7 +11,6 @@ import type { Reads } from './reads.ts';
 import { WatchGroups } from './watch-groups.ts';
 import type { Watcher, WatcherState } from './watcher.ts';
 
-const MAX_WATCHES_PER_CONNECTION = 10_000;
 /** The watches that are acknowledged early within this time share one read barrier. */
 const CONFIRM_DELAY_MS = 10;
 const SHUTDOWN_MESSAGE = 'this node is shutting down; resume the watch at another node';

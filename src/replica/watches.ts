@@ -3,6 +3,7 @@ import { type Client, Notification, type Responder } from '../ports/requests.ts'
 import type { Revision } from '../state/history.ts';
 import type { Work } from '../state/store.ts';
 import { type Failure, failure } from '../wire/errors.ts';
+import { MAX_WATCH_BACKLOG_BYTES, WATCH_PROGRESS_INTERVAL_MS } from '../wire/limits.ts';
 import type { WatchRequest } from '../wire/ops.ts';
 import { failed } from '../wire/reply.ts';
 import type { ClusterStatus } from './cluster-status.ts';
@@ -16,10 +17,6 @@ import type { WatchBatch, Watcher, WatchGroup } from './watcher.ts';
 
 /** How much of the history, in its own unit, may wait for dispatch before the next entry is applied. */
 const MAX_UNDISPATCHED_CHARACTERS = 262_144;
-/** A watcher whose client is stalled is closed once this much waits for it. */
-const MAX_BACKLOG_BYTES = 8_388_608;
-/** An idle watcher gets a progress notification after this long. */
-const PROGRESS_INTERVAL_MS = 10_000;
 const PROGRESS_CHECK_INTERVAL_MS = 500;
 /** A group of this size cannot keep up with one message per watcher and revision, so its batches read ahead. */
 const MIN_READ_AHEAD_WATCHERS = 64;
@@ -138,7 +135,7 @@ export class Watches {
     if (now - this.#progressCheckedAt < PROGRESS_CHECK_INTERVAL_MS) return;
     this.#progressCheckedAt = now;
     for (const watcher of this.#registry.watchers) {
-      const isIdle = watcher.state.is === 'live' && now - watcher.notifiedAt >= PROGRESS_INTERVAL_MS;
+      const isIdle = watcher.state.is === 'live' && now - watcher.notifiedAt >= WATCH_PROGRESS_INTERVAL_MS;
       if (isIdle && !watcher.client.isFull) this.#notifyProgress(watcher);
     }
   }
@@ -201,7 +198,10 @@ export class Watches {
     const { watchers, selection, matchedBytes } = group;
     const lastRev = watchers.size < MIN_READ_AHEAD_WATCHERS ? rev : this.#context.store.rev;
     // Capped, so that one revision alone never exceeds the backlog limit.
-    group.matchedBytes += Math.min(bytesOfEvents(events, selection.prev === true), MAX_BACKLOG_BYTES / 2);
+    group.matchedBytes += Math.min(
+      bytesOfEvents(events, selection.prev === true),
+      MAX_WATCH_BACKLOG_BYTES / 2,
+    );
     const now = this.#context.clock.now();
     let batch: WatchBatch | undefined;
     for (const watcher of watchers) {
@@ -295,7 +295,7 @@ export class Watches {
         const { state, group, nextRev, openedRev } = watcher;
         if (isStalled && state.is === 'lagging') {
           state.batch = undefined;
-          if (group.matchedBytes - state.matchedBytes > MAX_BACKLOG_BYTES)
+          if (group.matchedBytes - state.matchedBytes > MAX_WATCH_BACKLOG_BYTES)
             this.#registry.close(watcher, slowConsumerFailure(nextRev));
         }
         // A watcher that holds its next revision needs only the later ones.

@@ -3,9 +3,9 @@
  * become the leader, so no other schema can be set. Nothing here may change.
  */
 import type { Ajv2020 } from 'ajv/dist/2020.js';
-import { MAX_NAME_SEGMENTS } from '../document/paths.ts';
 import { type JsonType, jsonTypeOf } from '../document/shape.ts';
 import { isObject } from '../wire/json.ts';
+import { MAX_NAME_SEGMENTS } from '../wire/limits.ts';
 import { excerpt } from '../wire/text.ts';
 import { createAjv, loadAjv } from './assertions.ts';
 import type { SchemaObject } from './keywords.ts';

@@ -2,7 +2,6 @@ import { createRequire } from 'node:module';
 import type { RE2JS } from 're2js';
 import { MAX_WORK_PER_OPERATION, type Meter } from './work.ts';
 
-export const MAX_PATTERN_LENGTH = 8_192;
 /** RE2 takes too long to compile a longer pattern, and too much memory for a larger program. */
 const MAX_LINEAR_LENGTH = 512;
 const MAX_PROGRAM_SIZE = 5_000;

@@ -1,3 +1,4 @@
+import { MAX_ACCESS_RECORDS } from '../wire/limits.ts';
 import type { RequestOf } from '../wire/ops.ts';
 import { POLICY_SETTINGS } from '../wire/policy-ops.ts';
 import { truncateText } from '../wire/text.ts';
@@ -25,8 +26,6 @@ export interface AuditRecord extends Attribution {
 /** Failed logins, as a node reports them to the leader and the leader appends them to the log. */
 export type FailedLogins = readonly (readonly [user: string, count: number, address: string])[];
 
-/** Permission changes and failed logins each get this limit, so that neither kind can evict the other. */
-const MAX_RECORDS = 1_000;
 /** The size limit for each of the two lists. Both go into one snapshot record, which must fit on one line. */
 const MAX_LIST_BYTES = 480_000;
 /** Upper bounds for the JSON of a record without `about`, and of one character of `about`. */
@@ -86,7 +85,7 @@ export class AccessLog {
 /** Keeps the newest records that fit within the limits. */
 function trimToLimits(records: readonly AuditRecord[]): readonly AuditRecord[] {
   let first = records.length;
-  for (let bytesLeft = MAX_LIST_BYTES; first > 0 && records.length - first < MAX_RECORDS; first -= 1) {
+  for (let bytesLeft = MAX_LIST_BYTES; first > 0 && records.length - first < MAX_ACCESS_RECORDS; first -= 1) {
     bytesLeft -= RECORD_OVERHEAD_BYTES + MAX_BYTES_PER_CHARACTER * (records[first - 1]?.about?.length ?? 0);
     if (bytesLeft < 0) break;
   }

@@ -5,6 +5,7 @@ import { type Failure, failure } from '../wire/errors.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { RoleLimits } from '../wire/fields.ts';
 import { type Condition, KEY_OPS, type TxnBranches } from '../wire/key-ops.ts';
+import { MAX_ROLES, MAX_USERS } from '../wire/limits.ts';
 import type { Permission } from '../wire/op-traits.ts';
 import { OPS, type Request, type RequestOf, type WriteRequest } from '../wire/ops.ts';
 import { type Rejection, type RejectionFacts, rejection } from '../wire/rejection.ts';
@@ -82,10 +83,6 @@ interface Account {
 
 const ALL_PERMISSIONS: AccessPermissions = { read: [], write: [], cluster: true, all: true };
 const EMPTY_ROLE: AccessRole = { read: [], write: [], cluster: false, all: false };
-
-/** Users and roles are limited because they take memory on every node. */
-const MAX_USERS = 10_000;
-const MAX_ROLES = 1_000;
 
 /** The writes to users, roles and the access control switch. */
 export type AccessRequest =

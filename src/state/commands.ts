@@ -2,7 +2,7 @@ import { type KeyRange, rangeOf } from '../kv/key-range.ts';
 import { ERRORS, type Failure, failure } from '../wire/errors.ts';
 import { LONG_STRING_LENGTH } from '../wire/json.ts';
 import { operationsOf, type SingleWrite, type TxnBranches } from '../wire/key-ops.ts';
-import { LIMITS } from '../wire/limits.ts';
+import { DEFAULT_SESSION_TTL_SECONDS, LIMITS, MAX_SESSIONS } from '../wire/limits.ts';
 import { OPS, type RequestOf, type WriteRequest } from '../wire/ops.ts';
 import { type ApplyResult, rejection } from '../wire/rejection.ts';
 import { renderOutcome } from '../wire/rejection-messages.ts';
@@ -40,9 +40,6 @@ const NON_PAYLOAD_BY_LOGIN_FIELD = {
   by: new Set([...NON_PAYLOAD_FIELDS, 'by']),
   login: new Set([...NON_PAYLOAD_FIELDS, 'login']),
 } as const;
-const DEFAULT_SESSION_TTL_SECONDS = 3_600;
-/** Not configurable, for the same reason as `MAX_LEASES` in `lease-writes.ts`. */
-const MAX_SESSIONS = 100_000;
 const LEASES_PER_STEP = 256;
 /** A command that touches this many keys, leases or sessions runs in steps, so as not to block other requests. */
 const LONG_COMMAND_ITEMS = 2_048;

@@ -40,8 +40,6 @@ export const UNBOUNDED_HISTORY: HistoryBounds = {
   characters: Number.POSITIVE_INFINITY,
 };
 export const DEFAULT_HISTORY = { revisions: 10_000, characters: 67_108_864 } as const;
-/** The `extendedTime` of a node with an etcd port. Kubernetes compacts etcd at this interval. */
-export const ETCD_HISTORY_TIME_MS = 300_000;
 export const NO_HISTORY: HistoryBounds = { revisions: 0, characters: 0 };
 
 /** A full chunk is shared between copies, and freed as a whole. */

@@ -1,6 +1,7 @@
 import type { Failure } from '../wire/errors.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { LeaseId } from '../wire/fields.ts';
+import { MAX_LEASES } from '../wire/limits.ts';
 import type { RequestOf } from '../wire/ops.ts';
 import { type ApplyResult, type Rejection, rejection } from '../wire/rejection.ts';
 import type { ReplyOf } from '../wire/replies.ts';
@@ -8,11 +9,6 @@ import { clusterFull, quotaExceeded } from './access.ts';
 import { checkLeaseUse } from './lease-permissions.ts';
 import type { Store, Work } from './store.ts';
 
-/**
- * Each lease takes memory on every node. The limit is not configurable, because nodes with different limits would apply
- * the same log entry differently and diverge.
- */
-const MAX_LEASES = 1_000_000;
 const KEYS_PER_STEP = 256;
 
 /** `by` is the login of the requesting user, if any. */

@@ -4,7 +4,7 @@ import { hasPrefix } from '../wire/binary-key.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import { jsonBytesOf } from '../wire/json.ts';
 import { byCodePoint } from '../wire/key-order.ts';
-import { LIMITS } from '../wire/limits.ts';
+import { LIMITS, MAX_POLICIES } from '../wire/limits.ts';
 import type { RequestOf } from '../wire/ops.ts';
 import { type ListedPolicy, POLICY_SETTINGS } from '../wire/policy-ops.ts';
 import { type ApplyResult, rejection } from '../wire/rejection.ts';
@@ -13,8 +13,6 @@ import { clusterFull } from './access.ts';
 import { startOfKeeping } from './kept-history.ts';
 import type { Policy, PolicyRequest } from './policies.ts';
 import type { Store, Work } from './store.ts';
-
-const MAX_POLICIES = 1_000;
 
 export function* changePolicy(store: Store, request: PolicyRequest): Work<ApplyResult> {
   const { prefix } = request;

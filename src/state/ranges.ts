@@ -6,6 +6,7 @@ import type { Failure } from '../wire/errors.ts';
 import { jsonBytesOf, maxJsonBytesOf } from '../wire/json.ts';
 import type { SingleOp } from '../wire/key-ops.ts';
 import { byCodePoint } from '../wire/key-order.ts';
+import { MAX_SORTED_KEYS } from '../wire/limits.ts';
 import type { RequestOf } from '../wire/ops.ts';
 import { type ApplyResult, type Rejection, rejection } from '../wire/rejection.ts';
 import { renderOutcome } from '../wire/rejection-messages.ts';
@@ -21,8 +22,6 @@ type RangeQuery = Extract<SingleOp, { op: 'range' }>;
 type RangeParams = Omit<RangeQuery, 'op'>;
 type SortField = Exclude<RangeParams['by'], 'key' | undefined>;
 
-/** The maximum number of keys that a range can sort. It does not apply to key order, which needs no sorting. */
-const MAX_SORTED_KEYS = 65_536;
 /** A lower bound for the JSON of one entry. */
 const MIN_ENTRY_BYTES = 48;
 /** Placing a key in a sorted selection takes about as long as visiting this many keys. */

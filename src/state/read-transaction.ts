@@ -7,11 +7,12 @@
 import { get } from '../kv/replies.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { operationsOf, type TxnBranches } from '../wire/key-ops.ts';
+import { MAX_LARGE_RESULT_CHARACTERS } from '../wire/limits.ts';
 import type { Request, RequestOf } from '../wire/ops.ts';
 import type { ReplyOf } from '../wire/replies.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
 import { authorizeRange, KEYS_COUNTED_PER_VISIT, range } from './ranges.ts';
-import { charactersOfEntry, MAX_LARGE_RESULT_CHARACTERS } from './result-budget.ts';
+import { charactersOfEntry } from './result-budget.ts';
 import type { Store, Work } from './store.ts';
 import { evaluateConditions } from './transaction-conditions.ts';
 import { WorkMeter } from './work.ts';

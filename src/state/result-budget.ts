@@ -2,10 +2,9 @@ import { MAX_PAGE_BYTES } from '../kv/list.ts';
 import { isLargeValue } from '../wire/fields.ts';
 import { jsonBytesOf, jsonStringBytes } from '../wire/json.ts';
 import { type KeyOp, operationsOf } from '../wire/key-ops.ts';
+import { MAX_LARGE_RESULT_CHARACTERS } from '../wire/limits.ts';
 import type { WriteRequest } from '../wire/ops.ts';
 
-/** The limit for the results of a write with a `ticket`, by `charactersOfEntry`. It holds 100 MiB of binary values. */
-export const MAX_LARGE_RESULT_CHARACTERS = 150_994_944;
 const ENTRY_OVERHEAD_CHARACTERS = 64;
 
 /** The size limit for the entries of a range: bytes of JSON, or else the sum of `charactersOfEntry`. */

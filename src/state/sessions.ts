@@ -3,6 +3,11 @@ import { OBJECT_BYTES } from '../memory/sizes.ts';
 import { BrokenInvariantError } from '../raft/invariant-error.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import { LONG_STRING_LENGTH } from '../wire/json.ts';
+import {
+  MAX_CHARACTERS_PER_SESSION,
+  MAX_EVICTABLE_CHARACTERS,
+  MAX_RESULTS_PER_SESSION,
+} from '../wire/limits.ts';
 import { type Rejection, rejection } from '../wire/rejection.ts';
 import { encodeReply, type Outcome, type Success } from '../wire/reply.ts';
 import { Deadlines, isDue } from './deadlines.ts';
@@ -204,14 +209,6 @@ export class Session implements LazyDigestItem {
   }
 }
 
-const MAX_RESULTS_PER_SESSION = 1_024;
-/** Without this limit, large results could exhaust the memory of every node. */
-const MAX_CHARACTERS_PER_SESSION = 8_388_608;
-/**
- * The limit on evictable results across all sessions, in characters. Results share their strings with the store, so the
- * memory limit does not bound them, but a snapshot serialises each one in full.
- */
-export const MAX_EVICTABLE_CHARACTERS = 2 ** 29;
 /** Results up to this size are never replaced by a marker (see `evictedResult`). */
 const MAX_SMALL_RESULT_CHARACTERS = 512;
 const EXPIRIES_PER_STEP = 16;

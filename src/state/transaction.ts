@@ -9,6 +9,7 @@ import {
   type SingleOp,
   type TxnBranches,
 } from '../wire/key-ops.ts';
+import { MAX_RANGE_KEYS } from '../wire/limits.ts';
 import type { RequestOf } from '../wire/ops.ts';
 import type { LoggedViolation } from '../wire/policy-ops.ts';
 import { type ApplyResult, type Rejection, rejection } from '../wire/rejection.ts';
@@ -22,9 +23,6 @@ import { violationsByOperation } from './violations.ts';
 import { WorkMeter } from './work.ts';
 
 const ROLLBACK_KEYS_PER_STEP = 256;
-
-/** Limits the total size of a transaction's ranges, because later writes wait while each node scans them. */
-const MAX_RANGE_KEYS = 1_048_576;
 
 /** An operation takes about as long as visiting this many keys. */
 const KEY_VISITS_PER_OPERATION = 8;

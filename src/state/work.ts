@@ -1,3 +1,4 @@
+import { MAX_SCANNED_KEYS } from '../wire/limits.ts';
 import { type Rejection, rejection } from '../wire/rejection.ts';
 import type { Work } from './store.ts';
 
@@ -8,8 +9,6 @@ export function runToCompletion<Result>(work: Work<Result>): Result {
   }
 }
 
-/** Keys that the ranges of a transaction may scan in total, including keys that it creates. */
-export const MAX_SCANNED_KEYS = 2 ** 21;
 /** Characters of stored values that a transaction may sort, compare or hash in total. */
 export const MAX_VALUE_CHARACTERS = 2 ** 32;
 

@@ -11,7 +11,13 @@ import { isBinaryKey, isCanonicalKey } from './binary-key.ts';
 import { rejectRequest } from './errors.ts';
 import { FEATURE_LEVEL } from './feature-levels.ts';
 import { isObject, jsonStringBytes } from './json.ts';
-import { LARGE_LIMITS, LIMITS, MAX_LEASE_TTL_SECONDS } from './limits.ts';
+import {
+  LARGE_LIMITS,
+  LIMITS,
+  MAX_LEASE_TTL_SECONDS,
+  MAX_LEASES_PER_RENEW,
+  MAX_WRITE_MESSAGE_BYTES,
+} from './limits.ts';
 import { excerpt, isLongerThan, keyBytes, truncateText } from './text.ts';
 
 /** A field of a request. `check` returns the value to use, or throws an error that names the field. */
@@ -312,8 +318,6 @@ export const leaseId: Field<LeaseId> = {
   },
 };
 
-/** Larger batches would delay other requests. */
-const MAX_LEASES_PER_RENEW = 1_000;
 export const leaseIds = listOf(leaseId, 'a list of lease ids', MAX_LEASES_PER_RENEW);
 
 /** The lease that a condition expects a key to have; 0 means no lease. */
@@ -444,15 +448,12 @@ export const SESSION_FIELDS = {
   answered: fromStage(6, fromLevel(4, positive)),
 };
 
-/** A message is repeated with each change of its revision, and must fit on a line beside the largest key and value. */
-export const MAX_MESSAGE_BYTES = 1_024;
-
 /** Says why a write was made. The history records it with the time and the user. */
 export const writeMessage: LoggedField<string> = {
   type: 'a string',
   stage: 4,
   level: 8,
-  check: (input, name) => checkString(input, name, writeMessage.type, MAX_MESSAGE_BYTES),
+  check: (input, name) => checkString(input, name, writeMessage.type, MAX_WRITE_MESSAGE_BYTES),
 };
 
 export function rejectWrongStage(name: string, firstStage: number, stage: number): never {

@@ -1,14 +1,25 @@
-/** The limits that every node has. `hello` reports them. All are inclusive. */
+/**
+ * The fixed limits and timings that an operator or a client can notice. Internal constants stay with their code, and
+ * the defaults of flags are in the help of `serve`.
+ *
+ * `npm run docs` generates docs/reference/limits.md from this file. A `// ##` comment starts a section, and the first
+ * sentence of a doc comment describes the value. Further sentences are for maintainers.
+ */
+
+// ## Requests
+// All limits are inclusive.
+
+/** `hello` reports these. */
 export const LIMITS = {
   /** Bytes of a line before its newline. */
   line: 1_048_576,
   /** Bytes of UTF-8 in a key or a prefix. */
   key: 1_024,
-  /** Bytes of UTF-8 in a value. It also has to fit on a line, escapes included. */
+  /** Bytes of UTF-8 in a value, which must also fit on a line with its escapes. */
   value: 1_000_000,
-  /** The maximum nesting depth of arrays and objects in a line. */
+  /** Levels of arrays and objects in a line. */
   nesting: 16,
-  /** The maximum absolute value of an integer. */
+  /** The absolute value of an integer. */
   integer: Number.MAX_SAFE_INTEGER,
   /** Bytes of UTF-8 in a request's `id` when it is a string. */
   id: 128,
@@ -19,52 +30,211 @@ export const LIMITS = {
    * raising it would break them against older nodes unless they read the node's limit from `hello`.
    */
   operations: 128,
-  /** The maximum TTL of a key or a session in seconds, and of a lease at every feature level: a year. */
+  /** Seconds in the TTL of a key or a session, and of a lease at every feature level: a year. */
   ttl: 31_536_000,
   /** Characters in the name of a user or a role. */
   name: 64,
   /** Bytes of UTF-8 in a password. */
   password: 1_024,
-  /** Keys in one page of `list`. `listDefault` is used when the request has no `limit`. */
+  /** Items in one page of `list` or `changes`. */
   list: 10_000,
+  /** Items in a page if the request has no `limit`. */
   listDefault: 1_000,
 } as const;
 
-/** The limits of a `set` or `txn` with `"large": true`. They admit every write that etcd accepts by default. */
+/**
+ * The `message` of a write. It is repeated with each change of its revision, and must fit on a line beside the largest
+ * key and value.
+ */
+export const MAX_WRITE_MESSAGE_BYTES = 1_024;
+/** The TTL of a `grant`, as in etcd. A TTL above `LIMITS.ttl` needs `FEATURE_LEVEL.etcdLeaseRanges`. */
+export const MAX_LEASE_TTL_SECONDS = 9_000_000_000;
+/** Leases in one `renew`. Larger batches would delay other requests. */
+export const MAX_LEASES_PER_RENEW = 1_000;
+/** Keys under a prefix that `list` can order by age. It has to scan all of them. */
+export const MAX_KEYS_LISTED_BY_AGE = 65_536;
+/** Keys that a `range` can sort by anything but the key. */
+export const MAX_SORTED_KEYS = 65_536;
+/** Keys in all ranges of a transaction and its conditions. Later writes wait while each node scans them. */
+export const MAX_RANGE_KEYS = 1_048_576;
+/** Keys that the `range` operations of a transaction may scan, including keys that it creates. */
+export const MAX_SCANNED_KEYS = 2 ** 21;
+/** The timeout of a request without `timeout`. */
+export const DEFAULT_REQUEST_TIMEOUT_MS = 5_000;
+/** The same for `auth` and `set-user`. Hashing a password can take long on a busy node. */
+export const PASSWORD_TIMEOUT_MS = 60_000;
+
+export function defaultTimeoutMs(op: string): number {
+  return op === 'auth' || op === 'set-user' ? PASSWORD_TIMEOUT_MS : DEFAULT_REQUEST_TIMEOUT_MS;
+}
+
+// ## Large requests
+// These apply to a `set` or `txn` with `"large": true`, and admit every write that etcd accepts by default.
+
 export const LARGE_LIMITS = {
+  /** Bytes of a line. */
   line: 4_194_304,
   /** Bytes of a value, also as JSON: 1.5 MiB as a data URL. */
   value: 2_097_216,
-  /** Two levels for each of 129 transactions, and three for the innermost operation and its conditions. */
+  /** Levels of arrays and objects. Each of 129 transactions takes two, and the innermost operation three. */
   nesting: 261,
   /** Bytes of a log entry. JSON can escape the 1.5 MiB of an etcd transaction to six times that size. */
   entry: 10_485_760,
 } as const;
 
-/** A line may exceed `LIMITS.line` only if its `"large": true` is within this many bytes of its start. */
+/** How near to its start a line above the normal limit must have its `"large": true`. */
 export const LARGE_MARKER_BYTES = 256;
-
-/** The nesting limit for protobuf messages: a transaction of `LARGE_LIMITS.nesting` levels, and its envelope. */
+/** Levels of a protobuf message. It allows for `LARGE_LIMITS.nesting` and the envelope. */
 export const MAX_MESSAGE_DEPTH = 300;
 
-/** The maximum TTL of a `grant`, as in etcd. A TTL above `LIMITS.ttl` needs `FEATURE_LEVEL.etcdLeaseRanges`. */
-export const MAX_LEASE_TTL_SECONDS = 9_000_000_000;
+// ## The cluster
+// These are not configurable, because nodes with different limits would apply the same log entry differently.
 
-export const DEFAULT_REQUEST_TIMEOUT_MS = 5_000;
-const PASSWORD_TIMEOUT_MS = 60_000;
+/** Leases, including those of keys with a TTL. */
+export const MAX_LEASES = 1_000_000;
+/** Users. */
+export const MAX_USERS = 10_000;
+/** Roles. */
+export const MAX_ROLES = 1_000;
+/** Policies. */
+export const MAX_POLICIES = 1_000;
+/** Versions that a policy can keep of each key. Each write copies the key's list of versions, so it must stay short. */
+export const MAX_KEPT_VERSIONS = 1_000;
+/** A schema, without its white space. */
+export const MAX_SCHEMA_BYTES = 262_144;
+/** Characters of a pattern in a schema. */
+export const MAX_PATTERN_LENGTH = 8_192;
+/** Segments of a property name with slashes in a schema. */
+export const MAX_NAME_SEGMENTS = 32;
+/** Permission changes in the audit log, and as many failed logins. Neither kind can evict the other. */
+export const MAX_ACCESS_RECORDS = 1_000;
+/** Client sessions. */
+export const MAX_SESSIONS = 100_000;
+/** How long an unused session lasts, unless it has a `ttl`. */
+export const DEFAULT_SESSION_TTL_SECONDS = 3_600;
+/** Results that a session retains for retries. */
+export const MAX_RESULTS_PER_SESSION = 1_024;
+/** Characters of those results, above which the oldest are evicted. */
+export const MAX_CHARACTERS_PER_SESSION = 8_388_608;
+/**
+ * Characters of large results in all sessions, above which the least recently used lose theirs. Results share their
+ * strings with the store, so the memory limit does not bound them, but a snapshot serialises each one in full.
+ */
+export const MAX_EVICTABLE_CHARACTERS = 2 ** 29;
 
-/** The timeout of a request without `timeout`. Hashing a password can take long on a busy node. */
-export function defaultTimeoutMs(op: string): number {
-  return op === 'auth' || op === 'set-user' ? PASSWORD_TIMEOUT_MS : DEFAULT_REQUEST_TIMEOUT_MS;
-}
+// ## Connections
+// The number of connections is limited by the open file limit (`ulimit -n`) and by [memory](../design/memory.md).
 
-/** The longest delay that `setTimeout` supports. A longer one would fire immediately. */
-export const MAX_TIMER_MS = 2_147_483_647;
+/** Pending requests at which a connection or a stream is no longer read. */
+export const MAX_PENDING_REQUESTS = 1_024;
+/** The size of its pending requests at which a line connection is no longer read. */
+export const MAX_PENDING_BYTES = 2_097_152;
+/** How long a client may take to send the rest of a request. */
+export const PARTIAL_REQUEST_TIMEOUT_MS = 30_000;
+/** Unread output at which a connection or a call is given no more work. */
+export const MAX_UNREAD_BYTES = 1_048_576;
+/** How much a client must read to make progress, unless it reads all of its output. */
+export const MIN_PROGRESS_BYTES = 65_536;
+/** Time without progress after which a client is stalled, and loses the memory that others need. */
+export const CLIENT_STALLED_AFTER_MS = 3_000;
+/** Time without progress after which a large revision or a closing connection is broken off. */
+export const STALLED_CLIENT_TIMEOUT_MS = 30_000;
+/** Silence after which an HTTP/2 connection is pinged. */
+export const KEEP_ALIVE_INTERVAL_MS = 60_000;
+/** How long it has to answer that ping. */
+export const KEEP_ALIVE_TIMEOUT_MS = 20_000;
+/** Concurrent calls on a connection of the native gRPC API. Clients queue further calls. */
+export const MAX_GRPC_CALLS_PER_CONNECTION = 256;
+/**
+ * Long `range` reads that may wait at a node. Each may pin a copy of the store. The limit exceeds what one line
+ * connection can queue.
+ */
+export const MAX_QUEUED_READS = 2_048;
+/** How long a shutdown waits for the pending requests of clients. */
+export const SHUTDOWN_TIMEOUT_MS = 3_000;
+
+// ## Watches
+
+/** Watches on one connection. */
+export const MAX_WATCHES_PER_CONNECTION = 10_000;
+/** Idle time after which a watch gets a progress notification. */
+export const WATCH_PROGRESS_INTERVAL_MS = 10_000;
+/** Events that may wait for a stalled client before its watch is cancelled. */
+export const MAX_WATCH_BACKLOG_BYTES = 8_388_608;
+/** Characters of one revision as JSON. This protects the memory of the node and its clients. */
+export const MAX_NOTIFICATION_CHARACTERS = 67_108_864;
+/** How long an HTTP request with `wait` waits for a change, unless it has a `timeout`. */
+export const DEFAULT_HTTP_WAIT_MS = 60_000;
+/** The longest such wait. */
+export const MAX_HTTP_WAIT_MS = 600_000;
+
+// ## The etcd API
+
+/** A write. This is etcd's default `--max-request-bytes`, less the smallest envelope in which it proposes a request. */
+export const MAX_ETCD_WRITE_BYTES = 1_572_864 - 17;
+/** Operations in a Txn, including nested ones. etcd limits only each individual list. */
+export const MAX_ETCD_TXN_OPERATIONS = 1_024;
+/** Characters of a reply, which is enough for 100 MiB of binary values. `charactersOfEntry` counts them. */
+export const MAX_LARGE_RESULT_CHARACTERS = 150_994_944;
+/** The shortest TTL of a lease, as in etcd. On a busy machine, its clients would renew a one-second lease too late. */
+export const MIN_ETCD_TTL_SECONDS = 2;
+/** How long a node with `--etcd` retains its history in memory. Kubernetes compacts etcd at this interval. */
+export const ETCD_HISTORY_TIME_MS = 300_000;
+/** Time without a leader after which streams that require one are ended. */
+export const ETCD_NO_LEADER_TIMEOUT_MS = 3_000;
+
+// ## Health and warnings
 
 /**
- * `restore` and `recover` add this to revisions, lease ids and session ids, so that the new cluster never reuses a
- * number that the old one issued after the restored state. As a power of ten it leaves the last twelve digits
- * unchanged, and 2^53 allows 9,000 such jumps.
+ * The share of the heap that the state and the runtime take when memory is full. The rest is for requests, snapshots
+ * and garbage.
+ */
+export const FULL_MEMORY_RATIO = 0.65;
+/**
+ * How long work is pending before a node reports a stall, or four election timeouts if that is longer. Writes with the
+ * default timeout are failing by then.
+ */
+export const NODE_STALLED_AFTER_MS = 5_000;
+/** Committed entries that a node may have left to apply and still be ready. */
+export const MAX_APPLY_BACKLOG = 10_000;
+/** Time without a leader after which a node logs a warning. A normal election is shorter. */
+export const NO_LEADER_WARNING_MS = 5_000;
+/** Silence of a member after which the leader logs a warning. A restart is shorter. */
+export const SILENT_MEMBER_WARNING_MS = 5_000;
+/** How often nodes compare the hashes of their states. */
+export const HASH_CHECK_INTERVAL_MS = 1_000;
+/** How long before a certificate expires `status` warns. */
+export const CERTIFICATE_WARNING_DAYS = 14;
+/** How often a node checks its certificate and secret files for changes. */
+export const CREDENTIAL_POLL_INTERVAL_MS = 1_000;
+/** Failed logins of one user from one address after which a node logs a warning. */
+export const FAILED_LOGINS_BEFORE_WARNING = 20;
+
+// ## Between nodes
+
+/** The timeout for connecting to another node, including the handshake. */
+export const PEER_CONNECT_TIMEOUT_MS = 2_000;
+/**
+ * How long sent messages may go unacknowledged before the connection is replaced. A healthy peer that is receiving
+ * messages sends a receipt at least every 250 ms.
+ */
+export const PEER_RECEIPT_TIMEOUT_MS = 4_000;
+/** Time without a chunk after which a follower discards an incomplete snapshot. */
+export const SNAPSHOT_TIMEOUT_MS = 60_000;
+/**
+ * How long an empty node with `--nodes` waits for members to contact it before it bootstraps. A member redials a closed
+ * port within 225 ms, and then needs the handshake.
+ */
+export const BOOTSTRAP_DELAY_MS = 400;
+
+// ## Numbers
+
+/** The longest delay of a timer. `setTimeout` would fire immediately after a longer one. */
+export const MAX_TIMER_MS = 2_147_483_647;
+/**
+ * What `restore` and `recover` add to revisions, lease ids and session ids. The new cluster thus never reuses a number
+ * that the old one issued after the restored state. As a power of ten it leaves the last twelve digits unchanged, and
+ * 2^53 allows 9,000 such jumps.
  */
 export const NEW_CLUSTER_OFFSET = 1_000_000_000_000;
 

@@ -15,10 +15,8 @@ import {
   value,
 } from './fields.ts';
 import { isObject } from './json.ts';
+import { MAX_KEPT_VERSIONS, MAX_SCHEMA_BYTES } from './limits.ts';
 import { isLongerThan } from './text.ts';
-
-/** Each write under a policy copies the key's list of versions, so the list must stay short. */
-export const MAX_KEPT_VERSIONS = 1_000;
 
 /** What a policy can set for the keys with its prefix. */
 export interface PolicySettings {
@@ -56,8 +54,6 @@ export interface LoggedViolation extends Violation {
   readonly from?: number;
   readonly to?: number;
 }
-
-export const MAX_SCHEMA_BYTES = 262_144;
 
 /** A schema is stored as text. On the line protocol, it may also be sent as an object. */
 const schemaText: Field<string> = {

@@ -1,7 +1,10 @@
+import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { Client } from '../../client/client.ts';
+import * as limits from '../../src/wire/limits.ts';
 import { clientApiPage } from '../../tools/docs/client-api.ts';
+import { limitsPage } from '../../tools/docs/limits.ts';
 import { helpBlocks, table } from '../../tools/docs/markdown.ts';
 
 describe('the reference generator', () => {
@@ -19,6 +22,22 @@ describe('the reference generator', () => {
   it('the client API reference follows types across files, and omits internals', () => {
     expect(page).to.include.members(['### SetOptions', '### Condition', '### ClientError', '### TestStore']);
     expect(page.join('\n')).not.to.match(/#private|constructor\(|ClientContext/);
+  });
+
+  it('the limits reference has every limit, in its unit and without the remarks for maintainers', () => {
+    const source = readFileSync(new URL('../../../src/wire/limits.ts', import.meta.url), 'utf8');
+    const text = limitsPage(source).join('\n');
+    const names = Object.entries(limits).flatMap(([name, value]) =>
+      typeof value === 'number' ? [name] : Object.keys(value).map(member => `${name}.${member}`),
+    );
+    expect(text.match(/(?<=\| `)[\w.]+(?=` \|$)/gm)).to.have.members(names);
+    expect(text).to.include('| Leases in one `renew` | 1,000 |');
+    for (const cells of [
+      '256 KiB | `MAX_SCHEMA_BYTES`',
+      '400 ms | `BOOTSTRAP_DELAY_MS`',
+      '65% | `FULL_MEMORY_RATIO`',
+    ])
+      expect(text).to.include(cells);
   });
 
   it('indented help lines become a code block, and the prose around them is escaped', () => {

@@ -7,6 +7,7 @@ import { serve } from '../../cli/nodes/serve.ts';
 import { loadAllCommands } from '../../cli/program/program.ts';
 import { cliPage, serverFlagsPage } from './cli.ts';
 import { clientApiPage } from './client-api.ts';
+import { limitsPage } from './limits.ts';
 import { metricsPage } from './metrics.ts';
 
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url));
@@ -24,6 +25,7 @@ const pages = {
   'docs/reference/server-flags.md': serverFlagsPage(serve),
   'docs/reference/client-api.md': clientApiPage(join(ROOT, 'dist', 'client')),
   'docs/reference/metrics.md': metricsPage(),
+  'docs/reference/limits.md': limitsPage(readFileSync(join(ROOT, 'src', 'wire', 'limits.ts'), 'utf8')),
 };
 
 for (const [name, blocks] of Object.entries(pages)) {

@@ -1,13 +1,13 @@
 import { TransientMap } from '../../collections/transient-map.ts';
 import type { Identity } from '../../ports/requests.ts';
 import type { Failure } from '../../wire/errors.ts';
+import { ETCD_NO_LEADER_TIMEOUT_MS } from '../../wire/limits.ts';
 import type { EtcdNode } from './call.ts';
 import type { Endpoint } from './endpoints.ts';
 import { EtcdError, errorFromFailure, errorFromThrown, invalidToken, noLeader } from './errors.ts';
 import type { ServerCall } from './server-call.ts';
 
 const STREAM_CHECK_INTERVAL_MS = 500;
-const NO_LEADER_TIMEOUT_MS = 3_000;
 /** This method ignores tokens: clientv3 attaches the invalid token to the call that is to replace it. */
 const AUTHENTICATE_PATH = '/etcdserverpb.Auth/Authenticate';
 const WATCH_PATH = '/etcdserverpb.Watch/Watch';
@@ -59,7 +59,8 @@ export class CallDispatcher {
   /** True if this node has had no leader for longer than an election takes. Clients should then fail over. */
   get #isLeaderless(): boolean {
     return (
-      this.#leaderCheckedAt - this.#leaderSeenAt >= NO_LEADER_TIMEOUT_MS && this.#node.status.leader === null
+      this.#leaderCheckedAt - this.#leaderSeenAt >= ETCD_NO_LEADER_TIMEOUT_MS &&
+      this.#node.status.leader === null
     );
   }
 

@@ -1,7 +1,7 @@
 import type { Identity } from '../../ports/requests.ts';
 import { hasForbiddenKeys } from '../../state/lease-permissions.ts';
 import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
-import { LIMITS, MAX_LEASE_TTL_SECONDS } from '../../wire/limits.ts';
+import { LIMITS, MAX_LEASE_TTL_SECONDS, MIN_ETCD_TTL_SECONDS } from '../../wire/limits.ts';
 import type { ReplyOf } from '../../wire/replies.ts';
 import { asNode, type Call, type EtcdNode, type StreamCall, withoutCancellation } from './call.ts';
 import {
@@ -24,9 +24,6 @@ import type {
   LeaseTimeToLiveRequest,
   LeaseTimeToLiveResponse,
 } from './schema.ts';
-
-/** etcd's minimum TTL. Its clients rely on it: on a busy machine, they would renew a one-second lease too late. */
-const MIN_TTL_SECONDS = 2;
 
 export function createLeaseService(node: EtcdNode) {
   const renewals = new RenewalBatcher(node);
@@ -61,7 +58,7 @@ export function createLeaseService(node: EtcdNode) {
   const LeaseGrant = async ({ TTL, ID }: LeaseGrantRequest, call: Call): Promise<LeaseGrantResponse> => {
     if (Number(TTL) > MAX_LEASE_TTL_SECONDS)
       throw new EtcdError('OUT_OF_RANGE', 'etcdserver: too large lease TTL');
-    const ttl = Math.max(MIN_TTL_SECONDS, Number(TTL));
+    const ttl = Math.max(MIN_ETCD_TTL_SECONDS, Number(TTL));
     const { rev, lease } = await (ID === 0
       ? node.leaseIds.grant(ttl, request => node.send(request, call))
       : node.send({ op: 'grant', ttl, lease: ID }, call));

@@ -1,14 +1,12 @@
 import { isReadTxn } from '../../state/read-transaction.ts';
 import { RaftlineError } from '../../wire/errors.ts';
 import type { TxnBranches } from '../../wire/key-ops.ts';
-import { LIMITS } from '../../wire/limits.ts';
+import { LIMITS, MAX_ETCD_WRITE_BYTES } from '../../wire/limits.ts';
 import type { Request } from '../../wire/ops.ts';
 import { checkRequest } from '../../wire/request.ts';
 import type { Call } from './call.ts';
 import { requestTooLarge } from './errors.ts';
 
-/** etcd's default `--max-request-bytes`, less the smallest envelope in which it proposes a request. */
-export const MAX_WRITE_BYTES = 1_572_864 - 17;
 /** Each transaction takes two levels of JSON, and the innermost operation with its conditions takes three. */
 const MAX_ORDINARY_TXN_DEPTH = Math.floor((LIMITS.nesting - 3) / 2);
 
@@ -33,7 +31,7 @@ export function checkEtcdRequest(request: Request, call: Call, stage: number): v
       fields.large = true;
     }
   }
-  if ((call.requestBytes ?? 0) > MAX_WRITE_BYTES) throw requestTooLarge();
+  if ((call.requestBytes ?? 0) > MAX_ETCD_WRITE_BYTES) throw requestTooLarge();
   checkRequest(fields, stage);
 }
 

@@ -1,9 +1,13 @@
-import { STALL_TIMEOUT_MS } from '../../memory/backlog.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
-import { MAX_PENDING_REQUESTS, PENDING_REQUEST_BYTES, REQUEST_TIMEOUT_MS } from '../../net/client-limits.ts';
+import { PENDING_REQUEST_BYTES } from '../../net/client-limits.ts';
 import type { Exchange, ExchangeHandler } from '../../net/exchange.ts';
 import type { Identity } from '../../ports/requests.ts';
 import type { Work } from '../../state/store.ts';
+import {
+  MAX_PENDING_REQUESTS,
+  PARTIAL_REQUEST_TIMEOUT_MS,
+  STALLED_CLIENT_TIMEOUT_MS,
+} from '../../wire/limits.ts';
 import type { Request } from '../../wire/ops.ts';
 import {
   runInSteps,
@@ -178,13 +182,13 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
 
   sweep(now: number): void {
     // A paced message keeps its source data in memory, which no account has.
-    if (this.#paced !== undefined && this.#exchange.stalledMs > STALL_TIMEOUT_MS) {
-      const message = `the client has not read a large message for ${STALL_TIMEOUT_MS} ms`;
+    if (this.#paced !== undefined && this.#exchange.stalledMs > STALLED_CLIENT_TIMEOUT_MS) {
+      const message = `the client has not read a large message for ${STALLED_CLIENT_TIMEOUT_MS} ms`;
       this.abort(new EtcdError('UNAVAILABLE', message));
     }
     this.#awaitingSince =
       this.isAwaitingInput && this.#takesMessages ? (this.#awaitingSince ?? now) : undefined;
-    if (now - (this.#awaitingSince ?? now) > REQUEST_TIMEOUT_MS)
+    if (now - (this.#awaitingSince ?? now) > PARTIAL_REQUEST_TIMEOUT_MS)
       this.abort(new EtcdError('DEADLINE_EXCEEDED', 'timed out while receiving the request'));
   }
 

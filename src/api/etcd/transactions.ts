@@ -1,6 +1,6 @@
 import { encodeBinaryValue } from '../../wire/binary-value.ts';
 import { type Comparison, type Condition, type KeyOp, operationsOf } from '../../wire/key-ops.ts';
-import { LIMITS } from '../../wire/limits.ts';
+import { LIMITS, MAX_ETCD_TXN_OPERATIONS } from '../../wire/limits.ts';
 import type { RequestOf } from '../../wire/ops.ts';
 import type { ReplyOf } from '../../wire/replies.ts';
 import { invalidArgument } from './errors.ts';
@@ -26,9 +26,6 @@ import type {
   TxnResponse,
 } from './schema.ts';
 
-/** The limit for a whole transaction, including nested ones. etcd limits only each individual list. */
-const MAX_TOTAL_OPERATIONS = 1_024;
-
 type ConvertRange = (range: RangeRequest) => KeyOp;
 
 export function isReadOnly({ success, failure }: TxnRequest): boolean {
@@ -46,7 +43,7 @@ export function isSerializable({ compare, success, failure }: TxnRequest): boole
 /** Converts a Txn, after etcd's static checks. In particular, no path through it may write a key twice. */
 export function toTxnOp(request: TxnRequest, convertRange: ConvertRange = toRangeOp): RequestOf<'txn'> {
   const txn = convertTxn(request, LIMITS.operations, convertRange);
-  if (operationsOf(txn).length > MAX_TOTAL_OPERATIONS) throw tooManyOpsError();
+  if (operationsOf(txn).length > MAX_ETCD_TXN_OPERATIONS) throw tooManyOpsError();
   checkDuplicateWrites(request.success);
   checkDuplicateWrites(request.failure);
   return txn;

@@ -5,10 +5,10 @@ import {
 } from '@grpc/grpc-js';
 import { CallFlow } from '../../memory/call-flow.ts';
 import type { ClientConnection, ConnectionHandler } from '../../net/client-connection.ts';
-import { REQUEST_TIMEOUT_MS } from '../../net/client-limits.ts';
 import type { Frontend } from '../../net/frontend.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
+import { PARTIAL_REQUEST_TIMEOUT_MS } from '../../wire/limits.ts';
 import { type AdmittedCall, serviceErrorOf } from './calls.ts';
 import { MAX_MESSAGE_BYTES } from './peer-stream.ts';
 
@@ -21,9 +21,13 @@ const ANONYMOUS_MESSAGE_COST_BYTES = 32_768;
 const SLOW_REQUEST_MS = 1_000;
 
 const BUSY_FAILURE = failure('BUSY', 'too many partially received requests; try again later');
-const TIMEOUT_FAILURE = failure('TIMEOUT', `the request was not received within ${REQUEST_TIMEOUT_MS} ms`, {
-  definite: true,
-});
+const TIMEOUT_FAILURE = failure(
+  'TIMEOUT',
+  `the request was not received within ${PARTIAL_REQUEST_TIMEOUT_MS} ms`,
+  {
+    definite: true,
+  },
+);
 
 /** A call's metadata is the only object that both its interceptor and its handler see. */
 export const admittedCalls = new WeakMap<Metadata, AdmittedCall>();
@@ -85,7 +89,7 @@ export class GrpcAdmission implements ConnectionHandler {
   sweep(now: number): void {
     for (const [call, since] of this.#receivingSince) {
       if (now - since <= SLOW_REQUEST_MS) break;
-      const isTimedOut = now - since > REQUEST_TIMEOUT_MS;
+      const isTimedOut = now - since > PARTIAL_REQUEST_TIMEOUT_MS;
       if (!isTimedOut && this.#reservePartialRequests(true) && !this.connection.flow.lacksCallMemory) return;
       this.#receivingSince.delete(call);
       call.sendStatus(serviceErrorOf(isTimedOut ? TIMEOUT_FAILURE : BUSY_FAILURE));

@@ -19,23 +19,22 @@ import descriptor, {
   type IFileDescriptorProto,
 } from 'protobufjs/ext/descriptor/index.js';
 import type { ClientConnection } from '../../net/client-connection.ts';
-import {
-  ALWAYS_SERVED_OPS,
-  KEEP_ALIVE_INTERVAL_MS,
-  KEEP_ALIVE_TIMEOUT_MS,
-  SHUTDOWN_TIMEOUT_MS,
-} from '../../net/client-limits.ts';
+import { ALWAYS_SERVED_OPS } from '../../net/client-limits.ts';
 import type { Frontend, ProtocolListener } from '../../net/frontend.ts';
 import type { Address } from '../../wire/address.ts';
 import { failure } from '../../wire/errors.ts';
 import { CLIENT_SERVICES, METHODS, type Method, RAFT_SERVICE, schema, serviceOf } from '../../wire/grpc.ts';
+import {
+  KEEP_ALIVE_INTERVAL_MS,
+  KEEP_ALIVE_TIMEOUT_MS,
+  MAX_GRPC_CALLS_PER_CONNECTION,
+  SHUTDOWN_TIMEOUT_MS,
+} from '../../wire/limits.ts';
 import { localStatus, unreadyReason } from '../readiness.ts';
 import { admittedCalls, GrpcAdmission, rejectCall } from './admission.ts';
 import { type AdmittedCall, type IncomingRequest, readRequest, StreamCall, serveUnary } from './calls.ts';
 import { MAX_MESSAGE_BYTES, type PeerMessages, RaftCall, readMessages } from './peer-stream.ts';
 
-/** The HTTP/2 limit on concurrent streams. Clients queue calls beyond it. */
-const MAX_CALLS_PER_CONNECTION = 256;
 /** The methods that are rejected when the connection limit is exceeded. */
 const CONNECTION_LIMITED_PATHS: ReadonlySet<string> = new Set(
   METHODS.filter(({ op }) => !ALWAYS_SERVED_OPS.has(op)).map(({ definition }) => definition.path),
@@ -61,7 +60,7 @@ export class GrpcServer implements ProtocolListener {
       'grpc.enable_channelz': 0,
       'grpc.max_receive_message_length': MAX_MESSAGE_BYTES,
       'grpc.max_send_message_length': -1,
-      'grpc.max_concurrent_streams': MAX_CALLS_PER_CONNECTION,
+      'grpc.max_concurrent_streams': MAX_GRPC_CALLS_PER_CONNECTION,
       'grpc.keepalive_time_ms': KEEP_ALIVE_INTERVAL_MS,
       'grpc.keepalive_timeout_ms': KEEP_ALIVE_TIMEOUT_MS,
       interceptors: [this.#intercept],

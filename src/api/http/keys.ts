@@ -6,7 +6,7 @@ import { Receiver } from '../../net/receiver.ts';
 import type { Client, Identity, Notification } from '../../ports/requests.ts';
 import { decodeBinaryValue } from '../../wire/binary-value.ts';
 import { type ErrorCode, type Failure, failure, rejectRequest } from '../../wire/errors.ts';
-import { LIMITS } from '../../wire/limits.ts';
+import { DEFAULT_HTTP_WAIT_MS, LIMITS, MAX_HTTP_WAIT_MS } from '../../wire/limits.ts';
 import type { Request } from '../../wire/ops.ts';
 import { encodeReply, failed, type Outcome, outcomeOfError } from '../../wire/reply.ts';
 import { checkRequest } from '../../wire/request.ts';
@@ -30,9 +30,6 @@ interface KeyQuery {
 /** URL parameters that are in neither of these sets are strings. */
 const NUMBER_PARAMETERS: ReadonlySet<string> = new Set(['depth', 'from', 'limit', 'timeout', 'wait']);
 const BOOLEAN_PARAMETERS: ReadonlySet<string> = new Set(['bytes', 'values']);
-
-const DEFAULT_WAIT_MS = 60_000;
-const MAX_WAIT_MS = 600_000;
 
 /**
  * Parses the query and the path after `/keys` or `/changes`. A path that ends with a slash lists that prefix. Keys
@@ -67,10 +64,15 @@ function parseKeyUrl({ basePath, path, query }: KeyUrl): KeyQuery {
   }
   if (!Number.isSafeInteger(wait))
     rejectRequest('BAD_REQUEST', 'wait must be a revision, as in ?wait=42', { field: 'wait' });
-  const waitTimeout = timeout ?? DEFAULT_WAIT_MS;
+  const waitTimeout = timeout ?? DEFAULT_HTTP_WAIT_MS;
   if (!Number.isSafeInteger(waitTimeout))
     rejectRequest('BAD_REQUEST', 'timeout must be a number of milliseconds', { field: 'timeout' });
-  return { fields, wait: Number(wait), waitTimeout: Math.min(Number(waitTimeout), MAX_WAIT_MS), wantsBytes };
+  return {
+    fields,
+    wait: Number(wait),
+    waitTimeout: Math.min(Number(waitTimeout), MAX_HTTP_WAIT_MS),
+    wantsBytes,
+  };
 }
 
 function selectorFromPath(path: string): { readonly key: string } | { readonly prefix: string } {

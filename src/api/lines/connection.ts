@@ -1,4 +1,3 @@
-import { STALL_TIMEOUT_MS } from '../../memory/backlog.ts';
 import type { ConnectionFlow } from '../../memory/connection-flow.ts';
 import type { DisconnectCause } from '../../memory/flow-control.ts';
 import { LARGE_REPLY_BYTES, type Release } from '../../memory/reply-reservations.ts';
@@ -7,7 +6,6 @@ import type { ClientConnection, ConnectionHandler } from '../../net/client-conne
 import {
   ALWAYS_SERVED_OPS,
   LINGER_MS,
-  MAX_PENDING_REQUESTS,
   PENDING_REQUEST_BYTES,
   TOO_MANY_REQUESTS,
 } from '../../net/client-limits.ts';
@@ -18,7 +16,12 @@ import { Receiver } from '../../net/receiver.ts';
 import { parseHandshake } from '../../peers/incoming-lines.ts';
 import { type ClientListener, type Identity, type Notification, timeoutOf } from '../../ports/requests.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
-import { LIMITS } from '../../wire/limits.ts';
+import {
+  LIMITS,
+  MAX_PENDING_BYTES,
+  MAX_PENDING_REQUESTS,
+  STALLED_CLIENT_TIMEOUT_MS,
+} from '../../wire/limits.ts';
 import type { Request, RequestId } from '../../wire/ops.ts';
 import { encodeReply, failed, type Outcome, outcomeOfError } from '../../wire/reply.ts';
 import {
@@ -33,8 +36,6 @@ import { IncomingPeer } from './incoming-peer.ts';
 import { LineRequest, PendingSet, Pipeline } from './pipeline.ts';
 import { helpText } from './status.ts';
 
-/** Backpressure: a connection is not read while its pending requests hold this much. */
-const MAX_PENDING_BYTES = 2_097_152;
 /** A shorter line counts as one byte per character, which errs by less than `PENDING_REQUEST_BYTES`. */
 const MIN_MEASURED_LINE_LENGTH = 512;
 /** Before a forced disconnect, requests are rejected for this long, so that the client can close first. */
@@ -365,7 +366,10 @@ export class Connection extends Receiver implements ConnectionHandler {
       else if (now - phase.since > LINGER_MS) socket.destroy();
     }
     // No account has the queued parts of a long line, or the slot of a connection that has ended.
-    if ((phase.is === 'lingering' || this.#output.isInLongLine) && this.#flow.stalledMs > STALL_TIMEOUT_MS)
+    if (
+      (phase.is === 'lingering' || this.#output.isInLongLine) &&
+      this.#flow.stalledMs > STALLED_CLIENT_TIMEOUT_MS
+    )
       this.#flow.disconnect('stalled');
     if (this.#input.hasTimedOut(now, this.#server.partialLineTimeoutMs)) {
       this.#server.log('closing %s: timed out in the middle of a line', socket.remoteAddress);

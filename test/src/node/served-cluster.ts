@@ -1,7 +1,7 @@
 import { formCluster } from '../../../cli/cluster/discovery.ts';
 import { joinCluster, rejoinCluster } from '../../../cli/cluster/join.ts';
-import { BOOTSTRAP_DELAY_MS } from '../../../src/node/options.ts';
 import type { NodeAddress } from '../../../src/wire/address.ts';
+import { BOOTSTRAP_DELAY_MS } from '../../../src/wire/limits.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { apply } from '../../../src/state/commands.ts';
 import { Store } from '../../../src/state/store.ts';
-import { MAX_MESSAGE_BYTES } from '../../../src/wire/fields.ts';
+import { MAX_WRITE_MESSAGE_BYTES } from '../../../src/wire/limits.ts';
 import { checkRequest } from '../../../src/wire/request.ts';
 import { reload } from './reload.ts';
 import { read, set, storeAfter, txn, write } from './stores.ts';
@@ -103,9 +103,9 @@ describe('the message of a write', () => {
   });
 
   it('a message is bounded, and counts toward the size of the history', () => {
-    const message = 'm'.repeat(MAX_MESSAGE_BYTES);
+    const message = 'm'.repeat(MAX_WRITE_MESSAGE_BYTES);
     expect(() => checkRequest(set('/a', 'x', { message: `${message}m` }), 8)).to.throw('"message" is longer');
     const growth = storeAfter(set('/a', 'x', { message })).bytes - storeAfter(set('/a')).bytes;
-    expect(growth).to.equal(16 + MAX_MESSAGE_BYTES);
+    expect(growth).to.equal(16 + MAX_WRITE_MESSAGE_BYTES);
   });
 });

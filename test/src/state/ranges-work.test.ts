@@ -4,12 +4,8 @@ import { readRangeInSteps } from '../../../src/state/queries.ts';
 import { entriesWithin, rangeInTransaction } from '../../../src/state/ranges.ts';
 import type { PageLimit } from '../../../src/state/result-budget.ts';
 import type { Store } from '../../../src/state/store.ts';
-import {
-  MAX_SCANNED_KEYS,
-  MAX_VALUE_CHARACTERS,
-  runToCompletion,
-  WorkMeter,
-} from '../../../src/state/work.ts';
+import { MAX_VALUE_CHARACTERS, runToCompletion, WorkMeter } from '../../../src/state/work.ts';
+import { MAX_SCANNED_KEYS } from '../../../src/wire/limits.ts';
 import { IS_MUTATION_RUN, long } from '../../shared/long.ts';
 import { fill, read, set, storeAfter, yieldsOf } from './stores.ts';
 

@@ -1,12 +1,7 @@
 import { expect } from 'chai';
 import { MAX_PAGE_BYTES } from '../../../src/kv/list.ts';
-import {
-  isLargerThan,
-  MAX_LARGE_RESULT_CHARACTERS,
-  mayHaveLargeResult,
-  ResultBudget,
-} from '../../../src/state/result-budget.ts';
-import { LIMITS } from '../../../src/wire/limits.ts';
+import { isLargerThan, mayHaveLargeResult, ResultBudget } from '../../../src/state/result-budget.ts';
+import { LIMITS, MAX_LARGE_RESULT_CHARACTERS } from '../../../src/wire/limits.ts';
 import type { WriteRequest } from '../../../src/wire/ops.ts';
 import { attempt, fill, set, storeAfter, txn } from './stores.ts';
 

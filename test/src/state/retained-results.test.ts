@@ -1,9 +1,9 @@
 import { expect } from 'chai';
 import type { Command } from '../../../src/state/command-levels.ts';
 import { apply } from '../../../src/state/commands.ts';
-import { MAX_EVICTABLE_CHARACTERS } from '../../../src/state/sessions.ts';
 import { Store } from '../../../src/state/store.ts';
 import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
+import { MAX_EVICTABLE_CHARACTERS } from '../../../src/wire/limits.ts';
 import { long } from '../../shared/long.ts';
 import { reload } from './reload.ts';
 

@@ -1,7 +1,8 @@
 import { expect } from 'chai';
 import { QuotaUsage } from '../../../src/state/quota-usage.ts';
-import { MAX_EVICTABLE_CHARACTERS, RetainedResult, Session, Sessions } from '../../../src/state/sessions.ts';
+import { RetainedResult, Session, Sessions } from '../../../src/state/sessions.ts';
 import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
+import { MAX_EVICTABLE_CHARACTERS } from '../../../src/wire/limits.ts';
 
 const LEVEL = FEATURE_LEVEL.boundedSessionResults;
 const LARGE = 1_024;

@@ -3,7 +3,8 @@ import type { Command } from '../../../src/state/command-levels.ts';
 import { startLongCommand } from '../../../src/state/commands.ts';
 import { readRangeInSteps } from '../../../src/state/queries.ts';
 import type { Store } from '../../../src/state/store.ts';
-import { MAX_SCANNED_KEYS, MAX_VALUE_CHARACTERS, WorkMeter } from '../../../src/state/work.ts';
+import { MAX_VALUE_CHARACTERS, WorkMeter } from '../../../src/state/work.ts';
+import { MAX_SCANNED_KEYS } from '../../../src/wire/limits.ts';
 import { fill, set, storeAfter, txn, write, yieldsOf } from './stores.ts';
 
 /** A command that touches at least this many keys, leases or sessions runs in steps. */

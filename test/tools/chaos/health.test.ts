@@ -20,8 +20,8 @@ const stage = STAGES.at(-1)?.number ?? 0;
 /** A node that never notices a stall. */
 const NO_STALL_DETECTION: Patch = {
   file: 'src/replica/health.js',
-  find: 'const STALL_TIMEOUT_MS = 5_000;',
-  replace: 'const STALL_TIMEOUT_MS = Infinity;',
+  find: 'Math.max(NODE_STALLED_AFTER_MS, ',
+  replace: 'Math.max(Infinity, ',
 };
 
 /** The status that the gRPC health service reports for a service. */

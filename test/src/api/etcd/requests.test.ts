@@ -1,9 +1,10 @@
 // biome-ignore-all lint/suspicious/noThenProperty: a field of the protocol
 import { expect } from 'chai';
-import { checkEtcdRequest, MAX_WRITE_BYTES } from '../../../../src/api/etcd/request-size.ts';
+import { checkEtcdRequest } from '../../../../src/api/etcd/request-size.ts';
 import { MAX_REPLY_BYTES, numericIdOf, RequestBridge } from '../../../../src/api/etcd/requests.ts';
 import { TransientMap } from '../../../../src/collections/transient-map.ts';
 import { type ErrorCode, failure } from '../../../../src/wire/errors.ts';
+import { MAX_ETCD_WRITE_BYTES } from '../../../../src/wire/limits.ts';
 import { advance, now, simulated } from '../../../shared/simulated.ts';
 import { type Any, outcomeOf, RecordingCall } from './scripted-node.ts';
 
@@ -184,11 +185,11 @@ describe(
         depth === 0 ? op : { op: 'txn', then: [], else: [nest(depth - 1, op), GET] };
       expect([check(set(1)), check(nest(6, set(1)))]).to.deep.equal([undefined, undefined]);
       expect([
-        check(set(1_000_001), MAX_WRITE_BYTES),
+        check(set(1_000_001), MAX_ETCD_WRITE_BYTES),
         check(nest(1, set(1_000_001))),
         check(nest(7, GET)),
       ]).to.deep.equal([true, true, true]);
-      expect(() => check(nest(7, set(1)), MAX_WRITE_BYTES + 1)).to.throw('request is too large');
+      expect(() => check(nest(7, set(1)), MAX_ETCD_WRITE_BYTES + 1)).to.throw('request is too large');
       expect(() => check(nest(7, { op: 'get' }))).to.throw('key');
       for (const request of [
         { op: 'set', key: 'a' },

@@ -1,8 +1,8 @@
 import { expect } from 'chai';
-import { MAX_WRITE_BYTES } from '../../../../src/api/etcd/request-size.ts';
 import { TRANSPORTS } from '../../../../src/node/options.ts';
 import { DEFAULT_HISTORY } from '../../../../src/state/history.ts';
 import { encodeBinaryValue } from '../../../../src/wire/binary-value.ts';
+import { MAX_ETCD_WRITE_BYTES } from '../../../../src/wire/limits.ts';
 import { backUpAndRestore, startHeldAt } from '../../../shared/features.ts';
 import { long } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';
@@ -11,7 +11,7 @@ import { EtcdClient } from './etcd-client.ts';
 import { ONE_NODE, WITH_ETCD } from './etcd-cluster.ts';
 
 /** The longest value of a Put with a key of two bytes. */
-const MAX_VALUE_BYTES = MAX_WRITE_BYTES - 8;
+const MAX_VALUE_BYTES = MAX_ETCD_WRITE_BYTES - 8;
 /** Text, text that JSON doubles in part, text that it escapes to six times its size, and binary data. */
 const FILLS = ['x', 'line\n', '\0', '\xff'];
 const TOO_LARGE = { code: 3, error: 'etcdserver: request is too large' };

@@ -1,0 +1,51 @@
+/** The limits reference: the values that src/wire/limits.ts exports, described by its comments. */
+import * as limits from '../../src/wire/limits.ts';
+import { code, table } from './markdown.ts';
+
+/** The units of each suffix, largest first. A value is shown in the first unit that divides it. */
+const UNITS: Readonly<Record<string, Readonly<Record<string, number>>>> = {
+  BYTES: { ' MiB': 1_048_576, ' KiB': 1_024, ' bytes': 1 },
+  MS: { ' min': 60_000, ' s': 1_000, ' ms': 1 },
+  SECONDS: { ' s': 1 },
+  DAYS: { ' days': 1 },
+  RATIO: { '%': 0.01 },
+};
+
+/** A constant, or a member of an object, with the doc comment that precedes it. */
+const DEFINITION = /^ *(?:\/\*\*((?:(?!\*\/)[\s\S])*)\*\/\s+)?(?:export const (\w+) =|(\w+):)/gm;
+
+function formatValue(name: string, value: number): string {
+  const units = Object.entries(UNITS[name.slice(name.lastIndexOf('_') + 1)] ?? { '': 1 });
+  const [unit, size] = units.find(([, size]) => value % size === 0) ?? (units.at(-1) as [string, number]);
+  return `${(value / size).toLocaleString('en-US')}${unit}`;
+}
+
+function* rowsOf(section: string): Generator<string[]> {
+  const exported: Readonly<Record<string, unknown>> = limits;
+  let constant = '';
+  for (const [, comment, declared, member] of section.matchAll(DEFINITION)) {
+    constant = declared ?? constant;
+    const name = member === undefined ? constant : `${constant}.${member}`;
+    const value = member === undefined ? exported[constant] : Object(exported[constant])[member];
+    if (typeof value !== 'number') continue;
+    if (comment === undefined)
+      throw new Error(`${name} needs a doc comment, which describes it in the reference`);
+    const [firstSentence = ''] = comment
+      .replace(/\n *\*/g, '')
+      .trim()
+      .split(/\.(?: |$)/);
+    yield [firstSentence, formatValue(name, value), code(name)];
+  }
+}
+
+export function limitsPage(source: string): string[] {
+  const sections = source.split(/^\/\/ (?=## )/m).slice(1);
+  return [
+    '# Limits and timings',
+    'These values are fixed, and defined in [src/wire/limits.ts](../../src/wire/limits.ts). [Server flags](server-flags.md) has those that you can change, such as the election timeout, the snapshot thresholds and the length of the history. [Quotas](../guides/security.md#quotas-and-rate-limits) limit single users.',
+    ...sections.flatMap(section => [
+      ...section.slice(0, section.indexOf('\n\n')).split('\n// '),
+      table(['what', 'value', 'constant'], [...rowsOf(section)]),
+    ]),
+  ];
+}
