@@ -6,7 +6,7 @@ import { isInDocument } from '../../src/schema/document-validation.ts';
 import { whyNotLegacy } from '../../src/schema/legacy-subset.ts';
 import { loadSchema, type SchemaPolicy } from '../../src/schema/policy-schemas.ts';
 import type { StandardSchema } from '../../src/schema/standard-schema.ts';
-import { finish } from '../../src/schema/work.ts';
+import { runToCompletion } from '../../src/state/work.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { policiesOf } from './sensitive.ts';
 
@@ -30,14 +30,14 @@ export async function standardPolicies(client: Client): Promise<SchemaPolicy[]> 
  */
 export async function rejectsEmptyValues(client: Client): Promise<(key: string) => boolean> {
   const policies = (await standardPolicies(client)).filter(
-    ({ schema = '{}' }) => finish(whyNotLegacy(JSON.parse(schema))) !== undefined,
+    ({ schema = '{}' }) => runToCompletion(whyNotLegacy(JSON.parse(schema))) !== undefined,
   );
   return key => policies.some(policy => isInDocument(policy, key));
 }
 
 /** The schema of one of the `standardPolicies`. */
 export function schemaOf(policy: SchemaPolicy): StandardSchema {
-  const schema = finish(loadSchema(policy)) as StandardSchema;
+  const schema = runToCompletion(loadSchema(policy)) as StandardSchema;
   schema.meter.removeLimit();
   return schema;
 }

@@ -2,9 +2,9 @@ import { type Client, ClientError, type Violation } from '../../client/client.ts
 import { rootKeyOf } from '../../src/document/paths.ts';
 import { addedViolations, isInDocument } from '../../src/schema/document-validation.ts';
 import type { SchemaPolicy } from '../../src/schema/policy-schemas.ts';
-import { finish } from '../../src/schema/work.ts';
 import { Store } from '../../src/state/store.ts';
 import { keyViewOf } from '../../src/state/validate.ts';
+import { runToCompletion } from '../../src/state/work.ts';
 import { isLargeValue } from '../../src/wire/fields.ts';
 import { formatCount, printError, quoteIfNeeded } from '../program/output.ts';
 import { schemaOf, standardPolicies } from './schemas.ts';
@@ -78,7 +78,7 @@ async function checkDocument(
     else after.put(key, value);
   }
   const change = { before: keyViewOf(before), after: keyViewOf(after), keys: writes.map(({ key }) => key) };
-  return finish(addedViolations(policy, change));
+  return runToCompletion(addedViolations(policy, change));
 }
 
 function ignoreDenial(error: unknown): undefined {

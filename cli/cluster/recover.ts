@@ -16,6 +16,7 @@ import { type Configuration, configurationOf } from '../../src/raft/configuratio
 import { isCommand } from '../../src/state/command-levels.ts';
 import { apply } from '../../src/state/commands.ts';
 import { DEFAULT_HISTORY } from '../../src/state/history.ts';
+import { rebaseForNewCluster } from '../../src/state/new-cluster.ts';
 import { Store } from '../../src/state/store.ts';
 import { describeSystemError, isSystemError } from '../../src/wire/errors.ts';
 import { type Command, type Invocation, UsageError } from '../program/command-spec.ts';
@@ -250,7 +251,7 @@ function rewriteAsSoleMember(
   store.history.setBounds(DEFAULT_HISTORY);
   for (const { index, command } of replay.entries)
     if (index > (snapshot?.head.index ?? 0) && isCommand(command)) apply(store, command);
-  store.rebaseForNewCluster(oldConfiguration.origin);
+  rebaseForNewCluster(store, oldConfiguration.origin);
   const base = { index: end + 1, term };
   seedDirectory(directory, { ...base, configuration, base }, store);
 }

@@ -1,3 +1,4 @@
+import { partitionPoint } from '../../src/collections/partition-point.ts';
 import { hasPrefix } from '../../src/wire/binary-key.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import type { Target } from './api.ts';
@@ -10,17 +11,6 @@ export interface TreeRow extends Target {
   readonly level: number;
   /** The number of keys that the row stands for. */
   readonly count: number;
-}
-
-/** The first index in [start, end) at which `isBefore` is false. */
-function partitionPoint(start: number, end: number, isBefore: (index: number) => boolean): number {
-  let [low, high] = [start, end];
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if (isBefore(middle)) low = middle + 1;
-    else high = middle;
-  }
-  return low;
 }
 
 /**

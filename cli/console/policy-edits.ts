@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import type { Client, Policy } from '../../client/client.ts';
 import type { PolicyChange } from '../../client/recipes/policies.ts';
 import { checkSchemaText } from '../../src/schema/schema-text.ts';
-import { finish } from '../../src/schema/work.ts';
+import { runToCompletion } from '../../src/state/work.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import { MAX_KEPT_VERSIONS } from '../../src/wire/limits.ts';
@@ -78,7 +78,7 @@ async function readEdit(client: Client, edit: PolicyEdit) {
 
   const hasSchema = edit.schema.trim() !== '';
   const isChecked = hasSchema && edit.schema !== before.schema;
-  const report = isChecked ? finish(checkSchemaText(edit.schema)) : { problems: [], ignored: [] };
+  const report = isChecked ? runToCompletion(checkSchemaText(edit.schema)) : { problems: [], ignored: [] };
   problems.push(...report.problems.map(problem => `Schema: ${problem}`));
 
   const edited: Policy = {

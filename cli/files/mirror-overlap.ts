@@ -2,6 +2,7 @@
  * their checkpoints in the target cluster. */
 
 import { type Client, ClientError, type Entry } from '../../client/client.ts';
+import { prefixesOverlap } from '../../src/wire/binary-key.ts';
 import { endsWithName } from '../../src/wire/text.ts';
 import { listEntries } from '../keys/prefix.ts';
 import { quoteIfNeeded } from '../program/output.ts';
@@ -14,7 +15,7 @@ import {
   type SourceIdentity,
   sharesLineage,
 } from './mirror-position.ts';
-import { MIRRORS_PREFIX, PrefixMapping, prefixesOverlap, statePrefixOf } from './prefix-mapping.ts';
+import { MIRRORS_PREFIX, PrefixMapping, statePrefixOf } from './prefix-mapping.ts';
 
 /**
  * Throws if another mirror's target prefix overlaps this one's, unless both map the same source keys to the same

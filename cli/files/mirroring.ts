@@ -17,6 +17,7 @@ import { clusterIdOf } from '../../client/cluster-identity.ts';
 import { currentPlatform } from '../../client/platform.ts';
 import { onAbort } from '../../client/signals.ts';
 import { yieldToEventLoop } from '../../src/ports/clock.ts';
+import { prefixesOverlap } from '../../src/wire/binary-key.ts';
 import { LIMITS, NEW_CLUSTER_OFFSET } from '../../src/wire/limits.ts';
 import { keyBytes } from '../../src/wire/text.ts';
 import { sleep } from '../program/clock.ts';
@@ -34,7 +35,7 @@ import {
   sharesLineage,
 } from './mirror-position.ts';
 import { type MirrorProgress, MirrorWriter, TransientMirrorError } from './mirror-writer.ts';
-import { MIRRORS_PREFIX, type MirrorWrite, type PrefixMapping, prefixesOverlap } from './prefix-mapping.ts';
+import { MIRRORS_PREFIX, type MirrorWrite, type PrefixMapping } from './prefix-mapping.ts';
 
 /** Seconds after which a standby may take over from a mirror that was killed. */
 const LEADER_TTL_SECONDS = 5;

@@ -48,8 +48,3 @@ export class PrefixMapping {
     return event.prev && !('lease' in event.prev) ? { op: 'remove', key } : undefined;
   }
 }
-
-/** Whether a key can start with both prefixes. */
-export function prefixesOverlap(first: string, other: string): boolean {
-  return first.startsWith(other) || other.startsWith(first);
-}

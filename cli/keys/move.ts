@@ -1,5 +1,6 @@
 import { type Client, ClientError, type Entry, type TxnOp, type WriteOptions } from '../../client/client.ts';
 import { MAX_WRITES_PER_REVISION, transactionOf } from '../../client/recipes/one-revision.ts';
+import { prefixesOverlap } from '../../src/wire/binary-key.ts';
 import { KEY_OPS } from '../../src/wire/key-ops.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { endsWithName, keyBytes } from '../../src/wire/text.ts';
@@ -112,8 +113,7 @@ are never touched. If an application keeps writing the old names, those keys are
 function checkNames(from: string, to: string): void {
   if (endsWithName(from) !== endsWithName(to))
     throw new UsageError('move: end both names with a slash, or neither: /a/ /b/ or /a /b');
-  const [fromPrefix, toPrefix] = [keyPrefix(from), keyPrefix(to)];
-  if (fromPrefix.startsWith(toPrefix) || toPrefix.startsWith(fromPrefix))
+  if (prefixesOverlap(keyPrefix(from), keyPrefix(to)))
     throw new UsageError(
       `move: ${quoteIfNeeded(from)} and ${quoteIfNeeded(to)} overlap: move the keys to a third name first`,
     );

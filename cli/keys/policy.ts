@@ -3,7 +3,7 @@ import type { PolicyChange } from '../../client/recipes/policies.ts';
 import { readSmallFile } from '../../src/files/small-file.ts';
 import { decodeTextFile } from '../../src/files/text-file.ts';
 import { checkSchemaText } from '../../src/schema/schema-text.ts';
-import { finish } from '../../src/schema/work.ts';
+import { runToCompletion } from '../../src/state/work.ts';
 import { describeJsonFault } from '../../src/text/json-fault.ts';
 import { describeSystemError, isSystemError } from '../../src/wire/errors.ts';
 import { MAX_KEPT_VERSIONS } from '../../src/wire/limits.ts';
@@ -172,7 +172,7 @@ function parseSettings(invocation: Invocation): PolicyChange {
 /** The node gets the schema without its white space, so only this command can name the lines of the file. */
 function readSchema(invocation: Invocation, file: string): string {
   const text = readJsonFile(file);
-  const { problems, ignored } = finish(checkSchemaText(text));
+  const { problems, ignored } = runToCompletion(checkSchemaText(text));
   const name = quoteIfNeeded(file);
   for (const problem of problems) printError(`policy set: ${name}: ${problem}`);
   if (problems.length > 0)

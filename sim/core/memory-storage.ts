@@ -14,8 +14,8 @@ import type {
 import { BrokenInvariantError } from '../../src/raft/invariant-error.ts';
 import type { Entry, Position, Proposal, Vote } from '../../src/raft/log.ts';
 import { ImageReader } from '../../src/state/image.ts';
-import type { Store, Work } from '../../src/state/store.ts';
-import { runToCompletion } from '../../src/state/work.ts';
+import type { Store } from '../../src/state/store.ts';
+import { runToCompletion, type Work } from '../../src/state/work.ts';
 
 const SYNC_LATENCY_MS = 4;
 

@@ -1,5 +1,4 @@
 import { isInDocument } from '../../src/schema/document-validation.ts';
-import { finish } from '../../src/schema/work.ts';
 import { findViolations } from '../../src/schema/write-validation.ts';
 import {
   type Command,
@@ -8,6 +7,7 @@ import {
   requiredFeatureLevel,
 } from '../../src/state/command-levels.ts';
 import { needsTime } from '../../src/state/commands.ts';
+import { runToCompletion } from '../../src/state/work.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import type { WriteRequest } from '../../src/wire/ops.ts';
 import type { Rng } from '../core/rng.ts';
@@ -107,7 +107,7 @@ export class LogGenerator {
   /** Runs the leader's validation. The model ignores its result, and validates the write itself. */
   #violationsField(write: WriteRequest): object | undefined {
     const policies = [...this.#model.policies.byPrefix.values()].filter(({ schema }) => schema !== undefined);
-    const violations = finish(
+    const violations = runToCompletion(
       findViolations(key => policies.filter(policy => isInDocument(policy, key)), write),
     );
     if (violations.length > 0) return { violations };

@@ -1,5 +1,5 @@
 import type { NotifiedRevision } from '../ports/requests.ts';
-import type { Work } from '../state/store.ts';
+import type { Work } from '../state/work.ts';
 
 /** The events of a large revision, in the encoding of a gRPC or etcd client. */
 interface EncodedRevision {

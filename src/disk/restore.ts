@@ -4,6 +4,7 @@ import { basename, dirname, join, resolve } from 'node:path';
 import type { SnapshotHeader } from '../ports/storage.ts';
 import { initialConfiguration } from '../raft/configuration.ts';
 import { serializeStore } from '../state/image.ts';
+import { rebaseForNewCluster } from '../state/new-cluster.ts';
 import type { Store } from '../state/store.ts';
 import type { NodeAddress } from '../wire/address.ts';
 import { loadBackup } from './backup-file.ts';
@@ -36,7 +37,7 @@ interface RestoreResult {
 
 /**
  * Creates the data directory of one member of a new cluster from a backup: a snapshot and an empty log. Revisions
- * continue far above those of the backup (see `Store.rebaseForNewCluster`). The state and the cluster id depend only on
+ * continue far above those of the backup (see `rebaseForNewCluster`). The state and the cluster id depend only on
  * the backup and the node list, so all members compute the same values. The id differs from the old cluster's, so nodes
  * of the old cluster are rejected.
  */
@@ -46,7 +47,7 @@ export async function restore({ backup, data, id, nodes }: RestoreOptions): Prom
   assertNoData(data, target, staging);
   const loaded = await loadBackup(backup, 'Nothing was written; use another backup.');
   const { state } = loaded;
-  state.rebaseForNewCluster(loaded.head.configuration.origin);
+  rebaseForNewCluster(state, loaded.head.configuration.origin);
   const nodeListId = deriveClusterId(nodes);
   // Earlier versions of raftline restore to a different revision. Including the revision in the id ensures that a
   // member restored by such a version is rejected by the others.

@@ -1,4 +1,5 @@
 import { join } from 'node:path';
+import { partitionPoint } from '../collections/partition-point.ts';
 import type { LogExtent } from '../ports/storage.ts';
 import { BrokenInvariantError } from '../raft/invariant-error.ts';
 import type { Entry, Position } from '../raft/log.ts';
@@ -354,17 +355,11 @@ export class LogIndex {
 
   /** The run that holds an entry, starting at the last point at or before it; undefined if there is no such point. */
   find(index: number): EntryRun | undefined {
-    let low = 0;
-    let high = this.#points.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if ((this.#points[middle]?.index ?? 0) <= index) low = middle + 1;
-      else high = middle;
-    }
-    const point = this.#points[low - 1];
+    let next = partitionPoint(0, this.#points.length, at => (this.#points[at] as IndexPoint).index <= index);
+    const point = this.#points[next - 1];
     if (point === undefined) return undefined;
-    while (low < this.#points.length && this.#points[low]?.isDiscontinuity === false) low += 1;
-    const until = this.#points[low]?.index ?? Number.POSITIVE_INFINITY;
+    while (next < this.#points.length && this.#points[next]?.isDiscontinuity === false) next += 1;
+    const until = this.#points[next]?.index ?? Number.POSITIVE_INFINITY;
     return { segment: point.segment, offset: point.offset, index: point.index, until };
   }
 

@@ -9,7 +9,8 @@ import type {
 } from '../ports/storage.ts';
 import type { Position } from '../raft/log.ts';
 import { ImageSizer } from '../state/image.ts';
-import type { Store, Work } from '../state/store.ts';
+import type { Store } from '../state/store.ts';
+import type { Work } from '../state/work.ts';
 import { isNoSpace } from './disk-errors.ts';
 import {
   AppendFile,

@@ -38,6 +38,23 @@ export function binaryOverhang({ from, to }: KeyRange, prefix: string): KeyRange
   return { from: end, to };
 }
 
+export function isBeforeEnd(key: string, { to }: KeyRange): boolean {
+  return to === undefined || byCodePoint(key, to) < 0;
+}
+
+export function rangesOverlap(a: KeyRange, b: KeyRange): boolean {
+  return isBeforeEnd(a.from, b) && isBeforeEnd(b.from, a);
+}
+
+export function encloses(outer: KeyRange, inner: KeyRange): boolean {
+  return byCodePoint(outer.from, inner.from) <= 0 && endsBy(inner.to, outer.to);
+}
+
+/** The smallest range that covers both. */
+export function enclosingRange(a: KeyRange, b: KeyRange): KeyRange {
+  return { from: byCodePoint(a.from, b.from) < 0 ? a.from : b.from, to: endsBy(a.to, b.to) ? b.to : a.to };
+}
+
 /** Compares two upper bounds, of which undefined is the highest. */
 function endsBy(to: string | undefined, end: string | undefined): boolean {
   return end === undefined || (to !== undefined && byCodePoint(to, end) <= 0);

@@ -4,7 +4,7 @@ import {
   NATIVE_WATCH_TERMS,
   type Notification,
 } from '../ports/requests.ts';
-import type { Work } from '../state/store.ts';
+import type { Work } from '../state/work.ts';
 
 /** A connection or a call to which watches and backups push. It tells them when it drains, and when it closes. */
 export abstract class Receiver implements Client {

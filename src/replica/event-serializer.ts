@@ -2,7 +2,7 @@ import { stringBytes } from '../memory/sizes.ts';
 import { Notification } from '../ports/requests.ts';
 import { fieldsOfAttribution, fieldsOfEvent } from '../state/change-list.ts';
 import type { Attribution, KeyEvent, Revision } from '../state/history.ts';
-import type { Work } from '../state/store.ts';
+import type { Work } from '../state/work.ts';
 import { MAX_NOTIFICATION_CHARACTERS } from '../wire/limits.ts';
 
 const EVENTS_PER_STEP = 64;

@@ -1,7 +1,8 @@
 import { TIME_SLICE_MS } from '../ports/clock.ts';
 import type { Client, Responder } from '../ports/requests.ts';
 import { readRangeInSteps, type ScanQuery } from '../state/queries.ts';
-import { Store, type Work } from '../state/store.ts';
+import { Store } from '../state/store.ts';
+import type { Work } from '../state/work.ts';
 import { failure } from '../wire/errors.ts';
 import { MAX_QUEUED_READS } from '../wire/limits.ts';
 import { failed, type Outcome } from '../wire/reply.ts';

@@ -1,4 +1,5 @@
 import { DECODED_TO_ENCODED_RATIO } from '../memory/sizes.ts';
+import { pinnedBytes } from '../state/frozen-store.ts';
 import { type Notice, notice } from '../wire/notice.ts';
 import type { ReplicaContext } from './context.ts';
 import { MORE_MEMORY_HINT } from './full-memory.ts';
@@ -32,7 +33,7 @@ export class StoreMemory {
     accounts.leases.set(sizes.leases);
     accounts.sessions.set(sizes.sessions);
     accounts.removals.set(store.removalBytes());
-    accounts.snapshots.set(store.pinnedBytes);
+    accounts.snapshots.set(pinnedBytes(store));
     accounts.watches.set(history.awaitedBytes);
     // An extended history takes half of the free memory at most, so it yields well before memory is full.
     const spareBytes = Math.min(accounts.history.maxBytes, memory.freeBytes / 2);

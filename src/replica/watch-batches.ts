@@ -1,6 +1,6 @@
 import type { Notification } from '../ports/requests.ts';
 import type { Revision } from '../state/history.ts';
-import type { Work } from '../state/store.ts';
+import type { Work } from '../state/work.ts';
 import type { ReplicaContext } from './context.ts';
 import { bytesOfEvents, EventSerializer } from './event-serializer.ts';
 import type { WatchBatch, WatchGroup } from './watcher.ts';

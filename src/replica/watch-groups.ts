@@ -1,5 +1,5 @@
 import type { KeyEvent, Revision } from '../state/history.ts';
-import type { Work } from '../state/store.ts';
+import type { Work } from '../state/work.ts';
 import { stemOf, WatchGroup, type WatchSelection } from './watcher.ts';
 
 const KEY_CHARACTERS_PER_STEP = 16_384;

@@ -1,6 +1,6 @@
 import type { Client, Notification } from '../ports/requests.ts';
 import type { KeyEvent, Revision } from '../state/history.ts';
-import type { Work } from '../state/store.ts';
+import type { Work } from '../state/work.ts';
 import { hasPrefix, stemOfPrefix } from '../wire/binary-key.ts';
 import type { RequestOf } from '../wire/ops.ts';
 

@@ -1,7 +1,7 @@
 import { TIME_SLICE_MS } from '../ports/clock.ts';
 import { type Client, Notification, type Responder } from '../ports/requests.ts';
 import type { Revision } from '../state/history.ts';
-import type { Work } from '../state/store.ts';
+import type { Work } from '../state/work.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { MAX_WATCH_BACKLOG_BYTES, WATCH_PROGRESS_INTERVAL_MS } from '../wire/limits.ts';
 import type { WatchRequest } from '../wire/ops.ts';

@@ -19,8 +19,8 @@ import {
 } from '../state/command-levels.ts';
 import { apply, needsTime, startLongCommand } from '../state/commands.ts';
 import { mayHaveLargeResult } from '../state/result-budget.ts';
-import type { Work } from '../state/store.ts';
 import type { Findings } from '../state/violations.ts';
+import type { Work } from '../state/work.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import { LARGE_LIMITS } from '../wire/limits.ts';

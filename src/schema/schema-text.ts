@@ -1,6 +1,7 @@
 /* Checks the text of a schema before it is stored, and says on which line each remark applies. */
 import { createRequire } from 'node:module';
 import type { Node } from 'jsonc-parser';
+import { partitionPoint } from '../collections/partition-point.ts';
 import { describeJsonFault } from '../text/json-fault.ts';
 import { isObject, parseJson } from '../wire/json.ts';
 import { escapeInvisible, excerpt, truncateText } from '../wire/text.ts';
@@ -127,13 +128,7 @@ class SourceText {
   /** The line of a member is that of its name. */
   #lineOf(node: Node): number {
     const { offset } = node.parent?.type === 'property' ? node.parent : node;
-    let [low, high] = [0, this.#lineStarts.length];
-    while (low < high) {
-      const middle = (low + high) >> 1;
-      if ((this.#lineStarts[middle] as number) <= offset) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return partitionPoint(0, this.#lineStarts.length, line => (this.#lineStarts[line] as number) <= offset);
   }
 }
 

@@ -102,11 +102,3 @@ export function* within<Result>(
     yield step.value;
   }
 }
-
-/** Runs a validation without a pause, where no node waits for it. */
-export function finish<Result>(validation: Validation<Result>): Result {
-  for (;;) {
-    const { done, value } = validation.next();
-    if (done) return value;
-  }
-}

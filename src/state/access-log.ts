@@ -54,7 +54,7 @@ export class AccessLog {
     return [...this.rights, ...this.logins].sort((a, b) => a.rev - b.rev || (a.date ?? 0) - (b.date ?? 0));
   }
 
-  /** See `Store.rebaseForNewCluster`. */
+  /** See `rebaseForNewCluster`. */
   rebase(offset: number): AccessLog {
     const shiftRevisions = (records: readonly AuditRecord[]) =>
       records.map(record => ({ ...record, rev: record.rev + offset }));

@@ -10,7 +10,7 @@ import type { Permission } from '../wire/op-traits.ts';
 import { OPS, type Request, type RequestOf, type WriteRequest } from '../wire/ops.ts';
 import { type Rejection, type RejectionFacts, rejection } from '../wire/rejection.ts';
 import { failureOf } from '../wire/rejection-messages.ts';
-import type { ReplyOf } from '../wire/replies.ts';
+import type { ReplyOf, RoleStatus } from '../wire/replies.ts';
 import { truncateText } from '../wire/text.ts';
 import { Digest, fingerprintOf, hashOfNumbers } from './digest.ts';
 
@@ -21,27 +21,16 @@ interface Identity {
   readonly node?: string | undefined;
 }
 
-/** `read` and `write` list key prefixes. The empty prefix matches all keys. */
-export interface AccessPermissions {
-  readonly read: readonly string[];
-  /** Prefixes that may be written, and also read. */
-  readonly write: readonly string[];
-  /** Whether nodes and members may be managed. */
-  readonly cluster: boolean;
-  /** Omitted rather than false, so that a role without this permission hashes as in older versions. */
-  readonly backup?: true;
-  /** Whether everything is allowed, including the management of users and roles. */
-  readonly all: boolean;
-}
+/**
+ * A role's permissions, and the quotas for each of its users. `backup` is omitted rather than false, so that a role
+ * without it hashes as in older versions.
+ */
+export type AccessRole = Omit<RoleStatus, 'role'>;
+export type AccessPermissions = Omit<AccessRole, 'limits'>;
 
 /** The keys that a request would run on. */
 interface StoredKeys {
   isEmpty(range: KeyRange): boolean;
-}
-
-/** A role's permissions, and the quotas for each of its users. */
-export interface AccessRole extends AccessPermissions {
-  readonly limits?: RoleLimits;
 }
 
 /** A user's quotas, each with the role that sets it. */

@@ -16,10 +16,10 @@ import { authorizeLease, deleteLease, grant, renew, revoke, type WithLogin } fro
 import { retainedForm } from './legacy-messages.ts';
 import { changePolicy, purge, visitsManyVersions } from './policy-requests.ts';
 import type { RetainedResult, Session, WriteResult } from './sessions.ts';
-import { Store, type Work } from './store.ts';
+import { Store } from './store.ts';
 import { processesValues, rangesIn, transact } from './transaction.ts';
 import { rejectionFor, type ValidatedWrite } from './violations.ts';
-import { runToCompletion } from './work.ts';
+import { runToCompletion, type Work } from './work.ts';
 
 /**
  * Fields that may differ between a write and its retry. A password hash has a random salt, and the login (see
@@ -288,7 +288,7 @@ function applyWrite(
     case 'compact':
       return compact(store, command);
     case 'note-backup':
-      store.recordBackup();
+      store.lastBackupAt = store.attribution.date;
       return { ok: true, rev: store.rev };
     case 'set-user':
     case 'remove-user':

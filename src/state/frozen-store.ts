@@ -34,3 +34,17 @@ export class FrozenStore implements Pin {
     }
   }
 }
+
+/** What only the pinned copies keep in memory. They share most of that, so the largest one counts. */
+export function pinnedBytes(store: Store): number {
+  let bytes = 0;
+  for (const { copy, sharedKeyBytes } of store.pins) {
+    const { keys, versions, history } = copy.memory;
+    const sharedBytes =
+      sharedKeyBytes +
+      Math.min(versions, store.versions.bytes) +
+      copy.history.bytesAfter(store.history.compacted);
+    bytes = Math.max(bytes, keys + versions + history - sharedBytes);
+  }
+  return bytes;
+}

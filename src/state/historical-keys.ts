@@ -5,8 +5,8 @@ import { type Failure, failure } from '../wire/errors.ts';
 import { byCodePoint } from '../wire/key-order.ts';
 import { explainRenumbering, wasWrittenBy } from '../wire/renumbered-revision.ts';
 import { oldestKnown } from './kept-history.ts';
-import type { Store, Work } from './store.ts';
-import type { WorkMeter } from './work.ts';
+import type { Store } from './store.ts';
+import type { Work, WorkMeter } from './work.ts';
 
 /** A range at a past revision: the current keys, with the later events from the history or the kept versions undone. */
 export class HistoricalKeys {

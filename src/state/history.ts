@@ -1,6 +1,8 @@
+import { partitionPoint } from '../collections/partition-point.ts';
 import type { Entry } from '../kv/keyspace.ts';
 import { entryBytes, OBJECT_BYTES, stringBytes } from '../memory/sizes.ts';
 import { BrokenInvariantError } from '../raft/invariant-error.ts';
+import type { Work } from './work.ts';
 
 /** The change of one key in a revision. */
 export interface KeyEvent {
@@ -175,12 +177,12 @@ export class History {
   dropExtension(): void {
     const { revisions, characters, time, extendedTime } = this.#bounds;
     if (extendedTime === undefined) return;
-    let rev = Math.max(this.#compactedRev, time === undefined ? this.#lastRev - revisions : 0);
-    for (let high = this.#lastRev; rev < high; ) {
-      const middle = rev + Math.floor((high - rev) / 2);
-      if (this.charactersAfter(middle) > characters) rev = middle + 1;
-      else high = middle;
-    }
+    const oldest = Math.max(this.#compactedRev, time === undefined ? this.#lastRev - revisions : 0);
+    const rev = partitionPoint(
+      oldest,
+      this.#lastRev,
+      candidate => this.charactersAfter(candidate) > characters,
+    );
     this.#compactedAttribution = this.attributionOf(rev);
     this.#removedCharacters = this.#addedCharacters - this.charactersAfter(rev);
     this.#removedBytes = this.#addedBytes - this.bytesAfter(rev);
@@ -260,7 +262,7 @@ export class History {
     return this.#inheritedRev;
   }
 
-  /** See `Store.rebaseForNewCluster`. */
+  /** See `rebaseForNewCluster`. */
   rebase(offset: number): void {
     this.#firstRev += offset;
     this.#lastRev += offset;
@@ -432,4 +434,29 @@ function copyChunk({ revisions, offsets, byteOffsets, attributions, time }: Hist
 
 function isRevision(stored: Revision | KeyEvent): stored is Revision {
   return Array.isArray(stored);
+}
+
+const EVENTS_PER_STEP = 1_024;
+
+/**
+ * Merges the events of a write into one per key, since a watch reports only a key's final state in each revision. A key
+ * that was created and deleted in the same revision still gets an event.
+ */
+export function* mergeEventsByKey(steps: readonly KeyEvent[]): Work<Revision> {
+  // Only a key that was set can occur twice, so the map need not hold a million deleted keys.
+  const positionBySetKey = new Map<string, number | undefined>();
+  for (const { key, entry } of steps) if (entry !== undefined) positionBySetKey.set(key, undefined);
+  const events: KeyEvent[] = [];
+  for (const [index, event] of steps.entries()) {
+    if (index % EVENTS_PER_STEP === EVENTS_PER_STEP - 1) yield;
+    const { key, entry } = event;
+    const position = positionBySetKey.get(key);
+    const first = position === undefined ? undefined : events[position];
+    if (position !== undefined && first !== undefined) events[position] = { key, entry, prev: first.prev };
+    else {
+      if (positionBySetKey.has(key)) positionBySetKey.set(key, events.length);
+      events.push(event);
+    }
+  }
+  return events;
 }

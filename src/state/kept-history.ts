@@ -1,10 +1,17 @@
 /** Reads of the past that the history has compacted, from the versions that policies keep. */
-import { isWithinPrefix, type KeyRange, type KeyTarget, rangeOf } from '../kv/key-range.ts';
+import {
+  isBeforeEnd,
+  isWithinPrefix,
+  type KeyRange,
+  type KeyTarget,
+  rangeOf,
+  rangesOverlap,
+} from '../kv/key-range.ts';
 import type { Entry } from '../kv/keyspace.ts';
 import { byCodePoint } from '../wire/key-order.ts';
 import { byPosition, type KeptChange, type Moment, type Position } from './kept-versions.ts';
-import type { Store, Work } from './store.ts';
-import type { WorkMeter } from './work.ts';
+import type { Store } from './store.ts';
+import type { Work, WorkMeter } from './work.ts';
 
 /** Since when the changes of every key in a range have been recorded; undefined unless one policy covers the range. */
 export function startOfKeeping({ policies, versions }: Store, range: KeyRange): Moment | undefined {
@@ -21,7 +28,8 @@ export function* oldestKnown(store: Store, range: KeyRange, meter: WorkMeter): W
   const { history, versions } = store;
   const compacted = { rev: history.compacted, date: history.attributionOf(history.compacted).date };
   let oldest = startOfKeeping(store, range) ?? compacted;
-  for (const purge of versions.purges) if (purge.rev > oldest.rev && overlap(purge, range)) oldest = purge;
+  for (const purge of versions.purges)
+    if (purge.rev > oldest.rev && rangesOverlap(purge, range)) oldest = purge;
   for (const [key, { trimmed }] of versions.inRange(range)) {
     if (oldest.rev >= compacted.rev) break;
     if (trimmed !== undefined && trimmed.rev > oldest.rev) oldest = trimmed;
@@ -42,7 +50,7 @@ export function* firstLostPart(
 ): Work<{ readonly key: string; readonly to?: string } | undefined> {
   const { versions } = store;
   if ((startOfKeeping(store, range)?.rev ?? Number.POSITIVE_INFINITY) > rev) return undefined;
-  const purge = versions.purges.find(purge => purge.rev > rev && overlap(purge, range));
+  const purge = versions.purges.find(purge => purge.rev > rev && rangesOverlap(purge, range));
   if (purge !== undefined) {
     // The user may not be allowed to know of keys outside the range.
     const key = byCodePoint(purge.from, range.from) > 0 ? purge.from : range.from;
@@ -53,14 +61,6 @@ export function* firstLostPart(
     if (meter.endsStep(1, key.length)) yield;
   }
   return undefined;
-}
-
-function overlap(a: KeyRange, b: KeyRange): boolean {
-  return isBeforeEnd(a.from, b) && isBeforeEnd(b.from, a);
-}
-
-function isBeforeEnd(key: string, { to }: KeyRange): boolean {
-  return to === undefined || byCodePoint(key, to) < 0;
 }
 
 /** Kept changes from a position on, oldest first. They include all those of the target, and possibly others. */

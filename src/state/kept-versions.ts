@@ -10,7 +10,7 @@
  * does not count as a loss. Once started, the log has every change, since a gap would break the chain of entries.
  */
 import { BTree, type Tree } from '../kv/b-tree.ts';
-import type { KeyRange } from '../kv/key-range.ts';
+import { encloses, enclosingRange, isBeforeEnd, type KeyRange } from '../kv/key-range.ts';
 import type { Entry } from '../kv/keyspace.ts';
 import { entryBytes, OBJECT_BYTES, stringBytes } from '../memory/sizes.ts';
 import { byCodePoint } from '../wire/key-order.ts';
@@ -230,7 +230,7 @@ export class KeptVersions {
     this.#replace(key, this.#byKey.get(key), { changes: changes.map(withHash), isDeleted, trimmed });
   }
 
-  /** See `Store.rebaseForNewCluster`. */
+  /** See `rebaseForNewCluster`. */
   rebase(offset: number): void {
     const shift = <T extends Moment>(item: T): T => ({ ...item, rev: item.rev + offset });
     const all = this.#byKey.toArray();
@@ -289,10 +289,10 @@ export class KeptVersions {
 
 function* pairsInRange(
   tree: Tree<string, KeyVersions>,
-  { from, to }: KeyRange,
+  range: KeyRange,
 ): Generator<readonly [key: string, KeyVersions]> {
-  for (const pair of tree.entries(from)) {
-    if (to !== undefined && byCodePoint(pair[0], to) >= 0) return;
+  for (const pair of tree.entries(range.from)) {
+    if (!isBeforeEnd(pair[0], range)) return;
     yield pair;
   }
 }
@@ -327,15 +327,4 @@ function withLast(versions: KeyVersions, limit: number, ignoresLeased: boolean):
     .slice(0, -limit)
     .findLast(({ prev }, index) => !(ignoresLeased && isEphemeral(prev, changes[index + 1]?.prev)));
   return { changes: changes.slice(-limit), isDeleted, trimmed: lastLost ? momentOf(lastLost) : trimmed };
-}
-
-function encloses(outer: KeyRange, inner: KeyRange): boolean {
-  const { from, to } = enclosingRange(outer, inner);
-  return from === outer.from && to === outer.to;
-}
-
-function enclosingRange(a: KeyRange, b: KeyRange): KeyRange {
-  const from = byCodePoint(a.from, b.from) < 0 ? a.from : b.from;
-  if (a.to === undefined || b.to === undefined) return { from, to: undefined };
-  return { from, to: byCodePoint(a.to, b.to) > 0 ? a.to : b.to };
 }

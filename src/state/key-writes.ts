@@ -10,8 +10,9 @@ import { quotaExceeded } from './access.ts';
 import { leaseNotFound, newImplicitLease } from './lease-writes.ts';
 import { entriesWithin } from './ranges.ts';
 import { ResultBudget } from './result-budget.ts';
-import type { Store, Work } from './store.ts';
+import type { Store } from './store.ts';
 import { checkViolations } from './violations.ts';
+import type { Work } from './work.ts';
 
 type OpOf<Name extends SingleOp['op']> = Extract<SingleOp, { readonly op: Name }>;
 

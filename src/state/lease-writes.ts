@@ -7,7 +7,8 @@ import { type ApplyResult, type Rejection, rejection } from '../wire/rejection.t
 import type { ReplyOf } from '../wire/replies.ts';
 import { clusterFull, quotaExceeded } from './access.ts';
 import { checkLeaseUse } from './lease-permissions.ts';
-import type { Store, Work } from './store.ts';
+import type { Store } from './store.ts';
+import type { Work } from './work.ts';
 
 const KEYS_PER_STEP = 256;
 

@@ -1,18 +1,15 @@
 import { rangeOf } from '../kv/key-range.ts';
-import { MAX_PAGE_BYTES } from '../kv/list.ts';
-import { hasPrefix } from '../wire/binary-key.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
-import { jsonBytesOf } from '../wire/json.ts';
-import { byCodePoint } from '../wire/key-order.ts';
-import { LIMITS, MAX_POLICIES } from '../wire/limits.ts';
+import { MAX_POLICIES } from '../wire/limits.ts';
 import type { RequestOf } from '../wire/ops.ts';
-import { type ListedPolicy, POLICY_SETTINGS } from '../wire/policy-ops.ts';
+import { POLICY_SETTINGS } from '../wire/policy-ops.ts';
 import { type ApplyResult, rejection } from '../wire/rejection.ts';
 import type { ReplyOf } from '../wire/replies.ts';
 import { clusterFull } from './access.ts';
 import { startOfKeeping } from './kept-history.ts';
 import type { Policy, PolicyRequest } from './policies.ts';
-import type { Store, Work } from './store.ts';
+import type { Store } from './store.ts';
+import type { Work } from './work.ts';
 
 export function* changePolicy(store: Store, request: PolicyRequest): Work<ApplyResult> {
   const { prefix } = request;
@@ -77,41 +74,4 @@ function mergeSettings(
   const isStandard =
     request.schema === undefined ? existing?.isStandard : level >= FEATURE_LEVEL.standardSchemas;
   return isStandard && policy.schema !== undefined ? { ...policy, isStandard } : policy;
-}
-
-/** The reply marks the exception: a schema that a cluster has kept from an earlier feature level. */
-function describePolicy({ isStandard, ...policy }: Policy, level: number): ListedPolicy {
-  const isLegacy = policy.schema !== undefined && !isStandard && level >= FEATURE_LEVEL.standardSchemas;
-  return isLegacy ? { ...policy, legacySchema: true } : policy;
-}
-
-/** A page of the policies that apply to some key that has the requested prefix, and that the user may read. */
-export function listPolicies(
-  store: Store,
-  query: RequestOf<'policies'>,
-  login: number | undefined,
-): ReplyOf<'policies'> {
-  const { prefix = '', after, limit = LIMITS.listDefault } = query;
-  const permissions = store.access.isOn ? store.access.permissionsOf(login) : undefined;
-  const readable = permissions?.all === false ? [...permissions.read, ...permissions.write] : [''];
-  const visible = readable.filter(granted => overlap(granted, prefix));
-  const policies: ListedPolicy[] = [];
-  let bytesLeft = MAX_PAGE_BYTES;
-  for (const policy of store.policies.all()) {
-    if (after !== undefined && byCodePoint(policy.prefix, after) <= 0) continue;
-    if (!overlap(policy.prefix, prefix) || !visible.some(granted => overlap(granted, policy.prefix)))
-      continue;
-    const listed = describePolicy(policy, store.level);
-    bytesLeft -= jsonBytesOf(listed) + 1;
-    const last = policies.at(-1);
-    if (last !== undefined && (policies.length === limit || bytesLeft < 0))
-      return { ok: true, rev: store.rev, policies, next: last.prefix };
-    policies.push(listed);
-  }
-  return { ok: true, rev: store.rev, policies, next: null };
-}
-
-/** Whether some key has both prefixes. */
-function overlap(a: string, b: string): boolean {
-  return hasPrefix(a, b) || hasPrefix(b, a);
 }

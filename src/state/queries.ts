@@ -1,21 +1,25 @@
 import { list, MAX_PAGE_BYTES } from '../kv/list.ts';
 import { get } from '../kv/replies.ts';
+import { prefixesOverlap } from '../wire/binary-key.ts';
 import { failure } from '../wire/errors.ts';
+import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { LeaseId } from '../wire/fields.ts';
 import { jsonBytesOf, jsonStringBytes } from '../wire/json.ts';
+import { byCodePoint } from '../wire/key-order.ts';
 import { LIMITS } from '../wire/limits.ts';
 import { isOfKind, type ReadRequest, type Request, type RequestOf } from '../wire/ops.ts';
+import type { ListedPolicy } from '../wire/policy-ops.ts';
 import type { LeaseStatus, ReplyOf } from '../wire/replies.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
 import { listChanges } from './change-list.ts';
 import { checkLeaseKeys, isLeaseVisible } from './lease-permissions.ts';
 import type { Lease } from './leases.ts';
-import { listPolicies } from './policy-requests.ts';
+import type { Policy } from './policies.ts';
 import { authorizeRange, range } from './ranges.ts';
 import { isReadTxn, type ReadTxn, readTransaction } from './read-transaction.ts';
-import type { Store, Work } from './store.ts';
+import type { Store } from './store.ts';
 import { validate } from './validate.ts';
-import { runToCompletion, WorkMeter } from './work.ts';
+import { runToCompletion, type Work, WorkMeter } from './work.ts';
 
 const MAX_LEASE_JSON_BYTES = 128;
 
@@ -135,36 +139,59 @@ function leaseWithKeys(
 
 /** Password hashes are never returned. */
 function listUsers({ rev, access, quotaUsage }: Store, query: RequestOf<'users'>): ReplyOf<'users'> {
-  const [users, next] = pageOfAccounts(
-    access.users(query.after),
-    query,
-    (user, { id, roles, all, hash }) => ({
-      ...{ user, roles, all, password: hash !== '' },
-      ...(query.usage && quotaUsage.forUser(id)),
-    }),
-  );
+  const [users, next] = pageByName(access.users(query.after), query, (user, { id, roles, all, hash }) => ({
+    ...{ user, roles, all, password: hash !== '' },
+    ...(query.usage && quotaUsage.forUser(id)),
+  }));
   return { ok: true, rev, users, next };
 }
 
 function listRoles({ rev, access }: Store, query: RequestOf<'roles'>): ReplyOf<'roles'> {
-  const [roles, next] = pageOfAccounts(access.roles(query.after), query, (role, account) => ({
+  const [roles, next] = pageByName(access.roles(query.after), query, (role, account) => ({
     role,
     ...account,
   }));
   return { ok: true, rev, roles, next };
 }
 
-function pageOfAccounts<Account, Item>(
-  accounts: Iterable<readonly [name: string, Account]>,
-  { after, limit = LIMITS.listDefault }: RequestOf<'users' | 'roles'>,
-  toItem: (name: string, account: Account) => Item,
+/** A page of the policies that apply to some key that has the requested prefix, and that the user may read. */
+function listPolicies(
+  store: Store,
+  query: RequestOf<'policies'>,
+  login: number | undefined,
+): ReplyOf<'policies'> {
+  const { prefix = '', after } = query;
+  const permissions = store.access.isOn ? store.access.permissionsOf(login) : undefined;
+  const readable = permissions?.all === false ? [...permissions.read, ...permissions.write] : [''];
+  const visible = readable.filter(granted => prefixesOverlap(granted, prefix));
+  const isListed = (name: string) =>
+    (after === undefined || byCodePoint(name, after) > 0) &&
+    prefixesOverlap(name, prefix) &&
+    visible.some(granted => prefixesOverlap(granted, name));
+  const listed = store.policies
+    .all()
+    .flatMap(policy => (isListed(policy.prefix) ? [[policy.prefix, policy] as const] : []));
+  const [policies, next] = pageByName(listed, query, (_, policy) => describePolicy(policy, store.level));
+  return { ok: true, rev: store.rev, policies, next };
+}
+
+/** The reply marks the exception: a schema that a cluster has kept from an earlier feature level. */
+function describePolicy({ isStandard, ...policy }: Policy, level: number): ListedPolicy {
+  const isLegacy = policy.schema !== undefined && !isStandard && level >= FEATURE_LEVEL.standardSchemas;
+  return isLegacy ? { ...policy, legacySchema: true } : policy;
+}
+
+function pageByName<Stored, Item>(
+  sorted: Iterable<readonly [name: string, Stored]>,
+  { after, limit = LIMITS.listDefault }: RequestOf<'users' | 'roles' | 'policies'>,
+  toItem: (name: string, stored: Stored) => Item,
 ): [items: Item[], next: string | null] {
   const items: Item[] = [];
   let bytesLeft = MAX_PAGE_BYTES;
   let lastName = '';
-  for (const [name, account] of accounts) {
+  for (const [name, stored] of sorted) {
     if (name === after) continue;
-    const item = toItem(name, account);
+    const item = toItem(name, stored);
     bytesLeft -= jsonBytesOf(item) + 1;
     if (items.length === limit || (bytesLeft < 0 && items.length > 0)) return [items, lastName];
     items.push(item);

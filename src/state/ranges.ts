@@ -15,8 +15,8 @@ import { failed, type Outcome } from '../wire/reply.ts';
 import { HistoricalKeys } from './historical-keys.ts';
 import { firstLostPart } from './kept-history.ts';
 import { charactersOfEntry, type PageLimit } from './result-budget.ts';
-import type { Store, Work } from './store.ts';
-import { DECODE_TO_COMPARE_COST_RATIO, type WorkMeter } from './work.ts';
+import type { Store } from './store.ts';
+import { DECODE_TO_COMPARE_COST_RATIO, type Work, type WorkMeter } from './work.ts';
 
 type RangeQuery = Extract<SingleOp, { op: 'range' }>;
 type RangeParams = Omit<RangeQuery, 'op'>;

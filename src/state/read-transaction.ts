@@ -13,9 +13,9 @@ import type { ReplyOf } from '../wire/replies.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
 import { authorizeRange, KEYS_COUNTED_PER_VISIT, range } from './ranges.ts';
 import { charactersOfEntry } from './result-budget.ts';
-import type { Store, Work } from './store.ts';
+import type { Store } from './store.ts';
 import { evaluateConditions } from './transaction-conditions.ts';
-import { WorkMeter } from './work.ts';
+import { type Work, WorkMeter } from './work.ts';
 
 /** Its operations are `get`, `range` with an optional `rev`, and nested transactions of those. */
 export type ReadTxn = RequestOf<'txn'> & Pick<RequestOf<'get'>, 'read'> & { readonly isReadOnly: true };

@@ -4,7 +4,6 @@ import { entryBytes, OBJECT_BYTES, stringBytes } from '../memory/sizes.ts';
 import { isBinaryKey } from '../wire/binary-key.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { LeaseId } from '../wire/fields.ts';
-import { NEW_CLUSTER_OFFSET } from '../wire/limits.ts';
 import { keyBytes, truncateText, utf8Bytes } from '../wire/text.ts';
 import { Access } from './access.ts';
 import { AccessLog } from './access-log.ts';
@@ -16,6 +15,7 @@ import {
   History,
   type HistoryBounds,
   type KeyEvent,
+  mergeEventsByKey,
   type Revision,
   UNATTRIBUTED,
 } from './history.ts';
@@ -25,9 +25,7 @@ import { Policies } from './policies.ts';
 import { QuotaUsage } from './quota-usage.ts';
 import { Sessions } from './sessions.ts';
 import { TreeBuilder } from './tree-builder.ts';
-
-/** A long operation that yields about once a millisecond, so that the node can handle other requests meanwhile. */
-export type Work<Result> = Generator<void, Result, void>;
+import { runToCompletion, type Work } from './work.ts';
 
 /** The hash is cached, because it must be XORed out of the digest when the entry is replaced or deleted. */
 interface HashedEntry extends Hash {
@@ -38,7 +36,7 @@ interface HashedEntry extends Hash {
 
 /** When deleting a lease's keys, the scan restarts from the tree's root after skipping this many unrelated keys. */
 const MAX_SKIPPED_KEYS = 32;
-const EVENTS_PER_STEP = 1_024;
+
 export const TIMESTAMP_RESOLUTION_MS = 100;
 /** Directives for `editRange`. */
 const DELETE = { delete: true };
@@ -193,20 +191,6 @@ export class Store {
     };
   }
 
-  /** What only the pinned copies keep in memory. They share most of that, so the largest one counts. */
-  get pinnedBytes(): number {
-    let bytes = 0;
-    for (const { copy, sharedKeyBytes } of this.pins) {
-      const { keys, versions, history } = copy.memory;
-      const sharedBytes =
-        sharedKeyBytes +
-        Math.min(versions, this.versions.bytes) +
-        copy.history.bytesAfter(this.history.compacted);
-      bytes = Math.max(bytes, keys + versions + history - sharedBytes);
-    }
-    return bytes;
-  }
-
   /** The most that removing this many keys allocates under these policies, before it frees anything. */
   removalBytes(policies = this.policies, keys = this.size): number {
     const parts = this.#parts;
@@ -270,10 +254,6 @@ export class Store {
     this.#attributionTime = isCacheable ? this.time : -1;
     this.#attributionLogin = login;
     this.#attributionAccess = access;
-  }
-
-  recordBackup(): void {
-    this.lastBackupAt = this.attribution.date;
   }
 
   /** Cluster time never moves backwards. */
@@ -523,14 +503,11 @@ export class Store {
     // Events need merging only if a key can occur twice.
     if (this.#pendingSetCount === 0 || this.#pendingEvents.length === 1)
       return this.#finishCommit(this.#pendingEvents);
-    for (const steps = this.commitInSteps(); ; ) {
-      const { done, value } = steps.next();
-      if (done) return value;
-    }
+    return runToCompletion(this.commitInSteps());
   }
 
   /** Like `commit`, but yields regularly, since a write can touch a million keys. */
-  *commitInSteps(): Generator<void, number, void> {
+  *commitInSteps(): Work<number> {
     const events = this.#pendingEvents;
     return this.#finishCommit(this.#pendingSetCount === 0 ? events : yield* mergeEventsByKey(events));
   }
@@ -573,9 +550,7 @@ export class Store {
     this.#restoreBuilder ??= new TreeBuilder(this.#keys.order.compare);
     if (!this.#restoreBuilder.add(key, hashed))
       throw new Error(`duplicate or out-of-order key ${truncateText(key)}`);
-    this.#parts.digest.toggle(hashed);
-    this.#adjustUsage(key, hashed, 1);
-    if (entry.lease !== undefined) this.leases.attach(entry.lease, key);
+    this.#updateIndexes(key, undefined, hashed);
   }
 
   /** Notes a key in the history of a snapshot. If it is binary, backups need the feature level for that. */
@@ -599,29 +574,6 @@ export class Store {
     this.#parts.time = time;
   }
 
-  /**
-   * Turns this into the initial state of a new cluster that succeeds an old one. Clients may have seen revisions, lease
-   * ids and session ids that this state lacks, so all three counters jump ahead, and watches must start after the jump.
-   *
-   * Leases are kept and renewed, because their holders may rely on them for a full TTL. Sessions are closed, because
-   * the results of their latest writes may be lost.
-   */
-  rebaseForNewCluster(oldOrigin?: string): void {
-    if (oldOrigin !== undefined) this.ancestors = [...this.ancestors, oldOrigin];
-    this.tokenKey = undefined;
-    this.#keys.rev += NEW_CLUSTER_OFFSET;
-    this.versions.rebase(NEW_CLUSTER_OFFSET);
-    this.history.rebase(NEW_CLUSTER_OFFSET);
-    this.accessLog = this.accessLog.rebase(NEW_CLUSTER_OFFSET);
-    for (const { id } of [...this.leases.entries()]) this.leases.renew(id, this.time);
-    this.leases.restoreLastId(this.leases.lastId + NEW_CLUSTER_OFFSET);
-    const { lastId } = this.sessions;
-    for (const { user } of this.sessions.entries())
-      if (user !== undefined) this.quotaUsage.add(user, 'sessions', -1);
-    this.sessions = new Sessions(this.quotaUsage);
-    this.sessions.restoreLastId(lastId + NEW_CLUSTER_OFFSET);
-  }
-
   /** A checksum of the replicated state, including its revision. */
   get hash(): string {
     const combined = new Digest(this.#parts.digest);
@@ -635,27 +587,4 @@ export class Store {
     if (this.level > 1) combined.toggle(hashOfNumbers(this.level));
     return `${combined}-${this.#keys.rev}`;
   }
-}
-
-/**
- * Merges the events of a write into one per key, since a watch reports only a key's final state in each revision. A key
- * that was created and deleted in the same revision still gets an event.
- */
-function* mergeEventsByKey(steps: readonly KeyEvent[]): Generator<void, Revision, void> {
-  // Only a key that was set can occur twice, so the map need not hold a million deleted keys.
-  const positionBySetKey = new Map<string, number | undefined>();
-  for (const { key, entry } of steps) if (entry !== undefined) positionBySetKey.set(key, undefined);
-  const events: KeyEvent[] = [];
-  for (const [index, event] of steps.entries()) {
-    if (index % EVENTS_PER_STEP === EVENTS_PER_STEP - 1) yield;
-    const { key, entry } = event;
-    const position = positionBySetKey.get(key);
-    const first = position === undefined ? undefined : events[position];
-    if (position !== undefined && first !== undefined) events[position] = { key, entry, prev: first.prev };
-    else {
-      if (positionBySetKey.has(key)) positionBySetKey.set(key, events.length);
-      events.push(event);
-    }
-  }
-  return events;
 }

@@ -2,8 +2,8 @@ import { firstFailedTest } from '../kv/conditions.ts';
 import { rangeOf } from '../kv/key-range.ts';
 import type { Condition } from '../wire/key-ops.ts';
 import type { Rejection } from '../wire/rejection.ts';
-import type { Store, Work } from './store.ts';
-import { DECODE_TO_COMPARE_COST_RATIO, type WorkMeter } from './work.ts';
+import type { Store } from './store.ts';
+import { DECODE_TO_COMPARE_COST_RATIO, type Work, type WorkMeter } from './work.ts';
 
 /** Whether all conditions of a transaction hold, or a rejection if they exceed the work limit. */
 export function* evaluateConditions(

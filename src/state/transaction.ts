@@ -17,10 +17,10 @@ import type { ReplyOf } from '../wire/replies.ts';
 import { isRangeRemoval, keepsValue, prepareQuotaCheck, removeAll, writeKey } from './key-writes.ts';
 import { rangeInTransaction } from './ranges.ts';
 import { ResultBudget } from './result-budget.ts';
-import type { Store, Work } from './store.ts';
+import type { Store } from './store.ts';
 import { evaluateConditions } from './transaction-conditions.ts';
 import { violationsByOperation } from './violations.ts';
-import { WorkMeter } from './work.ts';
+import { type Work, WorkMeter } from './work.ts';
 
 const ROLLBACK_KEYS_PER_STEP = 256;
 

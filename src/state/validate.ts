@@ -3,11 +3,13 @@ import { rangeOf } from '../kv/key-range.ts';
 import { documentViolations, type KeyView } from '../schema/document-validation.ts';
 import { type Budget, MAX_WORK_PER_REQUEST, type Validation, within } from '../schema/work.ts';
 import { checkValue } from '../schema/write-validation.ts';
+import { prefixesOverlap } from '../wire/binary-key.ts';
 import { byCodePoint } from '../wire/key-order.ts';
 import type { RequestOf } from '../wire/ops.ts';
 import type { Violation } from '../wire/policy-ops.ts';
 import type { ReplyOf } from '../wire/replies.ts';
-import type { Store, Work } from './store.ts';
+import type { Store } from './store.ts';
+import type { Work } from './work.ts';
 
 /** Keeps a reply well below the size of a line. */
 const MAX_VIOLATIONS_PER_PAGE = 100;
@@ -78,8 +80,7 @@ function* violationsOfDocuments(store: Store, prefix: string): Validation<Violat
   const violations: Violation[] = [];
   for (const policy of store.policies.withSchemas()) {
     if (violations.length >= MAX_VIOLATIONS_PER_PAGE) break;
-    if (!policy.isStandard || !(policy.prefix.startsWith(prefix) || prefix.startsWith(policy.prefix)))
-      continue;
+    if (!policy.isStandard || !prefixesOverlap(policy.prefix, prefix)) continue;
     for (const violation of yield* documentViolations(policy, keyViewOf(store)))
       if (violation.key.startsWith(prefix)) violations.push(violation);
   }

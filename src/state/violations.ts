@@ -1,9 +1,9 @@
 import { rootKeyOf } from '../document/paths.ts';
-import { type KeyRange, rangeOf } from '../kv/key-range.ts';
+import { enclosingRange, type KeyRange, rangeOf, rangesOverlap } from '../kv/key-range.ts';
 import { maySpanKeys } from '../schema/policy-schemas.ts';
 import { storesValue, valueWritesOf } from '../schema/write-validation.ts';
 import { operationsOf } from '../wire/key-ops.ts';
-import { byCodePoint, prefixEnd } from '../wire/key-order.ts';
+import { prefixEnd } from '../wire/key-order.ts';
 import type { WriteRequest } from '../wire/ops.ts';
 import type { LoggedViolation, Violation } from '../wire/policy-ops.ts';
 import { type Rejection, rejection } from '../wire/rejection.ts';
@@ -26,34 +26,24 @@ export function schemasAffectedBy(write: WriteRequest, policies: Policies): read
   if (policies.size === 0) return NO_POLICIES;
   if (write.op === 'set' && write.keep === undefined) return policies.schemasOf(write.key);
   const affected = new Set<Policy>();
+  // One range covers all removals, since a transaction can have too many to compare each with each policy.
   let removed: KeyRange | undefined;
   for (const op of write.op === 'txn' ? operationsOf(write) : [write]) {
     if (op.op === 'remove' && (op.key === undefined || op.to !== undefined))
-      removed = hullOf(rangeOf(op), removed);
+      removed = enclosingRange(rangeOf(op), removed ?? rangeOf(op));
     else if (op.op === 'set' || op.op === 'add' || op.op === 'remove')
       for (const policy of policies.schemasOf(op.key ?? ''))
         if (storesValue(op) || maySpanKeys(policy)) affected.add(policy);
   }
   if (removed !== undefined)
     for (const policy of policies.withSchemas())
-      if (maySpanKeys(policy) && comesNear(removed, policy)) affected.add(policy);
+      if (maySpanKeys(policy) && rangesOverlap(removed, documentRangeOf(policy))) affected.add(policy);
   return [...affected];
 }
 
-/** One range that covers both. A transaction can have too many to compare each with each policy. */
-function hullOf(range: KeyRange, other = range): KeyRange {
-  const [from = ''] = [range.from, other.from].sort(byCodePoint);
-  const ends = range.to === undefined || other.to === undefined ? [] : [range.to, other.to];
-  return { from, to: ends.sort(byCodePoint)[1] };
-}
-
-/** Whether a range has a key between the root key of a policy and the end of its prefix. */
-function comesNear({ from, to }: KeyRange, { prefix }: Policy): boolean {
-  const end = prefixEnd(prefix);
-  return (
-    (to === undefined || byCodePoint(rootKeyOf(prefix), to) < 0) &&
-    (end === undefined || byCodePoint(from, end) < 0)
-  );
+/** The keys from the root key of a policy to the end of its prefix. */
+function documentRangeOf({ prefix }: Policy): KeyRange {
+  return { from: rootKeyOf(prefix), to: prefixEnd(prefix) };
 }
 
 /** The violations of each operation in a transaction; undefined if there are none. */

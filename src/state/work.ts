@@ -1,8 +1,11 @@
 import { MAX_SCANNED_KEYS } from '../wire/limits.ts';
 import { type Rejection, rejection } from '../wire/rejection.ts';
-import type { Work } from './store.ts';
 
-export function runToCompletion<Result>(work: Work<Result>): Result {
+/** A long operation that yields about once a millisecond, so that the node can handle other requests meanwhile. */
+export type Work<Result> = Generator<void, Result, void>;
+
+/** Runs all steps without a pause, where no node waits for them. */
+export function runToCompletion<Result>(work: Generator<unknown, Result, void>): Result {
   for (;;) {
     const { done, value } = work.next();
     if (done === true) return value;

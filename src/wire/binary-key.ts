@@ -102,3 +102,8 @@ export function hasPrefix(key: string, prefix: string): boolean {
   const isCharacter = escapedByteAt(key, stem.length) === undefined;
   return isCharacter && keyToBytes(prefix.slice(stem.length)).every((byte, i) => byte === character[i]);
 }
+
+/** Whether a key can have both prefixes. */
+export function prefixesOverlap(a: string, b: string): boolean {
+  return hasPrefix(a, b) || hasPrefix(b, a);
+}

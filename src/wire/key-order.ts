@@ -1,3 +1,4 @@
+import { partitionPoint } from '../collections/partition-point.ts';
 import { escapedByteAt, isBinaryKey, keyFromBytes, keyToBytes, utf8ByteOf } from './binary-key.ts';
 
 /**
@@ -81,14 +82,13 @@ export function ceilingText(bound: string): string | undefined {
   if (!isBinaryKey(bound)) return bound;
   const index = bound.search(/\p{Cs}/u);
   const codePointOf = (rank: number) => (rank < 0xd800 ? rank : rank + 0x800);
-  let low = 0;
-  for (let high = CHARACTER_COUNT; low < high; ) {
-    const middle = (low + high) >> 1;
-    if (compareWithCharacter(bound, index, codePointOf(middle)) > 0) low = middle + 1;
-    else high = middle;
-  }
+  const rank = partitionPoint(
+    0,
+    CHARACTER_COUNT,
+    at => compareWithCharacter(bound, index, codePointOf(at)) > 0,
+  );
   const text = bound.slice(0, index);
-  if (low < CHARACTER_COUNT) return text + String.fromCodePoint(codePointOf(low));
+  if (rank < CHARACTER_COUNT) return text + String.fromCodePoint(codePointOf(rank));
   // No character follows U+10FFFF. Dropping it here keeps the recursion shallow.
   const characters = Array.from(text);
   while (characters.at(-1) === '\u{10ffff}') characters.pop();

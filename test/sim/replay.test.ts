@@ -10,6 +10,7 @@ import {
   UNBOUNDED_HISTORY,
 } from '../../src/state/history.ts';
 import { ImageReader, serializeStore } from '../../src/state/image.ts';
+import { rebaseForNewCluster } from '../../src/state/new-cluster.ts';
 import { Store } from '../../src/state/store.ts';
 import { IS_MUTATION_RUN, long } from '../shared/long.ts';
 import { applyLikeNode, generateLog, LEVELS, type Workload } from './generated-log.ts';
@@ -57,7 +58,7 @@ function compareReplays(workload: Workload): void {
     if (index === Math.floor(workload.length * 0.9)) {
       // A backup starts a new cluster.
       interrupted = reload(interrupted, true);
-      for (const store of [interrupted, uninterrupted]) store.rebaseForNewCluster();
+      for (const store of [interrupted, uninterrupted]) rebaseForNewCluster(store);
     } else if (roll < 0.02) {
       interrupted = new Store(undefined, rng.pick(HISTORY_SETTINGS));
       interrupted.replaceWith(

@@ -2,7 +2,7 @@ import type { ClientConnection } from '../../net/client-connection.ts';
 import type { Frontend } from '../../net/frontend.ts';
 import { type Clock, yieldToEventLoop } from '../../ports/clock.ts';
 import type { Client, Identity } from '../../ports/requests.ts';
-import type { Work } from '../../state/store.ts';
+import type { Work } from '../../state/work.ts';
 import type { Request } from '../../wire/ops.ts';
 import type { ReplyOf } from '../../wire/replies.ts';
 import type { Status } from '../../wire/status.ts';

@@ -2,7 +2,7 @@ import { isUtf8 } from 'node:buffer';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import protobuf from 'protobufjs';
-import type { Work } from '../../state/store.ts';
+import type { Work } from '../../state/work.ts';
 import { allowDeepMessages } from '../../wire/protobuf-depth.ts';
 import { PACKAGE } from '../../wire/version.ts';
 import { encodeBytes } from './entries.ts';

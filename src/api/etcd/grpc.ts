@@ -2,7 +2,7 @@ import { gunzipSync } from 'node:zlib';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import type { RequestHead } from '../../net/exchange.ts';
 import type { Stream } from '../../net/http2-stream.ts';
-import type { Work } from '../../state/store.ts';
+import type { Work } from '../../state/work.ts';
 import type { Endpoint } from './endpoints.ts';
 import { EtcdError, unimplemented } from './errors.ts';
 import { EMPTY_BUFFER } from './incoming-bytes.ts';

@@ -1,4 +1,4 @@
-import type { Work } from '../../state/store.ts';
+import type { Work } from '../../state/work.ts';
 import { MAX_MESSAGE_DEPTH } from '../../wire/limits.ts';
 import { type Field, int64Of, type MessageType } from './codec.ts';
 import { encodeBytes } from './entries.ts';

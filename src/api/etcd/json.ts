@@ -1,6 +1,6 @@
 import type { ClientConnection } from '../../net/client-connection.ts';
 import { type Exchange, type RequestHead, TEXT_HEADERS } from '../../net/exchange.ts';
-import type { Work } from '../../state/store.ts';
+import type { Work } from '../../state/work.ts';
 import { GRPC_STATUS } from '../../wire/grpc-status.ts';
 import { unreadyReason } from '../readiness.ts';
 import type { EtcdNode } from './call.ts';

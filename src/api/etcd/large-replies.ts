@@ -1,5 +1,6 @@
 /* A reply with many keys or long values is built and encoded in steps, so that the node keeps serving other requests. */
-import type { Work } from '../../state/store.ts';
+
+import type { Work } from '../../state/work.ts';
 import { type Entry, keyValueOf } from './entries.ts';
 import type { DeleteRangeResponse, KeyValue, PutResponse, RangeResponse, TxnResponse } from './schema.ts';
 

@@ -1,7 +1,6 @@
 /* A watch response with many events or long values is encoded and written in chunks, each of which fits in a fragment. */
 import type { NotifiedRevision } from '../../ports/requests.ts';
-import type { Work } from '../../state/store.ts';
-import { runToCompletion } from '../../state/work.ts';
+import { runToCompletion, type Work } from '../../state/work.ts';
 import { encodeOnce } from '../encoded-revisions.ts';
 import type { StreamCall } from './call.ts';
 import type { WatchRequest, WatchResponse } from './schema.ts';

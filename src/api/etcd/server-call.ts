@@ -2,7 +2,7 @@ import type { ClientConnection } from '../../net/client-connection.ts';
 import { PENDING_REQUEST_BYTES } from '../../net/client-limits.ts';
 import type { Exchange, ExchangeHandler } from '../../net/exchange.ts';
 import type { Identity } from '../../ports/requests.ts';
-import type { Work } from '../../state/store.ts';
+import type { Work } from '../../state/work.ts';
 import {
   MAX_PENDING_REQUESTS,
   PARTIAL_REQUEST_TIMEOUT_MS,

@@ -1,7 +1,7 @@
 import { Receiver } from '../../net/receiver.ts';
 import { sleep } from '../../ports/clock.ts';
 import type { Notification, WatchTerms } from '../../ports/requests.ts';
-import type { Work } from '../../state/store.ts';
+import type { Work } from '../../state/work.ts';
 import { ERRORS, type Failure } from '../../wire/errors.ts';
 import { byCodePoint, prefixEnd } from '../../wire/key-order.ts';
 import type { RequestOf } from '../../wire/ops.ts';

@@ -19,7 +19,7 @@ import {
   type Responder,
   timeoutOf,
 } from '../../ports/requests.ts';
-import type { Work } from '../../state/store.ts';
+import type { Work } from '../../state/work.ts';
 import { type ErrorCode, type Failure, failure, RaftlineError } from '../../wire/errors.ts';
 import {
   BinaryKeyError,

@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import { createLegacyToken } from '../../../src/net/legacy-token.ts';
 import { generateTokenKey, SignedTokens } from '../../../src/net/signed-tokens.ts';
+import { rebaseForNewCluster } from '../../../src/state/new-cluster.ts';
 import { Store } from '../../../src/state/store.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { reload } from '../state/reload.ts';
@@ -78,7 +79,7 @@ describe('signed tokens', () => {
   it('neither a backup nor a successor cluster has the key', () => {
     const [backup, successor] = [new Store(store), new Store(store)];
     backup.downgradeForBackup();
-    successor.rebaseForNewCluster();
+    rebaseForNewCluster(successor);
     for (const copy of [reload(backup), successor]) {
       expect(copy.tokenKey).to.equal(undefined);
       write(copy, newKey());

@@ -3,7 +3,7 @@ import { Ajv } from 'ajv';
 import { expect } from 'chai';
 import { Rng } from '../../../sim/core/rng.ts';
 import { addedViolations, type KeyView } from '../../../src/schema/document-validation.ts';
-import { finish } from '../../../src/schema/work.ts';
+import { runToCompletion } from '../../../src/state/work.ts';
 import { long } from '../../shared/long.ts';
 import { accepts, addedBy, policyWith, property } from './schemas.ts';
 
@@ -64,7 +64,7 @@ describe('the rules that span keys', function () {
       },
     };
     expect(
-      finish(addedViolations(tenants, { before: view, after: view, keys: ['/p/a/size'] })),
+      runToCompletion(addedViolations(tenants, { before: view, after: view, keys: ['/p/a/size'] })),
     ).to.deep.equal([]);
     expect(read.slice(1), 'after the test for an empty prefix').to.deep.equal(['/p/a/']);
   });

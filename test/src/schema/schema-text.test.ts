@@ -1,10 +1,11 @@
 import { expect } from 'chai';
 import { checkSchemaText } from '../../../src/schema/schema-text.ts';
-import { finish } from '../../../src/schema/work.ts';
 import { checkSchema } from '../../../src/schema/write-validation.ts';
+import { runToCompletion } from '../../../src/state/work.ts';
 import { property } from './schemas.ts';
 
-const problemAt = (level: number, schema: object) => finish(checkSchema(JSON.stringify(schema), level));
+const problemAt = (level: number, schema: object) =>
+  runToCompletion(checkSchema(JSON.stringify(schema), level));
 
 describe('the check of a new schema', function () {
   this.timeout(60_000);
@@ -19,7 +20,7 @@ describe('the check of a new schema', function () {
       },
       "required": "size"
     }`;
-    expect(finish(checkSchemaText(text)).problems).to.deep.equal([
+    expect(runToCompletion(checkSchemaText(text)).problems).to.deep.equal([
       'line 4, at /properties/mode/type: "type" must be one of array, boolean, integer, null, number, object, string, or a list of them',
       'line 5, at /properties/mode/maximun: "maximun" is not a keyword; use "maximum", or remove it',
       'line 6, at /properties/size: "size" is repeated, and replaces the one on line 3; merge the two',
@@ -32,7 +33,7 @@ describe('the check of a new schema', function () {
       "a": { "form": true, "note": "text", "x-type": "integer" },
       "b": { "form": true, "type": "string", "maximum": 5, "format": "color" },
       "c": { "unevaluatedProperties": false, "writeOnly": true } } }`;
-    expect(finish(checkSchemaText(text))).to.deep.equal({
+    expect(runToCompletion(checkSchemaText(text))).to.deep.equal({
       problems: [],
       ignored: [
         '"form" (line 2 and 1 more)',
@@ -66,7 +67,7 @@ describe('the check of a new schema', function () {
 
   it('refuses a constant that is nested too deeply for the stack', () => {
     const constant = '['.repeat(100_000) + ']'.repeat(100_000);
-    expect(finish(checkSchema(`{"const":${constant}}`, 9))).to.include('levels deep');
+    expect(runToCompletion(checkSchema(`{"const":${constant}}`, 9))).to.include('levels deep');
   });
 
   it('below feature level 9, accepts only what version 0.5.0 can enforce', () => {

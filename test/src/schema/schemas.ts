@@ -3,8 +3,8 @@ import { flatten } from '../../../src/document/flatten.ts';
 import { type ConfigMap, treeOf } from '../../../src/document/tree.ts';
 import { addedViolations, type KeyView } from '../../../src/schema/document-validation.ts';
 import type { SchemaPolicy } from '../../../src/schema/policy-schemas.ts';
-import { finish } from '../../../src/schema/work.ts';
 import { checkValue } from '../../../src/schema/write-validation.ts';
+import { runToCompletion } from '../../../src/state/work.ts';
 
 export const property = (schema: unknown): object => ({ properties: { a: schema } });
 
@@ -14,7 +14,7 @@ export function policyWith(schema: object, isStandard = true, prefix = '/p/'): S
 
 /** The rule that the value at a path breaks on its own, or `valid`. */
 export function ruleOf(policy: SchemaPolicy, path: string, value: string): string {
-  return finish(checkValue(policy, `/p/${path}`, value))[0]?.rule ?? 'valid';
+  return runToCompletion(checkValue(policy, `/p/${path}`, value))[0]?.rule ?? 'valid';
 }
 
 /** Values by path. One in a list has a lease. */
@@ -38,7 +38,7 @@ export function addedBy(policy: SchemaPolicy, before: Keys, after: Keys): string
     path => JSON.stringify(before[path]) !== JSON.stringify(after[path]),
   );
   const change = { before: viewOf(before), after: viewOf(after), keys: paths.map(path => `/p/${path}`) };
-  return finish(addedViolations(policy, change)).map(({ key, rule }) => `${key} ${rule}`);
+  return runToCompletion(addedViolations(policy, change)).map(({ key, rule }) => `${key} ${rule}`);
 }
 
 /** Whether a file can be imported into an empty prefix. */

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
-import { finish } from '../../../src/schema/work.ts';
 import { checkValue, findViolations } from '../../../src/schema/write-validation.ts';
+import { runToCompletion } from '../../../src/state/work.ts';
 import type { WriteRequest } from '../../../src/wire/ops.ts';
 import { long } from '../../shared/long.ts';
 import { policyWith, property, ruleOf } from './schemas.ts';
@@ -120,8 +120,9 @@ describe('the validation of one key', function () {
       const rulesFor = (isStandard: boolean) =>
         ['{"a":1}', '{"a":"x"}', '{"a":', 'v2'].map(
           value =>
-            finish(checkValue(policyWith(property({ type: 'integer' }), isStandard, prefix), '/p', value))[0]
-              ?.rule,
+            runToCompletion(
+              checkValue(policyWith(property({ type: 'integer' }), isStandard, prefix), '/p', value),
+            )[0]?.rule,
         );
       expect(rulesFor(true)).to.deep.equal([undefined, 'type', 'type', 'type']);
       expect(rulesFor(false)).to.deep.equal([undefined, 'type', 'type', undefined]);
@@ -184,7 +185,7 @@ describe('the validation of one key', function () {
     const counters = policyWith(
       property({ type: 'integer', minimum: 0, exclusiveMaximum: 10.5, not: { const: 7 } }),
     );
-    const violations = finish(findViolations(() => [counters], { op: 'add', key: '/p/a', by: 1 }));
+    const violations = runToCompletion(findViolations(() => [counters], { op: 'add', key: '/p/a', by: 1 }));
     expect(violations.map(({ from, to, rule }) => [from, to, rule])).to.deep.equal([
       [Number.MIN_SAFE_INTEGER, -1, 'minimum'],
       [7, 7, 'not'],
@@ -194,7 +195,7 @@ describe('the validation of one key', function () {
 
   const txn = (then: object[], otherwise: object[] = []) => ({ op: 'txn', then, else: otherwise });
   const violationsOf = (write: object, schemaPolicy = policy) =>
-    finish(findViolations(() => [schemaPolicy, schemaPolicy], write as WriteRequest));
+    runToCompletion(findViolations(() => [schemaPolicy, schemaPolicy], write as WriteRequest));
 
   it('logs only the first violation of each branch that can be reached', () => {
     const [valid, invalid] = ['1', 'x'].map(value => ({ op: 'set', key: '/p/pageSize', value })) as [

@@ -4,6 +4,7 @@ import { connect } from '../../../client/client.ts';
 import type { Command } from '../../../src/state/command-levels.ts';
 import { apply } from '../../../src/state/commands.ts';
 import { ImageReader, serializeStore } from '../../../src/state/image.ts';
+import { rebaseForNewCluster } from '../../../src/state/new-cluster.ts';
 import { Store } from '../../../src/state/store.ts';
 import { LIMITS } from '../../../src/wire/limits.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
@@ -94,7 +95,7 @@ describe('the time and author of a revision', () => {
   it('a restored backup keeps its history, unless the backup was written in the format for older versions', () => {
     const REVISION_JUMP = 1_000_000_000_000;
     const store = storeWithHistory();
-    store.rebaseForNewCluster();
+    rebaseForNewCluster(store);
     const { history, rev, accessLog } = read(serializeStore(store, true));
     expect(accessLog.records.map(record => record.rev)).to.deep.equal([REVISION_JUMP + 2]);
     expect([history.compacted, history.lastRev, history.inherited]).to.deep.equal([REVISION_JUMP, rev, rev]);

@@ -2,6 +2,7 @@ import { expect } from 'chai';
 import type { Command } from '../../../src/state/command-levels.ts';
 import { apply } from '../../../src/state/commands.ts';
 import { ImageReader, serializeStore } from '../../../src/state/image.ts';
+import { rebaseForNewCluster } from '../../../src/state/new-cluster.ts';
 import { Store } from '../../../src/state/store.ts';
 import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
@@ -64,7 +65,7 @@ describe('the image of a store, as in snapshots and backups', () => {
             else if (random.chance(0.1)) apply(store, { op: 'remove', key });
             else apply(store, { op: 'set', key, value: String(change).padEnd(random.below(600)) });
           }
-          if (random.chance(0.2)) store.rebaseForNewCluster();
+          if (random.chance(0.2)) rebaseForNewCluster(store);
           const restored = read(imageRecords(store));
           restored.history.setBounds(bounds);
           expect(revisionsOf(restored)).to.deep.equal(revisionsOf(store));
@@ -222,7 +223,7 @@ describe('the image of a store, as in snapshots and backups', () => {
       { op: 'set', key: '/held', value: 'x', lease: 1 },
       { op: 'time', at: 9_000 },
     ]);
-    store.rebaseForNewCluster();
+    rebaseForNewCluster(store);
     const copy = read(imageRecords(store));
     expect(copy.hash).to.equal(store.hash);
     expect([store.rev, store.history.inherited]).to.deep.equal([REVISION_JUMP + 1, REVISION_JUMP + 1]);

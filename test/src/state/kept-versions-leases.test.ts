@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { rebaseForNewCluster } from '../../../src/state/new-cluster.ts';
 import { Store } from '../../../src/state/store.ts';
 import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
 import { NEW_CLUSTER_OFFSET } from '../../../src/wire/limits.ts';
@@ -35,7 +36,7 @@ describe('kept versions and leased keys', () => {
     const { rev } = store;
     write(store, ...calls(60), set('/p/a', '2'), leased('/p/new'), set('/p/new'));
     expect(keptStateAt(store, rev)).to.equal('/p/a=1 /p/held=x');
-    store.rebaseForNewCluster();
+    rebaseForNewCluster(store);
     expect(keptStateAt(reload(store), NEW_CLUSTER_OFFSET + rev)).to.equal('/p/a=1 /p/held=x');
   });
 

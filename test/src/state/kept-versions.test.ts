@@ -2,6 +2,7 @@ import { expect } from 'chai';
 import type { Command } from '../../../src/state/command-levels.ts';
 import { apply, startLongCommand } from '../../../src/state/commands.ts';
 import { NO_HISTORY, UNBOUNDED_HISTORY } from '../../../src/state/history.ts';
+import { rebaseForNewCluster } from '../../../src/state/new-cluster.ts';
 import { Store } from '../../../src/state/store.ts';
 import { NEW_CLUSTER_OFFSET } from '../../../src/wire/limits.ts';
 import { addsData } from '../../../src/wire/ops.ts';
@@ -115,7 +116,7 @@ describe('kept versions', () => {
 
   it('a restore shifts the revisions of kept versions like those of the history', () => {
     const store = compacted(storeAfter(keep('/p/', 1), set('/p/a', '1'), set('/p/a', '2'), set('/p/b', '3')));
-    store.rebaseForNewCluster();
+    rebaseForNewCluster(store);
     const restored = reload(store);
     expect(stateAt(restored, NEW_CLUSTER_OFFSET + 2)).to.equal('/p/a=1');
     expect(stateAt(restored, 2)).to.equal(`COMPACTED ${NEW_CLUSTER_OFFSET + 2}`);

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { OBJECT_BYTES } from '../../../src/memory/sizes.ts';
-import { FrozenStore } from '../../../src/state/frozen-store.ts';
+import { FrozenStore, pinnedBytes } from '../../../src/state/frozen-store.ts';
 import { History, UNBOUNDED_HISTORY } from '../../../src/state/history.ts';
 import { ImageSizer, serializeStore } from '../../../src/state/image.ts';
 import type { Store } from '../../../src/state/store.ts';
@@ -70,11 +70,11 @@ describe('the memory that a snapshot or backup holds', () => {
   it('a replaced value counts once, however often its key is written, and until the copy is released', () => {
     const store = storeAfter(set('/a', LARGE), set('/b', LARGE));
     const frozen = new FrozenStore(store);
-    expect(store.pinnedBytes).to.equal(0);
+    expect(pinnedBytes(store)).to.equal(0);
     write(store, set('/a', LARGE), set('/a', LARGE), set('/c', LARGE));
-    expect(store.pinnedBytes).to.be.within(2_000, 2_200);
+    expect(pinnedBytes(store)).to.be.within(2_000, 2_200);
     frozen.release();
-    expect(store.pinnedBytes).to.equal(0);
+    expect(pinnedBytes(store)).to.equal(0);
   });
 
   it('a revision that the store has compacted counts until the copy has read it', () => {
@@ -82,9 +82,9 @@ describe('the memory that a snapshot or backup holds', () => {
     const image = JSON.stringify([...serializeStore(store)]);
     const frozen = new FrozenStore(store);
     write(store, { op: 'compact', rev: 2 });
-    expect(store.pinnedBytes).to.be.above(LARGE.length);
+    expect(pinnedBytes(store)).to.be.above(LARGE.length);
     expect(JSON.stringify([...frozen.records()])).to.equal(image);
-    expect(store.pinnedBytes).to.equal(0);
+    expect(pinnedBytes(store)).to.equal(0);
   });
 });
 

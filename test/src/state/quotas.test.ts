@@ -8,6 +8,7 @@ import {
 } from '../../../src/state/command-levels.ts';
 import { apply } from '../../../src/state/commands.ts';
 import { ImageReader, serializeStore } from '../../../src/state/image.ts';
+import { rebaseForNewCluster } from '../../../src/state/new-cluster.ts';
 import { readStore } from '../../../src/state/queries.ts';
 import { Store } from '../../../src/state/store.ts';
 import type { RoleLimits } from '../../../src/wire/fields.ts';
@@ -157,7 +158,7 @@ describe('the quotas of a role', () => {
       expect(fixture.holds('noisy')).to.include({ sessions: 0 });
       expect(fixture.summaryAs('noisy', { ...open, at: 9_000 })).to.equal('ok');
     }
-    copy.rebaseForNewCluster();
+    rebaseForNewCluster(copy);
     expect(fixture.holds('noisy'), 'a new cluster has no session').to.include({ sessions: 0 });
   });
 

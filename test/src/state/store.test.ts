@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { serializeStore } from '../../../src/state/image.ts';
+import { rebaseForNewCluster } from '../../../src/state/new-cluster.ts';
 import { Store } from '../../../src/state/store.ts';
 import { NEW_CLUSTER_OFFSET } from '../../../src/wire/limits.ts';
 import { reload } from './reload.ts';
@@ -46,8 +47,8 @@ describe('the state of a store as a whole', () => {
 
   it('a successor cluster records its ancestor, and has neither the token key nor the sessions', () => {
     const store = fullStore();
-    store.rebaseForNewCluster('second');
-    store.rebaseForNewCluster();
+    rebaseForNewCluster(store, 'second');
+    rebaseForNewCluster(store);
     expect(store).to.deep.include({ ancestors: ['first', 'second'], tokenKey: undefined });
     expect(store.quotaUsage.forUser(ANN)).to.include({ leases: 1, sessions: 0 });
     expect([store.sessions.size, store.sessions.lastId]).to.deep.equal([0, 2 * NEW_CLUSTER_OFFSET + 2]);

@@ -2,7 +2,8 @@ import { expect } from 'chai';
 import { type Command, MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { apply } from '../../../src/state/commands.ts';
 import { readStore } from '../../../src/state/queries.ts';
-import { Store, type Work } from '../../../src/state/store.ts';
+import { Store } from '../../../src/state/store.ts';
+import type { Work } from '../../../src/state/work.ts';
 import type { ReadRequest } from '../../../src/wire/ops.ts';
 
 export const set = (key: string, value = 'x', fields: object = {}) => ({ op: 'set', key, value, ...fields });
