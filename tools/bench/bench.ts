@@ -5,6 +5,9 @@ import { parseArgs } from 'node:util';
 import { describeDisk, makeDirectory } from './disk.ts';
 import { buildBenchmarkTool, findEtcd } from './etcd.ts';
 import { FIGURES, type Figure, type MeasuredFigure } from './figures.ts';
+import { type FleetPlan, measureFleet } from './fleet.ts';
+import { describeFleet, FLEET_TITLE, formatFleet } from './fleet-report.ts';
+import { FLEET_PARTS, fleetSubjects } from './fleet-subjects.ts';
 import { type Measurement, measureTable, type Plan } from './measure.ts';
 import { type MeasuredTable, printFigure, printLoad, printRemarks, toMarkdown } from './report.ts';
 import { scale } from './scale.ts';
@@ -21,15 +24,36 @@ const MEASUREMENT_OVERHEAD_MS = 60;
 const SUBJECT_START_MS = 2_500;
 
 const WORKLOADS_TABLE = 'workloads';
-const ETCD_TABLES = [WORKLOADS_TABLE, 'etcd', 'open', 'values'];
+const FLEET_TABLE = 'fleet';
+const ETCD_TABLES = [WORKLOADS_TABLE, FLEET_TABLE, 'etcd', 'open', 'values'];
 /** The minimum duration of a workload's run, and for the time estimate, its total duration relative to that. */
 const WORKLOAD_SECONDS = 10;
 const QUICK_WORKLOAD_SECONDS = 1;
 const WORKLOAD_OVERHEAD_FACTOR = 1.5;
 
+const FULL_FLEET = {
+  applications: 5_000,
+  rounds: 3,
+  kills: 20,
+  restSeconds: 15,
+  idleSeconds: 20,
+  leaseSeconds: 40,
+};
+const QUICK_FLEET = {
+  applications: 500,
+  rounds: 1,
+  kills: 3,
+  restSeconds: 2,
+  idleSeconds: 5,
+  leaseSeconds: 10,
+};
+/** For the time estimate, summed over all subjects. */
+const FLEET_SECONDS = { round: 15, application: 0.005, kill: 5 };
+
 const USAGE = `usage: npm run bench -- [--quick] [--table NAME,…] [--only WORD,…] [--etcd PATH] [--directory DIR]
-                            [--rounds N] [--json FILE] [--markdown FILE]
+                            [--rounds N] [--applications N] [--json FILE] [--markdown FILE]
        npm run bench -- --beside PROGRAM [--quick] [--only WORD,…]
+       npm run bench -- --beside PROGRAM --table fleet
        npm run bench -- --scale [--keys N] [--directory DIR]
 
 Benchmarks raftline against a plain echo server, and against etcd if Go or etcd is installed. Every node is a separate
@@ -37,9 +61,11 @@ process and syncs to a real disk. A machine's speed varies from minute to minute
 interleaved rounds, and the result is the ratio between them: the median of the rounds, with the minimum and maximum.
 
   --quick          fewer and shorter rounds
-  --table NAME,…   only these tables: limit, etcd, open, values, security, snapshots, crowds, workloads
-  --only WORD,…    only rows with one of these words in their name, and the rows that they are compared with
-  --rounds N       the number of rounds for the table "workloads", which runs etcd's own benchmark tool and needs Go (default 1)
+  --table NAME,…   only these tables: limit, etcd, open, values, security, snapshots, crowds, workloads, fleet
+  --only WORD,…    only rows with one of these words in their name, and the rows that they are compared with. The
+                   table "fleet" has the parts start, failover, idle and disk
+  --rounds N       the number of rounds for the tables "workloads" (default 1) and "fleet" (default 3). Both need Go
+  --applications N the size of the fleet (default 5000, or 500 with --quick)
   --etcd PATH      the etcd binary to compare with (default: built with Go, or else found on PATH)
   --directory DIR  where the nodes keep their data during the run. It must be on a real disk, or fsync costs nothing
   --json FILE      also writes all results to this file
@@ -49,7 +75,7 @@ interleaved rounds, and the result is the ratio between them: the median of the 
 Each of these flags measures something else instead:
 
   --beside PROGRAM compares this version with another one, such as ../before/dist/raftline.cjs. Its tables are "beside"
-                   and "beside-values"
+                   and "beside-values", and it adds a column to the table "fleet"
   --transports     JSON lines against gRPC, for clients and between nodes: bytes and requests per second
   --scale          a large store: how long a restart, a snapshot and its transfer take. This runs for a few minutes
   --keys N         with --scale: the number of keys (default 1000000)
@@ -65,7 +91,7 @@ function selectTables(
   figures: readonly Figure[],
   { tables, only }: Flags,
 ): Table[] {
-  const names = [...[...allTables, ...figures].map(({ name }) => name), WORKLOADS_TABLE];
+  const names = [...[...allTables, ...figures].map(({ name }) => name), WORKLOADS_TABLE, FLEET_TABLE];
   for (const name of tables ?? []) {
     if (!names.includes(name))
       throw new Error(`unknown table "${name}"; expected one of ${names.join(', ')}`);
@@ -134,13 +160,30 @@ async function runWorkloads(
   return rows;
 }
 
+function parseCount(flag: string, text: string | undefined, fallback: number): number {
+  const count = Number(text ?? fallback);
+  if (!Number.isInteger(count) || count < 1) throw new Error(`${flag} must be a positive integer`);
+  return count;
+}
+
+function estimateFleetSeconds(plan: FleetPlan): number {
+  const seconds = {
+    start: plan.rounds * (FLEET_SECONDS.round + plan.applications * FLEET_SECONDS.application),
+    failover: plan.kills * FLEET_SECONDS.kill,
+    idle: plan.restSeconds + plan.idleSeconds,
+    disk: plan.leaseSeconds,
+  };
+  return plan.parts.reduce((sum, part) => sum + seconds[part], 0);
+}
+
 async function main(): Promise<void> {
   const { values } = parseArgs({
     options: {
       quick: { type: 'boolean' },
       table: { type: 'string' },
       only: { type: 'string' },
-      rounds: { type: 'string', default: '1' },
+      rounds: { type: 'string' },
+      applications: { type: 'string' },
       etcd: { type: 'string' },
       beside: { type: 'string' },
       directory: { type: 'string' },
@@ -157,7 +200,8 @@ async function main(): Promise<void> {
   if (values.scale) return scale(Number(values.keys), directory);
   const flags = { tables: values.table?.split(','), only: values.only?.split(',') };
   const isDefaultSuite = values.beside === undefined && !values.transports;
-  const needsEtcd = isDefaultSuite && (flags.tables?.some(name => ETCD_TABLES.includes(name)) ?? true);
+  const hasFleet = flags.tables?.includes(FLEET_TABLE) ?? isDefaultSuite;
+  const needsEtcd = hasFleet || (isDefaultSuite && flags.tables?.some(name => ETCD_TABLES.includes(name)));
   const etcd = needsEtcd ? findEtcd(values.etcd) : undefined;
   if (needsEtcd && etcd === undefined && values.etcd !== undefined)
     throw new Error(`--etcd ${values.etcd}: not an etcd binary`);
@@ -171,14 +215,22 @@ async function main(): Promise<void> {
   // `--only` selects table rows, so it excludes the standalone measurements.
   const figures = flags.only ? [] : suiteFigures.filter(({ name }) => flags.tables?.includes(name) ?? true);
   const plan = values.quick ? QUICK_PLAN : FULL_PLAN;
-  const rounds = Number(values.rounds);
-  if (!Number.isInteger(rounds) || rounds < 1) throw new Error('--rounds must be a positive integer');
+  const rounds = parseCount('--rounds', values.rounds, 1);
   const workloads = isDefaultSuite ? selectWorkloads(flags) : [];
   const tool = workloads.length > 0 ? buildBenchmarkTool() : undefined;
   const seconds = values.quick ? QUICK_WORKLOAD_SECONDS : WORKLOAD_SECONDS;
   const workloadPlan = etcd && tool !== undefined ? { etcd, tool, rounds, seconds } : undefined;
   if (workloadPlan === undefined && flags.tables?.includes(WORKLOADS_TABLE) && workloads.length > 0)
     throw new Error(`the table ${WORKLOADS_TABLE} needs Go, to build etcd's benchmark tool`);
+  if (!etcd?.hasGoClient && flags.tables?.includes(FLEET_TABLE))
+    throw new Error(`the table ${FLEET_TABLE} needs Go, to build its load generator`);
+  const fleetDefaults = values.quick ? QUICK_FLEET : FULL_FLEET;
+  const fleetPlan: FleetPlan = {
+    ...fleetDefaults,
+    parts: FLEET_PARTS.filter(part => hasFleet && etcd?.hasGoClient && (flags.only?.includes(part) ?? true)),
+    applications: parseCount('--applications', values.applications, fleetDefaults.applications),
+    rounds: parseCount('--rounds', values.rounds, fleetDefaults.rounds),
+  };
 
   const processors = cpus();
   const machine = [
@@ -191,7 +243,8 @@ async function main(): Promise<void> {
   ];
   console.log(machine.join('\n'));
   const workloadSeconds = workloadPlan ? estimateWorkloadSeconds(workloads, workloadPlan) : 0;
-  const minutes = (estimateSeconds(tables, figures, plan) + workloadSeconds) / 60;
+  const minutes =
+    (estimateSeconds(tables, figures, plan) + workloadSeconds + estimateFleetSeconds(fleetPlan)) / 60;
   console.log(`about ${minutes < 1 ? '1 minute' : `${Math.ceil(minutes)} minutes`}`);
 
   const measuredTables: MeasuredTable[] = [];
@@ -213,6 +266,12 @@ async function main(): Promise<void> {
   }
   printRemarks(measuredTables);
   const workloadRows = workloadPlan ? await runWorkloads(workloads, workloadPlan, directory) : [];
+  const subjects = etcd ? fleetSubjects(etcd, values.beside && resolve(values.beside)) : [];
+  const fleet = await measureFleet(subjects, fleetPlan, `${directory}/${FLEET_TABLE}`);
+  const fleetText =
+    fleet.length > 0 ? `\n### ${FLEET_TITLE}\n\n${describeFleet(fleetPlan)}\n\n${formatFleet(fleet)}\n` : '';
+  process.stdout.write(fleetText);
+  if (fleet.some(({ errors }) => errors.length > 0)) process.exitCode = 1;
   if (values.json !== undefined) {
     const results = measuredTables.map(({ table: { name, title }, measurements }) => ({
       name,
@@ -220,7 +279,7 @@ async function main(): Promise<void> {
       measurements,
     }));
     const figureResults = measured.map(({ figure: { name, title }, lines }) => ({ name, title, lines }));
-    const report = { machine, plan, tables: results, figures: figureResults, workloads: workloadRows };
+    const report = { machine, plan, tables: results, figures: figureResults, workloads: workloadRows, fleet };
     writeFileSync(values.json, `${JSON.stringify(report, null, 2)}\n`);
   }
   if (values.markdown !== undefined) {
@@ -231,7 +290,10 @@ async function main(): Promise<void> {
       '',
     ];
     const markdown = toMarkdown(measuredTables, measured, `${machine.join('; ')}.`);
-    writeFileSync(values.markdown, workloadRows.length > 0 ? markdown + workloadLines.join('\n') : markdown);
+    writeFileSync(
+      values.markdown,
+      markdown + (workloadRows.length > 0 ? workloadLines.join('\n') : '') + fleetText,
+    );
   }
 }
 

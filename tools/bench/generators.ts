@@ -3,16 +3,26 @@ import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { ETCD_LOAD_PROGRAM } from './etcd.ts';
-import type { ClientKind, GeneratorCommand, GeneratorReply, LoadResult, Task } from './requests.ts';
+import type {
+  ClientKind,
+  FleetResult,
+  FleetTask,
+  GeneratorCommand,
+  GeneratorReply,
+  LoadResult,
+  Task,
+} from './requests.ts';
 
 /** The load generators. Each kind of client has its own process, so that they share no heap and no JIT state. */
 export class LoadGenerators {
   readonly #processes = new Map<ClientKind, ChildProcess>();
 
-  async run(task: Task): Promise<LoadResult> {
-    const reply = await this.#send(task.clientKind, { run: task });
-    if (reply === undefined) throw new Error('the load generator returned no measurement');
-    return reply;
+  run(task: Task): Promise<LoadResult> {
+    return this.#send(task.clientKind, { run: task });
+  }
+
+  runFleetStep(task: FleetTask): Promise<FleetResult> {
+    return this.#send(task.protocol === 'library' ? 'raftline' : 'etcd-go', { fleet: task });
   }
 
   async prepare(task: Task): Promise<void> {
@@ -30,7 +40,7 @@ export class LoadGenerators {
   }
 
   /** Sends a command, and resolves with the reply. Rejects if the process exits. */
-  #send(clientKind: ClientKind, command: GeneratorCommand): Promise<LoadResult | undefined> {
+  #send<Result>(clientKind: ClientKind, command: GeneratorCommand): Promise<Result> {
     const child = this.#processFor(clientKind);
     return new Promise((resolve, reject) => {
       const onExit = (code: number | null) => reject(new Error(`the load generator exited with ${code}`));
@@ -38,7 +48,7 @@ export class LoadGenerators {
       child.once('message', (reply: GeneratorReply) => {
         child.off('exit', onExit);
         if ('error' in reply) reject(new Error(reply.error));
-        else resolve(reply.seen);
+        else resolve(reply.seen as Result);
       });
       if (child.connected) child.send(command);
       else child.stdin?.write(`${JSON.stringify(command)}\n`);

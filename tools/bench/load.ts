@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
+import { runFleetStep } from './fleet-library.ts';
 import { Histogram } from './histogram.ts';
 import { openLineCallers } from './line-callers.ts';
 import { openPromiseCallers, writeAll } from './promise-callers.ts';
@@ -53,6 +54,7 @@ function startPacer(rate: number, callers: Callers): NodeJS.Timeout {
 
 async function execute(command: GeneratorCommand): Promise<GeneratorReply> {
   if ('run' in command) return { seen: await run(command.run) };
+  if ('fleet' in command) return { seen: await runFleetStep(command.fleet) };
   await writeAll(command.prepare);
   return {};
 }

@@ -21,9 +21,22 @@ export function cpuTimeMs(pids: readonly number[]): number {
   return (ticks * 1_000) / TICKS_PER_SECOND;
 }
 
-/** The peak resident memory of a process so far; NaN if the system does not report it. */
+/** A number in a file of /proc; NaN if the system does not report it. */
+function readProcessField(pid: number, file: string, name: string): number {
+  return Number(new RegExp(`^${name}:\\s+(\\d+)`, 'm').exec(readOptionalFile(`/proc/${pid}/${file}`))?.[1]);
+}
+
 export function peakMemoryBytes(pid: number): number {
-  return Number(/^VmHWM:\s+(\d+) kB/m.exec(readOptionalFile(`/proc/${pid}/status`))?.[1]) * 1_024;
+  return readProcessField(pid, 'status', 'VmHWM') * 1_024;
+}
+
+export function residentMemoryBytes(pid: number): number {
+  return readProcessField(pid, 'status', 'VmRSS') * 1_024;
+}
+
+/** What a process has sent to storage so far. A short write that is synced counts as a whole page. */
+export function diskWriteBytes(pid: number): number {
+  return readProcessField(pid, 'io', 'write_bytes');
 }
 
 /** Starts a child that exits with this process. Resolves with the child and the first line that it prints. */

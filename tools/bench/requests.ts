@@ -66,10 +66,37 @@ export interface Callers {
   stop(): Promise<void>;
 }
 
-/** A command for a load generator: run a measurement, or write all keys for the reads that follow. */
-export type GeneratorCommand = { readonly run: Task } | { readonly prepare: Task };
+/** One step of the table `fleet`. A generator keeps its connections from one step to the next. */
+export interface FleetTask {
+  readonly step: 'seed' | 'start' | 'change' | 'failover' | 'grant' | 'renew';
+  /** `library` is raftline's client library. The generator in Go speaks the others. */
+  readonly protocol: 'lines' | 'etcd' | 'library';
+  readonly addresses: readonly string[];
+  readonly prefix: string;
+  readonly keys: number;
+  readonly size: number;
+  readonly applications?: number;
+  /** The process that `failover` kills. */
+  readonly pid?: number;
+  /** The TTL of the lease, and for how long it is renewed, in seconds. */
+  readonly ttl?: number;
+  readonly seconds?: number;
+}
 
-export type GeneratorReply = { readonly seen?: LoadResult } | { readonly error: string };
+/** The duration of a step, the CPU time of its generator, and one error for each application that failed. */
+export interface FleetResult {
+  readonly ms: number;
+  readonly cpuMs: number;
+  readonly errors: readonly string[];
+}
+
+/** A command for a load generator: run a measurement, write all keys for the reads that follow, or drive a fleet. */
+export type GeneratorCommand =
+  | { readonly run: Task }
+  | { readonly prepare: Task }
+  | { readonly fleet: FleetTask };
+
+export type GeneratorReply = { readonly seen?: LoadResult | FleetResult } | { readonly error: string };
 
 /** The environment variable with the path of the CA certificate. Load generators need it for nodes with TLS. */
 export const CA_PATH_ENV = 'BENCH_TLS_CA';

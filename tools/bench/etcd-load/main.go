@@ -1,5 +1,6 @@
-// Command etcd-load is the load generator that uses etcd's Go client. Like load.ts, it reads one JSON command per line
-// from standard input and writes one reply per line. It exits when standard input closes.
+// Command etcd-load is the load generator that uses etcd's Go client, and that runs fleets against etcd and raftline. Like
+// load.ts, it reads one JSON command per line from standard input and writes one reply per line. It exits when standard
+// input closes.
 package main
 
 import (
@@ -33,8 +34,9 @@ type task struct {
 }
 
 type command struct {
-	Run     *task `json:"run"`
-	Prepare *task `json:"prepare"`
+	Run     *task      `json:"run"`
+	Prepare *task      `json:"prepare"`
+	Fleet   *fleetTask `json:"fleet"`
 }
 
 // loadResult mirrors LoadResult in requests.ts: latencies in milliseconds, cpu as a share of one core.
@@ -47,8 +49,8 @@ type loadResult struct {
 }
 
 type response struct {
-	Seen  *loadResult `json:"seen,omitempty"`
-	Error string      `json:"error,omitempty"`
+	Seen  any    `json:"seen,omitempty"`
+	Error string `json:"error,omitempty"`
 }
 
 // clients has one client per server, as a real application would.
@@ -196,6 +198,8 @@ func main() {
 			result.Seen, err = run(o.Run)
 		case o.Prepare != nil:
 			err = prepare(o.Prepare)
+		case o.Fleet != nil:
+			result.Seen, err = runFleetStep(o.Fleet)
 		}
 		if err != nil {
 			result = response{Error: err.Error()}

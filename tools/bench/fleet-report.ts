@@ -1,0 +1,110 @@
+import { FLEET_DATA, type FleetColumn, type FleetPlan, LEASE_TTL_SECONDS, type Quantity } from './fleet.ts';
+import { spread } from './measure.ts';
+import { formatCount, formatRatio } from './report.ts';
+
+const MIB = 1_048_576;
+
+interface FleetRow {
+  readonly name: string;
+  readonly quantity: Quantity;
+  readonly unit: string;
+  /** The unit in terms of the quantity. */
+  readonly scale: number;
+  /** The goal for the line protocol: its description, and its limit given etcd's value. */
+  readonly goal?: readonly [text: string, limitOf: (etcd: number) => number];
+}
+
+const timesAsFast = (times: number): NonNullable<FleetRow['goal']> => [`${times}×`, etcd => etcd / times];
+
+const ROWS: readonly FleetRow[] = [
+  { name: 'the whole fleet has started', quantity: 'startMs', unit: 's', scale: 1_000, goal: timesAsFast(4) },
+  { name: 'CPU per application, nodes', quantity: 'nodeCpuMs', unit: 'ms', scale: 1 },
+  { name: 'CPU per application, generator', quantity: 'generatorCpuMs', unit: 'ms', scale: 1 },
+  { name: 'one change reaches all', quantity: 'changeMs', unit: 'ms', scale: 1, goal: timesAsFast(4) },
+  {
+    name: 'peak memory of a node',
+    quantity: 'peakBytes',
+    unit: 'MiB',
+    scale: MIB,
+    goal: ['2×', etcd => etcd / 2],
+  },
+  {
+    name: '`kill -9` of the leader to the next write',
+    quantity: 'failoverMs',
+    unit: 'ms',
+    scale: 1,
+    goal: timesAsFast(8),
+  },
+  {
+    name: 'idle CPU of a node',
+    quantity: 'idleCpuShare',
+    unit: '%',
+    scale: 0.01,
+    goal: ['1×', etcd => etcd],
+  },
+  {
+    name: 'idle memory of a node',
+    quantity: 'idleBytes',
+    unit: 'MiB',
+    scale: MIB,
+    goal: ['60 MiB', () => 60 * MIB],
+  },
+  {
+    name: 'disk writes per day with one renewed lease',
+    quantity: 'diskBytesPerDay',
+    unit: 'MB',
+    scale: 1e6,
+    goal: ['50 MB', () => 50e6],
+  },
+];
+
+export const FLEET_TITLE = 'A fleet of applications';
+
+export function describeFleet({ applications, rounds, kills, idleSeconds, leaseSeconds }: FleetPlan): string {
+  return (
+    `Three nodes hold ${FLEET_DATA.keys} keys of ${FLEET_DATA.size} bytes. ${formatCount(applications)} applications ` +
+    `connect at once, read the keys and watch them. Starts: ${rounds}. Kills: ${kills}. Idle nodes are observed for ` +
+    `${idleSeconds} s, and the renewals of a lease with a TTL of ${LEASE_TTL_SECONDS} s for ${leaseSeconds} s. A cell ` +
+    'has the median, the range, and how many times better that is than etcd. "!" marks a missed goal.'
+  );
+}
+
+const formatNumber = (value: number): string =>
+  value === 0 || value >= 10 ? formatCount(value) : value.toPrecision(2);
+
+function formatRow(
+  { name, quantity, unit, scale, goal }: FleetRow,
+  columns: readonly FleetColumn[],
+): string[] {
+  const spreads = columns.map(({ samples }) => spread(samples[quantity] ?? []));
+  const [etcd = Number.NaN, raftline = Number.NaN] = spreads.map(({ median }) => median);
+  if (spreads.every(({ median }) => Number.isNaN(median))) return [];
+  const cells = spreads.map(({ median, min, max }, index) => {
+    if (Number.isNaN(median)) return '';
+    const range = min === max ? '' : ` (${formatNumber(min / scale)}…${formatNumber(max / scale)})`;
+    const ratio = index > 0 && etcd > 0 && median > 0 ? ` **${formatRatio(etcd / median)}×**` : '';
+    return `${formatNumber(median / scale)} ${unit}${range}${ratio}`;
+  });
+  const goalCell = goal === undefined ? '' : `${goal[0]}${raftline > goal[1](etcd) ? ' !' : ''}`;
+  return [formatCells([name, ...cells, goalCell])];
+}
+
+const formatCells = (cells: readonly string[]): string => `| ${cells.join(' | ')} |`;
+
+/** The table as Markdown, followed by the causes of any failures. */
+export function formatFleet(columns: readonly FleetColumn[]): string {
+  const header = ['', ...columns.map(({ subject }) => subject.name), 'goal'];
+  const failures = columns.flatMap(({ subject, errors }) => {
+    // Ports and revisions would make every message different.
+    const causes = errors.map(error => error.replace(/\d{4,}/g, 'N'));
+    const countOf = (cause: string) => formatCount(causes.filter(other => other === cause).length);
+    return [...new Set(causes)].map(cause => `- ${subject.name}, ${countOf(cause)} × ${cause}`);
+  });
+  return [
+    formatCells(header),
+    formatCells(header.map(() => '---')),
+    ...ROWS.flatMap(row => formatRow(row, columns)),
+    formatCells(['failed or timed out', ...columns.map(({ errors }) => formatCount(errors.length)), '0']),
+    ...(failures.length > 0 ? ['', ...failures] : []),
+  ].join('\n');
+}

@@ -1,0 +1,162 @@
+/* The measurements of the table `fleet`. docs/design/performance.md describes the method. */
+import { mkdtempSync } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { FleetNode, FleetPart, FleetSubject } from './fleet-subjects.ts';
+import { LoadGenerators } from './generators.ts';
+import { cpuTimeMs, diskWriteBytes, peakMemoryBytes, residentMemoryBytes } from './processes.ts';
+import type { FleetResult, FleetTask } from './requests.ts';
+
+export const FLEET_DATA = { prefix: '/fleet/', keys: 500, size: 100 } as const;
+export const LEASE_TTL_SECONDS = 10;
+const CHANGES_PER_ROUND = 5;
+/** The pause before a change or a kill. Its second half is random, so that they fall anywhere between two heartbeats. */
+const PAUSE_MS = 400;
+const MS_PER_DAY = 86_400_000;
+
+export interface FleetPlan {
+  readonly parts: readonly FleetPart[];
+  readonly applications: number;
+  /** How often the fleet starts, each time on a new cluster. */
+  readonly rounds: number;
+  readonly kills: number;
+  /** How long a cluster rests before it counts as idle, and how long it is then observed. */
+  readonly restSeconds: number;
+  readonly idleSeconds: number;
+  /** A multiple of the TTL, so that the window has whole renewal periods. */
+  readonly leaseSeconds: number;
+}
+
+export type Quantity =
+  | 'startMs'
+  | 'nodeCpuMs'
+  | 'generatorCpuMs'
+  | 'changeMs'
+  | 'peakBytes'
+  | 'failoverMs'
+  | 'idleCpuShare'
+  | 'idleBytes'
+  | 'diskBytesPerDay';
+
+/** All that was measured for one subject. */
+export class FleetColumn {
+  readonly subject: FleetSubject;
+  readonly samples: { [Name in Quantity]?: number[] } = {};
+  /** One for each application or failover that failed or timed out. */
+  readonly errors: string[] = [];
+
+  constructor(subject: FleetSubject) {
+    this.subject = subject;
+  }
+
+  record(quantity: Quantity, value: number): void {
+    this.samples[quantity] = [...(this.samples[quantity] ?? []), value];
+  }
+}
+
+/** A new cluster that holds the keys, with a load generator of its own. */
+interface Trial {
+  nodes(): Promise<FleetNode[]>;
+  run(step: FleetTask['step'], nodes: readonly FleetNode[], more?: Partial<FleetTask>): Promise<FleetResult>;
+}
+
+async function withTrial(
+  column: FleetColumn,
+  directory: string,
+  use: (trial: Trial) => Promise<void>,
+): Promise<void> {
+  const { name, protocol, start } = column.subject;
+  await using cluster = await start(mkdtempSync(`${directory}-`));
+  await using generators = new LoadGenerators();
+  const run: Trial['run'] = async (step, nodes, more) => {
+    const addresses = nodes.map(({ address }) => address);
+    const task = { ...FLEET_DATA, step, protocol, addresses, ...more };
+    const result = await generators.runFleetStep(task).catch((error: Error) => {
+      throw new Error(`${name}, ${step}: ${error.message}`);
+    });
+    for (const error of result.errors) column.errors.push(`${step}: ${error}`);
+    return result;
+  };
+  await run('seed', await cluster.nodes());
+  await use({ nodes: cluster.nodes, run });
+}
+
+const pause = () => sleep(PAUSE_MS * (0.5 + Math.random() / 2));
+
+async function measureStart(column: FleetColumn, trial: Trial, { applications }: FleetPlan): Promise<void> {
+  const nodes = await trial.nodes();
+  const pids = nodes.map(({ pid }) => pid);
+  await pause();
+  const cpuBefore = cpuTimeMs(pids);
+  const { ms, cpuMs } = await trial.run('start', nodes, { applications });
+  column.record('startMs', ms);
+  column.record('nodeCpuMs', (cpuTimeMs(pids) - cpuBefore) / applications);
+  column.record('generatorCpuMs', cpuMs / applications);
+  for (let change = 0; change < CHANGES_PER_ROUND; change += 1) {
+    await pause();
+    column.record('changeMs', (await trial.run('change', nodes)).ms);
+  }
+  column.record('peakBytes', Math.max(...pids.map(peakMemoryBytes)));
+}
+
+async function measureFailovers(column: FleetColumn, trial: Trial, { kills }: FleetPlan): Promise<void> {
+  for (let kill = 0; kill < kills; kill += 1) {
+    const [leader, ...followers] = (await trial.nodes()) as [FleetNode, ...FleetNode[]];
+    await pause();
+    column.record('failoverMs', (await trial.run('failover', followers, { pid: leader.pid })).ms);
+    await leader.restart();
+  }
+}
+
+/** The fastest rate, per millisecond, at which the counter of any node grows during `work`. */
+async function highestRate(
+  nodes: readonly FleetNode[],
+  counterOf: (pid: number) => number,
+  work: () => Promise<unknown>,
+): Promise<number> {
+  const before = nodes.map(({ pid }) => counterOf(pid));
+  const startedAt = performance.now();
+  await work();
+  const growth = nodes.map(({ pid }, index) => counterOf(pid) - (before[index] as number));
+  return Math.max(...growth) / (performance.now() - startedAt);
+}
+
+async function measureAtRest(column: FleetColumn, trial: Trial, plan: FleetPlan): Promise<void> {
+  const nodes = await trial.nodes();
+  if (plan.parts.includes('idle')) {
+    await sleep(plan.restSeconds * 1_000);
+    const observe = () => sleep(plan.idleSeconds * 1_000);
+    column.record('idleCpuShare', await highestRate(nodes, pid => cpuTimeMs([pid]), observe));
+    column.record('idleBytes', Math.max(...nodes.map(({ pid }) => residentMemoryBytes(pid))));
+  }
+  if (plan.parts.includes('disk')) {
+    const lease = { ttl: LEASE_TTL_SECONDS, seconds: plan.leaseSeconds };
+    await trial.run('grant', nodes, lease);
+    // etcd writes a change to its database file up to 100 ms after the log.
+    await pause();
+    const rate = await highestRate(nodes, diskWriteBytes, () => trial.run('renew', nodes, lease));
+    column.record('diskBytesPerDay', rate * MS_PER_DAY);
+  }
+}
+
+export async function measureFleet(
+  subjects: readonly FleetSubject[],
+  plan: FleetPlan,
+  directory: string,
+): Promise<FleetColumn[]> {
+  const columns = subjects.map(subject => new FleetColumn(subject));
+  const columnsOf = (...parts: FleetPart[]) =>
+    columns.filter(({ subject }) =>
+      parts.some(part => plan.parts.includes(part) && subject.parts.includes(part)),
+    );
+  const measure = (column: FleetColumn, part: typeof measureStart) =>
+    withTrial(column, directory, trial => part(column, trial, plan));
+  for (let round = 0; round < plan.rounds; round += 1) {
+    // Odd rounds run in reverse order, so that a subject does not always follow the same neighbour.
+    for (const column of round % 2 ? columnsOf('start').reverse() : columnsOf('start'))
+      await measure(column, measureStart);
+  }
+  for (const column of columnsOf('failover')) await measure(column, measureFailovers);
+  // Idle clusters hardly affect each other, so they share the time.
+  await Promise.all(columnsOf('idle', 'disk').map(column => measure(column, measureAtRest)));
+  return columns.filter(({ samples }) => Object.keys(samples).length > 0);
+}
