@@ -34,7 +34,8 @@ export class RequestBridge implements EtcdNode {
   #clusterId = 0;
   /** The highest revision in any response header. Replies from the leader can put it ahead of the local store. */
   #highestRepliedRev = 0;
-  #hasFirstRevision = false;
+  /** A stage without a log stays at revision 0. */
+  #needsFirstRevision: boolean;
   #bootstrapping: Promise<void> | undefined;
 
   constructor(server: Frontend, id: string) {
@@ -42,19 +43,20 @@ export class RequestBridge implements EtcdNode {
     this.clock = server.clock;
     this.leaseIds = new LeaseIds(server.platform);
     this.#memberId = numericIdOf(id);
+    this.#needsFirstRevision = server.service.stage >= OPS.txn.stage;
   }
 
   send<Sent extends Request>(request: Sent, call: Call, client?: Client): Promise<ReplyOf<Sent['op']>> {
+    this.#needsFirstRevision &&= this.server.service.store.rev === 0;
+    if (!this.#needsFirstRevision) return this.#send(request, call, client);
+    const isAboutNode = OPS[request.op].kind === 'node';
     // Bootstrapping needs a leader, but status requests matter most when there is none.
-    const skipsBootstrap =
-      !this.#hasFirstRevision && OPS[request.op].kind === 'node' && this.status.leader === null;
-    if (this.#hasFirstRevision || skipsBootstrap) return this.#send(request, call, client);
-    this.#bootstrapping ??= this.#ensureFirstRevision(withoutCancellation(call));
+    if (isAboutNode && this.status.leader === null) return this.#send(request, call, client);
+    this.#bootstrapping ??= this.#createFirstRevision(withoutCancellation(call));
     return this.#bootstrapping.then(async () => {
       const reply = await this.#send(request, call, client);
-      // Fail a stale read while this node lacks revision 1. Stages without a log are exempt, as they have no leader.
-      const hasLog = this.server.service.stage >= OPS.txn.stage;
-      if (hasLog && reply.rev === 0 && OPS[request.op].kind !== 'node') throw noLeader();
+      // A stale read succeeds even if the bootstrap has failed.
+      if (reply.rev === 0 && !isAboutNode) throw noLeader();
       return reply;
     });
   }
@@ -63,20 +65,19 @@ export class RequestBridge implements EtcdNode {
    * Moves the store past revision 0. In etcd an empty store is at revision 1, and 0 means "now" or "any". At 0, the
    * first candidate of an election would wait for itself, and a watch from that revision would miss an event.
    */
-  async #ensureFirstRevision(call: Call): Promise<void> {
-    try {
-      const { rev } = await this.#send({ op: 'ping' }, call);
-      // Confirm revision 0 with a linearizable read, since this node may merely be lagging.
-      const isEmpty = rev === 0 && (await this.#send({ op: 'get', key: BOOTSTRAP_KEY }, call)).rev === 0;
+  async #createFirstRevision(call: Call): Promise<void> {
+    const { service } = this.server;
+    // This node may merely be lagging.
+    if ((await service.catchUp()) === undefined && service.store.rev === 0) {
       const then = [
         { op: 'set', key: BOOTSTRAP_KEY, value: '' } as const,
         // Fails, and rolls back the `set`, if another node or a client has created revision 1 meanwhile.
         { op: 'remove', key: BOOTSTRAP_KEY, if: [{ mod: 1 }] } as const,
       ];
-      if (isEmpty) await this.#send({ op: 'txn', then }, call);
-      this.#hasFirstRevision = this.server.service.store.rev > 0;
-    } catch {
-      // Ignore the failure: either the caller's request fails too, or the next request retries the bootstrap.
+      // After any other failure, the caller's request fails too, and the next request repeats the bootstrap.
+      await this.#send({ op: 'txn', then }, call).catch(() => {});
+      // The leader's reply can arrive before this node has applied the revision.
+      await service.catchUp();
     }
     this.#bootstrapping = undefined;
   }

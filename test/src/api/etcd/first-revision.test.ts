@@ -16,6 +16,14 @@ describe(
       expect(status).to.include({ dbSize: '1', dbSizeInUse: '1' });
     });
 
+    long.it('is visible to the first serializable read at a follower', async () => {
+      await cluster.bootstrap(WITH_ETCD);
+      const [, follower = ''] = await cluster.idsFromLeader();
+      cluster.delay(follower, 20);
+      const client = new EtcdClient(cluster.etcdAddress(follower));
+      expect(await client.outcome('Range', { key: 'a', serializable: true })).to.include({ revision: 1 });
+    });
+
     long.it('is created once when all nodes get their first request at the same time', async () => {
       await cluster.bootstrap(WITH_ETCD);
       const clients = cluster.ids.map(id => new EtcdClient(cluster.etcdAddress(id)));

@@ -25,6 +25,7 @@ describe(
     beforeEach(() => {
       status = { leader: {}, cluster: null };
       service = { stage: 8, term: 0, store: { rev: 1 }, execute: (_: Any, { reply }: Any) => reply(status) };
+      service.catchUp = async () => void served.push({ request: { op: 'catch-up' } });
       served = [];
       timedRequests = new TransientMap();
       answer = () => ({ ok: true, rev: service.store.rev });
@@ -33,10 +34,8 @@ describe(
         const outcome = answer(request);
         if (outcome !== undefined) pending.reply(outcome);
       };
-      bridge = new RequestBridge(
-        { service, serve, now, timedRequests, ledger: { accounts: { replies: { maxBytes: 9 } } } } as Any,
-        'n1',
-      );
+      const ledger = { accounts: { replies: { maxBytes: 9 } } };
+      bridge = new RequestBridge({ service, serve, now, timedRequests, ledger } as Any, 'n1');
     });
 
     const send = (request: Any, fields = {}) =>
@@ -47,37 +46,37 @@ describe(
         .map(({ request }) => request.op)
         .join(' ');
 
-    it('concurrent first requests check the revision once, and later ones not at all', async () => {
-      await Promise.all([send(GET), send(GET)]);
+    it('concurrent first requests create revision 1 once, and wait until this node has it', async () => {
+      service.store.rev = 0;
+      answer = ({ op }) => {
+        if (op === 'txn') service.catchUp = async () => void Object.assign(service.store, { rev: 1 });
+        return op === 'txn' ? failed('CONFLICT') : { ok: true, rev: service.store.rev };
+      };
+      for (const reply of await Promise.all([send(GET), send(GET)])) expect(reply).to.include({ rev: 1 });
       await send(GET);
-      expect(takeOps()).to.equal('ping get get get');
+      expect(takeOps()).to.equal('catch-up txn get get get');
     });
 
     it('revision 1 is created only if the leader confirms that the store is empty', async () => {
       service.store.rev = 0;
-      answer = ({ op, key }) => ({ ok: true, rev: op === 'ping' || key === 'a' ? 0 : 3 });
-      expect(await send(GET), 'a stale read at a lagging node').to.equal(
-        'UNAVAILABLE: etcdserver: no leader',
-      );
-      expect(takeOps()).to.equal('ping get get');
-      answer = ({ op }) => {
-        if (op === 'txn') service.store.rev = 1;
-        return { ok: true, rev: service.store.rev };
-      };
-      expect(await send(GET)).to.include({ rev: 1 });
-      expect(takeOps()).to.equal('ping get txn get');
+      service.catchUp = async () => failure('NO_LEADER', 'why');
+      expect(await send(GET), 'a stale read').to.equal('UNAVAILABLE: etcdserver: no leader');
+      service.catchUp = async () => void Object.assign(service.store, { rev: 3 });
+      expect(await send(GET)).to.include({ rev: 3 });
+      expect(takeOps()).to.equal('get get');
     });
 
     it('revision 0 is reported by requests about the node, and by a stage without a log', async () => {
       service.store.rev = 0;
       expect(await send({ op: 'status' })).to.include({ rev: 0 });
-      expect(takeOps()).to.equal('ping get txn status');
+      expect(takeOps()).to.equal('catch-up txn catch-up status');
       status.leader = null;
       await send({ op: 'status' });
       expect(takeOps(), 'without a leader').to.equal('status');
       service.stage = 0;
+      bridge = new RequestBridge(bridge.server, 'n1');
       expect(await send(GET)).to.include({ rev: 0 });
-      expect(takeOps()).to.equal('ping get get');
+      expect(takeOps()).to.equal('get');
     });
 
     it('an invalid request never reaches the node', async () => {
@@ -85,7 +84,7 @@ describe(
       expect(
         await send({ op: 'set', key: 'a', value: 'x'.repeat(1_000_001) }, { requestBytes: 2e6 }),
       ).to.equal('INVALID_ARGUMENT: etcdserver: request is too large');
-      expect(takeOps()).to.equal('ping');
+      expect(takeOps()).to.equal('');
     });
 
     it('a request times out at the deadline of its call, or at its own if that is earlier', async () => {
@@ -136,7 +135,7 @@ describe(
       const txn = { op: 'txn', then: [] };
       for (const request of [{ op: 'range', key: 'a' }, { ...txn, isReadOnly: true }, txn])
         await send(request);
-      expect(served.slice(1).map(({ maxReplyBytes }) => maxReplyBytes)).to.deep.equal([
+      expect(served.map(({ maxReplyBytes }) => maxReplyBytes)).to.deep.equal([
         9,
         9,
         MAX_REPLY_BYTES,
