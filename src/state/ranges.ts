@@ -1,4 +1,3 @@
-import { BTree } from '../kv/b-tree.ts';
 import { type KeyRange, rangeOf } from '../kv/key-range.ts';
 import type { Entry } from '../kv/keyspace.ts';
 import { bytesOfValue, type ValueBytes } from '../wire/data-url.ts';
@@ -243,9 +242,9 @@ function* firstMatches(
 interface SortedKey {
   readonly pair: KeyEntryPair;
   readonly sortKey: number | string | ValueBytes;
-  /** Breaks ties, which makes the sort stable. */
-  readonly position: number;
 }
+
+type Comparator = (a: SortedKey, b: SortedKey) => number;
 
 function compareSortKeys({ sortKey: a }: SortedKey, { sortKey: b }: SortedKey): number {
   if (typeof a === 'number') return a - (b as number);
@@ -253,8 +252,8 @@ function compareSortKeys({ sortKey: a }: SortedKey, { sortKey: b }: SortedKey): 
 }
 
 /**
- * A stable top-k selection among the keys that pass the filters. Unlike `sort`, inserting into a tree can yield between
- * two keys. If `count` is small, most keys take one comparison, and none is retained.
+ * A stable top-k selection among the keys that pass the filters. Each step sorts one run, and runs of similar length are
+ * merged and cut to `count`. So if `count` is small, most keys take one comparison, and few are retained.
  */
 function* firstSorted(
   keys: Iterable<KeyEntryPair>,
@@ -263,28 +262,52 @@ function* firstSorted(
   count: number,
   meter: WorkMeter,
 ): Work<KeyEntryPair[]> {
-  const direction = query.desc ? -1 : 1;
-  const compare = (a: SortedKey, b: SortedKey) =>
-    a === b ? 0 : direction * compareSortKeys(a, b) || a.position - b.position;
+  const compare: Comparator = query.desc ? (a, b) => compareSortKeys(b, a) : compareSortKeys;
   const decodesValues = by === 'value' && query.bytes === true;
   const costPerCharacter = VISITS_PER_SORTED_KEY + (decodesValues ? DECODE_TO_COMPARE_COST_RATIO : 0);
-  const selected = new BTree<SortedKey, undefined>(undefined, compare);
-  let position = 0;
+  const runs: SortedKey[][] = [];
+  let unsorted: SortedKey[] = [];
+  function* closeRun(isLast: boolean): Work<void> {
+    let run = unsorted.sort(compare).slice(0, count);
+    unsorted = [];
+    while (runs.length > 0 && (isLast || (runs.at(-1) as SortedKey[]).length <= 2 * run.length))
+      run = yield* merge(runs.pop() as SortedKey[], run, compare, count, meter);
+    runs.push(run);
+  }
   for (const pair of keys) {
     const entry = pair[1];
-    if (!passesFilters(query, entry)) {
-      if (meter.endsStep(1)) yield;
-      continue;
+    const isMatch = passesFilters(query, entry);
+    if (isMatch) {
+      const key = { pair, sortKey: decodesValues ? bytesOfValue(entry.value) : entry[by] };
+      const last = runs[0]?.[count - 1];
+      if (last === undefined || compare(key, last) < 0) unsorted.push(key);
     }
-    position += 1;
-    const key = { pair, sortKey: decodesValues ? bytesOfValue(entry.value) : entry[by], position };
-    const last = selected.size === count ? selected.maxKey() : undefined;
-    if (last === undefined || compare(key, last) < 0) {
-      selected.set(key, undefined);
-      if (last !== undefined) selected.delete(last);
-    }
-    if (meter.endsStep(VISITS_PER_SORTED_KEY, by === 'value' ? costPerCharacter * entry.value.length : 0))
-      yield;
+    const characters = isMatch && by === 'value' ? costPerCharacter * entry.value.length : 0;
+    if (!meter.endsStep(isMatch ? VISITS_PER_SORTED_KEY : 1, characters)) continue;
+    yield;
+    yield* closeRun(false);
   }
-  return selected.keysArray().map(({ pair }) => pair);
+  yield* closeRun(true);
+  return (runs[0] ?? []).map(({ pair }) => pair);
+}
+
+/** The first `count` keys of two sorted runs. Among equal keys, those of `earlier` come first. */
+function* merge(
+  earlier: readonly SortedKey[],
+  later: readonly SortedKey[],
+  compare: Comparator,
+  count: number,
+  meter: WorkMeter,
+): Work<SortedKey[]> {
+  const merged: SortedKey[] = [];
+  const length = Math.min(count, earlier.length + later.length);
+  for (let taken = 0; merged.length < length; ) {
+    const a = earlier[taken];
+    const b = later[merged.length - taken];
+    const key = a !== undefined && (b === undefined || compare(a, b) <= 0) ? a : (b as SortedKey);
+    if (key === a) taken += 1;
+    merged.push(key);
+    if (meter.endsStep(1, typeof key.sortKey === 'number' ? 0 : key.pair[1].value.length)) yield;
+  }
+  return merged;
 }
