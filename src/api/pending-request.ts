@@ -37,9 +37,13 @@ export class PendingRequest implements Responder {
     this.#id = server.timedRequests.add(this);
   }
 
+  protected get isPending(): boolean {
+    return this.#onOutcome !== undefined;
+  }
+
   execute(): void {
     try {
-      if (this.#onOutcome !== undefined) this.server.serve(this.request, this);
+      if (this.isPending) this.server.serve(this.request, this);
     } catch (error) {
       this.server.log('%s failed: %O', this.request.op, error);
       this.reply(outcomeOfError(error));

@@ -84,6 +84,8 @@ export interface Responder {
    * It is asked before the request is counted, and again if the request exceeds the limit.
    */
   waiveRateLimit?(isExceeded: boolean): boolean;
+  /** Called when a read no longer waits for the cluster, but takes several time slices. It may extend `deadline`. */
+  onLongRead?(): void;
   /** Set on a forwarded write: only the leader of this term may execute it. */
   readonly term?: number | undefined;
   /** Set on a forwarded write that must take effect after the earlier ones from its node. */

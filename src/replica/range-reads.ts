@@ -55,6 +55,7 @@ export class RangeReads {
     const latestCopy = this.#queue.at(-1)?.store;
     const isCurrent = latestCopy?.rev === liveStore.rev && latestCopy.access === liveStore.access;
     const store = isCurrent ? latestCopy : new Store(liveStore);
+    responder.onLongRead?.();
     this.#queue.push({ store, work: readFrom(store), responder });
     this.#schedule();
   }

@@ -137,7 +137,7 @@ export const MAX_REPLY_BYTES = MAX_LARGE_RESULT_CHARACTERS;
 
 class EtcdRequest extends PendingRequest {
   readonly maxReplyBytes: number;
-  readonly #isFollowUp: boolean;
+  readonly #call: Call;
 
   constructor(
     server: Frontend,
@@ -153,11 +153,16 @@ class EtcdRequest extends PendingRequest {
       ? Math.min(MAX_REPLY_BYTES, server.ledger.accounts.replies.maxBytes)
       : MAX_REPLY_BYTES;
     this.deadline = Math.min(this.deadline, call.deadline);
-    this.#isFollowUp = call.isFollowUp === true;
+    this.#call = call;
+  }
+
+  /** etcd reads and sorts any number of keys, for as long as its client waits. */
+  onLongRead(): void {
+    if (this.isPending) this.deadline = this.#call.deadline;
   }
 
   waiveRateLimit(isExceeded: boolean): boolean {
-    if (!isExceeded) return this.#isFollowUp;
+    if (!isExceeded) return this.#call.isFollowUp === true;
     return admitLockRelease(this.server.service.store, this.login, this.request);
   }
 }

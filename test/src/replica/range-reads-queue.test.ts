@@ -41,6 +41,19 @@ describe('the queue of long range reads', () => {
     },
   );
 
+  long.unless(IS_MUTATION_RUN)('only a long read is told so, and can extend its deadline', () => {
+    const extending = {
+      deadline: 100,
+      onLongRead() {
+        this.deadline = 200;
+      },
+    };
+    const calls = [read(extending, '/k1'), read(extending)];
+    node.clock.time = 100;
+    node.clock.run();
+    expect(calls.map(({ deadline, result }) => `${deadline} ${result}`)).to.deep.equal(['100 ok', '200 ok']);
+  });
+
   long.unless(IS_MUTATION_RUN)('each read sees the keys and the permissions of its arrival', () => {
     const calls = [read()];
     node.apply({ op: 'set', key: '/k0', value: '' });

@@ -79,7 +79,7 @@ long.describe(
         [{ revision: 3 }, { ...range, rev: 3 }],
         [{ revision: -3 }, range],
         [{ sortOrder: 2 }, { ...range, desc: true }],
-        [{ sortTarget: 2 }, { ...range, by: 'create', timeout: 120_000 }],
+        [{ sortTarget: 2 }, { ...range, by: 'create' }],
         [{ minModRevision: 2 }, { ...range, minMod: 2 }],
         [{ maxModRevision: '9223372036854775807' }, { ...range, maxMod: Number.MAX_SAFE_INTEGER }],
         [{ minCreateRevision: '-9223372036854775807' }, { ...range, minCreate: 0 }],
@@ -156,11 +156,6 @@ long.describe(
       ] as const)
         expect(await opsOf(txn)).to.equal(ops);
       expect(await opsOf({ success: Array(129).fill(stale) })).to.include('too many operations');
-    });
-
-    it('a read-only transaction that sorts a whole range may take longer', async () => {
-      for (const limit of [0, 1]) await kv('Txn', { success: [get('a', { sortTarget: 3, limit })] });
-      expect(node.requests.map(({ timeout }) => timeout)).to.deep.equal([120_000, undefined]);
     });
 
     it('a read-only transaction fails with the first revision that etcd could not read', async () => {

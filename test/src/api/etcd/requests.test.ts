@@ -104,6 +104,19 @@ describe(
       expect(await replies[0]).to.equal('UNAVAILABLE: etcdserver: request timed out');
     });
 
+    it('a long read has only the deadline of its call, unless that was cancelled', async () => {
+      answer = () => undefined;
+      const call = Object.assign(new RecordingCall(), { deadline: now() + 3_600_000 });
+      const reply = outcomeOf(bridge.send(GET as Any, call));
+      const [pending] = served;
+      pending.onLongRead();
+      expect(pending.deadline).to.equal(call.deadline);
+      call.cancel();
+      pending.onLongRead();
+      expect(pending.deadline).to.be.at.most(now());
+      await reply;
+    });
+
     it('a cancellation abandons a pending request, and an answered one stops listening for it', async () => {
       const call = new RecordingCall();
       await bridge.send(GET as Any, call);
