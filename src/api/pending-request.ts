@@ -41,6 +41,11 @@ export class PendingRequest implements Responder {
     return this.#onOutcome !== undefined;
   }
 
+  /** The `op` label of this request in the metrics. */
+  protected get meteredOp(): string {
+    return this.request.op;
+  }
+
   execute(): void {
     try {
       if (this.isPending) this.server.serve(this.request, this);
@@ -55,7 +60,7 @@ export class PendingRequest implements Responder {
     if (onOutcome === undefined) return;
     this.#onOutcome = undefined;
     this.server.timedRequests.delete(this.#id);
-    this.server.meter?.recordReply(this.request.op, outcome, this.server.now() - this.#startedAt);
+    this.server.meter?.recordReply(this.meteredOp, outcome, this.server.now() - this.#startedAt);
     onOutcome(outcome, onSent);
   }
 

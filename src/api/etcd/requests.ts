@@ -4,6 +4,7 @@ import type { Clock } from '../../ports/clock.ts';
 import type { Client, Responder } from '../../ports/requests.ts';
 import { isReadTxn } from '../../state/read-transaction.ts';
 import { type Failure, RaftlineError } from '../../wire/errors.ts';
+import { operationsOf } from '../../wire/key-ops.ts';
 import { MAX_LARGE_RESULT_CHARACTERS } from '../../wire/limits.ts';
 import { OPS, type Request } from '../../wire/ops.ts';
 import type { ReplyOf } from '../../wire/replies.ts';
@@ -154,6 +155,16 @@ class EtcdRequest extends PendingRequest {
       : MAX_REPLY_BYTES;
     this.deadline = Math.min(this.deadline, call.deadline);
     this.#call = call;
+  }
+
+  /** Dashboards take `txn` for a write, so a Txn that only gets keys or lists ranges counts as such a read. */
+  protected override get meteredOp(): string {
+    const { request } = this;
+    if (!isReadTxn(request)) return request.op;
+    const { if: conditions = [] } = request;
+    const hasOnlyGets = operationsOf(request).every(({ op }) => op === 'get');
+    if (hasOnlyGets && conditions.every(({ to }) => to === undefined)) return 'get';
+    return conditions.length === 0 ? 'range' : 'txn';
   }
 
   /** etcd reads and sorts any number of keys, for as long as its client waits. */

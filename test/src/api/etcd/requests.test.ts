@@ -155,6 +155,21 @@ describe(
       ]);
     });
 
+    it('a Txn that only gets keys or lists ranges is metered as such a read', async () => {
+      const ops: string[] = [];
+      bridge.server.meter = { recordReply: op => void ops.push(op), recordSync: () => {} };
+      const range = { op: 'range', key: 'a', to: 'b' };
+      for (const fields of [
+        { if: [{ key: 'a', mod: 1 }], then: [], else: [GET] },
+        { then: [GET, range] },
+        { if: [{ key: 'a', mod: 1 }], then: [range] },
+        { if: [{ key: 'a', to: 'b', mod: 1 }], then: [GET] },
+      ])
+        await send({ op: 'txn', isReadOnly: true, ...fields });
+      await send({ op: 'txn', then: [GET, { op: 'remove', key: 'a' }] });
+      expect(ops).to.deep.equal(['get', 'range', 'txn', 'txn', 'txn']);
+    });
+
     it('a client is told to log in only if that can help', async () => {
       answer = () => failed('UNAUTHENTICATED');
       for (const [isAccessControlOn, identity, error] of [
