@@ -9,6 +9,7 @@ export interface RunTime {
 export class Backlog {
   readonly #time: RunTime;
   #unreadBytes = 0;
+  #readAt = 0;
   #progressAt = 0;
   #bytesSinceProgress = 0;
 
@@ -25,18 +26,20 @@ export class Backlog {
   }
 
   /** How long output has been waiting without progress. */
-  get stalledMs(): number {
+  get msWithoutProgress(): number {
     return this.#unreadBytes === 0 ? 0 : this.#time.elapsedMs - this.#progressAt;
   }
 
+  /** Whether the client has stopped reading altogether. One that reads too little for progress keeps its watches. */
   get isStalled(): boolean {
-    return this.stalledMs > CLIENT_STALLED_AFTER_MS;
+    return this.#unreadBytes > 0 && this.#time.elapsedMs - this.#readAt > CLIENT_STALLED_AFTER_MS;
   }
 
-  /** `bytes` is negative when the client has read. Returns true if `stalledMs` starts again. */
+  /** `bytes` is negative when the client has read. Returns true if `msWithoutProgress` starts again. */
   protected count(bytes: number): boolean {
     const wasEmpty = this.#unreadBytes === 0;
     this.#unreadBytes += bytes;
+    if (bytes < 0 || wasEmpty) this.#readAt = this.#time.elapsedMs;
     if (bytes < 0) this.#bytesSinceProgress -= bytes;
     if (!wasEmpty && this.#unreadBytes > 0 && this.#bytesSinceProgress < MIN_PROGRESS_BYTES) return false;
     this.#progressAt = this.#time.elapsedMs;

@@ -5,6 +5,7 @@
  * - `replies` and `anonymous` hold bytes that cannot be refused, so this class disconnects clients.
  */
 import type { Clock } from '../ports/clock.ts';
+import { CLIENT_STALLED_AFTER_MS } from '../wire/limits.ts';
 import type { Account, Ledger } from './ledger.ts';
 import { ReplyReservations } from './reply-reservations.ts';
 
@@ -21,7 +22,7 @@ interface Holder {
   readonly bytes: number;
   readonly openedAt: number;
   readonly isAnonymous: boolean;
-  readonly isStalled: boolean;
+  readonly msWithoutProgress: number;
   readonly hasReservations: boolean;
   disconnect(cause: DisconnectCause): void;
 }
@@ -46,7 +47,8 @@ export class FlowControl {
   sweep(intervalMs: number): void {
     this.elapsedMs += intervalMs;
     if (!this.reservations.isContended) return;
-    for (const flow of this.readers) if (flow.isStalled && flow.hasReservations) flow.disconnect('stalled');
+    for (const flow of this.readers) 
+      if (flow.msWithoutProgress > CLIENT_STALLED_AFTER_MS && flow.hasReservations) flow.disconnect('stalled');
   }
 
   /** Called when an account exceeds its limit. */

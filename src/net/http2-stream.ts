@@ -58,8 +58,12 @@ export class Stream extends Exchange {
   }
 
   /** A stream that is full without blocked data of its own waits for its connection. */
-  override get stalledMs(): number {
-    return this.isBlocked || !this.isFull ? super.stalledMs : this.#session.flow.stalledMs;
+  override get msWithoutProgress(): number {
+    return this.isBlocked || !this.isFull ? super.msWithoutProgress : this.#session.flow.msWithoutProgress;
+  }
+
+  override get isStalled(): boolean {
+    return this.isBlocked || !this.isFull ? super.isStalled : this.#session.flow.isStalled;
   }
 
   get isBlocked(): boolean {

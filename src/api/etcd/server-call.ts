@@ -182,7 +182,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
 
   sweep(now: number): void {
     // A paced message keeps its source data in memory, which no account has.
-    if (this.#paced !== undefined && this.#exchange.stalledMs > STALLED_CLIENT_TIMEOUT_MS) {
+    if (this.#paced !== undefined && this.#exchange.msWithoutProgress > STALLED_CLIENT_TIMEOUT_MS) {
       const message = `the client has not read a large message for ${STALLED_CLIENT_TIMEOUT_MS} ms`;
       this.abort(new EtcdError('UNAVAILABLE', message));
     }

@@ -368,7 +368,7 @@ export class Connection extends Receiver implements ConnectionHandler {
     // No account has the queued parts of a long line, or the slot of a connection that has ended.
     if (
       (phase.is === 'lingering' || this.#output.isInLongLine) &&
-      this.#flow.stalledMs > STALLED_CLIENT_TIMEOUT_MS
+      this.#flow.msWithoutProgress > STALLED_CLIENT_TIMEOUT_MS
     )
       this.#flow.disconnect('stalled');
     if (this.#input.hasTimedOut(now, this.#server.partialLineTimeoutMs)) {

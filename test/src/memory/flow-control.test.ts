@@ -14,17 +14,18 @@ const closedOf = (...connections: ClientConnection[]): boolean[] =>
 describe(
   'flow control',
   simulated(() => {
-    it('a client is stalled after three seconds in which it has read neither 64 KiB nor everything', () => {
+    it('a client makes progress by reading 64 KiB or everything, and is stalled if it reads nothing for three seconds', () => {
       const host = new TestHost();
-      const flows = [65_536, 1_000, 500_000].map(bytes => ({ flow: host.connect().flow, bytes }));
+      const flows = [65_536, 500_000, 1_000, 0].map(bytes => ({ flow: host.connect().flow, bytes }));
       for (const { flow } of flows) flow.addUnread(500_000);
       const stalledAfter = (milliseconds: number): boolean[] => {
         host.flowControl.sweep(milliseconds);
         for (const { flow, bytes } of flows) for (const change of [-bytes, bytes]) flow.addUnread(change);
         return flows.map(({ flow }) => flow.isStalled);
       };
-      expect(stalledAfter(3_000)).to.deep.equal([false, false, false]);
-      expect(stalledAfter(1)).to.deep.equal([false, true, false]);
+      expect(stalledAfter(3_000)).to.deep.equal([false, false, false, false]);
+      expect(stalledAfter(1)).to.deep.equal([false, false, false, true]);
+      expect(flows.map(({ flow }) => flow.msWithoutProgress)).to.deep.equal([0, 0, 3_001, 3_001]);
     });
 
     it('time in which the node itself does not run stalls nobody', async () => {
