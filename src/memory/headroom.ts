@@ -4,7 +4,7 @@
  */
 
 import { FULL_MEMORY_RATIO } from '../wire/limits.ts';
-import type { AccountName, Ledger } from './ledger.ts';
+import type { Account, AccountName, Ledger } from './ledger.ts';
 
 /** The share for the state at its peak: with the snapshots in flight, and during the removal of all keys. */
 const PEAK_RATIO = 0.88;
@@ -39,9 +39,9 @@ export class Headroom {
   #state: 'available' | 'measuring' | 'full' = 'available';
   #nextMeasurementAt = 0;
   #isBuildingStore = false;
-  /** What the heap held beyond the accounts after the last collection, and the lower value of the last two. */
-  #lastUnaccountedBytes = MIN_RUNTIME_BYTES;
+  /** What the heap holds beyond the accounts, and the least that the last collection has found of that. */
   #unaccountedBytes = MIN_RUNTIME_BYTES;
+  #lastMinBytes = MIN_RUNTIME_BYTES;
 
   constructor(ledger: Ledger) {
     this.#ledger = ledger;
@@ -135,12 +135,22 @@ export class Headroom {
     });
   }
 
-  /** A collection keeps what became garbage while it ran, so an increase counts only once the next one confirms it. */
+  /**
+   * The accounts of sockets mix strings on the heap with buffers outside it, so a measurement gives only a range, into
+   * which the estimate moves. A collection keeps what became garbage while it ran, so an increase counts only once the
+   * next one confirms it.
+   */
   #onMeasured(usedBytes: number): void {
     if (this.#isBuildingStore) return;
-    const { removals: _, ...allocated } = this.#ledger.accounts;
-    const unaccountedBytes = Object.values(allocated).reduce((rest, { bytes }) => rest - bytes, usedBytes);
-    this.#unaccountedBytes = Math.min(unaccountedBytes, this.#lastUnaccountedBytes);
-    this.#lastUnaccountedBytes = unaccountedBytes;
+    const { removals: _, peers, connections, requests, replies, anonymous, ...onHeap } = this.#ledger.accounts;
+    const maxBytes = usedBytes - totalBytesOf(Object.values(onHeap));
+    const minBytes = maxBytes - totalBytesOf([peers, connections, requests, replies, anonymous]);
+    const confirmedBytes = Math.min(minBytes, this.#lastMinBytes);
+    this.#unaccountedBytes = Math.min(maxBytes, Math.max(confirmedBytes, this.#unaccountedBytes));
+    this.#lastMinBytes = minBytes;
   }
+}
+
+function totalBytesOf(accounts: readonly Account[]): number {
+  return accounts.reduce((sum, { bytes }) => sum + bytes, 0);
 }

@@ -75,6 +75,14 @@ describe('the memory that a node has left', () => {
     expect(memory.usage.runtime).to.equal(600 * MB);
   });
 
+  it('buffers outside the heap hide neither sessions nor memory of the runtime', () => {
+    heap.hold({ sessions: 100 });
+    for (const _ of [1, 2]) heap.fill(0.15);
+    heap.hold({ replies: 120 });
+    heap.fill(0.15);
+    expect(memory.usage).to.include({ sessions: 100 * MB, runtime: 50 * MB });
+  });
+
   it('a store that is still being built is not mistaken for memory of the runtime', () => {
     memory.update(0, true);
     heap.fill(0.7);
