@@ -53,11 +53,6 @@ function measureCapacity(): number | undefined {
   return limit === 0 ? undefined : (limit - youngMegabytes) * MEBIBYTE;
 }
 
-/** Caps a memory limit at an eighth of the heap, so that the sum of all such limits fits in the heap. */
-export function boundedByHeap(defaultBytes: number): number {
-  return Math.min(defaultBytes, Math.floor(heapCapacity() / 8));
-}
-
 /** The value of `constants.NODE_PERFORMANCE_GC_MAJOR`, which the Node.js typings omit. */
 const GC_KIND_MAJOR = 4;
 

@@ -33,8 +33,8 @@ const LIMITS = {
   snapshots: UNLIMITED,
   /** Messages to and from other nodes. */
   peers: { share: 1 / 8, bytes: 256 * MEBIBYTE },
-  /** The connections of clients, and their unread input. The connection limit bounds them. */
-  connections: UNLIMITED,
+  /** The connections of clients, and their unread input. With TLS, this limit lowers the connection limit. */
+  connections: { share: 1 / 8, bytes: 512 * MEBIBYTE },
   /** The state of open calls and streams. */
   calls: { share: 1 / 4, bytes: Number.POSITIVE_INFINITY },
   /** The content of partially received and pending requests. */
@@ -43,6 +43,8 @@ const LIMITS = {
   replies: { share: 1 / 8, bytes: 256 * MEBIBYTE },
   /** Replaces the four accounts above for connections that have not logged in, while access control is on. */
   anonymous: { share: 1 / 16, bytes: 64 * MEBIBYTE },
+  /** The logins that wait for the same password check as an earlier one. They outlive their connections. */
+  logins: { share: 1 / 8, bytes: 256 * MEBIBYTE },
 } satisfies Record<string, Limit>;
 
 export type AccountName = keyof typeof LIMITS;

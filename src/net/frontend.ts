@@ -1,7 +1,7 @@
 import type { Server, Socket } from 'node:net';
 import { TransientMap } from '../collections/transient-map.ts';
 import { FlowControl } from '../memory/flow-control.ts';
-import { boundedByHeap, PROCESS_HEAP } from '../memory/heap.ts';
+import { PROCESS_HEAP } from '../memory/heap.ts';
 import { Ledger } from '../memory/ledger.ts';
 import type { Clock, Timer } from '../ports/clock.ts';
 import { logger } from '../ports/events.ts';
@@ -60,8 +60,7 @@ const SWEEP_INTERVAL_MS = 50;
 const RESERVED_PEER_CONNECTIONS = 32;
 /** File descriptors reserved for the node's own files. */
 const RESERVED_DESCRIPTORS = 64;
-/** Caps the off-heap memory of TLS connections, and thus their number. */
-const MAX_TLS_MEMORY_BYTES = 536_870_912;
+/** Mostly outside the heap. */
 const BYTES_PER_TLS_CONNECTION = 65_536;
 const SOCKET_OPTIONS = {
   // A client such as `nc` may half-close the connection before it has received its reply.
@@ -206,7 +205,7 @@ export abstract class Frontend {
     const maxTlsConnections =
       this.security.tls === undefined
         ? Number.POSITIVE_INFINITY
-        : Math.floor(boundedByHeap(MAX_TLS_MEMORY_BYTES) / BYTES_PER_TLS_CONNECTION);
+        : Math.floor(this.ledger.accounts.connections.maxBytes / BYTES_PER_TLS_CONNECTION);
     const maxByDescriptors = freeDescriptors - RESERVED_DESCRIPTORS - reservedSlots;
     const limit = Math.max(1, Math.min(this.#maxClients, maxTlsConnections, maxByDescriptors));
     this.log('connection limit: %d', limit);

@@ -1,5 +1,5 @@
 import { createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
-import { boundedByHeap } from '../memory/heap.ts';
+import type { Account } from '../memory/ledger.ts';
 import { sleep, type Timer } from '../ports/clock.ts';
 import { emitEvent } from '../ports/events.ts';
 import type { Platform } from '../ports/platform.ts';
@@ -22,9 +22,8 @@ const FAILURE_RETENTION_MS = 600_000;
 const MAX_TRACKED_ENTRIES = 10_000;
 const MAX_WAITING_PER_ADDRESS = 32;
 const MAX_WAITING_ATTEMPTS = 1_024;
-/** The memory charged per attempt that joins a pending check, since such attempts outlive their connections. */
+/** The memory charged per attempt that joins a pending check. */
 const DUPLICATE_ATTEMPT_COST_BYTES = 8_192;
-const MAX_DUPLICATE_ATTEMPT_BYTES = 268_435_456;
 
 /** Whether a password is correct; undefined if it could not be checked, for example for lack of memory. */
 type Verdict = boolean | undefined;
@@ -58,6 +57,7 @@ const BUSY = failure('BUSY', 'too many pending password checks; try again later'
 export class PasswordVerifier {
   readonly #access: () => Access | undefined;
   readonly #platform: Platform;
+  readonly #memory: Account;
   readonly #fingerprintKey = randomBytes(32);
   /** Used for users who do not exist or have no password, so that their check takes the same time. */
   readonly #dummyHash = `$scrypt$${SCRYPT_COST}$${randomBytes(SALT_BYTES).toString('base64')}$`;
@@ -65,7 +65,6 @@ export class PasswordVerifier {
   /** Queued attempts by address, in round-robin order. */
   readonly #attemptsByAddress = new Map<string, LoginAttempt[]>();
   #waitingCount = 0;
-  #duplicateAttemptCount = 0;
   /**
    * Maps each address, user and password to its pending check, or to `false` if the check recently failed. A client
    * that keeps retrying an old password thus costs one hash, not one per attempt.
@@ -76,7 +75,8 @@ export class PasswordVerifier {
   #timer: Timer | undefined;
   #hashQueue: Promise<unknown> = Promise.resolve();
 
-  constructor(access: () => Access | undefined, platform: Platform) {
+  constructor(access: () => Access | undefined, platform: Platform, memory: Account) {
+    this.#memory = memory;
     this.#access = access;
     this.#platform = platform;
   }
@@ -139,14 +139,9 @@ export class PasswordVerifier {
 
   /** Waits for the result of an identical pending check; undefined if too many attempts are already waiting. */
   async #joinPendingCheck(check: Promise<Verdict>): Promise<Verdict> {
-    if (
-      this.#duplicateAttemptCount * DUPLICATE_ATTEMPT_COST_BYTES >=
-      boundedByHeap(MAX_DUPLICATE_ATTEMPT_BYTES)
-    )
-      return undefined;
-    this.#duplicateAttemptCount += 1;
+    if (!this.#memory.reserve(DUPLICATE_ATTEMPT_COST_BYTES)) return undefined;
     const isCorrect = await check;
-    this.#duplicateAttemptCount -= 1;
+    this.#memory.release(DUPLICATE_ATTEMPT_COST_BYTES);
     return isCorrect;
   }
 

@@ -1,5 +1,6 @@
 import type { LineServer } from '../api/lines/server.ts';
 import { handleNodeRequest, type NodeStatus, pong } from '../api/lines/status.ts';
+import { Account, type Ledger } from '../memory/ledger.ts';
 import { listClients } from '../net/client-list.ts';
 import type { Credentials } from '../net/legacy-token.ts';
 import { PasswordVerifier } from '../net/logins.ts';
@@ -43,6 +44,7 @@ export interface ClientRequestsOptions {
   /** For `init` and for passwords. Unlike `clock`, its clock is never slowed down. */
   readonly platform: Platform;
   readonly clock: Clock;
+  readonly ledger?: Ledger | undefined;
   /** See `NodeOptions`. */
   readonly tokenTtlMs?: number | undefined;
   /** Returns the server for clients. It is a function because the server is created after the node. */
@@ -95,14 +97,15 @@ export class ClientRequests implements RaftService {
   constructor(
     node: ServedNode,
     earlyRequests: EarlyRequests,
-    { server, platform, clock, tokenTtlMs }: ClientRequestsOptions,
+    { server, platform, clock, ledger, tokenTtlMs }: ClientRequestsOptions,
   ) {
     this.stage = node.stage;
     this.#node = node;
     this.#earlyRequests = earlyRequests;
     this.#server = server;
     this.#clock = clock;
-    this.#passwordVerifier = new PasswordVerifier(() => this.store.access, platform);
+    const memory = ledger?.accounts.logins ?? new Account(Number.POSITIVE_INFINITY);
+    this.#passwordVerifier = new PasswordVerifier(() => this.store.access, platform, memory);
     this.tokens = new TokenLogins(
       { store: () => node.replica?.store, catchUp: () => this.catchUp(), clock },
       tokenTtlMs,

@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { currentPlatform } from '../../../client/platform.ts';
+import { Account } from '../../../src/memory/ledger.ts';
 import { createLegacyToken, decodeLegacyToken } from '../../../src/net/legacy-token.ts';
 import { hashPassword, PasswordVerifier } from '../../../src/net/logins.ts';
 import { PasswordCache } from '../../../src/net/password-cache.ts';
@@ -35,8 +36,8 @@ describe(
     after(() => removeEventsListener());
 
     const verifiers: PasswordVerifier[] = [];
-    function createVerifier(): PasswordVerifier {
-      const verifier = new PasswordVerifier(() => access, currentPlatform());
+    function createVerifier(memory = new Account(Number.POSITIVE_INFINITY)): PasswordVerifier {
+      const verifier = new PasswordVerifier(() => access, currentPlatform(), memory);
       verifiers.push(verifier);
       return verifier;
     }
@@ -117,12 +118,28 @@ describe(
       expect(await logins.logIn('other', 'other', '10.0.0.2')).to.equal(access.user('other')?.login);
     });
 
+    it('identical logins share a check as long as their account has room, and then release it', async () => {
+      const memory = new Account(10_000);
+      const verifier = createVerifier(memory);
+      const results = await Promise.all([1, 2, 3].map(() => verifier.logIn('app', 'app', '10.0.0.1')));
+      expect(results.map(each => (typeof each === 'number' ? each : each.code))).to.eql([login, login, 'BUSY']);
+      expect(memory.bytes).to.equal(0);
+    });
+
     it('a correct password sent amid many guesses gets BUSY, even if the user has logged in before', async () => {
       const logins = createVerifier();
       await logins.logIn('app', 'app', '10.0.0.1');
       for (let guess = 0; guess < 100; guess += 1) void logins.logIn('app', `guess ${guess}`, '10.0.0.1');
       expect(await logins.logIn('app', 'app', '10.0.0.1')).to.include({ code: 'BUSY' });
       expect(await logins.logIn('app', 'app', '10.0.0.1', true), 'from a token').to.equal(login);
+    });
+
+    it('identical logins share a check as long as their account has room, and then release it', async () => {
+      const memory = new Account(10_000);
+      const verifier = createVerifier(memory);
+      const results = await Promise.all([1, 2, 3].map(() => verifier.logIn('app', 'app', '10.0.0.1')));
+      expect(results.map(each => (typeof each === 'number' ? each : each.code))).to.eql([login, login, 'BUSY']);
+      expect(memory.bytes).to.equal(0);
     });
 
     it('a correct password sent amid many guesses gets BUSY, even if an identical login is already pending', async () => {
@@ -224,7 +241,7 @@ describe('the real scrypt', () => {
       .to.match(/^\$scrypt\$ln=14,r=8,p=5\$/)
       .and.not.equal(secondHash);
     const next = new Access().withChange({ op: 'set-user', user: 'new', hash }, undefined) as Access;
-    const logins = new PasswordVerifier(() => next, systemPlatform);
+    const logins = new PasswordVerifier(() => next, systemPlatform, new Account(0));
     expect(await logins.logIn('new', 'secret', '10.0.0.1')).to.equal(next.user('new')?.login);
   });
 });
