@@ -47,8 +47,9 @@ export class FlowControl {
   sweep(intervalMs: number): void {
     this.elapsedMs += intervalMs;
     if (!this.reservations.isContended) return;
-    for (const flow of this.readers) 
-      if (flow.msWithoutProgress > CLIENT_STALLED_AFTER_MS && flow.hasReservations) flow.disconnect('stalled');
+    for (const flow of this.readers)
+      if (flow.msWithoutProgress > CLIENT_STALLED_AFTER_MS && flow.hasReservations)
+        flow.disconnect('stalled');
   }
 
   /** Called when an account exceeds its limit. */

@@ -142,7 +142,15 @@ export class Headroom {
    */
   #onMeasured(usedBytes: number): void {
     if (this.#isBuildingStore) return;
-    const { removals: _, peers, connections, requests, replies, anonymous, ...onHeap } = this.#ledger.accounts;
+    const {
+      removals: _,
+      peers,
+      connections,
+      requests,
+      replies,
+      anonymous,
+      ...onHeap
+    } = this.#ledger.accounts;
     const maxBytes = usedBytes - totalBytesOf(Object.values(onHeap));
     const minBytes = maxBytes - totalBytesOf([peers, connections, requests, replies, anonymous]);
     const confirmedBytes = Math.min(minBytes, this.#lastMinBytes);

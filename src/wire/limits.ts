@@ -135,7 +135,7 @@ export const PARTIAL_REQUEST_TIMEOUT_MS = 30_000;
 export const MAX_UNREAD_BYTES = 1_048_576;
 /** How much a client must read to make progress, unless it reads all of its output. */
 export const MIN_PROGRESS_BYTES = 65_536;
-/** Time without progress after which a client is stalled, and loses the memory that others need. */
+/** Time without progress after which a client loses the memory that others need. */
 export const CLIENT_STALLED_AFTER_MS = 3_000;
 /** Time without progress after which a large revision or a closing connection is broken off. */
 export const STALLED_CLIENT_TIMEOUT_MS = 30_000;

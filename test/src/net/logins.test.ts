@@ -122,7 +122,11 @@ describe(
       const memory = new Account(10_000);
       const verifier = createVerifier(memory);
       const results = await Promise.all([1, 2, 3].map(() => verifier.logIn('app', 'app', '10.0.0.1')));
-      expect(results.map(each => (typeof each === 'number' ? each : each.code))).to.eql([login, login, 'BUSY']);
+      expect(results.map(each => (typeof each === 'number' ? each : each.code))).to.eql([
+        login,
+        login,
+        'BUSY',
+      ]);
       expect(memory.bytes).to.equal(0);
     });
 
@@ -138,7 +142,11 @@ describe(
       const memory = new Account(10_000);
       const verifier = createVerifier(memory);
       const results = await Promise.all([1, 2, 3].map(() => verifier.logIn('app', 'app', '10.0.0.1')));
-      expect(results.map(each => (typeof each === 'number' ? each : each.code))).to.eql([login, login, 'BUSY']);
+      expect(results.map(each => (typeof each === 'number' ? each : each.code))).to.eql([
+        login,
+        login,
+        'BUSY',
+      ]);
       expect(memory.bytes).to.equal(0);
     });
 

@@ -108,7 +108,9 @@ describe('the amount of work per incremental step', () => {
   it('long values make the steps of a transaction shorter', () => {
     const value = 'x'.repeat(16_384);
     const yields = (command: object) => yieldsOf(stepsOf(fill(storeAfter(), 120, value), command));
-    expect(yields(txn({ op: 'range', ...ALL, by: 'value', only: 'keys' })), 'sorting and merging').to.equal(4 + 3);
+    expect(yields(txn({ op: 'range', ...ALL, by: 'value', only: 'keys' })), 'sorting and merging').to.equal(
+      4 + 3,
+    );
     expect(yields({ ...txn(), if: [{ ...ALL, value }] })).to.equal(1);
     expect(yields({ ...txn(), if: [{ ...ALL, value: 'y', is: '<' }] })).to.equal(0);
     expect(yields(txn(...Array(15).fill(set('/00000', '', { keep: 'value' }))))).to.equal(1);

@@ -148,11 +148,7 @@ describe(
       const txn = { op: 'txn', then: [] };
       for (const request of [{ op: 'range', key: 'a' }, { ...txn, isReadOnly: true }, txn])
         await send(request);
-      expect(served.map(({ maxReplyBytes }) => maxReplyBytes)).to.deep.equal([
-        9,
-        9,
-        MAX_REPLY_BYTES,
-      ]);
+      expect(served.map(({ maxReplyBytes }) => maxReplyBytes)).to.deep.equal([9, 9, MAX_REPLY_BYTES]);
     });
 
     it('a Txn that only gets keys or lists ranges is metered as such a read', async () => {
