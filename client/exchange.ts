@@ -54,6 +54,9 @@ const CLUSTER_CONFLICT_REDIAL_DELAY_MS = 250;
 
 const FAILOVER_CODES = new Set(['NOT_LEADER', 'NO_LEADER', 'NO_QUORUM', 'NOT_INITIALISED', 'SHUTTING_DOWN']);
 
+/** A retry needs no backoff after these: it goes to the new leader, or waits at the node until there is one. */
+const LEADER_CHANGE_CODES: ReadonlySet<string> = new Set(['NOT_LEADER', 'LEADER_LOST']);
+
 /** Errors that last until an operator acts: `init` is missing, or an address is wrong. */
 const NEEDS_OPERATOR_CODES: ReadonlySet<string> = new Set(['NOT_INITIALISED', 'NODE_UNREACHABLE']);
 
@@ -362,8 +365,8 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
     if (!error.definite && !call.isSafe) call.unansweredBy = link.name;
     const isSessionRenewed = error.code === 'SESSION_EXPIRED' && this.#resetExpiredSession(call);
     const now = this.#clock.now();
-    // Retry at once after the first redirect or session renewal, and back off after later ones.
-    const retriesAtOnce = call.attempts === 1 && (isSessionRenewed || error.code === 'NOT_LEADER');
+    // Retry at once after the first leader change or session renewal, and back off after later ones.
+    const retriesAtOnce = call.attempts === 1 && (isSessionRenewed || LEADER_CHANGE_CODES.has(error.code));
     // A node that rate-limits this user says how long to wait.
     const { wait: retryAfterMs = 0 } = error.failure as { readonly wait?: number };
     const delayMs = retriesAtOnce ? 0 : Math.max(retryAfterMs, backoffMs(call.attempts, this.#random));

@@ -16,6 +16,8 @@ const FAULT_WEIGHTS = {
   'one way': 4,
   mesh: 2,
   'break links': 3,
+  'refusing proxy': 3,
+  'false signal': 4,
   'network conditions': 4,
   'slow link': 3,
   'slow disk': 3,
@@ -124,6 +126,9 @@ export class FaultSchedule {
       case 'hand over':
         world.request(node, { op: 'transfer-leader', to: rng.pick(world.nodes).id });
         return;
+      case 'false signal':
+        this.#suspect(node);
+        return;
       case 'slow disk':
         node.disk.syncLatencyUs = rng.pick([5, 30, 200]) * MS;
         this.#after(durationMs, () => this.#repairDisk(node));
@@ -183,6 +188,12 @@ export class FaultSchedule {
       case 'break links':
         for (const link of links) if (rng.chance(0.5)) link.breakConnection();
         return;
+      case 'refusing proxy':
+        this.#refuse(
+          [...pathsBetween(others, [node]), ...(rng.chance(0.7) ? pathsBetween([node], others) : [])],
+          durationMs,
+        );
+        return;
       case 'slow link':
         this.#degradeNetwork(rng.pick([pathsBetween([node], others), [rng.pick(links)]]), durationMs, {
           ...HEALTHY_NETWORK,
@@ -200,6 +211,26 @@ export class FaultSchedule {
       default:
         throw new Error(`${fault} is not a network fault`);
     }
+  }
+
+  /** Tells most nodes that this one has crashed, while it goes on serving and all its messages arrive. */
+  #suspect({ id }: SimNode): void {
+    for (const other of this.#world.nodes) {
+      if (other.id === id || this.#rng.chance(0.2)) continue;
+      this.#after(this.#rng.exponential(2), () =>
+        other.runIoCallback(() => other.replica?.onPeerSuspected(id)),
+      );
+    }
+  }
+
+  #refuse(links: readonly NetworkPath[], durationMs: number): void {
+    for (const link of links) {
+      link.isRefusing = true;
+      link.breakConnection();
+    }
+    this.#after(durationMs, () => {
+      for (const link of links) link.isRefusing = false;
+    });
   }
 
   #degradeNetwork(links: readonly NetworkPath[], durationMs: number, conditions: NetworkConditions): void {

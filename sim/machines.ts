@@ -11,7 +11,7 @@ import { type LinkOptions, SimLink } from './sim-link.ts';
 import { type NodeEvents, type NodeSettings, SimNode } from './sim-node.ts';
 
 export interface MachinesOptions
-  extends Pick<LinkOptions, 'timeline' | 'onSend' | 'onArrival' | 'deliversStaleMessages'> {
+  extends Pick<LinkOptions, 'timeline' | 'onSend' | 'onArrival' | 'deliversStaleMessages' | 'hidesRefusals'> {
   readonly rng: Rng;
   readonly drift: number;
   readonly settings: NodeSettings;

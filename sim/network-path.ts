@@ -19,6 +19,8 @@ export class NetworkPath {
   readonly #timeline: Timeline;
   readonly #rng: Rng;
   isCut = false;
+  /** New connections are refused although the other end may be listening, as by a proxy that restarts. */
+  isRefusing = false;
   /** The messages that are buffered while the path is cut. */
   #held: (() => void)[] | undefined;
   #lastUnreliableArrival = 0;
@@ -43,6 +45,7 @@ export class NetworkPath {
 
   heal(): void {
     this.isCut = false;
+    this.isRefusing = false;
     const callbacks = this.#held ?? [];
     this.#held = undefined;
     for (const resend of callbacks) resend();

@@ -60,7 +60,8 @@ export class ScenarioDriver {
   #filters: MessageFilter[] = [];
 
   constructor(options: ScenarioDriverOptions) {
-    this.world = new World({ segmentBytes: 200_000, ...options, seed: 1 });
+    // A scenario chooses each leader, so the followers must not elect one as soon as it kills the last.
+    this.world = new World({ segmentBytes: 200_000, ...options, seed: 1, hidesRefusals: true });
     this.world.filter = (from, to, message) => this.#filters.every(passes => passes(from, to, message));
   }
 

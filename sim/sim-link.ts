@@ -41,6 +41,8 @@ export interface LinkOptions {
   readonly onArrival: (from: string, to: string, message: NodeMessage) => boolean;
   /** Whether messages may still arrive after their connection broke. */
   readonly deliversStaleMessages: boolean;
+  /** Whether a refused connection goes unnoticed, so that only timeouts start elections. */
+  readonly hidesRefusals?: boolean;
 }
 
 /** The same limit as in the production link. */
@@ -113,12 +115,16 @@ export class SimLink implements PeerLink {
   }
 
   #dial(backoffUs: number): void {
-    const { to, timeline, path } = this.#options;
+    const { from, to, timeline, path, events, hidesRefusals } = this.#options;
     const epoch = this.#connectionEpoch;
     timeline.after(path.sampleDelay() * 2, () => {
       if (epoch !== this.#connectionEpoch || this.#isDefunct) return;
-      if (to?.isRunning === true && !path.isCut) this.#sendHandshake(to, backoffUs);
-      else this.#dialLater(backoffUs);
+      if (path.isCut) this.#dialLater(backoffUs);
+      else if (to?.isRunning === true && !path.isRefusing) this.#sendHandshake(to, backoffUs);
+      else {
+        if (!hidesRefusals) from.runIoCallback(() => events.onRefused?.());
+        this.#dialLater(backoffUs);
+      }
     });
   }
 

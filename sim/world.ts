@@ -30,6 +30,7 @@ export interface WorldOptions extends NodeSettings {
   /** The maximum clock drift, as a fraction. */
   readonly drift?: number;
   readonly deliversStaleMessages?: boolean;
+  readonly hidesRefusals?: boolean;
   readonly trace?: ((line: string) => void) | undefined;
 }
 
@@ -81,7 +82,15 @@ export class World {
   readonly #orderedClients: (OrderedClient | OrderedConnection)[] = [];
   readonly #trace: ((line: string) => void) | undefined;
 
-  constructor({ seed, size, drift = 0, deliversStaleMessages = false, trace, ...settings }: WorldOptions) {
+  constructor({
+    seed,
+    size,
+    drift = 0,
+    deliversStaleMessages = false,
+    hidesRefusals = false,
+    trace,
+    ...settings
+  }: WorldOptions) {
     this.rng = new Rng(seed);
     this.ledger = new Ledger({ now: () => this.timeline.now, maxClockRate: 1 + drift });
     this.replyChecker = new ReplyChecker(this.ledger);
@@ -91,6 +100,7 @@ export class World {
       rng: this.rng.fork(),
       drift,
       deliversStaleMessages,
+      hidesRefusals,
       settings,
       onSend: (from, to, message) => this.#onSend(from, to, message),
       onArrival: (from, to, message) => this.#onArrival(from, to, message),

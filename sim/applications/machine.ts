@@ -11,6 +11,7 @@ export const NODE_FAULTS = [
   'node restart',
   'node pause',
   'partition',
+  'proxy outage',
   'slow link',
 ] as const;
 /** A large write of the workloads then takes longer than an election timeout. */
@@ -50,7 +51,7 @@ export class Machine {
     await this.#node?.close();
   }
 
-  /** Resolves when the fault has been repaired. A partition or a slow link is between it and `others`. */
+  /** Resolves when the fault has been repaired. A fault of the network is between it and `others`. */
   async suffer(fault: (typeof NODE_FAULTS)[number], durationMs: number, others: string[]): Promise<void> {
     const [run, node, { id }] = [this.#run, this.#node, this.options];
     if (node === undefined || this.isFaulty) return;
@@ -61,8 +62,16 @@ export class Machine {
     const throttle = (bitsPerSecond: number): void => {
       for (const other of others) network.throttle(id, other, bitsPerSecond);
     };
+    // In both directions, so that the peers take the running node for crashed.
+    const refuse = (): void => {
+      for (const other of others) {
+        network.refuse(id, other);
+        network.refuse(other, id);
+      }
+    };
     if (fault === 'slow link') throttle(SLOW_LINK_BITS_PER_SECOND);
     else if (fault === 'partition') network.partition([[id], others]);
+    else if (fault === 'proxy outage') refuse();
     else if (fault === 'node pause') node.host.pause();
     else if (fault === 'node restart') await node.close();
     else if (fault === 'node kill') node.kill();
@@ -73,7 +82,7 @@ export class Machine {
     }
     await run.sleep(durationMs);
     if (fault === 'slow link') throttle(Number.POSITIVE_INFINITY);
-    else if (fault === 'partition') network.heal();
+    else if (fault === 'partition' || fault === 'proxy outage') network.heal();
     else if (fault === 'node pause') node.host.resume();
     else await this.start();
     this.isFaulty = false;

@@ -212,6 +212,12 @@ export class CoreCluster {
     this.#processReady(id);
   }
 
+  /** Tells a node that a peer has crashed, which need not be true. */
+  suspect(id: string, peer: string): void {
+    this.core(id).failover?.suspect(peer);
+    this.#processReady(id);
+  }
+
   step(from: string, to: string, message: Message): void {
     this.core(to).step(from, message);
     this.#processReady(to);

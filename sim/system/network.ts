@@ -23,6 +23,8 @@ export interface Endpoint {
 interface Connection {
   readonly owner: Endpoint;
   readonly remote: Endpoint;
+  /** Whether the owner has dialled. */
+  readonly isOutbound: boolean;
 }
 
 function addressInfo(address: string, port: number): AddressInfo {
@@ -64,6 +66,13 @@ export class SimNetwork {
     this.path(from, to).cut(true);
   }
 
+  /** Resets the connections that one machine has dialled to another, and refuses new ones until `heal`. */
+  refuse(from: string, to: string): void {
+    this.path(from, to).isRefusing = true;
+    for (const socket of this.socketsOf(from, to))
+      if (this.#connections.get(socket)?.isOutbound) socket.reset();
+  }
+
   /** Cuts each machine off from those of the other groups. */
   partition(groups: readonly (readonly string[])[]): void {
     for (const group of groups) {
@@ -84,7 +93,7 @@ export class SimNetwork {
     this.path(other, name).bitsPerSecond = bitsPerSecond;
   }
 
-  /** Ends all cuts. Delays and bandwidth limits remain. */
+  /** Ends all cuts and refusals. Delays and bandwidth limits remain. */
   heal(): void {
     for (const path of this.#paths.values()) path.heal();
   }
@@ -120,7 +129,7 @@ export class SimNetwork {
     outbound.transmit(false, () => {
       if (socket.destroyed || from.loop.isStopped) return;
       const listener = this.listenerAt(ip, port);
-      if (listener?.owner.name !== remoteName) {
+      if (listener?.owner.name !== remoteName || outbound.isRefusing) {
         const error = socketError('connect', 'ECONNREFUSED', `${ip}:${port}`);
         Object.assign(error, { address: ip, port });
         inbound.transmit(false, () => from.loop.poll(() => socket.destroy(error)));
@@ -129,8 +138,8 @@ export class SimNetwork {
       const accepted = listener.accept();
       socket.attach(addressInfo(from.ip, this.freePort()), accepted, outbound);
       accepted.attach(addressInfo(ip, port), socket, inbound);
-      this.#track(socket, { owner: from, remote: listener.owner });
-      this.#track(accepted, { owner: listener.owner, remote: from });
+      this.#track(socket, { owner: from, remote: listener.owner, isOutbound: true });
+      this.#track(accepted, { owner: listener.owner, remote: from, isOutbound: false });
       inbound.transmit(false, () => from.loop.poll(() => socket.open()));
     });
   }

@@ -44,6 +44,34 @@ export class AddressRotation {
   }
 }
 
+/**
+ * Why a connection ended.
+ *
+ * - `refused`: nothing listens at the peer's address.
+ * - `unavailable`: the attempt failed as quickly, but says nothing about the peer. Its proxy may be down.
+ * - `rejected`: one side rejects the other.
+ */
+export type BreakCode = 'refused' | 'unavailable' | 'rejected' | 'lost';
+
+/** The response of an HTTP proxy that could not connect to the target. */
+const BAD_GATEWAY_STATUS = 502;
+
+class ProxyError extends Error {
+  readonly status: number | undefined;
+
+  constructor(status: number | undefined) {
+    super(`the proxy responded with status ${status}`);
+    this.status = status;
+  }
+}
+
+/** What an error of `connectToNode` says about the node. A proxy that refuses the connection itself says nothing. */
+export function breakCodeOf(error: NodeJS.ErrnoException, proxy: URL | undefined): BreakCode {
+  if (error instanceof ProxyError && error.status === BAD_GATEWAY_STATUS) return 'refused';
+  if (error.code !== 'ECONNREFUSED') return 'lost';
+  return proxy === undefined ? 'refused' : 'unavailable';
+}
+
 /** A socket, or a tunnel that is being opened. */
 export interface PendingConnection {
   destroy(error?: Error): unknown;
@@ -95,7 +123,7 @@ function openTunnel(
       return;
     }
     socket.destroy();
-    onError(new Error(`the proxy responded with status ${response.statusCode}`));
+    onError(new ProxyError(response.statusCode));
   });
   connectRequest.on('error', onError);
   connectRequest.end();

@@ -7,7 +7,7 @@ import type { Platform } from '../ports/platform.ts';
 import type { Frame } from '../ports/transport.ts';
 import type { NodeAddress } from '../wire/address.ts';
 import { PEER_CONNECT_TIMEOUT_MS } from '../wire/limits.ts';
-import { AddressRotation } from './dialling.ts';
+import { AddressRotation, type BreakCode } from './dialling.ts';
 import { controlHandshake, type Handshake } from './handshake.ts';
 import { Outbox, type WriteBatch } from './outbox.ts';
 import type { Dial, LinkEvents, PeerLink } from './peers.ts';
@@ -58,9 +58,6 @@ export interface OutgoingConnection {
   readonly isStuck?: boolean;
   destroy(): void;
 }
-
-/** Why a connection ended. `refused`: nothing listens at the address. `rejected`: one side rejects the other. */
-export type BreakCode = 'refused' | 'rejected' | 'lost';
 
 /** The callbacks of an outgoing connection. Events after `destroy` are ignored. */
 export interface OutgoingEvents<Encoded> {
@@ -287,8 +284,10 @@ class Link<Encoded> implements PeerLink {
     const isOptional = security.tls?.isOptional === true;
     this.#isPlaintext = isOptional && mayLackTls && !wasUp && !this.#isPlaintext;
     if (!wasUp && !this.#isPlaintext) addresses.advance();
-    this.#backoff.retryLater(code === 'refused' ? MAX_CONNECTION_REFUSED_BACKOFF_MS : MAX_BACKOFF_MS);
+    const isCheapToRetry = code === 'refused' || code === 'unavailable';
+    this.#backoff.retryLater(isCheapToRetry ? MAX_CONNECTION_REFUSED_BACKOFF_MS : MAX_BACKOFF_MS);
     if (hasLostMessages) this.#events.onDown(wasUp);
+    if (code === 'refused') this.#events.onRefused?.();
   }
 }
 

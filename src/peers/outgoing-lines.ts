@@ -6,7 +6,7 @@ import { describeTrustError } from '../net/tls.ts';
 import type { Clock, Timer } from '../ports/clock.ts';
 import type { Platform } from '../ports/platform.ts';
 import { PEER_RECEIPT_TIMEOUT_MS } from '../wire/limits.ts';
-import { connectToNode, type PendingConnection } from './dialling.ts';
+import { breakCodeOf, connectToNode, type PendingConnection } from './dialling.ts';
 import { type EncodedFrame, encodeFrame } from './frames.ts';
 import {
   type Connector,
@@ -64,8 +64,7 @@ class OutgoingLines implements OutgoingConnection {
         events.onBroken(error.message);
       });
     };
-    const onError = ({ message, code }: NodeJS.ErrnoException): void =>
-      events.onBroken(message, code === 'ECONNREFUSED' ? 'refused' : 'lost');
+    const onError = (error: Error): void => events.onBroken(error.message, breakCodeOf(error, proxy));
     this.#socketOrTunnel = connectToNode(
       peer.address,
       { network, lookup: addresses.lookup, proxy },

@@ -50,6 +50,8 @@ export interface LinkEvents {
   onUp(): void;
   /** If `wasUp` is false, the connection was never open, and nothing was sent. */
   onDown(wasUp: boolean): void;
+  /** An attempt to connect found that nothing listens at the peer's address. */
+  onRefused?(): void;
   /** The peer rejected the handshake. */
   onRejected?(error: Readonly<Record<string, unknown>>): void;
   /** The peer sent a reply on this connection instead of its own outbound one. Only gRPC does that. */
@@ -209,6 +211,10 @@ export class Peers<Message> implements Transport<Message> {
         this.#listener.onLinkUp(peer.id);
       },
       onDown: wasUp => this.#listener.onLinkDown(peer.id, wasUp),
+      onRefused: () => {
+        // While the peer's own connection is open, the refusal comes from something in front of it, such as a proxy.
+        if (!this.#inbound.has(peer.id)) this.#listener.onPeerSuspected?.(peer.id);
+      },
       onRejected: error => {
         if (error.removed === true) onRemoved?.();
         else if (error.retry !== true && typeof error.message === 'string')

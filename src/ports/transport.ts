@@ -18,6 +18,11 @@ export interface TransportListener<Message> {
    * connection never opened and nothing was sent.
    */
   onLinkDown(to: string, wasUp: boolean): void;
+  /**
+   * A node seems to have crashed: its connections in both directions are closed, and a new one was refused. Called
+   * again for each refusal. A proxy or a firewall can give the same signs for a node that is running.
+   */
+  onPeerSuspected?(id: string): void;
 }
 
 /** An encoded message: a header of plain fields, and lines that the transport carries unchanged. */

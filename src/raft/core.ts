@@ -46,6 +46,8 @@ export interface Chapters {
   readonly snapshots: SnapshotCore;
   /** Stage 8. */
   readonly membership: MembershipCore;
+  /** Stage 8. */
+  readonly failover: FailoverCore;
 }
 
 /** The complete Raft core as the host sees it. `withDefaultChapters` completes the core of an earlier stage. */
@@ -88,6 +90,11 @@ export interface MembershipCore {
   proposeChange(to: Configuration, force: boolean): void;
   /** Cancels the pending change, unless it has reached the log. */
   cancelChange(): void;
+}
+
+export interface FailoverCore {
+  /** Reports that a peer seems to have crashed. Ignored unless it is the leader, and harmless if it is wrong. */
+  suspect(peer: string): void;
 }
 
 /** Log compaction and snapshot transfer. `Snapshots` in stage 7 documents each method. */
@@ -153,6 +160,7 @@ export function withDefaultChapters(raft: LogCore & Partial<Chapters>): Core {
       proposeChange: to => void raft.propose([{ command: to, size: 64 * (state.peers.length + 2) }]),
       cancelChange: () => {},
     },
+    failover: { suspect: () => {} },
   };
   return Object.assign(raft, { ...chapters, ...raft });
 }

@@ -295,6 +295,14 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     this.#forwarding.onLinkDown(to, wasUp);
   }
 
+  /** If this node has lost most of its peers, a shared proxy is the likelier cause, and no election could succeed. */
+  onPeerSuspected(peer: string): void {
+    const { id, leader, quorum } = this.#state;
+    if (peer !== leader || !quorum.hasMajority(voter => voter === id || this.#transport.isUp(voter))) return;
+    this.core.failover.suspect(peer);
+    this.#scheduleReadyCycle();
+  }
+
   onDurable(mark: number): void {
     if (this.#isStopped) return;
     this.core.onDurable(mark);

@@ -67,7 +67,7 @@ export class Election {
     }
     this.#electionElapsed += 1;
     if (this.#electionElapsed < this.#electionTimeout && !this.#isSoleVoter) return;
-    if (this.#mayCampaign()) this.#campaign(true, false);
+    if (this.#mayCampaign()) this.requestPreVotes();
     // A node that cannot campaign must still stop redirecting clients to a silent leader.
     else this.#state.leader = null;
   }
@@ -156,7 +156,7 @@ export class Election {
     this.#state.hasQuorum = true;
   }
 
-  /** Gives up leadership, after losing the quorum (CheckQuorum, thesis §6.2) or being removed. */
+  /** Becomes a follower without a leader, for example after losing the quorum (CheckQuorum, thesis §6.2). */
   stepDown(): void {
     this.#becomeFollower(this.#state.term);
   }
@@ -165,6 +165,11 @@ export class Election {
     const { electionTicks } = this.#timing;
     this.#electionElapsed = 0;
     this.#electionTimeout = electionTicks + Math.floor(this.#random() * (electionTicks + 1));
+  }
+
+  /** Asks the voters whether this node could win. If so, it starts an election. */
+  requestPreVotes(): void {
+    this.#campaign(true, false);
   }
 
   /** Starts an election, or with `pre` only the PreVote phase. */

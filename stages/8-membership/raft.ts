@@ -6,9 +6,10 @@ import { Replication } from '../4-log-replication/replication.ts';
 import { Heartbeats } from '../5-heartbeats/heartbeats.ts';
 import { Election } from '../6-election/election.ts';
 import { Snapshots } from '../7-compaction/snapshots.ts';
+import { Failover } from './failover.ts';
 import { Membership } from './membership.ts';
 
-/** Raft, complete: a replicated log with an elected leader, snapshots, and membership changes. */
+/** Raft, complete: a replicated log with an elected leader, snapshots, membership changes, and fast failover. */
 export class Raft {
   readonly state: State;
   readonly #replication: Replication;
@@ -16,6 +17,7 @@ export class Raft {
   readonly election: Election;
   readonly snapshots: Snapshots;
   readonly membership: Membership;
+  readonly failover: Failover;
 
   constructor(initialState: InitialState, timing: Timing, random: () => number) {
     this.state = new State(initialState);
@@ -32,6 +34,7 @@ export class Raft {
       mayCampaign: () => this.membership.mayCampaign,
     });
     this.membership = new Membership(this.state, this.#replication, this.election, timing);
+    this.failover = new Failover(this.state, this.election, this.membership, timing);
   }
 
   #becomeLeader(): void {
@@ -46,6 +49,7 @@ export class Raft {
     this.heartbeats.recordActivity(from);
     this.membership.onMessage(message);
     if (this.snapshots.step(from, message)) return;
+    if (this.failover.step(from, message)) return;
     this.#replication.step(from, message);
     this.heartbeats.step(from, message);
     this.election.step(from, message);
@@ -56,6 +60,7 @@ export class Raft {
     if (!this.state.hasQuorum) this.election.stepDown();
     this.election.tick();
     this.membership.tick();
+    this.failover.tick();
   }
 
   propose(proposals: readonly Proposal[]): number {

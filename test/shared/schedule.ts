@@ -13,6 +13,8 @@ export interface Faults {
   readonly transfers: boolean;
   readonly changes?: boolean;
   readonly snapshots?: boolean;
+  /** Whether nodes are told that their leader has crashed, be it true or not. */
+  readonly suspicions?: boolean;
 }
 
 /** The number of schedules in a test. SCHEDULES=… changes it. */
@@ -180,10 +182,19 @@ class Schedule {
     else if (this.#faults.crashes) cluster.crash(id);
   }
 
+  #suspectLeaders(): void {
+    const { cluster } = this;
+    for (const id of cluster.ids.filter(node => cluster.isRunning(node))) {
+      const { leader } = cluster.core(id).state;
+      if (leader !== null && leader !== id && this.#random.chance(0.7)) cluster.suspect(id, leader);
+    }
+  }
+
   #disturbLinks(id: string, other: string): void {
     const { cluster } = this;
     const roll = this.#random.next();
-    if (roll < 0.2) cluster.cut(id, other);
+    if (this.#faults.suspicions === true && this.#random.chance(0.3)) this.#suspectLeaders();
+    else if (roll < 0.2) cluster.cut(id, other);
     else if (roll < 0.25) cluster.isolate(id);
     else if (roll < 0.5) cluster.heal();
     else if (!this.#faults.losses) return;

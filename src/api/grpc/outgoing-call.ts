@@ -10,6 +10,7 @@ import {
   setLogVerbosity,
   status,
 } from '@grpc/grpc-js';
+import type { BreakCode } from '../../peers/dialling.ts';
 import {
   type Connector,
   type Destination,
@@ -177,10 +178,14 @@ class OutgoingCall implements OutgoingConnection {
 
   #onError({ code, details, metadata }: ServiceError): void {
     const error = failureFromTrailers(details, name => metadata.get(name)[0]?.toString());
-    // gRPC has one code for every failure to connect.
-    const isRefused = code === status.UNAVAILABLE && !this.#isAccepted;
-    if (error === undefined) this.#events.onBroken(details, isRefused ? 'refused' : 'lost');
+    if (error === undefined) this.#events.onBroken(details, this.#breakCodeOf(code, details));
     else this.#events.onRejected({ reason: error.message, error: { ...error } });
+  }
+
+  /** gRPC has one status for every failure to connect, and passes on the system's error code only in its details. */
+  #breakCodeOf(code: status, details: string): BreakCode {
+    if (code !== status.UNAVAILABLE || this.#isAccepted) return 'lost';
+    return this.#proxy === undefined && details.includes('ECONNREFUSED') ? 'refused' : 'unavailable';
   }
 
   destroy(): void {
