@@ -9,16 +9,9 @@ import { isNonNegativeInteger } from '../raft/log.ts';
 import { outvotedMessage } from '../raft/safety-errors.ts';
 import { type LevelHold, MAX_FEATURE_LEVEL, parseLevelHold } from '../state/command-levels.ts';
 import type { NodeAddress } from '../wire/address.ts';
-import { parseJson } from '../wire/json.ts';
+import { parseJson, isObject } from '../wire/json.ts';
 import { DataDirectoryError, errorCodeOf, throwCorruption } from './disk-errors.ts';
-import {
-  chownRecursive,
-  FILE_MODE,
-  type FileSystem,
-  type Owner,
-  retryBlocking,
-  syncDirectory,
-} from './file-system.ts';
+import { chownRecursive, FILE_MODE, type FileSystem, type Owner, retryBlocking, syncDirectory, ifExists, withFile, writeFileAtomically } from './file-system.ts';
 import { encodeRecord, RecordReader } from './record.ts';
 
 /** The content of `node.json`: the node and the cluster that a data directory belongs to. */
@@ -95,21 +88,11 @@ export class DataDirectory {
 
   /** Reads `node.json`; undefined when there is none. Throws when it is corrupt or a later version wrote it. */
   readIdentity(): DirectoryIdentity | undefined {
-    let fd: number;
-    try {
-      fd = this.#files.open(this.node, 'r');
-    } catch (error) {
-      if (errorCodeOf(error) !== 'ENOENT') throw error;
-      return undefined;
-    }
-    try {
-      return this.#parseIdentity(new RecordReader(this.#files, fd, 0, 4_096));
-    } finally {
-      this.#files.close(fd);
-    }
-  }
+    const parse = (fd: number) => this.#parseIdentity(new RecordReader(this.#files, fd, 0, 4_096));
+return ifExists(() => withFile(this.#files, this.node, 'r', parse));
+}
 
-  /** A torn record in `node.json` is corruption, since the file is always replaced by an atomic rename. */
+/** A torn record in `node.json` is corruption, since the file is always replaced by an atomic rename. */
   #parseIdentity(reader: RecordReader): DirectoryIdentity {
     if (!reader.next() || !reader.isValid) throwCorruption(this.node, 0, 'it is not one valid record');
     const content = (parseJson(reader.json) ?? {}) as Record<string, unknown>;
@@ -175,22 +158,8 @@ export class DataDirectory {
   /** Atomically replaces `node.json`. A directory without this file counts as new. */
   writeIdentity(identity: DirectoryIdentity): void {
     const { level: format = 1, ...fields } = identity;
-    const temporary = `${this.node}.tmp`;
-    const fd = this.#files.open(temporary, 'w', FILE_MODE);
-    try {
-      const bytes = Buffer.from(`${encodeRecord({ format, ...fields })}\n`);
-      const written = this.#files.write(fd, bytes, 0, bytes.length, 0);
-      if (written < bytes.length) {
-        const message = `${temporary}: only ${written} bytes could be written`;
-        throw Object.assign(new Error(message), { code: 'ENOSPC' });
-      }
-      this.#files.fsyncNow(fd);
-    } finally {
-      this.#files.close(fd);
-    }
-    this.#files.rename(temporary, this.node);
-    this.syncDirectory(this.path);
-    this.#identity = identity;
+    writeFileAtomically(this.#files, this.node, [`${encodeRecord({ format, ...fields })}\n`]);
+this.#identity = identity;
   }
 
   /** The durable content of `node.json`, which must exist. It is cached, so the caller must hold the lock. */
@@ -239,12 +208,8 @@ export class DataDirectory {
   create(firstSegment: string): void {
     this.#files.makeDirectory(this.log);
     this.#files.makeDirectory(this.snapshots);
-    for (const path of [this.vote, firstSegment]) {
-      const fd = this.#files.open(path, 'a', FILE_MODE);
-      this.#files.fsyncNow(fd);
-      this.#files.close(fd);
-    }
-    this.syncDirectory(this.log);
+    for (const path of [this.vote, firstSegment]) withFile(this.#files, path, 'a', fd => this.#files.fsyncNow(fd));
+this.syncDirectory(this.log);
     // Sync these directory entries before writing `node.json`, whose presence implies that the other files exist.
     this.syncDirectory(this.path);
     this.syncDirectory(dirname(this.path));
@@ -252,8 +217,7 @@ export class DataDirectory {
 }
 
 function isStringRecord(value: unknown): value is Readonly<Record<string, string>> {
-  if (typeof value !== 'object' || value === null || Array.isArray(value)) return false;
-  return Object.values(value).every(id => typeof id === 'string');
+  return isObject(value) && Object.values(value).every(id => typeof id === 'string');
 }
 
 /** Derives a cluster id from the founding nodes. Every node gets the same id, regardless of the list's order. */

@@ -134,24 +134,44 @@ function remove(path: string): boolean {
   }
 }
 
-/** Lists a directory; empty if it does not exist. */
-export function listIfExists(files: FileSystem, directory: string): string[] {
+/** Runs a system call. Undefined if its file does not exist. */
+export function ifExists<T>(call: () => T): T | undefined {
   try {
-    return files.list(directory);
+    return call();
   } catch (error) {
-    if (errorCodeOf(error) !== 'ENOENT') throw error;
-    return [];
+    if (errorCodeOf(error) === 'ENOENT') return undefined;
+    throw error;
   }
+}
+
+/** Opens a file for the duration of `use`. */
+export function withFile<T>(files: FileSystem, path: string, flags: string, use: (fd: number) => T): T {
+  const fd = files.open(path, flags, FILE_MODE);
+  try {
+    return use(fd);
+  } finally {
+    files.close(fd);
+  }
+}
+
+/** Replaces a file atomically and durably, blocking until that is done. */
+export function writeFileAtomically(files: FileSystem, path: string, chunks: Iterable<string | Buffer>): void {
+  const temporary = `${path}.tmp`;
+  withFile(files, temporary, 'w', fd => {
+    const file = new AppendFile(files, temporary, fd, 0);
+    for (const chunk of chunks) {
+      if (file.append(chunk)) continue;
+      throw Object.assign(new Error(`${path}: the disk is full`), { code: 'ENOSPC', syscall: 'write', path });
+    }
+    files.fsyncNow(fd);
+  });
+  files.rename(temporary, path);
+  syncDirectory(files, dirname(path));
 }
 
 /** Removes a file, if it is still there. Returns false if another program has it open, as `remove` does. */
 export function removeIfExists(files: FileSystem, path: string): boolean {
-  try {
-    return files.remove(path);
-  } catch (error) {
-    if (errorCodeOf(error) === 'ENOENT') return true;
-    throw error;
-  }
+  return ifExists(() => files.remove(path)) ?? true;
 }
 
 /** Closes unlinked files one at a time, leaving the rest of the thread pool for syncs. */

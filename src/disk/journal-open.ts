@@ -8,13 +8,7 @@ import { Store } from '../state/store.ts';
 import { describeSystemError } from '../wire/errors.ts';
 import { DataDirectory, type DirectoryLock, lockDirectory, RESTORE_STAGING_DIR } from './data-directory.ts';
 import { DataDirectoryError, errorCodeOf, isNoSpace, throwCorruption } from './disk-errors.ts';
-import {
-  AppendFile,
-  DIRECTORY_OPEN_FLAGS,
-  type FileSystem,
-  REAL_FILE_SYSTEM,
-  SpareDescriptor,
-} from './file-system.ts';
+import { AppendFile, DIRECTORY_OPEN_FLAGS, type FileSystem, REAL_FILE_SYSTEM, SpareDescriptor, ifExists, withFile } from './file-system.ts';
 import { newInstanceId } from './instance-id.ts';
 import { Journal, VoteFile } from './journal.ts';
 import { encodeResetRecord } from './record.ts';
@@ -191,21 +185,11 @@ class JournalOpener {
 
   /** Whether a file is empty or does not exist. */
   #isEmpty(path: string): boolean {
-    let fd: number;
-    try {
-      fd = this.#files.open(path, 'r');
-    } catch (error) {
-      if (errorCodeOf(error) !== 'ENOENT') throw error;
-      return true;
-    }
-    try {
-      return this.#files.read(fd, Buffer.alloc(1), 0, 1, 0) === 0;
-    } finally {
-      this.#files.close(fd);
-    }
-  }
+    const readByte = (fd: number) => this.#files.read(fd, Buffer.alloc(1), 0, 1, 0);
+return ifExists(() => withFile(this.#files, path, 'r', readByte)) !== 1;
+}
 
-  #createJournal(startupState: StartupState, release: () => void): Journal {
+#createJournal(startupState: StartupState, release: () => void): Journal {
     const files = this.#files;
     const directory = this.#directory;
     const { replay, vote } = startupState;

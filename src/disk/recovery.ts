@@ -3,9 +3,9 @@ import type { Entry, Position } from '../raft/log.ts';
 import { describeUnknownCommand, MAX_FEATURE_LEVEL, requiredFeatureLevel } from '../state/command-levels.ts';
 import { parseJson } from '../wire/json.ts';
 import type { DataDirectory } from './data-directory.ts';
-import { DataDirectoryError, errorCodeOf, throwCorruption } from './disk-errors.ts';
+import { DataDirectoryError, throwCorruption } from './disk-errors.ts';
 import { EncodedEntry } from './encoded-entry.ts';
-import type { FileSystem } from './file-system.ts';
+import { type FileSystem, ifExists, withFile } from './file-system.ts';
 import { readVoteFile, type SavedVote } from './journal.ts';
 import { commitFromRecord, entryFromRecord, RecordReader, readRecords, resetFromRecord } from './record.ts';
 import { LogIndex, listSegments, type Segment, segmentPath } from './segmented-log.ts';
@@ -54,21 +54,11 @@ export function readStartupState(
 
 /** Reads the last vote. Throws if the file is missing or corrupt, or if its term is below `lastTerm`. */
 export function readVote(files: FileSystem, { vote: path }: DataDirectory, lastTerm: number): SavedVote {
-  let fd: number;
-  try {
-    fd = files.open(path, 'r');
-  } catch (error) {
-    if (errorCodeOf(error) !== 'ENOENT') throw error;
-    throwCorruption(path, 0, 'the file is missing, and with it the vote of this node');
-  }
-  try {
-    const vote = readVoteFile(files, path, fd);
-    if (lastTerm <= vote.last.term) return vote;
-    const message = `the log has an entry of term ${lastTerm}, but the last vote is of term ${vote.last.term}`;
-    throwCorruption(path, vote.end, message);
-  } finally {
-    files.close(fd);
-  }
+  const vote = ifExists(() => withFile(files, path, 'r', fd => readVoteFile(files, path, fd)));
+if (vote === undefined) throwCorruption(path, 0, 'the file is missing, and with it the vote of this node');
+if (lastTerm <= vote.last.term) return vote;
+const message = `the log has an entry of term ${lastTerm}, but the last vote is of term ${vote.last.term}`;
+throwCorruption(path, vote.end, message);
 }
 
 /**
@@ -282,8 +272,7 @@ export class LogReplay {
   }
 
   #readSegment(first: number, path: string, isLast: boolean): void {
-    const fd = this.#files.open(path, 'r');
-    try {
+    withFile(this.#files, path, 'r', fd => {
       const end = this.#until?.path === path ? this.#until.offset : undefined;
       const reader = new RecordReader(this.#files, fd, 0, undefined, end);
       const bytes = readRecords(reader, path, () => this.#readRecord(reader, first, path));
@@ -293,9 +282,7 @@ export class LogReplay {
         throwCorruption(path, bytes, 'its last record is truncated, although another segment follows');
       this.isTorn = trailingBytes > 0;
       this.segments.push({ first, path, bytes });
-    } finally {
-      this.#files.close(fd);
-    }
+    });
   }
 
   #readRecord(reader: RecordReader, segment: number, path: string): void {

@@ -10,7 +10,7 @@ import type { NodeAddress } from '../wire/address.ts';
 import { loadBackup } from './backup-file.ts';
 import { DataDirectory, deriveClusterId, lockDirectory, RESTORE_STAGING_DIR } from './data-directory.ts';
 import { DataDirectoryError } from './disk-errors.ts';
-import { AppendFile, chownRecursive, FILE_MODE, REAL_FILE_SYSTEM, syncDirectory } from './file-system.ts';
+import { chownRecursive, REAL_FILE_SYSTEM, writeFileAtomically } from './file-system.ts';
 import { encodeRecord } from './record.ts';
 import { segmentPath } from './segmented-log.ts';
 import { snapshotPath } from './snapshot-files.ts';
@@ -137,29 +137,12 @@ function findExistingAncestor(data: string): { ancestor: string; firstMissing: s
 export function seedDirectory(directory: DataDirectory, header: SnapshotHeader, state: Store): void {
   REAL_FILE_SYSTEM.makeDirectory(directory.snapshots);
   const source = new SnapshotSource(header, serializeStore(state, true));
-  writeFile(snapshotPath(directory.snapshots, header), () =>
-    source.readBytes(bytes => bytes >= WRITE_BLOCK_BYTES),
-  );
-  const vote = [`${encodeRecord({ term: header.term, vote: null })}\n`];
-  writeFile(directory.vote, () => vote.pop() ?? '');
-  directory.create(segmentPath(directory.log, header.index + 1));
+  writeFileAtomically(REAL_FILE_SYSTEM, snapshotPath(directory.snapshots, header), blocksOf(source));
+writeFileAtomically(REAL_FILE_SYSTEM, directory.vote, [`${encodeRecord({ term: header.term, vote: null })}\n`]);
+directory.create(segmentPath(directory.log, header.index + 1));
 }
 
-/** Writes a file atomically, from the chunks that `nextChunk` returns until one is empty. */
-function writeFile(path: string, nextChunk: () => string | Buffer): void {
-  const temporary = `${path}.tmp`;
-  const fd = REAL_FILE_SYSTEM.open(temporary, 'w', FILE_MODE);
-  try {
-    const file = new AppendFile(REAL_FILE_SYSTEM, temporary, fd, 0);
-    for (let chunk = nextChunk(); chunk.length > 0; chunk = nextChunk()) {
-      if (file.append(chunk)) continue;
-      const message = `${path}: the disk is full; free some space, and run this again`;
-      throw new DataDirectoryError('unusable', message, path);
-    }
-    REAL_FILE_SYSTEM.fsyncNow(fd);
-  } finally {
-    REAL_FILE_SYSTEM.close(fd);
-  }
-  REAL_FILE_SYSTEM.rename(temporary, path);
-  syncDirectory(REAL_FILE_SYSTEM, dirname(path));
+function* blocksOf(source: SnapshotSource): Generator<Buffer> {
+  while (source.hash === undefined) yield source.readBytes(bytes => bytes >= WRITE_BLOCK_BYTES);
 }
+

@@ -3,7 +3,7 @@ import { type Configuration, isConfiguration, NO_CONFIGURATION } from '../raft/c
 import { parseJson } from '../wire/json.ts';
 import type { DataDirectory } from './data-directory.ts';
 import { DataDirectoryError } from './disk-errors.ts';
-import type { FileSystem } from './file-system.ts';
+import { type FileSystem, withFile } from './file-system.ts';
 import { commitFromRecord, entryFromRecord, RecordReader } from './record.ts';
 import { type LogLocation, type RecoveredLog, readVote, recoverLog } from './recovery.ts';
 import { listSegments } from './segmented-log.ts';
@@ -74,8 +74,7 @@ function scanAfterCorruption(files: FileSystem, { log }: DataDirectory, { path, 
   const highest = { last: 0, term: 0, commit: 0 };
   for (const segment of listSegments(files, log)) {
     if (segment.path < path) continue;
-    const fd = files.open(segment.path, 'r');
-    try {
+    withFile(files, segment.path, 'r', fd => {
       const reader = new RecordReader(files, fd, segment.path === path ? offset : 0);
       while (reader.next()) {
         if (!reader.isValid) continue;
@@ -85,9 +84,7 @@ function scanAfterCorruption(files: FileSystem, { log }: DataDirectory, { path, 
         highest.term = Math.max(highest.term, term);
         highest.commit = Math.max(highest.commit, commitFromRecord(content) ?? 0);
       }
-    } finally {
-      files.close(fd);
-    }
+    });
   }
   return highest;
 }

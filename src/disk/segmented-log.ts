@@ -5,14 +5,7 @@ import { BrokenInvariantError } from '../raft/invariant-error.ts';
 import type { Entry, Position } from '../raft/log.ts';
 import { parseJson } from '../wire/json.ts';
 import { isNoSpace, throwCorruption } from './disk-errors.ts';
-import {
-  AppendFile,
-  type DoneCallback,
-  FILE_MODE,
-  type FileSystem,
-  listIfExists,
-  type SpareDescriptor,
-} from './file-system.ts';
+import { AppendFile, type DoneCallback, FILE_MODE, type FileSystem, type SpareDescriptor, ifExists } from './file-system.ts';
 import {
   encodeEntries,
   encodeEntryLine,
@@ -44,7 +37,7 @@ export function segmentPath(directory: string, first: number): string {
 
 /** The first index and the path of every segment in a directory, in order. Files with other names are ignored. */
 export function listSegments(files: FileSystem, directory: string): Omit<Segment, 'bytes'>[] {
-  return listIfExists(files, directory)
+  return (ifExists(() => files.list(directory)) ?? [])
     .flatMap(name => {
       const digits = SEGMENT_NAME_PATTERN.exec(name)?.[1];
       return digits?.length === SEGMENT_NAME_DIGITS

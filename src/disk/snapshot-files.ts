@@ -12,15 +12,7 @@ import { ImageSizer } from '../state/image.ts';
 import type { Store } from '../state/store.ts';
 import type { Work } from '../state/work.ts';
 import { isNoSpace } from './disk-errors.ts';
-import {
-  AppendFile,
-  DIRECTORY_OPEN_FLAGS,
-  FILE_MODE,
-  type FileSystem,
-  listIfExists,
-  removeIfExists,
-  type SpareDescriptor,
-} from './file-system.ts';
+import { AppendFile, DIRECTORY_OPEN_FLAGS, FILE_MODE, type FileSystem, removeIfExists, type SpareDescriptor, ifExists } from './file-system.ts';
 import { RecordReader } from './record.ts';
 import { loadInSteps, SnapshotReader, SnapshotSource } from './snapshot-format.ts';
 
@@ -106,12 +98,12 @@ export class SnapshotFiles implements SnapshotStorage<Store> {
       this.#options.spare.close(file.fd);
       this.#onOperationDone();
       if (error !== null) this.#options.fatal(error);
-      else if (result === 'whole' && source.hash !== undefined && !this.#isClosed) {
+      else if (result === 'complete' && source.hash !== undefined && !this.#isClosed) {
         const snapshotInfo = { index: header.index, term: header.term, bytes: file.size, hash: source.hash };
         this.#rename(file.path, snapshotInfo, () => done(snapshotInfo));
       } else {
         removeIfExists(files, file.path);
-        if (result === 'no room')
+        if (result === 'disk-full')
           warn(`no space on disk for a snapshot of entry ${header.index}; the log keeps growing`);
         done(undefined);
       }
@@ -299,8 +291,8 @@ const LINES_PER_DEADLINE_CHECK = 16;
 /** Sync after this many bytes, so that a log fsync never waits behind a large amount of unsynced snapshot data. */
 const SYNC_INTERVAL_BYTES = 2_097_152;
 
-/** The outcome of writing a snapshot. `whole` means that it is complete and durable. */
-type WriteStatus = 'whole' | 'no room' | 'cancelled';
+/** The outcome of writing a snapshot. A `complete` one is also durable. */
+type WriteStatus = 'complete' | 'disk-full' | 'cancelled';
 
 /** Writes a snapshot to its file in short slices, and syncs it. */
 class SnapshotWriter {
@@ -339,8 +331,8 @@ class SnapshotWriter {
     const isServing = this.#isServing();
     try {
       const isAllWritten = this.#writeSlice(startedAt + (isServing ? SLICE_UNDER_LOAD_MS : TIME_SLICE_MS));
-      if (isAllWritten === undefined) this.#done(null, 'no room');
-      else if (isAllWritten) this.#sync(() => this.#done(null, 'whole'));
+      if (isAllWritten === undefined) this.#done(null, 'disk-full');
+      else if (isAllWritten) this.#sync(() => this.#done(null, 'complete'));
       else if (this.#file.size - this.#file.durableBytes >= SYNC_INTERVAL_BYTES)
         this.#sync(() => this.#runSlice());
       // Continue from a timer, so that pending I/O and this event-loop iteration's replies are handled first.
@@ -454,7 +446,7 @@ export function listSnapshots(
   files: FileSystem,
   directory: string,
 ): { readonly snapshots: readonly NamedSnapshot[]; readonly unfinished: readonly string[] } {
-  const names = listIfExists(files, directory);
+  const names = ifExists(() => files.list(directory)) ?? [];
   const snapshots = names.flatMap(name => {
     const [, index, term] = SNAPSHOT_NAME_PATTERN.exec(name) ?? [];
     if (index === undefined || term === undefined) return [];

@@ -8,7 +8,7 @@ import type { Store } from '../state/store.ts';
 import { runToCompletion, type Work } from '../state/work.ts';
 import { LONG_STRING_LENGTH, parseJson, stringifyLong } from '../wire/json.ts';
 import { DataDirectoryError } from './disk-errors.ts';
-import type { FileSystem } from './file-system.ts';
+import { type FileSystem, withFile } from './file-system.ts';
 import { CorruptLineError, decodeRecords, RecordReader } from './record.ts';
 import { RecordBuffer } from './record-buffer.ts';
 
@@ -177,7 +177,7 @@ function isFooter(record: unknown): record is SnapshotFooter {
 }
 
 /** Throws if the record is not a valid header. */
-export function parseSnapshotHeader(content: unknown): SnapshotHeader {
+function parseSnapshotHeader(content: unknown): SnapshotHeader {
   const { format, index, term, configuration, base } = (content ?? {}) as Record<string, unknown>;
   if (typeof format === 'number' && format > MAX_FEATURE_LEVEL) {
     throw new FutureFormatError(
@@ -217,13 +217,10 @@ export type SnapshotLoadResult =
  * `maxStoreBytes`, see `ImageReader`.
  */
 export function loadSnapshot(files: FileSystem, path: string, maxStoreBytes?: number): SnapshotLoadResult {
-  const fd = files.open(path, 'r');
-  try {
+  return withFile(files, path, 'r', fd => {
     const file = runToCompletion(loadInSteps(files, fd, path, false, maxStoreBytes));
     return 'loaded' in file ? file : runToCompletion(loadInSteps(files, fd, path, true, maxStoreBytes));
-  } finally {
-    files.close(fd);
-  }
+  });
 }
 
 /** With `isExact`, every line's checksum is verified, so that a fault names the corrupt line. */
