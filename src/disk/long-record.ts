@@ -1,4 +1,4 @@
-import { LONG_STRING_LENGTH, stringifyLong } from '../wire/json.ts';
+import { LONG_STRING_LENGTH } from '../wire/json.ts';
 
 /**
  * Records with long strings are passed as buffers from the leader's log to the followers' disks. As JavaScript strings,
@@ -8,24 +8,6 @@ import { LONG_STRING_LENGTH, stringifyLong } from '../wire/json.ts';
 const QUOTE = 0x22;
 const BACKSLASH = 0x5c;
 const COLON = 0x3a;
-const NEWLINE = 0x0a;
-/** The maximum UTF-8 bytes per UTF-16 code unit. */
-const MAX_BYTES_PER_CODE_UNIT = 3;
-/** The largest scratch buffer that is kept for reuse. Larger records are rare. */
-const MAX_SCRATCH_BYTES = 2_097_152;
-
-let scratch = Buffer.alloc(0);
-
-/** Encodes a value as JSON and a newline, after `prefixBytes` bytes that the caller fills in. */
-export function encodeLong(content: unknown, prefixBytes: number): Buffer {
-  const json = stringifyLong(content) ?? '';
-  const maxBytes = prefixBytes + json.length * MAX_BYTES_PER_CODE_UNIT + 1;
-  const buffer = scratch.length < maxBytes ? Buffer.allocUnsafeSlow(maxBytes) : scratch;
-  if (maxBytes <= MAX_SCRATCH_BYTES) scratch = buffer;
-  const end = prefixBytes + buffer.write(json, prefixBytes, 'utf8');
-  buffer[end] = NEWLINE;
-  return Buffer.from(buffer.subarray(0, end + 1));
-}
 
 /**
  * Parses ASCII JSON that a node wrote and whose checksum is valid. Long strings without escapes are copied directly,

@@ -1,9 +1,9 @@
-import { PREFIX_LENGTH, writeChecksum } from './record.ts';
+import { PREFIX_LENGTH, writeChecksum } from './checksum.ts';
 
 const NEWLINE = 0x0a;
 const MAX_BYTES_PER_CODE_UNIT = 3;
 /** A larger buffer, which only a long record needs, is not reused. */
-const MAX_RETAINED_BYTES = 1_048_576;
+const MAX_RETAINED_BYTES = 2_097_152;
 
 /**
  * Collects records as bytes. Each is converted to UTF-8 once, whereas a string is converted again for each checksum and
