@@ -1,4 +1,6 @@
 import { rejectRequest } from '../wire/errors.ts';
+import { isUtf8 } from 'node:buffer';
+import { lineAt } from '../text/json-fault.ts';
 
 /** The encodings that start with a byte-order mark. Editors and PowerShell on Windows write them. */
 const BYTE_ORDER_MARKS: readonly (readonly [encoding: string, ...mark: readonly number[]])[] = [
@@ -46,7 +48,7 @@ export async function* decodeText(input: AsyncIterable<Uint8Array>, name: string
     const text = decodeChunk(undecoded.subarray(0, end), encoding, name, line);
     undecoded = undecoded.subarray(end);
     if (text === '') continue;
-    line += countNewlines(text);
+    line += lineAt(text, text.length) - 1;
     yield text;
   }
   if (undecoded.length === 0) return;
@@ -95,7 +97,7 @@ function detectEncoding(bytes: Uint8Array, name: string): EncodedText {
 /** Decodes a chunk of whole characters. The line number is used in error messages. */
 function decodeChunk(bytes: Uint8Array, encoding: string, name: string, line: number): string {
   try {
-    return decode(bytes, encoding);
+    return new TextDecoder(encoding, { fatal: true, ignoreBOM: true }).decode(bytes);
   } catch {
     if (encoding !== 'utf-8') rejectEncoding(name, 'invalid UTF-16');
     return rejectInvalidUtf8(bytes, name, line);
@@ -127,23 +129,13 @@ function incompleteCharacterBytes(bytes: Uint8Array, encoding: string): number {
   return 0;
 }
 
-function countNewlines(text: string): number {
-  let lines = 0;
-  for (let index = text.indexOf('\n'); index !== -1; index = text.indexOf('\n', index + 1)) lines += 1;
-  return lines;
-}
-
 function findBom(bytes: Uint8Array): (typeof BYTE_ORDER_MARKS)[number] | undefined {
   return BYTE_ORDER_MARKS.find(([, ...bom]) => bom.every((byte, index) => bytes[index] === byte));
 }
 
-function decode(bytes: Uint8Array, encoding: string): string {
-  return new TextDecoder(encoding, { fatal: true, ignoreBOM: true }).decode(bytes);
-}
-
 /** Detects Latin text in UTF-16 by its NUL in every second byte. It would otherwise pass as valid UTF-8. */
 function isUtf16WithoutBom(bytes: Uint8Array): boolean {
-  const sample = bytes.subarray(0, SAMPLE_BYTES - (SAMPLE_BYTES % 2));
+  const sample = bytes.subarray(0, SAMPLE_BYTES);
   if (sample.length < 4 || bytes.length % 2 !== 0) return false;
   const isZeroAt = (parity: number) => sample.every((byte, index) => (byte === 0) === (index % 2 === parity));
   return isZeroAt(0) || isZeroAt(1);
@@ -159,17 +151,9 @@ function rejectInvalidUtf8(bytes: Uint8Array, name: string, firstLine: number): 
   for (let from = 0; from < bytes.length; line += 1) {
     const end = bytes.indexOf(0x0a, from);
     const to = end === -1 ? bytes.length : end + 1;
-    if (!isValidUtf8(bytes.subarray(from, to))) break;
+    if (!isUtf8(bytes.subarray(from, to))) break;
     from = to;
   }
   rejectRequest('BAD_REQUEST', `${name}, line ${line}, has bytes that are not UTF-8; save the file as UTF-8`);
 }
 
-function isValidUtf8(bytes: Uint8Array): boolean {
-  try {
-    decode(bytes, 'utf-8');
-    return true;
-  } catch {
-    return false;
-  }
-}

@@ -47,7 +47,7 @@ export class Security {
   }
 
   get notices(): readonly Notice[] {
-    return [...(this.tls?.notices ?? []), ...(this.secret?.notices ?? [])];
+    return [...(this.tls?.notices ?? []), ...(this.secret?.files.notices ?? [])];
   }
 
   identityOf(socket: Socket): Identity {
@@ -63,7 +63,7 @@ export class Security {
   /** Called periodically, to reload the files that have changed. */
   sweep(now: number): void {
     this.tls?.sweep(now);
-    this.secret?.sweep(now);
+    this.secret?.files.sweep(now);
   }
 }
 
@@ -81,23 +81,17 @@ export interface SignedStatement {
  * the first is used for signing, and all are accepted for verification.
  */
 class ClusterSecret {
-  readonly #files: CredentialFiles;
+  readonly files: CredentialFiles;
   #secrets: readonly string[] = [];
 
   /** Throws BAD_REQUEST when the file cannot be used. */
   constructor(node: string, path: string) {
-    this.#files = new CredentialFiles(node, [path], files => {
+    this.files = new CredentialFiles(node, [path], files => {
       this.#secrets = files.flatMap(parseSecretFile);
     });
   }
 
-  get notices(): readonly Notice[] {
-    return this.#files.notices;
-  }
-
-  sweep(now: number): void {
-    this.#files.sweep(now);
-  }
+  
 
   sign(content: object): SignedStatement {
     const statement = JSON.stringify(content);

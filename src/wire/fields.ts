@@ -95,14 +95,17 @@ function checkKey(input: unknown, name: string, type: string, limit: number, sta
   return input;
 }
 
+/** A field whose input is used as it is, if it passes a test. */
+function fieldOf<T>(type: string, isValid: (input: unknown) => boolean): Field<T> {
+  return { type, check: (input, name) => (isValid(input) ? (input as T) : rejectFieldType(name, type, input)) };
+}
+
+function textField(type: string, isValid: (text: string) => boolean): Field<string> {
+  return fieldOf(type, input => typeof input === 'string' && isValid(input));
+}
+
 export function integer(type: string, min: number, max: number): Field<number> {
-  return {
-    type,
-    check: (input, name) => {
-      const isInRange = Number.isSafeInteger(input) && (input as number) >= min && (input as number) <= max;
-      return isInRange ? (input as number) : rejectFieldType(name, type, input);
-    },
-  };
+  return fieldOf(type, input => Number.isSafeInteger(input) && Number(input) >= min && Number(input) <= max);
 }
 
 export const key: Field<string> = {
@@ -131,11 +134,7 @@ export const rangeStart: Field<string> = {
 
 export function oneOf<const Choice extends string>(...choices: readonly Choice[]): Field<Choice> {
   const type = choices.map(choice => `"${choice}"`).join(' or ');
-  return {
-    type,
-    check: (input, name) =>
-      choices.includes(input as Choice) ? (input as Choice) : rejectFieldType(name, type, input),
-  };
+return fieldOf(type, input => choices.includes(input as Choice));
 }
 
 /** A prefix of keys. The empty one is a prefix of all keys. */
@@ -177,13 +176,7 @@ export function isLargeValue(text: string): boolean {
 }
 
 /** The name of a user or a role, restricted to characters that are safe in certificates and URLs. */
-export const accountName: Field<string> = {
-  type: `a name (1 to ${LIMITS.name} letters, digits, ".", "_", "@" or "-", the first a letter or digit)`,
-  check: (input, name) =>
-    typeof input === 'string' && input.length <= LIMITS.name && /^[A-Za-z0-9][\w.@-]*$/.test(input)
-      ? input
-      : rejectFieldType(name, accountName.type, input),
-};
+export const accountName = textField(`a name (1 to ${LIMITS.name} letters, digits, ".", "_", "@" or "-", the first a letter or digit)`, text => text.length <= LIMITS.name && /^[A-Za-z0-9][\w.@-]*$/.test(text));
 
 export function checkLength(list: readonly unknown[], field: string, limit: number, noun: string): void {
   if (list.length > limit)
@@ -272,10 +265,7 @@ export const passwordHash: Field<string> = {
   },
 };
 
-export const flag: Field<boolean> = {
-  type: 'true or false',
-  check: (input, name) => (typeof input === 'boolean' ? input : rejectFieldType(name, flag.type, input)),
-};
+export const flag = fieldOf<boolean>('true or false', input => typeof input === 'boolean');
 
 export const positive = integer('a positive integer', 1, LIMITS.integer);
 /**
@@ -308,15 +298,8 @@ export function parseLeaseId(digits: string): LeaseId | undefined {
   return Number.isSafeInteger(number) ? number : digits;
 }
 
-export const leaseId: Field<LeaseId> = {
-  type: 'a non-zero 64-bit integer (beyond ±(2^53-1) a decimal string)',
-  check: (input, name) => {
-    const isNumber = typeof input === 'number' && input !== 0 && Number.isSafeInteger(input);
-    // Accept only the canonical form of a lease id, so that ids can be compared with `===`.
-    if (isNumber || (typeof input === 'string' && parseLeaseId(input) === input)) return input;
-    return rejectFieldType(name, leaseId.type, input);
-  },
-};
+/** Accepts only the canonical form, so that ids can be compared with `===`. */
+export const leaseId = fieldOf<LeaseId>('a non-zero 64-bit integer (beyond ±(2^53-1) a decimal string)', input => typeof input === 'string' ? parseLeaseId(input) === input : input !== 0 && Number.isSafeInteger(input));
 
 export const leaseIds = listOf(leaseId, 'a list of lease ids', MAX_LEASES_PER_RENEW);
 
@@ -338,30 +321,14 @@ export const leaseSeconds = integer(
 );
 export const pageSize = integer(`an integer from 1 to ${LIMITS.list}`, 1, LIMITS.list);
 
-export const time: Field<string> = {
-  type: 'a timestamp with a time zone, such as 2026-12-22T18:00:00Z',
-  check: (input, name) =>
-    typeof input === 'string' && input.length <= 64 && parseIsoTime(input) !== undefined
-      ? input
-      : rejectFieldType(name, time.type, input),
-};
+export const time = textField('a timestamp with a time zone, such as 2026-12-22T18:00:00Z', text => text.length <= 64 && parseIsoTime(text) !== undefined);
 
-export const changesCursor: Field<string> = {
-  type: 'the "next" cursor of the previous page',
-  check: (input, name) =>
-    typeof input === 'string' && /^\d{1,16}\.\d{1,16}$/.test(input)
-      ? input
-      : rejectFieldType(name, changesCursor.type, input),
-};
+export const changesCursor = textField('the "next" cursor of the previous page', text => /^\d{1,16}\.\d{1,16}$/.test(text));
 
 export type ReadMode = 'linearizable' | 'stale';
 export const readMode: Field<ReadMode> = oneOf('linearizable', 'stale');
 
-export const nodeId: Field<string> = {
-  type: `a node id (${NODE_ID_RULE})`,
-  check: (input, name) =>
-    typeof input === 'string' && isNodeId(input) ? input : rejectFieldType(name, nodeId.type, input),
-};
+export const nodeId = textField(`a node id (${NODE_ID_RULE})`, isNodeId);
 
 /** Nodes as `{id: address}`. The checked value is a list with canonical addresses. */
 export const nodeAddresses: Field<readonly NodeAddress[]> = {
@@ -424,10 +391,7 @@ export const nodeIds: Field<readonly string[]> = {
   },
 };
 
-export const literalTrue: Field<true> = {
-  type: 'true',
-  check: (input, name) => (input === true ? input : rejectFieldType(name, 'true', input)),
-};
+export const literalTrue = fieldOf<true>('true', input => input === true);
 
 export function fromStage<F extends Field<unknown>>(stage: number, field: F): F {
   return { ...field, stage };
