@@ -3,7 +3,7 @@ import { LARGE_LIMITS } from '../../src/wire/limits.ts';
 import { UsageError } from '../program/command-spec.ts';
 
 /** The maximum length of one key's JSON object. Whitespace and escapes may double its size. */
-export const MAX_OBJECT_CHARS = LARGE_LIMITS.line;
+const MAX_OBJECT_CHARS = LARGE_LIMITS.line;
 
 /** A parsed JSON object. */
 export type JsonRecord = Readonly<Record<string, unknown>>;

@@ -1,10 +1,10 @@
-import { isObject, parseJson } from '../wire/json.ts';
+import { parseJson } from '../wire/json.ts';
 
 /** The types of JSON Schema. Every `integer` is also a `number`. */
 export type JsonType = 'string' | 'integer' | 'number' | 'boolean' | 'null' | 'array' | 'object';
 
 /**
- * What a schema or the defaults of an application say about one place in a document. Keys alone are ambiguous: `50`
+ * What a schema says about one place in a document. Keys alone are ambiguous: `50`
  * may be a number or a string, and `a/b` one name or two. A shape decides.
  */
 export interface Shape {
@@ -24,19 +24,6 @@ export const ANY_SHAPE: Shape = {
   member: () => ANY_SHAPE,
   whenEmpty: () => 'omit',
 };
-
-/** The shape of documents that have the types of an example, such as the defaults of an application. */
-export function shapeOfExample(example: unknown): Shape {
-  if (example === null || example === undefined) return ANY_SHAPE;
-  const members = new Map(isObject(example) ? Object.entries(example) : []);
-  const names = new Map([...members.keys()].map(name => [trimName(name), name]));
-  return {
-    ...ANY_SHAPE,
-    types: new Set([typeof example === 'number' ? 'number' : jsonTypeOf(example)]),
-    declaredName: trimmedName => names.get(trimmedName),
-    member: name => shapeOfExample(members.get(name)),
-  };
-}
 
 /** A key does not record the slashes at the ends of a name. */
 export function trimName(name: string): string {

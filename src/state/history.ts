@@ -49,7 +49,7 @@ const REVISIONS_PER_CHUNK = 32;
 /** A revision above this size is freed as soon as it is compacted, without waiting for the rest of its chunk. */
 const LARGE_REVISION_BYTES = 65_536;
 /** What `HistoryBounds.characters` counts for an event besides its key and value. */
-export const EVENT_CHARACTERS = 64;
+const EVENT_CHARACTERS = 64;
 
 /** The memory that an event alone holds. The entry that it wrote counts as a key until a later event replaces it. */
 export function eventBytes({ key, prev }: KeyEvent): number {

@@ -2,8 +2,22 @@ import { expect } from 'chai';
 import { Rng } from '../../../sim/core/rng.ts';
 import { Document, expandValue } from '../../../src/document/document.ts';
 import { flatten } from '../../../src/document/flatten.ts';
-import { ANY_SHAPE, type JsonType, type Shape, shapeOfExample } from '../../../src/document/shape.ts';
+import { ANY_SHAPE, type JsonType, type Shape, jsonTypeOf, trimName } from '../../../src/document/shape.ts';
 import { type ConfigMap, Literal, treeOf } from '../../../src/document/tree.ts';
+import { isObject } from '../../../src/wire/json.ts';
+
+/** The shape of documents that have the types of an example. */
+function shapeOfExample(example: unknown): Shape {
+  if (example === null || example === undefined) return ANY_SHAPE;
+  const members = new Map(isObject(example) ? Object.entries(example) : []);
+  const names = new Map([...members.keys()].map(name => [trimName(name), name]));
+  return {
+    ...ANY_SHAPE,
+    types: new Set([typeof example === 'number' ? 'number' : jsonTypeOf(example)]),
+    declaredName: trimmedName => names.get(trimmedName),
+    member: name => shapeOfExample(members.get(name)),
+  };
+}
 
 function documentOf(keys: Record<string, string>, shape?: Shape, prefix = '/p/'): Document {
   const document = new Document(prefix, shape);
