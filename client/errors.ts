@@ -297,3 +297,18 @@ export function describeSocketError(error: Error): string {
   const description = descriptions[code];
   return description === undefined ? `failed: ${error.message}` : `${description} (${code})`;
 }
+
+export function hasCode(error: unknown, ...codes: readonly ErrorCode[]): error is ClientError {
+  return error instanceof ClientError && codes.includes(error.code);
+}
+
+/** A `catch` handler that turns a failure with one of these codes into undefined. */
+export function ignoring(...codes: readonly ErrorCode[]): (error: unknown) => undefined {
+  return error => {
+    if (hasCode(error, ...codes)) return undefined;
+    throw error;
+  };
+}
+
+/** For a request that nodes of earlier versions or stages do not have. */
+export const ignoreUnsupported = ignoring('UNKNOWN_OP', 'WRONG_STAGE');

@@ -1,4 +1,4 @@
-import { ClientError, type PlanOptions, type ReviewablePlan } from '../../client/client.ts';
+import { type PlanOptions, type ReviewablePlan } from '../../client/client.ts';
 import { baseOf } from '../../client/recipes/key-selection.ts';
 import { containsName } from '../keys/prefix.ts';
 import {
@@ -14,6 +14,7 @@ import { printDiff, type Side, summarise } from './diff-output.ts';
 import { parsePatterns } from './patterns.ts';
 import { REVEAL_FLAG } from './sensitive.ts';
 import { findViolations, rejectViolations } from './violations.ts';
+import { hasCode } from '../../client/errors.ts';
 
 export const PLAN_FLAGS: Readonly<Record<string, Flag>> = {
   exclude: { type: 'string', value: 'PATTERN[,…]', isRepeatable: true, about: 'leave matching keys alone' },
@@ -122,7 +123,7 @@ export async function checkIfPermitted(
   try {
     await plan.check(options);
   } catch (error) {
-    if (!(error instanceof ClientError) || error.code !== 'DENIED') throw error;
+    if (!hasCode(error, 'DENIED')) throw error;
     printNote(invocation, `${command}: warning: this user cannot apply the diff: ${error.message}`);
   }
 }

@@ -1,11 +1,12 @@
 /* The point in the past that `--rev` or `--at` names. */
-import { type Client, ClientError } from '../../client/client.ts';
+import { type Client } from '../../client/client.ts';
 import { endsWithName } from '../../src/wire/text.ts';
 import { keyPrefix } from '../keys/prefix.ts';
 import { printNote } from '../program/command-context.ts';
 import { type Flag, type Invocation, UsageError } from '../program/command-spec.ts';
 import { printError } from '../program/output.ts';
 import { formatLocalTime, parseTimeSpans, type TimeSpan } from '../program/times.ts';
+import { hasCode } from '../../client/errors.ts';
 
 export const PAST_FLAGS: Readonly<Record<string, Flag>> = {
   rev: { type: 'integer', value: 'REV', about: 'the earlier revision' },
@@ -60,7 +61,7 @@ async function revisionsIn(client: Client, name: string, { first, last }: TimeSp
       }
     } catch (error) {
       // A permission for `/app/` does not cover the key `/app`. If it matters, reading the keys reports it.
-      if (!(error instanceof ClientError && error.code === 'DENIED')) throw error;
+      if (!hasCode(error, 'DENIED')) throw error;
     }
   }
   return [...revisions].sort((a, b) => a - b);

@@ -1,4 +1,4 @@
-import { type Client, ClientError, type Violation } from '../../client/client.ts';
+import { type Client, type Violation } from '../../client/client.ts';
 import { rootKeyOf } from '../../src/document/paths.ts';
 import { addedViolations, isInDocument } from '../../src/schema/document-validation.ts';
 import type { SchemaPolicy } from '../../src/schema/policy-schemas.ts';
@@ -9,6 +9,7 @@ import { isLargeValue } from '../../src/wire/fields.ts';
 import { formatCount, printError, quoteIfNeeded } from '../program/output.ts';
 import { schemaOf, standardPolicies } from './schemas.ts';
 import { policiesOf } from './sensitive.ts';
+import { hasCode, ignoring } from '../../client/errors.ts';
 
 const MAX_PRINTED_VIOLATIONS = 20;
 const MAX_CONCURRENT_CHECKS = 64;
@@ -65,11 +66,12 @@ async function checkDocument(
     const rootKey = rootKeyOf(policy.prefix);
     for await (const { key, value, lease } of client.list(policy.prefix, { values: true }))
       if (lease === undefined) before.put(key, value ?? '');
-    const root = rootKey === '' ? undefined : await client.get(rootKey).catch(ignoreDenial);
+    const root = rootKey === '' ? undefined : await client.get(rootKey).catch(ignoring('DENIED'));
     if (typeof root?.value === 'string' && root.lease === undefined) before.put(rootKey, root.value);
   } catch (error) {
     // The user may not read the whole document. The leader checks it when it is written.
-    return ignoreDenial(error) ?? [];
+    if (hasCode(error, 'DENIED')) return [];
+throw error;
   }
   before.commit();
   const after = new Store(before);
@@ -79,11 +81,6 @@ async function checkDocument(
   }
   const change = { before: keyViewOf(before), after: keyViewOf(after), keys: writes.map(({ key }) => key) };
   return runToCompletion(addedViolations(policy, change));
-}
-
-function ignoreDenial(error: unknown): undefined {
-  if (error instanceof ClientError && error.code === 'DENIED') return undefined;
-  throw error;
 }
 
 export function printViolations(command: string, violations: readonly Violation[]): void {

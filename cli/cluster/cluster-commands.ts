@@ -1,5 +1,5 @@
 import { ADDRESS_SEPARATORS } from '../../client/addresses.ts';
-import { ClientError, type Fields } from '../../client/client.ts';
+import { type Fields } from '../../client/client.ts';
 import { parseNodes } from '../../src/wire/address.ts';
 import { readInput } from '../program/arguments.ts';
 import { monotonicNow } from '../program/clock.ts';
@@ -12,6 +12,7 @@ import {
 } from '../program/command-context.ts';
 import { type Flag, type Invocation, UsageError } from '../program/command-spec.ts';
 import { print, printTable } from '../program/output.ts';
+import { hasCode } from '../../client/errors.ts';
 
 export const members = clientCommand({
   name: 'members',
@@ -104,7 +105,7 @@ A single node is upgraded in one step, so start it with RAFTLINE_HOLD_LEVEL=yes.
 
 async function setLevelHold(isOn: boolean, invocation: Invocation, context: CommandContext): Promise<number> {
   const { level } = await sendRequest(context, 'hold-level', { on: isOn }).catch((error: unknown) => {
-    if (!(error instanceof ClientError) || error.code !== 'UNKNOWN_OP') throw error;
+    if (!hasCode(error, 'UNKNOWN_OP')) throw error;
     const message = `${context.client.address} runs an earlier version`;
     throw new UsageError(`hold-level: ${message}: send this to an upgraded node (--address)`);
   });

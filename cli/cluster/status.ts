@@ -1,4 +1,4 @@
-import { type Client, ClientError } from '../../client/client.ts';
+import { type Client } from '../../client/client.ts';
 import type { StatusReply } from '../../client/results.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 import { sleep } from '../program/clock.ts';
@@ -7,6 +7,7 @@ import { alignColumns } from '../program/layout.ts';
 import { colourise, formatCount, print, reportError } from '../program/output.ts';
 import { ClusterHealth } from './cluster-health.ts';
 import { type MemberProbe, mismatchOf, probeMembers, statusOf } from './member-probes.ts';
+import { hasCode } from '../../client/errors.ts';
 
 const WATCH_INTERVAL_MS = 1_000;
 const COLUMNS = ['MEMBER', 'ADDRESS', 'ROLE', 'TERM', 'COMMIT', 'APPLIED', 'LAG', 'REACHABLE'];
@@ -40,7 +41,7 @@ async function printStatus(context: CommandContext, prefix: string): Promise<num
   try {
     seedStatus = await sendRequest(context, 'status', {});
   } catch (error) {
-    if (!(error instanceof ClientError) || error.code !== 'CLUSTER_MISMATCH') throw error;
+    if (!hasCode(error, 'CLUSTER_MISMATCH')) throw error;
     // Report a cluster mismatch as a cluster fault, not as a usage error.
     reportError(error, 'status');
     return 1;

@@ -4,6 +4,7 @@ import { isSensitive } from '../../src/document/sensitive.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 import { type Masking, policiesOf } from '../changes/sensitive.ts';
+import { ignoring } from '../../client/errors.ts';
 
 const MAX_LISTED_VIOLATIONS = 100;
 const HIDDEN_REASON = 'has a sensitive value that the schema rejects';
@@ -58,10 +59,5 @@ function sentenceOf(key: string, reason: string, rule: string): string {
 
 /** A violation of a whole document names its prefix, which may be neither readable nor a valid key. */
 async function storedValueOf(client: Client, { key }: { readonly key: string }): Promise<string | null> {
-  try {
-    return (await client.get(key)).value;
-  } catch (error) {
-    if (error instanceof ClientError && ['DENIED', 'BAD_REQUEST'].includes(error.code)) return null;
-    throw error;
-  }
+  return (await client.get(key).catch(ignoring('DENIED', 'BAD_REQUEST')))?.value ?? null;
 }

@@ -1,11 +1,5 @@
 import { randomUUID } from 'node:crypto';
-import {
-  type Client,
-  ClientError,
-  type Difference,
-  type ReviewablePlan,
-  type Violation,
-} from '../../client/client.ts';
+import { type Client, type Difference, type ReviewablePlan, type Violation } from '../../client/client.ts';
 import { RaftlineError, rejectRequest } from '../../src/wire/errors.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 import { findViolations } from '../changes/violations.ts';
@@ -13,6 +7,7 @@ import { formatCount } from '../program/output.ts';
 import type { Diff, PlanPreview } from './api.ts';
 import { diffOf, listedDiffs } from './diffs.ts';
 import { describeViolations, hasMaskedMembers, readMasking, rethrowMasked } from './masks.ts';
+import { hasCode } from '../../client/errors.ts';
 
 /** A plan, with what precedes its paths in the keys that it writes and in those that their values come from. */
 export interface LocatedPlan {
@@ -68,7 +63,7 @@ export class PendingPlans {
   async apply(id: string, message: string): Promise<{ rev: number }> {
     const located = this.#get(id);
     const { rev } = await located.plan.apply(message === '' ? {} : { message }).catch(async error => {
-      if (!(error instanceof ClientError) || error.code !== 'BAD_REQUEST') throw error;
+      if (!hasCode(error, 'BAD_REQUEST')) throw error;
       return rethrowMasked(this.#currentClient(), error, (await this.#masksOf(located)).maskedWrites);
     });
     this.#plans.delete(id);

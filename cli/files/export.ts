@@ -1,7 +1,6 @@
 import { once } from 'node:events';
 import { Transform } from 'node:stream';
 import ndjson from 'ndjson';
-import { ClientError } from '../../client/client.ts';
 import { loadBackup } from '../../src/disk/backup-file.ts';
 import { isSensitive } from '../../src/document/sensitive.ts';
 import { isBinaryKey, keyToBytes } from '../../src/wire/binary-key.ts';
@@ -37,6 +36,7 @@ import {
   type StoredEntry,
 } from './prefix-document.ts';
 import { KEPT_VALUE, MAX_SETTINGS_CHARS } from './settings.ts';
+import { hasCode } from '../../client/errors.ts';
 
 const exportFromCluster = clientCommand({
   name: 'export',
@@ -107,7 +107,7 @@ memory. If the history cannot establish the keys at that point, nothing is expor
     try {
       return await exportAll(invocation, prefix => client.listAt(prefix, when, options), rules);
     } catch (error) {
-      if (!(error instanceof ClientError) || error.code !== 'COMPACTED') throw error;
+      if (!hasCode(error, 'COMPACTED')) throw error;
       // The user typed local time, so report local time.
       const message = error.message.replace(/\d{4}-\d\d-\d\dT[\d:.]+Z/g, formatLocalTime);
       printError(`export: ${message}`);

@@ -2,7 +2,7 @@
  * The plan of an import. It has the id and the transaction of the client's plans, but reads only the keys that it
  * writes: the source may not fit in memory, and other keys of the prefix may be busy or unreadable.
  */
-import { type Client, ClientError, type Entry, type TxnOp, type WriteOptions } from '../../client/client.ts';
+import { type Client, type Entry, type TxnOp, type WriteOptions } from '../../client/client.ts';
 import { diffIdOf, type Replacement } from '../../client/recipes/diff-id.ts';
 import {
   dryRun,
@@ -14,6 +14,7 @@ import { KEY_OPS } from '../../src/wire/key-ops.ts';
 import { LARGE_LIMITS, LIMITS } from '../../src/wire/limits.ts';
 import { contextOf } from '../changes/selection.ts';
 import { batchesOf } from '../keys/batches.ts';
+import { hasCode, ignoring } from '../../client/errors.ts';
 
 export interface ImportedKey {
   readonly key: string;
@@ -76,19 +77,12 @@ export class ImportPlan {
   /** Rejects if a quota or a permission would stop the change. Only a plan of one revision can be checked. */
   async check(): Promise<void> {
     if (!this.#isOneRevision) return;
-    try {
-      await dryRun(
-        contextOf(this.#client),
-        this.#wholeChange.map(change => writeOf(change)),
-        {},
-      );
-    } catch (error) {
-      // `apply` writes such a change in batches.
-      if (!hasCode(error, 'TOO_LARGE')) throw error;
-    }
-  }
+    const writes = this.#wholeChange.map(change => writeOf(change));
+// `apply` writes a change that is too large for the node in batches.
+await dryRun(contextOf(this.#client), writes, {}).catch(ignoring('TOO_LARGE'));
+}
 
-  async apply(options: WriteOptions): Promise<void> {
+async apply(options: WriteOptions): Promise<void> {
     try {
       if (this.#isOneRevision) return await this.#commit(this.#wholeChange, options);
     } catch (error) {
@@ -202,6 +196,3 @@ function writeOf({ key, before, after }: Replacement, isGuarded = false): TxnOp 
     : { op: 'set', key, value: after.value ?? '', ...guard };
 }
 
-function hasCode(error: unknown, code: string): boolean {
-  return error instanceof ClientError && error.code === code;
-}

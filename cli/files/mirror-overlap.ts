@@ -1,7 +1,7 @@
 /* Two mirrors whose target prefixes overlap would remove each other's keys at every resync. They find each other by
  * their checkpoints in the target cluster. */
 
-import { type Client, ClientError, type Entry } from '../../client/client.ts';
+import { type Client, type Entry } from '../../client/client.ts';
 import { prefixesOverlap } from '../../src/wire/binary-key.ts';
 import { endsWithName } from '../../src/wire/text.ts';
 import { listEntries } from '../keys/prefix.ts';
@@ -16,6 +16,7 @@ import {
   sharesLineage,
 } from './mirror-position.ts';
 import { MIRRORS_PREFIX, PrefixMapping, statePrefixOf } from './prefix-mapping.ts';
+import { ignoring } from '../../client/errors.ts';
 
 /**
  * Throws if another mirror's target prefix overlaps this one's, unless both map the same source keys to the same
@@ -66,7 +67,7 @@ async function readMirrorState(
   target: Client,
   mapping: PrefixMapping,
 ): Promise<{ readonly entries: readonly Entry[]; readonly isComplete: boolean }> {
-  const all = await unlessDenied(listEntries(target, MIRRORS_PREFIX));
+  const all = await listEntries(target, MIRRORS_PREFIX).catch(ignoring('DENIED'));
   if (all !== undefined) return { entries: all, isComplete: true };
   const { to, statePrefix } = mapping;
   const shorterPrefixes = Array.from({ length: to.length }, (_, length) => to.slice(0, length));
@@ -74,9 +75,9 @@ async function readMirrorState(
     shorterPrefixes.filter(prefix => !endsWithName(prefix)).map(statePrefixOf),
   );
   const outer = await Promise.all(
-    [...outerStatePrefixes].map(prefix => unlessDenied(target.get(prefix + POSITION_SUFFIX))),
+    [...outerStatePrefixes].map(prefix => target.get(prefix + POSITION_SUFFIX).catch(ignoring('DENIED'))),
   );
-  const inner = await unlessDenied(listEntries(target, MIRRORS_PREFIX + to.replace(/^\/+/, '')));
+  const inner = await listEntries(target, MIRRORS_PREFIX + to.replace(/^\/+/, '')).catch(ignoring('DENIED'));
   return {
     entries: [
       ...outer.filter(entry => entry !== undefined),
@@ -86,12 +87,3 @@ async function readMirrorState(
   };
 }
 
-/** The result of a read, or undefined if permission is denied. */
-async function unlessDenied<T>(read: Promise<T>): Promise<T | undefined> {
-  try {
-    return await read;
-  } catch (error) {
-    if (error instanceof ClientError && error.code === 'DENIED') return undefined;
-    throw error;
-  }
-}

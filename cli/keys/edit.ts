@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type Client, ClientError } from '../../client/client.ts';
+import { type Client } from '../../client/client.ts';
 import { decodeTextFile } from '../../src/files/text-file.ts';
 import { decodeBinaryValue, encodeBinaryValue } from '../../src/wire/binary-value.ts';
 import { summarise } from '../changes/diff-output.ts';
@@ -22,6 +22,7 @@ import { KEPT_VALUE } from '../files/settings.ts';
 import { clientCommand, printConfirmation, printNote } from '../program/command-context.ts';
 import { type Invocation, MESSAGE_FLAG, messageOf, UsageError } from '../program/command-spec.ts';
 import { printError, quoteIfNeeded } from '../program/output.ts';
+import { hasCode } from '../../client/errors.ts';
 
 export const edit = clientCommand({
   name: 'edit',
@@ -84,7 +85,7 @@ async function editKey(invocation: Invocation, client: Client): Promise<number> 
           ...messageOf(invocation),
         });
     } catch (error) {
-      if (error instanceof ClientError && error.code === 'LEASE_NOT_FOUND')
+      if (hasCode(error, 'LEASE_NOT_FOUND'))
         printError('edit: the lease of the key has expired, or belongs to another user');
       throw error;
     }

@@ -19,6 +19,7 @@ import {
 } from '../program/output.ts';
 import { batchesOf } from './batches.ts';
 import { keyPrefix } from './prefix.ts';
+import { hasCode } from '../../client/errors.ts';
 
 /** The maximum number of attempts for a batch that conflicts with concurrent writes. */
 const MAX_ATTEMPTS = 100;
@@ -92,7 +93,7 @@ are never touched. If an application keeps writing the old names, those keys are
       progress.end();
       if (totals.moved > 0)
         printError(`move: stopped after ${formatCount(totals.moved, 'key')}; run it again for the rest`);
-      if (error instanceof ClientError && error.code === 'LEASE_NOT_FOUND')
+      if (hasCode(error, 'LEASE_NOT_FOUND'))
         printError('move: only a user with --all can rename keys attached to the lease of another user');
       throw error;
     }

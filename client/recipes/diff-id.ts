@@ -1,5 +1,5 @@
 import { isSensitive } from '../../src/document/sensitive.ts';
-import { ClientError } from '../errors.ts';
+import { ignoreUnsupported } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
 import type { Entry } from '../results.ts';
 import type { ClientContext } from './context.ts';
@@ -28,12 +28,8 @@ export async function diffIdOf(
   replacements: readonly Replacement[],
   options: CallOptions,
 ): Promise<string> {
-  const policies = await listPolicies(context, options).catch((error: unknown) => {
-    // Nodes of earlier versions and stages have no policies.
-    if (error instanceof ClientError && ['UNKNOWN_OP', 'WRONG_STAGE'].includes(error.code)) return [];
-    throw error;
-  });
-  const hash = process.getBuiltinModule('node:crypto').createHash('sha256');
+  const policies = (await listPolicies(context, options).catch(ignoreUnsupported)) ?? [];
+const hash = process.getBuiltinModule('node:crypto').createHash('sha256');
   let needsSalt = false;
   for (const { key, before, after } of replacements) {
     const isMasked = [key, after?.key ?? key].some(name =>

@@ -1,6 +1,6 @@
 /* Which keys the arguments of a diff or a plan stand for. The library and the CLI share these rules. */
 import { endsWithName } from '../../src/wire/text.ts';
-import { ClientError, localError } from '../errors.ts';
+import { ClientError, localError, ignoreUnsupported } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
 import type { ClientContext } from './context.ts';
 import { revisionAt } from './history.ts';
@@ -97,12 +97,7 @@ async function kindOf(
 
 async function hasPolicy(context: NameLookup, directory: string, options: CallOptions): Promise<boolean> {
   const prefix = context.absoluteKey(directory);
-  try {
-    const fields = { prefix, after: prefix.slice(0, -1), limit: 1 };
-    return (await context.request('policies', fields, options)).policies[0]?.prefix === prefix;
-  } catch (error) {
-    // Nodes of earlier versions and stages have no policies.
-    if (error instanceof ClientError && ['UNKNOWN_OP', 'WRONG_STAGE'].includes(error.code)) return false;
-    throw error;
-  }
+  const fields = { prefix, after: prefix.slice(0, -1), limit: 1 };
+const page = await context.request('policies', fields, options).catch(ignoreUnsupported);
+return page?.policies[0]?.prefix === prefix;
 }
