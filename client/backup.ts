@@ -28,12 +28,11 @@ const MAX_LINE_CHARS = 16_777_216;
 /** The last reply, when the backup is complete. */
 export type BackupReply = ReplyOf<'backup'>;
 
-interface BackupMessage {
-  readonly id?: unknown;
-  readonly chunk?: unknown;
-  readonly ok?: unknown;
-  readonly error?: Failure;
-}
+/** A chunk, an error, the reply to a ping or a login, or the last reply. */
+type BackupMessage = { readonly id?: unknown; readonly chunk?: unknown; readonly error?: Failure } & (
+  | BackupReply
+  | { readonly ok?: false }
+);
 
 /**
  * Gets a backup from one node, over a separate connection. Yields the chunks as they arrive, and reads no faster than the
@@ -88,7 +87,7 @@ export async function* streamBackup(
         loginError = message.error;
         continue;
       }
-      if (message.ok === true) return message as unknown as BackupReply;
+      if (message.ok === true) return message;
       // If the login failed, report that as the cause.
       const { error } = message;
       const reason = error?.code === 'UNAUTHENTICATED' ? (loginError ?? error) : error;
@@ -137,7 +136,7 @@ async function* streamBackupOverGrpc(
   try {
     for await (const message of calls.iterateStream({ op: 'backup', timeout })) {
       if ('failure' in message) throw replyError(message.failure, 'backup', name, '');
-      if (message.hash !== undefined) return { ok: true, ...message } as unknown as BackupReply;
+      if (message.hash !== undefined) return { ok: true, ...message } as BackupReply;
       hasStarted = true;
       if (typeof message.chunk === 'string') yield message.chunk;
     }

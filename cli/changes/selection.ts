@@ -1,19 +1,9 @@
 import type { Client, Diff, KeySelection } from '../../client/client.ts';
-import type { ClientContext } from '../../client/recipes/context.ts';
 import { baseOf, resolveNames } from '../../client/recipes/key-selection.ts';
 import { UsageError } from '../program/command-spec.ts';
 import { quoteIfNeeded } from '../program/output.ts';
 import { describePast } from './past.ts';
-
-/** For the parts of the library's plans, which only send requests. The CLI has no namespaces. */
-export function contextOf(client: Client): ClientContext {
-  const unchanged = (key: string) => key;
-  return {
-    request: client.request.bind(client),
-    absoluteKey: unchanged,
-    canonicalKey: unchanged,
-  } as ClientContext;
-}
+import { contextOf } from '../program/library.ts';
 
 /** Resolves names as the library would, so that the output can show whether `/app` stands for `/app/`. */
 export async function selectKeys(

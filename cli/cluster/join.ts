@@ -3,7 +3,7 @@ import { type Client, connect, type Fields } from '../../client/client.ts';
 import { type ClusterId, isSameCluster } from '../../client/cluster-identity.ts';
 import { describeClusters, sightingOf } from '../../client/cluster-survey.ts';
 import { currentPlatform } from '../../client/platform.ts';
-import type { MemberStatus, MembersReply, StatusReply } from '../../client/results.ts';
+import type { MemberStatus, StatusReply } from '../../client/results.ts';
 import type { Security } from '../../src/net/security.ts';
 import { removedNodeMessage } from '../../src/peers/handshake.ts';
 import { queryNode } from '../../src/peers/query-node.ts';
@@ -16,8 +16,10 @@ import {
 } from '../../src/wire/address.ts';
 import { failure, RaftlineError, rejectRequest } from '../../src/wire/errors.ts';
 import { NEW_CLUSTER_OFFSET } from '../../src/wire/limits.ts';
-import { failed, type Outcome, outcomeOfError, type Success } from '../../src/wire/reply.ts';
+import { failed, type Outcome, outcomeOfError } from '../../src/wire/reply.ts';
 import { sleep } from '../program/clock.ts';
+import { type ReplyTo } from '../../client/call.ts';
+import { type OpName } from '../../src/wire/ops.ts';
 
 const RETRY_DELAY_MS = 500;
 /** The delay before trying to join again after the cluster has rejected this node. */
@@ -133,7 +135,7 @@ export async function rejoinCluster(options: JoinOptions): Promise<void> {
  * Sends a request to any member of the cluster. `timeout` is in milliseconds. Throws a RaftlineError when the request
  * fails, or when no member can be reached.
  */
-type SendRequest = (op: string, fields?: Fields, timeout?: number) => Promise<Success>;
+type SendRequest = <Op extends OpName>(op: Op, fields?: Fields, timeout?: number) => Promise<ReplyTo<Op>>;
 
 /** Whether this node has peer credentials. Otherwise it logs in as the user set in the environment. */
 function hasNodeCredentials({ security }: JoinOptions): boolean {
@@ -142,17 +144,20 @@ function hasNodeCredentials({ security }: JoinOptions): boolean {
 
 function createUserSender(client: Client, { signal }: JoinOptions): SendRequest {
   return async (op, fields = {}, timeout = REQUEST_TIMEOUT_MS) => {
-    const reply = await client.request(op, fields, { timeout, signal });
-    const outcome = op === 'status' ? requireMember(reply) : reply;
+    const outcome = replyTo(op, await client.request(op, fields, { timeout, signal }));
     if (outcome.ok) return outcome;
     throw new RaftlineError(outcome.error);
   };
 }
 
 /** A seed may be joining too. Its status then lists the nodes of its `--nodes`, or none, instead of the members. */
-function requireMember(status: Outcome): Outcome {
-  if (!status.ok || (status.cluster !== null && (status.members as unknown[]).length > 0)) return status;
-  return failed(failure('NOT_INITIALISED', `${status.node} is not a member of a cluster yet`));
+function replyTo<Op extends OpName>(op: Op, outcome: Outcome): Outcome<ReplyTo<Op>> {
+  if (op === 'status' && outcome.ok) {
+    const { node, cluster, members } = outcome as StatusReply;
+    if (cluster === null || members.length === 0)
+      return failed(failure('NOT_INITIALISED', `${node} is not a member of a cluster yet`));
+  }
+  return outcome as Outcome<ReplyTo<Op>>;
 }
 
 const TRY_NEXT_MEMBER_CODES: ReadonlySet<string> = new Set(['NODE_UNREACHABLE', 'NOT_INITIALISED']);
@@ -173,7 +178,7 @@ function createNodeSender(options: JoinOptions): SendRequest {
     let lastError: unknown;
     for (const address of addresses) {
       const reply = await query(address, { op, ...fields, timeout }, timeout + REPLY_GRACE_MS, options);
-      const outcome = op === 'status' ? requireMember(reply) : reply;
+      const outcome = replyTo(op, reply);
       if (outcome.ok) return outcome;
       lastError = new RaftlineError(outcome.error);
       // This seed may itself be uninitialised, so try the next one.
@@ -201,9 +206,9 @@ async function assertSeedsInOneCluster(options: JoinOptions): Promise<void> {
 }
 
 /** The status of the node at an address; undefined if the status is unavailable. */
-async function statusAt(address: string, options: JoinOptions): Promise<Success | undefined> {
+async function statusAt(address: string, options: JoinOptions): Promise<StatusReply | undefined> {
   const status = await query(address, { op: 'status' }, STATUS_TIMEOUT_MS, options);
-  return status.ok ? status : undefined;
+  return status.ok ? (status as StatusReply) : undefined;
 }
 
 /** Whether another attempt may succeed. An unfinished membership change is always safe to retry. */
@@ -239,7 +244,7 @@ class JoinProcedure {
   async advance(): Promise<boolean> {
     const { self, wantsVote } = this.#options;
     const { id, address } = self;
-    const status = (await this.#send('status')) as unknown as StatusReply;
+    const status = await this.#send('status');
     const { members } = status;
     const ownMember = members.find(member => member.id === id);
     if (this.#pendingStep?.isDone(ownMember) === true) this.#completeStep();
@@ -280,7 +285,7 @@ class JoinProcedure {
  * This node is absent from that cluster's member list, but that does not mean that it was removed.
  */
 async function assertNotWipedMember(responder: StatusReply, options: JoinOptions): Promise<void> {
-  const ownStatus = (await statusAt(options.self.address, options)) as StatusReply | undefined;
+  const ownStatus = await statusAt(options.self.address, options);
   const clusterIdOf = ({ cluster, origin }: StatusReply): ClusterId => ({ cluster, origin });
   if (ownStatus === undefined || isSameCluster(clusterIdOf(ownStatus), clusterIdOf(responder))) return;
   const isReplacement = responder.rev >= NEW_CLUSTER_OFFSET && responder.cluster !== ownStatus.cluster;
@@ -298,6 +303,6 @@ async function assertNotRemoved(status: StatusReply, send: SendRequest, options:
   // The responding node may be stale. A no-op membership change goes to the leader, which has the latest members.
   const noOpChange = { members: voters, expect: voters };
   const reply = await send('change-membership', noOpChange, ADD_LEARNER_TIMEOUT_MS);
-  if ((reply as unknown as MembersReply).members.some(member => member.id === self.id)) return;
+  if (reply.members.some(member => member.id === self.id)) return;
   throw new RaftlineError(failure('CLUSTER_MISMATCH', removedNodeMessage(self.id), { removed: true }));
 }

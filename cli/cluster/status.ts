@@ -8,17 +8,12 @@ import { colourise, formatCount, print, reportError } from '../program/output.ts
 import { ClusterHealth } from './cluster-health.ts';
 import { type MemberProbe, mismatchOf, probeMembers, statusOf } from './member-probes.ts';
 import { hasCode } from '../../client/errors.ts';
+import { type Health } from '../console/api.ts';
 
 const WATCH_INTERVAL_MS = 1_000;
 const COLUMNS = ['MEMBER', 'ADDRESS', 'ROLE', 'TERM', 'COMMIT', 'APPLIED', 'LAG', 'REACHABLE'];
 const NUMERIC_COLUMNS: ReadonlySet<number> = new Set([3, 4, 5, 6]);
 const EMPTY_CELL = '–';
-
-interface HealthReport extends Pick<ClusterHealth, 'state' | 'findings'> {
-  readonly heading: string;
-  readonly columns: readonly string[];
-  readonly rows: readonly { readonly cells: readonly string[]; readonly isReachable: boolean }[];
-}
 
 export const status = clientCommand({
   name: 'status',
@@ -78,12 +73,12 @@ async function watchStatus(context: CommandContext): Promise<number> {
 }
 
 /** What `status` prints, as data for the console. */
-export async function reportHealth(client: Client): Promise<HealthReport> {
+export async function reportHealth(client: Client): Promise<Health> {
   const seedStatus = await client.status();
   return healthReportOf(seedStatus, await probeMembers(seedStatus));
 }
 
-export function healthReportOf(seedStatus: StatusReply, probes: readonly MemberProbe[]): HealthReport {
+export function healthReportOf(seedStatus: StatusReply, probes: readonly MemberProbe[]): Health {
   const { state, findings, leader } = new ClusterHealth(seedStatus, probes);
   const rows = probes.map(probe => {
     const { id, address, role } = probe.member;
@@ -109,7 +104,7 @@ export function healthReportOf(seedStatus: StatusReply, probes: readonly MemberP
   return { state, heading: formatHeading(seedStatus), columns: COLUMNS, rows, findings };
 }
 
-export function formatStatus({ state, heading, columns, rows, findings }: HealthReport): string {
+export function formatStatus({ state, heading, columns, rows, findings }: Health): string {
   const table = alignColumns([columns, ...rows.map(({ cells }) => cells)], NUMERIC_COLUMNS);
   const [head = '', ...members] = table.map(escapeInvisible);
   return [

@@ -1,5 +1,4 @@
 import type { Client, HistoryEvent } from '../../client/client.ts';
-import type { PageReply } from '../../client/results.ts';
 import { describePosition, findJsonFault } from '../../src/text/json-fault.ts';
 import { encodeBinaryValue } from '../../src/wire/binary-value.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
@@ -22,6 +21,7 @@ import { reviewPolicy, savePolicy, viewOf } from './policy-edits.ts';
 import { parsePatternField } from './request-fields.ts';
 import { searchValues } from './value-search.ts';
 import { typeOfValue } from './value-type.ts';
+import { contextOf } from '../program/library.ts';
 
 const MAX_CHILDREN = 200;
 const MAX_PREVIEW_CHARS = 200;
@@ -74,7 +74,7 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
 
     async children({ prefix }) {
       const fields = { prefix, depth: 1, values: true, limit: MAX_CHILDREN };
-      const { entries = [], next } = (await currentClient().request('list', fields)) as PageReply;
+      const { entries = [], next } = await contextOf(currentClient()).request('list', fields);
       const isMasked = await sensitivity();
       const children = entries.map(({ key, value, lease }) => ({
         path: key,

@@ -1,5 +1,4 @@
 import type { Client } from '../../client/client.ts';
-import type { ClientContext } from '../../client/recipes/context.ts';
 import { compareStates } from '../../client/recipes/diff.ts';
 import type { KeySelection } from '../../client/recipes/key-selection.ts';
 import { type KeyState, readPastState, readState } from '../../client/recipes/key-state.ts';
@@ -8,6 +7,7 @@ import { keyPrefix } from '../keys/prefix.ts';
 import type { Comparison, Diff, Sides } from './api.ts';
 import { diffOf, listedDiffs, type ValueChange } from './diffs.ts';
 import { readMasking } from './masks.ts';
+import { contextOf } from '../program/library.ts';
 
 const MAX_LISTED_DIFFERENCES = 1_000;
 
@@ -58,10 +58,8 @@ async function maskingOf(client: Client, { from, to }: Sides) {
 
 /** `client.diff` has the present on one side, so two earlier revisions need the readers that it is built on. */
 async function stateAt(client: Client, keys: KeySelection, base: string, rev: number): Promise<KeyState> {
-  const unchanged = (key: string) => key;
-  const request = client.request.bind(client) as ClientContext['request'];
-  const context = { request, absoluteKey: unchanged, canonicalKey: unchanged } as ClientContext;
-  const present = await readState(context, { keys, base }, {});
+  const context = contextOf(client);
+const present = await readState(context, { keys, base }, {});
   if (rev > present.rev)
     rejectRequest('BAD_REQUEST', `there is no revision ${rev} yet; the latest is ${present.rev}`);
   return rev === 0 || rev === present.rev ? present : readPastState(context, present, rev, {});

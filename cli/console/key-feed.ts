@@ -1,10 +1,10 @@
 import { setMaxListeners } from 'node:events';
 import type { Client } from '../../client/client.ts';
-import type { PageReply } from '../../client/results.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { sleep } from '../program/clock.ts';
 import type { KeyFeedEvent } from './api.ts';
 import { readPermissions } from './permissions.ts';
+import { pagesOf } from '../program/command-context.ts';
 
 /** Changes are collected for this long, so that a busy store does not redraw the page for every write. */
 const FLUSH_INTERVAL_MS = 100;
@@ -24,18 +24,11 @@ export async function feedKeys(
   setMaxListeners(0, signal);
   const listedRevs = new Map<string, number>();
   for (const prefix of (await readPermissions(client)).readable) {
-    let after: string | undefined;
-    do {
-      const page = (await client.request(
-        'list',
-        { prefix, limit: LIMITS.list, after },
-        { signal },
-      )) as PageReply;
-      // Later pages may be newer. Replaying their changes is harmless, since the last change of each key wins.
-      if (after === undefined) listedRevs.set(prefix, page.rev);
+    for await (const page of pagesOf({ client, signal }, 'list', 'after', { prefix, limit: LIMITS.list })) {
+// Later pages may be newer. Replaying their changes is harmless, since the last change of each key wins.
+      if (!listedRevs.has(prefix)) listedRevs.set(prefix, page.rev);
       await send({ type: 'keys', keys: page.keys ?? [] });
-      after = page.next ?? undefined;
-    } while (after !== undefined);
+      }
   }
   await send({ type: 'listed' });
 

@@ -1,9 +1,9 @@
 import type { Client } from '../../client/client.ts';
-import type { PageReply } from '../../client/results.ts';
 import { isDataUrl } from '../../src/wire/binary-value.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import type { Match, SearchResult } from './api.ts';
 import { readMasking } from './masks.ts';
+import { pagesOf } from '../program/command-context.ts';
 
 const MAX_MATCHES = 200;
 const KEYS_PER_PAGE = 1_000;
@@ -23,11 +23,9 @@ export async function searchValues(client: Client, prefix: string, text: string)
   const pattern = new RegExp(text.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&'), 'iu');
   const matches: Match[] = [];
   const skipped = { maskedValues: 0, binaryValues: 0 };
-  let after: string | undefined;
-  do {
-    const fields = { prefix, values: true, limit: KEYS_PER_PAGE, after };
-    const { entries = [], next } = (await client.request('list', fields)) as PageReply;
-    const isMasked = await readMasking(client);
+  const fields = { prefix, values: true, limit: KEYS_PER_PAGE };
+for await (const { entries = [] } of pagesOf({ client }, 'list', 'after', fields)) {
+const isMasked = await readMasking(client);
     for (const entry of entries) {
       const { key } = entry;
       const value = entry.value ?? '';
@@ -40,8 +38,7 @@ export async function searchValues(client: Client, prefix: string, text: string)
         matches.push({ key, isLeased: entry.lease !== undefined, ...excerptOf(value, found) });
       }
     }
-    after = next ?? undefined;
-  } while (after !== undefined);
+    }
   return { matches, hasMore: false, ...skipped };
 }
 

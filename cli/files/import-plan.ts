@@ -12,9 +12,9 @@ import {
 } from '../../client/recipes/one-revision.ts';
 import { KEY_OPS } from '../../src/wire/key-ops.ts';
 import { LARGE_LIMITS, LIMITS } from '../../src/wire/limits.ts';
-import { contextOf } from '../changes/selection.ts';
 import { batchesOf } from '../keys/batches.ts';
 import { hasCode, ignoring } from '../../client/errors.ts';
+import { contextOf, hasFeatureLevel } from '../program/library.ts';
 
 export interface ImportedKey {
   readonly key: string;
@@ -125,7 +125,7 @@ async apply(options: WriteOptions): Promise<void> {
     const writes = this.#wholeChange.map(change => writeOf(change, this.#goal.isGuarded));
     if (!fitsOneRevision(contextOf(this.#client), writes)) return false;
     return (
-      writes.length <= LIMITS.operations || ((await this.#client.status()).level ?? 0) >= KEY_OPS.txn.level
+      writes.length <= LIMITS.operations || (await hasFeatureLevel(this.#client, KEY_OPS.txn.level))
     );
   }
 

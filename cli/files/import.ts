@@ -32,6 +32,7 @@ import { FORMATS, type Format } from './input-layout.ts';
 import { summariseProblems } from './key-directory.ts';
 import { type KeySource, openSource } from './key-sources.ts';
 import { KEPT_VALUE, rejectKeptValue } from './settings.ts';
+import { hasFeatureLevel } from '../program/library.ts';
 
 const NO_DIFF_ID = 'the change does not fit in one revision, so it has no diff id';
 
@@ -305,7 +306,7 @@ async function scanSource(
 /** Fails before the first write if the cluster would reject a later one. */
 async function checkFeatureLevel({ extendedKey }: SourceScan, client: Client): Promise<void> {
   const needed = Math.max(FEATURE_LEVEL.largeValues, FEATURE_LEVEL.binaryKeys);
-  if (extendedKey === undefined || Number((await client.request('status', {})).level) >= needed) return;
+  if (extendedKey === undefined || (await hasFeatureLevel(client, needed))) return;
   const problem = isBinaryKey(extendedKey) ? 'is not UTF-8' : 'has a value of more than 1 MB';
   throw new UsageError(
     `import: ${quoteIfNeeded(extendedKey)} ${problem}, which requires feature level ${needed}; nothing was written`,

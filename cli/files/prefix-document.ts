@@ -7,7 +7,6 @@ import type { Shape } from '../../src/document/shape.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { escapeControls, excerpt } from '../../src/wire/text.ts';
 import { shapeOfPrefix, standardPolicies } from '../changes/schemas.ts';
-import { contextOf } from '../changes/selection.ts';
 import { loadMasking, type Masking } from '../changes/sensitive.ts';
 import { findViolations } from '../changes/violations.ts';
 import { keyPrefix } from '../keys/prefix.ts';
@@ -16,6 +15,7 @@ import { formatCount, quoteIfNeeded } from '../program/output.ts';
 import type { Escaper } from './formats/printer.ts';
 import { SettingsError } from './formats/tree.ts';
 import { KEPT_VALUE, MAX_SETTINGS_CHARS, parseSettings, rejectKeptValue, violationOf } from './settings.ts';
+import { contextOf } from '../program/library.ts';
 
 const DOCUMENT_FORMATS = ['yaml', 'json'] as const;
 export type DocumentFormat = (typeof DOCUMENT_FORMATS)[number];

@@ -32,6 +32,7 @@ import {
 } from '../program/output.ts';
 import { strippedQuotesHint } from '../program/windows.ts';
 import { containsName, directoryPrefix } from './prefix.ts';
+import { hasFeatureLevel } from '../program/library.ts';
 
 const MAX_UNCONFIRMED_REMOVALS = 10;
 
@@ -198,8 +199,7 @@ async function writeWithTtl(
   ttl: number,
   write: (expiry: Fields) => Promise<SetReply>,
 ): Promise<SetReply> {
-  const { level } = await client.request('status', {});
-  if (Number(level) >= FEATURE_LEVEL.implicitLeases) return write({ ttl });
+  if (await hasFeatureLevel(client, FEATURE_LEVEL.implicitLeases)) return write({ ttl });
   const { lease } = await client.grant(ttl);
   try {
     return await write({ lease });

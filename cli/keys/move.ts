@@ -20,6 +20,7 @@ import {
 import { batchesOf } from './batches.ts';
 import { keyPrefix } from './prefix.ts';
 import { hasCode } from '../../client/errors.ts';
+import { hasFeatureLevel } from '../program/library.ts';
 
 /** The maximum number of attempts for a batch that conflicts with concurrent writes. */
 const MAX_ATTEMPTS = 100;
@@ -167,9 +168,8 @@ class KeyMover {
 
   /** Renames all keys. Yields each revision, with the number of keys in it. */
   async *run(): AsyncGenerator<MovedBatch> {
-    const { level = 0 } = await this.#client.status();
-    const maxWrites = level >= KEY_OPS.txn.level ? MAX_WRITES_PER_REVISION : LIMITS.operations;
-    yield* this.#moveAll(this.originals(), maxWrites);
+    const canNest = await hasFeatureLevel(this.#client, KEY_OPS.txn.level);
+yield* this.#moveAll(this.originals(), canNest ? MAX_WRITES_PER_REVISION : LIMITS.operations);
   }
 
   async *#moveAll(

@@ -23,6 +23,8 @@ export interface CommandContext {
   readonly isJson: boolean;
 }
 
+type RequestContext = Pick<CommandContext, 'client'> & Partial<Pick<CommandContext, 'signal' | 'isJson'>>;
+
 /** A command that sends requests to a node. At the prompt, all commands share one client. */
 export interface ClientCommand extends Command {
   /**
@@ -99,8 +101,7 @@ function withAddresses<T>({ flags: { address } }: Invocation, use: (addresses: s
  * `defaultTimeout` is in milliseconds.
  */
 export async function sendRequest<Op extends OpName>(
-  { client, signal, isJson }: CommandContext,
-  op: Op,
+  { client, signal, isJson }: RequestContext, op: Op,
   fields: Readonly<Record<string, unknown>>,
   defaultTimeout?: number,
 ): Promise<ReplyTo<Op>> {
@@ -120,9 +121,7 @@ export async function sendRequest<Op extends OpName>(
 
 /** Yields each page of a list. The request field named by `cursor` is set to the previous page's `next`. */
 export async function* pagesOf<Op extends OpName>(
-  context: CommandContext,
-  op: Op,
-  cursor: 'after' | 'from',
+  context: RequestContext, op: Op, cursor: 'after' | 'from',
   fields: object = {},
 ): AsyncGenerator<ReplyTo<Op>> {
   let next: unknown;
