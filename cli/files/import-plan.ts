@@ -4,13 +4,8 @@
  */
 import { type Client, type Entry, type TxnOp, type WriteOptions } from '../../client/client.ts';
 import { diffIdOf, type Replacement } from '../../client/recipes/diff-id.ts';
-import {
-  dryRun,
-  fitsOneRevision,
-  MAX_WRITES_PER_REVISION,
-  transactionOf,
-} from '../../client/recipes/one-revision.ts';
-import { KEY_OPS } from '../../src/wire/key-ops.ts';
+import { dryRun, fitsOneRevision, MAX_WRITES_PER_REVISION, transactionOf, writeOf } from '../../client/recipes/one-revision.ts';
+import { KEY_OPS, type Condition } from '../../src/wire/key-ops.ts';
 import { LARGE_LIMITS, LIMITS } from '../../src/wire/limits.ts';
 import { batchesOf } from '../keys/batches.ts';
 import { hasCode, ignoring } from '../../client/errors.ts';
@@ -77,9 +72,9 @@ export class ImportPlan {
   /** Rejects if a quota or a permission would stop the change. Only a plan of one revision can be checked. */
   async check(): Promise<void> {
     if (!this.#isOneRevision) return;
-    const writes = this.#wholeChange.map(change => writeOf(change));
+    
 // `apply` writes a change that is too large for the node in batches.
-await dryRun(contextOf(this.#client), writes, {}).catch(ignoring('TOO_LARGE'));
+await dryRun(contextOf(this.#client), this.#wholeChange, {}).catch(ignoring('TOO_LARGE'));
 }
 
 async apply(options: WriteOptions): Promise<void> {
@@ -110,7 +105,12 @@ async apply(options: WriteOptions): Promise<void> {
     return [...this.#head, ...this.#goal.removals];
   }
 
-  /** Resolves with whether it has read all changes. */
+  #writesOf(changes: readonly Replacement[]): TxnOp[] {
+const conditionOf = ({ before }: Replacement): Condition => before?.mod === undefined ? { absent: true } : { mod: before.mod };
+return changes.map(change => writeOf(change, this.#goal.isGuarded ? conditionOf(change) : undefined));
+}
+
+/** Resolves with whether it has read all changes. */
   async #readHead(): Promise<boolean> {
     for (let chars = 0; chars <= LARGE_LIMITS.line && this.#head.length <= MAX_WRITES_PER_REVISION; ) {
       const { done, value: change } = await this.#unread.next();
@@ -122,7 +122,7 @@ async apply(options: WriteOptions): Promise<void> {
   }
 
   async #fits(): Promise<boolean> {
-    const writes = this.#wholeChange.map(change => writeOf(change, this.#goal.isGuarded));
+    const writes = this.#writesOf(this.#wholeChange);
     if (!fitsOneRevision(contextOf(this.#client), writes)) return false;
     return (
       writes.length <= LIMITS.operations || (await hasFeatureLevel(this.#client, KEY_OPS.txn.level))
@@ -149,7 +149,7 @@ async apply(options: WriteOptions): Promise<void> {
   /** Stages before 4 have no transactions, so there the keys are written one by one. */
   async #commit(changes: readonly Replacement[], options: WriteOptions): Promise<void> {
     const { isGuarded, counts, onProgress } = this.#goal;
-    const writes = changes.map(change => writeOf(change, isGuarded));
+    const writes = this.#writesOf(changes);
     try {
       if (writes.length > 0) await this.#client.txn(transactionOf(writes), options);
     } catch (error) {
@@ -185,14 +185,5 @@ export async function readEntries(client: Client, keys: readonly string[]): Prom
     entries.push(entry.value === null ? undefined : entry);
   }
   return entries;
-}
-
-function writeOf({ key, before, after }: Replacement, isGuarded = false): TxnOp {
-  const guard = isGuarded && {
-    if: before?.mod === undefined ? { absent: true as const } : { mod: before.mod },
-  };
-  return after === undefined
-    ? { op: 'remove', key, ...guard }
-    : { op: 'set', key, value: after.value ?? '', ...guard };
 }
 

@@ -1,10 +1,12 @@
-import type { Client, EventsUpdate, TxnOp } from '../../client/client.ts';
+import type { Client, EventsUpdate } from '../../client/client.ts';
 import { KEY_OPS } from '../../src/wire/key-ops.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
-import { batchesOf, largeFieldFor } from '../keys/batches.ts';
+import { batchesOf } from '../keys/batches.ts';
 import { currentDate } from '../program/clock.ts';
 import { type MirrorPosition, positionKeyOf } from './mirror-position.ts';
 import type { MirrorWrite, PrefixMapping } from './prefix-mapping.ts';
+import { transactionOf } from '../../client/recipes/one-revision.ts';
+import { hasFeatureLevel } from '../program/library.ts';
 
 /** One operation in each transaction is reserved for the checkpoint. */
 const MAX_TOP_LEVEL_OPS = LIMITS.operations - 1;
@@ -109,9 +111,7 @@ export class MirrorWriter {
    * writes of a maximum-size source transaction plus the checkpoint write would exceed the operation limit.
    */
   async #enableNestingIfNeeded(count: number): Promise<void> {
-    if (count <= this.#maxWrites) return;
-    const { level = 1 } = await this.#options.target.status();
-    if (level >= KEY_OPS.txn.level) this.#maxWrites = MAX_TOP_LEVEL_OPS * LIMITS.operations;
+    if (count > this.#maxWrites && (await hasFeatureLevel(this.#options.target, KEY_OPS.txn.level))) this.#maxWrites = MAX_TOP_LEVEL_OPS * LIMITS.operations;
   }
 
   async #commit(writes: readonly MirrorWrite[], offset: Offset): Promise<void> {
@@ -119,30 +119,14 @@ export class MirrorWriter {
     const key = positionKeyOf(mapping);
     const { from, to } = mapping;
     const position: MirrorPosition = { from, to, ...source, ...offset, at: currentDate().toISOString() };
-    const isNested = writes.length > MAX_TOP_LEVEL_OPS;
-    const reply = await target.txn({
-      ...largeFieldFor(writes),
-      if: { key, mod: this.#positionMod },
-      // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-      then: [
-        ...(isNested ? toNestedTxns(writes) : writes),
-        { op: 'set', key, value: JSON.stringify(position) },
-      ],
-    });
-    if (!reply.succeeded) throw new TransientMirrorError('another mirror has written to the copy');
+    const txn = transactionOf([...writes, { op: 'set', key, value: JSON.stringify(position) }]);
+const reply = await target.txn({ ...txn, if: { key, mod: this.#positionMod } });
+if (!reply.succeeded) throw new TransientMirrorError('another mirror has written to the copy');
     this.#positionMod = reply.rev;
     progress.rev = offset.rev;
     progress.written += writes.filter(({ op }) => op === 'set').length;
     progress.removed += countRemoved(reply.results);
   }
-}
-
-function toNestedTxns(writes: readonly TxnOp[]): TxnOp[] {
-  return Array.from({ length: Math.ceil(writes.length / LIMITS.operations) }, (_, index) => ({
-    op: 'txn',
-    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-    then: writes.slice(index * LIMITS.operations, (index + 1) * LIMITS.operations),
-  }));
 }
 
 function countRemoved(results: readonly Readonly<Record<string, unknown>>[]): number {

@@ -1,15 +1,9 @@
 import type { TxnOp } from '../../client/client.ts';
-import { isLargeValue } from '../../src/wire/fields.ts';
 import { jsonBytesOf } from '../../src/wire/json.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 
 /** Leaves room for the envelope, so that a transaction fits in one protocol line. */
 const MAX_BATCH_BYTES = LIMITS.line - 65_536;
-
-/** The `large` field for a transaction that copies these values. It is omitted if possible, for older clusters. */
-export function largeFieldFor(writes: readonly TxnOp[]): { readonly large?: true } {
-  return writes.some(write => write.op === 'set' && isLargeValue(write.value)) ? { large: true } : {};
-}
 
 /** Groups items so that the writes of each group fit in one transaction. The writes of one item are never split. */
 export async function* batchesOf<Item>(

@@ -6,14 +6,14 @@
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { endsWithName } from '../../src/wire/text.ts';
 import { ClientError, localError } from '../errors.ts';
-import type { CallOptions, TxnOp } from '../options.ts';
+import type { CallOptions } from '../options.ts';
 import type { ClientContext } from './context.ts';
 import { type Comparable, compareStates, type Diff } from './diff.ts';
 import { diffIdOf, type Replacement } from './diff-id.ts';
 import { Exclusion } from './exclusion.ts';
 import { baseOf, type KeySelection, resolveScopes } from './key-selection.ts';
 import { type KeyState, readPastState, readState } from './key-state.ts';
-import { checkFitsOneRevision, dryRun, transactionOf } from './one-revision.ts';
+import { checkFitsOneRevision, dryRun, transactionOf, writeOf } from './one-revision.ts';
 import { TargetGuard } from './target-guard.ts';
 
 /** The writes that make a target equal to another state. Nothing is written until `apply` is called. */
@@ -170,22 +170,14 @@ function actionsOf(
   replacements: readonly Replacement[],
   guard: TargetGuard,
 ): Pick<ReviewablePlan, 'diffId' | 'check' | 'apply'> {
-  const unguardedWrites = replacements.map(({ key, after }) =>
-    after === undefined
-      ? { op: 'remove' as const, key }
-      : { op: 'set' as const, key, value: after.value ?? '' },
-  );
-  const writes = unguardedWrites.map((write, index): TxnOp => {
-    const condition = guard.conditionOn(write.key, replacements[index]?.before?.mod);
-    return condition === undefined ? write : { ...write, if: [condition] };
-  });
-  checkFitsOneRevision(context, writes);
+  const writes = replacements.map(change => writeOf(change, guard.conditionOn(change.key, change.before?.mod)));
+checkFitsOneRevision(context, writes);
   const explain = (error: unknown): never => {
     throw explainRefusal(error, replacements);
   };
   return {
     diffId: (options = {}) => diffIdOf(context, replacements, options),
-    check: (options = {}) => dryRun(context, unguardedWrites, options).catch(explain),
+    check: (options = {}) => dryRun(context, replacements, options).catch(explain),
     async apply({ message, ...options } = {}) {
       if (writes.length === 0) return { rev };
       let key = guard.isComplete ? undefined : await guard.findChangedKey(options);
