@@ -13,8 +13,9 @@ import { print, printError, quoteIfNeeded } from '../program/output.ts';
 import { printDiff, type Side, summarise } from './diff-output.ts';
 import { parsePatterns } from './patterns.ts';
 import { REVEAL_FLAG } from './sensitive.ts';
-import { findViolations, rejectViolations } from './violations.ts';
+import { findViolations, rejectViolations, plannedWritesOf } from './violations.ts';
 import { hasCode } from '../../client/errors.ts';
+import { type ClusterPolicy } from './policies.ts';
 
 export const PLAN_FLAGS: Readonly<Record<string, Flag>> = {
   exclude: { type: 'string', value: 'PATTERN[,…]', isRepeatable: true, about: 'leave matching keys alone' },
@@ -52,8 +53,7 @@ export async function applyPlan(
   command: string,
   invocation: Invocation,
   context: CommandContext,
-  plan: ReviewablePlan,
-  sides: { readonly target: Side; readonly source: Side; readonly defaultMessage: string },
+  plan: ReviewablePlan, policies: readonly ClusterPolicy[], sides: { readonly target: Side; readonly source: Side; readonly defaultMessage: string },
 ): Promise<number> {
   const { client, signal } = context;
   const {
@@ -66,7 +66,7 @@ export async function applyPlan(
   const options = signal === undefined ? {} : { signal };
   const target = baseOf(sides.target.keys);
   const summary = `${quoteIfNeeded(target)}: ${summarise(plan.differences)}`;
-  await printDiff(command, invocation, client, plan, [sides.target, sides.source]);
+  await printDiff(command, invocation, policies, plan, [sides.target, sides.source]);
   // A long diff must not scroll these out of sight before the confirmation.
   for (const warning of warningsOf(plan, baseOf(sides.source.keys), target))
     printError(`${command}: warning: ${warning}`);
@@ -75,10 +75,8 @@ export async function applyPlan(
     const problem = `the diff no longer has the id ${quoteIfNeeded(String(approvedId))}, so nothing was written`;
     return reportNoResult(invocation, `${command}: ${problem}; review it again with --dry-run`);
   }
-  const violations = await findViolations(client, () =>
-    plan.differences.map(({ path, after }) => ({ key: target + path, value: after })),
-  );
-  if (violations.length > 0) {
+  const violations = await findViolations(client, policies, plannedWritesOf(plan, target));
+if (violations.length > 0) {
     const status = rejectViolations(command, violations);
     printNote(invocation, `${command}: to change the other keys, leave these out with --exclude`);
     return status;

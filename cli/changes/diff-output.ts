@@ -1,12 +1,13 @@
 import { createHash } from 'node:crypto';
-import type { Client, Diff, Difference, KeySelection } from '../../client/client.ts';
+import type { Diff, Difference, KeySelection } from '../../client/client.ts';
 import { baseOf } from '../../client/recipes/key-selection.ts';
 import { decodeBinaryValue, isDataUrl } from '../../src/wire/binary-value.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 import type { Invocation } from '../program/command-spec.ts';
 import { colourise, formatCount, print, printError, quoteIfNeeded } from '../program/output.ts';
 import { diffLines, needsLineDiff } from './line-diff.ts';
-import { loadMasking, MASK } from './sensitive.ts';
+import { MASK, maskingOf } from './sensitive.ts';
+import { type ClusterPolicy } from './policies.ts';
 
 /** One of the two states that a diff compares. */
 export interface Side {
@@ -22,13 +23,13 @@ const INDENT = '    ';
 export async function printDiff(
   command: string,
   invocation: Invocation,
-  client: Client,
+  policies: readonly ClusterPolicy[],
   { differences, leased }: Diff,
   [before, after]: readonly [Side, Side],
 ): Promise<void> {
-  const { json, quiet } = invocation.flags;
+  const { json, quiet, reveal } = invocation.flags;
   if (quiet) return;
-  const isMasked = await loadMasking(invocation, client);
+  const isMasked = maskingOf(reveal ? [] : policies);
   if (differences.length > 0 && !json)
     await print(colourise('heading', `--- ${label(before)}\n+++ ${label(after)}`));
   for (const difference of differences) {

@@ -5,6 +5,7 @@ import { printDiff } from './diff-output.ts';
 import { describePast, PAST_FLAGS, resolvePast } from './past.ts';
 import { areBothEmpty, describeMissing, selectKeys } from './selection.ts';
 import { REVEAL_FLAG } from './sensitive.ts';
+import { policiesOf } from './policies.ts';
 
 /** diff(1) reserves 1 for "different", so every error needs another status. */
 const EXIT_TROUBLE = 2;
@@ -50,6 +51,6 @@ async function compare(invocation: Invocation, { client, signal }: CommandContex
     return EXIT_TROUBLE;
   }
   const before = when === undefined ? { keys } : { keys, note: describePast(when) };
-  await printDiff('diff', invocation, client, result, [before, { keys: other }]);
+  await printDiff('diff', invocation, await policiesOf(client), result, [before, { keys: other }]);
   return result.differences.length === 0 ? 0 : 1;
 }

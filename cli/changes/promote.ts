@@ -1,4 +1,4 @@
-import type { Client, ReviewablePlan } from '../../client/client.ts';
+import type { ReviewablePlan } from '../../client/client.ts';
 import { baseOf } from '../../client/recipes/key-selection.ts';
 import { truncateText } from '../../src/wire/text.ts';
 import { clientCommand } from '../program/command-context.ts';
@@ -6,7 +6,7 @@ import { printError } from '../program/output.ts';
 import { applyPlan, PLAN_FLAGS, PLAN_HELP, planOptionsOf } from './apply-plan.ts';
 import { describeUnprotected } from './lost-protection.ts';
 import { selectKeys } from './selection.ts';
-import { policiesOf } from './sensitive.ts';
+import { policiesOf, type ClusterPolicy } from './policies.ts';
 
 export const promote = clientCommand({
   name: 'promote',
@@ -32,8 +32,9 @@ ${PLAN_HELP}
       prune: invocation.flags.prune === true,
     };
     const plan = await client.planPromote(from, to, options);
-    await warnOfLostMasks(client, plan, baseOf(from), baseOf(to));
-    return applyPlan('promote', invocation, context, plan, {
+    const policies = await policiesOf(client);
+await warnOfLostMasks(policies, plan, baseOf(from), baseOf(to));
+    return applyPlan('promote', invocation, context, plan, policies, {
       target: { keys: to },
       source: { keys: from },
       defaultMessage: `promoted from ${truncateText(baseOf(from))}`,
@@ -43,12 +44,11 @@ ${PLAN_HELP}
 
 /** Environments may differ in their schemas and kept versions on purpose, but a secret is one in both. */
 async function warnOfLostMasks(
-  client: Client,
-  plan: ReviewablePlan,
+  all: readonly ClusterPolicy[], plan: ReviewablePlan,
   from: string,
   to: string,
 ): Promise<void> {
-  const policies = (await policiesOf(client)).map(({ prefix, sensitive = [] }) => ({ prefix, sensitive }));
+  const policies = all.map(({ prefix, sensitive = [] }) => ({ prefix, sensitive }));
   const copied = plan.differences.flatMap(({ path, after }) =>
     typeof after === 'string' ? [{ key: from + path, value: after }] : [],
   );

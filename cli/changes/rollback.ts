@@ -5,6 +5,7 @@ import { errorPrefixOf, printError, reportError } from '../program/output.ts';
 import { applyPlan, PLAN_FLAGS, PLAN_HELP, planOptionsOf } from './apply-plan.ts';
 import { describePast, PAST_FLAGS, resolvePast } from './past.ts';
 import { areBothEmpty, describeMissing, selectKeys } from './selection.ts';
+import { policiesOf } from './policies.ts';
 
 export const rollback = clientCommand({
   name: 'rollback',
@@ -43,7 +44,7 @@ ${PLAN_HELP}
     }
     if (invocation.flags.exclude === undefined && (await areBothEmpty(client, keys, plan)))
       return reportNoResult(invocation, `rollback: ${describeMissing(keys, when)}`);
-    return applyPlan('rollback', invocation, context, plan, {
+    return applyPlan('rollback', invocation, context, plan, await policiesOf(client), {
       target: { keys },
       source: { keys, note: describePast(when) },
       defaultMessage: `rollback to ${typeof when === 'number' ? `revision ${when}` : when.toISOString()}`,

@@ -1,5 +1,4 @@
 /* The schemas of a cluster, for the commands that apply them themselves. */
-import type { Client } from '../../client/client.ts';
 import { pathOf, rootKeyOf, shapeAt } from '../../src/document/paths.ts';
 import { ANY_SHAPE, type Shape } from '../../src/document/shape.ts';
 import { isInDocument } from '../../src/schema/document-validation.ts';
@@ -7,43 +6,26 @@ import { whyNotLegacy } from '../../src/schema/legacy-subset.ts';
 import { loadSchema, type SchemaPolicy } from '../../src/schema/policy-schemas.ts';
 import type { StandardSchema } from '../../src/schema/standard-schema.ts';
 import { runToCompletion } from '../../src/state/work.ts';
-import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
-import { policiesOf } from './sensitive.ts';
-
-/** The policies whose schemas describe a whole document. Legacy schemas apply to each key on its own. */
-export async function standardPolicies(client: Client): Promise<SchemaPolicy[]> {
-  const policies = (await policiesOf(client)).filter(
-    ({ schema, legacySchema }) => schema !== undefined && !legacySchema,
-  );
-  // A node of version 0.5.0 has only legacy schemas, and does not say so.
-  if (
-    policies.length === 0 ||
-    Number((await client.request('status', {})).level) < FEATURE_LEVEL.standardSchemas
-  )
-    return [];
-  return policies.map(({ prefix, schema }) => ({ prefix, schema, isStandard: true }));
-}
 
 /**
  * Tells for a key whether `import` rejects a null or an empty object that the schema forbids there. Under a schema that
  * version 0.5.0 accepts too, scripts rely on these being left out.
  */
-export async function rejectsEmptyValues(client: Client): Promise<(key: string) => boolean> {
-  const policies = (await standardPolicies(client)).filter(
-    ({ schema = '{}' }) => runToCompletion(whyNotLegacy(JSON.parse(schema))) !== undefined,
-  );
-  return key => policies.some(policy => isInDocument(policy, key));
+export function rejectsEmptyValues(policies: readonly SchemaPolicy[]): (key: string) => boolean {
+const strict = policies.filter(({ schema = '{}', isStandard }) => isStandard && runToCompletion(whyNotLegacy(JSON.parse(schema))) !== undefined);
+return key => strict.some(policy => isInDocument(policy, key));
 }
 
-/** The schema of one of the `standardPolicies`. */
+/** The schema of a policy that `isStandard`. */
 export function schemaOf(policy: SchemaPolicy): StandardSchema {
   const schema = runToCompletion(loadSchema(policy)) as StandardSchema;
   schema.meter.removeLimit();
   return schema;
 }
 
-/** The shape of the document of a prefix, according to the policies above and below it. */
-export function shapeOfPrefix(policies: readonly SchemaPolicy[], prefix: string): Shape {
+/** The shape of the document of a prefix, according to the standard schemas above and below it. */
+export function shapeOfPrefix(all: readonly SchemaPolicy[], prefix: string): Shape {
+const policies = all.filter(({ isStandard }) => isStandard);
   const key = rootKeyOf(prefix);
   const inner = policies.filter(
     policy => policy.prefix.startsWith(`${key}/`) && rootKeyOf(policy.prefix) !== key,

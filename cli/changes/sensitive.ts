@@ -1,6 +1,7 @@
-import { type Client, ClientError, type HistoryEvent, type Policy } from '../../client/client.ts';
+import { type Client, type HistoryEvent, type Policy } from '../../client/client.ts';
 import { isSensitive } from '../../src/document/sensitive.ts';
 import type { Flag, Invocation } from '../program/command-spec.ts';
+import { policiesOf } from './policies.ts';
 
 export const MASK = '(sensitive)';
 
@@ -11,20 +12,12 @@ export const REVEAL_FLAG: Readonly<Record<string, Flag>> = {
 /** Says whether these values of a key must be masked. */
 export type Masking = (key: string, ...values: (string | null | undefined)[]) => boolean;
 
-export async function loadMasking({ flags }: Invocation, client: Client): Promise<Masking> {
-  if (flags.reveal) return () => false;
-  const policies = await policiesOf(client);
+export function maskingOf(policies: readonly Policy[]): Masking {
   return (key, ...values) => isSensitive(policies, key, ...values);
 }
 
-/** Nodes of earlier versions and stages have no policies. */
-export async function policiesOf(client: Client): Promise<Policy[]> {
-  try {
-    return await client.policies();
-  } catch (error) {
-    if (error instanceof ClientError && ['UNKNOWN_OP', 'WRONG_STAGE'].includes(error.code)) return [];
-    throw error;
-  }
+export async function loadMasking({ flags }: Invocation, client: Client): Promise<Masking> {
+  return maskingOf(flags.reveal ? [] : await policiesOf(client));
 }
 
 /** Masks the value of a change, and the previous one, if either is sensitive. */

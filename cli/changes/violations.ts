@@ -1,4 +1,4 @@
-import { type Client, type Violation } from '../../client/client.ts';
+import { type Client, type Violation, type Diff } from '../../client/client.ts';
 import { rootKeyOf } from '../../src/document/paths.ts';
 import { addedViolations, isInDocument } from '../../src/schema/document-validation.ts';
 import type { SchemaPolicy } from '../../src/schema/policy-schemas.ts';
@@ -7,8 +7,7 @@ import { keyViewOf } from '../../src/state/validate.ts';
 import { runToCompletion } from '../../src/state/work.ts';
 import { isLargeValue } from '../../src/wire/fields.ts';
 import { formatCount, printError, quoteIfNeeded } from '../program/output.ts';
-import { schemaOf, standardPolicies } from './schemas.ts';
-import { policiesOf } from './sensitive.ts';
+import { schemaOf } from './schemas.ts';
 import { hasCode, ignoring } from '../../client/errors.ts';
 
 const MAX_PRINTED_VIOLATIONS = 20;
@@ -21,25 +20,30 @@ export interface PlannedWrite {
   readonly isLeased?: boolean;
 }
 
-type PlannedWrites = () => AsyncIterable<PlannedWrite> | Iterable<PlannedWrite>;
+type PlannedWrites = AsyncIterable<PlannedWrite> | Iterable<PlannedWrite>;
+
+/** The writes of a plan whose paths are relative to `target`. */
+export function plannedWritesOf({ differences }: Diff, target: string): PlannedWrite[] {
+  return differences.map(({ path, after }) => ({ key: target + path, value: after }));
+}
 
 /** Validates the writes of a command as one revision, without making them, so that it can stop before the first. */
-export async function findViolations(client: Client, writes: PlannedWrites): Promise<Violation[]> {
-  const policies = (await policiesOf(client)).filter(({ schema }) => schema !== undefined);
+export async function findViolations(client: Client, all: readonly SchemaPolicy[], writes: PlannedWrites): Promise<Violation[]> {
+  const policies = all.filter(({ schema }) => schema !== undefined);
   if (policies.length === 0) return [];
   const violations: Violation[] = [];
   const batch: { key: string; value: string }[] = [];
   const checkBatch = async () =>
     violations.push(...(await Promise.all(batch.splice(0).map(entry => client.validate(entry)))).flat());
-  const standard = await standardPolicies(client);
+  
   const documentWrites = new Map<SchemaPolicy, PlannedWrite[]>();
-  for await (const { key, value, isLeased } of writes()) {
+  for await (const { key, value, isLeased } of writes) {
     // Only a write can carry a large value, and the node validates it then.
     if (value !== null && !isLargeValue(value) && policies.some(policy => isInDocument(policy, key)))
       batch.push({ key, value });
     if (batch.length === MAX_CONCURRENT_CHECKS) await checkBatch();
     // A key with a lease is not part of a document.
-    for (const policy of spanningPolicies(standard, key))
+    for (const policy of spanningPolicies(policies, key))
       documentWrites
         .set(policy, documentWrites.get(policy) ?? [])
         .get(policy)
@@ -53,7 +57,7 @@ export async function findViolations(client: Client, writes: PlannedWrites): Pro
 
 /** The policies under which a key must be validated together with others. */
 function spanningPolicies(policies: readonly SchemaPolicy[], key: string): SchemaPolicy[] {
-  return policies.filter(policy => isInDocument(policy, key) && schemaOf(policy).spansKeys);
+  return policies.filter(policy => policy.isStandard && isInDocument(policy, key) && schemaOf(policy).spansKeys);
 }
 
 async function checkDocument(

@@ -1,18 +1,17 @@
 /* What the console must not send to the browser unless the user asks for it. */
 import { type Client, ClientError, type Violation } from '../../client/client.ts';
-import { isSensitive } from '../../src/document/sensitive.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
-import { type Masking, policiesOf } from '../changes/sensitive.ts';
+import { type Masking, maskingOf } from '../changes/sensitive.ts';
 import { ignoring } from '../../client/errors.ts';
+import { policiesOf } from '../changes/policies.ts';
 
 const MAX_LISTED_VIOLATIONS = 100;
 const HIDDEN_REASON = 'has a sensitive value that the schema rejects';
 
 /** Call it after reading the values, so that it knows every policy that is older than they are. */
 export async function readMasking(client: Client): Promise<Masking> {
-  const policies = await policiesOf(client);
-  return (key, ...values) => isSensitive(policies, key, ...values);
+  return maskingOf(await policiesOf(client));
 }
 
 /** A reason never quotes a value, but it names the members of a JSON value, which are part of the secret. */

@@ -2,20 +2,21 @@ import { randomUUID } from 'node:crypto';
 import { type Client, type Difference, type ReviewablePlan, type Violation } from '../../client/client.ts';
 import { RaftlineError, rejectRequest } from '../../src/wire/errors.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
-import { findViolations } from '../changes/violations.ts';
+import { findViolations, plannedWritesOf } from '../changes/violations.ts';
 import { formatCount } from '../program/output.ts';
 import type { Diff, PlanPreview } from './api.ts';
 import { diffOf, listedDiffs } from './diffs.ts';
 import { describeViolations, hasMaskedMembers, readMasking, rethrowMasked } from './masks.ts';
 import { hasCode } from '../../client/errors.ts';
+import { policiesOf } from '../changes/policies.ts';
 
 /** A plan, with what precedes its paths in the keys that it writes and in those that their values come from. */
 export interface LocatedPlan {
   readonly plan: ReviewablePlan;
   readonly target: string;
   readonly source: string;
-  /** What the maker of the plan has found out already. */
-  readonly violations?: readonly Violation[];
+  /** Set if the maker of the plan has validated it already. */
+readonly violations?: readonly Violation[];
   readonly warnings?: readonly string[];
 }
 
@@ -96,9 +97,7 @@ export class PendingPlans {
   async #rejectionsOf(located: LocatedPlan, maskedWrites: ReadonlySet<string>): Promise<string[]> {
     const { plan, target } = located;
     const client = this.#currentClient();
-    const writes = plan.differences.map(({ path, after }) => ({ key: target + path, value: after }));
-    const found = [...(located.violations ?? []), ...(await findViolations(client, () => writes))];
-    const violations = [...new Map(found.map(violation => [JSON.stringify(violation), violation])).values()];
+    const violations = located.violations ?? (await findViolations(client, await policiesOf(client), plannedWritesOf(plan, target)));
     if (violations.length > 0) return describeViolations(client, violations, maskedWrites);
     // The dry run finds what a permission or a quota would stop.
     try {

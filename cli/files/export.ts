@@ -2,13 +2,12 @@ import { once } from 'node:events';
 import { Transform } from 'node:stream';
 import ndjson from 'ndjson';
 import { loadBackup } from '../../src/disk/backup-file.ts';
-import { isSensitive } from '../../src/document/sensitive.ts';
 import { isBinaryKey, keyToBytes } from '../../src/wire/binary-key.ts';
 import { decodeBinaryValue, isDataUrl } from '../../src/wire/binary-value.ts';
 import { escapeControls, escapeInvisible } from '../../src/wire/text.ts';
 import { resolvePast } from '../changes/past.ts';
-import { shapeOfPrefix, standardPolicies } from '../changes/schemas.ts';
-import { loadMasking, REVEAL_FLAG } from '../changes/sensitive.ts';
+import { shapeOfPrefix } from '../changes/schemas.ts';
+import { REVEAL_FLAG, maskingOf } from '../changes/sensitive.ts';
 import { directoryPrefix, joinKey, keyPrefix } from '../keys/prefix.ts';
 import { clientCommand, printConfirmation, printNote } from '../program/command-context.ts';
 import { type Command, type Invocation, UsageError } from '../program/command-spec.ts';
@@ -26,17 +25,10 @@ import { escapeNonAscii } from '../program/windows.ts';
 import { withFileErrors } from './atomic-file.ts';
 import { isDetectedAsSettings } from './input-layout.ts';
 import { writeKeyDirectory } from './key-directory.ts';
-import {
-  type DocumentFormat,
-  type DocumentView,
-  describeOmissions,
-  documentOf,
-  parseDocumentFormat,
-  readPrefix,
-  type StoredEntry,
-} from './prefix-document.ts';
+import { type DocumentFormat, describeOmissions, documentOf, parseDocumentFormat, readPrefix, type StoredEntry } from './prefix-document.ts';
 import { KEPT_VALUE, MAX_SETTINGS_CHARS } from './settings.ts';
 import { hasCode } from '../../client/errors.ts';
+import { policiesOf, type ClusterPolicy } from '../changes/policies.ts';
 
 const exportFromCluster = clientCommand({
   name: 'export',
@@ -95,17 +87,14 @@ memory. If the history cannot establish the keys at that point, nothing is expor
   async perform(invocation, { client, signal }) {
     const options = signal === undefined ? {} : { signal };
     const when = await resolvePast('export', invocation, client, invocation.args[0] ?? '');
-    const rules: RuleReader = async prefix => ({
-      shape: shapeOfPrefix(await standardPolicies(client), prefix),
-      isMasked: await loadMasking(invocation, client),
-    });
-    async function* readNow(prefix: string): AsyncGenerator<StoredEntry> {
+    const readPolicies = () => policiesOf(client);
+async function* readNow(prefix: string): AsyncGenerator<StoredEntry> {
       if (invocation.flags.format === undefined) yield* client.list(prefix, { values: true, ...options });
       else yield* (await readPrefix(client, prefix)).entries;
     }
-    if (when === undefined) return exportAll(invocation, readNow, rules);
+    if (when === undefined) return exportAll(invocation, readNow, readPolicies);
     try {
-      return await exportAll(invocation, prefix => client.listAt(prefix, when, options), rules);
+      return await exportAll(invocation, prefix => client.listAt(prefix, when, options), readPolicies);
     } catch (error) {
       if (!hasCode(error, 'COMPACTED')) throw error;
       // The user typed local time, so report local time.
@@ -135,23 +124,15 @@ async function exportFromBackup(invocation: Invocation): Promise<number> {
       yield { key, ...entry };
     }
   }
-  const policies = state.policies.all();
-  return exportAll(invocation, read, async prefix => ({
-    shape: shapeOfPrefix(
-      policies.filter(({ isStandard }) => isStandard),
-      prefix,
-    ),
-    isMasked: (key, value) => !invocation.flags.reveal && isSensitive(policies, key, value),
-  }));
+  return exportAll(invocation, read, async () => state.policies.all());
 }
 
 /** Yields the entries under a prefix, in key order. */
 type EntryReader = (prefix: string) => AsyncIterable<StoredEntry>;
 
-/** What the policies say about the document of a prefix. */
-type RuleReader = (prefix: string) => Promise<Pick<DocumentView, 'shape' | 'isMasked'>>;
+type PolicyReader = () => Promise<readonly ClusterPolicy[]>;
 
-async function exportAll(invocation: Invocation, read: EntryReader, readRules: RuleReader): Promise<number> {
+async function exportAll(invocation: Invocation, read: EntryReader, readPolicies: PolicyReader): Promise<number> {
   const { to } = invocation.flags;
   for (const name of ['bytes', 'prune'])
     if (invocation.flags[name] && to === undefined) throw new UsageError(`export: --${name} requires --to`);
@@ -160,7 +141,7 @@ async function exportAll(invocation: Invocation, read: EntryReader, readRules: R
       if (name !== output && invocation.flags[name] !== undefined && invocation.flags[output] !== undefined)
         throw new UsageError(`export: --${name} and --${output} are mutually exclusive`);
   const format = parseDocumentFormat('export', invocation);
-  if (format !== undefined) return exportDocument(invocation, format, read, readRules);
+  if (format !== undefined) return exportDocument(invocation, format, read, readPolicies);
   const progress = new ProgressReporter(invocation.flags.progress === true);
   const leasedCount = await (to === undefined
     ? printLines(invocation, read, progress)
@@ -176,7 +157,7 @@ async function exportDocument(
   invocation: Invocation,
   format: DocumentFormat,
   read: EntryReader,
-  readRules: RuleReader,
+  readPolicies: PolicyReader,
 ): Promise<number> {
   const prefix = keyPrefix(invocation.args[0] ?? '/');
   const entries: StoredEntry[] = [];
@@ -184,7 +165,10 @@ async function exportDocument(
   const escapeForPipe = (line: string) =>
     escapeControls(process.platform === 'win32' ? escapeNonAscii(line) : line);
   const escapeLine = process.stdout.isTTY ? escapeInvisible : escapeForPipe;
-  const document = await documentOf(prefix, entries, { ...(await readRules(prefix)), format, escapeLine });
+  const policies = await readPolicies();
+const isMasked = maskingOf(invocation.flags.reveal ? [] : policies);
+const view = { format, shape: shapeOfPrefix(policies, prefix), isMasked, escapeLine };
+const document = await documentOf(prefix, entries, view);
   const { text, masked } = document;
   await write(text);
   const notes = describeOmissions(document);

@@ -7,9 +7,9 @@ import { isLargeValue } from '../../src/wire/fields.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import type { Violation } from '../../src/wire/policy-ops.ts';
 import { checkIfPermitted } from '../changes/apply-plan.ts';
-import { rejectsEmptyValues, shapeOfPrefix, standardPolicies } from '../changes/schemas.ts';
+import { rejectsEmptyValues, shapeOfPrefix } from '../changes/schemas.ts';
 import { loadMasking, MASK, REVEAL_FLAG } from '../changes/sensitive.ts';
-import { findViolations, rejectViolations } from '../changes/violations.ts';
+import { findViolations, rejectViolations, type PlannedWrite } from '../changes/violations.ts';
 import { containsName, keyPrefix } from '../keys/prefix.ts';
 import {
   type ClientCommand,
@@ -33,6 +33,7 @@ import { summariseProblems } from './key-directory.ts';
 import { type KeySource, openSource } from './key-sources.ts';
 import { KEPT_VALUE, rejectKeptValue } from './settings.ts';
 import { hasFeatureLevel } from '../program/library.ts';
+import { policiesOf, type ClusterPolicy } from '../changes/policies.ts';
 
 const NO_DIFF_ID = 'the change does not fit in one revision, so it has no diff id';
 
@@ -127,7 +128,7 @@ cluster, and its value in the source.
         format: parseFormatFlag(invocation),
         documents: parseDocumentFlag(invocation),
         asBytes: flags.bytes === true,
-        shapeOf: async prefix => shapeOfPrefix(await standardPolicies(client), prefix),
+        shapeOf: async prefix => shapeOfPrefix(await policiesOf(client), prefix),
       }),
     );
     try {
@@ -148,11 +149,13 @@ cluster, and its value in the source.
         );
       if (source.warnings.size > 0) progress.end();
       for (const warning of source.warnings) printNote(invocation, `import: ${source.name}: ${warning}`);
-      const keyViolations = await findViolations(client, async function* () {
-        yield* keysToWrite(source, scan);
-        for (const { key } of removals) yield { key, value: null };
-      });
-      const violations = [...(await rejectedMisfits(source.misfits, client, invocation)), ...keyViolations];
+      async function* plannedWrites(): AsyncGenerator<PlannedWrite> {
+yield* keysToWrite(source, scan);
+for (const { key } of removals) yield { key, value: null };
+}
+const policies = await policiesOf(client);
+const keyViolations = await findViolations(client, policies, plannedWrites());
+      const violations = [...rejectedMisfits(source.misfits, policies, invocation), ...keyViolations];
       if (violations.length > 0) return rejectViolations('import', violations);
       const isDryRun = flags.compare === true || flags['dry-run'] === true;
       if (!flags.quiet && !flags.compare) await warnOfLowerRevision(source, client, progress);
@@ -369,13 +372,9 @@ function formatCounts({ imported, unchanged, removed }: ImportCounts): string {
 }
 
 /** The nulls and empty objects of a file that stop the import. The others are left out with a note. */
-async function rejectedMisfits(
-  misfits: readonly Violation[] = [],
-  client: Client,
-  invocation: Invocation,
-): Promise<Violation[]> {
+function rejectedMisfits(misfits: readonly Violation[] = [], policies: readonly ClusterPolicy[], invocation: Invocation): Violation[] {
   if (misfits.length === 0) return [];
-  const isRejected = await rejectsEmptyValues(client);
+  const isRejected = rejectsEmptyValues(policies);
   for (const { key } of misfits.filter(({ key }) => !isRejected(key)))
     printNote(
       invocation,

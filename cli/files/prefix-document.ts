@@ -6,9 +6,9 @@ import { Document } from '../../src/document/document.ts';
 import type { Shape } from '../../src/document/shape.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { escapeControls, excerpt } from '../../src/wire/text.ts';
-import { shapeOfPrefix, standardPolicies } from '../changes/schemas.ts';
-import { loadMasking, type Masking } from '../changes/sensitive.ts';
-import { findViolations } from '../changes/violations.ts';
+import { shapeOfPrefix } from '../changes/schemas.ts';
+import { type Masking, maskingOf } from '../changes/sensitive.ts';
+import { findViolations, plannedWritesOf } from '../changes/violations.ts';
 import { keyPrefix } from '../keys/prefix.ts';
 import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { formatCount, quoteIfNeeded } from '../program/output.ts';
@@ -16,6 +16,7 @@ import type { Escaper } from './formats/printer.ts';
 import { SettingsError } from './formats/tree.ts';
 import { KEPT_VALUE, MAX_SETTINGS_CHARS, parseSettings, rejectKeptValue, violationOf } from './settings.ts';
 import { contextOf } from '../program/library.ts';
+import { policiesOf } from '../changes/policies.ts';
 
 const DOCUMENT_FORMATS = ['yaml', 'json'] as const;
 export type DocumentFormat = (typeof DOCUMENT_FORMATS)[number];
@@ -104,7 +105,7 @@ export function describeOmissions({ leased, unnamed }: DocumentText): string[] {
       .map(key => `${formatCount(keys.length, 'key')} left out ${reason}, such as ${quoteIfNeeded(key)}`);
   return [
     ...describe(leased, 'because of a lease'),
-    ...describe(unnamed, 'for lack of a name in a document'),
+    ...describe(unnamed, 'because a document has no name for such a path'),
   ];
 }
 
@@ -116,14 +117,9 @@ export async function readDocument(
 ): Promise<DocumentText & DocumentOrigin> {
   const prefix = keyPrefix(name);
   const { entries, version } = await readPrefix(client, prefix);
-  const shape = shapeOfPrefix(await standardPolicies(client), prefix);
-  const isMasked = await loadMasking({ args: [], childArgv: [], flags: { reveal } }, client);
-  return {
-    ...(await documentOf(prefix, entries, { format, shape, isMasked })),
-    prefix,
-    format,
-    version,
-  };
+  const policies = await policiesOf(client);
+const view = { format, shape: shapeOfPrefix(policies, prefix), isMasked: maskingOf(reveal ? [] : policies) };
+return { ...(await documentOf(prefix, entries, view)), prefix, format, version };
 }
 
 /**
@@ -139,8 +135,9 @@ export async function planDocument(
   const warnings: string[] = [];
   checkDocumentSize(text);
   const misfits: Violation[] = [];
+const policies = await policiesOf(client);
   const settings = await parseSettings(text, format, {
-    shape: shapeOfPrefix(await standardPolicies(client), prefix),
+    shape: shapeOfPrefix(policies, prefix),
     onMisfit: misfit => misfits.push(violationOf(prefix, misfit)),
     warn: message => warnings.push(message),
   }).catch(error => {
@@ -173,10 +170,8 @@ export async function planDocument(
     const advice = 'leave the mask as it was, or replace all of it';
     rejectRequest('BAD_REQUEST', `the value of ${excerpt(prefix + mangled.path)} contains a mask; ${advice}`);
   }
-  const violations = await findViolations(client, () =>
-    plan.differences.map(({ path, after }) => ({ key: prefix + path, value: after })),
-  );
-  return { plan, violations: [...misfits, ...violations], warnings };
+  const violations = await findViolations(client, policies, plannedWritesOf(plan, prefix));
+return { plan, violations: [...misfits, ...violations], warnings };
 }
 
 export function checkDocumentSize({ length }: string): void {

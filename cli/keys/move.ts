@@ -5,7 +5,6 @@ import { KEY_OPS } from '../../src/wire/key-ops.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { endsWithName, keyBytes } from '../../src/wire/text.ts';
 import { describeUnprotected } from '../changes/lost-protection.ts';
-import { policiesOf } from '../changes/sensitive.ts';
 import { findViolations, type PlannedWrite, rejectViolations } from '../changes/violations.ts';
 import { clientCommand, printConfirmation, printNote, reportNoResult } from '../program/command-context.ts';
 import { MESSAGE_FLAG, messageOf, UsageError } from '../program/command-spec.ts';
@@ -21,6 +20,7 @@ import { batchesOf } from './batches.ts';
 import { keyPrefix } from './prefix.ts';
 import { hasCode } from '../../client/errors.ts';
 import { hasFeatureLevel } from '../program/library.ts';
+import { policiesOf } from '../changes/policies.ts';
 
 /** The maximum number of attempts for a batch that conflicts with concurrent writes. */
 const MAX_ATTEMPTS = 100;
@@ -73,9 +73,9 @@ are never touched. If an application keeps writing the old names, those keys are
       const message = `${formatCount(taken.length, 'key')} would be replaced, such as ${quoteIfNeeded(taken[0] ?? '')}`;
       return reportNoResult(invocation, `move: ${message}; nothing was renamed (--overwrite replaces them)`);
     }
-    const violations = await findViolations(client, () => mover.writes());
-    if (violations.length > 0) return rejectViolations('move', violations);
     const policies = await policiesOf(client);
+const violations = await findViolations(client, policies, mover.writes());
+if (violations.length > 0) return rejectViolations('move', violations);
     const loss = await describeUnprotected(
       { prefix: from, policies },
       { prefix: to, policies },
