@@ -1,4 +1,6 @@
-import { type PlanOptions, type ReviewablePlan } from '../../client/client.ts';
+import type { PlanOptions, ReviewablePlan } from '../../client/client.ts';
+import { hasCode } from '../../client/errors.ts';
+import { DIFF_ID_LENGTH } from '../../client/recipes/diff-id.ts';
 import { baseOf } from '../../client/recipes/key-selection.ts';
 import { containsName } from '../keys/prefix.ts';
 import {
@@ -12,10 +14,9 @@ import { isInteractive, promptYesNo } from '../program/confirm.ts';
 import { print, printError, quoteIfNeeded } from '../program/output.ts';
 import { printDiff, type Side, summarise } from './diff-output.ts';
 import { parsePatterns } from './patterns.ts';
+import type { ClusterPolicy } from './policies.ts';
 import { REVEAL_FLAG } from './sensitive.ts';
-import { findViolations, rejectViolations, plannedWritesOf } from './violations.ts';
-import { hasCode } from '../../client/errors.ts';
-import { type ClusterPolicy } from './policies.ts';
+import { findViolations, plannedWritesOf, rejectViolations } from './violations.ts';
 
 export const PLAN_FLAGS: Readonly<Record<string, Flag>> = {
   exclude: { type: 'string', value: 'PATTERN[,…]', isRepeatable: true, about: 'leave matching keys alone' },
@@ -43,6 +44,7 @@ export function planOptionsOf(
   { args, flags }: Invocation,
   { signal }: CommandContext,
 ): PlanOptions {
+  checkDiffId(command, flags['diff-id']);
   const exclude =
     flags.exclude === undefined ? [] : parsePatterns(`${command}: --exclude`, String(flags.exclude), args);
   return { exclude, ...(signal && { signal }) };
@@ -53,7 +55,9 @@ export async function applyPlan(
   command: string,
   invocation: Invocation,
   context: CommandContext,
-  plan: ReviewablePlan, policies: readonly ClusterPolicy[], sides: { readonly target: Side; readonly source: Side; readonly defaultMessage: string },
+  plan: ReviewablePlan,
+  policies: readonly ClusterPolicy[],
+  sides: { readonly target: Side; readonly source: Side; readonly defaultMessage: string },
 ): Promise<number> {
   const { client, signal } = context;
   const {
@@ -71,12 +75,9 @@ export async function applyPlan(
   for (const warning of warningsOf(plan, baseOf(sides.source.keys), target))
     printError(`${command}: warning: ${warning}`);
   const id = isDryRun || approvedId !== undefined ? await plan.diffId(options) : undefined;
-  if (approvedId !== undefined && approvedId !== id) {
-    const problem = `the diff no longer has the id ${quoteIfNeeded(String(approvedId))}, so nothing was written`;
-    return reportNoResult(invocation, `${command}: ${problem}; review it again with --dry-run`);
-  }
+  if (approvedId !== undefined && approvedId !== id) return reportChangedDiff(command, invocation);
   const violations = await findViolations(client, policies, plannedWritesOf(plan, target));
-if (violations.length > 0) {
+  if (violations.length > 0) {
     const status = rejectViolations(command, violations);
     printNote(invocation, `${command}: to change the other keys, leave these out with --exclude`);
     return status;
@@ -94,6 +95,18 @@ if (violations.length > 0) {
   }
   if (isDryRun) printNote(invocation, `${command}: to apply only this diff, use --diff-id ${id}`);
   return 0;
+}
+
+/** A script must be able to tell its own mistake, such as an unset variable, from a diff that has changed. */
+export function checkDiffId(command: string, id: unknown): void {
+  if (id === undefined || new RegExp(`^[0-9a-f]{${DIFF_ID_LENGTH}}$`).test(String(id))) return;
+  const rule = `the ${DIFF_ID_LENGTH} hex digits that --dry-run prints`;
+  throw new UsageError(`${command}: --diff-id must be ${rule}, not ${quoteIfNeeded(String(id))}`);
+}
+
+export function reportChangedDiff(command: string, invocation: Invocation): number {
+  const problem = `the diff no longer has the id ${invocation.flags['diff-id']}, so nothing was written`;
+  return reportNoResult(invocation, `${command}: ${problem}; review it again with --dry-run`);
 }
 
 function warningsOf(

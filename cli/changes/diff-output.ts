@@ -6,8 +6,8 @@ import { escapeInvisible } from '../../src/wire/text.ts';
 import type { Invocation } from '../program/command-spec.ts';
 import { colourise, formatCount, print, printError, quoteIfNeeded } from '../program/output.ts';
 import { diffLines, needsLineDiff } from './line-diff.ts';
+import type { ClusterPolicy } from './policies.ts';
 import { MASK, maskingOf } from './sensitive.ts';
-import { type ClusterPolicy } from './policies.ts';
 
 /** One of the two states that a diff compares. */
 export interface Side {

@@ -3,9 +3,9 @@ import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { errorPrefixOf, printError, quoteIfNeeded, reportError } from '../program/output.ts';
 import { printDiff } from './diff-output.ts';
 import { describePast, PAST_FLAGS, resolvePast } from './past.ts';
+import { policiesOf } from './policies.ts';
 import { areBothEmpty, describeMissing, selectKeys } from './selection.ts';
 import { REVEAL_FLAG } from './sensitive.ts';
-import { policiesOf } from './policies.ts';
 
 /** diff(1) reserves 1 for "different", so every error needs another status. */
 const EXIT_TROUBLE = 2;

@@ -1,6 +1,7 @@
 /* What keys lose when their policy changes, or when they are copied to where it does not apply. */
 import type { Policy } from '../../client/client.ts';
 import { isSensitive } from '../../src/document/sensitive.ts';
+import { isInDocument } from '../../src/schema/document-validation.ts';
 import { formatCount, quoteIfNeeded } from '../program/output.ts';
 
 /** A prefix, and the policies of its cluster. */
@@ -32,7 +33,7 @@ function keptVersionsOf(policies: readonly Policy[], key: string): number {
 }
 
 function hasSchema(policies: readonly Policy[], key: string): boolean {
-  return policies.some(({ prefix, schema }) => schema !== undefined && key.startsWith(prefix));
+  return policies.some(policy => policy.schema !== undefined && isInDocument(policy, key));
 }
 
 /** Undefined unless a change of policies has discarded versions under a prefix. */
@@ -66,7 +67,7 @@ export async function describeUnprotected(
   const losses = [...PROTECTIONS.keys()].filter(loss => lost.has(loss));
   if (losses.length === 0) return undefined;
   const [from, to] = [source, target].map(({ prefix }) => quoteIfNeeded(prefix));
-  return `policies stay behind at ${from}: under ${to}, ${losses.join(', ')}; add these with raftline policy set`;
+  return `the policies of ${from} are not copied: under ${to}, ${losses.join(', ')}; add these with raftline policy set`;
 }
 
 /** A pattern matches its own text, so it serves as a key that it covers. */

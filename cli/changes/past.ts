@@ -1,12 +1,12 @@
 /* The point in the past that `--rev` or `--at` names. */
-import { type Client } from '../../client/client.ts';
+import type { Client } from '../../client/client.ts';
+import { hasCode } from '../../client/errors.ts';
 import { endsWithName } from '../../src/wire/text.ts';
 import { keyPrefix } from '../keys/prefix.ts';
 import { printNote } from '../program/command-context.ts';
 import { type Flag, type Invocation, UsageError } from '../program/command-spec.ts';
 import { printError } from '../program/output.ts';
 import { formatLocalTime, parseTimeSpans, type TimeSpan } from '../program/times.ts';
-import { hasCode } from '../../client/errors.ts';
 
 export const PAST_FLAGS: Readonly<Record<string, Flag>> = {
   rev: { type: 'integer', value: 'REV', about: 'the earlier revision' },

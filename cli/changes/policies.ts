@@ -12,6 +12,7 @@ export async function policiesOf(client: Client): Promise<ClusterPolicy[]> {
   const policies = (await client.policies().catch(ignoreUnsupported)) ?? [];
   const mayBeStandard = ({ schema, legacySchema }: Policy) => schema !== undefined && !legacySchema;
   // A node of version 0.5.0 has only legacy schemas, and does not say so.
-  if (!policies.some(mayBeStandard) || !(await hasFeatureLevel(client, FEATURE_LEVEL.standardSchemas))) return policies;
+  if (!policies.some(mayBeStandard) || !(await hasFeatureLevel(client, FEATURE_LEVEL.standardSchemas)))
+    return policies;
   return policies.map(policy => ({ ...policy, isStandard: mayBeStandard(policy) }));
 }

@@ -5,8 +5,8 @@ import { clientCommand } from '../program/command-context.ts';
 import { printError } from '../program/output.ts';
 import { applyPlan, PLAN_FLAGS, PLAN_HELP, planOptionsOf } from './apply-plan.ts';
 import { describeUnprotected } from './lost-protection.ts';
+import { type ClusterPolicy, policiesOf } from './policies.ts';
 import { selectKeys } from './selection.ts';
-import { policiesOf, type ClusterPolicy } from './policies.ts';
 
 export const promote = clientCommand({
   name: 'promote',
@@ -33,7 +33,7 @@ ${PLAN_HELP}
     };
     const plan = await client.planPromote(from, to, options);
     const policies = await policiesOf(client);
-await warnOfLostMasks(policies, plan, baseOf(from), baseOf(to));
+    await warnOfLostMasks(policies, plan, baseOf(from), baseOf(to));
     return applyPlan('promote', invocation, context, plan, policies, {
       target: { keys: to },
       source: { keys: from },
@@ -44,7 +44,8 @@ await warnOfLostMasks(policies, plan, baseOf(from), baseOf(to));
 
 /** Environments may differ in their schemas and kept versions on purpose, but a secret is one in both. */
 async function warnOfLostMasks(
-  all: readonly ClusterPolicy[], plan: ReviewablePlan,
+  all: readonly ClusterPolicy[],
+  plan: ReviewablePlan,
   from: string,
   to: string,
 ): Promise<void> {

@@ -4,8 +4,8 @@ import { UsageError } from '../program/command-spec.ts';
 import { errorPrefixOf, printError, reportError } from '../program/output.ts';
 import { applyPlan, PLAN_FLAGS, PLAN_HELP, planOptionsOf } from './apply-plan.ts';
 import { describePast, PAST_FLAGS, resolvePast } from './past.ts';
-import { areBothEmpty, describeMissing, selectKeys } from './selection.ts';
 import { policiesOf } from './policies.ts';
+import { areBothEmpty, describeMissing, selectKeys } from './selection.ts';
 
 export const rollback = clientCommand({
   name: 'rollback',

@@ -12,8 +12,11 @@ import { runToCompletion } from '../../src/state/work.ts';
  * version 0.5.0 accepts too, scripts rely on these being left out.
  */
 export function rejectsEmptyValues(policies: readonly SchemaPolicy[]): (key: string) => boolean {
-const strict = policies.filter(({ schema = '{}', isStandard }) => isStandard && runToCompletion(whyNotLegacy(JSON.parse(schema))) !== undefined);
-return key => strict.some(policy => isInDocument(policy, key));
+  const strict = policies.filter(
+    ({ schema = '{}', isStandard }) =>
+      isStandard && runToCompletion(whyNotLegacy(JSON.parse(schema))) !== undefined,
+  );
+  return key => strict.some(policy => isInDocument(policy, key));
 }
 
 /** The schema of a policy that `isStandard`. */
@@ -25,7 +28,7 @@ export function schemaOf(policy: SchemaPolicy): StandardSchema {
 
 /** The shape of the document of a prefix, according to the standard schemas above and below it. */
 export function shapeOfPrefix(all: readonly SchemaPolicy[], prefix: string): Shape {
-const policies = all.filter(({ isStandard }) => isStandard);
+  const policies = all.filter(({ isStandard }) => isStandard);
   const key = rootKeyOf(prefix);
   const inner = policies.filter(
     policy => policy.prefix.startsWith(`${key}/`) && rootKeyOf(policy.prefix) !== key,

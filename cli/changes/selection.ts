@@ -1,9 +1,9 @@
 import type { Client, Diff, KeySelection } from '../../client/client.ts';
 import { baseOf, resolveNames } from '../../client/recipes/key-selection.ts';
 import { UsageError } from '../program/command-spec.ts';
+import { contextOf } from '../program/library.ts';
 import { quoteIfNeeded } from '../program/output.ts';
 import { describePast } from './past.ts';
-import { contextOf } from '../program/library.ts';
 
 /** Resolves names as the library would, so that the output can show whether `/app` stands for `/app/`. */
 export async function selectKeys(

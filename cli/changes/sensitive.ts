@@ -1,4 +1,4 @@
-import { type Client, type HistoryEvent, type Policy } from '../../client/client.ts';
+import type { Client, HistoryEvent, Policy } from '../../client/client.ts';
 import { isSensitive } from '../../src/document/sensitive.ts';
 import type { Flag, Invocation } from '../program/command-spec.ts';
 import { policiesOf } from './policies.ts';

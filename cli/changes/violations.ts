@@ -1,4 +1,5 @@
-import { type Client, type Violation, type Diff } from '../../client/client.ts';
+import type { Client, Diff, Violation } from '../../client/client.ts';
+import { hasCode, ignoring } from '../../client/errors.ts';
 import { rootKeyOf } from '../../src/document/paths.ts';
 import { addedViolations, isInDocument } from '../../src/schema/document-validation.ts';
 import type { SchemaPolicy } from '../../src/schema/policy-schemas.ts';
@@ -8,7 +9,6 @@ import { runToCompletion } from '../../src/state/work.ts';
 import { isLargeValue } from '../../src/wire/fields.ts';
 import { formatCount, printError, quoteIfNeeded } from '../program/output.ts';
 import { schemaOf } from './schemas.ts';
-import { hasCode, ignoring } from '../../client/errors.ts';
 
 const MAX_PRINTED_VIOLATIONS = 20;
 const MAX_CONCURRENT_CHECKS = 64;
@@ -28,14 +28,18 @@ export function plannedWritesOf({ differences }: Diff, target: string): PlannedW
 }
 
 /** Validates the writes of a command as one revision, without making them, so that it can stop before the first. */
-export async function findViolations(client: Client, all: readonly SchemaPolicy[], writes: PlannedWrites): Promise<Violation[]> {
+export async function findViolations(
+  client: Client,
+  all: readonly SchemaPolicy[],
+  writes: PlannedWrites,
+): Promise<Violation[]> {
   const policies = all.filter(({ schema }) => schema !== undefined);
   if (policies.length === 0) return [];
   const violations: Violation[] = [];
   const batch: { key: string; value: string }[] = [];
   const checkBatch = async () =>
     violations.push(...(await Promise.all(batch.splice(0).map(entry => client.validate(entry)))).flat());
-  
+
   const documentWrites = new Map<SchemaPolicy, PlannedWrite[]>();
   for await (const { key, value, isLeased } of writes) {
     // Only a write can carry a large value, and the node validates it then.
@@ -57,7 +61,9 @@ export async function findViolations(client: Client, all: readonly SchemaPolicy[
 
 /** The policies under which a key must be validated together with others. */
 function spanningPolicies(policies: readonly SchemaPolicy[], key: string): SchemaPolicy[] {
-  return policies.filter(policy => policy.isStandard && isInDocument(policy, key) && schemaOf(policy).spansKeys);
+  return policies.filter(
+    policy => policy.isStandard && isInDocument(policy, key) && schemaOf(policy).spansKeys,
+  );
 }
 
 async function checkDocument(
@@ -75,7 +81,7 @@ async function checkDocument(
   } catch (error) {
     // The user may not read the whole document. The leader checks it when it is written.
     if (hasCode(error, 'DENIED')) return [];
-throw error;
+    throw error;
   }
   before.commit();
   const after = new Store(before);

@@ -1,5 +1,6 @@
 import { ADDRESS_SEPARATORS } from '../../client/addresses.ts';
-import { type Fields } from '../../client/client.ts';
+import type { Fields } from '../../client/client.ts';
+import { hasCode } from '../../client/errors.ts';
 import { parseNodes } from '../../src/wire/address.ts';
 import { readInput } from '../program/arguments.ts';
 import { monotonicNow } from '../program/clock.ts';
@@ -12,7 +13,6 @@ import {
 } from '../program/command-context.ts';
 import { type Flag, type Invocation, UsageError } from '../program/command-spec.ts';
 import { print, printTable } from '../program/output.ts';
-import { hasCode } from '../../client/errors.ts';
 
 export const members = clientCommand({
   name: 'members',

@@ -140,25 +140,25 @@ export class Registry {
   async agreeOnSize(size: number): Promise<void> {
     const key = `${this.#tokenPrefix}/size`;
     if (await this.#client.create(key, String(size))) return;
-const { value } = await this.#client.get(key);
-      if (value === String(size)) return;
-      const message = `this token is for a cluster of ${value} nodes, not ${size}: use the same --size, or another token`;
-      rejectRequest('BAD_REQUEST', message);
-}
+    const { value } = await this.#client.get(key);
+    if (value === String(size)) return;
+    const message = `this token is for a cluster of ${value} nodes, not ${size}: use the same --size, or another token`;
+    rejectRequest('BAD_REQUEST', message);
+  }
 
-/** Registers a node idempotently. Throws if the id is registered to another node or another data directory. */
+  /** Registers a node idempotently. Throws if the id is registered to another node or another data directory. */
   async register({ id, address, instance }: RegisteredNode): Promise<void> {
     const key = `${this.#tokenPrefix}/nodes/${id}`;
     if (await this.#client.create(key, JSON.stringify({ address, instance }))) return;
-const existing = parseRegistration(id, (await this.#client.get(key)).value);
-      if (existing?.instance === instance && existing.address === address) return;
-      const conflict = `${id} is already registered, at ${existing?.address ?? 'no address'}`;
-      const reason =
-        existing?.address === address
-          ? 'with data that this directory does not have: a node that lost its data must not come back under its id'
-          : 'by another node, or from another address';
-      rejectRequest('CLUSTER_MISMATCH', `${conflict}, ${reason}; give this node a new --id`);
-}
+    const existing = parseRegistration(id, (await this.#client.get(key)).value);
+    if (existing?.instance === instance && existing.address === address) return;
+    const conflict = `${id} is already registered, at ${existing?.address ?? 'no address'}`;
+    const reason =
+      existing?.address === address
+        ? 'with data that this directory does not have: a node that lost its data must not come back under its id'
+        : 'by another node, or from another address';
+    rejectRequest('CLUSTER_MISMATCH', `${conflict}, ${reason}; give this node a new --id`);
+  }
 
   /** All registered nodes, in the order in which they registered. */
   async listNodes(): Promise<RegisteredNode[]> {

@@ -1,4 +1,5 @@
 import { parseTargets } from '../../client/addresses.ts';
+import type { ReplyTo } from '../../client/call.ts';
 import { type Client, connect, type Fields } from '../../client/client.ts';
 import { type ClusterId, isSameCluster } from '../../client/cluster-identity.ts';
 import { describeClusters, sightingOf } from '../../client/cluster-survey.ts';
@@ -16,10 +17,9 @@ import {
 } from '../../src/wire/address.ts';
 import { failure, RaftlineError, rejectRequest } from '../../src/wire/errors.ts';
 import { NEW_CLUSTER_OFFSET } from '../../src/wire/limits.ts';
+import type { OpName } from '../../src/wire/ops.ts';
 import { failed, type Outcome, outcomeOfError } from '../../src/wire/reply.ts';
 import { sleep } from '../program/clock.ts';
-import { type ReplyTo } from '../../client/call.ts';
-import { type OpName } from '../../src/wire/ops.ts';
 
 const RETRY_DELAY_MS = 500;
 /** The delay before trying to join again after the cluster has rejected this node. */

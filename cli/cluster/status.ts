@@ -1,14 +1,14 @@
-import { type Client } from '../../client/client.ts';
+import type { Client } from '../../client/client.ts';
+import { hasCode } from '../../client/errors.ts';
 import type { StatusReply } from '../../client/results.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
+import type { Health } from '../console/api.ts';
 import { sleep } from '../program/clock.ts';
 import { type CommandContext, clientCommand, sendRequest } from '../program/command-context.ts';
 import { alignColumns } from '../program/layout.ts';
 import { colourise, formatCount, print, reportError } from '../program/output.ts';
 import { ClusterHealth } from './cluster-health.ts';
 import { type MemberProbe, mismatchOf, probeMembers, statusOf } from './member-probes.ts';
-import { hasCode } from '../../client/errors.ts';
-import { type Health } from '../console/api.ts';
 
 const WATCH_INTERVAL_MS = 1_000;
 const COLUMNS = ['MEMBER', 'ADDRESS', 'ROLE', 'TERM', 'COMMIT', 'APPLIED', 'LAG', 'REACHABLE'];

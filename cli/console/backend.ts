@@ -5,9 +5,11 @@ import { rejectRequest } from '../../src/wire/errors.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { isLargeValue } from '../../src/wire/fields.ts';
 import { truncateText } from '../../src/wire/text.ts';
+import { policiesOf } from '../changes/policies.ts';
 import { findViolations } from '../changes/violations.ts';
 import { reportHealth } from '../cluster/status.ts';
 import { keyPrefix } from '../keys/prefix.ts';
+import { contextOf } from '../program/library.ts';
 import type { ConsoleApi, HistoryEntry, Target } from './api.ts';
 import { compare, compareValues } from './comparison.ts';
 import { diffOf, displayValue, listedDiffs, type ValueChange } from './diffs.ts';
@@ -20,8 +22,6 @@ import { reviewPolicy, savePolicy, viewOf } from './policy-edits.ts';
 import { parsePatternField } from './request-fields.ts';
 import { searchValues } from './value-search.ts';
 import { typeOfValue } from './value-type.ts';
-import { contextOf } from '../program/library.ts';
-import { policiesOf } from '../changes/policies.ts';
 
 const MAX_CHILDREN = 200;
 const MAX_PREVIEW_CHARS = 200;
@@ -118,7 +118,9 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
       if (current.mod !== mod)
         rejectRequest('CONFLICT', `the key has mod revision ${current.mod}, expected ${mod}`);
       const diff = await maskedDiff(key, { before: current.value, after: value }, reveal);
-      const violations = await findViolations(currentClient(), await policiesOf(currentClient()), [{ key, value }]);
+      const violations = await findViolations(currentClient(), await policiesOf(currentClient()), [
+        { key, value },
+      ]);
       const rejections = await describeViolations(currentClient(), violations);
       return { diff, typeChange: typeChangeOf(current.value, value), rejections };
     },

@@ -4,10 +4,10 @@ import type { KeySelection } from '../../client/recipes/key-selection.ts';
 import { type KeyState, readPastState, readState } from '../../client/recipes/key-state.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { keyPrefix } from '../keys/prefix.ts';
+import { contextOf } from '../program/library.ts';
 import type { Comparison, Diff, Sides } from './api.ts';
 import { diffOf, listedDiffs, type ValueChange } from './diffs.ts';
 import { readMasking } from './masks.ts';
-import { contextOf } from '../program/library.ts';
 
 const MAX_LISTED_DIFFERENCES = 1_000;
 
@@ -59,7 +59,7 @@ async function maskingOf(client: Client, { from, to }: Sides) {
 /** `client.diff` has the present on one side, so two earlier revisions need the readers that it is built on. */
 async function stateAt(client: Client, keys: KeySelection, base: string, rev: number): Promise<KeyState> {
   const context = contextOf(client);
-const present = await readState(context, { keys, base }, {});
+  const present = await readState(context, { keys, base }, {});
   if (rev > present.rev)
     rejectRequest('BAD_REQUEST', `there is no revision ${rev} yet; the latest is ${present.rev}`);
   return rev === 0 || rev === present.rev ? present : readPastState(context, present, rev, {});

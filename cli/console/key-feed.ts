@@ -2,9 +2,9 @@ import { setMaxListeners } from 'node:events';
 import type { Client } from '../../client/client.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { sleep } from '../program/clock.ts';
+import { pagesOf } from '../program/command-context.ts';
 import type { KeyFeedEvent } from './api.ts';
 import { readPermissions } from './permissions.ts';
-import { pagesOf } from '../program/command-context.ts';
 
 /** Changes are collected for this long, so that a busy store does not redraw the page for every write. */
 const FLUSH_INTERVAL_MS = 100;
@@ -25,10 +25,10 @@ export async function feedKeys(
   const listedRevs = new Map<string, number>();
   for (const prefix of (await readPermissions(client)).readable) {
     for await (const page of pagesOf({ client, signal }, 'list', 'after', { prefix, limit: LIMITS.list })) {
-// Later pages may be newer. Replaying their changes is harmless, since the last change of each key wins.
+      // Later pages may be newer. Replaying their changes is harmless, since the last change of each key wins.
       if (!listedRevs.has(prefix)) listedRevs.set(prefix, page.rev);
       await send({ type: 'keys', keys: page.keys ?? [] });
-      }
+    }
   }
   await send({ type: 'listed' });
 

@@ -1,10 +1,10 @@
 /* What the console must not send to the browser unless the user asks for it. */
 import { type Client, ClientError, type Violation } from '../../client/client.ts';
+import { ignoring } from '../../client/errors.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
-import { type Masking, maskingOf } from '../changes/sensitive.ts';
-import { ignoring } from '../../client/errors.ts';
 import { policiesOf } from '../changes/policies.ts';
+import { type Masking, maskingOf } from '../changes/sensitive.ts';
 
 const MAX_LISTED_VIOLATIONS = 100;
 const HIDDEN_REASON = 'has a sensitive value that the schema rejects';

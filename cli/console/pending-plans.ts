@@ -1,14 +1,14 @@
 import { randomUUID } from 'node:crypto';
-import { type Client, type Difference, type ReviewablePlan, type Violation } from '../../client/client.ts';
+import type { Client, Difference, ReviewablePlan, Violation } from '../../client/client.ts';
+import { hasCode } from '../../client/errors.ts';
 import { RaftlineError, rejectRequest } from '../../src/wire/errors.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
+import { policiesOf } from '../changes/policies.ts';
 import { findViolations, plannedWritesOf } from '../changes/violations.ts';
 import { formatCount } from '../program/output.ts';
 import type { Diff, PlanPreview } from './api.ts';
 import { diffOf, listedDiffs } from './diffs.ts';
 import { describeViolations, hasMaskedMembers, readMasking, rethrowMasked } from './masks.ts';
-import { hasCode } from '../../client/errors.ts';
-import { policiesOf } from '../changes/policies.ts';
 
 /** A plan, with what precedes its paths in the keys that it writes and in those that their values come from. */
 export interface LocatedPlan {
@@ -16,7 +16,7 @@ export interface LocatedPlan {
   readonly target: string;
   readonly source: string;
   /** Set if the maker of the plan has validated it already. */
-readonly violations?: readonly Violation[];
+  readonly violations?: readonly Violation[];
   readonly warnings?: readonly string[];
 }
 
@@ -97,7 +97,9 @@ export class PendingPlans {
   async #rejectionsOf(located: LocatedPlan, maskedWrites: ReadonlySet<string>): Promise<string[]> {
     const { plan, target } = located;
     const client = this.#currentClient();
-    const violations = located.violations ?? (await findViolations(client, await policiesOf(client), plannedWritesOf(plan, target)));
+    const violations =
+      located.violations ??
+      (await findViolations(client, await policiesOf(client), plannedWritesOf(plan, target)));
     if (violations.length > 0) return describeViolations(client, violations, maskedWrites);
     // The dry run finds what a permission or a quota would stop.
     try {

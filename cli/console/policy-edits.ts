@@ -8,11 +8,11 @@ import { byCodePoint } from '../../src/wire/key-order.ts';
 import { MAX_KEPT_VERSIONS } from '../../src/wire/limits.ts';
 import { POLICY_SETTINGS } from '../../src/wire/policy-ops.ts';
 import { describeDiscarded } from '../changes/lost-protection.ts';
+import { policiesOf } from '../changes/policies.ts';
 import type { PolicyEdit, PolicyReview, PolicyView } from './api.ts';
 import { diffOf } from './diffs.ts';
 import { policyTextsOf } from './policy-texts.ts';
 import { parsePatternField } from './request-fields.ts';
-import { policiesOf } from '../changes/policies.ts';
 
 export function viewOf(policy: Policy): PolicyView {
   const { prefix, keepVersions, sensitive = [], schema, legacySchema = false } = policy;

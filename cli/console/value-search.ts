@@ -1,9 +1,9 @@
 import type { Client } from '../../client/client.ts';
 import { isDataUrl } from '../../src/wire/binary-value.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
+import { pagesOf } from '../program/command-context.ts';
 import type { Match, SearchResult } from './api.ts';
 import { readMasking } from './masks.ts';
-import { pagesOf } from '../program/command-context.ts';
 
 const MAX_MATCHES = 200;
 const KEYS_PER_PAGE = 1_000;
@@ -24,8 +24,8 @@ export async function searchValues(client: Client, prefix: string, text: string)
   const matches: Match[] = [];
   const skipped = { maskedValues: 0, binaryValues: 0 };
   const fields = { prefix, values: true, limit: KEYS_PER_PAGE };
-for await (const { entries = [] } of pagesOf({ client }, 'list', 'after', fields)) {
-const isMasked = await readMasking(client);
+  for await (const { entries = [] } of pagesOf({ client }, 'list', 'after', fields)) {
+    const isMasked = await readMasking(client);
     for (const entry of entries) {
       const { key } = entry;
       const value = entry.value ?? '';
@@ -38,7 +38,7 @@ const isMasked = await readMasking(client);
         matches.push({ key, isLeased: entry.lease !== undefined, ...excerptOf(value, found) });
       }
     }
-    }
+  }
   return { matches, hasMore: false, ...skipped };
 }
 

@@ -1,13 +1,15 @@
 import { once } from 'node:events';
 import { Transform } from 'node:stream';
 import ndjson from 'ndjson';
+import { hasCode } from '../../client/errors.ts';
 import { loadBackup } from '../../src/disk/backup-file.ts';
 import { isBinaryKey, keyToBytes } from '../../src/wire/binary-key.ts';
 import { decodeBinaryValue, isDataUrl } from '../../src/wire/binary-value.ts';
 import { escapeControls, escapeInvisible } from '../../src/wire/text.ts';
 import { resolvePast } from '../changes/past.ts';
+import { type ClusterPolicy, policiesOf } from '../changes/policies.ts';
 import { shapeOfPrefix } from '../changes/schemas.ts';
-import { REVEAL_FLAG, maskingOf } from '../changes/sensitive.ts';
+import { maskingOf, REVEAL_FLAG } from '../changes/sensitive.ts';
 import { directoryPrefix, joinKey, keyPrefix } from '../keys/prefix.ts';
 import { clientCommand, printConfirmation, printNote } from '../program/command-context.ts';
 import { type Command, type Invocation, UsageError } from '../program/command-spec.ts';
@@ -25,10 +27,15 @@ import { escapeNonAscii } from '../program/windows.ts';
 import { withFileErrors } from './atomic-file.ts';
 import { isDetectedAsSettings } from './input-layout.ts';
 import { writeKeyDirectory } from './key-directory.ts';
-import { type DocumentFormat, describeOmissions, documentOf, parseDocumentFormat, readPrefix, type StoredEntry } from './prefix-document.ts';
+import {
+  type DocumentFormat,
+  describeOmissions,
+  documentOf,
+  parseDocumentFormat,
+  readPrefix,
+  type StoredEntry,
+} from './prefix-document.ts';
 import { KEPT_VALUE, MAX_SETTINGS_CHARS } from './settings.ts';
-import { hasCode } from '../../client/errors.ts';
-import { policiesOf, type ClusterPolicy } from '../changes/policies.ts';
 
 const exportFromCluster = clientCommand({
   name: 'export',
@@ -88,7 +95,7 @@ memory. If the history cannot establish the keys at that point, nothing is expor
     const options = signal === undefined ? {} : { signal };
     const when = await resolvePast('export', invocation, client, invocation.args[0] ?? '');
     const readPolicies = () => policiesOf(client);
-async function* readNow(prefix: string): AsyncGenerator<StoredEntry> {
+    async function* readNow(prefix: string): AsyncGenerator<StoredEntry> {
       if (invocation.flags.format === undefined) yield* client.list(prefix, { values: true, ...options });
       else yield* (await readPrefix(client, prefix)).entries;
     }
@@ -132,7 +139,11 @@ type EntryReader = (prefix: string) => AsyncIterable<StoredEntry>;
 
 type PolicyReader = () => Promise<readonly ClusterPolicy[]>;
 
-async function exportAll(invocation: Invocation, read: EntryReader, readPolicies: PolicyReader): Promise<number> {
+async function exportAll(
+  invocation: Invocation,
+  read: EntryReader,
+  readPolicies: PolicyReader,
+): Promise<number> {
   const { to } = invocation.flags;
   for (const name of ['bytes', 'prune'])
     if (invocation.flags[name] && to === undefined) throw new UsageError(`export: --${name} requires --to`);
@@ -166,9 +177,9 @@ async function exportDocument(
     escapeControls(process.platform === 'win32' ? escapeNonAscii(line) : line);
   const escapeLine = process.stdout.isTTY ? escapeInvisible : escapeForPipe;
   const policies = await readPolicies();
-const isMasked = maskingOf(invocation.flags.reveal ? [] : policies);
-const view = { format, shape: shapeOfPrefix(policies, prefix), isMasked, escapeLine };
-const document = await documentOf(prefix, entries, view);
+  const isMasked = maskingOf(invocation.flags.reveal ? [] : policies);
+  const view = { format, shape: shapeOfPrefix(policies, prefix), isMasked, escapeLine };
+  const document = await documentOf(prefix, entries, view);
   const { text, masked } = document;
   await write(text);
   const notes = describeOmissions(document);

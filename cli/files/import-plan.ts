@@ -2,13 +2,19 @@
  * The plan of an import. It has the id and the transaction of the client's plans, but reads only the keys that it
  * writes: the source may not fit in memory, and other keys of the prefix may be busy or unreadable.
  */
-import { type Client, type Entry, type TxnOp, type WriteOptions } from '../../client/client.ts';
+import type { Client, Entry, TxnOp, WriteOptions } from '../../client/client.ts';
+import { hasCode, ignoring } from '../../client/errors.ts';
 import { diffIdOf, type Replacement } from '../../client/recipes/diff-id.ts';
-import { dryRun, fitsOneRevision, MAX_WRITES_PER_REVISION, transactionOf, writeOf } from '../../client/recipes/one-revision.ts';
-import { KEY_OPS, type Condition } from '../../src/wire/key-ops.ts';
+import {
+  dryRun,
+  fitsOneRevision,
+  MAX_WRITES_PER_REVISION,
+  transactionOf,
+  writeOf,
+} from '../../client/recipes/one-revision.ts';
+import { type Condition, KEY_OPS } from '../../src/wire/key-ops.ts';
 import { LARGE_LIMITS, LIMITS } from '../../src/wire/limits.ts';
 import { batchesOf } from '../keys/batches.ts';
-import { hasCode, ignoring } from '../../client/errors.ts';
 import { contextOf, hasFeatureLevel } from '../program/library.ts';
 
 export interface ImportedKey {
@@ -72,12 +78,12 @@ export class ImportPlan {
   /** Rejects if a quota or a permission would stop the change. Only a plan of one revision can be checked. */
   async check(): Promise<void> {
     if (!this.#isOneRevision) return;
-    
-// `apply` writes a change that is too large for the node in batches.
-await dryRun(contextOf(this.#client), this.#wholeChange, {}).catch(ignoring('TOO_LARGE'));
-}
 
-async apply(options: WriteOptions): Promise<void> {
+    // `apply` writes a change that is too large for the node in batches.
+    await dryRun(contextOf(this.#client), this.#wholeChange, {}).catch(ignoring('TOO_LARGE'));
+  }
+
+  async apply(options: WriteOptions): Promise<void> {
     try {
       if (this.#isOneRevision) return await this.#commit(this.#wholeChange, options);
     } catch (error) {
@@ -106,11 +112,12 @@ async apply(options: WriteOptions): Promise<void> {
   }
 
   #writesOf(changes: readonly Replacement[]): TxnOp[] {
-const conditionOf = ({ before }: Replacement): Condition => before?.mod === undefined ? { absent: true } : { mod: before.mod };
-return changes.map(change => writeOf(change, this.#goal.isGuarded ? conditionOf(change) : undefined));
-}
+    const conditionOf = ({ before }: Replacement): Condition =>
+      before?.mod === undefined ? { absent: true } : { mod: before.mod };
+    return changes.map(change => writeOf(change, this.#goal.isGuarded ? conditionOf(change) : undefined));
+  }
 
-/** Resolves with whether it has read all changes. */
+  /** Resolves with whether it has read all changes. */
   async #readHead(): Promise<boolean> {
     for (let chars = 0; chars <= LARGE_LIMITS.line && this.#head.length <= MAX_WRITES_PER_REVISION; ) {
       const { done, value: change } = await this.#unread.next();
@@ -124,9 +131,7 @@ return changes.map(change => writeOf(change, this.#goal.isGuarded ? conditionOf(
   async #fits(): Promise<boolean> {
     const writes = this.#writesOf(this.#wholeChange);
     if (!fitsOneRevision(contextOf(this.#client), writes)) return false;
-    return (
-      writes.length <= LIMITS.operations || (await hasFeatureLevel(this.#client, KEY_OPS.txn.level))
-    );
+    return writes.length <= LIMITS.operations || (await hasFeatureLevel(this.#client, KEY_OPS.txn.level));
   }
 
   async *#readChanges(): AsyncGenerator<Replacement> {
@@ -186,4 +191,3 @@ export async function readEntries(client: Client, keys: readonly string[]): Prom
   }
   return entries;
 }
-

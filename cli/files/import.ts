@@ -6,19 +6,20 @@ import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { isLargeValue } from '../../src/wire/fields.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import type { Violation } from '../../src/wire/policy-ops.ts';
-import { checkIfPermitted } from '../changes/apply-plan.ts';
+import { checkDiffId, checkIfPermitted, reportChangedDiff } from '../changes/apply-plan.ts';
+import { type ClusterPolicy, policiesOf } from '../changes/policies.ts';
 import { rejectsEmptyValues, shapeOfPrefix } from '../changes/schemas.ts';
 import { loadMasking, MASK, REVEAL_FLAG } from '../changes/sensitive.ts';
-import { findViolations, rejectViolations, type PlannedWrite } from '../changes/violations.ts';
+import { findViolations, type PlannedWrite, rejectViolations } from '../changes/violations.ts';
 import { containsName, keyPrefix } from '../keys/prefix.ts';
 import {
   type ClientCommand,
   clientCommand,
   printConfirmation,
   printNote,
-  reportNoResult,
 } from '../program/command-context.ts';
 import { type Invocation, MESSAGE_FLAG, messageOf, UsageError } from '../program/command-spec.ts';
+import { hasFeatureLevel } from '../program/library.ts';
 import {
   formatCount,
   PROGRESS_FLAG,
@@ -32,8 +33,6 @@ import { FORMATS, type Format } from './input-layout.ts';
 import { summariseProblems } from './key-directory.ts';
 import { type KeySource, openSource } from './key-sources.ts';
 import { KEPT_VALUE, rejectKeptValue } from './settings.ts';
-import { hasFeatureLevel } from '../program/library.ts';
-import { policiesOf, type ClusterPolicy } from '../changes/policies.ts';
 
 const NO_DIFF_ID = 'the change does not fit in one revision, so it has no diff id';
 
@@ -121,6 +120,7 @@ cluster, and its value in the source.
       throw new UsageError('import: missing argument FILE or DIRECTORY, and standard input is a terminal');
     if (flags.compare && (flags['dry-run'] || flags['diff-id'] !== undefined))
       throw new UsageError('import: --compare cannot be combined with --dry-run or --diff-id');
+    checkDiffId('import', flags['diff-id']);
     const progress = new ProgressReporter(flags.progress === true);
     const source = await withNothingWrittenNote(
       openSource(from, {
@@ -150,11 +150,11 @@ cluster, and its value in the source.
       if (source.warnings.size > 0) progress.end();
       for (const warning of source.warnings) printNote(invocation, `import: ${source.name}: ${warning}`);
       async function* plannedWrites(): AsyncGenerator<PlannedWrite> {
-yield* keysToWrite(source, scan);
-for (const { key } of removals) yield { key, value: null };
-}
-const policies = await policiesOf(client);
-const keyViolations = await findViolations(client, policies, plannedWrites());
+        yield* keysToWrite(source, scan);
+        for (const { key } of removals) yield { key, value: null };
+      }
+      const policies = await policiesOf(client);
+      const keyViolations = await findViolations(client, policies, plannedWrites());
       const violations = [...rejectedMisfits(source.misfits, policies, invocation), ...keyViolations];
       if (violations.length > 0) return rejectViolations('import', violations);
       const isDryRun = flags.compare === true || flags['dry-run'] === true;
@@ -170,8 +170,7 @@ const keyViolations = await findViolations(client, policies, plannedWrites());
       const approvedId = flags['diff-id'];
       if (approvedId !== undefined && !(await hasDiffId(plan, String(approvedId)))) {
         progress.end();
-        const problem = `the diff no longer has the id ${quoteIfNeeded(String(approvedId))}, so nothing was written`;
-        return reportNoResult(invocation, `import: ${problem}; review it again with --dry-run`);
+        return reportChangedDiff('import', invocation);
       }
       if (isDryRun) {
         progress.end();
@@ -372,7 +371,11 @@ function formatCounts({ imported, unchanged, removed }: ImportCounts): string {
 }
 
 /** The nulls and empty objects of a file that stop the import. The others are left out with a note. */
-function rejectedMisfits(misfits: readonly Violation[] = [], policies: readonly ClusterPolicy[], invocation: Invocation): Violation[] {
+function rejectedMisfits(
+  misfits: readonly Violation[] = [],
+  policies: readonly ClusterPolicy[],
+  invocation: Invocation,
+): Violation[] {
   if (misfits.length === 0) return [];
   const isRejected = rejectsEmptyValues(policies);
   for (const { key } of misfits.filter(({ key }) => !isRejected(key)))

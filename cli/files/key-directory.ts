@@ -18,9 +18,9 @@ import { stageIfChanged } from './atomic-file.ts';
 
 /** The longest file name in bytes on most file systems. */
 const MAX_FILE_NAME_BYTES = 255;
-/** The size of the largest text file that can fit in a value: ASCII text in UTF-16, with a byte-order mark. */
 /** With `--bytes`. Such a file fits in a value even as a data URL. */
 const MAX_BINARY_FILE_BYTES = 1_572_864;
+/** The size of the largest text file that can fit in a value: ASCII text in UTF-16, with a byte-order mark. */
 const MAX_TEXT_FILE_BYTES = 2 * LARGE_LIMITS.value + 2;
 const MAX_LISTED_PROBLEMS = 10;
 

@@ -1,7 +1,8 @@
 /* Two mirrors whose target prefixes overlap would remove each other's keys at every resync. They find each other by
  * their checkpoints in the target cluster. */
 
-import { type Client, type Entry } from '../../client/client.ts';
+import type { Client, Entry } from '../../client/client.ts';
+import { ignoring } from '../../client/errors.ts';
 import { prefixesOverlap } from '../../src/wire/binary-key.ts';
 import { endsWithName } from '../../src/wire/text.ts';
 import { listEntries } from '../keys/prefix.ts';
@@ -16,7 +17,6 @@ import {
   sharesLineage,
 } from './mirror-position.ts';
 import { MIRRORS_PREFIX, PrefixMapping, statePrefixOf } from './prefix-mapping.ts';
-import { ignoring } from '../../client/errors.ts';
 
 /**
  * Throws if another mirror's target prefix overlaps this one's, unless both map the same source keys to the same
@@ -86,4 +86,3 @@ async function readMirrorState(
     isComplete: inner !== undefined && !outer.includes(undefined),
   };
 }
-

@@ -1,12 +1,12 @@
 import type { Client, EventsUpdate } from '../../client/client.ts';
+import { transactionOf } from '../../client/recipes/one-revision.ts';
 import { KEY_OPS } from '../../src/wire/key-ops.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { batchesOf } from '../keys/batches.ts';
 import { currentDate } from '../program/clock.ts';
+import { hasFeatureLevel } from '../program/library.ts';
 import { type MirrorPosition, positionKeyOf } from './mirror-position.ts';
 import type { MirrorWrite, PrefixMapping } from './prefix-mapping.ts';
-import { transactionOf } from '../../client/recipes/one-revision.ts';
-import { hasFeatureLevel } from '../program/library.ts';
 
 /** One operation in each transaction is reserved for the checkpoint. */
 const MAX_TOP_LEVEL_OPS = LIMITS.operations - 1;
@@ -111,7 +111,8 @@ export class MirrorWriter {
    * writes of a maximum-size source transaction plus the checkpoint write would exceed the operation limit.
    */
   async #enableNestingIfNeeded(count: number): Promise<void> {
-    if (count > this.#maxWrites && (await hasFeatureLevel(this.#options.target, KEY_OPS.txn.level))) this.#maxWrites = MAX_TOP_LEVEL_OPS * LIMITS.operations;
+    if (count > this.#maxWrites && (await hasFeatureLevel(this.#options.target, KEY_OPS.txn.level)))
+      this.#maxWrites = MAX_TOP_LEVEL_OPS * LIMITS.operations;
   }
 
   async #commit(writes: readonly MirrorWrite[], offset: Offset): Promise<void> {
@@ -120,8 +121,8 @@ export class MirrorWriter {
     const { from, to } = mapping;
     const position: MirrorPosition = { from, to, ...source, ...offset, at: currentDate().toISOString() };
     const txn = transactionOf([...writes, { op: 'set', key, value: JSON.stringify(position) }]);
-const reply = await target.txn({ ...txn, if: { key, mod: this.#positionMod } });
-if (!reply.succeeded) throw new TransientMirrorError('another mirror has written to the copy');
+    const reply = await target.txn({ ...txn, if: { key, mod: this.#positionMod } });
+    if (!reply.succeeded) throw new TransientMirrorError('another mirror has written to the copy');
     this.#positionMod = reply.rev;
     progress.rev = offset.rev;
     progress.written += writes.filter(({ op }) => op === 'set').length;

@@ -6,6 +6,7 @@ import { readSmallFile } from '../../src/files/small-file.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { promptSecret } from '../access/access.ts';
 import { describeUnprotected } from '../changes/lost-protection.ts';
+import { policiesOf } from '../changes/policies.ts';
 import { keyPrefix } from '../keys/prefix.ts';
 import { readInput } from '../program/arguments.ts';
 import { currentDate } from '../program/clock.ts';
@@ -22,7 +23,6 @@ import { compareWithSource } from './mirror-compare.ts';
 import { canResume, MirrorConfigError, readPosition } from './mirror-position.ts';
 import { countChangesSince, Mirror } from './mirroring.ts';
 import { PrefixMapping } from './prefix-mapping.ts';
-import { policiesOf } from '../changes/policies.ts';
 
 const REPORT_INTERVAL_MS = 60_000;
 

@@ -6,17 +6,17 @@ import { Document } from '../../src/document/document.ts';
 import type { Shape } from '../../src/document/shape.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { escapeControls, excerpt } from '../../src/wire/text.ts';
+import { policiesOf } from '../changes/policies.ts';
 import { shapeOfPrefix } from '../changes/schemas.ts';
 import { type Masking, maskingOf } from '../changes/sensitive.ts';
 import { findViolations, plannedWritesOf } from '../changes/violations.ts';
 import { keyPrefix } from '../keys/prefix.ts';
 import { type Invocation, UsageError } from '../program/command-spec.ts';
+import { contextOf } from '../program/library.ts';
 import { formatCount, quoteIfNeeded } from '../program/output.ts';
 import type { Escaper } from './formats/printer.ts';
 import { SettingsError } from './formats/tree.ts';
 import { KEPT_VALUE, MAX_SETTINGS_CHARS, parseSettings, rejectKeptValue, violationOf } from './settings.ts';
-import { contextOf } from '../program/library.ts';
-import { policiesOf } from '../changes/policies.ts';
 
 const DOCUMENT_FORMATS = ['yaml', 'json'] as const;
 export type DocumentFormat = (typeof DOCUMENT_FORMATS)[number];
@@ -118,8 +118,12 @@ export async function readDocument(
   const prefix = keyPrefix(name);
   const { entries, version } = await readPrefix(client, prefix);
   const policies = await policiesOf(client);
-const view = { format, shape: shapeOfPrefix(policies, prefix), isMasked: maskingOf(reveal ? [] : policies) };
-return { ...(await documentOf(prefix, entries, view)), prefix, format, version };
+  const view = {
+    format,
+    shape: shapeOfPrefix(policies, prefix),
+    isMasked: maskingOf(reveal ? [] : policies),
+  };
+  return { ...(await documentOf(prefix, entries, view)), prefix, format, version };
 }
 
 /**
@@ -135,7 +139,7 @@ export async function planDocument(
   const warnings: string[] = [];
   checkDocumentSize(text);
   const misfits: Violation[] = [];
-const policies = await policiesOf(client);
+  const policies = await policiesOf(client);
   const settings = await parseSettings(text, format, {
     shape: shapeOfPrefix(policies, prefix),
     onMisfit: misfit => misfits.push(violationOf(prefix, misfit)),
@@ -171,7 +175,7 @@ const policies = await policiesOf(client);
     rejectRequest('BAD_REQUEST', `the value of ${excerpt(prefix + mangled.path)} contains a mask; ${advice}`);
   }
   const violations = await findViolations(client, policies, plannedWritesOf(plan, prefix));
-return { plan, violations: [...misfits, ...violations], warnings };
+  return { plan, violations: [...misfits, ...violations], warnings };
 }
 
 export function checkDocumentSize({ length }: string): void {

@@ -4,7 +4,8 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type Client } from '../../client/client.ts';
+import type { Client } from '../../client/client.ts';
+import { hasCode } from '../../client/errors.ts';
 import { decodeTextFile } from '../../src/files/text-file.ts';
 import { decodeBinaryValue, encodeBinaryValue } from '../../src/wire/binary-value.ts';
 import { summarise } from '../changes/diff-output.ts';
@@ -22,7 +23,6 @@ import { KEPT_VALUE } from '../files/settings.ts';
 import { clientCommand, printConfirmation, printNote } from '../program/command-context.ts';
 import { type Invocation, MESSAGE_FLAG, messageOf, UsageError } from '../program/command-spec.ts';
 import { printError, quoteIfNeeded } from '../program/output.ts';
-import { hasCode } from '../../client/errors.ts';
 
 export const edit = clientCommand({
   name: 'edit',

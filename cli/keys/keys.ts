@@ -21,6 +21,7 @@ import {
 } from '../program/command-context.ts';
 import { type Invocation, MESSAGE_FLAG, messageOf, UsageError } from '../program/command-spec.ts';
 import { isInteractive, promptYesNo } from '../program/confirm.ts';
+import { hasFeatureLevel } from '../program/library.ts';
 import {
   colourise,
   formatCount,
@@ -32,7 +33,6 @@ import {
 } from '../program/output.ts';
 import { strippedQuotesHint } from '../program/windows.ts';
 import { containsName, directoryPrefix } from './prefix.ts';
-import { hasFeatureLevel } from '../program/library.ts';
 
 const MAX_UNCONFIRMED_REMOVALS = 10;
 

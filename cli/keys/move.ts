@@ -1,13 +1,16 @@
 import { type Client, ClientError, type Entry, type TxnOp, type WriteOptions } from '../../client/client.ts';
+import { hasCode } from '../../client/errors.ts';
 import { MAX_WRITES_PER_REVISION, transactionOf } from '../../client/recipes/one-revision.ts';
 import { prefixesOverlap } from '../../src/wire/binary-key.ts';
 import { KEY_OPS } from '../../src/wire/key-ops.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { endsWithName, keyBytes } from '../../src/wire/text.ts';
 import { describeUnprotected } from '../changes/lost-protection.ts';
+import { policiesOf } from '../changes/policies.ts';
 import { findViolations, type PlannedWrite, rejectViolations } from '../changes/violations.ts';
 import { clientCommand, printConfirmation, printNote, reportNoResult } from '../program/command-context.ts';
 import { MESSAGE_FLAG, messageOf, UsageError } from '../program/command-spec.ts';
+import { hasFeatureLevel } from '../program/library.ts';
 import {
   formatCount,
   PROGRESS_FLAG,
@@ -18,9 +21,6 @@ import {
 } from '../program/output.ts';
 import { batchesOf } from './batches.ts';
 import { keyPrefix } from './prefix.ts';
-import { hasCode } from '../../client/errors.ts';
-import { hasFeatureLevel } from '../program/library.ts';
-import { policiesOf } from '../changes/policies.ts';
 
 /** The maximum number of attempts for a batch that conflicts with concurrent writes. */
 const MAX_ATTEMPTS = 100;
@@ -74,8 +74,8 @@ are never touched. If an application keeps writing the old names, those keys are
       return reportNoResult(invocation, `move: ${message}; nothing was renamed (--overwrite replaces them)`);
     }
     const policies = await policiesOf(client);
-const violations = await findViolations(client, policies, mover.writes());
-if (violations.length > 0) return rejectViolations('move', violations);
+    const violations = await findViolations(client, policies, mover.writes());
+    if (violations.length > 0) return rejectViolations('move', violations);
     const loss = await describeUnprotected(
       { prefix: from, policies },
       { prefix: to, policies },
@@ -169,7 +169,7 @@ class KeyMover {
   /** Renames all keys. Yields each revision, with the number of keys in it. */
   async *run(): AsyncGenerator<MovedBatch> {
     const canNest = await hasFeatureLevel(this.#client, KEY_OPS.txn.level);
-yield* this.#moveAll(this.originals(), canNest ? MAX_WRITES_PER_REVISION : LIMITS.operations);
+    yield* this.#moveAll(this.originals(), canNest ? MAX_WRITES_PER_REVISION : LIMITS.operations);
   }
 
   async *#moveAll(

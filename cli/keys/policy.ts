@@ -5,11 +5,14 @@ import { decodeTextFile } from '../../src/files/text-file.ts';
 import { checkSchemaText } from '../../src/schema/schema-text.ts';
 import { runToCompletion } from '../../src/state/work.ts';
 import { describeJsonFault } from '../../src/text/json-fault.ts';
+import { parseJson } from '../../src/wire/json.ts';
 import { MAX_KEPT_VERSIONS } from '../../src/wire/limits.ts';
 import { endsWithName } from '../../src/wire/text.ts';
 import { describeDiscarded, describeUnmasked } from '../changes/lost-protection.ts';
 import { parsePatterns } from '../changes/patterns.ts';
+import { policiesOf } from '../changes/policies.ts';
 import { printViolations } from '../changes/violations.ts';
+import { readInput } from '../program/arguments.ts';
 import {
   commandGroup,
   pagesOf,
@@ -20,9 +23,6 @@ import {
 import { type Flag, type Invocation, UsageError } from '../program/command-spec.ts';
 import { formatCount, print, printError, printTable, quoteIfNeeded } from '../program/output.ts';
 import { containsName, keyPrefix } from './prefix.ts';
-import { policiesOf } from '../changes/policies.ts';
-import { readInput } from '../program/arguments.ts';
-import { parseJson } from '../../src/wire/json.ts';
 
 const SETTING_FLAGS: Readonly<Record<string, Flag>> = {
   'keep-versions': {
@@ -187,8 +187,8 @@ function readSchema(invocation: Invocation, file: string): string {
 
 function readJsonFile(file: string): string {
   const text = decodeTextFile(readInput('policy set: ', file, readSmallFile), file);
-if (parseJson(text) !== undefined) return text;
-throw new UsageError(`policy set: ${quoteIfNeeded(file)} is not valid JSON${describeJsonFault(text)}`);
+  if (parseJson(text) !== undefined) return text;
+  throw new UsageError(`policy set: ${quoteIfNeeded(file)} is not valid JSON${describeJsonFault(text)}`);
 }
 
 function parseVersionCount(text: string): number {

@@ -101,7 +101,8 @@ function withAddresses<T>({ flags: { address } }: Invocation, use: (addresses: s
  * `defaultTimeout` is in milliseconds.
  */
 export async function sendRequest<Op extends OpName>(
-  { client, signal, isJson }: RequestContext, op: Op,
+  { client, signal, isJson }: RequestContext,
+  op: Op,
   fields: Readonly<Record<string, unknown>>,
   defaultTimeout?: number,
 ): Promise<ReplyTo<Op>> {
@@ -121,7 +122,9 @@ export async function sendRequest<Op extends OpName>(
 
 /** Yields each page of a list. The request field named by `cursor` is set to the previous page's `next`. */
 export async function* pagesOf<Op extends OpName>(
-  context: RequestContext, op: Op, cursor: 'after' | 'from',
+  context: RequestContext,
+  op: Op,
+  cursor: 'after' | 'from',
   fields: object = {},
 ): AsyncGenerator<ReplyTo<Op>> {
   let next: unknown;

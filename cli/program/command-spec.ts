@@ -6,7 +6,7 @@ export interface Flag {
    * - `duration`: `500ms`, `5s`, `30m`, `12h`, `7d`, or a number of seconds. Parsed into milliseconds.
    * - `milliseconds`: the same, but a bare number means milliseconds.
    * - `seconds`: `30`, `30s` or `5m`. Parsed into seconds.
-   * - `time`: a point in the past (see times.ts). Parsed into a Unix timestamp in milliseconds.
+   * - `time`: a point in the past. It is checked, but stays text (see times.ts).
    */
   readonly type: 'boolean' | 'string' | 'integer' | 'duration' | 'milliseconds' | 'seconds' | 'time';
   /** How the value is shown in help, such as `MS` or `A[,B…]`. */

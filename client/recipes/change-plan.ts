@@ -170,8 +170,10 @@ function actionsOf(
   replacements: readonly Replacement[],
   guard: TargetGuard,
 ): Pick<ReviewablePlan, 'diffId' | 'check' | 'apply'> {
-  const writes = replacements.map(change => writeOf(change, guard.conditionOn(change.key, change.before?.mod)));
-checkFitsOneRevision(context, writes);
+  const writes = replacements.map(change =>
+    writeOf(change, guard.conditionOn(change.key, change.before?.mod)),
+  );
+  checkFitsOneRevision(context, writes);
   const explain = (error: unknown): never => {
     throw explainRefusal(error, replacements);
   };

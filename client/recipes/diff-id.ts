@@ -29,7 +29,7 @@ export async function diffIdOf(
   options: CallOptions,
 ): Promise<string> {
   const policies = (await listPolicies(context, options).catch(ignoreUnsupported)) ?? [];
-const hash = process.getBuiltinModule('node:crypto').createHash('sha256');
+  const hash = process.getBuiltinModule('node:crypto').createHash('sha256');
   let needsSalt = false;
   for (const { key, before, after } of replacements) {
     const isMasked = [key, after?.key ?? key].some(name =>

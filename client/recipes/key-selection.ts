@@ -1,6 +1,6 @@
 /* Which keys the arguments of a diff or a plan stand for. The library and the CLI share these rules. */
 import { endsWithName } from '../../src/wire/text.ts';
-import { ClientError, localError, ignoreUnsupported } from '../errors.ts';
+import { ClientError, ignoreUnsupported, localError } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
 import type { ClientContext } from './context.ts';
 import { revisionAt } from './history.ts';
@@ -98,6 +98,6 @@ async function kindOf(
 async function hasPolicy(context: NameLookup, directory: string, options: CallOptions): Promise<boolean> {
   const prefix = context.absoluteKey(directory);
   const fields = { prefix, after: prefix.slice(0, -1), limit: 1 };
-const page = await context.request('policies', fields, options).catch(ignoreUnsupported);
-return page?.policies[0]?.prefix === prefix;
+  const page = await context.request('policies', fields, options).catch(ignoreUnsupported);
+  return page?.policies[0]?.prefix === prefix;
 }

@@ -2,12 +2,12 @@
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { isLargeValue } from '../../src/wire/fields.ts';
 import { jsonBytesOf } from '../../src/wire/json.ts';
+import type { Condition } from '../../src/wire/key-ops.ts';
 import { LARGE_LIMITS, LIMITS } from '../../src/wire/limits.ts';
 import { localError } from '../errors.ts';
-import { type CallOptions, type Txn, type TxnOp } from '../options.ts';
+import type { CallOptions, Txn, TxnOp } from '../options.ts';
 import type { ClientContext } from './context.ts';
-import { type Replacement } from './diff-id.ts';
-import { type Condition } from '../../src/wire/key-ops.ts';
+import type { Replacement } from './diff-id.ts';
 
 /** One transaction holds the others, each with as many writes as it may have. */
 export const MAX_WRITES_PER_REVISION = LIMITS.operations ** 2;
@@ -16,7 +16,9 @@ const RESERVED_BYTES = 32_768;
 
 export function writeOf({ key, after }: Replacement, condition?: Condition): TxnOp {
   const guard = condition && { if: [condition] };
-  return after === undefined ? { op: 'remove', key, ...guard } : { op: 'set', key, value: after.value ?? '', ...guard };
+  return after === undefined
+    ? { op: 'remove', key, ...guard }
+    : { op: 'set', key, value: after.value ?? '', ...guard };
 }
 
 /** Nests the writes only if they exceed one list of operations, since older clusters cannot. */
@@ -30,12 +32,14 @@ export function transactionOf(writes: readonly TxnOp[]): Txn {
 }
 
 /** Rejects if the cluster would refuse these changes now. Older clusters have no dry runs, so nothing is checked there. */
-export async function dryRun(context: ClientContext, replacements: readonly Replacement[],
+export async function dryRun(
+  context: ClientContext,
+  replacements: readonly Replacement[],
   options: CallOptions,
 ): Promise<void> {
   const writes = replacements.map(change => writeOf(change));
-if (writes.length === 0) return;
-const { level = 0 } = await context.request('status', {}, options);
+  if (writes.length === 0) return;
+  const { level = 0 } = await context.request('status', {}, options);
   if (level >= FEATURE_LEVEL.dryRuns)
     await context.request('txn', { ...transactionOf(writes), dryRun: true }, options);
 }

@@ -9,9 +9,19 @@ import { isNonNegativeInteger } from '../raft/log.ts';
 import { outvotedMessage } from '../raft/safety-errors.ts';
 import { type LevelHold, MAX_FEATURE_LEVEL, parseLevelHold } from '../state/command-levels.ts';
 import type { NodeAddress } from '../wire/address.ts';
-import { parseJson, isObject } from '../wire/json.ts';
+import { isObject, parseJson } from '../wire/json.ts';
 import { DataDirectoryError, errorCodeOf, throwCorruption } from './disk-errors.ts';
-import { chownRecursive, FILE_MODE, type FileSystem, type Owner, retryBlocking, syncDirectory, ifExists, withFile, writeFileAtomically } from './file-system.ts';
+import {
+  chownRecursive,
+  FILE_MODE,
+  type FileSystem,
+  ifExists,
+  type Owner,
+  retryBlocking,
+  syncDirectory,
+  withFile,
+  writeFileAtomically,
+} from './file-system.ts';
 import { encodeRecord, RecordReader } from './record.ts';
 
 /** The content of `node.json`: the node and the cluster that a data directory belongs to. */
@@ -89,10 +99,10 @@ export class DataDirectory {
   /** Reads `node.json`; undefined when there is none. Throws when it is corrupt or a later version wrote it. */
   readIdentity(): DirectoryIdentity | undefined {
     const parse = (fd: number) => this.#parseIdentity(new RecordReader(this.#files, fd, 0, 4_096));
-return ifExists(() => withFile(this.#files, this.node, 'r', parse));
-}
+    return ifExists(() => withFile(this.#files, this.node, 'r', parse));
+  }
 
-/** A torn record in `node.json` is corruption, since the file is always replaced by an atomic rename. */
+  /** A torn record in `node.json` is corruption, since the file is always replaced by an atomic rename. */
   #parseIdentity(reader: RecordReader): DirectoryIdentity {
     if (!reader.next() || !reader.isValid) throwCorruption(this.node, 0, 'it is not one valid record');
     const content = (parseJson(reader.json) ?? {}) as Record<string, unknown>;
@@ -159,7 +169,7 @@ return ifExists(() => withFile(this.#files, this.node, 'r', parse));
   writeIdentity(identity: DirectoryIdentity): void {
     const { level: format = 1, ...fields } = identity;
     writeFileAtomically(this.#files, this.node, [`${encodeRecord({ format, ...fields })}\n`]);
-this.#identity = identity;
+    this.#identity = identity;
   }
 
   /** The durable content of `node.json`, which must exist. It is cached, so the caller must hold the lock. */
@@ -208,8 +218,9 @@ this.#identity = identity;
   create(firstSegment: string): void {
     this.#files.makeDirectory(this.log);
     this.#files.makeDirectory(this.snapshots);
-    for (const path of [this.vote, firstSegment]) withFile(this.#files, path, 'a', fd => this.#files.fsyncNow(fd));
-this.syncDirectory(this.log);
+    for (const path of [this.vote, firstSegment])
+      withFile(this.#files, path, 'a', fd => this.#files.fsyncNow(fd));
+    this.syncDirectory(this.log);
     // Sync these directory entries before writing `node.json`, whose presence implies that the other files exist.
     this.syncDirectory(this.path);
     this.syncDirectory(dirname(this.path));

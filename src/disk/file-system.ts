@@ -155,7 +155,11 @@ export function withFile<T>(files: FileSystem, path: string, flags: string, use:
 }
 
 /** Replaces a file atomically and durably, blocking until that is done. */
-export function writeFileAtomically(files: FileSystem, path: string, chunks: Iterable<string | Buffer>): void {
+export function writeFileAtomically(
+  files: FileSystem,
+  path: string,
+  chunks: Iterable<string | Buffer>,
+): void {
   const temporary = `${path}.tmp`;
   withFile(files, temporary, 'w', fd => {
     const file = new AppendFile(files, temporary, fd, 0);

@@ -8,7 +8,15 @@ import { Store } from '../state/store.ts';
 import { describeSystemError } from '../wire/errors.ts';
 import { DataDirectory, type DirectoryLock, lockDirectory, RESTORE_STAGING_DIR } from './data-directory.ts';
 import { DataDirectoryError, errorCodeOf, isNoSpace, throwCorruption } from './disk-errors.ts';
-import { AppendFile, DIRECTORY_OPEN_FLAGS, type FileSystem, REAL_FILE_SYSTEM, SpareDescriptor, ifExists, withFile } from './file-system.ts';
+import {
+  AppendFile,
+  DIRECTORY_OPEN_FLAGS,
+  type FileSystem,
+  ifExists,
+  REAL_FILE_SYSTEM,
+  SpareDescriptor,
+  withFile,
+} from './file-system.ts';
 import { newInstanceId } from './instance-id.ts';
 import { Journal, VoteFile } from './journal.ts';
 import { encodeResetRecord } from './record.ts';
@@ -186,10 +194,10 @@ class JournalOpener {
   /** Whether a file is empty or does not exist. */
   #isEmpty(path: string): boolean {
     const readByte = (fd: number) => this.#files.read(fd, Buffer.alloc(1), 0, 1, 0);
-return ifExists(() => withFile(this.#files, path, 'r', readByte)) !== 1;
-}
+    return ifExists(() => withFile(this.#files, path, 'r', readByte)) !== 1;
+  }
 
-#createJournal(startupState: StartupState, release: () => void): Journal {
+  #createJournal(startupState: StartupState, release: () => void): Journal {
     const files = this.#files;
     const directory = this.#directory;
     const { replay, vote } = startupState;

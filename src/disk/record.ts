@@ -1,11 +1,11 @@
 import { isAscii } from 'node:buffer';
 import { crc32 } from 'node:zlib';
 import { type Entry, isNonNegativeInteger, type Position, type Proposal } from '../raft/log.ts';
-import { hasLongValue, LONG_STRING_LENGTH, parseJson, stringifyLong, isObject } from '../wire/json.ts';
+import { hasLongValue, isObject, LONG_STRING_LENGTH, parseJson, stringifyLong } from '../wire/json.ts';
+import { endOfRecord, formatChecksum, isValidRecord, PREFIX_LENGTH, parseChecksum } from './checksum.ts';
 import { throwCorruption } from './disk-errors.ts';
 import type { FileSystem } from './file-system.ts';
 import { parseLong } from './long-record.ts';
-import { endOfRecord, formatChecksum, isValidRecord, PREFIX_LENGTH, parseChecksum } from './checksum.ts';
 import { RecordBuffer } from './record-buffer.ts';
 
 /**
@@ -361,4 +361,3 @@ export function readRecords(
     throwCorruption(file, reader.offset, 'only the newline of this record is missing');
   return reader.offset;
 }
-

@@ -55,10 +55,10 @@ export function readStartupState(
 /** Reads the last vote. Throws if the file is missing or corrupt, or if its term is below `lastTerm`. */
 export function readVote(files: FileSystem, { vote: path }: DataDirectory, lastTerm: number): SavedVote {
   const vote = ifExists(() => withFile(files, path, 'r', fd => readVoteFile(files, path, fd)));
-if (vote === undefined) throwCorruption(path, 0, 'the file is missing, and with it the vote of this node');
-if (lastTerm <= vote.last.term) return vote;
-const message = `the log has an entry of term ${lastTerm}, but the last vote is of term ${vote.last.term}`;
-throwCorruption(path, vote.end, message);
+  if (vote === undefined) throwCorruption(path, 0, 'the file is missing, and with it the vote of this node');
+  if (lastTerm <= vote.last.term) return vote;
+  const message = `the log has an entry of term ${lastTerm}, but the last vote is of term ${vote.last.term}`;
+  throwCorruption(path, vote.end, message);
 }
 
 /**

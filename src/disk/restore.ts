@@ -138,11 +138,12 @@ export function seedDirectory(directory: DataDirectory, header: SnapshotHeader, 
   REAL_FILE_SYSTEM.makeDirectory(directory.snapshots);
   const source = new SnapshotSource(header, serializeStore(state, true));
   writeFileAtomically(REAL_FILE_SYSTEM, snapshotPath(directory.snapshots, header), blocksOf(source));
-writeFileAtomically(REAL_FILE_SYSTEM, directory.vote, [`${encodeRecord({ term: header.term, vote: null })}\n`]);
-directory.create(segmentPath(directory.log, header.index + 1));
+  writeFileAtomically(REAL_FILE_SYSTEM, directory.vote, [
+    `${encodeRecord({ term: header.term, vote: null })}\n`,
+  ]);
+  directory.create(segmentPath(directory.log, header.index + 1));
 }
 
 function* blocksOf(source: SnapshotSource): Generator<Buffer> {
   while (source.hash === undefined) yield source.readBytes(bytes => bytes >= WRITE_BLOCK_BYTES);
 }
-

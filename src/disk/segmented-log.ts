@@ -5,7 +5,14 @@ import { BrokenInvariantError } from '../raft/invariant-error.ts';
 import type { Entry, Position } from '../raft/log.ts';
 import { parseJson } from '../wire/json.ts';
 import { isNoSpace, throwCorruption } from './disk-errors.ts';
-import { AppendFile, type DoneCallback, FILE_MODE, type FileSystem, type SpareDescriptor, ifExists } from './file-system.ts';
+import {
+  AppendFile,
+  type DoneCallback,
+  FILE_MODE,
+  type FileSystem,
+  ifExists,
+  type SpareDescriptor,
+} from './file-system.ts';
 import {
   encodeEntries,
   encodeEntryLine,

@@ -12,7 +12,15 @@ import { ImageSizer } from '../state/image.ts';
 import type { Store } from '../state/store.ts';
 import type { Work } from '../state/work.ts';
 import { isNoSpace } from './disk-errors.ts';
-import { AppendFile, DIRECTORY_OPEN_FLAGS, FILE_MODE, type FileSystem, removeIfExists, type SpareDescriptor, ifExists } from './file-system.ts';
+import {
+  AppendFile,
+  DIRECTORY_OPEN_FLAGS,
+  FILE_MODE,
+  type FileSystem,
+  ifExists,
+  removeIfExists,
+  type SpareDescriptor,
+} from './file-system.ts';
 import { RecordReader } from './record.ts';
 import { loadInSteps, SnapshotReader, SnapshotSource } from './snapshot-format.ts';
 

@@ -1,6 +1,6 @@
-import { rejectRequest } from '../wire/errors.ts';
 import { isUtf8 } from 'node:buffer';
 import { lineAt } from '../text/json-fault.ts';
+import { rejectRequest } from '../wire/errors.ts';
 
 /** The encodings that start with a byte-order mark. Editors and PowerShell on Windows write them. */
 const BYTE_ORDER_MARKS: readonly (readonly [encoding: string, ...mark: readonly number[]])[] = [
@@ -156,4 +156,3 @@ function rejectInvalidUtf8(bytes: Uint8Array, name: string, firstLine: number): 
   }
   rejectRequest('BAD_REQUEST', `${name}, line ${line}, has bytes that are not UTF-8; save the file as UTF-8`);
 }
-

@@ -91,8 +91,6 @@ class ClusterSecret {
     });
   }
 
-  
-
   sign(content: object): SignedStatement {
     const statement = JSON.stringify(content);
     return { statement, mac: computeMac(this.#secrets[0] ?? '', statement).toString('base64url') };

@@ -97,7 +97,10 @@ function checkKey(input: unknown, name: string, type: string, limit: number, sta
 
 /** A field whose input is used as it is, if it passes a test. */
 function fieldOf<T>(type: string, isValid: (input: unknown) => boolean): Field<T> {
-  return { type, check: (input, name) => (isValid(input) ? (input as T) : rejectFieldType(name, type, input)) };
+  return {
+    type,
+    check: (input, name) => (isValid(input) ? (input as T) : rejectFieldType(name, type, input)),
+  };
 }
 
 function textField(type: string, isValid: (text: string) => boolean): Field<string> {
@@ -134,7 +137,7 @@ export const rangeStart: Field<string> = {
 
 export function oneOf<const Choice extends string>(...choices: readonly Choice[]): Field<Choice> {
   const type = choices.map(choice => `"${choice}"`).join(' or ');
-return fieldOf(type, input => choices.includes(input as Choice));
+  return fieldOf(type, input => choices.includes(input as Choice));
 }
 
 /** A prefix of keys. The empty one is a prefix of all keys. */
@@ -176,7 +179,10 @@ export function isLargeValue(text: string): boolean {
 }
 
 /** The name of a user or a role, restricted to characters that are safe in certificates and URLs. */
-export const accountName = textField(`a name (1 to ${LIMITS.name} letters, digits, ".", "_", "@" or "-", the first a letter or digit)`, text => text.length <= LIMITS.name && /^[A-Za-z0-9][\w.@-]*$/.test(text));
+export const accountName = textField(
+  `a name (1 to ${LIMITS.name} letters, digits, ".", "_", "@" or "-", the first a letter or digit)`,
+  text => text.length <= LIMITS.name && /^[A-Za-z0-9][\w.@-]*$/.test(text),
+);
 
 export function checkLength(list: readonly unknown[], field: string, limit: number, noun: string): void {
   if (list.length > limit)
@@ -299,7 +305,11 @@ export function parseLeaseId(digits: string): LeaseId | undefined {
 }
 
 /** Accepts only the canonical form, so that ids can be compared with `===`. */
-export const leaseId = fieldOf<LeaseId>('a non-zero 64-bit integer (beyond ±(2^53-1) a decimal string)', input => typeof input === 'string' ? parseLeaseId(input) === input : input !== 0 && Number.isSafeInteger(input));
+export const leaseId = fieldOf<LeaseId>(
+  'a non-zero 64-bit integer (beyond ±(2^53-1) a decimal string)',
+  input =>
+    typeof input === 'string' ? parseLeaseId(input) === input : input !== 0 && Number.isSafeInteger(input),
+);
 
 export const leaseIds = listOf(leaseId, 'a list of lease ids', MAX_LEASES_PER_RENEW);
 
@@ -321,9 +331,14 @@ export const leaseSeconds = integer(
 );
 export const pageSize = integer(`an integer from 1 to ${LIMITS.list}`, 1, LIMITS.list);
 
-export const time = textField('a timestamp with a time zone, such as 2026-12-22T18:00:00Z', text => text.length <= 64 && parseIsoTime(text) !== undefined);
+export const time = textField(
+  'a timestamp with a time zone, such as 2026-12-22T18:00:00Z',
+  text => text.length <= 64 && parseIsoTime(text) !== undefined,
+);
 
-export const changesCursor = textField('the "next" cursor of the previous page', text => /^\d{1,16}\.\d{1,16}$/.test(text));
+export const changesCursor = textField('the "next" cursor of the previous page', text =>
+  /^\d{1,16}\.\d{1,16}$/.test(text),
+);
 
 export type ReadMode = 'linearizable' | 'stale';
 export const readMode: Field<ReadMode> = oneOf('linearizable', 'stale');

@@ -24,6 +24,23 @@ describe(
       return id;
     }
 
+    it('a malformed --diff-id is a usage error, and nothing is written', async () => {
+      const { rev } = await client.set('/s/a', '1');
+      for (const command of [PROMOTE, ['rollback', '/s/', '--rev', '0'], ['import', 'values.yaml']])
+        for (const id of ['', 'abc', 'g'.repeat(32)]) {
+          const { status, err } = await cluster.run(...command, `--diff-id=${id}`);
+          expect([status, err.includes('--diff-id must be')], err).to.deep.equal([2, true]);
+        }
+      expect(await client.ping()).to.include({ rev });
+    });
+
+    it('move warns when a document that is stored as one value leaves its schema', async () => {
+      await client.setPolicy('/app/', { schema: { properties: { port: { type: 'integer' } } } });
+      await client.set('/app', '{"port":1}');
+      expect((await cluster.run('move', '/app', '/shop')).err).to.include('no schema checks the values');
+      expect(await cluster.run('move', '/shop', '/app')).to.include({ status: 0, err: '' });
+    });
+
     it('--diff-id applies the reviewed diff, and none that an edit on either side has altered', async () => {
       const logo = encodeBinaryValue(Buffer.of(0xff));
       await client.set('/s/лого', logo);
@@ -39,7 +56,6 @@ describe(
         expect(await client.get(key)).to.include({ rev });
         await (original === null ? client.remove(key) : client.set(key, original));
       }
-      expect(await cluster.run(...PROMOTE, '--diff-id=')).to.include({ status: 1 });
       expect(await cluster.run('promote', '/s/', '/q/', '--diff-id', id)).to.include({ status: 1 });
       await client.set('/s/lock', 'me', { ttl: 600 });
       expect(await cluster.run(...PROMOTE, '--diff-id', id)).to.include({ status: 0 });

@@ -43,7 +43,7 @@ describe(
       const dryRun = await importText(text, '--dry-run', '--json');
       expect([dryRun.status, dryRun.out.split('\n').length]).to.deep.equal([0, 5]);
       expect(dryRun.err).to.include('has no diff id');
-      expect(await importText(text, '--diff-id', 'abc')).to.include({ status: 2 });
+      expect(await importText(text, '--diff-id', 'a'.repeat(32))).to.include({ status: 2 });
       expect(await revision()).to.equal(0);
       expect(await importText(text)).to.include({ out: '4 keys imported\n' });
       expect(await importText(text.replace('k2: *large', 'k2: small'), '--dry-run'))

@@ -2,7 +2,7 @@ import { expect } from 'chai';
 import { Rng } from '../../../sim/core/rng.ts';
 import { Document, expandValue } from '../../../src/document/document.ts';
 import { flatten } from '../../../src/document/flatten.ts';
-import { ANY_SHAPE, type JsonType, type Shape, jsonTypeOf, trimName } from '../../../src/document/shape.ts';
+import { ANY_SHAPE, type JsonType, jsonTypeOf, type Shape, trimName } from '../../../src/document/shape.ts';
 import { type ConfigMap, Literal, treeOf } from '../../../src/document/tree.ts';
 import { isObject } from '../../../src/wire/json.ts';
 
