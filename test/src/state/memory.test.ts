@@ -61,7 +61,8 @@ describe('the memory of a store', () => {
     const { rev, level, access } = store;
     const frozen = new FrozenStore(store);
     store.clear();
-    expect(store).to.include({ rev, level, access, bytes: 0, pinnedBytes: 0 });
+    expect(store).to.include({ rev, level, access, bytes: 0 });
+    expect(pinnedBytes(store)).to.equal(0);
     expect([store.history.compacted, frozen.isReleased]).to.eql([rev, true]);
   });
 });
