@@ -1,8 +1,8 @@
 import { IndexedQueue } from '../collections/indexed-queue.ts';
-import type { ConnectionFlow } from '../memory/connection-flow.ts';
-import type { Clock } from '../ports/clock.ts';
+import type { TransientMap } from '../collections/transient-map.ts';
 import { Exchange, type RequestHead, type ResponseHeaders } from './exchange.ts';
-import { type ErrorName, MAX_FRAME_BYTES } from './http2-frames.ts';
+import { type ErrorName, FLAG, FRAME, MAX_FRAME_BYTES, NO_PAYLOAD } from './http2-frames.ts';
+import type { Http2Output } from './http2-output.ts';
 
 export const STREAM_RECEIVE_WINDOW_BYTES = 4_194_304;
 /** What a stream takes, with the objects of its call. An idle watch stream has about 1,500 bytes. */
@@ -10,27 +10,13 @@ export const STREAM_BYTES = 2_048;
 /** How long a client may keep sending a request after its HTTP response is complete. */
 const LINGER_MS = 5_000;
 
-/** What a stream needs from its connection. */
-export interface StreamOwner {
-  readonly clock: Clock;
-  readonly flow: ConnectionFlow;
-  isFull(stream: Stream): boolean;
-  sendHead(id: number, status: number, headers: ResponseHeaders): void;
-  sendHeaders(id: number): void;
-  sendData(stream: Stream, bytes: Buffer): number;
-  sendEndOfBody(id: number): void;
-  sendTrailers(stream: Stream, isTrailersOnly: boolean, status: number, message: string): void;
-  onBlocked(stream: Stream): void;
-  resetStream(stream: Stream, error: ErrorName): void;
-  removeStream(stream: Stream): void;
-}
-
 /** An HTTP/2 stream. It carries a gRPC call, or another HTTP request if the response starts with `writeHead`. */
 export class Stream extends Exchange {
   readonly id: number;
-  /** The send window relative to the initial one: increments received, minus bytes sent. */
   windowDelta = 0;
-  readonly #session: StreamOwner;
+  readonly #output: Http2Output;
+  /** The open streams of the connection. */
+  readonly #streams: TransientMap<Stream>;
   /** The response to a HEAD request has no body. */
   readonly #omitsBody: boolean;
   #hasSentHeaders = false;
@@ -44,39 +30,42 @@ export class Stream extends Exchange {
   /** Set while an HTTP response is complete and its request is not. */
   #lingeringSince: number | undefined;
 
-  constructor(session: StreamOwner, id: number, head: RequestHead | undefined) {
-    super(session.flow, STREAM_BYTES);
-    this.#session = session;
+  constructor(output: Http2Output, streams: TransientMap<Stream>, id: number, head: RequestHead | undefined) {
+    super(output.flow, STREAM_BYTES);
+    this.#output = output;
+    this.#streams = streams;
     this.id = id;
+    streams.set(id, this);
     this.#omitsBody = head?.get(':method') === 'HEAD';
     const contentLength = head?.get('content-length');
     if (contentLength !== undefined) this.#remainingContentBytes = Number(contentLength);
   }
 
   override get isFull(): boolean {
-    return this.#session.isFull(this);
+    return this.#output.isFull(this);
   }
 
   /** A stream that is full without blocked data of its own waits for its connection. */
   override get msWithoutProgress(): number {
-    return this.isBlocked || !this.isFull ? super.msWithoutProgress : this.#session.flow.msWithoutProgress;
+    return this.isBlocked || !this.isFull ? super.msWithoutProgress : this.#output.flow.msWithoutProgress;
   }
 
   override get isStalled(): boolean {
-    return this.isBlocked || !this.isFull ? super.isStalled : this.#session.flow.isStalled;
+    return this.isBlocked || !this.isFull ? super.isStalled : this.#output.flow.isStalled;
   }
 
   get isBlocked(): boolean {
     return this.#blockedChunks !== undefined;
   }
 
-  /** Counts received data, and returns the WINDOW_UPDATE increment to send, or 0. */
-  consume(bytes: number): number {
-    this.#bytesSinceWindowUpdate += bytes;
-    if (this.#bytesSinceWindowUpdate < STREAM_RECEIVE_WINDOW_BYTES / 2) return 0;
-    const consumed = this.#bytesSinceWindowUpdate;
-    this.#bytesSinceWindowUpdate = 0;
-    return consumed;
+  receive(bytes: Buffer, frameBytes: number, isLast: boolean): void {
+    this.#bytesSinceWindowUpdate += frameBytes;
+    if (!isLast && this.#bytesSinceWindowUpdate >= STREAM_RECEIVE_WINDOW_BYTES / 2) {
+      this.#output.sendUint32Frame(FRAME.WINDOW_UPDATE, this.id, this.#bytesSinceWindowUpdate);
+      this.#bytesSinceWindowUpdate = 0;
+    }
+    if (bytes.length > 0) this.handler?.handleData(bytes);
+    if (isLast) this.onRemoteEnd();
   }
 
   /** Counts bytes of the request body. Returns false if they contradict its `content-length`. */
@@ -88,7 +77,7 @@ export class Stream extends Exchange {
 
   override onRemoteEnd(): void {
     if (this.#lingeringSince === undefined) super.onRemoteEnd();
-    else this.#remove();
+    else this.close();
   }
 
   sweep(now: number): void {
@@ -98,7 +87,7 @@ export class Stream extends Exchange {
 
   reset(error: ErrorName): void {
     if (this.isClosed) return;
-    this.#session.resetStream(this, error);
+    this.#output.sendReset(this.id, error);
     this.cancel();
   }
 
@@ -111,22 +100,22 @@ export class Stream extends Exchange {
 
   /** Starts a response that is not gRPC. It must end with `endBody`. */
   writeHead(status: number, headers: ResponseHeaders): void {
-    if (this.isClosed) return;
+    if (!this.isClosed) this.#sendHeaders(this.#output.encoder.encodeHead(status, headers));
+  }
+
+  #sendHeaders(block: Buffer, flags = 0): void {
     this.#hasSentHeaders = true;
-    this.#session.sendHead(this.id, status, headers);
+    this.#output.sendFrame(FRAME.HEADERS, FLAG.END_HEADERS | flags, this.id, block);
   }
 
   write(bytes: Buffer): void {
     if (this.isClosed || this.#omitsBody) return;
-    if (!this.#hasSentHeaders) {
-      this.#hasSentHeaders = true;
-      this.#session.sendHeaders(this.id);
-    }
-    const sent = this.isBlocked ? 0 : this.#session.sendData(this, bytes);
+    if (!this.#hasSentHeaders) this.#sendHeaders(this.#output.encoder.encodeHeaders());
+    const sent = this.isBlocked ? 0 : this.#output.sendData(this, bytes);
     if (sent === bytes.length) return;
     this.#blockedChunks ??= new IndexedQueue();
     this.#blockedChunks.push(bytes.subarray(sent));
-    this.#session.onBlocked(this);
+    this.#output.addBlocked(this);
     this.addUnread(bytes.length - sent);
   }
 
@@ -136,10 +125,7 @@ export class Stream extends Exchange {
     let frameBytes = 0;
     for (let chunk = chunks.first; chunk !== undefined; chunk = chunks.first) {
       const maxBytes = MAX_FRAME_BYTES - frameBytes;
-      const sent = this.#session.sendData(
-        this,
-        chunk.length > maxBytes ? chunk.subarray(0, maxBytes) : chunk,
-      );
+      const sent = this.#output.sendData(this, chunk.length > maxBytes ? chunk.subarray(0, maxBytes) : chunk);
       frameBytes += sent;
       if (sent < chunk.length) {
         chunks.set(chunks.firstIndex, chunk.subarray(sent));
@@ -153,14 +139,16 @@ export class Stream extends Exchange {
     this.#pendingEnd?.();
   }
 
-  /** Ends the stream with a gRPC status, after any blocked data. */
+  /** Ends the stream with a gRPC status, after any blocked data. If the client is still sending, it is then reset. */
   end(status: number, message = ''): void {
     if (this.isClosed) return;
     if (this.isBlocked) {
       this.#pendingEnd = this.end.bind(this, status, message);
       return;
     }
-    this.#session.sendTrailers(this, !this.#hasSentHeaders, status, message);
+    const trailers = this.#output.encoder.encodeTrailers(!this.#hasSentHeaders, status, message);
+    this.#sendHeaders(trailers, FLAG.END_STREAM);
+    if (!this.hasEnded) this.#output.sendReset(this.id, 'NONE');
     this.close();
   }
 
@@ -174,13 +162,14 @@ export class Stream extends Exchange {
       this.#pendingEnd = this.endBody.bind(this);
       return;
     }
-    this.#session.sendEndOfBody(this.id);
-    if (this.hasEnded) this.#remove();
-    else this.#lingeringSince = this.#session.clock.now();
+    this.#output.sendFrame(FRAME.DATA, FLAG.END_STREAM, this.id, NO_PAYLOAD);
+    if (this.hasEnded) this.close();
+    else this.#lingeringSince = this.#output.clock.now();
   }
 
-  #remove(): void {
-    this.#session.removeStream(this);
-    this.close();
+  override close(): void {
+    this.#streams.delete(this.id);
+    this.#output.remove(this);
+    super.close();
   }
 }

@@ -3,10 +3,8 @@ import type { TLSSocket } from 'node:tls';
 import { type Failure, failure } from '../wire/errors.ts';
 import { encodeReply, failed } from '../wire/reply.ts';
 import type { ConnectionHandler } from './client-connection.ts';
+import { PREFACE } from './http2-frames.ts';
 import { type Alpn, TLS_HANDSHAKE, type Tls } from './tls.ts';
-
-/** The first bytes of every HTTP/2 connection (RFC 9113 §3.4). No request line begins with them. */
-const HTTP2_PREFACE = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n');
 
 const TLS_REQUIRED = failure(
   'TLS_REQUIRED',
@@ -90,13 +88,10 @@ export class ProtocolSniffer implements ConnectionHandler {
         return;
       }
     }
-    const comparedBytes = acceptsHttp2 ? Math.min(this.#firstBytes.length, HTTP2_PREFACE.length) : 0;
+    const comparedBytes = acceptsHttp2 ? Math.min(this.#firstBytes.length, PREFACE.length) : 0;
     const matchesPreface =
-      acceptsHttp2 &&
-      this.#firstBytes.subarray(0, comparedBytes).equals(HTTP2_PREFACE.subarray(0, comparedBytes));
-    const needsMoreBytes = matchesPreface
-      ? comparedBytes < HTTP2_PREFACE.length
-      : this.#firstBytes.length === 0;
+      acceptsHttp2 && this.#firstBytes.subarray(0, comparedBytes).equals(PREFACE.subarray(0, comparedBytes));
+    const needsMoreBytes = matchesPreface ? comparedBytes < PREFACE.length : this.#firstBytes.length === 0;
     if (needsMoreBytes && !this.socket.destroyed) {
       this.socket.once('readable', this.#sniff);
       return;
