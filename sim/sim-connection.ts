@@ -31,7 +31,7 @@ export class SimConnection implements Client {
     this.#options = options;
     this.pipeline = new Pipeline({
       execute: pending => this.#execute(pending),
-      send: reply => options.onReply(JSON.parse(reply) as Outcome),
+      send: reply => options.onReply(JSON.parse(reply.toString()) as Outcome),
     });
     this.#sweepTimer = options.clock.every(50, () => this.#sweep());
   }

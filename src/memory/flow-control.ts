@@ -54,6 +54,7 @@ export class FlowControl {
 
   /** Called when an account exceeds its limit. */
   shed(account: Account): void {
+    account.dropCache?.();
     if (account === this.accounts.anonymous) this.#evictAnonymous();
     if (account !== this.accounts.replies) return;
     for (const slowest of this.readers) {

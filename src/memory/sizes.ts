@@ -47,6 +47,8 @@ export const OBJECT_BYTES = {
   /** A key in the results of a write. Its strings are those of the store. */
   returnedKey: 104,
   policy: 200,
+  /** What a node remembers of a large read, in case an equal one follows. */
+  page: 400,
   /** The event and the undo record of a key, while the write that removes it is applied. */
   removal: 88,
 } as const;

@@ -26,6 +26,14 @@ export class FlushThreshold {
   }
 }
 
+/** A line whose `tail`, which includes the newline, is sent to other clients too. */
+export interface SplitLine {
+  readonly head: string;
+  readonly tail: Buffer;
+  /** The whole line, without its newline. */
+  toString(): string;
+}
+
 /** Batches one client's replies into a few socket writes per event-loop iteration. */
 export class ReplyWriter {
   readonly #socket: Socket;
@@ -88,6 +96,23 @@ export class ReplyWriter {
     this.#buffered += '\n';
     this.#charsThisTick += line.length + 1;
     if (this.#flushThreshold.shouldFlush(this.#buffered.length)) this.#write();
+    return isFirst;
+  }
+
+  /** Like `add`, but writes at once, with one system call and without copying the tail. */
+  addSplitLine(line: SplitLine): boolean {
+    if (this.isInLongLine) return this.add(line.toString());
+    const isFirst = this.#charsThisTick === 0;
+    const { head, tail } = line;
+    const text = this.#buffered + head;
+    this.#buffered = '';
+    this.#charsThisTick += head.length + tail.length;
+    if (!this.#socket.writable) return isFirst;
+    this.#socket.cork();
+    this.#socket.write(Buffer.from(text));
+    this.#socket.write(tail);
+    this.#socket.uncork();
+    this.#flow.countSocketOutput();
     return isFirst;
   }
 

@@ -338,7 +338,8 @@ export class ClientRequests implements RaftService {
   }
 
   estimateReply(request: Request, maxBytes?: number): number {
-    return estimateReplyBytes(this.store, request, maxBytes);
+    const knownBytes = this.#node.replica?.requests.knownReplyBytes(request, maxBytes);
+    return knownBytes ?? estimateReplyBytes(this.store, request, maxBytes);
   }
 
   /** Replaces a request's password with its hash, so that the plaintext never reaches another node or a disk. */

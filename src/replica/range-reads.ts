@@ -36,21 +36,17 @@ export class RangeReads {
     this.#context = context;
   }
 
-  /** Replies, synchronously or later, with the keys as of this call. */
-  execute(request: ScanQuery, responder: Responder): void {
+  /** Reads the keys as of this call. Returns undefined if that takes long, and then replies later. */
+  execute(request: ScanQuery, responder: Responder): Outcome | undefined {
     const readFrom = (store: Store) =>
       readRangeInSteps(store, request, responder.login, responder.maxReplyBytes);
     const liveStore = this.#context.store;
     // Most ranges finish in one step on the live store. Longer ones restart on a copy.
     const { done, value } = readFrom(liveStore).next();
-    if (done === true) {
-      responder.reply(value);
-      return;
-    }
+    if (done === true) return value;
     if (this.#queue.length >= MAX_QUEUED_READS) {
       const message = `${MAX_QUEUED_READS} long range reads are already queued at this node; retry later`;
-      responder.reply(failed(failure('BUSY', message)));
-      return;
+      return failed(failure('BUSY', message));
     }
     const latestCopy = this.#queue.at(-1)?.store;
     const isCurrent = latestCopy?.rev === liveStore.rev && latestCopy.access === liveStore.access;
@@ -58,6 +54,7 @@ export class RangeReads {
     responder.onLongRead?.();
     this.#queue.push({ store, work: readFrom(store), responder });
     this.#schedule();
+    return undefined;
   }
 
   #schedule(): void {

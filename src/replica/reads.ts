@@ -4,7 +4,7 @@ import type { Core } from '../raft/core.ts';
 import type { ReadGrant } from '../raft/messages.ts';
 import type { State } from '../raft/state.ts';
 import { isScanQuery, type Query, readStore } from '../state/queries.ts';
-import { failed } from '../wire/reply.ts';
+import { failed, type Outcome } from '../wire/reply.ts';
 import type { ReplicaContext } from './context.ts';
 import {
   isLeaderWaitOver,
@@ -16,6 +16,7 @@ import {
   shuttingDown,
 } from './leadership.ts';
 import { RangeReads } from './range-reads.ts';
+import { SharedReads } from './shared-reads.ts';
 
 /** A follower repeats its ReadIndex request after this long, since the request or the response may have been lost. */
 const READ_INDEX_RETRY_MS = 500;
@@ -46,7 +47,7 @@ interface ReadBatch {
 
 type Context = Pick<
   ReplicaContext,
-  'store' | 'core' | 'state' | 'clock' | 'leaderTimeout' | 'hasHeartbeats' | 'scheduleReadyCycle'
+  'store' | 'core' | 'state' | 'clock' | 'ledger' | 'leaderTimeout' | 'hasHeartbeats' | 'scheduleReadyCycle'
 >;
 
 /**
@@ -58,6 +59,7 @@ type Context = Pick<
  * overtakes an earlier one.
  */
 export class Reads {
+  readonly shared: SharedReads;
   readonly #context: Context;
   readonly #core: Core;
   readonly #state: State;
@@ -86,6 +88,7 @@ export class Reads {
     this.#state = context.state;
     this.#lastReadId = firstReadId;
     this.#ranges = new RangeReads(context);
+    this.shared = new SharedReads(context);
   }
 
   /** Whether a read waits for the leader, or for entries to be applied. */
@@ -123,8 +126,17 @@ export class Reads {
   }
 
   #serveRead(request: Query, responder: Responder): void {
-    if (isScanQuery(request)) this.#ranges.execute(request, responder);
-    else responder.reply(readStore(this.#context.store, request, responder.login, responder.maxReplyBytes));
+    const outcome = this.shared.find(request, responder) ?? this.#execute(request, responder);
+    if (outcome !== undefined) responder.reply(outcome);
+  }
+
+  /** Undefined if the read takes long, and gets its reply later. */
+  #execute(request: Query, responder: Responder): Outcome | undefined {
+    const outcome = isScanQuery(request)
+      ? this.#ranges.execute(request, responder)
+      : readStore(this.#context.store, request, responder.login, responder.maxReplyBytes);
+    if (outcome !== undefined) this.shared.record(request, responder, outcome);
+    return outcome;
   }
 
   /**
@@ -225,6 +237,8 @@ export class Reads {
 
   setPaused(isPaused: boolean): void {
     this.#isPaused = isPaused;
+    // The pages would keep values of the replaced store alive.
+    this.shared.clear();
     if (this.#readyReads.length > 0) this.#scheduleServe();
   }
 
@@ -241,6 +255,7 @@ export class Reads {
   sweep(): void {
     const now = this.#context.clock.now();
     this.#resolveRevisionWaits(now);
+    this.shared.sweep(now);
     if (this.#batches.length === 0) return;
     const isOverdue = this.#state.role !== 'leader' && now - this.#requestedAt > READ_INDEX_RETRY_MS;
     this.#needsReadIndex ||= isOverdue && this.#isAwaitingReadIndex;
@@ -263,5 +278,6 @@ export class Reads {
     this.#readyReads = [];
     for (const { responder } of waiting) responder.reply(failed(shuttingDown()));
     this.#ranges.shutDown();
+    this.shared.clear();
   }
 }

@@ -79,6 +79,11 @@ export class RequestRouter {
     });
   }
 
+  /** The size of the reply to a read, if a recent one was equal. */
+  knownReplyBytes(request: Request, maxBytes: number | undefined): number | undefined {
+    return this.#handlers.reads.shared.replyBytesOf(request, maxBytes);
+  }
+
   /** Handles every request except those of kind `node`, which `ClientRequests` serves. */
   route(request: Request, responder: Responder): void {
     const { store, clock, hasHeartbeats } = this.#context;

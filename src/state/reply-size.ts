@@ -34,6 +34,17 @@ export function estimateReplyBytes(store: Store, request: Request, maxBytes = MA
   return bytes;
 }
 
+/** A key in the reply to a `list` or a `range`. */
+export type PageItem = string | { readonly key: string; readonly value: string | null };
+
+/** The same estimate for a page that has been built. */
+export function estimatePageBytes(items: readonly PageItem[]): number {
+  let bytes = items.length * ENTRY_OVERHEAD_BYTES;
+  for (const item of items)
+    bytes += typeof item === 'string' ? item.length : item.key.length + (item.value?.length ?? 0);
+  return bytes;
+}
+
 function isSingleOp(request: Request): request is Request & SingleOp {
   return request.op === 'get' || request.op === 'set' || Object.hasOwn(SINGLE_OPS, request.op);
 }

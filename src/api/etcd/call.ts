@@ -35,6 +35,19 @@ export interface UnaryCall extends Call {
    * is small or already has a reservation.
    */
   reserveReply(requests: readonly Request[]): Promise<void> | undefined;
+  /** Encodes the `tail` of a `SplitReply`. Only gRPC calls have it, since protobuf messages can be concatenated. */
+  encodeTail?(fields: object): Buffer;
+}
+
+/** The reply of a unary method, if the fields after its `head` are sent to other clients too. */
+export class SplitReply {
+  readonly head: object;
+  readonly tail: Buffer;
+
+  constructor(head: object, tail: Buffer) {
+    this.head = head;
+    this.tail = tail;
+  }
 }
 
 /** A call with any number of messages in both directions. */

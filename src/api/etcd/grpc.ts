@@ -3,6 +3,7 @@ import type { ClientConnection } from '../../net/client-connection.ts';
 import type { RequestHead } from '../../net/exchange.ts';
 import type { Stream } from '../../net/http2-stream.ts';
 import type { Work } from '../../state/work.ts';
+import { SplitReply } from './call.ts';
 import type { Endpoint } from './endpoints.ts';
 import { EtcdError, unimplemented } from './errors.ts';
 import { EMPTY_BUFFER } from './incoming-bytes.ts';
@@ -94,17 +95,24 @@ export class GrpcCall extends ServerCall {
   }
 
   protected reply(endpoint: Endpoint, message: object): void {
-    if (!isLargeReply(message)) {
+    if (message instanceof SplitReply) this.#replyInParts(endpoint, message.head, [message.tail]);
+    else if (isLargeReply(message))
+      void this.encode(endpoint.encodeInSteps(message), parts => this.#replyInParts(endpoint, {}, parts));
+    else {
       this.write(endpoint, message);
       this.end();
-      return;
     }
-    void this.encode(endpoint.encodeInSteps(message), parts => {
-      const size = parts.reduce((sum, { length }) => sum + length, 0);
-      this.#stream.write(endpoint.encode({}, size));
-      for (const part of parts) this.#stream.write(part);
-      this.end();
-    });
+  }
+
+  #replyInParts(endpoint: Endpoint, head: object, parts: readonly Buffer[]): void {
+    const size = parts.reduce((sum, { length }) => sum + length, 0);
+    this.#stream.write(endpoint.encode(head, size));
+    for (const part of parts) this.#stream.write(part);
+    this.end();
+  }
+
+  encodeTail(fields: object): Buffer {
+    return this.endpoint?.encodeShared(fields) ?? EMPTY_BUFFER;
   }
 
   protected write(endpoint: Endpoint, message: object, shared?: object): void {
@@ -114,7 +122,7 @@ export class GrpcCall extends ServerCall {
   }
 
   encodeItems(list: string, items: readonly object[]): Buffer {
-    return this.endpoint?.encodeShared({ [list]: items }) ?? EMPTY_BUFFER;
+    return this.encodeTail({ [list]: items });
   }
 
   *sendWithItems(message: object, _list: string, chunks: Iterable<Buffer>, bytes: number): Work<void> {

@@ -1,7 +1,9 @@
+import { sharedReplyOf } from '../../memory/shared-reply.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Request, RequestOf } from '../../wire/ops.ts';
 import type { ReplyOf } from '../../wire/replies.ts';
-import { type Call, type EtcdNode, runInSteps, type UnaryCall } from './call.ts';
+import { type Call, type EtcdNode, runInSteps, SplitReply, type UnaryCall } from './call.ts';
+import { keyValueOf } from './entries.ts';
 import { EtcdError, etcdErrorOf } from './errors.ts';
 import {
   deleteResponse,
@@ -25,6 +27,7 @@ import type {
   PutResponse,
   RangeRequest,
   RangeResponse,
+  ResponseHeader,
   TxnRequest,
   TxnResponse,
 } from './schema.ts';
@@ -41,6 +44,16 @@ function buildReply<Reply>(
   const converter = new EntryConverter();
   const reply = build(converter);
   return converter.isDone ? reply : runInSteps(clock, converter.remainingWork()).then(() => reply);
+}
+
+/** Equal ranges share the encoding of all but their header. Undefined if this one is not shared. */
+function sharedRangeResponse(header: ResponseHeader, reply: object, call: UnaryCall): SplitReply | undefined {
+  const shared = sharedReplyOf(reply);
+  const encodeTail = shared && call.encodeTail?.bind(call);
+  if (shared === undefined || encodeTail === undefined) return undefined;
+  const { entries, more, count } = reply as ReplyOf<'range'>;
+  const tail = shared.encodeOnce('protobuf', () => encodeTail({ kvs: entries.map(keyValueOf), more, count }));
+  return new SplitReply({ header }, tail);
 }
 
 /** Sends a request once memory for its reply is reserved. */
@@ -65,7 +78,7 @@ export function createKvService(node: EtcdNode) {
   }
 
   return {
-    async Range(request: RangeRequest, call: UnaryCall): Promise<RangeResponse> {
+    async Range(request: RangeRequest, call: UnaryCall): Promise<RangeResponse | SplitReply> {
       const query = toQuery(request);
       const outcome = await whenReserved(call, query, () =>
         sendQuery(node, query, call, request.serializable),
@@ -74,7 +87,11 @@ export function createKvService(node: EtcdNode) {
       // A client that set no limit expects all keys, and does not check `more`.
       if (query.op === 'range' && query.limit === undefined && reply.more)
         throw new EtcdError('RESOURCE_EXHAUSTED', RANGE_TOO_LARGE_MESSAGE);
-      return buildReply(node.clock, converter => rangeResponse(node.header(reply.rev), reply, converter));
+      const header = node.header(reply.rev);
+      return (
+        sharedRangeResponse(header, reply, call) ??
+        buildReply(node.clock, converter => rangeResponse(header, reply, converter))
+      );
     },
 
     async Put(request: PutRequest, call: UnaryCall): Promise<PutResponse> {

@@ -8,8 +8,9 @@ import { decodeBinaryValue } from '../../wire/binary-value.ts';
 import { type ErrorCode, type Failure, failure, rejectRequest } from '../../wire/errors.ts';
 import { DEFAULT_HTTP_WAIT_MS, LIMITS, MAX_HTTP_WAIT_MS } from '../../wire/limits.ts';
 import type { Request } from '../../wire/ops.ts';
-import { encodeReply, failed, type Outcome, outcomeOfError } from '../../wire/reply.ts';
+import { failed, type Outcome, outcomeOfError } from '../../wire/reply.ts';
 import { checkRequest } from '../../wire/request.ts';
+import { encodeReplyLine } from '../lines/reply-line.ts';
 import { PendingRequest } from '../pending-request.ts';
 
 export type KeyPath = '/keys' | '/changes';
@@ -240,8 +241,11 @@ function toHttpResponse(
   }
   const { rev, key, value, create, mod, version, lease } = outcome;
   const headers = { 'raftline-rev': rev };
-  if (key === undefined)
-    return [200, { ...headers, 'content-type': 'application/json' }, `${encodeReply(undefined, outcome)}\n`];
+  if (key === undefined) {
+    const line = encodeReplyLine(undefined, outcome);
+    const body = typeof line === 'string' ? `${line}\n` : Buffer.concat([Buffer.from(line.head), line.tail]);
+    return [200, { ...headers, 'content-type': 'application/json' }, body];
+  }
   if (value === null) return [404, { ...headers, ...TEXT_HEADERS }, 'there is no such key\n'];
   const revisionHeaders = { 'raftline-create': create, 'raftline-mod': mod, 'raftline-version': version };
   const leaseHeader = lease === undefined ? {} : { 'raftline-lease': lease };

@@ -34,6 +34,7 @@ import {
 } from '../../wire/request.ts';
 import { IncomingPeer } from './incoming-peer.ts';
 import { LineRequest, PendingSet, Pipeline } from './pipeline.ts';
+import type { ReplyLine } from './reply-line.ts';
 import { helpText } from './status.ts';
 
 /** A shorter line counts as one byte per character, which errs by less than `PENDING_REQUEST_BYTES`. */
@@ -277,8 +278,9 @@ export class Connection extends Receiver implements ConnectionHandler {
     else this.pipeline.enqueueReply(reply);
   }
 
-  send(reply: string): void {
-    if (this.#output.add(reply)) this.#server.flushLater(this);
+  send(reply: ReplyLine): void {
+    const isFirst = typeof reply === 'string' ? this.#output.add(reply) : this.#output.addSplitLine(reply);
+    if (isFirst) this.#server.flushLater(this);
   }
 
   push(notifications: readonly Notification[], watch?: number): void {

@@ -3,6 +3,7 @@ import { type Client, type Identity, type Responder, routeOf, timeoutOutcome } f
 import { failure } from '../../wire/errors.ts';
 import { isMutating, type Request } from '../../wire/ops.ts';
 import { encodeReply, failed, type Outcome } from '../../wire/reply.ts';
+import { encodeReplyLine, type ReplyLine } from './reply-line.ts';
 
 interface RequestSource extends Client {
   readonly identity?: Identity;
@@ -24,7 +25,7 @@ export class LineRequest implements Responder {
   setIndex = -1;
   login: number | undefined = undefined;
   /** The reply line; undefined while the request is pending. */
-  replyLine: string | undefined = undefined;
+  replyLine: ReplyLine | undefined = undefined;
   /** The connection calls this when it has sent the reply. */
   onSent: (() => void) | undefined = undefined;
   /** Set if memory is reserved for the reply. */
@@ -61,10 +62,10 @@ export class LineRequest implements Responder {
   }
 
   /** A reply can exceed the maximum string length. That must fail the request, not the node. */
-  #encodeReply(outcome: Outcome): string {
+  #encodeReply(outcome: Outcome): ReplyLine {
     const { id, op } = this.request;
     try {
-      return encodeReply(id, outcome);
+      return encodeReplyLine(id, outcome);
     } catch (error) {
       const message = `the reply cannot be written as JSON (${(error as Error).message}); request less data at a time`;
       return encodeReply(id, failed(failure('TOO_LARGE', message, { definite: !isMutating(op) })));
@@ -112,7 +113,7 @@ interface QueuedReply {
 /** Executes the requests of a pipeline, and sends their replies. */
 export interface PipelineOwner {
   execute(pending: LineRequest): void;
-  send(reply: string): void;
+  send(reply: ReplyLine): void;
 }
 
 /**

@@ -55,6 +55,16 @@ describe(
       expect([closedOf(reader, trickler), host.bytesOf('replies')]).to.deep.equal([[false, true], 650_000]);
     });
 
+    it('shared replies are dropped before any client is disconnected for their account', () => {
+      const host = new TestHost({ replies: 1_000_000 });
+      const { replies } = host.flowControl.accounts;
+      replies.charge(600_000);
+      replies.dropCache = () => replies.release(600_000);
+      const reader = host.connect();
+      reader.flow.addUnread(900_000);
+      expect([closedOf(reader), replies.bytes]).to.deep.equal([[false], 900_000]);
+    });
+
     it('a stalled client loses its reservations only when another is waiting for them', async () => {
       const host = new TestHost({ replies: 32 * MIB });
       const [stalled, watcher, waiting] = [host.connect(), host.connect(), host.connect()];

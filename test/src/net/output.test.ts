@@ -44,6 +44,22 @@ describe('the replies of one event-loop iteration', () => {
     expect([first.writes, second.writes]).to.deep.equal([[9_000, 17_000, 4_000], [15_000]]);
   });
 
+  const SPLIT_LINE = { head: 'ab', tail: Buffer.from('cde\n'), toString: () => 'abcde' };
+
+  it('a line with a shared tail is written at once, behind the replies before it', () => {
+    const { output, writes } = outputOf(new FlushThreshold());
+    expect([output.add(LINE), output.addSplitLine(SPLIT_LINE)]).to.deep.equal([true, false]);
+    expect(writes).to.deep.equal([1_002, 4]);
+  });
+
+  it('a line with a shared tail does not interrupt a long line', () => {
+    const { output, writes } = outputOf(new FlushThreshold());
+    output.addLongLine([LINE]);
+    output.addSplitLine(SPLIT_LINE);
+    output.flush();
+    expect(writes).to.deep.equal([999, 1, 6]);
+  });
+
   it('every iteration with many replies begins with a small early write', () => {
     const { output, writes } = outputOf(new FlushThreshold());
     for (let iteration = 0; iteration < 2; iteration += 1) {

@@ -98,6 +98,7 @@ class ScriptedNode {
           responder.reply({ ok: true, rev: store.rev });
         },
         authorize: (_request: Request, _responder: Responder, proceed: () => void) => proceed(),
+        knownReplyBytes: () => undefined,
         isBehind: () => this.isBehind,
         waitForClientRevision: (_request: Request, _responder: Responder, proceed: () => void) =>
           advance(300).then(proceed),

@@ -25,7 +25,8 @@ describe('the queue of long range reads', () => {
 
   function read(responder: Partial<Responder> = {}, to = '/l'): Call {
     const call = new Call(responder);
-    ranges.execute({ op: 'range', key: '/k', to, by: 'mod', desc: true, limit: 1 }, call);
+    const outcome = ranges.execute({ op: 'range', key: '/k', to, by: 'mod', desc: true, limit: 1 }, call);
+    if (outcome !== undefined) call.reply(outcome);
     return call;
   }
 

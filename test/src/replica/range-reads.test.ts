@@ -1,5 +1,7 @@
 import { expect } from 'chai';
+import { Ledger } from '../../../src/memory/ledger.ts';
 import type { Clock } from '../../../src/ports/clock.ts';
+import { UNLIMITED_HEAP } from '../../../src/ports/memory.ts';
 import type { Client } from '../../../src/ports/requests.ts';
 import { systemClock } from '../../../src/ports/system-clock.ts';
 import { Reads } from '../../../src/replica/reads.ts';
@@ -28,7 +30,8 @@ class Node {
     };
     const clock: Clock = { ...systemClock, now: tick, soon: run => void this.#pending.push(run) };
     // Stale reads involve no other part of a replica.
-    this.reads = new Reads({ store: this.store, clock } as ConstructorParameters<typeof Reads>[0], 0);
+    const context = { store: this.store, clock, ledger: new Ledger(UNLIMITED_HEAP) };
+    this.reads = new Reads(context as ConstructorParameters<typeof Reads>[0], 0);
     for (let index = 0; index < 10_000; index += 1)
       apply(this.store, { op: 'set', key: `/k${index}`, value: String(index % 7) });
   }
