@@ -51,8 +51,10 @@ export class CallDispatcher {
       call.end(noLeader());
       return;
     }
-    if (endpoint.isStreaming)
-      this.#streams.add({ call, token: identity.login === undefined ? undefined : token });
+    if (endpoint.isStreaming && !call.isFinished) {
+      const id = this.#streams.add({ call, token: identity.login === undefined ? undefined : token });
+      call.onFinished = () => this.#streams.delete(id);
+    }
     call.run(endpoint);
   }
 
@@ -64,9 +66,8 @@ export class CallDispatcher {
     );
   }
 
-  /** Drops finished streams, extends the tokens of the others, and aborts those that require a leader if there is none. */
+  /** Extends the tokens of open streams, and aborts those that require a leader if there is none. */
   sweep(now: number): void {
-    for (const [id, { call }] of this.#streams) if (call.isFinished) this.#streams.delete(id);
     if (now - this.#leaderCheckedAt < STREAM_CHECK_INTERVAL_MS) return;
     this.#leaderCheckedAt = now;
     if (this.#node.status.leader !== null) this.#leaderSeenAt = now;

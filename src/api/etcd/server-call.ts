@@ -35,6 +35,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
   readonly connection: ClientConnection;
   /** etcd's `hasleader` metadata: the call fails if this node has no leader. */
   readonly needsLeader: boolean;
+  onFinished: (() => void) | undefined;
   /** Set once the caller is authenticated. */
   protected endpoint: Endpoint | undefined;
   protected readonly incoming = new IncomingBytes();
@@ -94,7 +95,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     } catch (error) {
       this.end(errorFromThrown(error));
     }
-    if (this.incoming.size > 0 || this.#exchange.hasEnded) this.#readMessages(EMPTY_BUFFER);
+    this.#readBuffered();
   }
 
   async #runUnary(endpoint: Endpoint, request: object): Promise<void> {
@@ -117,7 +118,11 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
   }
 
   handleEnd(): void {
-    this.#readMessages(EMPTY_BUFFER);
+    this.#readBuffered();
+  }
+
+  #readBuffered(): void {
+    if (this.incoming.size > 0 || this.#exchange.hasEnded) this.#readMessages(EMPTY_BUFFER);
   }
 
   /** Backpressure: further messages stay encoded while many are being handled, or their replies are queued. */
@@ -171,7 +176,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
       exchange.addState(-PENDING_REQUEST_BYTES);
       if (this.isFinished) return;
       exchange.releaseRequest(bytes);
-      this.#readMessages(EMPTY_BUFFER);
+      this.#readBuffered();
     });
   }
 
@@ -232,7 +237,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
       if (error !== undefined) this.abort(error);
       if (this.isFinished) return;
       this.handleDrain();
-      this.#readMessages(EMPTY_BUFFER);
+      this.#readBuffered();
     });
     this.#paced.add(() => !steps.next().done);
   }
@@ -288,6 +293,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     this.#state = 'finished';
     this.#paced?.stop();
     this.#exchange.releaseRequest();
+    this.onFinished?.();
   }
 
   onCancelled(listener: () => void): () => void {

@@ -62,7 +62,7 @@ describe(
     it('only the tokens of open streams with a login are extended', async () => {
       await dispatch(WATCH, 'open');
       await dispatch(RANGE, 'unary');
-      (await dispatch(KEEP_ALIVE, 'finished')).isFinished = true;
+      (await dispatch(KEEP_ALIVE, 'finished')).onFinished();
       identity = {};
       await dispatch(WATCH, 'ignored');
       const extended: string[] = [];
@@ -94,8 +94,7 @@ describe(
 
     it('a shutdown aborts the open streams, and lets unary calls finish', async () => {
       const calls = [await dispatch(WATCH), await dispatch(WATCH), await dispatch(RANGE)];
-      calls[1].isFinished = true;
-      dispatcher.sweep(now());
+      calls[1].onFinished();
       dispatcher.shutDown();
       expect(calls.map(({ states }) => states[1])).to.deep.equal([
         'UNAVAILABLE: etcdserver: server stopped',
