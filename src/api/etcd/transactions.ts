@@ -44,6 +44,7 @@ export function isSerializable({ compare, success, failure }: TxnRequest): boole
 export function toTxnOp(request: TxnRequest, convertRange: ConvertRange = toRangeOp): RequestOf<'txn'> {
   const txn = convertTxn(request, LIMITS.operations, convertRange);
   if (operationsOf(txn).length > MAX_ETCD_TXN_OPERATIONS) throw tooManyOpsError();
+  if (isReadOnly(request)) return txn;
   checkDuplicateWrites(request.success);
   checkDuplicateWrites(request.failure);
   return txn;
@@ -59,14 +60,14 @@ function convertTxn(
 ): RequestOf<'txn'> {
   const remainingOps = maxOps - Math.max(compare.length, success.length, failure.length);
   if (remainingOps < 0) throw tooManyOpsError();
-  const conditions = compare.map(toCondition);
-  return {
-    op: 'txn',
-    ...(conditions.length > 0 && { if: conditions }),
-    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-    then: success.map(op => toKeyOp(op, remainingOps, convertRange)),
-    ...(failure.length > 0 && { else: failure.map(op => toKeyOp(op, remainingOps, convertRange)) }),
-  };
+  const convert = (op: RequestOp): KeyOp => toKeyOp(op, remainingOps, convertRange);
+  // Built incrementally: spreads are slow, and their hidden classes make V8 discard optimised code.
+  const txn = { op: 'txn' } as Writable<RequestOf<'txn'>>;
+  if (compare.length > 0) txn.if = compare.map(toCondition);
+  // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+  txn.then = success.map(convert);
+  if (failure.length > 0) txn.else = failure.map(convert);
+  return txn;
 }
 
 function toKeyOp(op: RequestOp, remainingOps: number, convertRange: ConvertRange): KeyOp {
