@@ -26,10 +26,10 @@ const SUBJECT_START_MS = 2_500;
 const WORKLOADS_TABLE = 'workloads';
 const FLEET_TABLE = 'fleet';
 const ETCD_TABLES = [WORKLOADS_TABLE, FLEET_TABLE, 'etcd', 'open', 'values'];
-/** The minimum duration of a workload's run, and for the time estimate, its total duration relative to that. */
+/** The minimum duration of a workload's run, and for the time estimate, that of the runs before it. */
 const WORKLOAD_SECONDS = 10;
-const QUICK_WORKLOAD_SECONDS = 1;
-const WORKLOAD_OVERHEAD_FACTOR = 1.5;
+const QUICK_WORKLOAD_SECONDS = 2;
+const WORKLOAD_OVERHEAD_SECONDS = 9;
 
 const FULL_FLEET = {
   applications: 5_000,
@@ -135,7 +135,7 @@ function selectWorkloads({ tables, only }: Flags): readonly Workload[] {
 
 function estimateWorkloadSeconds(workloads: readonly Workload[], { rounds, seconds }: WorkloadPlan): number {
   const runs = workloads.reduce((sum, { lineOp }) => sum + (lineOp === undefined ? 2 : 3), 0);
-  return rounds * runs * (seconds * WORKLOAD_OVERHEAD_FACTOR + SUBJECT_START_MS / 1_000);
+  return rounds * runs * (seconds + WORKLOAD_OVERHEAD_SECONDS + SUBJECT_START_MS / 1_000);
 }
 
 async function runWorkloads(

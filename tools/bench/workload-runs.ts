@@ -20,6 +20,8 @@ export interface WorkloadPlan {
 
 /** The result of one server in one round. A figure that was not measured is NaN. */
 export interface Run {
+  /** The rate of the first run on a new cluster. The other figures are those of the warm cluster. */
+  readonly newOpsPerSecond: number;
   readonly opsPerSecond: number;
   /** In milliseconds. */
   readonly p99: number;
@@ -42,10 +44,17 @@ interface Cluster extends RunningSubject {
 /** A run of the load generator, with the CPU time that the nodes spent meanwhile. */
 type Sample = Summary & { readonly cpuMs: number };
 
+/** The first run on a cluster, if it is comparable, and the measured run after the warm-up. */
+interface Samples {
+  readonly first?: Sample;
+  readonly warm: Sample;
+}
+
 const NODE_COUNT = 3;
 const ROOT_PASSWORD = 'bench';
-/** The duration of the second warm-up run, and the aim for the measured run, relative to the minimum duration. */
-const WARM_UP_SHARE = 0.2;
+/** The warm-up after the first run. */
+const WARM_UP_SECONDS = 2;
+/** The aim for the measured run, relative to its minimum duration. */
 const AIM_SHARE = 1.2;
 
 /** Measures a workload on both servers. Each run has a new cluster, so that its peak memory is its own. */
@@ -85,13 +94,15 @@ export async function measureWorkload(
 
 async function measureRun<Running extends Cluster>(
   start: () => Promise<Running>,
-  sample: (cluster: Running) => Promise<Sample>,
+  sample: (cluster: Running) => Promise<Samples>,
   directory: string,
 ): Promise<Run> {
   const cluster = await start();
   try {
-    const { operations, seconds, p99, cpuMs } = await sample(cluster);
+    const { first, warm } = await sample(cluster);
+    const { operations, seconds, p99, cpuMs } = warm;
     return {
+      newOpsPerSecond: first === undefined ? Number.NaN : first.operations / first.seconds,
       opsPerSecond: operations / seconds,
       p99,
       cpuPerOp: (cpuMs * 1_000) / operations,
@@ -103,7 +114,7 @@ async function measureRun<Running extends Cluster>(
   }
 }
 
-async function sampleWithTool(workload: Workload, plan: WorkloadPlan, cluster: Cluster): Promise<Sample> {
+async function sampleWithTool(workload: Workload, plan: WorkloadPlan, cluster: Cluster): Promise<Samples> {
   const { connections, clients, initialSize, needsAuth, resultOf = ([first]) => first } = workload;
   const flags = [`--conns=${connections}`, `--clients=${clients}`];
   if (needsAuth) flags.push(`--user=root:${ROOT_PASSWORD}`);
@@ -115,9 +126,11 @@ async function sampleWithTool(workload: Workload, plan: WorkloadPlan, cluster: C
     if (result === undefined) throw new Error(`benchmark ${args.join(' ')} printed too few summaries`);
     return { ...result, cpuMs: cpuTimeMs(cluster.pids) - cpuBefore };
   };
-  return initialSize === undefined
-    ? repeatFor(plan.seconds, () => sample(0))
-    : growFor(plan.seconds, initialSize, sample);
+  const first = await sample(initialSize ?? 0);
+  if (initialSize !== undefined)
+    return { first, warm: await growFor(plan.seconds, initialSize / first.seconds, sample) };
+  await repeatFor(WARM_UP_SECONDS, () => sample(0));
+  return { first, warm: await repeatFor(plan.seconds, () => sample(0)) };
 }
 
 async function prepare({ etcdAddresses: [address = ''] }: Cluster, needsAuth: boolean): Promise<void> {
@@ -130,24 +143,23 @@ async function prepare({ etcdAddresses: [address = ''] }: Cluster, needsAuth: bo
   await postToEtcd(address, 'auth/enable');
 }
 
-/** The tool takes a number of requests, not a duration. Two warm-up runs find the number that lasts long enough. */
+/** The tool takes a size, not a duration. The rate of each run gives the size of the next, starting with a warm-up. */
 async function growFor(
   seconds: number,
-  initialSize: number,
+  sizePerSecond: number,
   sample: (size: number) => Promise<Sample>,
 ): Promise<Sample> {
-  let size = initialSize;
+  let size = Math.ceil(sizePerSecond * WARM_UP_SECONDS);
   let last = await sample(size);
-  for (let share = WARM_UP_SHARE; ; share = AIM_SHARE) {
-    size = Math.ceil((size * share * seconds) / last.seconds);
+  do {
+    size = Math.ceil((size * AIM_SHARE * seconds) / last.seconds);
     last = await sample(size);
-    if (last.seconds >= seconds) return last;
-  }
+  } while (last.seconds < seconds);
+  return last;
 }
 
-/** Repeats a workload of fixed size after a warm-up run. The p99 is the median of the repetitions. */
+/** Repeats a workload of fixed size. The p99 is the median of the repetitions. */
 async function repeatFor(seconds: number, sample: () => Promise<Sample>): Promise<Sample> {
-  await sample();
   const samples: Sample[] = [];
   const sum = (field: keyof Sample) => samples.reduce((total, each) => total + each[field], 0);
   while (sum('seconds') < seconds) samples.push(await sample());
@@ -161,7 +173,7 @@ async function sampleWithLines(
   { seconds }: WorkloadPlan,
   addresses: readonly string[],
   pids: readonly number[],
-): Promise<Sample> {
+): Promise<Samples> {
   const task: Task = {
     address: addresses.join(','),
     clientKind: 'lines',
@@ -175,8 +187,8 @@ async function sampleWithLines(
   };
   await using generators = new LoadGenerators();
   if (op === 'get') await generators.prepare(task);
-  await generators.run({ ...task, duration: task.duration * WARM_UP_SHARE });
+  await generators.run({ ...task, duration: WARM_UP_SECONDS * 1_000 });
   const cpuBefore = cpuTimeMs(pids);
   const { opsPerSecond, p99 } = await generators.run(task);
-  return { operations: opsPerSecond * seconds, seconds, p99, cpuMs: cpuTimeMs(pids) - cpuBefore };
+  return { warm: { operations: opsPerSecond * seconds, seconds, p99, cpuMs: cpuTimeMs(pids) - cpuBefore } };
 }

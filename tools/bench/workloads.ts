@@ -8,7 +8,7 @@ export interface Workload {
   readonly clients: number;
   /** The tool's subcommand and flags. `size` determines how long it runs. */
   readonly args: (size: number) => string;
-  /** The size of the first warm-up run. Without it, the workload has a fixed size and is repeated. */
+  /** The size of the first run, which measures the new cluster. Without it, the workload has a fixed size and is repeated. */
   readonly initialSize?: number;
   /** Picks the result from the tool's summaries. The default is the first. */
   readonly resultOf?: (summaries: readonly Summary[]) => Summary | undefined;
@@ -44,7 +44,7 @@ export const WORKLOADS: readonly Workload[] = [
     connections: 10,
     clients: 100,
     args: size => `put --key-size=8 --key-space-size=1000 --sequential-keys --val-size=5000 --total=${size}`,
-    initialSize: 2_000,
+    initialSize: 5_000,
     goal: 1.5,
   },
   {
@@ -61,7 +61,7 @@ export const WORKLOADS: readonly Workload[] = [
     connections: 10,
     clients: 100,
     args: size => `txn-put ${KEY_FLAGS} --txn-ops=8 --val-size=${VALUE_BYTES} --total=${size}`,
-    initialSize: 2_000,
+    initialSize: 5_000,
     goal: 1.2,
   },
   {
@@ -70,7 +70,7 @@ export const WORKLOADS: readonly Workload[] = [
     clients: 30,
     // With one key per transaction, the tool writes nothing.
     args: size => `stm --keys=60 --total=${size}`,
-    initialSize: 2_000,
+    initialSize: 10_000,
     goal: 1,
   },
   {
@@ -78,7 +78,7 @@ export const WORKLOADS: readonly Workload[] = [
     connections: 10,
     clients: 100,
     args: size => `lease-keepalive --total=${size}`,
-    initialSize: 5_000,
+    initialSize: 10_000,
     goal: 1,
   },
   {
