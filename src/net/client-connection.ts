@@ -153,14 +153,11 @@ export class ClientConnection {
     this.caller = caller;
   }
 
-  /** The estimated size of the reply to these requests, capped at `maxBytes`; 0 if it needs no reservation. */
-  bytesToReserve(requests: readonly Request[], maxBytes?: number): number {
+  /** The estimated size of the reply to a request, capped at `maxBytes`; 0 if it needs no reservation. */
+  bytesToReserve(request: Request, maxBytes?: number): number {
     if (this.isAnonymous) return 0;
-    let bytes = 0;
-    for (const request of requests) {
-      bytes += this.#host.service.estimateReply(request, maxBytes);
-      if (maxBytes !== undefined && bytes >= maxBytes) return maxBytes;
-    }
+    const bytes = this.#host.service.estimateReply(request, maxBytes);
+    if (maxBytes !== undefined && bytes >= maxBytes) return maxBytes;
     return bytes < LARGE_REPLY_BYTES ? 0 : bytes;
   }
 

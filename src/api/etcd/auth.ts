@@ -1,7 +1,7 @@
 import type { AccessRequest, AccessRole } from '../../state/access.ts';
 import { byCodePoint, prefixEnd } from '../../wire/key-order.ts';
 import { OPS, type RequestOf } from '../../wire/ops.ts';
-import { asNode, type Call, type EtcdNode, type UnaryMethod } from './call.ts';
+import { asNode, type Call, catchUp, type EtcdNode, type UnaryMethod } from './call.ts';
 import { decodeKey } from './entries.ts';
 import { EtcdError, errorFromFailure, unimplemented } from './errors.ts';
 import {
@@ -132,11 +132,6 @@ export function createAuthService(node: EtcdNode) {
     return role;
   }
 
-  async function catchUp(): Promise<void> {
-    const catchUpFailure = await service.catchUp();
-    if (catchUpFailure !== undefined) throw errorFromFailure(catchUpFailure);
-  }
-
   const AuthEnable: UnaryMethod<Empty, HeaderOnly> = async (_request, call) => {
     const { items: users } = await listAll<User>('users', call);
     const { items: roles } = await listAll<Role>('roles', call);
@@ -151,7 +146,7 @@ export function createAuthService(node: EtcdNode) {
     writeAccess({ op: 'access', on: false }, call);
 
   const AuthStatus: UnaryMethod<Empty, AuthStatusResponse> = async (_request, call) => {
-    await catchUp();
+    await catchUp(node);
     const { rev, access } = await node.send({ op: 'whoami' }, call);
     return { header: node.header(rev), enabled: access === true, authRevision: rev };
   };
@@ -161,7 +156,7 @@ export function createAuthService(node: EtcdNode) {
     { name, password },
     call,
   ) => {
-    if (!service.isAccessControlOn) await catchUp();
+    if (!service.isAccessControlOn) await catchUp(node);
     if (!service.isAccessControlOn) throw authError('notEnabled');
     const { rev } = await node.send({ op: 'ping' }, call);
     const basicAuth = `Basic ${Buffer.from(`${name}:${password}`).toString('base64')}`;

@@ -4,7 +4,7 @@ import type { Failure } from '../../wire/errors.ts';
 import { ETCD_NO_LEADER_TIMEOUT_MS } from '../../wire/limits.ts';
 import type { EtcdNode } from './call.ts';
 import type { Endpoint } from './endpoints.ts';
-import { EtcdError, errorFromFailure, errorFromThrown, invalidToken, noLeader } from './errors.ts';
+import { errorFromFailure, errorFromThrown, etcdErrorOf, invalidToken } from './errors.ts';
 import type { ServerCall } from './server-call.ts';
 
 const STREAM_CHECK_INTERVAL_MS = 500;
@@ -48,7 +48,7 @@ export class CallDispatcher {
     call.identity = identity;
     call.connection.recordCall(identity);
     if (call.needsLeader && this.#isLeaderless) {
-      call.end(noLeader());
+      call.end(etcdErrorOf('NO_LEADER'));
       return;
     }
     if (endpoint.isStreaming && !call.isFinished) {
@@ -74,14 +74,13 @@ export class CallDispatcher {
     const isLeaderless = this.#isLeaderless;
     for (const { call, token } of this.#streams.values()) {
       if (token !== undefined) this.#node.server.service.tokens.extend(token);
-      if (isLeaderless && call.needsLeader) call.abort(noLeader());
+      if (isLeaderless && call.needsLeader) call.abort(etcdErrorOf('NO_LEADER'));
     }
   }
 
   /** Aborts all streams, so that clients fail over. */
   shutDown(): void {
-    for (const { call } of this.#streams.values())
-      call.abort(new EtcdError('UNAVAILABLE', 'etcdserver: server stopped'));
+    for (const { call } of this.#streams.values()) call.abort(etcdErrorOf('SHUTTING_DOWN'));
   }
 }
 

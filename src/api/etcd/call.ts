@@ -6,7 +6,7 @@ import type { Work } from '../../state/work.ts';
 import type { Request } from '../../wire/ops.ts';
 import type { ReplyOf } from '../../wire/replies.ts';
 import type { Status } from '../../wire/status.ts';
-import type { EtcdError } from './errors.ts';
+import { type EtcdError, errorFromFailure } from './errors.ts';
 import type { LeaseIds } from './lease-ids.ts';
 import type { ResponseHeader } from './schema.ts';
 
@@ -30,11 +30,8 @@ export interface Call {
 }
 
 export interface UnaryCall extends Call {
-  /**
-   * Backpressure: resolves once memory is reserved for the results of these requests. Returns undefined if the reply
-   * is small or already has a reservation.
-   */
-  reserveReply(requests: readonly Request[]): Promise<void> | undefined;
+  /** Backpressure: resolves once memory is reserved for the reply to this request. Undefined if that is small. */
+  reserveReply(request: Request): Promise<void> | undefined;
   /** Encodes the `tail` of a `SplitReply`. Only gRPC calls have it, since protobuf messages can be concatenated. */
   encodeTail?(fields: object): Buffer;
 }
@@ -113,6 +110,12 @@ export interface EtcdNode {
    */
   readonly nextRevision: number | undefined;
   header(revision: number): ResponseHeader;
+}
+
+/** Resolves once this node has applied everything committed so far. */
+export async function catchUp({ server }: EtcdNode): Promise<void> {
+  const failure = await server.service.catchUp();
+  if (failure !== undefined) throw errorFromFailure(failure);
 }
 
 /** A copy of the call that ignores cancellation, for requests that must complete. */

@@ -28,19 +28,6 @@ export function unimplemented(feature: string, hint: string): EtcdError {
   return new EtcdError('UNIMPLEMENTED', `raftline does not support ${feature}: ${hint}`);
 }
 
-/** Clients retry on this error. */
-export function noLeader(): EtcdError {
-  return etcdErrorOf('NO_LEADER');
-}
-
-export function requestTooLarge(): EtcdError {
-  return etcdErrorOf('TOO_LARGE');
-}
-
-export function permissionDenied(): EtcdError {
-  return etcdErrorOf('DENIED');
-}
-
 export function invalidToken(failure?: Failure): EtcdError {
   return new EtcdError('UNAUTHENTICATED', 'etcdserver: invalid auth token', failure);
 }

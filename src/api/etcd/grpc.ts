@@ -5,10 +5,10 @@ import type { Stream } from '../../net/http2-stream.ts';
 import type { Work } from '../../state/work.ts';
 import { SplitReply } from './call.ts';
 import type { Endpoint } from './endpoints.ts';
-import { EtcdError, unimplemented } from './errors.ts';
+import { EtcdError, etcdErrorOf, unimplemented } from './errors.ts';
 import { EMPTY_BUFFER } from './incoming-bytes.ts';
 import { isLargeReply } from './large-replies.ts';
-import { ServerCall, tooManyRequests } from './server-call.ts';
+import { ServerCall } from './server-call.ts';
 
 /** etcd's limit for a gRPC message. It also limits a message after decompression. */
 export const MAX_REQUEST_BYTES = 2_097_152;
@@ -90,7 +90,7 @@ export class GrpcCall extends ServerCall {
     } finally {
       if (this.connection.isAnonymous) this.#stream.addState(message?.length ?? MAX_REQUEST_BYTES);
     }
-    if (!this.#stream.reserveRequest(message.length)) throw tooManyRequests();
+    if (!this.#stream.reserveRequest(message.length)) throw etcdErrorOf('BUSY');
     return message;
   }
 

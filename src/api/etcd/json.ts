@@ -6,7 +6,7 @@ import { unreadyReason } from '../readiness.ts';
 import type { EtcdNode } from './call.ts';
 import type { CallDispatcher } from './call-dispatcher.ts';
 import type { Endpoint } from './endpoints.ts';
-import { crossOriginError, EtcdError, requestTooLarge } from './errors.ts';
+import { crossOriginError, EtcdError, etcdErrorOf } from './errors.ts';
 import { heldLevelProblem } from './held-level.ts';
 import { messageFromJson, messageToJson, stringifyInSteps } from './json-messages.ts';
 import { isLargeReply } from './large-replies.ts';
@@ -124,7 +124,7 @@ class JsonCall extends ServerCall {
         return offset + 1;
       }
     }
-    if (bytes.length - start > MAX_REQUEST_BYTES) throw requestTooLarge();
+    if (bytes.length - start > MAX_REQUEST_BYTES) throw etcdErrorOf('TOO_LARGE');
     this.#scannedBytes = offset - start;
     return undefined;
   }

@@ -58,7 +58,7 @@ function sharedRangeResponse(header: ResponseHeader, reply: object, call: UnaryC
 
 /** Sends a request once memory for its reply is reserved. */
 function whenReserved<Reply>(call: UnaryCall, request: Request, send: () => Promise<Reply>): Promise<Reply> {
-  return call.reserveReply([request])?.then(send) ?? send();
+  return call.reserveReply(request)?.then(send) ?? send();
 }
 
 /** etcd's KV service: keys, ranges and transactions. */

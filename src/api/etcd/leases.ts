@@ -3,15 +3,8 @@ import { hasForbiddenKeys } from '../../state/lease-permissions.ts';
 import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
 import { LIMITS, MAX_LEASE_TTL_SECONDS, MIN_ETCD_TTL_SECONDS } from '../../wire/limits.ts';
 import type { ReplyOf } from '../../wire/replies.ts';
-import { asNode, type Call, type EtcdNode, type StreamCall, withoutCancellation } from './call.ts';
-import {
-  EtcdError,
-  errorFromFailure,
-  errorFromThrown,
-  etcdErrorOf,
-  failureCodeOf,
-  permissionDenied,
-} from './errors.ts';
+import { asNode, type Call, catchUp, type EtcdNode, type StreamCall, withoutCancellation } from './call.ts';
+import { EtcdError, errorFromThrown, etcdErrorOf, failureCodeOf } from './errors.ts';
 import type {
   Empty,
   HeaderOnly,
@@ -41,9 +34,8 @@ export function createLeaseService(node: EtcdNode) {
    * machine reports a missing lease. It uses this node's state, so it catches up with the leader first.
    */
   async function requireWritableKeys(lease: Int64, call: Call): Promise<void> {
-    const catchUpFailure = await service.catchUp();
-    if (catchUpFailure !== undefined) throw errorFromFailure(catchUpFailure);
-    if (isForbidden(lease, call)) throw permissionDenied();
+    await catchUp(node);
+    if (isForbidden(lease, call)) throw etcdErrorOf('DENIED');
   }
 
   /** Renewals are frequent, so only one that this node would reject waits for the leader. */
@@ -88,7 +80,7 @@ export function createLeaseService(node: EtcdNode) {
     const mayBeHidden = visible === undefined || (service.isAccessControlOn && visible.leases.length === 0);
     const { rev, leases, keys = [] } = mayBeHidden ? await node.send(query, asNode(call)) : visible;
     // Check the keys of the reply, since the lease may have others by now.
-    if (mayBeHidden && request.keys && !keys.every(key => mayRead(key, call))) throw permissionDenied();
+    if (mayBeHidden && request.keys && !keys.every(key => mayRead(key, call))) throw etcdErrorOf('DENIED');
     const [lease] = leases;
     const header = node.header(rev);
     if (lease === undefined) return { header, ID, TTL: -1 };

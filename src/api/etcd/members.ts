@@ -1,6 +1,6 @@
 import type { MemberStatus } from '../../wire/status.ts';
-import type { Call, EtcdNode, StreamingMethod, UnaryMethod } from './call.ts';
-import { EtcdError, errorFromFailure, failureCodeOf, unimplemented } from './errors.ts';
+import { type Call, catchUp, type EtcdNode, type StreamingMethod, type UnaryMethod } from './call.ts';
+import { EtcdError, failureCodeOf, unimplemented } from './errors.ts';
 import { heldLevelProblem } from './held-level.ts';
 import { numericIdOf } from './requests.ts';
 import {
@@ -27,8 +27,7 @@ const unimplementedMethod = (method: string, hint: string) => async () => {
 
 export function createClusterService(node: EtcdNode) {
   const MemberList: UnaryMethod<MemberListRequest, MemberListResponse> = async ({ linearizable }, call) => {
-    const catchUpFailure = linearizable ? await node.server.service.catchUp() : undefined;
-    if (catchUpFailure !== undefined) throw errorFromFailure(catchUpFailure);
+    if (linearizable) await catchUp(node);
     try {
       const { rev, members } = await node.send({ op: 'members' }, call);
       return { header: node.header(rev), members: members.map(toEtcdMember) };

@@ -5,7 +5,7 @@ import { LIMITS, MAX_ETCD_WRITE_BYTES } from '../../wire/limits.ts';
 import type { Request } from '../../wire/ops.ts';
 import { checkRequest } from '../../wire/request.ts';
 import type { Call } from './call.ts';
-import { requestTooLarge } from './errors.ts';
+import { etcdErrorOf } from './errors.ts';
 
 /** Each transaction takes two levels of JSON, and the innermost operation with its conditions takes three. */
 const MAX_ORDINARY_TXN_DEPTH = Math.floor((LIMITS.nesting - 3) / 2);
@@ -31,7 +31,7 @@ export function checkEtcdRequest(request: Request, call: Call, stage: number): v
       fields.large = true;
     }
   }
-  if ((call.requestBytes ?? 0) > MAX_ETCD_WRITE_BYTES) throw requestTooLarge();
+  if ((call.requestBytes ?? 0) > MAX_ETCD_WRITE_BYTES) throw etcdErrorOf('TOO_LARGE');
   checkRequest(fields, stage);
 }
 

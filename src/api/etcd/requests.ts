@@ -12,7 +12,7 @@ import type { Status } from '../../wire/status.ts';
 import { PendingRequest } from '../pending-request.ts';
 import { localStatus } from '../readiness.ts';
 import { type Call, type EtcdNode, withoutCancellation } from './call.ts';
-import { EtcdError, errorFromFailure, loginError, noLeader } from './errors.ts';
+import { EtcdError, errorFromFailure, etcdErrorOf, loginError } from './errors.ts';
 import { LeaseIds } from './lease-ids.ts';
 import { admitLockRelease } from './lock-releases.ts';
 import { checkEtcdRequest } from './request-size.ts';
@@ -57,7 +57,7 @@ export class RequestBridge implements EtcdNode {
     return this.#bootstrapping.then(async () => {
       const reply = await this.#send(request, call, client);
       // A stale read succeeds even if the bootstrap has failed.
-      if (reply.rev === 0 && !isAboutNode) throw noLeader();
+      if (reply.rev === 0 && !isAboutNode) throw etcdErrorOf('NO_LEADER');
       return reply;
     });
   }

@@ -17,7 +17,7 @@ import {
   type UnaryMethod,
 } from './call.ts';
 import type { Endpoint } from './endpoints.ts';
-import { EtcdError, errorFromThrown } from './errors.ts';
+import { EtcdError, errorFromThrown, etcdErrorOf } from './errors.ts';
 import { EMPTY_BUFFER, IncomingBytes } from './incoming-bytes.ts';
 import { PacedOutput } from './paced-output.ts';
 import { MAX_REPLY_BYTES } from './requests.ts';
@@ -46,7 +46,6 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
   #unaryRequest: object | undefined;
   /** The messages of a stream that its method has not finished handling. */
   #pendingMessages = 0;
-  #hasReplyReservation = false;
   /** Set while a message is written at the client's pace. */
   #paced: PacedOutput | undefined;
   #onMessage: ((message: object) => Promise<void> | void) | undefined;
@@ -114,7 +113,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
   handleData(bytes: Buffer): void {
     if (this.isFinished) return;
     if (this.#exchange.reserveRequest(bytes.length)) this.#readMessages(bytes);
-    else this.abort(tooManyRequests());
+    else this.abort(etcdErrorOf('BUSY'));
   }
 
   handleEnd(): void {
@@ -207,10 +206,9 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
 
   // ---- Sending ----
 
-  reserveReply(requests: readonly Request[]): Promise<void> | undefined {
-    const bytes = this.#hasReplyReservation ? 0 : this.connection.bytesToReserve(requests, MAX_REPLY_BYTES);
+  reserveReply(request: Request): Promise<void> | undefined {
+    const bytes = this.connection.bytesToReserve(request, MAX_REPLY_BYTES);
     if (bytes === 0 || this.isFinished) return undefined;
-    this.#hasReplyReservation = true;
     return new Promise(start => this.#exchange.reserveReply(Math.ceil(bytes * this.expansion), start));
   }
 
@@ -300,8 +298,4 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     this.#cancelListeners.add(listener);
     return () => this.#cancelListeners.delete(listener);
   }
-}
-
-export function tooManyRequests(): EtcdError {
-  return new EtcdError('RESOURCE_EXHAUSTED', 'etcdserver: too many requests');
 }

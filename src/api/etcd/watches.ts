@@ -8,7 +8,7 @@ import type { RequestOf } from '../../wire/ops.ts';
 import type { Success } from '../../wire/reply.ts';
 import type { EtcdNode, StreamCall } from './call.ts';
 import { decodeKey } from './entries.ts';
-import { EtcdError, errorFromFailure, errorFromThrown } from './errors.ts';
+import { EtcdError, errorFromFailure, errorFromThrown, etcdErrorOf } from './errors.ts';
 import type { Writable } from './key-ops.ts';
 import { sendLargeRevision } from './large-revisions.ts';
 import type { Int64, ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse } from './schema.ts';
@@ -98,8 +98,7 @@ class WatchStream extends Receiver {
     const id = request.watchId === 0 ? this.#firstFreeId() : request.watchId;
     const from = Math.min(Number(startRevision), Number.MAX_SAFE_INTEGER);
     try {
-      if (from < 0)
-        throw new EtcdError('OUT_OF_RANGE', 'etcdserver: mvcc: required revision has been compacted');
+      if (from < 0) throw etcdErrorOf('COMPACTED');
       const { watched, includes } = toWatchedRange(key, rangeEnd);
       if (this.#watches.has(id))
         throw new EtcdError('INVALID_ARGUMENT', 'mvcc: duplicate watch ID provided on the WatchStream');

@@ -107,7 +107,7 @@ function serve(
     pending.deadline = Math.min(pending.deadline, server.now() + remainingMs);
     pending.execute();
   };
-  const bytes = connection.bytesToReserve([request]);
+  const bytes = connection.bytesToReserve(request);
   if (bytes === 0) execute();
   else flow.reserveReply(bytes, execute);
 }
@@ -164,7 +164,6 @@ const encodedNotifications = new WeakMap<Notification, { replyType: MessageType;
 
 /** A server-streaming call: the events of a watch, or the chunks of a backup. */
 export class StreamCall extends Receiver {
-  readonly identity: Identity;
   readonly #method: Method;
   readonly #flow: CallFlow;
   readonly #call: ServerWritableStream<IncomingRequest, Buffer>;
@@ -173,7 +172,6 @@ export class StreamCall extends Receiver {
 
   constructor(method: Method, admitted: AdmittedCall, call: ServerWritableStream<IncomingRequest, Buffer>) {
     super(admitted.connection);
-    this.identity = 'code' in admitted.caller ? {} : admitted.caller;
     this.#method = method;
     this.#flow = admitted.flow;
     this.#call = call;

@@ -157,7 +157,7 @@ export class KeyRoutes {
       if (watchFailure !== undefined) return failed(watchFailure);
     }
     const request = checkRequest(fields, this.#server.service.stage);
-    const bytes = connection.bytesToReserve([request]);
+    const bytes = connection.bytesToReserve(request);
     if (bytes > 0) await new Promise<void>(start => exchange.reserveReply(bytes, start));
     const outcome = await this.#execute(request, caller);
     if (!wantsBytes || !outcome.ok || typeof outcome.value !== 'string') return outcome;

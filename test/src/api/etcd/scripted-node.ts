@@ -93,7 +93,6 @@ export class RecordingCall {
   readonly messages: Any[] = [];
   /** How the call was ended, each time. */
   readonly endings: string[] = [];
-  readonly reservations: Any[] = [];
   readonly cancelListeners = new Set<() => void>();
   readonly connection: Any = { isAnonymous: false, receivers: new Set() };
   readonly deadline = Number.POSITIVE_INFINITY;
@@ -125,8 +124,7 @@ export class RecordingCall {
     return () => this.cancelListeners.delete(listener);
   }
 
-  reserveReply(requests: Any): Promise<void> | undefined {
-    this.reservations.push(requests);
+  reserveReply(): Promise<void> | undefined {
     return this.reservation;
   }
 
