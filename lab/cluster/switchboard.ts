@@ -7,6 +7,7 @@ import {
   type Socket,
   type Server as TcpServer,
 } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { formatAddress, parseAddress } from '../../src/wire/address.ts';
 import { MAX_TIMER_MS } from '../../src/wire/limits.ts';
 
@@ -17,6 +18,9 @@ const MAX_EARLY_BYTES = 65_536;
 const VISIBLE_DELAY_MS = 30;
 /** The longest delay in slow motion. With a longer one, nodes would treat the connection as broken. */
 const MAX_SLOW_MOTION_DELAY_MS = 900;
+
+/** How long an intercepted connection stays open for its sender's last bytes, and for its receiver to act on them. */
+const INTERCEPT_LINGER_MS = 50;
 
 /** A CONNECT request that is not answered yet, or a connection to a route whose link is cut. */
 interface PendingConnect {
@@ -34,6 +38,13 @@ interface Tunnel {
   readonly from: string;
   readonly to: string;
   readonly ends: readonly [Socket, Socket];
+}
+
+/** The bytes in transit on one connection. It has no `target` if it has not reached its receiver yet. */
+interface Undelivered {
+  readonly source: Socket;
+  readonly target?: Socket;
+  readonly bytes: Buffer[];
 }
 
 /**
@@ -196,6 +207,35 @@ export class Switchboard {
     }
   }
 
+  /**
+   * Cuts a link and takes its bytes in transit, so that later ones can overtake them. The sender sees its connections
+   * reset, and the receiver sees them silent. Resolves with a function that delivers the bytes, whatever is cut by then.
+   */
+  async intercept(from: string, to: string): Promise<() => void> {
+    this.cut(from, to);
+    const streams = this.link(from, to).detachFlows();
+    for (const tunnel of this.#tunnels)
+      if (streams.some(({ source }) => tunnel.ends.includes(source))) this.#tunnels.delete(tunnel);
+    for (const pending of this.#pendingConnects) {
+      if (!pending.isRouted || pending.from !== from || pending.to !== to) continue;
+      this.#pendingConnects.delete(pending);
+      streams.push({ source: pending.socket, bytes: [] });
+    }
+    for (const { source, bytes } of streams) source.on('data', chunk => bytes.push(chunk)).resume();
+    await sleep(INTERCEPT_LINGER_MS);
+    for (const { source, target, bytes } of streams) {
+      resetSocket(source);
+      if (target !== undefined && bytes.length === 0) resetSocket(target);
+    }
+    const held = streams.filter(({ bytes }) => bytes.length > 0);
+    return () => {
+      for (const { target = this.#dial(to), bytes } of held.splice(0)) {
+        target.on('error', () => target.destroy()).write(Buffer.concat(bytes));
+        setTimeout(() => target.end(), INTERCEPT_LINGER_MS).unref();
+      }
+    };
+  }
+
   get cuts(): [from: string, to: string][] {
     return [...this.#links.values()].filter(link => link.isCut).map(link => [link.from, link.to]);
   }
@@ -253,11 +293,16 @@ export class Switchboard {
     }
   }
 
+  #dial(node: string): Socket {
+    const address = [...this.#idsByAddress].find(([, id]) => id === node)?.[0] ?? '';
+    const socket = connect({ ...parseAddress(address), allowHalfOpen: true, noDelay: true });
+    this.#track(socket);
+    return socket;
+  }
+
   #connect(pending: PendingConnect): void {
     const { from, to, socket, early, isRouted } = pending;
-    const address = [...this.#idsByAddress].find(([, id]) => id === to)?.[0] ?? '';
-    const upstream = connect({ ...parseAddress(address), allowHalfOpen: true, noDelay: true });
-    this.#track(upstream);
+    const upstream = this.#dial(to);
     const onRefused = () => rejectPending(pending, '502 Nobody Listens There');
     socket.pause();
     upstream.once('error', onRefused);
@@ -319,6 +364,7 @@ export class Link {
   readonly to: string;
   readonly #flows = new Set<Flow>();
   #isCut = false;
+  #bytesUntilCut = Number.POSITIVE_INFINITY;
   /** The latency in milliseconds. A change affects only the bytes that are sent afterwards. */
   delay = 0;
   /** The extra latency of slow motion, in milliseconds. Handshakes are exempt, since their timeout is not scaled. */
@@ -335,7 +381,27 @@ export class Link {
 
   set isCut(isCut: boolean) {
     this.#isCut = isCut;
+    this.#bytesUntilCut = Number.POSITIVE_INFINITY;
     for (const flow of this.#flows) flow.flush();
+  }
+
+  /** Cuts the link before it carries more than this many further bytes. Setting `isCut` cancels that. */
+  cutAfter(bytes: number): void {
+    this.#bytesUntilCut = bytes;
+  }
+
+  /** Counts bytes that are about to be delivered, and returns whether they may pass. */
+  admit(bytes: number): boolean {
+    this.#bytesUntilCut -= bytes;
+    this.#isCut ||= this.#bytesUntilCut < 0;
+    return !this.#isCut;
+  }
+
+  /** Stops carrying the current connections, and hands them over. */
+  detachFlows(): Undelivered[] {
+    const streams = [...this.#flows].map(flow => flow.detach());
+    this.#flows.clear();
+    return streams;
   }
 
   /** Carries all bytes from `source` to `target`, until one of the sockets is closed. */
@@ -360,6 +426,7 @@ class Flow {
   readonly #chunks: Chunk[] = [];
   #bufferedBytes = 0;
   #hasStarted = false;
+  #isDetached = false;
   #timer: NodeJS.Timeout | undefined;
 
   constructor(link: Link, source: Socket, target: Socket) {
@@ -379,6 +446,12 @@ class Flow {
     this.flush();
   }
 
+  detach(): Undelivered {
+    this.#isDetached = true;
+    const bytes = this.#chunks.flatMap(({ content }) => (typeof content === 'object' ? [content] : []));
+    return { source: this.#source, target: this.#target, bytes };
+  }
+
   #enqueue(content: Chunk['content']): void {
     const slowMotionDelay = this.#hasStarted ? this.#link.slowMotionDelay : 0;
     this.#hasStarted = true;
@@ -390,12 +463,14 @@ class Flow {
   /** Forwards the bytes that are due. Called on the timer, on `drain` of the target, on new bytes, and when a cut is healed. */
   flush(): void {
     clearTimeout(this.#timer);
+    if (this.#isDetached) return;
     for (let next = this.#chunks[0]; next !== undefined && this.#canDeliver(); next = this.#chunks[0]) {
       const waitMs = next.due - performance.now();
       if (waitMs > 0 && !this.#target.destroyed) {
         this.#timer = setTimeout(() => this.flush(), Math.min(waitMs, MAX_TIMER_MS));
         break;
       }
+      if (typeof next.content === 'object' && !this.#link.admit(next.content.length)) break;
       this.#chunks.shift();
       this.#deliver(next.content);
     }
