@@ -1,4 +1,5 @@
 import type { Rng } from '../../sim/core/rng.ts';
+import { diagnoseContradiction, diagnoseDifference, diagnoseFailure, diagnoseLag } from './diagnosis.ts';
 import { type ClientOperation, findContradiction } from './history.ts';
 import { LIVENESS_TIMEOUT_MS, type ProgramCluster } from './program-cluster.ts';
 import type { RoleMonitor } from './role-monitor.ts';
@@ -34,6 +35,8 @@ export class Clients {
   #lastWriter: string | undefined;
   /** Set from stage 4 on: a node applies only committed writes, so a stale read proves that a write took effect. */
   hasLog = false;
+  /** Set from stage 5 on. Before, a leader's state is known to be current only after a write. */
+  hasLinearizableReads = false;
 
   constructor(cluster: ProgramCluster, monitor: RoleMonitor) {
     this.#cluster = cluster;
@@ -120,7 +123,11 @@ export class Clients {
       throw this.#monitor.noLeaderViolation(ids);
     const message = `no ${last.op} succeeded for ${LIVENESS_TIMEOUT_MS / 1_000} s`;
     const reason = ids.length > 1 ? `, although ${ids.join(', ')} are up and connected` : '';
-    throw new Violation('availability', `${message}${reason}`, { operations: [last] });
+    const { node, op, key } = last;
+    const readsAfterWrite =
+      op === 'get' && (await this.set(node, SYNC_KEY)).ok && (await this.get(node, key)).ok;
+    const diagnosis = diagnoseFailure(this.#cluster.recording, last, readsAfterWrite);
+    throw new Violation('availability', `${message}${reason}`, { operations: [last], diagnosis });
   }
 
   /** Writes a key through the leader of these nodes, and resolves with the acknowledged write. */
@@ -169,12 +176,14 @@ export class Clients {
     });
     if (isSynced) return;
     const message = `${lagging.join(', ')} applied none of the writes that were acknowledged in the last ${LIVENESS_TIMEOUT_MS / 1_000} s`;
-    throw new Violation('replication', message, { operations: [write, ...operations] });
+    const diagnosis = diagnoseLag(this.#cluster.recording, lagging, write.node);
+    throw new Violation('replication', message, { operations: [write, ...operations], diagnosis });
   }
 
   /** Checks that no write is lost, and that these nodes, which are up and connected, reach the same state. */
   async verify(ids: readonly string[]): Promise<void> {
-    // After a commit, the leader's state is current even in a program whose reads are still local.
+    // A write would hide a leader that needs one before it serves reads, or before it serves current ones.
+    if (this.hasLinearizableReads) for (const key of this.#keys) await this.read(ids, key);
     await this.commit(ids);
     for (const key of this.#keys) await this.read(ids, key);
     this.assertLinearizable();
@@ -190,7 +199,11 @@ export class Clients {
     if (difference === undefined) return;
     const nodes = difference.map(({ node }) => node).join(' and ');
     const message = `${nodes} have different values for ${difference[0]?.key}, although both have applied later writes`;
-    throw new Violation('stateMachineSafety', message, { operations: difference });
+    const { recording } = this.#cluster;
+    const values = difference.map(({ value }) => value);
+    const writes = recording.operations.filter(({ op, value }) => op === 'set' && values.includes(value));
+    const diagnosis = diagnoseDifference(recording, difference);
+    throw new Violation('stateMachineSafety', message, { operations: [...writes, ...difference], diagnosis });
   }
 
   async #findDifference(ids: readonly string[]): Promise<ClientOperation[] | undefined> {
@@ -203,9 +216,11 @@ export class Clients {
   }
 
   assertLinearizable(): void {
-    const found = findContradiction(this.#cluster.recording.operations);
-    if (found !== undefined)
-      throw new Violation('linearizability', found.message, { operations: found.operations });
+    const { recording } = this.#cluster;
+    const found = findContradiction(recording.operations);
+    if (found === undefined) return;
+    const diagnosis = diagnoseContradiction(recording, found);
+    throw new Violation('linearizability', found.message, { operations: found.operations, diagnosis });
   }
 
   /** Runs a scenario while clients use random nodes. A client stays with a node for as long as it is served. */

@@ -8,18 +8,29 @@ import { endWithNpm, PROGRAM_NAME } from '../../cli/program/npm.ts';
 import { formatCount, ignoreWriteErrors, print, printError } from '../../cli/program/output.ts';
 import { PACKAGE } from '../../src/wire/version.ts';
 import { STAGES } from '../../stages/stages.ts';
-import { CHECKS, STAGES_WITHOUT_CHECKS } from './checks/catalog.ts';
+import { CHECKS, requiredChecks, STAGES_WITHOUT_CHECKS } from './checks/catalog.ts';
 import type { Check } from './checks/check.ts';
+import { EXACTLY_ONCE } from './checks/exactly-once.ts';
+import { RANDOM_FAULTS } from './checks/random-faults.ts';
 import { slowdownFactor } from './deadline.ts';
 import { type CheckResult, type JudgeOptions, removeDirectory, runJudge } from './judge.ts';
-import { buildReport, type FailureReport, formatReport, formatResult } from './report.ts';
+import type { Recording } from './recording.ts';
+import { buildReport, type FailureReport, formatProgress, formatReport, formatResult } from './report.ts';
 import { copyStarter, STARTERS } from './starters.ts';
 import { renderTimeline } from './timeline.ts';
 
 const GUIDE = 'docs/guides/build-your-own.md';
-const USAGE = 'judge STAGE [--check NAME] [--seed N] [--json] -- PROGRAM [ARG…]';
+const USAGE = 'judge STAGE [--check NAME] [--seed N] [--repeat N] [--json] -- PROGRAM [ARG…]';
 const STOP_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 const PROGRESS_INTERVAL_MS = 15_000;
+
+type Plan = Pick<JudgeOptions, 'argv' | 'stage' | 'seed' | 'checks' | 'soakMs'>;
+
+interface Outcome extends Plan {
+  readonly results: readonly CheckResult[];
+  readonly report: FailureReport | undefined;
+  readonly milliseconds: number;
+}
 
 /** `raftline judge`: tests any program against the contract of a stage. */
 export const judge: Command = {
@@ -33,9 +44,23 @@ checks pass, and 1 if one fails. ${GUIDE} in the package specifies what PROGRAM 
   raftline judge --starter python my-raft
   raftline judge 0 -- python3 my-raft/server.py
   raftline judge 6 --check figure-8 --seed 7 -- ./my-server
+  raftline judge 8 --repeat 10 --soak 1m -- ./my-server
   raftline judge 6 -- raftline serve --stage 5`,
   flags: {
-    check: { type: 'string', value: 'NAME', about: 'run only this check' },
+    check: { type: 'string', value: 'NAME[,…]', isRepeatable: true, about: 'run only these checks' },
+    'elections-only': { type: 'boolean', about: 'run only the checks of stage 6 that need no log' },
+    'exactly-once': { type: 'boolean', about: 'also check that a retried write is applied only once' },
+    repeat: {
+      type: 'integer',
+      value: 'N',
+      min: 1,
+      about: 'run up to N times with consecutive seeds, until a run fails',
+    },
+    soak: {
+      type: 'duration',
+      value: 'DURATION',
+      about: 'let the check random-faults last this long, such as 10m',
+    },
     seed: {
       type: 'integer',
       value: 'N',
@@ -72,7 +97,8 @@ async function createProject({ args: [directory], flags, childArgv }: Invocation
 
 async function judgeProgram({ args: [stageArg], flags, childArgv: argv }: Invocation): Promise<number> {
   const stage = readStage(stageArg);
-  const only = readCheck(flags.check, stage);
+  const checks = selectChecks(flags, stage);
+  const soakMs = flags.soak === undefined ? undefined : Number(flags.soak);
   if (argv.length === 0) throw new UsageError(`judge: missing PROGRAM after --. Usage: ${USAGE}`);
   const [program = ''] = argv;
   // Windows also tries extensions such as .exe.
@@ -82,33 +108,51 @@ async function judgeProgram({ args: [stageArg], flags, childArgv: argv }: Invoca
     );
   const spawnProblem = findSpawnProblem(argv, {});
   if (spawnProblem !== undefined) throw new UsageError(`judge: ${spawnProblem}`);
-  const seed = Number(flags.seed ?? randomInt(1_000_000));
+  const firstSeed = Number(flags.seed ?? randomInt(1_000_000));
+  const repeat = Number(flags.repeat ?? 1);
   // If the reader closes the pipe, the run still ends in order.
   ignoreWriteErrors(process.stdout);
   const printText = (text: string) => flags.json !== true && process.stdout.write(`${text}\n`);
-  printText(`Judging stage ${stage} with seed ${seed}. ${STAGES_WITHOUT_CHECKS[stage] ?? ''}`.trim());
+  for (let run = 1; ; run += 1) {
+    const seed = firstSeed + run - 1;
+    const heading = `Judging stage ${stage} with seed ${seed}${repeat > 1 ? ` (run ${run} of ${repeat})` : ''}.`;
+    printText(`${run > 1 ? '\n' : ''}${heading} ${STAGES_WITHOUT_CHECKS[stage] ?? ''}`.trimEnd());
+    const outcome = await judgeOnce({ argv, stage, seed, checks, soakMs }, flags.json !== true);
+    if (typeof outcome === 'string') {
+      printError(`judge: stopped by ${outcome}`);
+      return exitCodeForSignal(outcome);
+    }
+    const { report } = outcome;
+    printText(report ? formatReport(report).trimEnd() : formatSuccess(outcome));
+    if (report === undefined && run < repeat) continue;
+    if (flags.json === true) await print(formatJson(outcome, flags.repeat === undefined ? undefined : run));
+    return report === undefined ? 0 : 1;
+  }
+}
+
+async function judgeOnce(plan: Plan, isVerbose: boolean): Promise<Outcome | NodeJS.Signals> {
   const directory = mkdtempSync(join(tmpdir(), 'raftline-judge-'));
-  const options = { argv, stage, seed, only, directory };
   const startedAt = performance.now();
   let report: FailureReport | undefined;
+  /** Results are printed in order, so the first of these holds up the others. */
+  const unreported = new Map<Check, Recording>();
   // A check that waits for a timeout prints nothing, which on a busy machine looks like a hang.
-  const printProgress = () => printError(formatProgress(performance.now() - startedAt, slowdownFactor()));
-  const progress = flags.json === true ? undefined : setInterval(printProgress, PROGRESS_INTERVAL_MS);
+  const printProgress = () => {
+    const [oldest] = [...unreported].sort(([a], [b]) => CHECKS.indexOf(a) - CHECKS.indexOf(b));
+    if (oldest !== undefined) printError(formatProgress(...oldest, slowdownFactor()));
+  };
+  const progress = isVerbose ? setInterval(printProgress, PROGRESS_INTERVAL_MS) : undefined;
+  const onStart = (check: Check, recording: Recording) => unreported.set(check, recording);
   const onResult = (result: CheckResult) => {
+    unreported.delete(result.check);
     progress?.refresh();
-    printText(formatResult(result));
+    if (isVerbose) process.stdout.write(`${formatResult(result)}\n`);
   };
   try {
-    const results = await runUntilSignal({ ...options, onResult });
-    if (typeof results === 'string') {
-      printError(`judge: stopped by ${results}`);
-      return exitCodeForSignal(results);
-    }
-    report = saveReport(results, options);
-    const milliseconds = Math.round(performance.now() - startedAt);
-    if (flags.json === true) await print(formatJson(options, results, milliseconds, report));
-    printText(report ? formatReport(report).trimEnd() : formatSuccess(options, results.length, milliseconds));
-    return report === undefined ? 0 : 1;
+    const results = await runUntilSignal({ ...plan, directory, onStart, onResult });
+    if (typeof results === 'string') return results;
+    report = saveReport(results, plan);
+    return { ...plan, results, report, milliseconds: Math.round(performance.now() - startedAt) };
   } finally {
     clearInterval(progress);
     if (report === undefined) removeDirectory(directory);
@@ -134,22 +178,21 @@ async function runUntilSignal(options: JudgeOptions): Promise<CheckResult[] | No
 /** Writes the timeline of the failed check, if there is one. */
 function saveReport(
   results: readonly CheckResult[],
-  { argv, stage, seed }: JudgeOptions,
+  { argv, stage, seed, soakMs }: Plan,
 ): FailureReport | undefined {
   const last = results.at(-1);
   if (last?.failure === undefined) return undefined;
   const check = CHECKS.includes(last.check) ? ` --check ${last.check.name}` : '';
-  const repeat = `${PROGRAM_NAME} judge ${stage}${check} --seed ${seed} -- ${argv.map(quoteForShell).join(' ')}`;
+  const soak = last.check === RANDOM_FAULTS && soakMs !== undefined ? ` --soak ${soakMs / 1_000}s` : '';
+  const repeat = `${PROGRAM_NAME} judge ${stage}${check}${soak} --seed ${seed} -- ${argv.map(quoteForShell).join(' ')}`;
   const report = buildReport(last, last.failure, repeat);
   writeFileSync(report.timeline, renderTimeline(report, last.failure.recording));
   return report;
 }
 
 function formatJson(
-  { stage, seed }: JudgeOptions,
-  results: readonly CheckResult[],
-  milliseconds: number,
-  failure: FailureReport | undefined,
+  { stage, seed, results, milliseconds, report: failure }: Outcome,
+  runs: number | undefined,
 ): string {
   const checks = results.map(({ check, ...result }) => ({
     name: check.name,
@@ -160,21 +203,16 @@ function formatJson(
   const roundTimes = (_: string, value: unknown) =>
     typeof value === 'number' ? Math.round(value * 10) / 10 : value;
   return JSON.stringify(
-    { ok: failure === undefined, stage, seed, milliseconds, checks, failure },
+    { ok: failure === undefined, stage, seed, runs, milliseconds, checks, failure },
     roundTimes,
   );
 }
 
-function formatProgress(milliseconds: number, slowdown: number): string {
-  const progress = `judge: still running after ${Math.round(milliseconds / 1_000)} s`;
-  if (slowdown < 2) return progress;
-  return `${progress}; the machine is busy, so timeouts are ${Math.round(slowdown)} times as long`;
-}
-
-function formatSuccess({ stage, only }: JudgeOptions, count: number, milliseconds: number): string {
-  const summary = `\n${formatCount(count, 'check')} passed in ${(milliseconds / 1_000).toFixed(1)} s.`;
+function formatSuccess({ stage, checks, results, milliseconds }: Outcome): string {
+  const summary = `\n${formatCount(results.length, 'check')} passed in ${(milliseconds / 1_000).toFixed(1)} s.`;
   const next = CHECKS.find(check => check.stage > stage);
-  return only !== undefined || next === undefined ? summary : `${summary} Stage ${next.stage} is next.`;
+  const isComplete = requiredChecks(stage).every(check => checks.includes(check));
+  return isComplete && next !== undefined ? `${summary} Stage ${next.stage} is next.` : summary;
 }
 
 function readStage(arg: string | undefined): number {
@@ -184,13 +222,28 @@ function readStage(arg: string | undefined): number {
   throw new UsageError(`judge: invalid stage ${JSON.stringify(arg)}: expected 0 to ${STAGES.at(-1)?.number}`);
 }
 
-function readCheck(name: unknown, stage: number): Check | undefined {
-  if (name === undefined) return undefined;
-  const checks = CHECKS.filter(check => check.stage <= stage);
-  const check = checks.find(candidate => candidate.name === name);
-  if (check !== undefined) return check;
-  const names = checks.map(candidate => candidate.name).join(', ');
-  throw new UsageError(`judge: stage ${stage} has no check ${JSON.stringify(name)}: choose from ${names}`);
+function selectChecks(flags: Invocation['flags'], stage: number): Check[] {
+  const available = CHECKS.filter(check => check.stage <= stage);
+  for (const flag of ['elections-only', 'exactly-once', 'soak'])
+    if (flags[flag] !== undefined && stage < RANDOM_FAULTS.stage)
+      throw new UsageError(`judge: --${flag} needs stage ${RANDOM_FAULTS.stage} or later`);
+  const names = flags.check === undefined ? [] : String(flags.check).split(',');
+  const unknown = names.find(name => !['ping', ...available.map(check => check.name)].includes(name));
+  if (unknown !== undefined) {
+    const choices = available.map(({ name }) => name).join(', ');
+    throw new UsageError(
+      `judge: stage ${stage} has no check ${JSON.stringify(unknown)}: choose from ${choices}`,
+    );
+  }
+  const runsAll = flags.check === undefined && flags['elections-only'] !== true;
+  return available.filter(
+    check =>
+      (runsAll && !check.isOptional) ||
+      names.includes(check.name) ||
+      (flags['elections-only'] === true && check.needsNoLog) ||
+      (flags['exactly-once'] === true && check === EXACTLY_ONCE) ||
+      (flags.soak !== undefined && check === RANDOM_FAULTS),
+  );
 }
 
 function quoteForShell(arg: string): string {

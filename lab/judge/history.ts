@@ -20,6 +20,14 @@ export interface ClientOperation {
 export interface Contradiction {
   readonly message: string;
   readonly operations: readonly ClientOperation[];
+  /** Set if a read returned an older value than an operation that had ended before it. */
+  readonly outdated?: OutdatedRead;
+}
+
+export interface OutdatedRead {
+  readonly read: ClientOperation;
+  /** The acknowledgement or the read that proves that the newer value was committed. */
+  readonly witness: ClientOperation;
 }
 
 /** Checks that a history is linearizable. If not, returns a few operations that contradict each other on their own. */
@@ -30,7 +38,7 @@ export function findContradiction(history: readonly ClientOperation[]): Contradi
   const key = findViolatedKey(relevant);
   if (key === undefined) return undefined;
   const operations = shrink(relevant.filter(operation => operation.key === key));
-  return { message: explain(key, operations), operations };
+  return { ...explain(key, operations), operations };
 }
 
 function observedValues(operations: readonly ClientOperation[]): Set<string | null> {
@@ -70,14 +78,14 @@ function shrink(all: readonly ClientOperation[]): readonly ClientOperation[] {
   }
 }
 
-function explain(key: string, operations: readonly ClientOperation[]): string {
+function explain(key: string, operations: readonly ClientOperation[]): Omit<Contradiction, 'operations'> {
   const writes = operations.filter(({ op }) => op === 'set');
   const read = operations.findLast(({ op }) => op !== 'set');
-  const generic = `no order of these operations on ${key} explains what the clients saw`;
+  const generic = { message: `no order of these operations on ${key} explains what the clients saw` };
   if (read === undefined) return generic;
   const result = `${read.node} returned ${JSON.stringify(read.value)} for ${key}`;
   if (read.value !== null && !writes.some(({ value }) => value === read.value))
-    return `${result}, which no client wrote to that key`;
+    return { message: `${result}, which no client wrote to that key` };
   const newer = writes.findLast(({ value }) => value !== read.value);
   if (newer === undefined) return generic;
   const witness = operations.find(
@@ -86,7 +94,7 @@ function explain(key: string, operations: readonly ClientOperation[]): string {
   if (witness === undefined) return generic;
   const verb = { set: 'acknowledged', get: 'returned', 'stale get': 'applied' }[witness.op];
   const value = `${read.value === null ? '' : 'the newer value '}${JSON.stringify(newer.value)}`;
-  return `${result}, after ${witness.node} had ${verb} ${value}: the write was lost, or the read was stale`;
+  return { message: `${result}, after ${witness.node} had ${verb} ${value}`, outdated: { read, witness } };
 }
 
 export function describeOperation({ op, key, value, ok, error = 'no reply' }: ClientOperation): string {

@@ -13,19 +13,23 @@ import { Violation } from './violation.ts';
 const MAX_CONCURRENT_CLUSTERS = 4;
 const DEFAULT_START_TIMEOUT_MS = 20_000;
 const HELLO_TIMEOUT_MS = 5_000;
-const FIRST_STAGE_WITH = { peers: 2, log: 4, elections: 6 } as const;
+const FIRST_STAGE_WITH = { peers: 2, log: 4, linearizableReads: 5, elections: 6 } as const;
 
 export interface JudgeOptions {
   readonly argv: readonly string[];
   readonly stage: number;
   readonly seed: number;
-  /** Runs only this check, after `ping`. */
-  readonly only?: Check | undefined;
+  /** The checks that run after `ping`. */
+  readonly checks: readonly Check[];
+  /** How long `random-faults` lasts. */
+  readonly soakMs?: number | undefined;
   /** An empty directory. Only the nodes' data of the failed check remains in it. */
   readonly directory: string;
   readonly startTimeoutMs?: number;
   /** Stops the run. `runJudge` then rejects with the signal's reason, once all processes have exited. */
   readonly signal?: AbortSignal;
+  /** Several checks run at once. */
+  readonly onStart?: (check: Check, recording: Recording) => void;
   /** Called in the order of the checks. */
   readonly onResult?: (result: CheckResult) => void;
 }
@@ -44,7 +48,7 @@ export interface CheckResult {
   readonly failure?: Failure;
 }
 
-/** Runs the checks up to a stage. The results end with the first check that failed. */
+/** Runs the checks. The results end with the first check that failed. */
 export function runJudge(options: JudgeOptions): Promise<CheckResult[]> {
   return new Run(options).execute();
 }
@@ -82,10 +86,9 @@ class Run {
   };
 
   constructor(options: JudgeOptions) {
-    const { argv, stage, only, startTimeoutMs = DEFAULT_START_TIMEOUT_MS } = options;
+    const { argv, stage, checks, startTimeoutMs = DEFAULT_START_TIMEOUT_MS } = options;
     this.#options = options;
     this.#program = { argv, startTimeoutMs, isRaftline: false };
-    const checks = only === undefined ? CHECKS.filter(check => check.stage <= stage) : [only];
     const groups = [
       { checks: [this.#ping], shape: { nodes: 1 } },
       {
@@ -149,21 +152,24 @@ class Run {
 
   /** Resolves with whether all checks of the group passed. */
   async #runChecks(group: Group, cluster: ProgramCluster, directory: string): Promise<boolean> {
-    const { stage, seed } = this.#options;
+    const { stage, seed, soakMs, onStart } = this.#options;
     const { recording } = cluster;
     const monitor = new RoleMonitor(cluster, stage >= FIRST_STAGE_WITH.elections);
     const clients = new Clients(cluster, monitor);
     for (const check of group.checks) {
       const startedAt = recording.now;
       clients.hasLog = check.stage >= FIRST_STAGE_WITH.log;
+      clients.hasLinearizableReads = check.stage >= FIRST_STAGE_WITH.linearizableReads;
+      onStart?.(check, recording);
       try {
         if (check === group.checks[0] && check !== this.#ping) {
           if (cluster.ids.length > 1) monitor.startPolling();
           await cluster.start(...cluster.ids.slice(0, group.shape.voters));
-          if (check.shape !== undefined) await clients.sync(cluster.upIds);
+          if (check.shape !== undefined && !check.needsNoLog) await clients.sync(cluster.upIds);
         }
         // Each check has its own random numbers, so that a seed means the same when it runs alone.
-        await check.run({ cluster, clients, monitor, rng: new Rng(seed * 100 + CHECKS.indexOf(check)) });
+        const rng = new Rng(seed * 100 + CHECKS.indexOf(check));
+        await check.run({ cluster, clients, monitor, rng, stage, soakMs });
         cluster.signal.throwIfAborted();
         clients.assertLinearizable();
         this.#record({ check, milliseconds: recording.now - startedAt });

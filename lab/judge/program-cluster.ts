@@ -113,13 +113,17 @@ export class ProgramCluster {
   }
 
   /** Like `waitFor`, for a step that only makes a scenario sharper. Its time is not extended. */
-  watchFor<T>(probe: () => Promise<T | false | undefined>, durationMs: number): Promise<T | undefined> {
+  watchFor<T>(
+    probe: () => Promise<T | false | undefined> | T | false | undefined,
+    durationMs: number,
+    intervalMs?: number,
+  ): Promise<T | undefined> {
     const end = performance.now() + durationMs;
     const probeUntilEnd = async () => {
       const result = (await probe()) || undefined;
       return (result !== undefined || performance.now() > end) && { result };
     };
-    return this.waitFor(probeUntilEnd, durationMs).then(outcome => outcome?.result);
+    return this.waitFor(probeUntilEnd, durationMs, intervalMs).then(outcome => outcome?.result);
   }
 
   async start(...ids: string[]): Promise<void> {
@@ -162,17 +166,54 @@ export class ProgramCluster {
     this.recording.addStep(
       `${sides.length > 1 ? `partition ${sides.join(' | ')}` : 'heal the network'}${note}`,
     );
+    this.recording.partitions.push({ at: this.recording.now, groups });
     this.#switchboard.partition(groups);
+  }
+
+  isolateAll(): void {
+    this.partition(...this.ids.map(id => [id]));
   }
 
   heal(): void {
     this.partition();
   }
 
-  /** Holds back all bytes from one node to another, until the next `partition` or `heal`. */
-  cut(from: string, to: string): void {
-    this.recording.addStep(`cut ${from} → ${to}`);
-    this.#switchboard.cut(from, to);
+  /** Holds back all bytes from some nodes to others, until the next `mend`, `partition` or `heal`. */
+  cut(senders: readonly string[], receivers: readonly string[]): void {
+    this.recording.addStep(`hold back the messages from ${senders.join(',')} to ${receivers.join(',')}`);
+    for (const from of senders) for (const to of receivers) this.#switchboard.cut(from, to);
+  }
+
+  mend(senders: readonly string[], receivers: readonly string[]): void {
+    this.recording.addStep(`release the messages from ${senders.join(',')} to ${receivers.join(',')}`);
+    for (const from of senders) for (const to of receivers) this.#switchboard.mend(from, to);
+  }
+
+  /** Stops a large message, or the end of a long series, without knowing its format. */
+  cutAfter(from: string, to: string, bytes: number): void {
+    this.recording.addStep(`hold back what ${from} sends to ${to} after the next ${bytes / 1_000} kB`);
+    this.#switchboard.link(from, to).cutAfter(bytes);
+  }
+
+  isCut(from: string, to: string): boolean {
+    return this.#switchboard.link(from, to).isCut;
+  }
+
+  /** Sets aside the messages that are held back, and resolves with a function that delivers them, once. */
+  async intercept(from: string, to: string): Promise<() => void> {
+    this.recording.addStep(`set aside the undelivered messages from ${from} to ${to}`);
+    const deliver = await this.#switchboard.intercept(from, to);
+    let isDelivered = false;
+    return () => {
+      if (!isDelivered) this.recording.addStep(`deliver the old messages from ${from} to ${to}`);
+      isDelivered = true;
+      deliver();
+    };
+  }
+
+  /** Adds a delay to one direction. */
+  delayLink(from: string, to: string, milliseconds: number): void {
+    this.#switchboard.delayLink(from, to, milliseconds);
   }
 
   /** Delays the messages between any two nodes; 0 ends the delay. */

@@ -1,6 +1,4 @@
-import { readdirSync, statSync } from 'node:fs';
 import { constants } from 'node:os';
-import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ChildCommand } from '../../cli/program/child-command.ts';
 import { type NodeAddress, parseAddress } from '../../src/wire/address.ts';
@@ -39,6 +37,7 @@ export interface ProgramNodeOptions extends NodeAddress {
 export class ProgramNode {
   readonly id: string;
   readonly address: string;
+  readonly data: string;
   readonly #options: ProgramNodeOptions;
   readonly #connections = new Set<Connection>();
   #idleConnections: Connection[] = [];
@@ -50,6 +49,7 @@ export class ProgramNode {
   constructor(options: ProgramNodeOptions) {
     this.id = options.id;
     this.address = options.address;
+    this.data = options.data;
     this.#options = options;
   }
 
@@ -61,20 +61,6 @@ export class ProgramNode {
   /** How many times the node was started. */
   get incarnation(): number {
     return this.#incarnation;
-  }
-
-  get diskBytes(): number {
-    const { data } = this.#options;
-    try {
-      const stats = readdirSync(data, { recursive: true, encoding: 'utf8' }).map(name =>
-        statSync(join(data, name)),
-      );
-      return stats.reduce((sum, stat) => sum + (stat.isFile() ? stat.size : 0), 0);
-    } catch (error) {
-      // The node has just removed or renamed a file.
-      if ((error as NodeJS.ErrnoException).code === 'ENOENT') return Number.POSITIVE_INFINITY;
-      throw error;
-    }
   }
 
   /** Starts the process, and resolves when it answers `ping`. */

@@ -17,6 +17,12 @@ export interface StateChange {
   readonly term?: number;
 }
 
+/** The groups of nodes that can communicate from this moment on. Unlisted nodes form one more group. */
+export interface Partition {
+  readonly at: number;
+  readonly groups: readonly (readonly string[])[];
+}
+
 export interface OutputLine {
   readonly at: number;
   readonly text: string;
@@ -26,6 +32,7 @@ export interface OutputLine {
 export class Recording {
   readonly steps: Step[] = [];
   readonly states: StateChange[] = [];
+  readonly partitions: Partition[] = [];
   readonly operations: ClientOperation[] = [];
   readonly #output = new Map<string, { readonly chunks: OutputLine[]; length: number }>();
   readonly #startedAt = performance.now();
@@ -44,8 +51,13 @@ export class Recording {
     this.states.push({ at: this.now, node, role, ...(term !== undefined && { term }) });
   }
 
-  stateOf(node: string): StateChange | undefined {
-    return this.states.findLast(state => state.node === node);
+  stateOf(node: string, at = Number.POSITIVE_INFINITY): StateChange | undefined {
+    return this.states.findLast(state => state.node === node && state.at <= at);
+  }
+
+  wereSeparated(a: string, b: string, at: number): boolean {
+    const { groups = [] } = this.partitions.findLast(partition => partition.at <= at) ?? {};
+    return groups.some(group => group.includes(a) !== group.includes(b));
   }
 
   addOutput(node: string, text: string): void {

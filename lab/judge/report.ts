@@ -3,18 +3,23 @@ import { stripVTControlCharacters } from 'node:util';
 import { alignColumns } from '../../cli/program/layout.ts';
 import { colourise } from '../../cli/program/output.ts';
 import { escapeControls } from '../../src/wire/text.ts';
+import type { Check } from './checks/check.ts';
+import { ADVICE } from './diagnosis.ts';
 import { type ClientOperation, describeOperation } from './history.ts';
 import type { CheckResult, Failure } from './judge.ts';
-import { describeState, formatSeconds, type OutputLine, type Step } from './recording.ts';
-import { PROPERTIES } from './violation.ts';
+import { describeState, formatSeconds, type OutputLine, type Recording, type Step } from './recording.ts';
+import { type Evidence, PROPERTIES } from './violation.ts';
 
 const MAX_OUTPUT_LINES = 200;
 const MAX_OUTPUT_LINE_LENGTH = 300;
 /** The text report shows only the end of each list. The timeline has more. */
-const MAX_PRINTED_STEPS = 25;
-const MAX_PRINTED_OUTPUT_LINES = 8;
+const MAX_PRINTED_STEPS = 30;
+const MAX_PRINTED_OUTPUT_LINES = 12;
 /** When a program crashes or does not start, its output is the explanation. */
 const MAX_PRINTED_CRASH_LINES = 30;
+
+/** A line of output may arrive this much later than the reply that followed it. */
+const OUTPUT_DELAY_MS = 20;
 
 /** The explanation of a failure, as `--json` prints it. Times are milliseconds since the cluster was started. */
 export interface FailureReport {
@@ -23,6 +28,8 @@ export interface FailureReport {
   readonly property: string;
   readonly source: string;
   readonly message: string;
+  /** What else the judge saw that narrows down the cause. */
+  readonly observed?: string;
   readonly hint: string;
   readonly at: number;
   readonly operations: readonly ClientOperation[];
@@ -50,7 +57,8 @@ export function buildReport({ check }: CheckResult, failure: Failure, repeat: st
     property: PROPERTIES[violation.property].name,
     source: PROPERTIES[violation.property].source,
     message: violation.message,
-    hint: violation.evidence.hint ?? check.hint,
+    ...(violation.evidence.diagnosis && { observed: violation.evidence.diagnosis.observed }),
+    hint: chooseHint(check, violation.evidence),
     at,
     operations: violation.evidence.operations ?? [],
     events: [...recording.steps, ...elections].sort((a, b) => a.at - b.at),
@@ -61,13 +69,34 @@ export function buildReport({ check }: CheckResult, failure: Failure, repeat: st
   };
 }
 
+/** A check's own hint fits only the failures that it aims at. */
+export function chooseHint(check: Check, { hint = check.hint, diagnosis }: Evidence): string {
+  if (diagnosis === undefined || check.explains?.includes(diagnosis.symptom)) return hint;
+  return ADVICE[diagnosis.symptom];
+}
+
 export function formatResult({ check, failure }: CheckResult): string {
   const verdict = failure === undefined ? colourise('good', 'pass') : colourise('bad', 'FAIL');
   return `${verdict}  ${check.stage} ${check.name.padEnd(18)}  ${check.title}`;
 }
 
+export function formatProgress({ name }: Check, { now, steps }: Recording, slowdown: number): string {
+  const seconds = (milliseconds: number) => `${Math.round(milliseconds / 1_000)} s`;
+  const last = steps.at(-1);
+  return [
+    `judge: ${name} is still running after ${seconds(now)}`,
+    ...(last === undefined ? [] : [`its last step was "${last.text}", ${seconds(now - last.at)} ago`]),
+    ...(slowdown < 2 ? [] : [`the machine is busy, so timeouts are ${Math.round(slowdown)} times as long`]),
+  ].join('; ');
+}
+
 export function formatReport(report: FailureReport): string {
-  const { property, source, message, hint, operations, events, output } = report;
+  const { property, source, message, observed, hint, operations, events, output } = report;
+  // A history is checked some time after it went wrong, and what happened since is no cause.
+  const isOver = operations.length > 0 && property === PROPERTIES.linearizability.name;
+  const failedAt = isOver ? Math.max(...operations.map(({ start, end = start }) => end)) : report.at;
+  const beforeFailure = (lines: readonly Step[], slackMs: number) =>
+    lines.filter(({ at }) => !isOver || at <= failedAt + slackMs);
   const isCrash = property === PROPERTIES.crash.name || property === PROPERTIES.startup.name;
   const operationRows = operations.map(operation => [
     `${formatSeconds(operation.start)} to ${operation.end === undefined ? '…' : formatSeconds(operation.end)}`,
@@ -77,7 +106,10 @@ export function formatReport(report: FailureReport): string {
   const outputSections = Object.entries(output).map(([id, lines]) =>
     section(
       `Output of ${id}`,
-      formatTimed(lines, isCrash ? MAX_PRINTED_CRASH_LINES : MAX_PRINTED_OUTPUT_LINES),
+      formatTimed(
+        beforeFailure(lines, OUTPUT_DELAY_MS),
+        isCrash ? MAX_PRINTED_CRASH_LINES : MAX_PRINTED_OUTPUT_LINES,
+      ),
     ),
   );
   const locations = [
@@ -86,16 +118,23 @@ export function formatReport(report: FailureReport): string {
     ['repeat', report.repeat],
   ];
   return [
-    section(`Violated: ${property} (${source})`, message.split('\n')),
+    section(`Violated: ${property} (${source})`, [...message.split('\n'), ...splitSentences(observed)]),
     section('Operations', alignColumns(operationRows)),
     section(
       'What happened',
-      formatTimed([...events, { at: report.at, text: 'the check fails' }], MAX_PRINTED_STEPS),
+      formatTimed(
+        [...beforeFailure(events, 0), { at: failedAt, text: 'the check fails' }],
+        MAX_PRINTED_STEPS,
+      ),
     ),
     ...outputSections,
-    section('What to check', hint.split(/(?<=\.) (?=[A-Z])/)),
+    section('What to check', splitSentences(hint)),
     section('More', alignColumns(locations)),
   ].join('');
+}
+
+function splitSentences(text: string | undefined): string[] {
+  return text?.split(/(?<=\.) (?=[A-Z]|n\d)/) ?? [];
 }
 
 function formatTimed(lines: readonly Step[], max: number): string[] {

@@ -1,9 +1,13 @@
+import { Deadline } from './deadline.ts';
+import { diagnoseNoLeader, diagnoseTwoLeaders } from './diagnosis.ts';
 import { LIVENESS_TIMEOUT_MS, type ProgramCluster } from './program-cluster.ts';
 import { describeState } from './recording.ts';
 import { excerpt, Violation } from './violation.ts';
 
 const POLL_INTERVAL_MS = 100;
 const STATUS_TIMEOUT_MS = 1_000;
+/** A node may report a term while it is still writing it to disk, but not for this long. */
+const TERM_WRITE_TIMEOUT_MS = 3_000;
 
 const STATUS_HINT =
   'Every node answers {"op":"status"} with a line such as {"ok":true,"role":"leader","term":1}.';
@@ -12,6 +16,12 @@ export interface NodeStatus {
   readonly id: string;
   readonly role: string;
   readonly term: number;
+}
+
+interface ReportedTerm {
+  readonly incarnation: number;
+  readonly term: number;
+  readonly durableBy: Deadline;
 }
 
 /**
@@ -23,8 +33,8 @@ export class RoleMonitor {
   readonly #hasElections: boolean;
   readonly #leadersByTerm = new Map<number, string>();
   /** The highest term that each node has reported since it was last started. */
-  readonly #latestTerms = new Map<string, { readonly incarnation: number; readonly term: number }>();
-  /** The last term in which each node led. A follower may report a term before it is durable, but a leader cannot. */
+  readonly #latestTerms = new Map<string, ReportedTerm>();
+  /** The term that each node must have on disk, and so must not fall below after a restart. */
   readonly #durableTerms = new Map<string, number>();
   /** Why a node's last `status` failed. */
   readonly #problems = new Map<string, string | undefined>();
@@ -73,11 +83,18 @@ export class RoleMonitor {
     if (!this.#hasElections) return status;
     if (status.term < minTerm) {
       const message = `${id} reported term ${minTerm}, and ${isSameProcess ? 'later' : 'after a restart'} term ${term}`;
-      const hint =
-        'Only ever raise currentTerm, and write it to disk before sending any message of that term.';
+      const hint = isSameProcess
+        ? 'Adopt the term of a message only if it is later than currentTerm (§5.1).'
+        : 'Write currentTerm to disk whenever it changes, also when a follower adopts it from a message, and before replying. Read it back at startup (Figure 2).';
       throw new Violation('terms', message, { hint });
     }
-    this.#latestTerms.set(id, { incarnation, term: status.term });
+    if (!isSameProcess || status.term > latest.term)
+      this.#latestTerms.set(id, {
+        incarnation,
+        term: status.term,
+        durableBy: new Deadline(TERM_WRITE_TIMEOUT_MS),
+      });
+    else if (latest.durableBy.remainingMs === 0) this.expectDurable(id, status.term);
     if (role === 'leader') this.#onLeader(status);
     return status;
   }
@@ -85,12 +102,26 @@ export class RoleMonitor {
   #onLeader({ id, term }: NodeStatus): void {
     const other = this.#leadersByTerm.get(term) ?? id;
     if (other !== id) {
-      const hint =
-        'A node votes once per term, and writes votedFor to disk before it replies. A candidate counts each voter once, and only votes of its current term. A leader that adopts a later term becomes a follower.';
-      throw new Violation('electionSafety', `${other} and ${id} were both leader in term ${term}`, { hint });
+      const diagnosis = diagnoseTwoLeaders(this.#cluster.recording, [other, id], term);
+      throw new Violation('electionSafety', `${other} and ${id} were both leader in term ${term}`, {
+        diagnosis,
+      });
     }
     this.#leadersByTerm.set(term, id);
+    this.expectDurable(id, term);
+  }
+
+  /** Notes that a node has led, voted or acknowledged entries in a term, so that a restart must not take it back. */
+  expectDurable(id: string, term: number): void {
     this.#durableTerms.set(id, Math.max(term, this.#durableTerms.get(id) ?? 0));
+  }
+
+  /** Waits for the status of each of these nodes, which must be up, and resolves with their highest term. */
+  async highestTerm(...ids: string[]): Promise<number> {
+    const statuses = await Promise.all(ids.map(id => this.#cluster.waitFor(() => this.status(id))));
+    const terms = statuses.flatMap(status => status?.term ?? []);
+    if (terms.length === ids.length) return Math.max(...terms);
+    throw new Violation('protocol', this.describeNodes(ids), { hint: STATUS_HINT });
   }
 
   /** Of these nodes, the one that claims to lead the latest term. */
@@ -107,7 +138,7 @@ export class RoleMonitor {
     return leader;
   }
 
-  noLeaderViolation(ids: readonly string[]): Violation {
+  describeNodes(ids: readonly string[]): string {
     const states = ids.map(id => {
       const problem = this.#problems.get(id);
       const state = this.#cluster.recording.stateOf(id) ?? { role: 'down' };
@@ -115,8 +146,14 @@ export class RoleMonitor {
         ? `${id} is ${describeState(state)}`
         : `status failed at ${id} (${problem})`;
     });
-    const message = `none of ${ids.join(', ')} became leader within ${LIVENESS_TIMEOUT_MS / 1_000} s: ${states.join('; ')}`;
+    return states.join('; ');
+  }
+
+  noLeaderViolation(ids: readonly string[]): Violation {
+    const message = `none of ${ids.join(', ')} became leader within ${LIVENESS_TIMEOUT_MS / 1_000} s: ${this.describeNodes(ids)}`;
     const lacksStatus = ids.every(id => this.#problems.get(id) !== undefined);
-    return new Violation('availability', message, lacksStatus ? { hint: STATUS_HINT } : {});
+    if (lacksStatus) return new Violation('availability', message, { hint: STATUS_HINT });
+    const diagnosis = diagnoseNoLeader(this.#cluster.recording, ids, this.#hasElections);
+    return new Violation('availability', message, { diagnosis });
   }
 }

@@ -30,7 +30,7 @@ rect { stroke: #fff } .ok { fill: #3d6fb4; stroke: none } .failed { fill: #b9bec
 
 /** A page without scripts or external resources that shows a failure: each node's role and requests over time. */
 export function renderTimeline(report: FailureReport, recording: Recording): string {
-  const { check, title, property, source, message, hint, operations, output, repeat } = report;
+  const { check, title, property, source, message, observed, hint, operations, output, repeat } = report;
   const steps = recording.steps.filter(({ at }) => at <= report.at);
   const operationRows = operations.map((operation, index) => [
     letterOf(index),
@@ -52,7 +52,7 @@ export function renderTimeline(report: FailureReport, recording: Recording): str
 <title>raftline judge: ${check} failed</title><style>${STYLE}</style>
 <main><h1>Violated: ${property} (${source})</h1>
 <p>The check <b>${check}</b> expects: ${escapeHtml(title)}.</p>
-<pre class="message">${escapeHtml(message)}</pre>
+<pre class="message">${escapeHtml(observed === undefined ? message : `${message}\n${observed}`)}</pre>
 <div class="chart" tabindex="0">${renderChart(report, recording, steps)}</div>
 <p class="legend">${ROLES.map(role => `<span class="${role}">${role}</span>`).join(' ')}
 Below each node's role are its requests: blue succeeded, grey failed, and red are the evidence. Point at anything for details.</p>

@@ -1,3 +1,4 @@
+import type { Diagnosis } from './diagnosis.ts';
 import type { ClientOperation } from './history.ts';
 
 /** What a check can find violated, and where it is defined. Section numbers refer to the extended Raft paper. */
@@ -12,6 +13,7 @@ export const PROPERTIES = {
   electionSafety: { name: 'Election Safety', source: '§5.2, Figure 3' },
   terms: { name: 'Monotonic terms', source: '§5.1, Figure 2' },
   stateMachineSafety: { name: 'State Machine Safety', source: '§5.4.3, Figure 3' },
+  exactlyOnce: { name: 'Exactly-once writes', source: '§8' },
   compaction: { name: 'Log compaction', source: '§7' },
   membership: { name: 'Membership changes', source: '§6' },
 } as const;
@@ -23,6 +25,8 @@ export interface Evidence {
   readonly operations?: readonly ClientOperation[];
   /** Replaces the check's own hint, if this failure has other likely causes. */
   readonly hint?: string;
+  /** For a failure that any check can run into: what was observed, which selects the hint. */
+  readonly diagnosis?: Diagnosis;
 }
 
 /** Evidence that the program breaks the contract. Any other error is a fault of the judge or of the machine. */

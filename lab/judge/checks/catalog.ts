@@ -1,7 +1,10 @@
 import type { Check } from './check.ts';
 import { COMPACTION_CHECKS } from './compaction.ts';
 import { ELECTION_CHECKS } from './election.ts';
+import { EXACTLY_ONCE } from './exactly-once.ts';
+import { LEADER_CHANGE_CHECKS } from './leader-changes.ts';
 import { MEMBERSHIP_CHECKS } from './membership.ts';
+import { RANDOM_FAULTS } from './random-faults.ts';
 import { REPLICATION_CHECKS } from './replication.ts';
 import { SERVER_CHECKS } from './server.ts';
 
@@ -10,9 +13,16 @@ export const CHECKS: readonly Check[] = [
   ...SERVER_CHECKS,
   ...REPLICATION_CHECKS,
   ...ELECTION_CHECKS,
+  ...LEADER_CHANGE_CHECKS,
+  RANDOM_FAULTS,
+  EXACTLY_ONCE,
   ...COMPACTION_CHECKS,
   ...MEMBERSHIP_CHECKS,
 ];
+
+export function requiredChecks(stage: number): Check[] {
+  return CHECKS.filter(check => check.stage <= stage && !check.isOptional);
+}
 
 /** Why these stages only repeat the checks of the stage before. */
 export const STAGES_WITHOUT_CHECKS: Readonly<Record<number, string>> = {

@@ -1,5 +1,6 @@
 import type { Rng } from '../../../sim/core/rng.ts';
 import type { Clients } from '../clients.ts';
+import type { Symptom } from '../diagnosis.ts';
 import type { ClusterShape, ProgramCluster } from '../program-cluster.ts';
 import type { RoleMonitor } from '../role-monitor.ts';
 
@@ -8,6 +9,9 @@ export interface CheckContext {
   readonly clients: Clients;
   readonly monitor: RoleMonitor;
   readonly rng: Rng;
+  /** The stage that is judged, which may be later than that of the check. */
+  readonly stage: number;
+  readonly soakMs: number | undefined;
 }
 
 /**
@@ -19,9 +23,15 @@ export interface Check {
   readonly stage: number;
   /** The rule that it tests. */
   readonly title: string;
-  /** The usual causes of a failure. */
+  /** The usual causes of the failure that it aims at. */
   readonly hint: string;
-  /** A cluster of its own, whose voters have applied a write. Checks without faults omit this, and share a cluster. */
+  /** The symptoms for which `hint` says more than their general advice. */
+  readonly explains?: readonly Symptom[];
+  /** Set if it sends only `ping` and `status`, so that a program can pass it with elections alone. */
+  readonly needsNoLog?: true;
+  /** Set if it runs only on request. */
+  readonly isOptional?: true;
+  /** A cluster of its own, whose voters have applied a write unless it `needsNoLog`. Checks without faults omit this, and share a cluster. */
   readonly shape?: ClusterShape;
   run(context: CheckContext): Promise<void>;
 }

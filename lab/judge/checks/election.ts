@@ -1,313 +1,377 @@
+/* The checks of elections alone. They send no writes, so they suit a program that has no log yet. */
+import { LIVENESS_TIMEOUT_MS } from '../program-cluster.ts';
+import type { NodeStatus } from '../role-monitor.ts';
 import { Violation } from '../violation.ts';
 import type { Check, CheckContext } from './check.ts';
 import {
+  connectOnlyThrough,
+  ELECTION_WAIT_MS,
   electAndIsolate,
-  findRoles,
-  forceElection,
+  expectNoElection,
+  FAST_POLL_INTERVAL_MS,
   MESSAGE_DELAY_MS,
-  OPTIONAL_REPLY_TIMEOUT_MS,
+  MIN_ELECTION_TIMEOUT_MS,
+  ROUND_TRIP_MS,
+  type Roles,
+  repeat,
+  rolesAround,
+  watchForLeader,
   without,
 } from './moves.ts';
 
-/** The longest election timeout that the contract allows, and a little more. */
-const ELECTION_WAIT_MS = 1_300;
-/** The shortest election timeout that the contract allows. */
-const MIN_ELECTION_TIMEOUT_MS = 300;
-/** A write at a deposed leader stays pending for this long, in case the node acknowledges it by mistake. */
-const PENDING_WRITE_TIMEOUT_MS = 8_000;
-/** A scenario that needs luck with timers starts no further attempt after this time. */
-const ATTEMPTS_BUDGET_MS = 12_000;
-const RANDOM_FAULTS = 10;
+/** How long `status` may lag behind a vote that the node has sent. */
+const STATUS_LAG_MS = 2_000;
+/** A busy machine causes elections, so a leader gets many chances to outlast an election timeout. */
+const STABILITY_TIMEOUT_MS = 2 * LIVENESS_TIMEOUT_MS;
 
-/** Repeats a scenario until it has reached the situation that it aims at `count` times, or its time is up. */
-async function repeat(count: number, attempt: (round: number) => Promise<boolean>): Promise<void> {
-  const end = performance.now() + ATTEMPTS_BUDGET_MS;
-  for (let round = 1, reached = 0; reached < count && performance.now() < end; round += 1)
-    if (await attempt(round)) reached += 1;
+/** A vote that was probably granted: one node campaigns, and the other has followed it into its term. */
+interface Vote {
+  readonly candidate: string;
+  readonly voter: string;
 }
 
-/** Sends writes that an isolated leader appends but cannot commit, and leaves them pending. */
-async function appendUncommitted(
-  { cluster, clients }: CheckContext,
-  node: string,
-  count: number,
-): Promise<void> {
-  for (let index = 1; index <= count; index += 1) {
-    void cluster.background(
-      clients.set(node, `/uncommitted/${index}`, { timeoutMs: PENDING_WRITE_TIMEOUT_MS }),
-    );
-    await cluster.sleep(5);
-  }
-}
-
-/** Kills the leader when the followers have its last write, but do not know yet that it is committed. */
-async function killLeaderAfterCommit(context: CheckContext, key: string): Promise<void> {
-  const { cluster, clients, monitor } = context;
-  const { leader, a, b } = await findRoles(context);
-  cluster.delay(MESSAGE_DELAY_MS);
-  await clients.commit(cluster.ids, key);
-  cluster.partition([leader]);
-  await cluster.kill(leader);
-  // The read comes before any write that would let the new leader commit.
-  await clients.get((await monitor.waitForLeader([a, b])).id, key, OPTIONAL_REPLY_TIMEOUT_MS);
-  cluster.delay(0);
-  await clients.verify([a, b]);
-  await cluster.start(leader);
-  // Until the network is healed, the node can know its term only from its disk.
-  await monitor.status(leader);
-  cluster.heal();
-  await clients.sync(cluster.ids);
-}
-
-/** Lets a node that lacks committed entries campaign first, with only `voter` to ask. */
-async function offerStaleCandidate(context: CheckContext, stale: string, voter: string): Promise<void> {
-  const { cluster, clients, monitor } = context;
-  const isAhead = async () => {
-    const status = await monitor.status(stale);
-    return status?.role === 'candidate' && status.term > monitor.lastLeaderTerm;
+/** Waits until all nodes have the term of their only leader. They must be up and connected. */
+async function settle(context: CheckContext): Promise<Roles & { readonly term: number }> {
+  const { cluster, monitor } = context;
+  const { ids } = cluster;
+  const findOnlyLeader = async () => {
+    const statuses = await Promise.all(ids.map(id => monitor.status(id)));
+    const leader = statuses.find(status => status?.role === 'leader');
+    return statuses.every(status => status?.term === leader?.term) && leader;
   };
-  await cluster.watchFor(isAhead, ELECTION_WAIT_MS);
-  // The RequestVote that was held back arrives before the voter's own timeout.
-  cluster.partitionWithoutLoss([stale, voter]);
-  await clients.verify([stale, voter]);
-  cluster.heal();
-  await clients.sync(cluster.ids);
+  await monitor.waitForLeader(ids);
+  const leader = await cluster.waitFor(findOnlyLeader);
+  if (leader === undefined) {
+    const message = `the nodes did not agree on a term within ${LIVENESS_TIMEOUT_MS / 1_000} s: ${monitor.describeNodes(ids)}`;
+    const hint =
+      'A node that sees a later term in any request or reply adopts it, and becomes a follower (§5.1). A leader sends heartbeats to all nodes, and reconnects after an error.';
+    throw new Violation('availability', message, { hint });
+  }
+  // A no-op must reach all nodes, or their logs would decide the next election.
+  await cluster.sleep(ROUND_TRIP_MS);
+  return { ...rolesAround(context, leader.id, ids), term: leader.term };
 }
 
-/** Returns whether the second candidate campaigned in the term of the vote. */
-async function askForSecondVote(context: CheckContext): Promise<boolean> {
-  const { cluster, clients, monitor } = context;
-  const { leader: rival, a, b } = await findRoles(context);
-  await clients.sync(cluster.ids);
-  const oldTerm = monitor.lastLeaderTerm;
+async function expectStableLeader(context: CheckContext): Promise<void> {
+  const { cluster, monitor } = context;
+  const outlastsTimeout = async () => {
+    const { term } = await settle(context);
+    await cluster.sleep(ELECTION_WAIT_MS);
+    return (await monitor.highestTerm(...cluster.ids)) === term;
+  };
+  if (await cluster.waitFor(outlastsTimeout, STABILITY_TIMEOUT_MS)) return;
+  const message = `no leader lasted ${ELECTION_WAIT_MS / 1_000} s within ${STABILITY_TIMEOUT_MS / 1_000} s, although there was no fault`;
+  const diagnosis = {
+    symptom: 'unstable-leader',
+    observed: `${monitor.describeNodes(cluster.ids)}.`,
+  } as const;
+  throw new Violation('availability', message, { diagnosis });
+}
+
+/** Fails unless enough of the only nodes that `winner` could ask have reached its term. */
+async function expectVotes(
+  { cluster, monitor }: CheckContext,
+  winner: NodeStatus,
+  voters: readonly string[],
+): Promise<void> {
+  const haveVoted = async () => {
+    const terms = await Promise.all(voters.map(id => monitor.highestTerm(id)));
+    return 2 * (1 + terms.filter(term => term >= winner.term).length) > cluster.ids.length;
+  };
+  if (await cluster.waitFor(haveVoted, STATUS_LAG_MS)) return;
+  const message = `${winner.id} became leader in term ${winner.term}, although no majority has reached that term: ${monitor.describeNodes(voters)}`;
+  const hint =
+    'A candidate counts only granted votes of its current term, and starts each election with none but its own. Pre-votes are not votes. A voter adopts the term of the request (§5.2).';
+  throw new Violation('electionSafety', message, { hint });
+}
+
+async function replaceIsolatedLeader(context: CheckContext): Promise<void> {
+  const { cluster, monitor } = context;
+  const { leader, a, b } = await settle(context);
   cluster.delay(MESSAGE_DELAY_MS);
+  cluster.partition([leader]);
+  const termOfPartition = await monitor.highestTerm(a, b);
+  const winner = await electAndIsolate(context, [a, b]);
+  // In an earlier term, the old leader may have been the voter.
+  if (winner.term > termOfPartition) {
+    const voter = winner.id === a ? b : a;
+    await expectVotes(context, winner, [voter]);
+    monitor.expectDurable(voter, winner.term);
+    await cluster.restart(voter);
+    await monitor.status(voter);
+  }
+  cluster.heal();
+}
+
+/**
+ * Isolates all nodes until `a` and `b` have timed out, and then connects these two with a delay, so that their requests
+ * cross. Resolves with the term in which both are candidates, if they get there.
+ */
+async function splitVote(
+  { cluster, monitor }: CheckContext,
+  a: string,
+  b: string,
+): Promise<number | undefined> {
+  const findCommonTerm = async () => {
+    const [ofA, ofB] = await Promise.all([monitor.status(a), monitor.status(b)]);
+    return (
+      ofA?.role === 'candidate' &&
+      ofB?.role === 'candidate' &&
+      ofA.term === ofB.term &&
+      ofA.term > monitor.lastLeaderTerm &&
+      ofA.term
+    );
+  };
+  cluster.isolateAll();
+  const term = await cluster.watchFor(findCommonTerm, ELECTION_WAIT_MS);
+  cluster.delay(MESSAGE_DELAY_MS);
+  cluster.partitionWithoutLoss([a, b]);
+  // With PreVote, they become candidates only now, with each other's pre-vote.
+  return term ?? cluster.watchFor(findCommonTerm, MIN_ELECTION_TIMEOUT_MS, FAST_POLL_INTERVAL_MS);
+}
+
+function watchForVote(
+  { cluster, monitor }: CheckContext,
+  a: string,
+  b: string,
+  durationMs: number,
+): Promise<Vote | undefined> {
+  const findVote = async () => {
+    const statuses = await Promise.all([monitor.status(a), monitor.status(b)]);
+    const candidate = statuses.find(
+      status => status?.role === 'candidate' && status.term > monitor.lastLeaderTerm,
+    );
+    const voter = statuses.find(status => status?.role === 'follower' && status.term === candidate?.term);
+    return candidate && voter && { candidate: candidate.id, voter: voter.id };
+  };
+  return cluster.watchFor(findVote, durationMs, FAST_POLL_INTERVAL_MS);
+}
+
+function watchForTermAfter(
+  { cluster, monitor }: CheckContext,
+  id: string,
+  term: number,
+  durationMs: number,
+): Promise<boolean | undefined> {
+  return cluster.watchFor(
+    async () => (await monitor.highestTerm(id)) > term,
+    durationMs,
+    FAST_POLL_INTERVAL_MS,
+  );
+}
+
+/** A leader that has not noticed its isolation would ignore requests for votes. */
+async function restartIfLeader({ cluster, monitor }: CheckContext, id: string): Promise<void> {
+  if ((await monitor.findLeader([id])) !== undefined) await cluster.restart(id);
+}
+
+/** Lets a candidate get one vote of five in one term, and one from another node in the next. `a` and `b` are cut off. */
+async function collectVotes(context: CheckContext, { leader, a, b }: Roles): Promise<void> {
+  const { cluster, monitor } = context;
+  const vote = await watchForVote(context, a, b, 2 * ELECTION_WAIT_MS);
+  if (vote === undefined) return;
+  const { candidate, voter } = vote;
+  await cluster.sleep(MESSAGE_DELAY_MS);
+  cluster.partition([candidate], [voter]);
+  const term = await monitor.highestTerm(candidate);
+  await watchForTermAfter(context, candidate, term, ELECTION_WAIT_MS);
+  const [next = ''] = without(cluster.ids, leader, a, b);
+  cluster.partitionWithoutLoss([candidate, next], [voter]);
+  const situation = `of 5 nodes it could reach only ${voter} until term ${term}, and only ${next} since then`;
+  await expectNoElection(context, [candidate], term, situation);
+}
+
+/** The same if a campaign takes two pre-votes. One of the two nodes is cut off before the real request reaches it. */
+async function collectVotesWithPreVote(context: CheckContext, candidate: string): Promise<void> {
+  const { cluster, monitor } = context;
+  const others = without(cluster.ids, candidate);
+  cluster.isolateAll();
+  await Promise.all(others.map(id => restartIfLeader(context, id)));
+  cluster.delay(MESSAGE_DELAY_MS);
+  for (const [voter = '', bystander = ''] of [others.slice(0, 2), others.slice(2)]) {
+    const term = await monitor.highestTerm(candidate);
+    connectOnlyThrough(context, candidate, voter, bystander);
+    await watchForTermAfter(context, candidate, term, 3 * ELECTION_WAIT_MS);
+    cluster.partition([candidate, voter], ...without(others, voter).map(id => [id]));
+    const winner = await watchForLeader(context, [candidate], term, MIN_ELECTION_TIMEOUT_MS);
+    if (winner !== undefined) return expectVotes(context, winner, others);
+  }
+}
+
+/** Returns whether the vote reached a candidate of a later term. */
+async function deliverVoteLate(context: CheckContext): Promise<boolean> {
+  const { cluster, monitor } = context;
+  const { leader: third, a, b } = await settle(context);
+  cluster.delay(MESSAGE_DELAY_MS);
+  cluster.partition([third]);
+  const vote = await watchForVote(context, a, b, 2 * ELECTION_WAIT_MS);
+  if (vote === undefined) return false;
+  const { candidate, voter } = vote;
+  cluster.cut([voter], [candidate]);
+  cluster.cut([candidate], [voter]);
+  const deliver = await cluster.intercept(voter, candidate);
+  cluster.isolateAll();
+  const term = await monitor.highestTerm(candidate);
+  const situation = `it was cut off since term ${term}, and only received the old vote of ${voter}`;
+  if (await watchForTermAfter(context, candidate, term, ELECTION_WAIT_MS)) {
+    deliver();
+    await expectNoElection(context, [candidate], term, situation, MIN_ELECTION_TIMEOUT_MS);
+    return true;
+  }
+  // With PreVote, the candidate needs the third node to reach the next term. It is cut off again before it can vote.
+  await restartIfLeader(context, third);
+  cluster.partition([candidate, third]);
+  const isInNextTerm = await watchForTermAfter(context, candidate, term, 2 * ELECTION_WAIT_MS);
+  cluster.isolateAll();
+  deliver();
+  const winner = await watchForLeader(context, [candidate], term, MIN_ELECTION_TIMEOUT_MS);
+  if (winner !== undefined) await expectVotes(context, winner, [third]);
+  return isInNextTerm === true;
+}
+
+/**
+ * Without PreVote: a node misses an election, and later campaigns in its term. The voter is restarted meanwhile, or
+ * follows the winner. Returns whether the second request came in the term of the vote.
+ */
+async function askAfterElection(context: CheckContext, restartsVoter: boolean): Promise<boolean> {
+  const { cluster, monitor } = context;
+  const { leader: rival, a, b, term: oldTerm } = await settle(context);
+  cluster.delay(MESSAGE_DELAY_MS);
+  cluster.partition([rival]);
   await cluster.kill(rival);
-  const { voter, term } = await electAndIsolate(context, [a, b]);
-  let hasCampaigned = false;
+  const { id, term } = await (restartsVoter
+    ? electAndIsolate(context, [a, b])
+    : monitor.waitForLeader([a, b]));
+  const voter = id === a ? b : a;
+  if (restartsVoter) await cluster.kill(voter);
+  await cluster.start(rival);
   // The rival's first campaign is for the next term. After a split vote, the voter is already past that.
-  if (term === oldTerm + 1) {
-    await cluster.kill(voter);
-    // With a head start, the rival campaigns while the voter's first election timeout is still running.
-    const startVoter = () => cluster.sleep(MIN_ELECTION_TIMEOUT_MS).then(() => cluster.start(voter));
-    await Promise.all([cluster.start(rival), startVoter()]);
-    cluster.partitionWithoutLoss([rival, voter]);
-    const hasMovedOn = async () => {
-      const [ofRival, ofVoter] = await Promise.all([monitor.status(rival), monitor.status(voter)]);
-      hasCampaigned ||= ofRival?.role === 'candidate' && ofRival.term === term && ofVoter?.term === term;
-      return (ofVoter?.term ?? 0) > term;
-    };
-    await cluster.watchFor(hasMovedOn, ELECTION_WAIT_MS);
-  } else {
-    await cluster.start(rival);
-  }
-  cluster.heal();
-  await clients.sync(cluster.ids);
-  return hasCampaigned;
+  const isInReach = term === oldTerm + 1;
+  // With a head start, the rival campaigns while the voter's first election timeout is still running.
+  if (restartsVoter) await cluster.sleep(MIN_ELECTION_TIMEOUT_MS).then(() => cluster.start(voter));
+  if (!isInReach || !(await watchForTermAfter(context, rival, oldTerm, ELECTION_WAIT_MS))) return false;
+  return askForSecondVote(context, rival, voter, term);
 }
 
-/** Figure 8 with three nodes: an entry reaches a majority in a later term, and is overwritten all the same. */
-async function overwriteOldEntry(context: CheckContext, round: number): Promise<boolean> {
-  const { cluster, clients, monitor } = context;
-  const { leader: first, a, b } = await findRoles(context);
-  const key = `/old-term/${round}`;
-  cluster.delay(MESSAGE_DELAY_MS);
-  cluster.partition([first]);
-  void cluster.background(clients.set(first, key));
-  const { winner: second, voter } = await electAndIsolate(context, [a, b]);
-  void cluster.background(clients.set(second, `/new-term/${round}`));
-  await cluster.restart(first);
-  await cluster.kill(second);
-  cluster.partition([first, voter]);
-  const third = await monitor.waitForLeader([first, voter]);
-  // Only stale reads are used here, since any entry of the new term would make the commit safe.
-  await cluster.watchFor(async () => (await clients.getStale(first, key)).value !== null, 600);
-  await cluster.kill(first);
-  cluster.heal();
-  await cluster.start(second);
-  await clients.verify([second, voter]);
-  await cluster.start(first);
-  await clients.verify(cluster.ids);
-  return third.id === first;
+/** With PreVote, a node cannot enter a term that has begun. So two nodes enter it together, and ask the third in turn. */
+async function askInTurn(context: CheckContext, restartsVoter: boolean): Promise<boolean> {
+  const { cluster } = context;
+  const { leader: voter, a, b } = await settle(context);
+  cluster.isolateAll();
+  await cluster.restart(voter);
+  const term = await splitVote(context, a, b);
+  if (term === undefined) return false;
+  cluster.partitionWithoutLoss([a, voter], [b]);
+  const winner = await watchForLeader(context, [a], term - 1, MIN_ELECTION_TIMEOUT_MS, FAST_POLL_INTERVAL_MS);
+  if (winner?.term !== term) return false;
+  cluster.partitionWithoutLoss([a], [b], [voter]);
+  if (restartsVoter) await cluster.restart(voter);
+  return askForSecondVote(context, b, voter, term);
 }
 
-async function injectRandomFault({ cluster, monitor, rng }: CheckContext): Promise<void> {
-  // All draws come first, so that a seed gives the same schedule whoever leads.
-  const shuffled = rng.shuffled(cluster.ids);
-  const [kind, targetsLeader, minority] = [rng.below(7), rng.chance(0.6), rng.between(1, 2)];
-  const leader = targetsLeader ? (await monitor.findLeader(cluster.ids))?.id : undefined;
-  const order = leader === undefined ? shuffled : [leader, ...without(shuffled, leader)];
-  const [victims, others] = [order.slice(0, minority), order.slice(minority)];
-  if (kind <= 1) cluster.partition(victims);
-  else if (kind === 2) cluster.partitionWithoutLoss(victims);
-  else if (kind === 3) await cluster.restart(...victims);
-  else if (kind === 4) cluster.partitionWithoutLoss();
-  else {
+/** The monitor fails the check if the rival wins. Returns whether both nodes were still in the term. */
+async function askForSecondVote(
+  context: CheckContext,
+  rival: string,
+  voter: string,
+  term: number,
+): Promise<boolean> {
+  const { cluster, monitor } = context;
+  cluster.delay(0);
+  cluster.recording.addStep(`let ${rival} ask ${voter}, which has voted in term ${term}`);
+  cluster.partitionWithoutLoss([rival, voter]);
+  const isInTerm = (await monitor.highestTerm(rival, voter)) === term;
+  await watchForLeader(context, [rival], term - 1, MIN_ELECTION_TIMEOUT_MS);
+  return isInTerm;
+}
+
+/** Repeats a scenario that leaves the network in any state. */
+function repeatAndHeal(
+  { cluster }: CheckContext,
+  count: number,
+  attempt: () => Promise<boolean>,
+): Promise<void> {
+  return repeat(count, async () => {
+    const isReached = await attempt();
+    cluster.delay(0);
     cluster.heal();
-    const [victim = ''] = victims;
-    for (const other of others) kind === 5 ? cluster.cut(victim, other) : cluster.cut(other, victim);
-  }
+    return isReached;
+  });
 }
 
 export const ELECTION_CHECKS: readonly Check[] = [
   {
-    name: 'failover',
+    name: 'elections',
     stage: 6,
-    title: 'a new leader takes over, with every acknowledged write',
-    hint: 'A follower that hears from no leader for a random timeout starts an election (§5.2). Followers write entries to disk before they acknowledge them. A new leader serves reads only after it has committed an entry of its own term (§8).',
+    title: 'one leader is elected, stays while it is reachable, and is replaced when it is not',
+    hint: 'Follow the rules for followers and candidates in Figure 2.',
+    needsNoLog: true,
     shape: { nodes: 3 },
     async run(context) {
-      const { cluster, clients } = context;
-      for (const round of [1, 2]) await killLeaderAfterCommit(context, `/last/${round}`);
-
-      // The only surviving copy is on the disk of a follower.
-      const { leader, a, b } = await findRoles(context);
-      cluster.partition([b]);
-      await clients.commitMany([leader, a], '/two-copies', 4);
-      await cluster.kill(leader, a);
+      const { cluster, monitor } = context;
+      await expectStableLeader(context);
+      await replaceIsolatedLeader(context);
+      const { a, b } = await settle(context);
+      await splitVote(context, a, b);
+      await monitor.waitForLeader([a, b]);
+      cluster.delay(0);
       cluster.heal();
-      await cluster.start(a);
-      await clients.verify([a, b]);
+      await settle(context);
     },
   },
   {
-    name: 'deposed-leader',
+    name: 'old-votes',
     stage: 6,
-    title: 'a deposed leader steps down, and its uncommitted entries are replaced',
-    hint: 'Reject messages of an earlier term, and become a follower on seeing a later one (§5.1). Delete conflicting entries, on disk too (§5.3). Acknowledge a write only if the entry that is applied at its index is still that write.',
-    shape: { nodes: 3 },
+    title: 'a candidate needs a majority, and each election starts without votes',
+    hint: 'A candidate needs the votes of more than half of all nodes, each counted once. It forgets them when it starts the next election (§5.2).',
+    needsNoLog: true,
+    shape: { nodes: 5 },
     async run(context) {
-      const { cluster, clients, monitor } = context;
-      await clients.commit(cluster.ids, '/x');
-      const { leader: old, a, b } = await findRoles(context);
-      cluster.partition([old]);
-      await clients.commit([a, b], '/x');
-      await clients.get(old, '/x', 300);
-      clients.assertLinearizable();
-      cluster.heal();
-      await clients.verify(cluster.ids);
-
-      const { leader: deposed, ...followers } = await findRoles(context);
-      const majority = Object.values(followers);
-      cluster.partition([deposed]);
-      await appendUncommitted(context, deposed, 4);
-      await clients.commitMany(majority, '/committed', 8);
-      // The deposed leader reaches a follower, which must reject its entries, before the new leader can correct it.
-      const successor = await monitor.waitForLeader(majority);
-      cluster.partition([successor.id]);
-      await cluster.watchFor(
-        async () => (await monitor.status(deposed))?.role === 'follower',
-        ELECTION_WAIT_MS,
+      const { cluster, monitor } = context;
+      const roles = await settle(context);
+      const { a, b } = roles;
+      cluster.partition([a, b]);
+      const termOfPartition = await monitor.highestTerm(a, b);
+      await expectNoElection(
+        context,
+        [a, b],
+        termOfPartition,
+        `only ${a} and ${b} of 5 nodes could vote for it`,
       );
-      await clients.getStale(deposed, '/uncommitted/1');
-      await clients.verify(without(cluster.ids, successor.id));
-      cluster.partitionWithoutLoss();
-      await clients.verify(cluster.ids);
-      await cluster.restart(deposed);
-      await forceElection(context, deposed, followers.b);
-      await clients.verify([deposed, followers.a]);
+      const hasPreVote = (await monitor.highestTerm(a, b)) === termOfPartition;
+      await (hasPreVote ? collectVotesWithPreVote(context, a) : collectVotes(context, roles));
     },
   },
   {
-    name: 'divergent-logs',
+    name: 'late-votes',
     stage: 6,
-    title: 'a log that diverged two leaders ago is repaired',
-    hint: 'A follower rejects AppendEntries, heartbeats included, unless its entry at prevLogIndex has prevLogTerm. It raises commitIndex no further than the last entry that the message covers (§5.3).',
+    title: 'a vote from an earlier term does not count',
+    hint: 'When a reply to RequestVote arrives, check that the node is still a candidate, and still in the term of the request. It may have started another election since (§5.2).',
+    needsNoLog: true,
     shape: { nodes: 3 },
-    async run(context) {
-      const { cluster, clients } = context;
-      const { leader, a, b } = await findRoles(context);
-      cluster.partition([leader]);
-      await appendUncommitted(context, leader, 12);
-      await clients.commitMany([a, b], '/committed', 3);
-      // The next leader's nextIndex for the first one points into the uncommitted entries.
-      await cluster.restart(a, b);
-      await clients.commit([a, b]);
-      cluster.heal();
-      await clients.verify(cluster.ids);
-    },
-  },
-  {
-    name: 'missing-entries',
-    stage: 6,
-    title: 'a candidate that lacks committed entries is not elected',
-    hint: "Grant a vote only if the candidate's log is at least as up to date as your own (§5.4.1). Reset the election timer when you grant a vote, not when you reject one.",
-    shape: { nodes: 3 },
-    run: context =>
-      repeat(3, async round => {
-        const { leader, a, b } = await findRoles(context);
-        context.cluster.partition([a]);
-        await context.clients.commit([leader, b], `/missed/${round}`);
-        await offerStaleCandidate(context, a, b);
-        return true;
-      }),
-  },
-  {
-    name: 'longer-log',
-    stage: 6,
-    title: 'a candidate whose log is longer but older is not elected',
-    hint: 'Compare the terms of the last entries first. The length of the logs decides only if those are equal (§5.4.1).',
-    shape: { nodes: 3 },
-    run: context =>
-      repeat(2, async round => {
-        const { cluster, clients, monitor } = context;
-        const { leader, a, b } = await findRoles(context);
-        cluster.partition([leader]);
-        await appendUncommitted(context, leader, 10);
-        await clients.commit([a, b], `/committed/${round}`);
-        await cluster.restart(leader);
-        const successor = await monitor.waitForLeader([a, b]);
-        await offerStaleCandidate(context, leader, successor.id === a ? b : a);
-        return true;
-      }),
+    run: context => repeatAndHeal(context, 2, () => deliverVoteLate(context)),
   },
   {
     name: 'durable-vote',
     stage: 6,
-    title: 'a node that restarts does not vote twice in one term',
-    hint: 'Write currentTerm and votedFor to disk before replying to RequestVote, and read both back at startup (Figure 2).',
+    title: 'a node votes once per term, even if it restarts',
+    hint: 'Follow the rules for RequestVote in Figure 2.',
+    needsNoLog: true,
     shape: { nodes: 3 },
-    run: context => repeat(2, () => askForSecondVote(context)),
-  },
-  {
-    name: 'figure-8',
-    stage: 6,
-    title: 'an entry of an earlier term is not committed by counting replicas',
-    hint: 'Advance commitIndex only to an entry of the current term. Earlier entries are committed along with it (§5.4.2, Figure 8).',
-    shape: { nodes: 3 },
-    run: context => repeat(2, round => overwriteOldEntry(context, round)),
-  },
-  {
-    name: 'random-faults',
-    stage: 6,
-    title: 'a minority elects no leader, and histories are linearizable under random faults',
-    hint: 'Compare your code with Figure 2, rule by rule. Ignore replies to requests of an earlier term, set matchIndex from the request that was answered, and do not let a late AppendEntries truncate entries that match.',
-    shape: { nodes: 5 },
     async run(context) {
-      const { cluster, clients, monitor, rng } = context;
-      const { a, b } = await findRoles(context);
-      cluster.partition([a, b]);
-      // Votes for the term that a node is in now may have arrived before the partition, but none for a later term.
-      const statuses = await Promise.all([a, b].map(id => cluster.waitFor(() => monitor.status(id))));
-      const term = Math.max(...statuses.map(status => status?.term ?? Number.POSITIVE_INFINITY));
-      const findNewLeader = async () => {
-        const leader = await monitor.findLeader([a, b]);
-        return leader !== undefined && leader.term > term && leader;
-      };
-      const leader = await cluster.watchFor(findNewLeader, ELECTION_WAIT_MS);
-      if (leader !== undefined) {
-        const message = `${leader.id} became leader in term ${leader.term}, although only ${a} and ${b} of 5 nodes could vote for it`;
-        const hint =
-          'A candidate needs the votes of more than half of all nodes, each counted once and in its current term.';
-        throw new Violation('electionSafety', message, { hint });
-      }
-      await clients.underLoad(rng, 0.5, async () => {
-        for (let count = 0; count < RANDOM_FAULTS; count += 1) {
-          await injectRandomFault(context);
-          await cluster.sleep(rng.between(200, 1_200));
-        }
-        cluster.partitionWithoutLoss();
-      });
-      await clients.verify(cluster.ids);
+      const { cluster, monitor } = context;
+      const { a } = await settle(context);
+      cluster.partition([a]);
+      const hasPreVote = !(await watchForTermAfter(
+        context,
+        a,
+        await monitor.highestTerm(a),
+        ELECTION_WAIT_MS,
+      ));
+      cluster.heal();
+      const ask = hasPreVote ? askInTurn : askAfterElection;
+      await repeatAndHeal(context, 1, () => ask(context, false));
+      await repeatAndHeal(context, 2, () => ask(context, true));
     },
   },
 ];

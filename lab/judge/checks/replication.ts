@@ -1,11 +1,14 @@
+import { tearAppend } from '../data-files.ts';
 import type { ClientOperation } from '../history.ts';
 import { LIVENESS_TIMEOUT_MS } from '../program-cluster.ts';
 import { Violation } from '../violation.ts';
 import type { Check, CheckContext } from './check.ts';
-import { expectNoCommit, findRoles, OPTIONAL_REPLY_TIMEOUT_MS } from './moves.ts';
+import { expectNoCommit, findRoles, OPTIONAL_REPLY_TIMEOUT_MS, ROUND_TRIP_MS, without } from './moves.ts';
 
 /** How long an isolated leader may go on serving reads, which allows for a lease. */
 const MAX_LEASE_MS = 3_000;
+/** Longer than the records that a node may append around it, so that the middle of them all lies in this one. */
+const TORN_VALUE_LENGTH = 3_000;
 
 /** Waits until these nodes have applied a write. Only an election is reason to write again. */
 async function expectAppliedWithoutWrites(
@@ -32,12 +35,27 @@ async function expectAppliedWithoutWrites(
   throw new Violation('replication', message, { operations: [write, ...lagging] });
 }
 
+/**
+ * Kills a leader as if in the middle of an append. It is isolated before, so nobody has relied on the bytes that it loses.
+ */
+async function tearLastRecord({ cluster, clients }: CheckContext, leader: string): Promise<void> {
+  const { data } = cluster.node(leader);
+  cluster.partition([leader]);
+  const file = await tearAppend(data, async () => {
+    await clients.set(leader, '/torn', { length: TORN_VALUE_LENGTH, timeoutMs: ROUND_TRIP_MS });
+    await cluster.kill(leader);
+  });
+  if (file !== undefined)
+    cluster.recording.addStep(`cut off the last record of ${file} in its middle, as a crash can`);
+}
+
 export const REPLICATION_CHECKS: readonly Check[] = [
   {
     name: 'replication',
     stage: 2,
     title: 'every write reaches every node',
     hint: 'The leader sends each write to the addresses in its --nodes, and retries connections that fail: the others may start later. A follower rejects a set from a client, or forwards it. Every node answers a get with "read":"stale" from its own map.',
+    explains: ['lagging', 'missing-entry', 'foreign-entry', 'no-commit'],
     async run(context) {
       const { cluster, clients } = context;
       await clients.sync(cluster.ids);
@@ -79,10 +97,33 @@ export const REPLICATION_CHECKS: readonly Check[] = [
     },
   },
   {
+    name: 'late-replies',
+    stage: 4,
+    title: 'a reply acknowledges only the entries of its request',
+    hint: 'Set matchIndex to prevLogIndex plus the number of entries of the request that was answered, or let the follower send that index. The log and nextIndex may have grown since the request was sent.',
+    shape: { nodes: 3 },
+    async run(context) {
+      const { cluster, clients } = context;
+      const { leader, a, b } = await findRoles(context);
+      cluster.cut([a, b], [leader]);
+      void cluster.background(clients.set(leader, '/sent'));
+      await cluster.sleep(ROUND_TRIP_MS);
+      cluster.cut([leader], [a, b]);
+      const situation = 'it reached no follower, and only replies to earlier requests arrived';
+      await Promise.all([
+        expectNoCommit(context, leader, '/unsent', situation),
+        cluster.sleep(ROUND_TRIP_MS / 2).then(() => cluster.mend([a, b], [leader])),
+      ]);
+      cluster.partitionWithoutLoss();
+      await clients.verify(cluster.ids);
+    },
+  },
+  {
     name: 'catch-up',
     stage: 4,
     title: 'a follower catches up after a crash or a partition',
     hint: 'Keep nextIndex for each follower. A follower rejects AppendEntries unless it has the preceding entry, and the leader then retries with earlier entries. Reconnect after any error, and expect messages to arrive late or twice.',
+    explains: ['lagging', 'missing-entry'],
     shape: { nodes: 3 },
     async run(context) {
       const { cluster, clients } = context;
@@ -105,6 +146,7 @@ export const REPLICATION_CHECKS: readonly Check[] = [
     stage: 4,
     title: 'acknowledged writes survive kill -9 of all nodes',
     hint: 'Write and flush each entry to a file in --data before acknowledging it, and read the log back at startup. The state is rebuilt by applying the log again.',
+    explains: ['lost-write', 'missing-entry'],
     shape: { nodes: 3 },
     async run({ cluster, clients, rng }) {
       for (const round of [1, 2]) {
@@ -116,6 +158,30 @@ export const REPLICATION_CHECKS: readonly Check[] = [
         await cluster.start(...cluster.ids);
         await clients.verify(cluster.ids);
       }
+    },
+  },
+  {
+    name: 'torn-record',
+    stage: 4,
+    title: 'a node recovers from an incomplete last record',
+    hint: 'At startup, read the log up to its last complete record, and truncate the file there. Otherwise the next record is appended to the torn one, and the restart after that loses both.',
+    explains: ['lost-write', 'missing-entry', 'lagging', 'no-commit'],
+    shape: { nodes: 3 },
+    async run(context) {
+      const { cluster, clients } = context;
+      const { leader, a, b } = await findRoles(context);
+      await clients.commit(cluster.ids, '/before');
+      // A commit index may still be on its way to a file of its own.
+      await cluster.sleep(ROUND_TRIP_MS);
+      await tearLastRecord(context, leader);
+      cluster.partition([b]);
+      await cluster.start(leader);
+      await clients.commitMany([leader, a], '/after', 4);
+      // The only surviving copy of these writes follows the torn record.
+      await cluster.kill(leader, a);
+      cluster.heal();
+      await cluster.start(leader);
+      await clients.verify([leader, b]);
     },
   },
   {
@@ -138,34 +204,43 @@ export const REPLICATION_CHECKS: readonly Check[] = [
   {
     name: 'stale-reads',
     stage: 5,
-    title: 'a node that is cut off or has just restarted serves no outdated value',
-    hint: 'Before the leader answers a get, a majority must respond to a heartbeat that was sent after the request arrived, and the leader must have applied everything that was ever committed. After a restart, it knows that only once it has committed an entry. Followers reject a get, or forward it.',
-    shape: { nodes: 3 },
+    title: 'a node that is cut off from the majority serves no outdated value',
+    hint: 'Before the leader answers a get, a majority must respond to a heartbeat that was sent after the request arrived (§8). Followers reject a get, or forward it.',
+    shape: { nodes: 5 },
     async run(context) {
       const { cluster, clients } = context;
       await clients.commit(cluster.ids, '/x');
       await clients.sync(cluster.ids);
       const { leader, a, b } = await findRoles(context);
       cluster.partition([a]);
-      await clients.commit([leader, b], '/x');
+      await clients.commit(without(cluster.ids, a), '/x');
       const readAtFollower = () => clients.get(a, '/x', OPTIONAL_REPLY_TIMEOUT_MS);
       // A node that was briefly stalled gets a second chance to serve the outdated value.
       if (!(await readAtFollower()).ok) await readAtFollower();
       clients.assertLinearizable();
 
-      cluster.partition([leader], [a], [b]);
+      cluster.partition([leader, b]);
       let read: ClientOperation | undefined;
       const rejectsRead = async () => {
         read = await clients.get(leader, '/x', OPTIONAL_REPLY_TIMEOUT_MS);
         return !read.ok;
       };
       if (!(await cluster.waitFor(rejectsRead, MAX_LEASE_MS, 200))) {
-        const message = `${leader} still served reads ${MAX_LEASE_MS / 1_000} s after it was cut off from all other nodes, which might have elected another leader by then`;
+        const message = `${leader} still served reads ${MAX_LEASE_MS / 1_000} s after it was cut off from all but ${b} of 5 nodes. The other three might have elected another leader by then`;
         throw new Violation('linearizability', message, { operations: read ? [read] : [] });
       }
-
+    },
+  },
+  {
+    name: 'restart-reads',
+    stage: 5,
+    title: 'after all nodes restart, reads are current and need no write',
+    hint: 'A leader that has just started does not know what is committed until it has committed an entry itself (§8). Append a no-op, and let reads wait until it is applied. Or put each read in the log.',
+    explains: ['early-read', 'read-needs-write'],
+    shape: { nodes: 3 },
+    async run({ cluster, clients }) {
+      await clients.commit(cluster.ids, '/x');
       await cluster.kill(...cluster.ids);
-      cluster.heal();
       const readAtOnce = async (id: string) => {
         await cluster.start(id);
         await cluster.watchFor(async () => (await clients.get(id, '/x', 300)).ok, 1_500);

@@ -125,22 +125,19 @@ export const SERVER_CHECKS: readonly Check[] = [
     stage: 0,
     title: 'get returns exactly what was set',
     hint: 'Implement set and get with a map of strings. Use a JSON library for requests and replies, and allow lines of 100 kB.',
-    run(context) {
-      const values = [
-        '1',
-        '2',
-        '',
-        ' "quoted" \\ \n\t ',
-        'grüße 日本語 🚣 \u2028',
-        'x'.repeat(90_000),
-        'last',
-      ];
-      return converse(context, oneByOne, suffix => [
-        ...values.flatMap(value => [set(`/text${suffix}`, value), get(`/text${suffix}`, value)]),
+    async run(context) {
+      const values = ['1', '', ' "quoted" \\ \n\t ', 'grüße 日本語 🚣 \u2028', 'x'.repeat(90_000)];
+      // Each conversation is short, since it must fit between two elections of a busy machine.
+      for (const [index, value] of values.entries())
+        await converse(context, oneByOne, suffix => [
+          set(`/text/${index}${suffix}`, value),
+          get(`/text/${index}${suffix}`, value),
+        ]);
+      await converse(context, oneByOne, suffix => [
+        set(`/é ü${suffix}`, 'first'),
+        set(`/é ü${suffix}`, 'last'),
         get('/absent', null),
-        set('/é ü', 'other'),
-        get('/é ü', 'other'),
-        get(`/text${suffix}`, 'last'),
+        get(`/é ü${suffix}`, 'last'),
       ]);
     },
   },

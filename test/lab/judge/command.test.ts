@@ -36,6 +36,8 @@ describe('raftline judge', function () {
       [['9', '--', 'x'], 'invalid stage "9"'],
       [['6'], 'missing PROGRAM'],
       [['0', '--check', 'failover', '--', 'x'], 'stage 0 has no check "failover"'],
+      [['6', '--check', 'failover,flight', '--', 'x'], 'stage 6 has no check "flight"'],
+      [['5', '--soak', '1m', '--', 'x'], '--soak needs stage 6 or later'],
       [['0', '--', judge.path('absent')], 'no such file; build it'],
       [['0', '--', 'raftline-absent-program'], 'command not found'],
       [['--starter', 'cobol', judge.path('new')], 'choose typescript, python, go, rust'],
@@ -66,6 +68,15 @@ describe('raftline judge', function () {
     expect(readdirSync(join(failure?.data ?? '', '..'))).to.have.length(1);
   });
 
+  long.it('--repeat runs with consecutive seeds, and stops at the first failure', async () => {
+    const flags = ['0', '--seed', '5', '--repeat', '2', '--check'];
+    const passed = await judge.run(...flags, 'set-and-get', '--', ...faulty('crashes-on-bad-line'));
+    expect(passed.out.match(/seed \d+/g)).to.deep.equal(['seed 5', 'seed 6']);
+    expect(passed.status).to.equal(0);
+    const failed = await judge.run(...flags, 'bad-lines', '--json', '--', ...faulty('crashes-on-bad-line'));
+    expect(JSON.parse(failed.out)).to.include({ ok: false, seed: 5, runs: 1 });
+  });
+
   long.it('garbage is quoted, and can control neither the terminal nor the timeline', async () => {
     const { out } = await judge.run('0', '--', ...faulty('garbage'));
     expect(out).to.match(/n1 replied to \{"op":"ping"\} with "HTTP.*which is not JSON/);
@@ -84,6 +95,7 @@ describe('raftline judge', function () {
         argv: faulty(fault),
         stage: 0,
         seed: 1,
+        checks: [],
         directory: judge.path(),
         startTimeoutMs: 1_000,
       };

@@ -1,9 +1,9 @@
 """A Raft key-value store, written from docs/guides/build-your-own.md and the Raft paper.
 
 It shares nothing with raftline, so it shows that the judge accepts any correct program. It is
-Figure 2 of the paper with snapshots (§7), ReadIndex (§8) and single-server membership changes
-(thesis §4.1). It has no PreVote or CheckQuorum, and appends a no-op only when it needs one,
-because each of those would mask mistakes that `npm run mutate -- judge` plants.
+Figure 2 of the paper with snapshots (§7), ReadIndex and sessions (§8) and single-server
+membership changes (thesis §4.1). It has no PreVote or CheckQuorum, and appends a no-op only
+when it needs one.
 
 Everything runs on one event loop, so code between two awaits is atomic.
 """
@@ -64,7 +64,7 @@ class Log:
 
     def __init__(self, path, voters):
         self.path = path
-        records = read_records(path) or [{"index": 0, "term": 0, "voters": voters, "store": {}}]
+        records = read_records(path) or [{"index": 0, "term": 0, "voters": voters, "store": {}, "sessions": {}}]
         self.snapshot = records[0]
         self.entries = []
         for entry in records[1:]:
@@ -354,18 +354,26 @@ class Node:
     def commit(self, index):
         while self.commit_index < index:
             self.commit_index += 1
-            self.store.update(self.log.get(self.commit_index).get("set", {}))
+            self.apply(self.log.get(self.commit_index))
         if self.commit_index - self.log.snapshot["index"] >= ENTRIES_PER_SNAPSHOT:
             self.take_snapshot(self.commit_index)
 
+    def apply(self, entry):
+        if "session" in entry:
+            if entry["seq"] <= self.sessions.get(entry["session"], 0):
+                return
+            self.sessions[entry["session"]] = entry["seq"]
+        self.store.update(entry.get("set", {}))
+
     def take_snapshot(self, index):
         snapshot = {"index": index, "term": self.log.term_at(index), "store": dict(self.store),
-                    "voters": self.log.configuration_at(index)["voters"]}
+                    "sessions": dict(self.sessions), "voters": self.log.configuration_at(index)["voters"]}
         self.log.reset(snapshot, self.log.after(index))
 
     def restore_snapshot(self):
         self.commit_index = self.log.snapshot["index"]
         self.store = dict(self.log.snapshot["store"])
+        self.sessions = dict(self.log.snapshot["sessions"])
 
     # Clients (§8) and membership (thesis §4.1)
 
@@ -386,6 +394,7 @@ class Node:
         index = self.log.last_index() + 1
         self.log.write([{"index": index, "term": self.term, **command}])
         await self.wait_until(lambda: self.commit_index >= index)
+        return index
 
     async def commit_in_current_term(self):
         """A leader knows what is committed only once it has committed an entry of its own."""
@@ -406,7 +415,10 @@ class Node:
         return {"value": self.store.get(key)}
 
     async def on_set(self, request):
-        await self.propose({"set": {string_field(request, "key"): string_field(request, "value")}})
+        command = {"set": {string_field(request, "key"): string_field(request, "value")}}
+        if "session" in request:
+            command.update(session=str(request["session"]), seq=request["seq"])
+        await self.propose(command)
         return {}
 
     async def on_change_membership(self, request):
@@ -436,6 +448,8 @@ class Node:
             return await self.on_get(request)
         if op == "set":
             return await self.on_set(request)
+        if op == "session":
+            return {"session": await self.propose({})}
         if op == "change-membership":
             return await self.on_change_membership(request)
         if op == "request-vote":

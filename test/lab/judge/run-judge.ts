@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { CHECKS } from '../../../lab/judge/checks/catalog.ts';
+import { CHECKS, requiredChecks } from '../../../lab/judge/checks/catalog.ts';
 import type { FailureReport } from '../../../lab/judge/report.ts';
 import { PROGRAM, type RunResult, raftline } from '../../shared/program.ts';
 
@@ -40,10 +40,10 @@ export function useJudge(suite: Mocha.Suite) {
     run,
     verdict,
 
-    async expectPass(stage: number, argv: readonly string[]): Promise<void> {
-      const { checks, failure } = await verdict(stage, argv);
+    async expectPass(stage: number, argv: readonly string[], only?: readonly string[]): Promise<void> {
+      const { checks, failure } = await verdict(stage, argv, ...(only ? ['--check', only.join(',')] : []));
       expect(failure, JSON.stringify(failure, undefined, 1)).to.equal(undefined);
-      const names = CHECKS.filter(check => check.stage <= stage).map(({ name }) => name);
+      const names = only ?? requiredChecks(stage).map(({ name }) => name);
       expect(checks.map(({ name }) => name)).to.deep.equal(['ping', ...names]);
     },
 
