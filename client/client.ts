@@ -37,7 +37,7 @@ import {
   planUpdate,
   type ReviewablePlan,
 } from './recipes/change-plan.ts';
-import type { ClientContext } from './recipes/context.ts';
+import { type ClientContext, contextsByClient } from './recipes/context.ts';
 import { type Diff, diff } from './recipes/diff.ts';
 import { changes, getAt, history, listAt } from './recipes/history.ts';
 import type { KeySelection } from './recipes/key-selection.ts';
@@ -56,6 +56,7 @@ import {
 import { countInstances, type Instance, Registration, Services } from './recipes/services.ts';
 import { type Settings, type SettingsOptions, settings } from './recipes/settings.ts';
 import { type Transaction, type TransactionOptions, transaction } from './recipes/transaction.ts';
+import type { CacheOptions } from './recipes/view.ts';
 import { watch, watchCluster } from './recipes/watch.ts';
 import type {
   AddReply,
@@ -81,7 +82,6 @@ import { RootContext } from './root.ts';
 
 export type { ErrorCode, Failure } from '../src/wire/errors.ts';
 export type * from './options.ts';
-export type { CacheChange } from './recipes/cached.ts';
 export type {
   ApplyOptions,
   ChangePlan,
@@ -94,6 +94,8 @@ export type { Diff, Difference } from './recipes/diff.ts';
 export type { KeySelection } from './recipes/key-selection.ts';
 export type { SettingProblem, Validator } from './recipes/setting-reader.ts';
 export type { SettingChange } from './recipes/settings.ts';
+export type { CacheOptions, Staleness } from './recipes/view.ts';
+export type { CacheChange } from './recipes/view-feed.ts';
 export type * from './results.ts';
 export type {
   Cached,
@@ -164,6 +166,7 @@ export class Client implements StoreMethods {
     const parts = (addresses ?? {}) as Partial<NamespaceParts>;
     this.#root = parts.root ?? new RootContext(addresses as string | readonly string[], options);
     this.#context = parts.context ?? this.#root;
+    contextsByClient.set(this, this.#context);
   }
 
   /**
@@ -510,10 +513,11 @@ export class Client implements StoreMethods {
 
   /**
    * Returns an in-memory cache of all keys with a prefix, kept current by a watch. Reads are synchronous and send no
-   * request, which suits frequently read configuration. Await `ready` before the first read.
+   * request, which suits frequently read configuration. Await `ready` before the first read. With a `cacheFile`, the
+   * cache can start while the cluster is down.
    */
-  cached(prefix: string): Cached {
-    return new Cached(this.#context, prefix, this.#root.hasExplicitTimeout);
+  cached(prefix: string, options?: CacheOptions): Cached {
+    return new Cached(this.#context, prefix, this.#root.hasExplicitTimeout, options);
   }
 
   /**
@@ -523,9 +527,13 @@ export class Client implements StoreMethods {
    *
    *     const settings = client.settings('/app/', { pageSize: 20, banner: null as Banner | null });
    *     settings.pageSize;
+   *
+   * Several prefixes are layers, in which later ones override earlier ones. They are always read at one revision.
+   *
+   *     client.settings(['/common/', '/production/'], { pageSize: 20 }, { cacheFile: '/var/cache/shop/settings.json' });
    */
   settings<Values extends object>(
-    prefix: string,
+    prefix: string | readonly string[],
     defaults: Values,
     options: SettingsOptions<Values> = {},
   ): Settings<Values> {

@@ -5,7 +5,7 @@ import { AddressList, type Lookup } from './addresses.ts';
 import { backoffMs } from './backoff.ts';
 import type { Call, Fields } from './call.ts';
 import type { ClusterConflict } from './cluster-check.ts';
-import { ClusterIdentity, type ClusterVerdict } from './cluster-identity.ts';
+import { type ClusterId, ClusterIdentity, type ClusterVerdict } from './cluster-identity.ts';
 import {
   abortError,
   type ClientError,
@@ -136,6 +136,10 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
   /** The address of the open connection, or the next one to dial. */
   get address(): string {
     return this.#link?.name ?? this.#addresses.nextName;
+  }
+
+  get clusterId(): ClusterId | undefined {
+    return this.#cluster.current;
   }
 
   get clusterLevel(): number {

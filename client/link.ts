@@ -44,7 +44,7 @@ export interface DialledAddress extends Address {
 export type Dial = (address: DialledAddress, owner: LinkOwner) => Link;
 
 /** A stream on a connection. The node closes it with a push that says why. */
-export class LinkStream implements Stream {
+export class LinkStream {
   readonly op: string;
   readonly #listener: StreamListener;
   readonly #onFinished: (stream: LinkStream) => void;
@@ -121,6 +121,8 @@ export interface StreamListener {
 export interface Stream {
   /** Ends the stream, and notifies the node if necessary. */
   close(): void;
+  /** Asks for a progress notification. `onUnavailable` is called if the node or the protocol cannot provide one. */
+  requestProgress(onUnavailable: () => void): void;
 }
 
 /** The maximum distance between the oldest and newest id in `#sequential`. */

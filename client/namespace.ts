@@ -7,7 +7,7 @@ import type { Fields, ReplyTo } from './call.ts';
 import { anchorOf } from './guards.ts';
 import type { Stream, StreamListener } from './link.ts';
 import type { CallOptions } from './options.ts';
-import type { ClientContext } from './recipes/context.ts';
+import type { ClientContext, ClientIdentity } from './recipes/context.ts';
 
 const NAMESPACED_OPS: ReadonlyMap<unknown, Op> = new Map(
   Object.entries<Op>(OPS).filter(([, row]) => 'isNamespaced' in row && row.isNamespaced),
@@ -42,6 +42,10 @@ export class Namespace implements ClientContext {
 
   get failFast(): boolean {
     return this.#parent.failFast;
+  }
+
+  get identity(): ClientIdentity {
+    return this.#parent.identity;
   }
 
   get clusterLevel(): number {

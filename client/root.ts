@@ -1,4 +1,5 @@
 import { type Clock, sleep } from '../src/ports/clock.ts';
+import { formatAddress } from '../src/wire/address.ts';
 import { DEFAULT_REQUEST_TIMEOUT_MS, defaultTimeoutMs } from '../src/wire/limits.ts';
 import { excerpt } from '../src/wire/text.ts';
 import { parseTargets } from './addresses.ts';
@@ -11,7 +12,7 @@ import type { Stream, StreamListener } from './link.ts';
 import { type ClientEvents, ConnectionMonitor } from './monitor.ts';
 import { type CallOptions, type ClientOptions, checkOptions } from './options.ts';
 import { currentPlatform } from './platform.ts';
-import type { ClientContext } from './recipes/context.ts';
+import type { ClientContext, ClientIdentity } from './recipes/context.ts';
 import { notRevokedError } from './recipes/lease.ts';
 import { followLeader } from './recipes/watch.ts';
 
@@ -30,6 +31,8 @@ export class RootContext implements ClientContext {
   readonly #exchange: Exchange;
   readonly #monitor: ConnectionMonitor;
   readonly #scheme: string;
+  readonly #addresses: readonly string[];
+  readonly #user: string;
   /** Maps the release function of each open handle to a function that returns its expiry time, if it has one. */
   readonly #handles = new Map<() => Promise<void>, (() => number) | undefined>();
   readonly #closeController = new AbortController();
@@ -49,6 +52,8 @@ export class RootContext implements ClientContext {
     this.#explicitTimeout = timeout;
     this.failFast = failFast;
     const targets = parseTargets(addresses, options, platform);
+    this.#addresses = targets.addresses.map(formatAddress);
+    this.#user = targets.login?.user ?? '';
     const tlsSuffix = targets.tls === undefined ? '' : 's';
     this.#scheme = targets.isGrpc ? `grpc${tlsSuffix}://` : tlsSuffix && 'raftlines://';
     this.#exchange = new Exchange(targets.addresses, {
@@ -69,6 +74,11 @@ export class RootContext implements ClientContext {
 
   get address(): string {
     return `${this.#scheme}${this.#exchange.address}`;
+  }
+
+  get identity(): ClientIdentity {
+    const id = this.#exchange.clusterId;
+    return { addresses: this.#addresses, user: this.#user, cluster: id ? `${id.cluster} ${id.origin}` : '' };
   }
 
   get clusterLevel(): number {

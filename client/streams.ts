@@ -29,6 +29,8 @@ export class Streams {
   readonly #pending = new Map<Call, LinkStream>();
   /** All streams. Once a node has accepted a stream, its entry holds the connection and the watch id. */
   readonly #attachments = new Map<LinkStream, { readonly link: Link; readonly watch: number } | undefined>();
+  /** The `progress` requests without a reply. Each has its streams, with what to call if it fails. */
+  readonly #progressRequests = new Map<Call, Map<LinkStream, () => void>>();
   #checkTimer: Timer | undefined;
   #leaderlessChecks = 0;
 
@@ -52,11 +54,51 @@ export class Streams {
     this.#attachments.set(stream, undefined);
     this.#checkTimer ??= this.#clock.every(LEADER_CHECK_INTERVAL_MS, () => this.#checkLeader());
     this.#owner.submit(call, undefined);
-    return stream;
+    return {
+      close: () => stream.close(),
+      requestProgress: onUnavailable => this.#requestProgress(stream, timeout, onUnavailable),
+    };
   }
 
-  /** Attaches the stream that a call requested, if any, once the node has accepted the call. */
+  /** The reply covers all watches of a connection, so streams share a request that has not been sent yet. */
+  #requestProgress(stream: LinkStream, timeout: number, onUnavailable: () => void): void {
+    if (stream.isFinished) return;
+    for (const [call, streams] of this.#progressRequests) {
+      if (call.attempts > 0) continue;
+      streams.set(stream, onUnavailable);
+      return;
+    }
+    const streams = new Map([[stream, onUnavailable]]);
+    const onFailure = (): void => {
+      this.#progressRequests.delete(call);
+      for (const [{ isFinished }, callback] of streams) if (!isFinished) callback();
+    };
+    const call = new Call(
+      this.#clock,
+      { op: 'progress', fields: {}, timeout, isOwn: true },
+      () => {},
+      onFailure,
+    );
+    this.#progressRequests.set(call, streams);
+    this.#owner.submit(call, undefined);
+  }
+
+  /** Turns the reply into a push for each stream, so that it stays in order with their events. */
+  #handleProgress(link: Link, call: Call, { rev }: Success): void {
+    const streams = this.#progressRequests.get(call) ?? [];
+    this.#progressRequests.delete(call);
+    for (const [stream, onUnavailable] of streams) {
+      const attachment = this.#attachments.get(stream);
+      // After a failover, the reply is from another node than the stream, and says nothing about it.
+      if (attachment?.link === link)
+        stream.handlePush({ watch: attachment.watch, rev, progress: true }, 0, link.name);
+      else if (!stream.isFinished) onUnavailable();
+    }
+  }
+
+  /** Handles a successful reply. If the call requested a stream, attaches that. */
   handleAccepted(link: Link, call: Call, reply: Success): void {
+    if (call.op === 'progress') this.#handleProgress(link, call, reply);
     const stream = this.#pending.get(call);
     if (stream === undefined) return;
     this.#pending.delete(call);

@@ -57,7 +57,7 @@ function isShortMessageFlag(command: Command, args: readonly string[], index: nu
 }
 
 /** PowerShell strips an unquoted `--` before it reaches a script that npm installed. */
-const CHILD_COMMAND_HINT = `put the command after --${process.platform === 'win32' ? " (in PowerShell, after '--' with its quotes)" : ''}`;
+export const CHILD_COMMAND_HINT = `put the command after --${process.platform === 'win32' ? " (in PowerShell, after '--' with its quotes)" : ''}`;
 /** Word processors and chat applications replace `--` with one of these dashes, and quotes with curly ones. */
 const UNICODE_DASH = /^[‒–—―−]-?(?=[a-z])/;
 const CURLY_QUOTE = /[“”„‟‘’‚]/;

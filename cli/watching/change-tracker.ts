@@ -1,5 +1,4 @@
-import { type CacheChange, Cached } from '../../client/recipes/cached.ts';
-import type { Services } from '../../client/recipes/services.ts';
+import type { CacheChange, Cached } from '../../client/client.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { monotonicNow, sleep } from '../program/clock.ts';
 import type { Invocation } from '../program/command-spec.ts';
@@ -79,9 +78,8 @@ export class ChangeTracker {
     this.#now = now;
   }
 
-  track(cache: Cached | Services): void {
-    if (cache instanceof Cached) cache.onChange(changes => this.record(changes));
-    else cache.onChange(() => this.record());
+  track(cache: Pick<Cached, 'onChange' | 'ended'>): void {
+    cache.onChange(changes => this.record(changes));
     void cache.ended.then(() => this.record());
   }
 

@@ -1,13 +1,20 @@
-import type { Cached, Client, Entry } from '../../client/client.ts';
+import { existsSync, statSync } from 'node:fs';
+import type { Entry } from '../../client/client.ts';
 import { currentPlatform } from '../../client/platform.ts';
-import { keyPrefix, listEntries } from '../keys/prefix.ts';
+import { sortByKey } from '../../client/recipes/cached.ts';
+import type { Layer } from '../../client/recipes/setting-reader.ts';
+import type { View } from '../../client/recipes/view.ts';
+import { escapeInvisible } from '../../src/wire/text.ts';
+import { keyPrefix } from '../keys/prefix.ts';
+import { CHILD_COMMAND_HINT } from '../program/arguments.ts';
 import { ChildCommand, exitCodeForSignal, findSpawnProblem } from '../program/child-command.ts';
 import { sleep } from '../program/clock.ts';
 import { clientCommand, reportNoResult } from '../program/command-context.ts';
 import { type Invocation, UsageError } from '../program/command-spec.ts';
-import { print, printError, quoteIfNeeded } from '../program/output.ts';
+import { print, printError, printTable, quoteIfNeeded } from '../program/output.ts';
 import { ChangeTracker, SETTLE_FLAG, settlePolicyOf, waitForBulkWrites } from './change-tracker.ts';
 import { hasInterpolation, quoteForDotenv, quoteForShell } from './env-quoting.ts';
+import { CACHE_FILE_FLAG, openView } from './open-view.ts';
 import { warnWhenStale } from './stale-warning.ts';
 
 /** Variables that a key must not override by accident, because most programs depend on them. */
@@ -21,17 +28,32 @@ const EXIT_STATUS_TIMEOUT_MS = 1_000;
 const MAX_LISTED_NAMES = 10;
 
 type Variables = Readonly<Record<string, string>>;
+/** The key that each variable comes from. */
+type Sources = Map<string, { readonly layer: Layer; readonly entry: Entry }>;
+
+interface WatchedKeys {
+  readonly view: View;
+  readonly layers: readonly Layer[];
+  /** The start of a message about them. */
+  readonly name: string;
+}
 
 export const env = clientCommand({
   name: 'env',
   staysConnected: true,
   about: 'runs a command with keys as its environment',
   usage:
-    'env PREFIX [--format FORMAT | --json] | env PREFIX [--watch [--settle TIME] [--splay TIME]] -- COMMAND…',
+    'env PREFIX… [--format FORMAT | --json] [--sources] | env PREFIX… [--watch [--settle TIME] [--splay TIME]] -- COMMAND…',
   details: `Each key under PREFIX becomes an environment variable. Its name is the rest of the key in upper case, with _ for everything
 but letters and digits: with the prefix /app or /app/, /app/db/host becomes DB_HOST, and with /app/web_, /app/web_port becomes
 PORT. COMMAND runs with these variables added to its environment. raftline forwards signals to it and exits with its status.
 A binary value is passed as its data URL.
+
+Several prefixes are layers: a variable of a later one overrides that of an earlier one. All are read at one revision, and some
+may be empty. --sources prints the name, the layer and the key of each variable instead of its value.
+
+With --cache-file, the last usable keys are kept in FILE, which only this user can read. If the cluster is unavailable at the
+start, they are used instead, and a warning gives their revision and age. A denied login or permission is still an error.
 
 Without a COMMAND, the variables are printed, quoted for a shell. Dotenv parsers read most values the same way, and a warning names
 the others. --format shell omits the warning. --format dotenv quotes for dotenv parsers instead, and exits with 2 if they share no
@@ -48,6 +70,7 @@ so that several machines do not restart at once. Without --settle, a restart wai
 
   raftline env /app/ -- ./server
   raftline env /app/ --watch -- ./server
+  raftline env /common/ /production/ --cache-file /var/cache/app/env.json -- ./server
   eval "$(raftline env /app/ --format shell)"     sets the variables in this shell
   raftline env /app/ --format dotenv > .env`,
   flags: {
@@ -55,24 +78,36 @@ so that several machines do not restart at once. Without --settle, a restart wai
     ...SETTLE_FLAG,
     splay: { type: 'duration', about: 'the maximum random delay before a restart', min: 0 },
     format: { type: 'string', value: 'FORMAT', about: 'quote the printed variables for: shell or dotenv' },
+    sources: { type: 'boolean', about: 'print which layer and key each variable comes from' },
+    ...CACHE_FILE_FLAG,
     json: { type: 'boolean', about: 'print the variables as one JSON object' },
   },
-  arity: [1, 1],
+  arity: [1, Number.POSITIVE_INFINITY],
   takesCommand: true,
   async perform(invocation, { client }) {
-    const prefix = keyPrefix(invocation.args[0] ?? '');
-    const hasCommand = invocation.childArgv.length > 0;
+    const { args, flags, childArgv } = invocation;
+    const hasCommand = childArgv.length > 0;
+    rejectCommandAsLayer(args);
     validateFlags(invocation);
-    if (invocation.flags.watch) return runWithRestarts(prefix, invocation, client);
-    const entries = await listEntries(client, prefix);
-    const isJson = invocation.flags.json === true && !hasCommand;
-    // JSON output overrides no shell variables, so no name is reserved.
-    const variables = variablesOf(entries, prefix, isJson ? new Set() : RESERVED_VARIABLES);
-    if (entries.length === 0) return reportNoResult(invocation, noKeysMessage(prefix, client));
-    if (!hasCommand) return printVariables(variables, invocation);
+    const prefixes = args.map(keyPrefix);
+    const subject = prefixes.map(prefix => quoteIfNeeded(prefix)).join(' ');
+    const view = openView('env', subject, invocation, client);
+    const { ready, entries } = view.follow(prefixes);
+    const layers = prefixes.map((prefix, index) => ({ prefix, entries: entries[index] }) as Layer);
+    await ready;
+    if (isEmpty(layers)) {
+      const problem = `no key has ${layers.length === 1 ? 'this prefix' : 'any of these prefixes'}`;
+      return reportNoResult(invocation, `env ${subject} at ${client.address}: ${problem}`);
+    }
+    // JSON output and sources override no shell variables, so no name is reserved.
+    const sources = sourcesOf(layers, !hasCommand && (flags.json || flags.sources) ? new Set() : undefined);
+    const variables = valuesOf(sources);
+    if (!hasCommand || findSpawnProblem(childArgv, variables) === undefined) view.checkpoint()();
+    if (flags.watch) return runWithRestarts({ view, layers, name: `env ${subject}` }, variables, invocation);
     // Close the connection, since the command may run for a long time.
     await client.close();
-    return new ChildCommand(invocation.childArgv, { commandName: 'env', env: variables }).waitForExit();
+    if (hasCommand) return new ChildCommand(childArgv, { commandName: 'env', env: variables }).waitForExit();
+    return flags.sources ? printSources(sources, invocation) : printVariables(variables, invocation);
   },
 });
 
@@ -81,6 +116,8 @@ function validateFlags({ flags, childArgv }: Invocation): void {
     throw new UsageError('env: --watch needs a command to restart: put it after --');
   for (const name of ['settle', 'splay'])
     if (flags[name] !== undefined && !flags.watch) throw new UsageError(`env: --${name} requires --watch`);
+  if (flags.sources && (flags.format !== undefined || childArgv.length > 0))
+    throw new UsageError('env: --sources cannot be combined with --format or a command');
   if (flags.format === undefined) return;
   if (flags.format !== 'shell' && flags.format !== 'dotenv')
     throw new UsageError(`env: --format must be shell or dotenv, not ${quoteIfNeeded(String(flags.format))}`);
@@ -88,21 +125,31 @@ function validateFlags({ flags, childArgv }: Invocation): void {
     throw new UsageError('env: --format cannot be combined with --json or a command');
 }
 
-function noKeysMessage(prefix: string, { address }: Client): string {
-  return `env ${quoteIfNeeded(prefix)} at ${address}: no key has this prefix`;
+/** If `./server` counted as a layer, `env /app/ ./server` would print the variables, which may be secret, and succeed. */
+function rejectCommandAsLayer([, ...layers]: readonly string[]): void {
+  const isFile = (path: string) => existsSync(path) && statSync(path).isFile();
+  const word = layers.find(arg => !arg.endsWith('/') && (!arg.startsWith('/') || isFile(arg)));
+  if (word === undefined) return;
+  const hint = `${CHILD_COMMAND_HINT}, or end a layer with /`;
+  throw new UsageError(`env: unexpected argument ${JSON.stringify(escapeInvisible(word))}: ${hint}`);
+}
+
+function isEmpty(layers: readonly Layer[]): boolean {
+  return layers.every(({ entries }) => entries.size === 0);
 }
 
 /** Runs a command until it exits by itself, and restarts it when its variables have changed. */
-async function runWithRestarts(prefix: string, invocation: Invocation, client: Client): Promise<number> {
-  const cache = client.cached(prefix);
-  await cache.ready;
-  if (cache.size === 0) return reportNoResult(invocation, noKeysMessage(prefix, client));
+async function runWithRestarts(
+  keys: WatchedKeys,
+  initial: Variables,
+  invocation: Invocation,
+): Promise<number> {
   // A restart halfway through a move would leave the command with only some of its variables, because it is not
   // restarted when the last keys are removed.
   const changeTracker = new ChangeTracker(settlePolicyOf(invocation, waitForBulkWrites));
-  changeTracker.track(cache);
-  warnWhenStale(cache, `env ${quoteIfNeeded(prefix)}`);
-  let variables = variablesOf(cache.entries(), prefix);
+  changeTracker.track(keys.view);
+  warnWhenStale(keys.view, keys.name);
+  let variables = initial;
   for (;;) {
     const child = new ChildCommand(invocation.childArgv, { commandName: 'env', env: variables });
     const exitController = new AbortController();
@@ -112,28 +159,34 @@ async function runWithRestarts(prefix: string, invocation: Invocation, client: C
       const splayMs = currentPlatform().random() * Number(invocation.flags.splay ?? 0);
       await changeTracker.waitForChange(exitController.signal, splayMs);
       if (exitController.signal.aborted) return child.waitForExit();
-      next = latestVariables(cache, invocation.childArgv) ?? variables;
+      next = latestVariables(keys, invocation.childArgv) ?? variables;
     }
     if (!invocation.flags.quiet) {
       const command = quoteIfNeeded(invocation.childArgv[0] ?? '');
       const names = listNames(changedNames(variables, next));
-      printError(`env ${quoteIfNeeded(prefix)}: restarting ${command} because ${names} changed`);
+      printError(`${keys.name}: restarting ${command} because ${names} changed`);
     }
     if (await stopChildAndCheckShutdown(child)) return child.status;
     // Include changes made while the child was stopping, if they have settled. Otherwise they cause another restart.
-    variables = (changeTracker.hasSettledChanges && latestVariables(cache, invocation.childArgv)) || next;
+    variables = (changeTracker.hasSettledChanges && latestVariables(keys, invocation.childArgv)) || next;
   }
 }
 
-/** The current variables. If the command cannot be started with them, prints the reason and returns undefined. */
-function latestVariables(cache: Cached, argv: readonly string[]): Variables | undefined {
+/**
+ * The current variables, which go into the cache file. If the command cannot be started with them, prints the reason
+ * and returns undefined.
+ */
+function latestVariables(
+  { view, layers, name }: WatchedKeys,
+  argv: readonly string[],
+): Variables | undefined {
   try {
-    const problem = cache.failure?.message ?? (cache.size === 0 ? 'all keys were removed' : undefined);
-    if (problem !== undefined) throw new UsageError(`env ${quoteIfNeeded(cache.prefix)}: ${problem}`);
-    const variables = variablesOf(cache.entries(), cache.prefix);
+    const problem = view.failure?.message ?? (isEmpty(layers) ? 'all keys were removed' : undefined);
+    if (problem !== undefined) throw new UsageError(`${name}: ${problem}`);
+    const variables = valuesOf(sourcesOf(layers));
     const spawnProblem = findSpawnProblem(argv, variables);
-    if (spawnProblem !== undefined)
-      throw new UsageError(`env ${quoteIfNeeded(cache.prefix)}: ${spawnProblem}`);
+    if (spawnProblem !== undefined) throw new UsageError(`${name}: ${spawnProblem}`);
+    view.checkpoint()();
     return variables;
   } catch (error) {
     if (!(error instanceof UsageError)) throw error;
@@ -170,19 +223,25 @@ async function stopChildAndCheckShutdown(child: ChildCommand): Promise<boolean> 
   return gotSignal || child.hasLostTerminal || status === exitCodeForSignal('SIGHUP');
 }
 
-/** Throws if a key cannot become a variable, or if two keys map to the same name. */
-function variablesOf(entries: readonly Entry[], prefix: string, reserved = RESERVED_VARIABLES): Variables {
-  const variables = new Map<string, Entry>();
-  for (const entry of entries) {
-    const name = variableNameOf(entry.key.slice(prefix.length), entry, reserved);
-    const other = variables.get(name);
-    if (other !== undefined)
-      throw new UsageError(
-        `env: ${quoteIfNeeded(other.key)} and ${quoteIfNeeded(entry.key)} would both be ${name}: rename one`,
-      );
-    variables.set(name, entry);
+/** Later layers override earlier ones. Throws if a key cannot become a variable, or two of one layer have one name. */
+function sourcesOf(layers: readonly Layer[], reserved = RESERVED_VARIABLES): Sources {
+  const sources: Sources = new Map();
+  for (const layer of layers) {
+    for (const entry of sortByKey(layer.entries.values())) {
+      const name = variableNameOf(entry.key.slice(layer.prefix.length), entry, reserved);
+      const other = sources.get(name);
+      if (other?.layer === layer)
+        throw new UsageError(
+          `env: ${quoteIfNeeded(other.entry.key)} and ${quoteIfNeeded(entry.key)} would both be ${name}: rename one`,
+        );
+      sources.set(name, { layer, entry });
+    }
   }
-  return Object.fromEntries([...variables].map(([name, { value }]) => [name, value ?? '']));
+  return sources;
+}
+
+function valuesOf(sources: Sources): Variables {
+  return Object.fromEntries([...sources].map(([name, { entry }]) => [name, entry.value ?? '']));
 }
 
 function variableNameOf(rest: string, { key, value }: Entry, reserved: ReadonlySet<string>): string {
@@ -204,6 +263,22 @@ function variableNameOf(rest: string, { key, value }: Entry, reserved: ReadonlyS
       `env: the value of ${quoteIfNeeded(key)} contains a NUL character, which no variable can have`,
     );
   return name;
+}
+
+async function printSources(sources: Sources, { flags }: Invocation): Promise<number> {
+  const rows = [...sources].map(([name, { layer, entry }]) => ({
+    name,
+    layer: layer.prefix,
+    key: entry.key,
+  }));
+  if (flags.json)
+    await print(JSON.stringify(Object.fromEntries(rows.map(({ name, ...source }) => [name, source]))));
+  else
+    await printTable(
+      ['VARIABLE', 'LAYER', 'KEY'],
+      rows.map(row => Object.values(row).map(text => quoteIfNeeded(text))),
+    );
+  return 0;
 }
 
 async function printVariables(variables: Variables, { flags }: Invocation): Promise<number> {

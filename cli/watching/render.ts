@@ -1,9 +1,13 @@
 import { statSync, writeFileSync } from 'node:fs';
-import { dirname } from 'node:path';
+import { dirname, resolve } from 'node:path';
 // LiquidJS interprets templates. Most other libraries compile them to JavaScript, which would let a template's author
 // run arbitrary code here. LiquidJS is well maintained, and only its CLI uses its single dependency.
 import { defaultOptions, type ForTag, Liquid, type Template, tags, toValue } from 'liquidjs';
-import type { Cached, Client, Services } from '../../client/client.ts';
+import type { Entry } from '../../client/client.ts';
+import { sortByKey } from '../../client/recipes/cached.ts';
+import { instanceOf, servicePrefix } from '../../client/recipes/services.ts';
+import type { EntryLookup, View } from '../../client/recipes/view.ts';
+import type { WatchTarget } from '../../client/recipes/watch.ts';
 import { withAnySignal } from '../../client/signals.ts';
 import { readSmallFile } from '../../src/files/small-file.ts';
 import { decodeTextFile } from '../../src/files/text-file.ts';
@@ -12,7 +16,6 @@ import { decodeBinaryValue, isDataUrl } from '../../src/wire/binary-value.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { stageIfChanged } from '../files/atomic-file.ts';
 import { ChildCommand } from '../program/child-command.ts';
-import { sleep } from '../program/clock.ts';
 import {
   clientCommand,
   printConfirmation,
@@ -22,22 +25,20 @@ import {
 import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { formatCount, printError, quoteIfNeeded, write } from '../program/output.ts';
 import { ChangeTracker, SETTLE_FLAG, type SettlePolicy, settlePolicyOf } from './change-tracker.ts';
+import { CACHE_FILE_FLAG, openView } from './open-view.ts';
 import { warnWhenStale } from './stale-warning.ts';
-
-/** Lets a revision arrive on all affected watches before rendering. */
-const DEBOUNCE_MS = 50;
 
 export const render = clientCommand({
   name: 'render',
   staysConnected: true,
   about: 'writes a file from a template and keys',
   usage:
-    'render TEMPLATE [--bytes] [--out FILE [--watch [--settle TIME]] [--check COMMAND] [--then COMMAND]]',
+    'render TEMPLATE [--bytes] [--cache-file FILE] [--out FILE [--watch [--settle TIME]] [--check COMMAND] [--then COMMAND]]',
   details: `Prints the rendered template. With --out, replaces FILE if the content differs. The replacement is atomic unless FILE can only
 be overwritten in place, such as a single file mounted into a container. --check first runs a shell command with the path of the
 new file in RAFTLINE_FILE; if it fails, FILE is left unchanged. --then runs a shell command after FILE has changed. With --watch,
 raftline runs until Ctrl-C and renders again whenever keys that the template reads have changed. With --settle, a move or import
-that takes several revisions counts as one change.
+that takes several revisions counts as one change. All keys of one rendering are from the same revision.
 
 Templates use the Liquid language (liquidjs.com) with the filters below. Included files must be in the template's directory.
 
@@ -56,6 +57,10 @@ template {{ "/app/keystore" | key -}}, whose dash drops the newline after it.
 
 If a key is missing, nothing is written, and the exit status is 1. With --watch, FILE stays unchanged, and a message is printed.
 
+With --cache-file, the keys of the last rendering that passed --check are kept in a file that only this user can read. If the
+cluster is unavailable at the start, they are used instead, and a warning gives their revision and age. A denied login or
+permission is still an error.
+
   raftline render site.liquid
   raftline render site.liquid --out /etc/nginx/site.conf --watch --then 'nginx -s reload'
   raftline render ha.liquid --out ha.cfg --check 'haproxy -c -f "$RAFTLINE_FILE"'`,
@@ -67,6 +72,7 @@ If a key is missing, nothing is written, and the exit status is 1. With --watch,
     check: { type: 'string', value: 'COMMAND', about: 'write the file only if this command accepts it' },
     // biome-ignore lint/suspicious/noThenProperty: the name of a flag, not a function
     then: { type: 'string', value: 'COMMAND', about: 'run this command after the file has changed' },
+    ...CACHE_FILE_FLAG,
     json: { type: 'boolean', about: 'has no effect' },
   },
   arity: [1, 1],
@@ -77,14 +83,20 @@ If a key is missing, nothing is written, and the exit status is 1. With --watch,
     if (!watch && invocation.flags.settle !== undefined)
       throw new UsageError('render: --settle requires --watch');
     const [path = ''] = invocation.args;
-    const renderer = new TemplateRenderer(path, context.client, {
-      isWatching: watch === true,
+    const cacheFile = invocation.flags['cache-file'];
+    if (
+      cacheFile &&
+      [path, out].some(other => other && resolve(String(other)) === resolve(String(cacheFile)))
+    )
+      throw new UsageError('render: --cache-file must be another file than the template and --out');
+    const view = openView('render', `the data of ${quoteIfNeeded(path)}`, invocation, context.client);
+    const renderer = new TemplateRenderer(path, view, {
       settlePolicy: settlePolicyOf(invocation),
       decodesBinary: invocation.flags.bytes === true,
       isQuiet: invocation.flags.quiet === true,
     });
     return runUntilStopped(context, stopSignal =>
-      watch ? renderOnChanges(renderer, invocation, stopSignal) : renderOnce(renderer, invocation),
+      watch ? renderOnChanges(renderer, view, invocation, stopSignal) : renderOnce(renderer, invocation),
     );
   },
 });
@@ -102,30 +114,33 @@ async function renderOnce(renderer: TemplateRenderer, invocation: Invocation): P
  */
 async function renderOnChanges(
   renderer: TemplateRenderer,
+  view: View,
   invocation: Invocation,
   stopSignal: AbortSignal,
 ): Promise<number> {
-  while (!stopSignal.aborted) {
+  for (let isFirst = true; !stopSignal.aborted; isFirst = false) {
     try {
       // With a signal for each rendering, neither a listener nor the content stays attached to `stopSignal`.
-      const content = await withAnySignal([stopSignal], signal =>
+      const rendering = await withAnySignal([stopSignal], signal =>
         Promise.race([renderer.render(), whenAborted(signal)]),
       );
-      if (content !== undefined) await writeOutput(content, invocation);
+      if (rendering !== undefined) await writeOutput(rendering, invocation);
     } catch (error) {
       reportRenderError(error, invocation);
     }
+    if (isFirst) warnWhenStale(view, `render ${quoteIfNeeded(invocation.args[0] ?? '')}`);
     await renderer.waitForChange(stopSignal);
   }
   return 0;
 }
 
 /** Writes the result to the file or to standard output, and resolves with the exit status. */
-async function writeOutput(content: string | Buffer, invocation: Invocation): Promise<number> {
+async function writeOutput({ content, markGood }: Rendering, invocation: Invocation): Promise<number> {
   const { out, check, then, watch } = invocation.flags;
   // A device such as /dev/stdout is written to directly. Replacing it would turn it into a regular file.
   const isFile = out !== undefined && (statSync(String(out), { throwIfNoEntry: false })?.isFile() ?? true);
   if (!isFile) {
+    markGood();
     if (out === undefined) await write(content);
     else writeFileSync(String(out), content);
     return 0;
@@ -133,6 +148,7 @@ async function writeOutput(content: string | Buffer, invocation: Invocation): Pr
   const name = quoteIfNeeded(String(out));
   const atomicFile = stageIfChanged(String(out), content, { mayOverwrite: true });
   if (atomicFile === undefined) {
+    markGood();
     if (!watch) await printConfirmation(invocation, `${name} is unchanged`);
     return 0;
   }
@@ -143,6 +159,7 @@ async function writeOutput(content: string | Buffer, invocation: Invocation): Pr
     return checkStatus;
   }
   atomicFile.commit();
+  markGood();
   await printConfirmation(invocation, `${name} is written`);
   const status = then === undefined ? 0 : await runShell(then);
   if (status !== 0)
@@ -195,33 +212,37 @@ function assertRenderable(value: unknown): string {
 /** A template uses a key that does not exist, and has no default for it. */
 class MissingKeyError extends Error {}
 
+interface Rendering {
+  readonly content: string | Buffer;
+  /** Saves the keys that it was made from to the cache file. */
+  readonly markGood: () => void;
+}
+
 interface RendererOptions {
-  readonly isWatching: boolean;
   readonly settlePolicy: SettlePolicy;
   /** Whether binary values are written as bytes instead of data URLs. */
   readonly decodesBinary: boolean;
   readonly isQuiet: boolean;
 }
 
-/** A template, and the keys that it reads. Watches keep them up to date. */
+/** A template, and the view of the keys that it reads. */
 class TemplateRenderer {
   readonly #path: string;
-  readonly #client: Client;
+  readonly #view: View;
   readonly #engine: Liquid;
   readonly #changeTracker: ChangeTracker;
   readonly #options: RendererOptions;
-  /** Caches by the name in the template: a key, a prefix, or a service. */
-  readonly #caches = new Map<string, Cached>();
-  readonly #services = new Map<string, Services>();
-  /** The `ready` promises of the caches that the current rendering pass has opened. */
-  #pendingLoads: Promise<void>[] = [];
+  /** How the current pass reads keys, and the data URLs that it has read. */
+  #entriesOf: EntryLookup = () => undefined;
+  #binaryValues = new Set<string>();
   #hasWarnedOfDataUrls = false;
 
-  constructor(path: string, client: Client, options: RendererOptions) {
+  constructor(path: string, view: View, options: RendererOptions) {
     this.#changeTracker = new ChangeTracker(options.settlePolicy);
     this.#options = options;
     this.#path = path;
-    this.#client = client;
+    this.#view = view;
+    this.#changeTracker.track(view);
     this.#engine = new Liquid({
       root: dirname(path),
       strictFilters: true,
@@ -243,45 +264,37 @@ class TemplateRenderer {
     this.#engine.registerFilter('parse_json', (render: unknown) => parseJson(String(render)));
   }
 
-  /**
-   * Renders the template. Rendering is repeated until all keys are loaded, because the value of one key can determine
-   * which key is read next.
-   */
-  async render(): Promise<string | Buffer> {
+  /** Renders the template from the keys of one revision. The view then has exactly the keys that it has read. */
+  async render(): Promise<Rendering> {
     const template = this.#parse();
-    for (;;) {
-      this.#pendingLoads = [];
+    const { result, markGood } = await this.#view.load(entriesOf => {
       this.#changeTracker.markSeen();
-      let text = '';
-      let renderError: unknown;
+      this.#entriesOf = entriesOf;
+      this.#binaryValues = new Set();
+      // A pass that lacks keys may fail for that reason, so only the error of the last one counts.
       try {
-        text = this.#engine.renderSync(template);
+        return { text: this.#engine.renderSync(template) as string };
       } catch (error) {
-        renderError = error;
+        return { error };
       }
-      if (this.#pendingLoads.length === 0) {
-        if (renderError !== undefined) throw renderError;
-        if (this.#options.decodesBinary) return replaceWithBytes(text, this.#binaryValues());
-        this.#warnOfDataUrls(text);
-        return text;
-      }
-      await Promise.all(this.#pendingLoads);
-      // The caches may be at different revisions, because they were loaded one after the other. Give their watches time
-      // to deliver the missing changes.
-      if (new Set([...this.#allCaches()].map(({ rev }) => rev)).size > 1) await sleep(DEBOUNCE_MS);
-    }
+    });
+    if ('error' in result) throw result.error;
+    const { text } = result;
+    if (this.#options.decodesBinary) return { content: replaceWithBytes(text, this.#binaryValues), markGood };
+    this.#warnOfDataUrls(text);
+    return { content: text, markGood };
   }
 
   /** Resolves when a key that the template reads has changed, or the signal is aborted. */
   async waitForChange(signal: AbortSignal): Promise<void> {
-    await this.#changeTracker.waitForChange(signal, DEBOUNCE_MS);
-    for (const { failure } of this.#allCaches()) if (failure !== undefined) throw failure;
+    if (this.#view.failure === undefined) await this.#changeTracker.waitForChange(signal);
+    if (this.#view.failure !== undefined) throw this.#view.failure;
   }
 
   /** Warns only once, so that `--watch` does not repeat the warning at every change. */
   #warnOfDataUrls(text: string): void {
     if (this.#options.isQuiet || this.#hasWarnedOfDataUrls) return;
-    const count = new Set(this.#binaryValues().filter(dataUrl => text.includes(dataUrl))).size;
+    const count = [...this.#binaryValues].filter(dataUrl => text.includes(dataUrl)).length;
     if (count === 0) return;
     this.#hasWarnedOfDataUrls = true;
     printError(
@@ -289,39 +302,23 @@ class TemplateRenderer {
     );
   }
 
-  #binaryValues(): string[] {
-    const entries = [...this.#caches.values()].flatMap(cache => cache.entries());
-    return entries.map(({ value }) => value ?? '').filter(isDataUrl);
-  }
-
-  #allCaches(): (Cached | Services)[] {
-    return [...this.#caches.values(), ...this.#services.values()];
-  }
-
   /** Reads the template each time, since it may have been edited. */
   #parse(): Template[] {
     return this.#engine.parse(readTemplate(this.#path), this.#path);
   }
 
-  /** The cache for a name; undefined while it is loading. */
-  #cacheIfLoaded<Cache extends Cached | Services>(
-    caches: Map<string, Cache>,
-    name: string,
-    open: () => Cache,
-  ): Cache | undefined {
-    const existing = caches.get(name);
-    if (existing !== undefined) return existing;
-    const cache = open();
-    caches.set(name, cache);
-    this.#changeTracker.track(cache);
-    if (this.#options.isWatching) warnWhenStale(cache, `render ${quoteIfNeeded(name)}`);
-    this.#pendingLoads.push(cache.ready);
-    return undefined;
+  /** The entries in the order of their keys; undefined while they are loading. */
+  #read(target: WatchTarget): Entry[] | undefined {
+    const entries = this.#entriesOf(target);
+    for (const { value } of entries?.values() ?? [])
+      if (value !== null && isDataUrl(value)) this.#binaryValues.add(value);
+    return entries && sortByKey(entries.values());
   }
 
   #keyFilter(key: string, [fallback]: readonly unknown[]): unknown {
-    const cache = this.#cacheIfLoaded(this.#caches, key, () => this.#client.cached(key));
-    const value = cache === undefined ? '' : (cache.get(key) ?? fallback);
+    // No key is empty, but a name is while the key that holds it is loading.
+    const entries = key === '' ? [] : this.#read({ key });
+    const value = entries === undefined ? '' : (entries[0]?.value ?? fallback);
     if (value !== undefined) return value;
     throw new MissingKeyError(
       `there is no key ${quoteIfNeeded(key)}; create it, or give a default value: key: "…"`,
@@ -329,19 +326,23 @@ class TemplateRenderer {
   }
 
   #keysFilter(prefix: string): object[] {
-    const cache = this.#cacheIfLoaded(this.#caches, prefix, () => this.#client.cached(prefix));
-    return (cache?.entries() ?? []).map(({ key, value }) => ({ key, name: key.slice(prefix.length), value }));
+    return (this.#read({ prefix }) ?? []).map(({ key, value }) => ({
+      key,
+      name: key.slice(prefix.length),
+      value,
+    }));
   }
 
   #serviceFilter(name: string): readonly object[] {
-    return this.#cacheIfLoaded(this.#services, name, () => this.#client.services(name))?.list() ?? [];
+    const prefix = servicePrefix(name);
+    return (this.#read({ prefix }) ?? []).flatMap(entry => instanceOf(prefix, entry));
   }
 }
 
 /** Replaces each data URL in a text with its bytes, longest first, since one may be a prefix of another. */
-function replaceWithBytes(text: string, dataUrls: readonly string[]): Buffer {
+function replaceWithBytes(text: string, dataUrls: ReadonlySet<string>): Buffer {
   let parts: (string | Buffer)[] = [text];
-  for (const dataUrl of [...new Set(dataUrls)].sort((a, b) => b.length - a.length))
+  for (const dataUrl of [...dataUrls].sort((a, b) => b.length - a.length))
     parts = parts.flatMap(part =>
       typeof part === 'string'
         ? part

@@ -1,4 +1,4 @@
-import type { Cached, Services } from '../../client/client.ts';
+import type { Cached } from '../../client/client.ts';
 import { currentPlatform } from '../../client/platform.ts';
 import { printError } from '../program/output.ts';
 
@@ -10,8 +10,9 @@ const MAX_STALE_POLLS = 3;
  * Prints a warning each time a cache stops receiving changes for a while. The client retries such a watch forever, so
  * the command would otherwise look healthy. `subject` is the prefix of the message.
  */
-export function warnWhenStale(cache: Cached | Services, subject: string): void {
-  let stalePolls = 0;
+export function warnWhenStale(cache: Pick<Cached, 'isCurrent' | 'stale' | 'ended'>, subject: string): void {
+  // A start from a cache file has had its warning.
+  let stalePolls = cache.stale?.isFromFile ? MAX_STALE_POLLS : 0;
   const timer = currentPlatform().clock.every(POLL_INTERVAL_MS, () => {
     if (cache.isCurrent && stalePolls >= MAX_STALE_POLLS) printError(`${subject}: receiving changes again`);
     stalePolls = cache.isCurrent ? 0 : stalePolls + 1;

@@ -13,6 +13,16 @@ declare global {
   }
 }
 
+/** Which cluster a client uses, and as whom. */
+export interface ClientIdentity {
+  /** The addresses as the application gave them. */
+  readonly addresses: readonly string[];
+  /** Empty without a login. */
+  readonly user: string;
+  /** Changes when the cluster is replaced. Empty until a node has been reached. */
+  readonly cluster: string;
+}
+
 /** The parts of a client that the recipes use. */
 export interface ClientContext {
   /** Parts of the client's platform. The type `Platform` would make applications need Node.js's types. */
@@ -31,6 +41,7 @@ export interface ClientContext {
   canonicalKey(key: string): string;
   /** A key with the prefixes of all namespaces. */
   absoluteKey(key: string): string;
+  readonly identity: ClientIdentity;
   /** A lower bound for the cluster's feature level. */
   readonly clusterLevel: number;
   /**
@@ -48,6 +59,9 @@ export interface ClientContext {
    */
   endOnClose(end: () => Promise<void>, until?: () => number): () => void;
 }
+
+/** The context of each `Client`, for the commands that use a recipe which the library does not export. */
+export const contextsByClient = new WeakMap<object, ClientContext>();
 
 /**
  * Warns once if a long-lived call has not started within the request timeout. Otherwise an application that does not

@@ -75,7 +75,7 @@ export class Services {
   }
 }
 
-function servicePrefix(service: string): string {
+export function servicePrefix(service: string): string {
   if (service !== '') return `${SERVICES_PREFIX}${service}/`;
   throw localError('BAD_REQUEST', 'a service needs a name', { op: 'set' });
 }
@@ -107,7 +107,7 @@ export function instanceKey(service: string, id: string): string {
 }
 
 /** Parses an entry as an instance. Empty if the key is in a subdirectory, has no lease, or has a malformed value. */
-function instanceOf(directory: string, { key, value, lease }: Entry): Instance[] {
+export function instanceOf(directory: string, { key, value, lease }: Entry): Instance[] {
   const id = key.slice(directory.length);
   if (id.includes('/') || lease === undefined) return [];
   const instance = parseInstance(id, value);

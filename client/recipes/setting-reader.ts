@@ -2,7 +2,7 @@ import { Document, type DocumentNode } from '../../src/document/document.ts';
 import { trimName } from '../../src/document/shape.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import type { Entry } from '../results.ts';
-import type { Cached } from './cached.ts';
+import { sortByKey } from './cached.ts';
 
 /**
  * The part of a Standard Schema validator (https://standardschema.dev) that the client uses. Schemas of zod, valibot
@@ -25,96 +25,171 @@ export interface SettingProblem {
   readonly name: string;
   readonly key: string;
   readonly message: string;
-  /** True if this process has not seen a valid value, and uses the default. False if it keeps the last valid value. */
+  /**
+   * True if this process has not seen a valid value, and uses the default. False if it keeps the last valid value,
+   * or uses that of an earlier layer.
+   */
   readonly usesDefault?: boolean;
 }
 
+/** A prefix of the settings, with its current entries. */
+export interface Layer {
+  readonly prefix: string;
+  readonly entries: ReadonlyMap<string, Entry>;
+}
+
+/** A place in the document of a layer. Paths consist of the names in the defaults, and `index` is that of the layer. */
+interface Place {
+  readonly index: number;
+  readonly key: string;
+  readonly path: string;
+}
+
+/** The layer that each stored part of a value came from, by path. */
+type Sources = Map<string, number>;
+
 /**
- * Derives the value of one setting from the document of a cached prefix (see src/document). The default decides what the
- * keys leave open. Its properties are looked up directly, so that an update does not scan the cache.
+ * Derives the value of one setting from the documents of its layers (see src/document). The default decides what the
+ * keys leave open. Its properties are looked up directly, so that an update does not scan the entries.
+ *
+ * Each layer is laid over the result of the earlier ones. A stored value replaces everything at its path, even if it is
+ * a list or a JSON object. The keys below a path replace single properties.
  */
 export class SettingReader {
   /** The problems found by the last `read`. */
   problems: SettingProblem[] = [];
-  readonly #cache: Cached;
+  /** Whether the last `read` used an earlier value in place of an invalid one. */
+  keepsLastValue = false;
+  readonly #layers: readonly Layer[];
   readonly #name: string;
   readonly #defaultValue: unknown;
   readonly #validator: Validator<unknown> | undefined;
   /** The last successfully parsed value of each key. */
   readonly #lastParsed = new Map<string, unknown>();
-  /** Listed at most once per `read`. */
-  #entries: readonly Entry[] | undefined;
-  #value: unknown;
-  #usesDefault = true;
+  /** The invalid keys that the current `read` has found. */
+  #faults: (Place & { readonly problem: string })[] = [];
+  /** `index` is that of the last layer that contributed. Undefined while the default applies. */
+  #accepted: { readonly index: number; readonly value: unknown; readonly sources: Sources } | undefined;
 
-  constructor(cache: Cached, name: string, defaultValue: unknown, validator: Validator<unknown> | undefined) {
-    this.#cache = cache;
+  constructor(
+    layers: readonly Layer[],
+    name: string,
+    defaultValue: unknown,
+    validator: Validator<unknown> | undefined,
+  ) {
+    this.#layers = layers;
     this.#name = name;
     this.#defaultValue = defaultValue;
     this.#validator = validator;
-    this.#value = defaultValue;
   }
 
-  /** Returns the stored value, the default if there is none, or the last valid value if the stored one is invalid. */
+  /** The path of each stored part of the value, with the prefix of its layer. */
+  get sources(): [path: string, prefix: string][] {
+    return [...(this.#accepted?.sources ?? [])].map(([path, index]) => [path, this.#layer(index).prefix]);
+  }
+
+  /**
+   * Returns the stored value, or the default if there is none. An invalid layer keeps its last valid value. If it has had
+   * none, the earlier layers apply.
+   */
   read(): unknown {
-    this.problems = [];
-    const key = this.#keyOf(this.#cache.prefix, this.#name);
-    const result = this.#readKey(key, this.#defaultValue);
-    this.#entries = undefined;
-    const checked =
-      result !== undefined && 'value' in result ? validate(result.value, this.#validator) : result;
-    if (checked !== undefined && 'problem' in checked) this.#report(key, checked.problem, this.#usesDefault);
-    else {
-      this.#value = checked === undefined ? this.#defaultValue : checked.value;
-      this.#usesDefault = checked === undefined;
+    this.#faults = [];
+    const candidates: { place: Place; value: unknown; sources: Sources }[] = [];
+    for (const [index, { prefix }] of this.#layers.entries()) {
+      const below = candidates.at(-1) ?? { value: this.#defaultValue, sources: [] };
+      const place = { index, key: this.#keyOf(index, prefix, this.#name), path: this.#name };
+      const sources: Sources = new Map(below.sources);
+      for (const value of this.#overlay(place, this.#defaultValue, below.value, sources))
+        candidates.push({ place, value, sources });
     }
-    return this.#value;
+    const previous = this.#accepted;
+    this.#accepted = undefined;
+    for (const { place, value, sources } of candidates.reverse()) {
+      const isUnparsable = this.#faults.some(({ key }) => key === place.key);
+      const checked = isUnparsable ? undefined : validate(value, this.#validator);
+      if (checked !== undefined && 'value' in checked)
+        this.#accepted = { index: place.index, value: checked.value, sources };
+      else if (previous?.index === place.index) this.#accepted = previous;
+      if (checked !== undefined && 'problem' in checked) this.#faults.push({ ...place, ...checked });
+      if (this.#accepted !== undefined) break;
+    }
+    this.#reportFaults();
+    return this.#accepted === undefined ? this.#defaultValue : this.#accepted.value;
+  }
+
+  #layer(index: number): Layer {
+    return this.#layers[index] as Layer;
   }
 
   /** `import` drops the slashes at the ends of a name, but a program may have written them. */
-  #keyOf(parent: string, name: string): string {
+  #keyOf(index: number, parent: string, name: string): string {
     const key = parent + name;
-    return trimName(name) === name || !isEmpty(this.#nodeAt(key)) ? key : parent + trimName(name);
+    return trimName(name) === name || !isEmpty(this.#nodeAt(index, key)) ? key : parent + trimName(name);
   }
 
-  /** Undefined if nothing is stored at or below the key. */
-  #readKey(key: string, defaultValue: unknown): ParseResult | undefined {
-    const text = this.#cache.get(key);
-    if (text !== undefined) return parseLikeDefault(text, defaultValue);
+  /** Lays the last valid content of a place over `below`. Returns the result as a one-element array; empty if it has none. */
+  #overlay(place: Place, defaultValue: unknown, below: unknown, sources: Sources): unknown[] {
+    const { index, key, path } = place;
+    const text = this.#layer(index).entries.get(key)?.value ?? undefined;
+    const result =
+      text === undefined
+        ? this.#overlayMembers(place, defaultValue, below, sources)
+        : parseLikeDefault(text, defaultValue);
+    if (result === undefined) this.#lastParsed.delete(key);
+    else if ('value' in result) this.#lastParsed.set(key, result.value);
+    else this.#faults.push({ ...place, ...result });
+    if (!this.#lastParsed.has(key)) return [];
+    if (text !== undefined) replaceSource(sources, path, index);
+    return [this.#lastParsed.get(key)];
+  }
+
+  /** Undefined if nothing is stored below the key. */
+  #overlayMembers(
+    { index, key, path }: Place,
+    defaultValue: unknown,
+    below: unknown,
+    sources: Sources,
+  ): ParseResult | undefined {
     if (kindOf(defaultValue) !== 'object') return undefined;
     const declared = Object.entries(defaultValue as object);
     if (declared.length === 0) {
-      const node = this.#nodeAt(key);
-      return isEmpty(node) ? undefined : { value: textsOf(node) };
+      const node = this.#nodeAt(index, key);
+      return isEmpty(node) ? undefined : { value: overlayTexts(node, below, path, index, sources) };
     }
-    const stored = declared.flatMap(([name, fallback]) =>
-      this.#readProperty(this.#keyOf(`${key}/`, name), fallback).map(value => [name, value] as const),
-    );
-    return stored.length === 0 ? undefined : { value: Object.fromEntries([...declared, ...stored]) };
+    const members = membersOf(kindOf(below) === 'object' ? below : defaultValue);
+    const stored = declared.flatMap(([name, fallback]) => {
+      const member = { index, key: this.#keyOf(index, `${key}/`, name), path: `${path}/${name}` };
+      return this.#overlay(member, fallback, members.get(name), sources).map(value => [name, value] as const);
+    });
+    return stored.length === 0 ? undefined : { value: Object.fromEntries([...members, ...stored]) };
   }
 
-  /** Returns the property's last valid stored value as a one-element array; empty if the default applies. */
-  #readProperty(key: string, defaultValue: unknown): unknown[] {
-    const result = this.#readKey(key, defaultValue);
-    if (result === undefined) this.#lastParsed.delete(key);
-    else if ('value' in result) this.#lastParsed.set(key, result.value);
-    else this.#report(key, result.problem, !this.#lastParsed.has(key));
-    return this.#lastParsed.has(key) ? [this.#lastParsed.get(key)] : [];
-  }
-
-  #nodeAt(key: string): DocumentNode {
+  #nodeAt(index: number, key: string): DocumentNode {
     const prefix = `${key}/`;
     const document = new Document(prefix);
-    this.#entries ??= this.#cache.entries();
-    for (const entry of this.#entries)
-      if (entry.key === key || entry.key.startsWith(prefix)) document.add(entry.key, entry.value ?? '');
+    const entries = [...this.#layer(index).entries.values()].filter(
+      entry => entry.key === key || entry.key.startsWith(prefix),
+    );
+    for (const entry of sortByKey(entries)) document.add(entry.key, entry.value ?? '');
     return document.root;
   }
 
-  #report(key: string, problem: string, usesDefault: boolean): void {
-    const consequence = usesDefault ? 'uses its default' : 'keeps its last value';
-    const message = `${excerpt(key)} ${problem}: the setting ${consequence}`;
-    this.problems.push({ name: this.#name, key, message, usesDefault });
+  /** Says what is used instead of each invalid key. A key that a later layer overrides has no effect, and is left out. */
+  #reportFaults(): void {
+    const sources = [...(this.#accepted?.sources ?? [])];
+    this.keepsLastValue = false;
+    this.problems = this.#faults.flatMap(({ index, key, path, problem }) => {
+      if (sources.some(([other, source]) => source > index && isWithin(path, other))) return [];
+      const related = sources.filter(([other]) => isWithin(path, other) || isWithin(other, path));
+      const source = related.reduce((max, [, other]) => (other <= index ? Math.max(max, other) : max), -1);
+      const usesDefault = source < 0;
+      this.keepsLastValue ||= source === index;
+      let consequence = usesDefault ? 'uses its default' : 'keeps its last value';
+      if (!usesDefault && source < index)
+        consequence = `uses the value in ${excerpt(this.#layer(source).prefix)}`;
+      const message = `${excerpt(key)} ${problem}: the setting ${consequence}`;
+      return [{ name: this.#name, key, message, usesDefault }];
+    });
   }
 }
 
@@ -122,9 +197,39 @@ function isEmpty({ text, members }: DocumentNode): boolean {
   return text === undefined && members === undefined;
 }
 
+function isWithin(path: string, ancestor: string): boolean {
+  return path === ancestor || path.startsWith(`${ancestor}/`);
+}
+
+function replaceSource(sources: Sources, path: string, index: number): void {
+  for (const other of sources.keys()) if (isWithin(other, path)) sources.delete(other);
+  sources.set(path, index);
+}
+
+function membersOf(value: unknown): Map<string, unknown> {
+  return new Map(kindOf(value) === 'object' ? Object.entries(value as object) : []);
+}
+
 /** An empty object as the default stands for nested maps of strings. */
-function textsOf({ text, members = new Map() }: DocumentNode): unknown {
-  return text ?? Object.fromEntries([...members].map(([name, member]) => [name, textsOf(member)]));
+function overlayTexts(
+  node: DocumentNode,
+  below: unknown,
+  path: string,
+  index: number,
+  sources: Sources,
+): unknown {
+  const isObjectBelow = kindOf(below) === 'object';
+  if (node.text !== undefined) {
+    // Only an object has sources below its path, and a large map must not be searched for each of its keys.
+    if (isObjectBelow) replaceSource(sources, path, index);
+    else sources.set(path, index);
+    return node.text;
+  }
+  if (!isObjectBelow) sources.delete(path);
+  const members = membersOf(below);
+  for (const [name, member] of node.members ?? [])
+    members.set(name, overlayTexts(member, members.get(name), `${path}/${name}`, index, sources));
+  return Object.fromEntries(members);
 }
 
 type ParseResult = { readonly value: unknown } | { readonly problem: string };

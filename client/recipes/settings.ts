@@ -2,9 +2,10 @@ import { isDeepStrictEqual } from 'node:util';
 import { trimName } from '../../src/document/shape.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import { localError } from '../errors.ts';
-import { type CacheChange, Cached } from './cached.ts';
 import { type ClientContext, notifyListeners, warn } from './context.ts';
-import { type SettingProblem, SettingReader, type Validator } from './setting-reader.ts';
+import { type Layer, type SettingProblem, SettingReader, type Validator } from './setting-reader.ts';
+import { type CacheOptions, type Staleness, View } from './view.ts';
+import type { CacheChange } from './view-feed.ts';
 
 /** A setting whose value has changed. */
 export type SettingChange<Values> = {
@@ -15,7 +16,7 @@ export type SettingChange<Values> = {
   };
 }[keyof Values];
 
-export interface SettingsOptions<Values> {
+export interface SettingsOptions<Values> extends CacheOptions {
   /** Additional validators by setting name. Each receives the parsed value, and must be synchronous. */
   readonly validate?: { readonly [Name in keyof Values]?: Validator<Values[Name]> };
   /** Called when a key has an invalid value. Default: emit a process warning. */
@@ -27,10 +28,19 @@ export interface SettingsOptions<Values> {
  * The other members start with `$`.
  */
 export type Settings<Values> = Readonly<Values> & {
-  /** Resolves once the settings are loaded. Until then they have their defaults. */
+  /** Resolves once the settings are loaded, from the cluster or from the `cacheFile`. Until then they have their defaults. */
   readonly $ready: Promise<void>;
   /** Whether the watch is connected and caught up, like `isCurrent` of a cache. */
   readonly $isCurrent: boolean;
+  /** The revision and age of the settings while they are not current. Undefined before they are loaded. */
+  readonly $stale?: Staleness | undefined;
+  /** The permanent error that ended the updates, such as DENIED, if any. */
+  readonly $failure?: Error | undefined;
+  /**
+   * The prefix that each value came from, by its path, such as `pageSize` or `db/host`. A value that has its default is
+   * not listed.
+   */
+  readonly $sources?: Readonly<Record<string, string>>;
   /**
    * Calls the listener with all settings that a revision has changed. The initial load counts as a change too. Returns a
    * function that removes the listener.
@@ -44,15 +54,17 @@ export type Settings<Values> = Readonly<Values> & {
 
 export function settings<Values extends object>(
   context: ClientContext,
-  prefix: string,
+  prefixes: string | readonly string[],
   defaults: Values,
-  { validate = {}, onInvalid = ({ message }) => warn(message) }: SettingsOptions<Values>,
+  { validate = {}, onInvalid = ({ message }) => warn(message), cacheFile }: SettingsOptions<Values>,
 ): Settings<Values> {
   for (const [name, value] of Object.entries(defaults)) checkDefault(name, value);
-  const directory = prefix === '' || prefix.endsWith('/') ? prefix : `${prefix}/`;
+  const directories = directoriesOf(prefixes);
   const validators = validate as Readonly<Record<string, Validator<unknown> | undefined>>;
   const listeners = new Set<(changes: readonly SettingChange<Values>[]) => void>();
-  const cache = new Cached(context, directory);
+  const view = new View(context, { subject: directories.map(name => excerpt(name)).join(', '), cacheFile });
+  const { ready, entries } = view.follow(directories);
+  const layers = directories.map((prefix, index) => ({ prefix, entries: entries[index] }) as Layer);
   const current: Record<string, unknown> = {};
   const defineSetting = (name: string, value: unknown) =>
     Object.defineProperty(current, name, { value, enumerable: true, configurable: true });
@@ -60,7 +72,7 @@ export function settings<Values extends object>(
 
   const readers = new Map<string, SettingReader>();
   for (const [name, value] of Object.entries(defaults))
-    readers.set(name, new SettingReader(cache, name, value, validators[name]));
+    readers.set(name, new SettingReader(layers, name, value, validators[name]));
 
   const namesByPath = new Map<string, string[]>();
   for (const name of readers.keys())
@@ -69,7 +81,11 @@ export function settings<Values extends object>(
 
   const applyChanges = (changes: readonly CacheChange[]) => {
     const changedKeys = new Set(changes.map(({ key }) => key));
-    const paths = new Set(changes.flatMap(({ key }) => pathsOf(key.slice(directory.length))));
+    const paths = new Set(
+      directories.flatMap(prefix =>
+        changes.flatMap(({ key }) => (key.startsWith(prefix) ? pathsOf(key.slice(prefix.length)) : [])),
+      ),
+    );
     const changed: { name: string; value: unknown; before: unknown }[] = [];
     const problems: SettingProblem[] = [];
     for (const name of new Set([...paths].flatMap(path => namesByPath.get(path) ?? []))) {
@@ -83,15 +99,21 @@ export function settings<Values extends object>(
       changed.push({ name, value, before: current[name] });
       defineSetting(name, value);
     }
+    // A process that starts from this revision would lack the last valid values, so the file keeps the one that has them.
+    if (cacheFile !== undefined && ![...readers.values()].some(reader => reader.keepsLastValue))
+      view.checkpoint()();
     if (changed.length > 0)
       notifyListeners(listeners, changed as unknown as readonly SettingChange<Values>[]);
     for (const problem of problems) notifyListeners([onInvalid], problem);
   };
-  cache.onChange(applyChanges);
+  view.onChange(applyChanges);
 
   return Object.defineProperties(current, {
-    $ready: { value: cache.ready },
-    $isCurrent: { get: () => cache.isCurrent },
+    $ready: { value: ready },
+    $isCurrent: { get: () => view.isCurrent },
+    $stale: { get: () => view.stale },
+    $failure: { get: () => view.failure },
+    $sources: { get: () => Object.fromEntries([...readers.values()].flatMap(({ sources }) => sources)) },
     $problems: { get: () => [...readers.values()].flatMap(({ problems }) => problems) },
     $onChange: {
       value: (listener: (changes: readonly SettingChange<Values>[]) => void) => {
@@ -99,8 +121,17 @@ export function settings<Values extends object>(
         return () => listeners.delete(listener);
       },
     },
-    $close: { value: () => cache.close() },
+    $close: { value: () => view.close() },
   }) as Settings<Values>;
+}
+
+function directoriesOf(prefixes: string | readonly string[]): string[] {
+  const list: readonly unknown[] = [prefixes].flat();
+  if (list.length === 0 || !list.every(prefix => typeof prefix === 'string')) {
+    const message = 'settings need a prefix, or a list of one or more prefixes, and each must be a string';
+    throw localError('BAD_REQUEST', message, { op: 'watch' }, { field: 'prefix' });
+  }
+  return list.map(prefix => (prefix === '' || prefix.endsWith('/') ? prefix : `${prefix}/`));
 }
 
 /** `a/b/c` has the paths `a`, `a/b` and `a/b/c`. */

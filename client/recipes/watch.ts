@@ -29,9 +29,16 @@ const MAX_BUFFERED_CHARS = 4_194_304;
 const STABLE_STREAM_MS = 1_000;
 
 /** How a watch reports to the recipe that uses it. */
-interface WatchHooks {
-  /** Called with true once the reader reaches the stream's start revision, and false when the stream ends. */
-  readonly onCurrent?: (isCurrent: boolean) => void;
+export interface WatchHooks {
+  /**
+   * Called with true after each push, once the reader has reached the stream's start revision, and with false when the
+   * stream ends. `requestProgress` makes the watch report the node's present revision soon.
+   */
+  readonly onCurrent?: (isCurrent: boolean, requestProgress?: () => void) => void;
+  /** Called before a reset is yielded, with the revision of its last page. */
+  readonly onRead?: (lastPageRev: number) => void;
+  /** Called before the retry of an attempt that got nowhere. With this hook, the watch gives up only if it throws. */
+  readonly onSetback?: (error: ClientError) => void;
   /** Whether to throw, instead of retrying, when no node has accepted the watch within the timeout of the client. */
   readonly timesOut?: () => boolean;
 }
@@ -47,8 +54,9 @@ export async function* watch(
   context: ClientContext,
   target: WatchTarget,
   { from, initial = false, prev, who, progress, signal }: WatchOptions = {},
-  { onCurrent, timesOut }: WatchHooks = {},
+  hooks: WatchHooks = {},
 ): AsyncGenerator<WatchUpdate, void, void> {
+  const { onCurrent, onRead } = hooks;
   if (initial && from !== undefined) {
     const message = '"initial" and "from" are mutually exclusive';
     throw localError('BAD_REQUEST', message, { op: 'watch' });
@@ -56,7 +64,7 @@ export async function* watch(
   let nextRev = from;
   let mustReset = initial;
   let { clusterReplaced } = context;
-  const retries = new WatchRetries(context, excerpt('key' in target ? target.key : target.prefix), timesOut);
+  const retries = new WatchRetries(context, excerpt('key' in target ? target.key : target.prefix), hooks);
   const resetFilter = new ResetFilter();
   for (;;) {
     try {
@@ -66,20 +74,27 @@ export async function* watch(
         mustReset ||= nextRev !== undefined;
       }
       if (mustReset) {
-        const reset = await readState(context, target, signal);
+        const { reset, lastPageRev } = await readState(context, target, signal);
         if (clusterReplaced.aborted) continue;
         mustReset = false;
         nextRev = reset.rev + 1;
         resetFilter.recordReset(reset);
         retries.recordStart();
+        onRead?.(lastPageRev);
         yield reset;
       }
       let nodeRev = 0;
+      let requestProgress: (() => void) | undefined;
+      let isReopening = false;
       for await (const push of streamWatch(context, { ...target, from: nextRev, prev, who }, signal)) {
         if (push.isReply) {
           retries.recordStart();
           // This is the node's current revision, which may be far ahead of the next event.
           nodeRev = push.rev;
+          requestProgress = () =>
+            push.requestProgress?.(() => {
+              isReopening = true;
+            });
         }
         nextRev ??= push.rev + 1;
         if (!push.isReply && push.rev >= nextRev) {
@@ -88,9 +103,9 @@ export async function* watch(
           if (events.length > 0 || progress)
             yield { type: 'events', rev: push.rev, ...attributionOf(push), events } satisfies EventsUpdate;
         }
-        if (nextRev > nodeRev) onCurrent?.(true);
+        if (nextRev > nodeRev) onCurrent?.(true, requestProgress);
       }
-      onCurrent?.(false);
+      if (!isReopening) onCurrent?.(false);
     } catch (error) {
       onCurrent?.(false);
       if (clusterReplaced.aborted && !signal?.aborted) continue;
@@ -105,7 +120,7 @@ export async function* watchCluster(
   signal: AbortSignal | undefined,
   failsOnTimeout = false,
 ): AsyncGenerator<ClusterEvent, void, void> {
-  const retries = new WatchRetries(context, 'the cluster', () => failsOnTimeout);
+  const retries = new WatchRetries(context, 'the cluster', { timesOut: () => failsOnTimeout });
   /** The last event of each type, for deduplication: each new stream starts by repeating the current state. */
   const lastEventByType = new Map<string, string>();
   for (;;) {
@@ -148,6 +163,11 @@ export async function followLeader(
  */
 interface WatchMessage extends Attribution {
   readonly isReply?: true;
+  /**
+   * Of the reply. gRPC and nodes before 0.3.0 have no `progress` operation. Then this calls `onReopen` and ends the
+   * stream, because a watch that resumes in the past reports its progress when it has caught up.
+   */
+  readonly requestProgress?: (onReopen: () => void) => void;
   readonly rev: number;
   readonly events?: readonly WatchEvent[];
 }
@@ -156,7 +176,7 @@ function attributionOf({ time, user }: Attribution): Attribution {
   return { ...(time !== undefined && { time }), ...(user !== undefined && { user }) };
 }
 
-/** Yields the reply and the pushes of one stream. Returns if the buffer overflows, so that the caller can resume. */
+/** Yields the reply and the pushes of one stream. Returns if the caller must resume it, as after an overflow. */
 export async function* streamWatch(
   context: ClientContext,
   fields: Readonly<Record<string, unknown>>,
@@ -166,7 +186,12 @@ export async function* streamWatch(
   const stream = context.open('watch', fields, buffer);
   try {
     const { rev } = await buffer.waitForReply(signal);
-    yield { isReply: true, rev };
+    const requestProgress = (onReopen: () => void): void =>
+      stream.requestProgress(() => {
+        onReopen();
+        buffer.cutOff();
+      });
+    yield { isReply: true, rev, requestProgress };
     for (;;) {
       const push: Push | undefined = await buffer.nextPush(signal);
       if (push === undefined) return;
@@ -183,19 +208,20 @@ export async function* streamWatch(
  */
 class WatchRetries {
   readonly #context: ClientContext;
-  readonly #failsOnTimeout: () => boolean;
+  readonly #hooks: WatchHooks;
   readonly #slowStartWarning: SlowStartWarning;
-  /** Whether a node has ever accepted the watch. */
-  #hasStarted = false;
+  /** Whether a node has ever accepted the watch, or `onSetback` decides about its start. */
+  #hasStarted: boolean;
   /** When a node accepted the current stream. Undefined once the stream has failed. */
   #streamStartedAt: number | undefined;
   #failures = 0;
   /** When nodes started to reply with FUTURE_REV. */
   #futureRevSince: number | undefined;
 
-  constructor(context: ClientContext, subject: string, failsOnTimeout: () => boolean = () => false) {
+  constructor(context: ClientContext, subject: string, hooks: WatchHooks) {
     this.#context = context;
-    this.#failsOnTimeout = failsOnTimeout;
+    this.#hooks = hooks;
+    this.#hasStarted = hooks.onSetback !== undefined;
     this.#slowStartWarning = new SlowStartWarning(context, `the watch of ${subject}`);
   }
 
@@ -220,6 +246,7 @@ class WatchRetries {
     } else if (error.name === 'AbortError' || !this.#mayRetry(error)) {
       throw withCurrentStack(error);
     } else if (!this.#hasStarted) this.#slowStartWarning.recordFailure(error);
+    else if (this.#streamStartedAt === undefined) this.#hooks.onSetback?.(error);
     this.#failures = now - (this.#streamStartedAt ?? now) > STABLE_STREAM_MS ? 1 : this.#failures + 1;
     this.#streamStartedAt = undefined;
     // Resume at once after the first failure, and back off after later ones.
@@ -234,7 +261,7 @@ class WatchRetries {
    */
   #mayRetry(error: ClientError): boolean {
     if (this.#hasStarted) return error.retry || isQuotaExceeded(error);
-    return error.retry && !this.#context.failFast && !this.#failsOnTimeout();
+    return error.retry && !this.#context.failFast && !this.#hooks.timesOut?.();
   }
 }
 
@@ -272,18 +299,18 @@ class ResetFilter {
  */
 class StreamBuffer implements StreamListener {
   readonly #maxChars: number;
-  readonly #onFull: () => void;
+  readonly #closeStream: () => void;
   #reply: Success | undefined;
   #pushes: { push: Push; size: number }[] = [];
   #size = 0;
-  #isFull = false;
+  #isCutOff = false;
   #error: ClientError | undefined;
   #wake: (() => void) | undefined;
 
-  /** A single push may exceed `maxChars`. `onFull` must close the stream. */
-  constructor(maxChars: number, onFull: () => void) {
+  /** A single push may exceed `maxChars`. */
+  constructor(maxChars: number, closeStream: () => void) {
     this.#maxChars = maxChars;
-    this.#onFull = onFull;
+    this.#closeStream = closeStream;
   }
 
   onOpen(reply: Success): void {
@@ -292,16 +319,23 @@ class StreamBuffer implements StreamListener {
   }
 
   onPush(push: Push, size: number): void {
-    if (this.#isFull) return;
+    if (this.#isCutOff) return;
     if (this.#pushes.length > 0 && this.#size + size > this.#maxChars) {
-      this.#isFull = true;
-      this.#onFull();
+      this.cutOff();
       return;
     }
     // Replace a buffered progress notification with the newer one.
-    if (push.progress === true && this.#pushes.at(-1)?.push.progress === true) this.#pushes.pop();
-    else this.#size += size;
+    if (push.progress === true && this.#pushes.at(-1)?.push.progress === true)
+      this.#size -= this.#pushes.pop()?.size ?? 0;
+    this.#size += size;
     this.#pushes.push({ push, size });
+    this.#wake?.();
+  }
+
+  /** Closes the stream. The reader still gets the pushes that are buffered. */
+  cutOff(): void {
+    this.#isCutOff = true;
+    this.#closeStream();
     this.#wake?.();
   }
 
@@ -319,7 +353,7 @@ class StreamBuffer implements StreamListener {
   }
 
   /**
-   * The next push. Undefined once the buffer has overflowed and been drained. If the stream has ended, rejects with its
+   * The next push. Undefined once the buffer has been cut off and drained. If the stream has ended, rejects with its
    * error after the last push.
    */
   async nextPush(signal: AbortSignal | undefined): Promise<Push | undefined> {
@@ -330,7 +364,7 @@ class StreamBuffer implements StreamListener {
         this.#size -= next.size;
         return next.push;
       }
-      if (this.#isFull) return undefined;
+      if (this.#isCutOff) return undefined;
       if (this.#error !== undefined) throw this.#error;
       await this.#waitForActivity(signal);
     }
@@ -352,6 +386,10 @@ class StreamBuffer implements StreamListener {
 /** One key, or all that begin with a prefix. */
 export type WatchTarget = { readonly key: string } | { readonly prefix: string };
 
+export function idOfTarget(target: WatchTarget): string {
+  return 'key' in target ? `key ${target.key}` : `prefix ${target.prefix}`;
+}
+
 /**
  * Reads all current entries. `rev` is the revision of the first page. Later pages may be newer, so the watch must
  * resume after `rev` and drop the events that they already contain (see `ResetFilter`).
@@ -360,23 +398,26 @@ async function readState(
   context: ClientContext,
   target: WatchTarget,
   signal: AbortSignal | undefined,
-): Promise<ResetUpdate> {
+): Promise<{ readonly reset: ResetUpdate; readonly lastPageRev: number }> {
   const options = signal === undefined ? {} : { signal };
   if ('key' in target) {
     const { rev, ...reply } = await context.request('get', { key: target.key }, options);
-    return { type: 'reset', rev, entries: reply.value === null ? [] : [entryOf(reply)] };
+    const entries = reply.value === null ? [] : [entryOf(reply)];
+    return { reset: { type: 'reset', rev, entries }, lastPageRev: rev };
   }
   const entries: Entry[] = [];
   let rev: number | undefined;
+  let lastPageRev = 0;
   let after: string | undefined;
   do {
     const fields = { prefix: target.prefix, values: true, after };
     const page = await context.request('list', fields, options);
     rev ??= page.rev;
+    lastPageRev = page.rev;
     for (const entry of page.entries ?? []) entries.push(entry);
     after = page.next ?? undefined;
   } while (after !== undefined);
-  return { type: 'reset', rev, entries };
+  return { reset: { type: 'reset', rev, entries }, lastPageRev };
 }
 
 export function entryOf({ key, value, create, mod, version, lease }: Omit<GetReply, 'rev'>): Entry {

@@ -1,4 +1,4 @@
-import { spawn, spawnSync } from 'node:child_process';
+import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import {
   cpSync,
@@ -13,11 +13,13 @@ import {
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join, normalize } from 'node:path';
+import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { connect } from '../../client/client.ts';
 import { startStore } from '../../client/testing.ts';
 import { callConsole, urlOf } from '../cli/console/console-requests.ts';
+import { eventually, startCluster } from '../shared/cluster.ts';
 import { long } from '../shared/long.ts';
 import { LabProgram } from '../shared/program.ts';
 import { skip } from '../shared/skip.ts';
@@ -511,6 +513,59 @@ describe('the client-only package', function () {
       await store.close();
     }
   });
+
+  long.it(
+    'an installed application restarts during a total outage with its settings, and catches up',
+    async () => {
+      installAlone();
+      writeFileSync(
+        join(directory, 'shop.js'),
+        `import { connect } from 'raftline-client';
+      const client = connect(process.argv[2]);
+      const defaults = { pageSize: 20, db: { host: 'localhost', port: 5432 } };
+      const settings = client.settings(['/common/', '/production/'], defaults, { cacheFile: 'cache/settings.json' });
+      await settings.$ready;
+      const report = () => console.log(JSON.stringify({ ...settings, isFromFile: settings.$stale?.isFromFile }));
+      settings.$onChange(report);
+      report();`,
+      );
+      const cluster = await startCluster({ nodes: 3, data: join(directory, 'data'), hasFailover: true });
+      const client = connect(cluster.addresses, { timeout: 60_000 });
+      const applications: ChildProcess[] = [];
+      const startApplication = () => {
+        const child = spawn(process.execPath, ['shop.js', cluster.addresses.join(',')], { cwd: directory });
+        applications.push(child);
+        const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
+        return async () => JSON.parse((await lines.next()).value);
+      };
+      const killApplications = () =>
+        Promise.all(applications.splice(0).map(child => child.kill('SIGKILL') && once(child, 'close')));
+      try {
+        await client.set('/common/pageSize', '30');
+        await client.set('/common/db/host', 'pg');
+        const db = { host: 'pg', port: 5432 };
+        let nextReport = startApplication();
+        expect(await nextReport()).to.deep.equal({ pageSize: 30, db });
+        await client.set('/production/pageSize', '50');
+        expect(await nextReport()).to.deep.equal({ pageSize: 50, db });
+        await eventually('the file has the change', () =>
+          readFileSync(join(directory, 'cache/settings.json'), 'utf8').includes('/production/pageSize'),
+        );
+        await killApplications();
+        await client.set('/production/pageSize', '60');
+        await Promise.all(cluster.nodes.map(node => node.kill()));
+
+        nextReport = startApplication();
+        expect(await nextReport()).to.deep.equal({ pageSize: 50, db, isFromFile: true });
+        await Promise.all(cluster.nodes.map(node => node.start()));
+        expect(await nextReport()).to.deep.include({ pageSize: 60, db });
+      } finally {
+        await killApplications();
+        await client.close();
+        await cluster.stop();
+      }
+    },
+  );
 
   long.it('require() loads the client in environments without ES module support, such as Jest', async () => {
     const store = await startStore();

@@ -1,7 +1,7 @@
 import { getEventListeners } from 'node:events';
 import { expect } from 'chai';
 import { ChangeTracker, settlePolicyOf, waitForBulkWrites } from '../../../cli/watching/change-tracker.ts';
-import type { CacheChange } from '../../../client/recipes/cached.ts';
+import type { CacheChange } from '../../../client/client.ts';
 
 function removalsOf(keys: number, value = 'v'): CacheChange[] {
   return Array.from({ length: keys }, (_, index) => {

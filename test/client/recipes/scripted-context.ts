@@ -26,6 +26,8 @@ interface PendingRequest {
 
 class ScriptedStream implements Stream {
   isClosed = false;
+  /** The callbacks for a failure of each request for progress. */
+  readonly progressRequests: (() => void)[] = [];
   readonly fields: Fields;
   readonly listener: StreamListener;
 
@@ -49,6 +51,10 @@ class ScriptedStream implements Stream {
     return flush();
   }
 
+  requestProgress(onUnavailable: () => void): void {
+    this.progressRequests.push(onUnavailable);
+  }
+
   close(): void {
     this.isClosed = true;
   }
@@ -66,6 +72,7 @@ export class ScriptedContext implements ClientContext {
   readonly timeout = 5_000;
   failFast = false;
   clusterLevel = 8;
+  identity = { addresses: ['127.0.0.1:7001'], user: '', cluster: 'first' };
   readonly pending: PendingRequest[] = [];
   readonly streams: ScriptedStream[] = [];
   readonly handles = new Map<() => Promise<void>, (() => number) | undefined>();

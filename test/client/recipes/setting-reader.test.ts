@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { SettingReader } from '../../../client/recipes/setting-reader.ts';
+import { collect } from '../../shared/scripted-server.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
@@ -14,17 +15,17 @@ describe(
       for (const [name, { db }] of Object.entries(tenants))
         await client.set(`/app/tenants/${name}/db/host`, db.host);
       await client.set('/app/tenants-old/d', '4');
-      const cache = client.cached('/app/');
-      await cache.ready;
-      const entries = cache.entries.bind(cache);
+      const stored = await collect(client.list('/app/', { values: true }));
+      const entries = new Map(stored.map(entry => [entry.key, entry]));
+      const values = entries.values.bind(entries);
       let scans = 0;
-      cache.entries = () => {
+      entries.values = () => {
         scans += 1;
-        return entries();
+        return values();
       };
-      expect(new SettingReader(cache, 'tenants', {}, undefined).read()).to.deep.equal(tenants);
+      const reader = new SettingReader([{ prefix: '/app/', entries }], 'tenants', {}, undefined);
+      expect(reader.read()).to.deep.equal(tenants);
       expect(scans).to.equal(1);
-      cache.close();
     });
 
     async function settingsFor(

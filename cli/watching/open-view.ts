@@ -1,0 +1,25 @@
+import type { Client } from '../../client/client.ts';
+import { type ClientContext, contextsByClient } from '../../client/recipes/context.ts';
+import { View } from '../../client/recipes/view.ts';
+import { type Invocation, UsageError } from '../program/command-spec.ts';
+import { printError } from '../program/output.ts';
+
+export const CACHE_FILE_FLAG = {
+  'cache-file': {
+    type: 'string',
+    value: 'FILE',
+    about: 'keep a copy of the keys in this file, and start from it if the cluster is unavailable',
+  },
+} as const;
+
+/** The view of `env` or `render`. It follows changes only with `--watch`. `subject` names its keys in warnings. */
+export function openView(commandName: string, subject: string, { flags }: Invocation, client: Client): View {
+  const cacheFile = flags['cache-file'] as string | undefined;
+  if (cacheFile === '') throw new UsageError(`${commandName}: --cache-file needs the path of a file`);
+  return new View(contextsByClient.get(client) as ClientContext, {
+    subject,
+    cacheFile,
+    isLive: flags.watch === true,
+    onWarning: message => printError(`${commandName}: ${message}`),
+  });
+}

@@ -1,0 +1,252 @@
+import {
+  closeSync,
+  constants,
+  fstatSync,
+  mkdirSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
+import { basename, dirname, join, resolve } from 'node:path';
+import { decodeTextFile } from '../../src/files/text-file.ts';
+import type { Timer } from '../../src/ports/clock.ts';
+import { describeSystemError, isSystemError } from '../../src/wire/errors.ts';
+import { escapeInvisible } from '../../src/wire/text.ts';
+import { localError } from '../errors.ts';
+import type { Entry } from '../results.ts';
+import type { ClientContext } from './context.ts';
+import { idOfTarget, type WatchTarget } from './watch.ts';
+
+const FORMAT = 'raftline cache 1';
+/** Changed entries are written at most this often. */
+const MIN_WRITE_INTERVAL_MS = 1_000;
+/** Unchanged entries are written again after this long, to record that they were still current. */
+const REFRESH_INTERVAL_MS = 60_000;
+/** How often a write is tried while other processes write the file too. */
+const MAX_WRITE_ATTEMPTS = 5;
+const TEMPORARY_SUFFIX = /^\.[0-9a-f]{16}\.tmp$/;
+
+export interface SavedSection {
+  readonly target: WatchTarget;
+  readonly entries: readonly Entry[];
+}
+
+/** The entries of a view, as `cluster` had them at `rev`. `confirmedAt` is in milliseconds since the epoch. */
+export interface SavedView {
+  readonly cluster: string;
+  readonly rev: number;
+  readonly confirmedAt: number;
+  readonly sections: readonly SavedSection[];
+}
+
+/** Whose view it is. A client that is offline cannot know its cluster, so the addresses stand for it. */
+interface Owner {
+  readonly addresses: readonly string[];
+  readonly user: string;
+  readonly namespace: string;
+}
+
+/** What is at the path. A `foreign` file is neither read nor replaced. A `problem` follows the name of the file. */
+type Finding =
+  | { readonly is: 'valid'; readonly view: SavedView }
+  | { readonly is: 'missing' | 'invalid' | 'foreign'; readonly problem: string };
+
+/**
+ * The file from which a view starts during an outage. It is one JSON document with a checksum. No problem with it is
+ * more than a warning. It is written synchronously, so that a process may exit as soon as its view is ready.
+ */
+export class CacheFile {
+  /** Names the file in messages. */
+  readonly name: string;
+  readonly #context: ClientContext;
+  readonly #path: string;
+  readonly #owner: Owner;
+  readonly #onWarning: (message: string) => void;
+  #lastWarning = '';
+  #pending: SavedView | undefined;
+  #lastWrite: { readonly at: number; readonly sections: SavedView['sections'] } | undefined;
+  #timer: Timer | undefined;
+  #isClosed = false;
+
+  constructor(context: ClientContext, path: string, onWarning: (message: string) => void) {
+    if (typeof path !== 'string' || path === '') {
+      const message = 'the path of the cache file must be a string that is not empty';
+      throw localError('BAD_REQUEST', message, { op: 'watch' }, { field: 'cacheFile' });
+    }
+    const { addresses, user } = context.identity;
+    this.name = `the cache file ${escapeInvisible(path)}`;
+    this.#context = context;
+    this.#path = resolve(path);
+    this.#owner = { addresses, user, namespace: context.absoluteKey('') };
+    this.#onWarning = onWarning;
+  }
+
+  /** Warns and returns undefined if the file cannot be used. */
+  load(): SavedView | undefined {
+    const finding = this.#inspect();
+    if (finding.is === 'valid') return finding.view;
+    this.#warn(`is ignored, because it ${finding.problem}`);
+    return undefined;
+  }
+
+  warnOfOtherTargets(): void {
+    this.#warn('is ignored, because it was written for other keys or prefixes');
+  }
+
+  /** Writes the view now or a little later. Pass the same `sections` again if only `rev` and the time are new. */
+  save(view: SavedView): void {
+    const { clock } = this.#context;
+    const elapsedMs = clock.now() - (this.#lastWrite?.at ?? Number.NEGATIVE_INFINITY);
+    const isRefresh = view.sections === this.#lastWrite?.sections;
+    this.#pending = view;
+    if (this.#isClosed || elapsedMs >= (isRefresh ? REFRESH_INTERVAL_MS : MIN_WRITE_INTERVAL_MS))
+      this.#flush();
+    else if (!isRefresh) this.#timer ??= clock.after(MIN_WRITE_INTERVAL_MS - elapsedMs, () => this.#flush());
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#flush();
+  }
+
+  #flush(): void {
+    const view = this.#pending;
+    this.#pending = undefined;
+    this.#timer?.stop();
+    this.#timer = undefined;
+    if (view === undefined) return;
+    try {
+      for (let attempt = 0; attempt < MAX_WRITE_ATTEMPTS; attempt += 1)
+        if (!this.#mayReplaceWith(view) || this.#tryWrite(view)) break;
+    } catch (error) {
+      this.#warn(`is not updated: ${describeError(error, this.#path)}`);
+    }
+    this.#lastWrite = { at: this.#context.clock.now(), sections: view.sections };
+  }
+
+  #mayReplaceWith(view: SavedView): boolean {
+    const finding = this.#inspect();
+    if (finding.is !== 'valid') {
+      if (finding.is !== 'missing') this.#warn(`is ignored, because it ${finding.problem}`);
+      return finding.is !== 'foreign';
+    }
+    const saved = finding.view;
+    const targets = view.sections.map(({ target }) => target);
+    const hasSameTargets = hasTargets(saved, targets);
+    // After the first write, other targets are those that this view had before.
+    if (!hasSameTargets && this.#lastWrite === undefined) this.warnOfOtherTargets();
+    if (saved.cluster === view.cluster && saved.rev !== view.rev) return saved.rev < view.rev;
+    // The revisions of two clusters are unrelated, so the time decides, unless the clock has been set back.
+    return (
+      !hasSameTargets ||
+      saved.confirmedAt < view.confirmedAt ||
+      saved.confirmedAt > this.#context.clock.date()
+    );
+  }
+
+  /**
+   * Replaces the file without a lock, which a paused or killed process could keep. Returns false if another writer
+   * interfered.
+   *
+   * A writer creates its temporary file, removes all others, compares the revisions, and renames. Of two concurrent
+   * writers, at least one finds the other's temporary file, unless that has been renamed. So either the other's rename
+   * fails, or the comparison sees its result, and the file never moves backwards.
+   */
+  #tryWrite(view: SavedView): boolean {
+    const [directory, name] = [dirname(this.#path), basename(this.#path)];
+    const temporary = `${name}.${process.getBuiltinModule('node:crypto').randomBytes(8).toString('hex')}.tmp`;
+    const content = { owner: this.#owner, view };
+    const text = `${JSON.stringify({ format: FORMAT, sha256: checksumOf(content), content })}\n`;
+    mkdirSync(directory, { recursive: true, mode: 0o700 });
+    try {
+      writeFileSync(join(directory, temporary), text, { flag: 'wx', mode: 0o600, flush: true });
+      for (const other of readdirSync(directory))
+        if (other !== temporary && other.startsWith(name) && TEMPORARY_SUFFIX.test(other.slice(name.length)))
+          removeIfPermitted(join(directory, other));
+      if (this.#mayReplaceWith(view)) renameSync(join(directory, temporary), this.#path);
+      return true;
+    } catch (error) {
+      if (isSystemError(error) && error.code === 'ENOENT') return false;
+      throw error;
+    } finally {
+      removeIfPermitted(join(directory, temporary));
+    }
+  }
+
+  #inspect(): Finding {
+    let fd: number | undefined;
+    try {
+      // Without O_NONBLOCK, opening a named pipe would wait for a writer.
+      fd = openSync(this.#path, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
+      const stats = fstatSync(fd);
+      if (!stats.isFile()) return { is: 'foreign', problem: 'is not a regular file' };
+      // Windows has no user ids or modes.
+      const uid = process.geteuid?.();
+      if (uid !== undefined && stats.uid !== uid)
+        return { is: 'foreign', problem: 'belongs to another user' };
+      // The group may write it, since Kubernetes sets that permission on the files of a volume.
+      if (uid !== undefined && (stats.mode & constants.S_IWOTH) !== 0)
+        return { is: 'invalid', problem: 'can be written by any user' };
+      return parseCacheFile(readFileSync(fd), this.#owner);
+    } catch (error) {
+      const code = isSystemError(error) ? error.code : undefined;
+      if (code === 'ENOENT') return { is: 'missing', problem: 'does not exist' };
+      if (code === 'ELOOP') return { is: 'foreign', problem: 'is a symbolic link; name the file itself' };
+      return { is: 'foreign', problem: `cannot be read: ${describeError(error, this.#path)}` };
+    } finally {
+      if (fd !== undefined) closeSync(fd);
+    }
+  }
+
+  /** Retries find the same problem again, so repetitions are suppressed. */
+  #warn(text: string): void {
+    if (text !== this.#lastWarning) this.#onWarning(`${this.name} ${text}`);
+    this.#lastWarning = text;
+  }
+}
+
+/** Whether a saved view has exactly these keys and prefixes, in any order. */
+export function hasTargets({ sections }: SavedView, targets: readonly WatchTarget[]): boolean {
+  const savedIds = new Set(sections.map(({ target }) => idOfTarget(target)));
+  return savedIds.size === targets.length && targets.every(target => savedIds.has(idOfTarget(target)));
+}
+
+/** The checksum covers the parsed content, so a file may be reformatted, but not edited. */
+function parseCacheFile(bytes: Uint8Array, expected: Owner): Finding {
+  const invalid = (problem: string): Finding => ({ is: 'invalid', problem });
+  try {
+    const { format, sha256, content } = JSON.parse(decodeTextFile(bytes, ''));
+    if (format !== FORMAT) return invalid('is not a cache file of this version of raftline');
+    if (sha256 !== checksumOf(content)) return invalid('is damaged, or has been edited');
+    const { owner, view } = content as { readonly owner: Owner; readonly view: SavedView };
+    // One common address is enough, since nodes are replaced one at a time.
+    if (!owner.addresses.some(address => expected.addresses.includes(address)))
+      return invalid(`was written for the cluster at ${owner.addresses.join(',')}`);
+    if (owner.user !== expected.user) return invalid('was written for another login');
+    if (owner.namespace !== expected.namespace) return invalid('was written for another namespace');
+    return { is: 'valid', view };
+  } catch {
+    return invalid('is damaged');
+  }
+}
+
+/** `node:crypto` is loaded lazily, to keep the start of the CLI fast. */
+function checksumOf(content: unknown): string {
+  const { createHash } = process.getBuiltinModule('node:crypto');
+  return createHash('sha256').update(JSON.stringify(content)).digest('hex');
+}
+
+/** In a shared directory, a file with such a name may belong to another user, who cannot replace the cache file. */
+function removeIfPermitted(path: string): void {
+  try {
+    rmSync(path, { force: true });
+  } catch {}
+}
+
+/** Names the cache file, not the temporary file, whose name differs each time. */
+function describeError(error: unknown, path: string): string {
+  return isSystemError(error) ? describeSystemError(Object.assign(error, { path }), path) : String(error);
+}

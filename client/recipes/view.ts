@@ -1,0 +1,335 @@
+import { formatAge, formatIsoTime } from '../../src/text/time.ts';
+import { backoffMs } from '../backoff.ts';
+import { type ClientError, isQuotaExceeded, localError } from '../errors.ts';
+import type { Entry } from '../results.ts';
+import { onAbort } from '../signals.ts';
+import { CacheFile, hasTargets, type SavedSection } from './cache-file.ts';
+import { type ClientContext, notifyListeners, SlowStartWarning, warn } from './context.ts';
+import { type CacheChange, Feed, type FeedOwner } from './view-feed.ts';
+import { idOfTarget, type WatchTarget } from './watch.ts';
+
+export interface CacheOptions {
+  /**
+   * A file in which to keep a copy of the keys. If the cluster is unavailable at the start, for the `timeout` of the
+   * client, that copy is used until the cluster is back. The file holds the values in plain text, with mode 0600.
+   */
+  readonly cacheFile?: string | undefined;
+}
+
+/** Describes values that may be out of date. */
+export interface Staleness {
+  /** The revision of the values. */
+  readonly rev: number;
+  /** When a node last confirmed them. */
+  readonly confirmedAt: Date;
+  /** The milliseconds since then. */
+  readonly ageMs: number;
+  /** Whether they are from the cache file, because this process has not reached the cluster yet. */
+  readonly isFromFile: boolean;
+}
+
+export interface ViewOptions extends CacheOptions {
+  /** Names the keys in warnings. */
+  readonly subject: string;
+  /** False for a view that is read only once. It opens a watch only if its reads saw different revisions. */
+  readonly isLive?: boolean;
+  /** Whether to fail, instead of waiting, if no node responds within the timeout of the client at the start. */
+  readonly timesOut?: () => boolean;
+  /** Reports the use and the problems of the cache file. Default: a process warning. */
+  readonly onWarning?: (message: string) => void;
+}
+
+/** Returns the entries of a key or prefix; undefined if the view has not loaded them. */
+export type EntryLookup = (target: WatchTarget) => ReadonlyMap<string, Entry> | undefined;
+
+/**
+ * A copy of several keys and prefixes that is always whole at one revision (docs/design/watches.md).
+ *
+ * Each of them has a feed with its own read and watch, so the view needs no permission beyond them. It merges the
+ * feeds in the order of revisions, and publishes a revision once every feed has reached it. A feed without events
+ * cannot know that it has, so it asks its node for progress.
+ */
+export class View {
+  /** Resolves when the view is no longer kept up to date: it was closed, or `failure` says why. */
+  readonly ended: Promise<void>;
+  failure: Error | undefined;
+  /** The revision at which the entries were read, or have last changed. */
+  rev = 0;
+  isCurrent = false;
+  readonly #context: ClientContext;
+  readonly #options: ViewOptions;
+  readonly #file: CacheFile | undefined;
+  readonly #feeds = new Map<string, Feed>();
+  readonly #listeners = new Set<(changes: readonly CacheChange[]) => void>();
+  readonly #stopController = new AbortController();
+  /** Undefined once a `load` has succeeded. From then on, the view outlasts any outage. */
+  #startup: { readonly at: number; readonly warning: SlowStartWarning; rereads: number } | undefined;
+  #reader: (entriesOf: EntryLookup) => unknown = () => {};
+  #wakeLoad = (): void => {};
+  /** The revision at which the staged changes can be published. */
+  #dueRev = 0;
+  /** The latest revision that a feed has events for. */
+  #wantedRev = 0;
+  #isAdvanceScheduled = false;
+  #isProgressScheduled = false;
+  /** The last evidence for the published entries: they were those of `cluster` at `rev`, at the time `confirmedAt`. */
+  #confirmation: { readonly cluster: string; readonly rev: number; readonly confirmedAt: number } | undefined;
+  #isFromFile = false;
+  /** Is replaced whenever the entries change. It has `sections` once the present ones were saved. */
+  #content: { sections?: readonly SavedSection[] } = {};
+
+  constructor(context: ClientContext, options: ViewOptions) {
+    const { subject, cacheFile, onWarning = warn } = options;
+    this.#context = context;
+    this.#options = options;
+    this.#file = cacheFile === undefined ? undefined : new CacheFile(context, cacheFile, onWarning);
+    const warning = new SlowStartWarning(context, `the watch of ${subject}`);
+    this.#startup = { at: context.clock.now(), warning, rereads: 0 };
+    const unregister = context.endOnClose(async () => this.close());
+    this.ended = new Promise<void>(resolve => onAbort(this.#stopController.signal, resolve)).then(() => {
+      unregister();
+    });
+    this.#restartWhenClusterIsReplaced();
+  }
+
+  /** Revisions of two clusters cannot be merged, so no feed may keep anything of the old one. */
+  #restartWhenClusterIsReplaced(): void {
+    const cancelOnStop = onAbort(this.#stopController.signal, () => cancel());
+    const cancel = onAbort(this.#context.clusterReplaced, () => {
+      cancelOnStop();
+      this.#restartWhenClusterIsReplaced();
+      this.#restart();
+    });
+  }
+
+  /** Undefined while the view is current, and before it has entries. */
+  get stale(): Staleness | undefined {
+    if (this.isCurrent || this.#confirmation === undefined) return undefined;
+    const { confirmedAt } = this.#confirmation;
+    const ageMs = Math.max(0, this.#context.clock.date() - confirmedAt);
+    return { rev: this.rev, confirmedAt: new Date(confirmedAt), ageMs, isFromFile: this.#isFromFile };
+  }
+
+  /**
+   * Calls `reader` until the view has everything that it looks up, and resolves with its last result and the
+   * `checkpoint` of what it read. The view then consists of exactly those keys and prefixes. It may take several calls,
+   * since one value can name the next key. Only one `load` may be pending.
+   */
+  async load<Result>(
+    reader: (entriesOf: EntryLookup) => Result,
+  ): Promise<{ result: Result; markGood: () => void }> {
+    this.#reader = reader;
+    for (;;) {
+      const { result, targets } = traceLookups(reader, id => {
+        const feed = this.#feeds.get(id);
+        return feed?.isLoaded ? feed.entries : undefined;
+      });
+      const isClosed = this.#stopController.signal.aborted;
+      if (!isClosed) this.#select(targets);
+      if ([...targets.keys()].every(id => this.#feeds.get(id)?.isLoaded)) {
+        this.#startup = undefined;
+        return { result, markGood: this.checkpoint() };
+      }
+      if (isClosed)
+        throw this.failure ?? localError('SHUTTING_DOWN', 'this cache is closed', { op: 'watch' });
+      await new Promise<void>(resolve => {
+        this.#wakeLoad = resolve;
+      });
+    }
+  }
+
+  /** Loads a fixed list of prefixes. Their maps are empty until `ready` resolves, and are updated in place. */
+  follow(prefixes: readonly string[]): { ready: Promise<void>; entries: ReadonlyMap<string, Entry>[] } {
+    const ready = this.load(entriesOf => {
+      for (const prefix of prefixes) entriesOf({ prefix });
+    }).then(() => {});
+    // The application need not await it, since `failure` also reports the error.
+    ready.catch(() => {});
+    return {
+      ready,
+      entries: prefixes.map(prefix => (this.#feeds.get(idOfTarget({ prefix })) as Feed).entries),
+    };
+  }
+
+  /** Calls the listener with the changes of each published revision. There may be none, as after a reload. */
+  onChange(listener: (changes: readonly CacheChange[]) => void): () => void {
+    this.#listeners.add(listener);
+    return () => this.#listeners.delete(listener);
+  }
+
+  /**
+   * Returns a function that saves the present entries to the cache file, if there is one. Call it once they have
+   * proved usable, so that the file always has the last good revision.
+   */
+  checkpoint(): () => void {
+    const [file, confirmation, content] = [this.#file, this.#confirmation, this.#content];
+    if (file === undefined || confirmation === undefined) return () => {};
+    const sections =
+      content.sections ??
+      [...this.#feeds.values()].map(({ target, entries }) => ({ target, entries: [...entries.values()] }));
+    return () => {
+      content.sections = sections;
+      file.save({ ...confirmation, sections });
+    };
+  }
+
+  /** Stops the updates. The entries can still be read. */
+  close(): void {
+    this.isCurrent = false;
+    this.#stopController.abort();
+    for (const feed of this.#feeds.values()) feed.stop();
+    this.#file?.close();
+    this.#wakeLoad();
+  }
+
+  // ---- Feeds ----
+
+  #select(targets: ReadonlyMap<string, WatchTarget>): void {
+    for (const [id, feed] of this.#feeds) {
+      if (targets.has(id)) continue;
+      feed.stop();
+      this.#feeds.delete(id);
+      this.#content = {};
+    }
+    for (const [id, target] of targets) {
+      if (this.#feeds.has(id)) continue;
+      const feed = new Feed(this.#context, target, this.#feedOwner);
+      this.#feeds.set(id, feed);
+      feed.start();
+    }
+    this.#scheduleAdvance();
+  }
+
+  #restart(delayMs = 0): void {
+    this.isCurrent = false;
+    this.#dueRev = 0;
+    for (const feed of this.#feeds.values()) feed.start(delayMs);
+  }
+
+  readonly #feedOwner: FeedOwner = {
+    onUpdate: () => this.#scheduleAdvance(),
+    onRewind: () => this.#restart(),
+    onSetback: error => this.#handleSetback(error),
+    onFailure: error => {
+      this.failure = error;
+      this.close();
+      // Warn, because nobody may be awaiting the view, and stale values look like current ones.
+      if (!this.#context.failFast)
+        warn(`${this.#options.subject} is not kept up to date in memory: ${error.message}`);
+    },
+  };
+
+  // ---- Merging ----
+
+  /** Feeds tend to report together, and one step for all of them keeps the work linear in their number. */
+  #scheduleAdvance(): void {
+    if (this.#isAdvanceScheduled) return;
+    this.#isAdvanceScheduled = true;
+    void Promise.resolve().then(() => {
+      this.#isAdvanceScheduled = false;
+      if (!this.#stopController.signal.aborted) this.#advance();
+    });
+  }
+
+  #advance(): void {
+    const feeds = [...this.#feeds.values()];
+    const reachedRev = feeds.reduce((min, { rev }) => Math.min(min, rev), Number.POSITIVE_INFINITY);
+    for (const feed of feeds) feed.stageUpTo(reachedRev);
+    this.#dueRev = feeds.reduce((max, { dueRev }) => Math.max(max, dueRev), this.#dueRev);
+    this.#wantedRev = feeds.reduce((max, { heldRev = 0 }) => Math.max(max, heldRev), this.#dueRev);
+    for (const feed of feeds) if (this.#options.isLive !== false || feed.rev < this.#dueRev) feed.resume();
+    if (feeds.some(feed => feed.isIdleBefore(this.#wantedRev))) this.#scheduleProgressRequests();
+
+    const isWhole = reachedRev >= this.#dueRev;
+    this.isCurrent = isWhole && feeds.every(feed => feed.isCurrent);
+    const hasChanges = isWhole && feeds.some(feed => feed.hasStagedChanges);
+    if (feeds.length === 0 || !(hasChanges || this.isCurrent)) return;
+    const { identity, clock } = this.#context;
+    this.#confirmation = { cluster: identity.cluster, rev: reachedRev, confirmedAt: clock.date() };
+    this.#isFromFile = false;
+    if (hasChanges) this.#publish(this.#dueRev);
+    else if (this.#content.sections !== undefined) this.checkpoint()();
+  }
+
+  /** Waits for the input that has arrived, since it often has the same revision for the other feeds. */
+  #scheduleProgressRequests(): void {
+    if (this.#isProgressScheduled) return;
+    this.#isProgressScheduled = true;
+    this.#context.clock.soon(() => {
+      this.#isProgressScheduled = false;
+      for (const feed of this.#feeds.values())
+        if (feed.isIdleBefore(this.#wantedRev)) feed.requestProgress(this.#wantedRev);
+    });
+  }
+
+  #publish(rev: number): void {
+    const changes = [...this.#feeds.values()].flatMap(feed => feed.publish(rev));
+    this.rev = rev;
+    this.#content = {};
+    this.#wakeLoad();
+    notifyListeners(this.#listeners, changes);
+  }
+
+  // ---- Starting without the cluster ----
+
+  #handleSetback(error: ClientError): void {
+    const startup = this.#startup;
+    if (startup === undefined) return;
+    // A user's quota or rate limit is enforced by a cluster that works.
+    if (error.code !== 'LIMIT_REACHED' && this.#startFromFile(error)) return;
+    const { clock, random, timeout, failFast } = this.#context;
+    const lacksWatches = isQuotaExceeded(error);
+    const mayWait = lacksWatches && clock.now() < startup.at + timeout;
+    if (!mayWait && (failFast || this.#options.timesOut?.())) throw error;
+    startup.warning.recordFailure(error);
+    if (!lacksWatches) return;
+    // Reads that are sent together usually see one revision, and then need no watch to agree.
+    startup.rereads += 1;
+    this.#restart(backoffMs(startup.rereads, random));
+  }
+
+  /** Returns false if there is no usable file. */
+  #startFromFile(cause: ClientError): boolean {
+    const file = this.#file;
+    const saved = file?.load();
+    if (file === undefined || saved === undefined) return false;
+    const { sections, ...confirmation } = saved;
+    const entriesById = new Map(sections.map(({ target, entries }) => [idOfTarget(target), entries]));
+    const { targets } = traceLookups(this.#reader, id => {
+      const entries = entriesById.get(id);
+      return entries && new Map(entries.map(entry => [entry.key, entry]));
+    });
+    if (!hasTargets(saved, [...targets.values()])) {
+      file.warnOfOtherTargets();
+      return false;
+    }
+
+    this.#startup = undefined;
+    this.#select(targets);
+    this.#restart();
+    for (const [id, feed] of this.#feeds) feed.stageAll(entriesById.get(id) ?? []);
+    this.#confirmation = confirmation;
+    this.#isFromFile = true;
+    const { onWarning = warn, subject } = this.#options;
+    const age = `${formatAge(this.stale?.ageMs ?? 0)} ago (${formatIsoTime(saved.confirmedAt)})`;
+    onWarning(
+      `${subject} may be stale: using revision ${saved.rev} from ${file.name}, last confirmed ${age}, because the cluster is unavailable: ${cause.message}`,
+    );
+    this.#publish(saved.rev);
+    return true;
+  }
+}
+
+/** Calls a reader, and records what it looks up, by id. */
+function traceLookups<Result>(
+  reader: (entriesOf: EntryLookup) => Result,
+  entriesOf: (id: string) => ReadonlyMap<string, Entry> | undefined,
+): { result: Result; targets: ReadonlyMap<string, WatchTarget> } {
+  const targets = new Map<string, WatchTarget>();
+  const result = reader(target => {
+    const id = idOfTarget(target);
+    targets.set(id, target);
+    return entriesOf(id);
+  });
+  return { result, targets };
+}

@@ -1,0 +1,141 @@
+import { existsSync, readFileSync, rmSync } from 'node:fs';
+import { expect } from 'chai';
+import type { Client } from '../../../client/client.ts';
+import { eventually } from '../../shared/cluster.ts';
+import { logIn } from '../../shared/features.ts';
+import { long } from '../../shared/long.ts';
+import { advance, simulated } from '../../shared/simulated.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
+
+describe(
+  'the view of env and render',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest({ nodes: 1 });
+    let client: Client;
+    let cache: string[];
+    let out: string;
+    beforeEach(() => {
+      client = cluster.client();
+      cache = ['--cache-file', cluster.path('cache.json')];
+      out = cluster.path('out');
+    });
+
+    const write = (values: Record<string, string>) =>
+      client.transaction(tx => {
+        for (const [key, value] of Object.entries(values)) tx.set(key, value);
+      });
+    const waitForOut = (text: string) =>
+      eventually(`the file has ${text}`, () => existsSync(out) && readFileSync(out, 'utf8') === text);
+    const INDIRECT = '{% assign name = "/current" | key %}{{ "/sites/" | append: name | key }}';
+
+    it('a later layer of env overrides a variable, however its key is spelled, and --sources names it', async () => {
+      await write({ '/common/db/host': 'dev', '/common/port': '80', '/prod/DB_HOST': 'pg' });
+      const env = ['env', '/common', '/prod', '/canary/'];
+      expect(await cluster.run(...env)).to.deep.equal({ status: 0, out: 'DB_HOST=pg\nPORT=80\n', err: '' });
+      expect((await cluster.run(...env, '--sources')).out).to.equal(
+        'DB_HOST\t/prod/\t/prod/DB_HOST\nPORT\t/common/\t/common/port\n',
+      );
+      const { PORT } = JSON.parse((await cluster.run(...env, '--sources', '--json')).out);
+      expect(PORT).to.deep.equal({ layer: '/common/', key: '/common/port' });
+      const empty = await cluster.run('env', '/a/', '/b/');
+      expect([empty.status, empty.err.includes('no key has any of these prefixes')]).to.deep.equal([1, true]);
+    });
+
+    it('env does not take a command without -- for a layer', async () => {
+      await write({ '/app/password': 'secret' });
+      for (const command of ['./server', 'node', process.execPath]) {
+        const result = await cluster.run('env', '/app/', command);
+        expect(result).to.include({ status: 2, out: '' });
+        expect(result.err).to.include('put the command after --');
+      }
+    });
+
+    it('env prints the variables of its cache file during an outage, with their revision and age', async () => {
+      await client.set('/common/a', '1');
+      const { rev } = await client.set('/prod/a', '2');
+      const env = () => cluster.run('env', '/common/', '/prod/', ...cache);
+      expect(await env()).to.deep.equal({ status: 0, out: 'A=2\n', err: '' });
+      await client.set('/prod/path', 'would replace PATH');
+      expect((await env()).status).to.equal(2);
+      cluster.node('n1').kill();
+      await advance(3 * 3_600_000);
+      const stale = await env();
+      expect(stale).to.include({ status: 0, out: 'A=2\n' });
+      expect(stale.err).to.include(`may be stale: using revision ${rev} from`).and.include('3 h ago');
+      const other = await cluster.run('env', '/prod/', ...cache);
+      expect(other).to.include({ status: 3, out: '' });
+      expect(other.err).to.include('was written for other keys or prefixes');
+    });
+
+    it('a wrong password fails env and render, although they have a cache file', async () => {
+      client = await logIn(cluster, { read: ['/app/'] });
+      await write({ '/app/a': '1' });
+      const { env } = cluster;
+      for (const command of [
+        ['env', '/app/'],
+        ['render', cluster.write('t', '{{ "/app/a" | key }}')],
+      ]) {
+        cluster.env = env;
+        expect((await cluster.run(...command, ...cache)).status).to.equal(0);
+        cluster.env = { ...env, RAFTLINE_PASSWORD: 'wrong' };
+        expect(await cluster.run(...command, ...cache)).to.include({ status: 4, out: '' });
+      }
+    });
+
+    long.it('render --watch watches only the names that the template read last', async () => {
+      await write({ '/current': '0', '/sites/0': 'site 0' });
+      cluster.launch('render', cluster.write('t', INDIRECT), '--out', out, '--watch');
+      for (let site = 1; site <= 5; site += 1) {
+        await write({ '/current': String(site), [`/sites/${site}`]: `site ${site}` });
+        await waitForOut(`site ${site}`);
+      }
+      await advance(100);
+      expect((await cluster.status('n1')).watches).to.equal(2);
+    });
+
+    long.it(
+      'render --watch keeps its file while only one of two keys of a revision has arrived',
+      async () => {
+        client = await logIn(cluster, { read: ['/tls/'], limits: { watches: 1 } });
+        await write({ '/tls/cert': 'old', '/tls/key': 'old' });
+        const template = cluster.write('t', '{{ "/tls/cert" | key }} {{ "/tls/key" | key }}');
+        cluster.launch('render', template, '--out', out, '--watch');
+        await waitForOut('old old');
+        await write({ '/tls/cert': 'new', '/tls/key': 'new' });
+        await advance(5_000);
+        expect(readFileSync(out, 'utf8')).to.equal('old old');
+        await client.request('set-role', { role: 'app', limits: { watches: 2 } });
+        await waitForOut('new new');
+      },
+    );
+
+    long.it('render --watch starts from the last keys that passed --check, and catches up', async () => {
+      await write({ '/current': 'a', '/sites/a': 'good a', '/sites/b': 'bad', '/sites/c': 'good c' });
+      const render = ['render', cluster.write('t', INDIRECT), '--out', out, ...cache];
+      const check = ['--check', 'grep -q good "$RAFTLINE_FILE"'];
+      expect((await cluster.run(...render, ...check)).status).to.equal(0);
+      await write({ '/current': 'b' });
+      expect((await cluster.run(...render, ...check)).status).to.equal(1);
+      await write({ '/current': 'c' });
+      cluster.node('n1').kill();
+      rmSync(out);
+      const program = cluster.launch(...render, '--watch');
+      await waitForOut('good a');
+      expect(program.errors).to.include('may be stale');
+      await cluster.node('n1').start();
+      await waitForOut('good c');
+      await eventually('it says so', () => program.errors.includes('receiving changes again'));
+    });
+
+    it('flags that would destroy a file or have no effect are rejected', async () => {
+      for (const [args, message] of [
+        [['render', 't', '--out', out, '--cache-file', out], 'must be another file'],
+        [['env', '/a/', '--sources', '--', 'true'], '--sources cannot be combined'],
+      ] as const) {
+        const { status, err } = await cluster.run(...args);
+        expect(status).to.equal(2);
+        expect(err).to.include(message);
+      }
+    });
+  }),
+);
