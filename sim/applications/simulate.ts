@@ -22,6 +22,7 @@ import { lockWorkloads } from './locks.ts';
 import { createMachines, type Machine, NODE_FAULTS } from './machine.ts';
 import { observePair } from './observers.ts';
 import { Run, TTL_SECONDS } from './run.ts';
+import { transfer, Views } from './views.ts';
 
 const DEFAULT_FAULT_DURATION_MS = 8_000;
 /** Covers a timeout that began during a fault, and the leases of dead holders, which each new leader extends. */
@@ -76,9 +77,10 @@ class Deployment {
   readonly #addresses: readonly string[];
   /** All that were ever started, each with the number of transactions that its observers have seen. */
   readonly #applications = new Map<Application, () => number[]>();
-  readonly #workloads: readonly [string, Workload][];
+  readonly #workloads: [string, Workload][];
   readonly #clientFaults: readonly ClientFault[];
   readonly #discovery: Discovery | undefined;
+  readonly #views: Views | undefined;
   readonly #faults: Promise<void>[] = [];
   #isActive = true;
 
@@ -97,6 +99,8 @@ class Deployment {
     this.#workloads = rng.shuffled(Object.entries(workloads)).slice(0, rng.between(3, 8));
     this.#clientFaults = rng.shuffled(CLIENT_FAULTS).slice(0, rng.between(1, 3));
     this.#discovery = rng.chance(0.3) ? new Discovery() : undefined;
+    this.#views = rng.chance(0.4) ? new Views() : undefined;
+    if (this.#views !== undefined) this.#workloads.push(['transfer', transfer]);
   }
 
   async play(durationMs: number): Promise<void> {
@@ -134,6 +138,7 @@ class Deployment {
     );
     this.#applications.set(application, observePair(application));
     this.#discovery?.join(application);
+    this.#views?.join(application);
     for (let count = 0; count < CONCURRENT_WORKLOADS; count += 1) void this.#work(application);
   }
 
@@ -202,6 +207,8 @@ class Deployment {
     await run.expectWithin(RECOVERY_TIMEOUT_MS, 'watches, caches and settings catch up', () =>
       this.#living.filter(isBehind).map(({ name }) => name),
     );
+    if (this.#views !== undefined)
+      await run.expectWithin(RECOVERY_TIMEOUT_MS, 'views catch up', await this.#views.trackCatchUp(auditor));
     await Promise.all(survivors.map(application => application.close()));
     await run.expectWithin(1_000, 'closing a client ends its calls', pendingCalls);
     for (const { name, signal } of survivors)
