@@ -1,65 +1,102 @@
 /** `npm run mutate -- judge`: measures how often `raftline judge` accuses a correct Raft, and catches a faulty one. */
-import { execFile, spawnSync } from 'node:child_process';
-import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { alignColumns } from '../../cli/program/layout.ts';
-import type { FailureReport } from '../../lab/judge/report.ts';
+import { CHECKS } from '../../lab/judge/checks/catalog.ts';
+import { removeDirectory, runJudge } from '../../lab/judge/judge.ts';
+import { buildReport, type FailureReport, formatReport } from '../../lab/judge/report.ts';
+import { PROPERTIES } from '../../lab/judge/violation.ts';
 import { PACKAGE } from '../../src/wire/version.ts';
-import { MISTAKES, type Mistake, sourceWith } from './judge-mistakes.ts';
+import { GO, PYTHON, type Raft } from './judge-rafts.ts';
 import { positiveInteger, UsageError } from './usage.ts';
 
-export const JUDGE_USAGE = `usage: npm run mutate -- judge [correct] [MISTAKE…] [FLAGS]
+export const JUDGE_USAGE = `usage: npm run mutate -- judge [correct | MISTAKE | CHECK]… [FLAGS]
 
-Runs \`raftline judge 8\` on the Python Raft in test/lab/judge, as it is and with each planted mistake, and counts the failures.
-Exits with 1 if the correct program fails, or if a check catches its mistake in fewer than nine runs of ten.
+Runs the judge at stage 8 on the Rafts in test/lab/judge, as they are and with each planted mistake, and counts the failures.
+A mistake runs only the check that aims at it, or all checks if there is none. CHECK selects the mistakes that it aims at.
+Without a selection, it measures the correct programs and every mistake that has a check.
+Exits with 1 if a correct program fails, or if a check catches its mistake in fewer than nine runs of ten.
 
-  --runs N       runs of each program, with the seeds 1 to N (default: 10)
-  --jobs N       runs at a time (default: 2)
-  --all-checks   runs all checks on a mistake, instead of only the one that aims at it
+  --raft NAME    only this Raft: python or go
+  --runs N       runs of each program, with the seeds 1 to N (default: 10 for a mistake, 20 for a correct program)
+  --jobs N       runs at a time (default: 4)
+  --check NAME   runs this check instead, or all checks with "all"
   --help         shows this help`;
 
-const CORRECT: Mistake = { name: 'correct', patches: [] };
+const RAFTS = [PYTHON, GO];
+const CORRECT = 'correct';
+const STAGE = 8;
+const DEFAULT_RUNS = { correct: 20, mistake: 10 };
 const MIN_DETECTION_RATE = 0.9;
-const MAX_REPORT_BYTES = 64 << 20;
-const JUDGE = join(PACKAGE.directory, 'dist/raftline.cjs');
-/** Has the programs, and the report and data of each failure, until the next run of the same program. */
+/** In any other program, a crash may come from the way in which the mistake was planted, and does not count. */
+const CRASHING_MISTAKES = ['torn-record-crashes', 'installed-snapshot-not-persisted'];
+/** Has the programs, and the report and data of each failure, until the next measurement of the same program. */
 const OUTPUT_DIRECTORY = join(PACKAGE.directory, '.raftline/mutation/judge');
 
+/** One program, and the failures of its runs. */
+interface Row {
+  readonly raft: string;
+  readonly name: string;
+  /** Undefined for all checks. */
+  readonly check: string | undefined;
+  readonly argv: readonly string[];
+  readonly runs: number;
+  readonly failures: FailureReport[];
+}
+
 const print = (line: string) => process.stdout.write(`${line}\n`);
+const directoryOf = ({ raft, name }: Row) => join(OUTPUT_DIRECTORY, raft, name);
 
-/** The interpreter itself, since a launcher such as pyenv's would slow down every restart of a node. */
-export function findPython(): string | undefined {
-  const { status, stdout } = spawnSync('python3', ['-c', 'import sys; print(sys.executable)'], {
-    encoding: 'utf8',
-  });
-  return status === 0 ? stdout.trim() : undefined;
+function select(raft: Raft, words: readonly string[]): Raft['mistakes'] {
+  return [{ name: CORRECT, check: undefined }, ...raft.mistakes].filter(({ name, check }) =>
+    words.length === 0
+      ? name === CORRECT || check !== undefined
+      : words.some(word => word === name || word === check),
+  );
 }
 
-function programNamed(name: string): Mistake {
-  const program = [CORRECT, ...MISTAKES].find(program => program.name === name);
-  if (program !== undefined) return program;
-  throw new UsageError(`unknown mistake "${name}": choose ${MISTAKES.map(({ name }) => name).join(', ')}`);
+/** The judge runs in this process, since starting it would take more CPU time than most checks. */
+async function judge(row: Row, seed: number): Promise<FailureReport | undefined> {
+  const directory = join(directoryOf(row), `seed-${seed}`);
+  mkdirSync(directory, { recursive: true });
+  const checks = CHECKS.filter(({ name }) => name === (row.check ?? name));
+  const last = (await runJudge({ argv: row.argv, stage: STAGE, seed, checks, directory })).at(-1);
+  if (last?.failure === undefined) return undefined;
+  const repeat = `raftline judge ${STAGE} --check ${last.check.name} --seed ${seed} -- ${row.argv.join(' ')}`;
+  const report = buildReport(last, last.failure, repeat);
+  writeFileSync(`${directory}.txt`, formatReport(report));
+  return report;
 }
 
-function judge(args: readonly string[], directory: string): Promise<FailureReport | undefined> {
-  const options = { env: { ...process.env, TMPDIR: directory }, maxBuffer: MAX_REPORT_BYTES };
-  return new Promise((resolve, reject) => {
-    execFile(process.execPath, [JUDGE, 'judge', '8', '--json', ...args], options, (error, stdout) => {
-      if (error === null) resolve(undefined);
-      else if (error.code === 1 && stdout !== '') resolve(JSON.parse(stdout).failure);
-      else reject(error);
-    });
-  });
+/** Whether a failure is evidence of the planted mistake. Every failure of a correct program counts. */
+export function counts(name: string, { check, property }: Pick<FailureReport, 'check' | 'property'>): boolean {
+  if (name === CORRECT) return true;
+  const isCrash = property === PROPERTIES.crash.name || property === PROPERTIES.startup.name;
+  return check !== 'ping' && (!isCrash || CRASHING_MISTAKES.includes(name));
 }
 
-function summarise(failures: readonly FailureReport[]): string {
-  const counts = new Map<string, number>();
-  for (const { check, property } of failures) {
-    const cause = `${check}: ${property}`;
-    counts.set(cause, (counts.get(cause) ?? 0) + 1);
-  }
-  return [...counts].map(([cause, count]) => `${cause} (${count})`).join(', ');
+const countFailures = ({ name, failures }: Row) => failures.filter(failure => counts(name, failure)).length;
+
+const describeFailure = (name: string, failure: FailureReport) =>
+  `${failure.check}: ${failure.property}${counts(name, failure) ? '' : ', not counted'}`;
+
+function formatRow(row: Row): string[] {
+  const causes = row.failures.map(failure => describeFailure(row.name, failure));
+  const summary = [...new Set(causes)].map(
+    cause => `${cause} (${causes.filter(other => other === cause).length})`,
+  );
+  return [row.raft, row.name, `${countFailures(row)} of ${row.runs}`, summary.join('; ')];
+}
+
+function meetsTarget(row: Row): boolean {
+  if (row.name === CORRECT) return row.failures.length === 0;
+  return row.check === undefined || countFailures(row) >= MIN_DETECTION_RATE * row.runs;
+}
+
+function rejectUnknown(what: string, word: string | undefined, choices: readonly string[]): void {
+  if (word !== undefined && !choices.includes(word))
+    throw new UsageError(`unknown ${what} "${word}": choose from ${[...new Set(choices)].join(', ')}`);
 }
 
 /** Returns the exit status. */
@@ -68,9 +105,10 @@ export async function measureJudge(args: string[]): Promise<number> {
     args,
     allowPositionals: true,
     options: {
-      runs: { type: 'string', default: '10' },
-      jobs: { type: 'string', default: '2' },
-      'all-checks': { type: 'boolean', default: false },
+      raft: { type: 'string' },
+      runs: { type: 'string' },
+      jobs: { type: 'string', default: '4' },
+      check: { type: 'string' },
       help: { type: 'boolean', default: false },
     },
   });
@@ -78,50 +116,46 @@ export async function measureJudge(args: string[]): Promise<number> {
     print(JUDGE_USAGE);
     return 0;
   }
-  const runs = positiveInteger('runs', values.runs);
+  const runs = values.runs === undefined ? undefined : positiveInteger('runs', values.runs);
   const jobs = positiveInteger('jobs', values.jobs);
-  const programs =
-    positionals.length > 0 ? [...new Set(positionals)].map(programNamed) : [CORRECT, ...MISTAKES];
-  const python = findPython();
-  if (python === undefined) throw new Error('cannot run python3, which the judged programs need');
+  rejectUnknown('Raft', values.raft, [PYTHON.name, GO.name]);
+  rejectUnknown('check', values.check, ['all', ...CHECKS.map(({ name }) => name)]);
+  const rafts = RAFTS.filter(({ name }) => name === (values.raft ?? name));
+  const words = rafts.flatMap(({ mistakes }) => mistakes.flatMap(({ name, check }) => [name, check ?? name]));
+  for (const word of positionals) rejectUnknown('mistake or check', word, [CORRECT, ...words]);
 
-  const results = programs.map(program => {
-    const directory = join(OUTPUT_DIRECTORY, program.name);
-    rmSync(directory, { recursive: true, force: true });
+  const rows = rafts.flatMap(raft => {
+    const directory = join(OUTPUT_DIRECTORY, raft.name);
     mkdirSync(directory, { recursive: true });
-    writeFileSync(join(directory, 'raft.py'), sourceWith(program));
-    return { program, directory, failures: [] as FailureReport[] };
+    const argvFor = raft.build(directory);
+    return select(raft, positionals).map(
+      ({ name, check }): Row => ({
+        raft: raft.name,
+        name,
+        check: values.check === 'all' ? undefined : (values.check ?? check),
+        argv: argvFor(name === CORRECT ? undefined : name),
+        runs: runs ?? (name === CORRECT ? DEFAULT_RUNS.correct : DEFAULT_RUNS.mistake),
+        failures: [],
+      }),
+    );
   });
-  const seeds = Array.from({ length: runs }, (_, index) => String(index + 1));
-  const queue = seeds.flatMap(seed => results.map(result => ({ ...result, seed }))).values();
+  for (const row of rows) removeDirectory(directoryOf(row));
+  const queue = rows
+    .flatMap(row => Array.from({ length: row.runs }, (_, index) => ({ row, seed: index + 1 })))
+    .sort((a, b) => a.seed - b.seed)
+    .values();
   const work = async () => {
-    for (const { program, directory, failures, seed } of queue) {
-      const only = program.check === undefined || values['all-checks'] ? [] : ['--check', program.check];
-      const failure = await judge(
-        ['--seed', seed, ...only, '--', python, join(directory, 'raft.py')],
-        directory,
-      );
-      print(
-        `${program.name}, seed ${seed}: ${failure ? `failed ${failure.check}: ${failure.property}` : 'passed'}`,
-      );
-      if (failure === undefined) continue;
-      failures.push(failure);
-      writeFileSync(join(directory, `seed-${seed}.json`), JSON.stringify(failure, undefined, 2));
+    for (const { row, seed } of queue) {
+      const failure = await judge(row, seed);
+      if (failure !== undefined) row.failures.push(failure);
+      const verdict = failure === undefined ? 'passed' : `failed ${describeFailure(row.name, failure)}`;
+      print(`${row.raft} ${row.name}, seed ${seed}: ${verdict}`);
     }
   };
   await Promise.all(Array.from({ length: jobs }, work));
 
-  const rows = results.map(({ program, failures }) => [
-    program.name,
-    `${failures.length} of ${runs}`,
-    summarise(failures),
-  ]);
-  print(`\n${alignColumns([['program', 'failed', 'check and violated property'], ...rows]).join('\n')}`);
+  const heading = ['Raft', 'program', 'failed', 'check and violated property'];
+  print(`\n${alignColumns([heading, ...rows.map(formatRow)]).join('\n')}`);
   print(`\nThe reports are in ${OUTPUT_DIRECTORY}.`);
-  const meetsTarget = results.every(({ program, failures }) =>
-    program === CORRECT
-      ? failures.length === 0
-      : program.check === undefined || failures.length >= MIN_DETECTION_RATE * runs,
-  );
-  return meetsTarget ? 0 : 1;
+  return rows.every(meetsTarget) ? 0 : 1;
 }

@@ -2,7 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { expect } from 'chai';
 import { CHECKS } from '../../../lab/judge/checks/catalog.ts';
-import { findPython } from '../../../tools/mutation/judge.ts';
+import { findPython } from '../../../tools/mutation/judge-rafts.ts';
 import { MISTAKES, PYTHON_RAFT, sourceWith } from '../../../tools/mutation/judge-mistakes.ts';
 import { long } from '../../shared/long.ts';
 import { skip } from '../../shared/skip.ts';
