@@ -70,7 +70,10 @@ async function judge(row: Row, seed: number): Promise<FailureReport | undefined>
 }
 
 /** Whether a failure is evidence of the planted mistake. Every failure of a correct program counts. */
-export function counts(name: string, { check, property }: Pick<FailureReport, 'check' | 'property'>): boolean {
+export function counts(
+  name: string,
+  { check, property }: Pick<FailureReport, 'check' | 'property'>,
+): boolean {
   if (name === CORRECT) return true;
   const isCrash = property === PROPERTIES.crash.name || property === PROPERTIES.startup.name;
   return check !== 'ping' && (!isCrash || CRASHING_MISTAKES.includes(name));

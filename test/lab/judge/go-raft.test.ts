@@ -19,7 +19,9 @@ describe('the judge and an independent Raft in Go', function () {
       .join('');
     const planted = new Set([...source.matchAll(/planted\("(.+?)"\)/g)].map(([, name]) => name));
     expect(GO.mistakes.map(({ name }) => name)).to.have.members([...planted]);
-    expect(CHECKS.map(({ name }) => name)).to.include.members(GO.mistakes.flatMap(({ check }) => check ?? []));
+    expect(CHECKS.map(({ name }) => name)).to.include.members(
+      GO.mistakes.flatMap(({ check }) => check ?? []),
+    );
   });
 
   it('a crash counts as a detection only if the mistake is to crash', () => {
