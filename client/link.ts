@@ -92,11 +92,11 @@ const UNKNOWN_ERROR_TRAITS = { definite: true, retry: true };
  */
 function streamClosedError(closed: unknown, op: string, address: string): ClientError {
   const { code } = (closed ?? {}) as { code?: unknown };
-  const traits =
+  const { definite, retry } =
     typeof code === 'string' && Object.hasOwn(ERRORS, code)
       ? ERRORS[code as ErrorCode]
       : UNKNOWN_ERROR_TRAITS;
-  return replyError({ ...traits, ...(closed as object) }, op, address, '');
+  return replyError({ definite, retry, ...(closed as object) }, op, address, '');
 }
 
 /** A line that a node pushes, such as the events of a watch. */

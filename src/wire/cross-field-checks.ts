@@ -2,16 +2,16 @@
 import { rejectField } from './fields.ts';
 import { KEY_OP_CHECKS } from './key-ops.ts';
 import type { OpName, Request, RequestOf } from './ops.ts';
-import { checkPurge, checkSetPolicy, checkValidate } from './policy-ops.ts';
+import { POLICY_SETTINGS } from './policy-ops.ts';
 
 const CHECKS: { readonly [Name in OpName]?: (request: RequestOf<Name>, name: string) => void } = {
   ...KEY_OP_CHECKS,
-  renew: checkRenew,
+  renew: request => requireOneOf(request, 'lease', 'leases'),
   list: checkList,
   changes: checkChanges,
   validate: checkValidate,
   'set-policy': checkSetPolicy,
-  purge: checkPurge,
+  purge: request => requireOneOf(request, 'key', 'prefix'),
   watch: checkWatch,
 };
 
@@ -26,9 +26,20 @@ function checkList({ after, since, before }: RequestOf<'list'>): void {
   rejectField(since === undefined ? 'before' : 'since', message);
 }
 
-function checkRenew({ lease, leases }: RequestOf<'renew'>): void {
-  if ((lease === undefined) === (leases === undefined))
-    rejectField('lease', 'renew requires exactly one of "lease" and "leases"');
+function requireOneOf<Checked extends Request>(request: Checked, first: keyof Checked & string, second: keyof Checked & string): void {
+  if ((request[first] === undefined) === (request[second] === undefined))
+    rejectField(first, `${request.op} requires exactly one of "${first}" and "${second}"`);
+}
+
+function checkValidate(request: RequestOf<'validate'>): void {
+  requireOneOf(request, 'key', 'prefix');
+  if ((request.key === undefined) !== (request.value === undefined))
+    rejectField('value', 'validate requires "value" with "key", and only with it');
+}
+
+function checkSetPolicy(request: RequestOf<'set-policy'>): void {
+  const name = POLICY_SETTINGS.find(name => request[name] !== undefined && request.unset?.includes(name));
+  if (name !== undefined) rejectField('unset', `set-policy cannot both set and unset "${name}"`);
 }
 
 function checkChanges({ key, prefix, since, from }: RequestOf<'changes'>): void {

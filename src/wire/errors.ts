@@ -1,47 +1,48 @@
 /**
  * Every error code, with two guarantees to the client. `definite`: the request had no effect, and never will. `retry`:
- * the error is temporary, and the same request may succeed later.
+ * the error is temporary, and the same request may succeed later. The `grpc` status is chosen so that a
+ * client that sees only the status can tell whether to retry.
  */
 export const ERRORS = {
-  BAD_JSON: { definite: true, retry: false },
-  BAD_ENCODING: { definite: true, retry: false },
-  BAD_REQUEST: { definite: true, retry: false },
-  UNKNOWN_OP: { definite: true, retry: false },
-  LINE_TOO_LONG: { definite: true, retry: false },
-  TOO_LARGE: { definite: true, retry: false },
-  WRONG_STAGE: { definite: true, retry: false },
+  BAD_JSON: { definite: true, retry: false, grpc: 'INVALID_ARGUMENT' },
+  BAD_ENCODING: { definite: true, retry: false, grpc: 'INVALID_ARGUMENT' },
+  BAD_REQUEST: { definite: true, retry: false, grpc: 'INVALID_ARGUMENT' },
+  UNKNOWN_OP: { definite: true, retry: false, grpc: 'UNIMPLEMENTED' },
+  LINE_TOO_LONG: { definite: true, retry: false, grpc: 'RESOURCE_EXHAUSTED' },
+  TOO_LARGE: { definite: true, retry: false, grpc: 'INVALID_ARGUMENT' },
+  WRONG_STAGE: { definite: true, retry: false, grpc: 'UNIMPLEMENTED' },
 
-  CONFLICT: { definite: true, retry: false },
-  COMPACTED: { definite: true, retry: false },
-  FUTURE_REV: { definite: true, retry: false },
-  KEY_NOT_FOUND: { definite: true, retry: false },
-  LEASE_EXISTS: { definite: true, retry: false },
-  LEASE_NOT_FOUND: { definite: true, retry: false },
-  SESSION_EXPIRED: { definite: true, retry: false },
+  CONFLICT: { definite: true, retry: false, grpc: 'ABORTED' },
+  COMPACTED: { definite: true, retry: false, grpc: 'OUT_OF_RANGE' },
+  FUTURE_REV: { definite: true, retry: false, grpc: 'OUT_OF_RANGE' },
+  KEY_NOT_FOUND: { definite: true, retry: false, grpc: 'NOT_FOUND' },
+  LEASE_EXISTS: { definite: true, retry: false, grpc: 'ALREADY_EXISTS' },
+  LEASE_NOT_FOUND: { definite: true, retry: false, grpc: 'NOT_FOUND' },
+  SESSION_EXPIRED: { definite: true, retry: false, grpc: 'FAILED_PRECONDITION' },
 
-  NOT_LEADER: { definite: true, retry: true },
-  NO_LEADER: { definite: true, retry: true },
-  NO_QUORUM: { definite: true, retry: true },
-  NOT_INITIALISED: { definite: true, retry: true },
-  ALREADY_INITIALISED: { definite: true, retry: false },
-  CHANGE_IN_PROGRESS: { definite: true, retry: true },
-  UNKNOWN_NODE: { definite: true, retry: false },
-  NODE_UNREACHABLE: { definite: true, retry: true },
-  CLUSTER_MISMATCH: { definite: true, retry: false },
+  NOT_LEADER: { definite: true, retry: true, grpc: 'UNAVAILABLE' },
+  NO_LEADER: { definite: true, retry: true, grpc: 'UNAVAILABLE' },
+  NO_QUORUM: { definite: true, retry: true, grpc: 'UNAVAILABLE' },
+  NOT_INITIALISED: { definite: true, retry: true, grpc: 'FAILED_PRECONDITION' },
+  ALREADY_INITIALISED: { definite: true, retry: false, grpc: 'ALREADY_EXISTS' },
+  CHANGE_IN_PROGRESS: { definite: true, retry: true, grpc: 'ABORTED' },
+  UNKNOWN_NODE: { definite: true, retry: false, grpc: 'NOT_FOUND' },
+  NODE_UNREACHABLE: { definite: true, retry: true, grpc: 'UNAVAILABLE' },
+  CLUSTER_MISMATCH: { definite: true, retry: false, grpc: 'FAILED_PRECONDITION' },
 
-  BUSY: { definite: true, retry: true },
-  NO_SPACE: { definite: true, retry: true },
-  SLOW_CONSUMER: { definite: true, retry: true },
-  SHUTTING_DOWN: { definite: true, retry: true },
+  BUSY: { definite: true, retry: true, grpc: 'RESOURCE_EXHAUSTED' },
+  NO_SPACE: { definite: true, retry: true, grpc: 'RESOURCE_EXHAUSTED' },
+  SLOW_CONSUMER: { definite: true, retry: true, grpc: 'RESOURCE_EXHAUSTED' },
+  SHUTTING_DOWN: { definite: true, retry: true, grpc: 'UNAVAILABLE' },
 
-  TIMEOUT: { definite: false, retry: true },
-  LEADER_LOST: { definite: false, retry: true },
-  INTERNAL: { definite: false, retry: false },
+  TIMEOUT: { definite: false, retry: true, grpc: 'DEADLINE_EXCEEDED' },
+  LEADER_LOST: { definite: false, retry: true, grpc: 'UNKNOWN' },
+  INTERNAL: { definite: false, retry: false, grpc: 'INTERNAL' },
 
-  TLS_REQUIRED: { definite: true, retry: false },
-  UNAUTHENTICATED: { definite: true, retry: false },
-  DENIED: { definite: true, retry: false },
-  LIMIT_REACHED: { definite: true, retry: false },
+  TLS_REQUIRED: { definite: true, retry: false, grpc: 'UNAUTHENTICATED' },
+  UNAUTHENTICATED: { definite: true, retry: false, grpc: 'UNAUTHENTICATED' },
+  DENIED: { definite: true, retry: false, grpc: 'PERMISSION_DENIED' },
+  LIMIT_REACHED: { definite: true, retry: false, grpc: 'RESOURCE_EXHAUSTED' },
 } as const;
 
 export type ErrorCode = keyof typeof ERRORS;
@@ -57,7 +58,8 @@ export interface Failure {
 
 /** Creates a failure. `details` adds fields, and may override `definite` and `retry`. */
 export function failure(code: ErrorCode, message: string, details?: Record<string, unknown>): Failure {
-  return { code, message, ...ERRORS[code], ...details };
+  const { definite, retry } = ERRORS[code];
+return { code, message, definite, retry, ...details };
 }
 
 /** The hint for a write whose outcome is unknown. */

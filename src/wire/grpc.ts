@@ -2,7 +2,7 @@ import { isUtf8 } from 'node:buffer';
 import { join } from 'node:path';
 import { loadSync, type MethodDefinition, type PackageDefinition } from '@grpc/proto-loader';
 import { isBinaryKey } from './binary-key.ts';
-import { type ErrorCode, type Failure, failure, RaftlineError, rejectRequest } from './errors.ts';
+import { type ErrorCode, type Failure, failure, RaftlineError, rejectRequest, ERRORS } from './errors.ts';
 import { GRPC_STATUS } from './grpc-status.ts';
 import type { OpName } from './ops.ts';
 import { allowDeepMessages } from './protobuf-depth.ts';
@@ -433,44 +433,6 @@ export function validateEncoding(messageType: MessageType, bytes: Buffer): void 
   if (offset > bytes.length) rejectMalformed();
 }
 
-/** The gRPC status for each error, chosen so that a client that sees only the status can tell whether to retry. */
-const GRPC_STATUS_BY_CODE: Readonly<Record<ErrorCode, keyof typeof GRPC_STATUS>> = {
-  BAD_JSON: 'INVALID_ARGUMENT',
-  BAD_ENCODING: 'INVALID_ARGUMENT',
-  BAD_REQUEST: 'INVALID_ARGUMENT',
-  UNKNOWN_OP: 'UNIMPLEMENTED',
-  LINE_TOO_LONG: 'RESOURCE_EXHAUSTED',
-  TOO_LARGE: 'INVALID_ARGUMENT',
-  WRONG_STAGE: 'UNIMPLEMENTED',
-  CONFLICT: 'ABORTED',
-  COMPACTED: 'OUT_OF_RANGE',
-  FUTURE_REV: 'OUT_OF_RANGE',
-  KEY_NOT_FOUND: 'NOT_FOUND',
-  LEASE_EXISTS: 'ALREADY_EXISTS',
-  LEASE_NOT_FOUND: 'NOT_FOUND',
-  SESSION_EXPIRED: 'FAILED_PRECONDITION',
-  NOT_LEADER: 'UNAVAILABLE',
-  NO_LEADER: 'UNAVAILABLE',
-  NO_QUORUM: 'UNAVAILABLE',
-  NOT_INITIALISED: 'FAILED_PRECONDITION',
-  ALREADY_INITIALISED: 'ALREADY_EXISTS',
-  CHANGE_IN_PROGRESS: 'ABORTED',
-  UNKNOWN_NODE: 'NOT_FOUND',
-  NODE_UNREACHABLE: 'UNAVAILABLE',
-  CLUSTER_MISMATCH: 'FAILED_PRECONDITION',
-  BUSY: 'RESOURCE_EXHAUSTED',
-  NO_SPACE: 'RESOURCE_EXHAUSTED',
-  SLOW_CONSUMER: 'RESOURCE_EXHAUSTED',
-  SHUTTING_DOWN: 'UNAVAILABLE',
-  TIMEOUT: 'DEADLINE_EXCEEDED',
-  LEADER_LOST: 'UNKNOWN',
-  INTERNAL: 'INTERNAL',
-  TLS_REQUIRED: 'UNAUTHENTICATED',
-  UNAUTHENTICATED: 'UNAUTHENTICATED',
-  DENIED: 'PERMISSION_DENIED',
-  LIMIT_REACHED: 'RESOURCE_EXHAUSTED',
-};
-
 /** A failure as the status of a gRPC call. */
 export interface CallStatus {
   readonly code: number;
@@ -483,7 +445,7 @@ export interface CallStatus {
 export function statusOf(error: Failure): CallStatus {
   const { code, message, definite, retry, ...details } = error;
   return {
-    code: GRPC_STATUS[GRPC_STATUS_BY_CODE[code]],
+    code: GRPC_STATUS[ERRORS[code].grpc],
     details: message.toWellFormed(),
     trailers: {
       'raftline-code': code,

@@ -169,24 +169,3 @@ export const POLICY_OPS = {
   },
 } as const;
 
-export function checkValidate(request: {
-  key?: string;
-  value?: string;
-  prefix?: string;
-  after?: string;
-}): void {
-  if ((request.key === undefined) === (request.prefix === undefined))
-    rejectField('key', 'validate requires exactly one of "key" and "prefix"');
-  if ((request.key === undefined) !== (request.value === undefined))
-    rejectField('value', 'validate requires "value" with "key", and only with it');
-}
-
-export function checkSetPolicy(request: PolicySettings & { readonly unset?: readonly string[] }): void {
-  const name = POLICY_SETTINGS.find(name => request[name] !== undefined && request.unset?.includes(name));
-  if (name !== undefined) rejectField('unset', `set-policy cannot both set and unset "${name}"`);
-}
-
-export function checkPurge(request: { readonly key?: string; readonly prefix?: string }): void {
-  if ((request.key === undefined) === (request.prefix === undefined))
-    rejectField('key', 'purge requires exactly one of "key" and "prefix"');
-}
