@@ -10,7 +10,7 @@ import type { Finding } from './evaluator.ts';
 import { type SchemaPolicy, withSchema } from './policy-schemas.ts';
 import type { SchemaShape } from './schema-shape.ts';
 import { brokenRuleOf, StandardSchema } from './standard-schema.ts';
-import { CHARACTERS_PER_UNIT, MAX_WORK_PER_REQUEST, type Validation, within } from './work.ts';
+import { CHARACTERS_PER_UNIT, MAX_WORK_PER_REQUEST, type Validation, withinBudget } from './work.ts';
 
 interface StoredValue {
   readonly value: string;
@@ -45,7 +45,7 @@ export function isInDocument({ prefix }: SchemaPolicy, key: string): boolean {
 
 /** The violations that a change adds to the document of a policy. */
 export function addedViolations(policy: SchemaPolicy, change: KeyChange): Validation<Violation[]> {
-  return bounded(policy, function* (schema) {
+  return validateDocument(policy, function* (schema) {
     const { before, after } = change;
     // The whole prefix can always be removed, however large it is.
     if (isEmpty(after, policy.prefix)) return [];
@@ -68,13 +68,13 @@ export function addedViolations(policy: SchemaPolicy, change: KeyChange): Valida
 
 /** The violations that the document of a policy has. */
 export function documentViolations(policy: SchemaPolicy, view: KeyView): Validation<Violation[]> {
-  return bounded(policy, function* (schema) {
+  return validateDocument(policy, function* (schema) {
     const extent = { keys: new Set([rootKeyOf(policy.prefix)]), prefixes: new Set([policy.prefix]) };
     return yield* findingsIn(schema, yield* readDocument(schema, view, extent, false));
   });
 }
 
-function* bounded(
+function* validateDocument(
   policy: SchemaPolicy,
   find: (schema: StandardSchema) => Validation<Finding[]>,
 ): Validation<Violation[]> {
@@ -93,7 +93,7 @@ function* bounded(
   );
   const reason = 'has too many keys to be validated as one document';
   return (
-    (yield* within({ workLeft: MAX_WORK_PER_REQUEST }, validation)) ?? [
+    (yield* withinBudget({ workLeft: MAX_WORK_PER_REQUEST }, validation)) ?? [
       { key: prefix, prefix, rule: 'limit', reason },
     ]
   );

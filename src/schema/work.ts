@@ -91,7 +91,7 @@ function attempt(run: () => boolean, timeout: number): boolean | undefined {
 }
 
 /** Runs a validation until it has used up a budget. Returns undefined if it did not finish. */
-export function* within<Result>(
+export function* withinBudget<Result>(
   budget: Budget,
   validation: Validation<Result>,
 ): Validation<Result | undefined> {

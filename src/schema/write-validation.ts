@@ -15,7 +15,7 @@ import { whyNotLegacy } from './legacy-subset.ts';
 import { type SchemaPolicy, withSchema } from './policy-schemas.ts';
 import { checkSchemaText } from './schema-text.ts';
 import type { KeyRules } from './standard-schema.ts';
-import { MAX_WORK_PER_REQUEST, type Validation, within } from './work.ts';
+import { MAX_WORK_PER_REQUEST, type Validation, withinBudget } from './work.ts';
 
 /** Returns the policies with a schema that apply to a key. */
 export type SchemaLookup = (key: string) => readonly SchemaPolicy[];
@@ -56,7 +56,7 @@ export function* findViolations(lookUp: SchemaLookup, write: WriteRequest): Vali
   for (const [op, branch] of withBranches([write])) {
     for (const policy of lookUp(op.key)) {
       if (branch.hasFailed) break;
-      const found: LoggedViolation[] | undefined = yield* within(budget, checkWrite(policy, op));
+      const found: LoggedViolation[] | undefined = yield* withinBudget(budget, checkWrite(policy, op));
       for (const violation of found ?? []) {
         violations.push({ ...violation, index });
         bytes += jsonBytesOf(violation);

@@ -119,12 +119,12 @@ export class Policies {
     next.#byPrefix = byPrefix;
     next.#digest = new Digest(this.#digest);
     next.#bytes = this.#bytes;
-    next.#count(this.get(prefix), -1);
-    next.#count(policy, 1);
+    next.#account(this.get(prefix), -1);
+    next.#account(policy, 1);
     return next;
   }
 
-  #count(policy: Policy | undefined, sign: 1 | -1): void {
+  #account(policy: Policy | undefined, sign: 1 | -1): void {
     if (policy === undefined) return;
     this.#digest.toggle(fingerprintOf({ policy }));
     this.#bytes += sign * (OBJECT_BYTES.policy + jsonBytesOf(policy));

@@ -1,7 +1,7 @@
 import { rootKeyOf } from '../document/paths.ts';
 import { rangeOf } from '../kv/key-range.ts';
 import { documentViolations, type KeyView } from '../schema/document-validation.ts';
-import { type Budget, MAX_WORK_PER_REQUEST, type Validation, within } from '../schema/work.ts';
+import { type Budget, MAX_WORK_PER_REQUEST, type Validation, withinBudget } from '../schema/work.ts';
 import { checkValue } from '../schema/write-validation.ts';
 import { prefixesOverlap } from '../wire/binary-key.ts';
 import { byCodePoint } from '../wire/key-order.ts';
@@ -97,7 +97,7 @@ export function keyViewOf(store: Store): KeyView {
 /** Only the first violation, which is the one that a write would be rejected for. */
 function* violationsOf(store: Store, key: string, value: string, budget: Budget): Validation<Violation[]> {
   for (const policy of store.policies.schemasOf(key)) {
-    const found = yield* within(budget, checkValue(policy, key, value));
+    const found = yield* withinBudget(budget, checkValue(policy, key, value));
     if (found === undefined)
       return [{ key, prefix: policy.prefix, rule: 'limit', reason: 'is too large to be validated' }];
     if (found.length > 0) return found;
