@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { expect } from 'chai';
 import { ERRORS } from '../../src/wire/errors.ts';
-import { LIMITS } from '../../src/wire/limits.ts';
+import * as limits from '../../src/wire/limits.ts';
 import { LineClient } from '../../tools/shared/line-client.ts';
 import { protocolExamples } from '../shared/protocol-examples.ts';
 import { simulated } from '../shared/simulated.ts';
@@ -47,7 +47,8 @@ describe('PROTOCOL.md', () => {
   });
 
   it('PROTOCOL.md states the actual limits', () => {
-    for (const limit of [LIMITS.line, LIMITS.key, LIMITS.value, LIMITS.id, LIMITS.list]) {
+    const { LIMITS, LARGE_LIMITS } = limits;
+for (const limit of [LIMITS.line, LIMITS.key, LIMITS.value, LIMITS.id, LIMITS.list, LARGE_LIMITS.line, LARGE_LIMITS.value, limits.MAX_SORTED_KEYS, limits.MAX_SCANNED_KEYS, limits.MAX_QUEUED_READS, limits.MAX_LEASE_TTL_SECONDS, limits.MAX_CHARACTERS_PER_SESSION, limits.MAX_EVICTABLE_CHARACTERS]) {
       expect(text).to.include(limit.toLocaleString('en-US'));
     }
   });
