@@ -56,7 +56,8 @@ export function* whyNotLegacy(schema: unknown): Validation<string | undefined> {
       checkDirectory(directory);
       for (const source of patternsOf(directory)) {
         patternSize += sizeOfPattern(source);
-        if (patternSize > MAX_DIRECTORY_PATTERN_SIZE) throw new Error('the number or size of its patternProperties');
+        if (patternSize > MAX_DIRECTORY_PATTERN_SIZE)
+          throw new Error('the number or size of its patternProperties');
         yield WORK_PER_COMPILATION;
       }
     }
@@ -74,7 +75,8 @@ export function* whyNotLegacy(schema: unknown): Validation<string | undefined> {
     for (const text of new Set(parts.values.map(value => JSON.stringify(value)))) {
       const value: SchemaObject = JSON.parse(text);
       const subschemas = subschemasOf(value);
-      if (subschemas.length > MAX_SUBSCHEMAS_PER_VALUE) throw new Error('the number of subschemas for one value');
+      if (subschemas.length > MAX_SUBSCHEMAS_PER_VALUE)
+        throw new Error('the number of subschemas for one value');
       checkTypesAreNamed(value, typesOf(value));
       for (const source of subschemas.flatMap(patternsOf)) yield sizeOfPattern(source);
       metaValidator.validateSchema(value, true);
@@ -111,7 +113,8 @@ export function expand(root: unknown): Schema {
   let count = 0;
   const visit = (schema: unknown, depth: number): Schema => {
     count += 1;
-    if (count > MAX_SUBSCHEMAS || depth > MAX_DEPTH) throw new Error('recursion, or the number of subschemas');
+    if (count > MAX_SUBSCHEMAS || depth > MAX_DEPTH)
+      throw new Error('recursion, or the number of subschemas');
     if (typeof schema === 'boolean') return schema;
     if (!isObject(schema)) throw new Error('this form of "items" or "$ref"');
     const rules = Object.fromEntries(Object.entries(schema).filter(([name]) => !IGNORED.includes(name)));

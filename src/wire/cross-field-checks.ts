@@ -26,7 +26,11 @@ function checkList({ after, since, before }: RequestOf<'list'>): void {
   rejectField(since === undefined ? 'before' : 'since', message);
 }
 
-function requireOneOf<Checked extends Request>(request: Checked, first: keyof Checked & string, second: keyof Checked & string): void {
+function requireOneOf<Checked extends Request>(
+  request: Checked,
+  first: keyof Checked & string,
+  second: keyof Checked & string,
+): void {
   if ((request[first] === undefined) === (request[second] === undefined))
     rejectField(first, `${request.op} requires exactly one of "${first}" and "${second}"`);
 }

@@ -59,7 +59,7 @@ export interface Failure {
 /** Creates a failure. `details` adds fields, and may override `definite` and `retry`. */
 export function failure(code: ErrorCode, message: string, details?: Record<string, unknown>): Failure {
   const { definite, retry } = ERRORS[code];
-return { code, message, definite, retry, ...details };
+  return { code, message, definite, retry, ...details };
 }
 
 /** The hint for a write whose outcome is unknown. */

@@ -2,7 +2,7 @@ import { isUtf8 } from 'node:buffer';
 import { join } from 'node:path';
 import { loadSync, type MethodDefinition, type PackageDefinition } from '@grpc/proto-loader';
 import { isBinaryKey } from './binary-key.ts';
-import { type ErrorCode, type Failure, failure, RaftlineError, rejectRequest, ERRORS } from './errors.ts';
+import { ERRORS, type ErrorCode, type Failure, failure, RaftlineError, rejectRequest } from './errors.ts';
 import { GRPC_STATUS } from './grpc-status.ts';
 import type { OpName } from './ops.ts';
 import { allowDeepMessages } from './protobuf-depth.ts';

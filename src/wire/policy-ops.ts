@@ -168,4 +168,3 @@ export const POLICY_OPS = {
     optional: { key, value, prefix, after: prefix, read: readMode },
   },
 } as const;
-

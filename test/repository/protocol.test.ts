@@ -48,7 +48,21 @@ describe('PROTOCOL.md', () => {
 
   it('PROTOCOL.md states the actual limits', () => {
     const { LIMITS, LARGE_LIMITS } = limits;
-for (const limit of [LIMITS.line, LIMITS.key, LIMITS.value, LIMITS.id, LIMITS.list, LARGE_LIMITS.line, LARGE_LIMITS.value, limits.MAX_SORTED_KEYS, limits.MAX_SCANNED_KEYS, limits.MAX_QUEUED_READS, limits.MAX_LEASE_TTL_SECONDS, limits.MAX_CHARACTERS_PER_SESSION, limits.MAX_EVICTABLE_CHARACTERS]) {
+    for (const limit of [
+      LIMITS.line,
+      LIMITS.key,
+      LIMITS.value,
+      LIMITS.id,
+      LIMITS.list,
+      LARGE_LIMITS.line,
+      LARGE_LIMITS.value,
+      limits.MAX_SORTED_KEYS,
+      limits.MAX_SCANNED_KEYS,
+      limits.MAX_QUEUED_READS,
+      limits.MAX_LEASE_TTL_SECONDS,
+      limits.MAX_CHARACTERS_PER_SESSION,
+      limits.MAX_EVICTABLE_CHARACTERS,
+    ]) {
       expect(text).to.include(limit.toLocaleString('en-US'));
     }
   });
