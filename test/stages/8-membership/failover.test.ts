@@ -1,8 +1,10 @@
 import { expect } from 'chai';
 import { CoreCluster } from '../../../sim/core/core-cluster.ts';
+import { DEFAULT_TIMING } from '../../../src/raft/core.ts';
 import { Raft } from '../../../stages/8-membership/raft.ts';
 import { RAFT_STAGES } from '../../../stages/raft-stages.ts';
 import { nodeIds } from '../../shared/reactions.ts';
+import { runSchedules } from '../../shared/schedule.ts';
 
 /** A cluster that n1 leads in term 1. */
 function clusterOf(size: number, stage = 8): CoreCluster {
@@ -116,6 +118,18 @@ describe('stage 8: failover without the election timeout', () => {
     expect(cluster.leaders).to.deep.equal(['n2']);
     expect(cluster.grantedReads('n1')).to.deep.equal([]);
     for (const id of cluster.ids) expect(cluster.applied(id)).not.to.include('late');
+  });
+
+  it('wrong suspicions among random faults and membership changes break no invariant', () => {
+    runSchedules(
+      { suspicions: true, crashes: true, losses: true, reads: true, transfers: true, changes: true },
+      {
+        nodes: nodeIds(5),
+        members: nodeIds(3),
+        timing: { ...DEFAULT_TIMING, heartbeatTicks: 1, electionTicks: 6 },
+        make: (...args) => new Raft(...args),
+      },
+    );
   });
 
   it('suspecting a node that is not the leader changes nothing', () => {

@@ -12,7 +12,6 @@ describe('stage 8: random faults and membership changes', () => {
     transfers: true,
     changes: true,
     snapshots: true,
-    suspicions: true,
   };
   for (const members of [['n1'], ['n1', 'n2'], ['n1', 'n2', 'n3'], SIX_NODES]) {
     it(`a cluster that starts with ${members.length} of ${SIX_NODES.length} nodes keeps every invariant, and recovers`, () => {
