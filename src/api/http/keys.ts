@@ -10,7 +10,7 @@ import { DEFAULT_HTTP_WAIT_MS, LIMITS, MAX_HTTP_WAIT_MS } from '../../wire/limit
 import type { Request } from '../../wire/ops.ts';
 import { failed, type Outcome, outcomeOfError } from '../../wire/reply.ts';
 import { checkRequest } from '../../wire/request.ts';
-import { encodeReplyLine } from '../lines/reply-line.ts';
+import { encodeReplyLine } from '../reply-line.ts';
 import { PendingRequest } from '../pending-request.ts';
 
 export type KeyPath = '/keys' | '/changes';

@@ -3,7 +3,7 @@ import { type Client, type Identity, type Responder, routeOf, timeoutOutcome } f
 import { failure } from '../../wire/errors.ts';
 import { isMutating, type Request } from '../../wire/ops.ts';
 import { encodeReply, failed, type Outcome } from '../../wire/reply.ts';
-import { encodeReplyLine, type ReplyLine } from './reply-line.ts';
+import { encodeReplyLine, type ReplyLine } from '../reply-line.ts';
 
 interface RequestSource extends Client {
   readonly identity?: Identity;

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { encodeReplyLine } from '../../../src/api/lines/reply-line.ts';
+import { encodeReplyLine } from '../../../src/api/reply-line.ts';
 import { sharedReplyOf } from '../../../src/memory/shared-reply.ts';
 import type { Responder } from '../../../src/ports/requests.ts';
 import { Reads } from '../../../src/replica/reads.ts';

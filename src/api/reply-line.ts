@@ -1,7 +1,7 @@
-import { type SharedReply, sharedReplyOf } from '../../memory/shared-reply.ts';
-import type { SplitLine } from '../../net/output.ts';
-import type { RequestId } from '../../wire/ops.ts';
-import { encodeReply, type Outcome, type Success } from '../../wire/reply.ts';
+import { type SharedReply, sharedReplyOf } from '../memory/shared-reply.ts';
+import type { SplitLine } from '../net/output.ts';
+import type { RequestId } from '../wire/ops.ts';
+import { encodeReply, type Outcome, type Success } from '../wire/reply.ts';
 
 export type ReplyLine = string | SplitLine;
 
