@@ -10,8 +10,8 @@ import { DEFAULT_HTTP_WAIT_MS, LIMITS, MAX_HTTP_WAIT_MS } from '../../wire/limit
 import type { Request } from '../../wire/ops.ts';
 import { failed, type Outcome, outcomeOfError } from '../../wire/reply.ts';
 import { checkRequest } from '../../wire/request.ts';
-import { encodeReplyLine } from '../reply-line.ts';
 import { PendingRequest } from '../pending-request.ts';
+import { encodeReplyLine } from '../reply-line.ts';
 
 export type KeyPath = '/keys' | '/changes';
 

@@ -32,9 +32,9 @@ import {
   parseRequestLine,
   startsLikeObject,
 } from '../../wire/request.ts';
+import type { ReplyLine } from '../reply-line.ts';
 import { IncomingPeer } from './incoming-peer.ts';
 import { LineRequest, PendingSet, Pipeline } from './pipeline.ts';
-import type { ReplyLine } from '../reply-line.ts';
 import { helpText } from './status.ts';
 
 /** A shorter line counts as one byte per character, which errs by less than `PENDING_REQUEST_BYTES`. */
