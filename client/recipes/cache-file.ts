@@ -138,13 +138,13 @@ export class CacheFile {
     const hasSameTargets = hasTargets(saved, targets);
     // After the first write, other targets are those that this view had before.
     if (!hasSameTargets && this.#lastWrite === undefined) this.warnOfOtherTargets();
-    if (saved.cluster === view.cluster && saved.rev !== view.rev) return saved.rev < view.rev;
-    // The revisions of two clusters are unrelated, so the time decides, unless the clock has been set back.
-    return (
-      !hasSameTargets ||
-      saved.confirmedAt < view.confirmedAt ||
-      saved.confirmedAt > this.#context.clock.date()
-    );
+    const isSameCluster = saved.cluster === view.cluster;
+    if (isSameCluster && saved.rev !== view.rev) return saved.rev < view.rev;
+    const hasClockGoneBack = saved.confirmedAt > this.#context.clock.date();
+    if (!hasSameTargets || hasClockGoneBack) return true;
+    // The revisions of two clusters are unrelated, so the time decides. Processes that get the same revision at about
+    // the same time need only one write.
+    return view.confirmedAt - saved.confirmedAt > (isSameCluster ? MIN_WRITE_INTERVAL_MS : 0);
   }
 
   /**

@@ -194,6 +194,14 @@ describe(
       expect([savedRev(), warnings]).to.deep.equal([7, []]);
     });
 
+    it('a revision that another process has just written is not written again', async () => {
+      const first = viewAt(7);
+      open().save(first);
+      await advance(10);
+      open().save(viewAt(7));
+      expect(open().load()).to.deep.equal(first);
+    });
+
     for (const step of ['writeFileSync', 'readdirSync', 'renameSync'] as const)
       it(`the later revision wins if another process writes just before ${step}`, () => {
         const original = fs[step] as (...args: unknown[]) => unknown;
