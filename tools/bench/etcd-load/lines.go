@@ -8,15 +8,19 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"sync"
 )
 
-// readBufferBytes is the size that gRPC uses for each connection.
-const readBufferBytes = 32 * 1024
+// The sizes of the read buffers. Only the reply to `read` is long.
+const shortLineBytes, longLineBytes = 1_024, 131_072
+
+// longLineBuffers are shared, since touching new memory for each application would cost more than reading its reply.
+var longLineBuffers = sync.Pool{New: func() any { return new([longLineBytes]byte) }}
 
 // linesConnection speaks raftline's line protocol.
 type linesConnection struct {
-	requests *json.Encoder
-	replies  *bufio.Reader
+	socket  net.Conn
+	replies *bufio.Reader
 }
 
 // message is a reply or a notification.
@@ -37,7 +41,7 @@ func dialLines(ctx context.Context, address string) (connection, error) {
 		return nil, err
 	}
 	context.AfterFunc(ctx, func() { socket.Close() })
-	return &linesConnection{json.NewEncoder(socket), bufio.NewReaderSize(socket, readBufferBytes)}, nil
+	return &linesConnection{socket, bufio.NewReaderSize(socket, shortLineBytes)}, nil
 }
 
 // receive reads a line, and decodes the fields in front of its entries or events. Those are only counted, which relies
@@ -49,9 +53,16 @@ func (c *linesConnection) receive() (m message, err error) {
 		head = slices.Concat(head, []byte(":0}"))
 	}
 	m.entries = bytes.Count(part, []byte("{")) - 1
-	for err == bufio.ErrBufferFull {
-		part, err = c.replies.ReadSlice('\n')
-		m.entries += bytes.Count(part, []byte("{"))
+	if err == bufio.ErrBufferFull {
+		buffer := longLineBuffers.Get().(*[longLineBytes]byte)
+		// No line follows a long one before the next request, so this reads nothing beyond its end.
+		for err = nil; err == nil && !bytes.HasSuffix(part, []byte("\n")); {
+			var size int
+			size, err = c.socket.Read(buffer[:])
+			part = buffer[:size]
+			m.entries += bytes.Count(part, []byte("{"))
+		}
+		longLineBuffers.Put(buffer)
 	}
 	if err == nil {
 		err = json.Unmarshal(head, &m)
@@ -66,7 +77,7 @@ func (c *linesConnection) receive() (m message, err error) {
 
 func (c *linesConnection) ask(request fields) (message, error) {
 	request["id"] = 1
-	if err := c.requests.Encode(request); err != nil {
+	if err := json.NewEncoder(c.socket).Encode(request); err != nil {
 		return message{}, err
 	}
 	return c.receive()
