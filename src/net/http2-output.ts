@@ -18,6 +18,8 @@ import {
 } from './http2-frames.ts';
 
 export const WRITE_BUFFER_BYTES = 16_384;
+/** Data of this size goes to the socket without being copied. */
+const MIN_UNCOPIED_BYTES = 8_192;
 
 /** The sending side of a stream. */
 interface Sender {
@@ -103,14 +105,22 @@ export class Http2Output {
 
   /** Sends as much data as the windows allow, and returns the number of bytes sent. */
   sendData(stream: Sender, bytes: Buffer): number {
+    const isLarge = bytes.length >= MIN_UNCOPIED_BYTES;
+    if (isLarge) this.#socket.cork();
     let offset = 0;
     while (offset < bytes.length) {
       const size = Math.min(bytes.length - offset, MAX_FRAME_BYTES, this.#windowOf(stream));
       if (size <= 0) break;
-      this.#appendData(stream.id, size === bytes.length ? bytes : bytes.subarray(offset, offset + size));
+      const payload = size === bytes.length ? bytes : bytes.subarray(offset, offset + size);
+      if (size < MIN_UNCOPIED_BYTES) this.#appendData(stream.id, payload);
+      else this.#writeData(stream.id, payload);
       this.#sendWindow -= size;
       stream.windowDelta -= size;
       offset += size;
+    }
+    if (isLarge) {
+      this.#socket.uncork();
+      this.flow.countSocketOutput();
     }
     this.bdpPings.countData(offset);
     return offset;
@@ -172,9 +182,20 @@ export class Http2Output {
     this.#openDataOffset = this.#offset - payload.length - FRAME_HEADER_BYTES;
   }
 
+  #writeData(id: number, payload: Buffer): void {
+    this.#appendHeader(FRAME.DATA, 0, id, payload.length, FRAME_HEADER_BYTES);
+    this.#write(payload);
+  }
+
   sendFrame(type: number, flags: number, id: number, payload: Buffer): void {
+    this.#appendHeader(type, flags, id, payload.length, FRAME_HEADER_BYTES + payload.length);
+    this.#buffer.set(payload, this.#offset);
+    this.#offset += payload.length;
+  }
+
+  /** Begins a frame, and makes room for the `size` bytes of it that go into the buffer. */
+  #appendHeader(type: number, flags: number, id: number, length: number, size: number): void {
     this.#openDataStreamId = 0;
-    const size = FRAME_HEADER_BYTES + payload.length;
     if (this.#offset + size > this.#buffer.length) {
       if (this.#offset + size > WRITE_BUFFER_BYTES) this.#write();
       const larger = Buffer.allocUnsafe(Math.max(WRITE_BUFFER_BYTES, size));
@@ -183,11 +204,10 @@ export class Http2Output {
     }
     const buffer = this.#buffer;
     const offset = this.#offset;
-    buffer.writeUInt32BE((payload.length << 8) | type, offset);
+    buffer.writeUInt32BE((length << 8) | type, offset);
     buffer[offset + 4] = flags;
     buffer.writeUInt32BE(id, offset + 5);
-    buffer.set(payload, offset + FRAME_HEADER_BYTES);
-    this.#offset = offset + size;
+    this.#offset = offset + FRAME_HEADER_BYTES;
     this.#flushSoon();
   }
 
@@ -203,11 +223,16 @@ export class Http2Output {
     this.#onDrain();
   };
 
-  #write(): void {
+  /** Writes the buffer, and then the payload of its last frame if that is not in it. */
+  #write(payload?: Buffer): void {
     if (this.#offset === 0) return;
     this.#openDataStreamId = 0;
-    if (this.#socket.writable) this.#socket.write(this.#buffer.subarray(0, this.#offset), this.#onDrain);
-    this.flow.countSocketOutput();
+    if (this.#socket.writable) {
+      this.#socket.write(this.#buffer.subarray(0, this.#offset), this.#onDrain);
+      if (payload !== undefined) this.#socket.write(payload, this.#onDrain);
+    }
+    // A corked socket has not yet offered its output to the kernel.
+    if (this.#socket.writableCorked === 0) this.flow.countSocketOutput();
     // The socket may still reference these bytes, so later frames use the rest of the buffer.
     this.#buffer = this.#buffer.subarray(this.#offset);
     this.#offset = 0;
