@@ -11,6 +11,7 @@ import type { Address } from '../wire/address.ts';
 import { KEEP_ALIVE_INTERVAL_MS, PARTIAL_REQUEST_TIMEOUT_MS, SHUTDOWN_TIMEOUT_MS } from '../wire/limits.ts';
 import type { Notice } from '../wire/notice.ts';
 import type { Request } from '../wire/ops.ts';
+import { AcceptBatch } from './accept-batch.ts';
 import { ClientConnection, type ConnectionHandler } from './client-connection.ts';
 import {
   availableDescriptors,
@@ -94,6 +95,7 @@ export abstract class Frontend {
   #peers: PeerAcceptor | undefined;
   readonly #ports: Server[] = [];
   readonly #connections = new Set<ClientConnection>();
+  readonly #newConnections: AcceptBatch;
   readonly #overflowConnections = new OverflowConnections();
   #maxClients: number;
   /** Set during a shutdown. */
@@ -107,6 +109,7 @@ export abstract class Frontend {
     this.clock = this.platform.clock;
     this.ledger = options.ledger ?? new Ledger(PROCESS_HEAP);
     this.flowControl = new FlowControl(this.ledger, this.clock);
+    this.#newConnections = new AcceptBatch(this.clock);
     this.service = service;
     this.security = options.security ?? NO_SECURITY;
     this.partialLineTimeoutMs = options.partialLineTimeoutMs ?? PARTIAL_REQUEST_TIMEOUT_MS;
@@ -185,9 +188,13 @@ export abstract class Frontend {
 
   /** Resolves with the bound port, which the OS chooses if the address has port 0. */
   openPort({ host, port }: Address, protocols: PortProtocols): Promise<number> {
-    const server = this.platform.network.createServer(SOCKET_OPTIONS, socket =>
-      this.#admit(socket, protocols),
-    );
+    const { network } = this.platform;
+    const admit = (socket: Socket): void => this.#admit(socket, protocols);
+    const server = network.acceptsSingly
+      ? network.createServer({ ...SOCKET_OPTIONS, pauseOnConnect: true }, socket =>
+          this.#admitSoon(socket, admit),
+        )
+      : network.createServer(SOCKET_OPTIONS, admit);
     return new Promise((resolve, reject) => {
       server.once('error', reject);
       server.listen(port, host, LISTEN_BACKLOG, () => {
@@ -210,6 +217,13 @@ export abstract class Frontend {
     const limit = Math.max(1, Math.min(this.#maxClients, maxTlsConnections, maxByDescriptors));
     this.log('connection limit: %d', limit);
     return limit;
+  }
+
+  #admitSoon(socket: Socket, admit: (socket: Socket) => void): void {
+    const batch = this.#newConnections;
+    batch.add(socket, admit);
+    // Beyond the limit, each connection has to make room for the next one.
+    if (this.#connections.size + batch.size > this.#maxClients) batch.admitAll();
   }
 
   #admit(socket: Socket, { alpn, main, http2 }: PortProtocols): void {
@@ -258,6 +272,7 @@ export abstract class Frontend {
    * connections are closed last, because pending requests may need them.
    */
   async close(): Promise<void> {
+    this.#newConnections.admitAll();
     const closed = this.#ports.splice(0).map(port => new Promise(resolve => port.close(resolve)));
     const clientsClosed = new Promise<void>(resolve => {
       this.#onClientsClosed = resolve;

@@ -17,6 +17,8 @@ export interface Network {
   connect(options: TcpNetConnectOpts, onConnect?: () => void): Socket;
   createServer(options: ServerOpts, onConnection?: (socket: Socket) => void): Server;
   readonly lookup: typeof dns.lookup;
+  /** Whether a server accepts only one connection per event-loop iteration, as since libuv 1.45. */
+  readonly acceptsSingly?: boolean;
 }
 
 /**
@@ -41,6 +43,7 @@ export const systemPlatform: Platform = {
   network: {
     connect,
     createServer,
+    acceptsSingly: true,
     // Loaded only for host names, to keep the start of the CLI fast.
     get lookup() {
       return process.getBuiltinModule('node:dns').lookup;

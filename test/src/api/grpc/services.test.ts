@@ -332,7 +332,8 @@ describe('a call over gRPC', () => {
     await once(first, 'data');
     const second = open('127.0.0.2').on('error', () => {});
     second.write(preface);
-    await once(second, 'close');
+    // The connection is reset if the preface has arrived, and closed otherwise.
+    await new Promise(resolve => second.once('close', resolve));
     expect(first.destroyed).to.equal(false);
     first.destroy();
   });

@@ -1,0 +1,45 @@
+import type { Socket } from 'node:net';
+import type { Clock } from '../ports/clock.ts';
+
+/** No connection waits longer for others to join its batch, beyond the end of the current iteration. */
+const MAX_WAIT_MS = 10;
+
+/**
+ * Collects new connections for as long as each event-loop iteration brings another. libuv accepts only one per
+ * iteration, so in a fleet that connects at once, each client would otherwise get its own Ready cycle and read index.
+ */
+export class AcceptBatch {
+  readonly #clock: Clock;
+  readonly #waiting: (() => void)[] = [];
+  #startedAt = 0;
+  #hasGrown = false;
+  #isScheduled = false;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  get size(): number {
+    return this.#waiting.length;
+  }
+
+  /** The socket must be paused, so that it has no events before it is admitted. */
+  add(socket: Socket, admit: (socket: Socket) => void): void {
+    if (this.size === 0) this.#startedAt = this.#clock.now();
+    this.#waiting.push(() => admit(socket.resume()));
+    this.#hasGrown = true;
+    if (!this.#isScheduled) this.#clock.soon(this.#afterIteration);
+    this.#isScheduled = true;
+  }
+
+  readonly #afterIteration = (): void => {
+    this.#isScheduled = this.#hasGrown && this.#clock.now() - this.#startedAt < MAX_WAIT_MS;
+    this.#hasGrown = false;
+    if (this.#isScheduled) this.#clock.soon(this.#afterIteration);
+    else this.admitAll();
+  };
+
+  admitAll(): void {
+    for (const admit of this.#waiting.splice(0)) admit();
+  }
+}
