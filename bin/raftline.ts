@@ -16,8 +16,10 @@ if (process.pid === 1)
       if (process.listenerCount(signal) === 1) process.exit(status);
     });
 
-void import('./client.ts')
-  .then(({ run }) => run(process.argv.slice(2)))
+const args = process.argv.slice(2);
+// A node would keep the bundle of the client commands in memory for as long as it runs.
+void (args[0] === 'serve' ? import('./commands.ts') : import('./client.ts'))
+  .then(({ run }) => run(args))
   .then(status => {
     process.exitCode = status;
   });

@@ -236,6 +236,22 @@ async function build(isForced) {
   utimesSync(stamp, startedAt, startedAt); // so a source that was saved during the build counts as newer
 }
 
+/**
+ * V8 keeps the text of a bundle in memory, at two bytes per character if any is above U+00FF. esbuild escapes such
+ * characters in strings, but not in regular expressions.
+ * @type {import('esbuild').Plugin}
+ */
+const asciiOnly = {
+  name: 'ascii-only',
+  setup: ({ onLoad }) =>
+    onLoad({ filter: /\.js$/ }, ({ path }) => ({
+      contents: readFileSync(path, 'utf8').replace(
+        /[\u0080-\uffff]/g,
+        character => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`,
+      ),
+    })),
+};
+
 /** Bundles the program into a few files. Loading a hundred modules would take longer than most commands. */
 async function bundle() {
   const { build: bundleFile } = await import('esbuild');
@@ -258,7 +274,7 @@ async function bundle() {
       target: 'node20.19',
       format: 'cjs',
       packages: 'external',
-      plugins: [parts],
+      plugins: [parts, asciiOnly],
       // Emit `require` for dynamic imports, because the ES module loader would scan each file again.
       supported: { 'dynamic-import': false },
       define: { 'import.meta.url': 'fileUrl' },
