@@ -3,7 +3,8 @@
 import type { Socket } from 'node:net';
 import type { Clock, Timer } from '../ports/clock.ts';
 
-const RECEIPT_DELAY_MS = 250;
+/** A quarter of the time after which the peer gives up. Each receipt wakes both nodes. */
+const RECEIPT_DELAY_MS = 1_000;
 
 /**
  * Acknowledges a peer's data with an occasional blank line (a receipt). Replies travel over this node's own outgoing

@@ -2,9 +2,13 @@ import { performance } from 'node:perf_hooks';
 import timers from 'node:timers';
 import { MAX_TIMER_MS } from '../wire/limits.ts';
 import type { Clock, Timer } from './clock.ts';
+import { withSharedInterval } from './shared-interval.ts';
 
 // An application's tests may fake the globals, but the nodes run in real time, and so must the client.
 const { clearTimeout, setImmediate, setInterval, setTimeout } = timers;
+
+/** The default tick. A node's other periodic work runs at multiples of it. */
+const SHARED_INTERVAL_MS = 50;
 
 function createSystemClock(keepsProcessAlive: boolean): Clock {
   const toTimer = (timeout: NodeJS.Timeout): Timer => {
@@ -22,7 +26,7 @@ function createSystemClock(keepsProcessAlive: boolean): Clock {
 }
 
 /** The real clock of a node. Its timers do not keep the process alive; the node's ports do. */
-export const systemClock: Clock = createSystemClock(false);
+export const systemClock: Clock = withSharedInterval(createSystemClock(false), SHARED_INTERVAL_MS);
 
 /** The real clock of a client. Its timers keep the process alive, since the application is waiting for them. */
 export const foregroundClock: Clock = createSystemClock(true);

@@ -58,7 +58,7 @@ export class Health {
     this.#applyWaitedMs = isApplyWaiting && !isLoadingSnapshot ? this.#applyWaitedMs + elapsedMs : 0;
     this.#lastApplied = state.lastApplied;
     // Disregard the leader's report if a disk stall explains it. The report outlasts the stall briefly.
-    const isReportedStuck = this.#leaderReport?.stuck === true && !this.#diskTimer.isStalled;
+    const isReportedStuck = this.isReportedStuck && !this.#diskTimer.isStalled;
     this.#reportedStuckMs = isReportedStuck ? this.#reportedStuckMs + elapsedMs : 0;
     if (state.role === 'leader') this.#sampleAsLeader(elapsedMs);
   }
@@ -106,6 +106,11 @@ export class Health {
     return leader !== null && this.#heartbeat?.term === term ? this.#heartbeat : undefined;
   }
 
+  /** At a follower: whether the leader's last heartbeat said that this node makes no progress. */
+  get isReportedStuck(): boolean {
+    return this.#leaderReport?.stuck === true;
+  }
+
   onHeartbeat(heartbeat: ExtendedHeartbeat): void {
     if (heartbeat.term === this.#context.state.term) this.#heartbeat = heartbeat;
   }
@@ -137,8 +142,7 @@ export class Health {
     const stalls: Stall[] = [];
     if (this.#diskTimer.isStalled) stalls.push('disk');
     if (this.#applyWaitedMs >= this.#timeoutMs) stalls.push('apply');
-    if (this.#reportedStuckMs >= STUCK_CONFIRMATION_MS && this.#leaderReport?.stuck === true)
-      stalls.push('replication');
+    if (this.#reportedStuckMs >= STUCK_CONFIRMATION_MS && this.isReportedStuck) stalls.push('replication');
     if (this.#isCommitStalled) stalls.push('commit');
     return stalls.length === 0 ? undefined : stalls;
   }

@@ -12,7 +12,7 @@ import { NO_CONFIGURATION } from '../raft/configuration.ts';
 import { type Core, DEFAULT_TIMING, type Timing } from '../raft/core.ts';
 import { BrokenInvariantError } from '../raft/invariant-error.ts';
 import type { Entry, Position } from '../raft/log.ts';
-import type { AppendEntries, Envelope, Message, StoredEntryRange } from '../raft/messages.ts';
+import type { AppendEntries, Envelope, Message, Ready, StoredEntryRange } from '../raft/messages.ts';
 import type { InitialState, State } from '../raft/state.ts';
 import { isCommand, type LevelHold } from '../state/command-levels.ts';
 import { DEFAULT_HISTORY, type HistoryBounds } from '../state/history.ts';
@@ -45,6 +45,10 @@ import { Writes } from './writes.ts';
 
 /** How often timeouts are checked and other periodic work runs. */
 const SWEEP_INTERVAL_MS = 100;
+/** A replica is idle after this many sweeps without work. */
+const SWEEPS_UNTIL_IDLE = 20;
+/** An idle replica runs only one in this many sweeps in full. */
+const IDLE_SWEEP_RATIO = 10;
 
 const FIRST_STAGE_WITH_HEARTBEATS = 5;
 
@@ -106,6 +110,9 @@ const MAX_DISK_READ_BYTES = 1_048_576;
  * Incoming messages are stepped into the core immediately. At the end of the event-loop iteration, one Ready cycle
  * proposes the new writes, takes the core's `Ready`, and then sends, persists, applies and replies. Votes and
  * acknowledgements are sent only once durable. The leader sends entries in parallel with its own disk write.
+ *
+ * A replica that has handled only ticks and heartbeats for a while is idle. It passes these straight through the core,
+ * at the same times as otherwise, and visits its other components only once a second. Any other event wakes it.
  */
 export class Replica implements TransportListener<NodeMessage>, StorageListener {
   readonly core: Core;
@@ -137,7 +144,9 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
   readonly #transport: Transport<NodeMessage>;
   readonly #timers: readonly { stop(): void }[];
   readonly #onClusterChange: () => void;
+  readonly #onSweep: () => void;
   #isCycleScheduled = false;
+  #sweepsWithoutWork = 0;
   #isStopped = false;
   /** The committed entries from the core, and how many of them have been applied. */
   #entriesToApply: readonly Entry[] = [];
@@ -178,6 +187,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     onClusterChange = () => {},
   }: ReplicaOptions) {
     this.#onClusterChange = onClusterChange;
+    this.#onSweep = onSweep;
     this.store = store;
     store.history.setBounds(history);
     this.#storage = storage;
@@ -252,10 +262,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     });
     this.#timers = [
       clock.every(timing.tick, () => this.#onTick()),
-      clock.every(SWEEP_INTERVAL_MS, () => {
-        this.#sweep();
-        onSweep();
-      }),
+      clock.every(SWEEP_INTERVAL_MS, () => this.#onSweepTimer()),
     ];
     scheduleReadyCycle();
   }
@@ -266,8 +273,10 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     if (message.type === 'forward' || message.type === 'forwarded') this.#forwarding.step(from, message);
     else if (!this.#isStopped && this.#hasMemoryFor(message)) {
       this.core.step(from, message);
-      if (isHeartbeat(message)) this.#onHeartbeatExtensions(from, message);
-      this.#scheduleReadyCycle();
+      if (isHeartbeat(message)) {
+        this.#onHeartbeatExtensions(from, message);
+        this.#afterRoutineInput();
+      } else this.#scheduleReadyCycle();
     }
   }
 
@@ -314,16 +323,67 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
 
   #onTick(): void {
     this.core.tick();
-    this.#scheduleReadyCycle();
+    this.#afterRoutineInput();
+  }
+
+  // ---- Idleness ----
+
+  get #isIdle(): boolean {
+    return this.#sweepsWithoutWork >= SWEEPS_UNTIL_IDLE;
+  }
+
+  /** Whether something is in progress or amiss, which the Ready cycles and sweeps have to follow. */
+  get #hasWork(): boolean {
+    const { leader, log, lastApplied, progress, transfer } = this.#state;
+    if (leader === null || transfer !== undefined || lastApplied < log.last.index) return true;
+    for (const { matchIndex, isActive, wasActive } of progress.values())
+      if (matchIndex < lastApplied || !(isActive || wasActive)) return true;
+    const isDiskWaiting = this.#durableMark < this.#writtenMark;
+    const isWaiting = isDiskWaiting || this.#writes.isWaiting || this.#reads.isWaiting;
+    return isWaiting || this.#memory.isFull || this.health.isReportedStuck || this.core.membership.isRemoved;
+  }
+
+  /** Called after a tick or a heartbeat. */
+  #afterRoutineInput(): void {
+    if (!this.#isIdle) {
+      this.#scheduleRoutineCycle();
+      return;
+    }
+    this.#reads.requestReadIndex(); // stale reads get a new time slice
+    const ready = this.core.ready();
+    if (hasOnlyMessages(ready) && !this.#hasLeadershipChanged) this.#send(ready.messages);
+    else {
+      this.#scheduleReadyCycle();
+      this.#handleReady(ready);
+    }
+  }
+
+  #onSweepTimer(): void {
+    this.#sweepsWithoutWork = this.#hasWork ? 0 : this.#sweepsWithoutWork + 1;
+    if (!this.#isIdle || this.#sweepsWithoutWork % IDLE_SWEEP_RATIO === 0) {
+      if (this.#isIdle) this.#scheduleRoutineCycle();
+      this.#sweep();
+      this.#onSweep();
+      return;
+    }
+    // Leases and watches have deadlines of their own.
+    if (this.#watches.count > 0) this.#watches.sweep();
+    this.#leaderEntries.propose();
   }
 
   // ---- The Ready cycle ----
 
   readonly #scheduleReadyCycle = (): void => {
+    this.#sweepsWithoutWork = 0;
+    this.#scheduleRoutineCycle();
+  };
+
+  /** Schedules a cycle that does not count as work. */
+  #scheduleRoutineCycle(): void {
     if (this.#isCycleScheduled || this.#isStopped) return;
     this.#isCycleScheduled = true;
     this.#clock.soon(this.#runReadyCycle);
-  };
+  }
 
   readonly #runReadyCycle = (): void => {
     this.#isCycleScheduled = false;
@@ -331,7 +391,10 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     this.#checkLeaderChange();
     this.#writes.propose();
     this.#reads.requestReadIndex();
-    const ready = this.core.ready();
+    this.#handleReady(this.core.ready());
+  };
+
+  #handleReady(ready: Ready): void {
     const { mark, vote, resetTo, entries, commit } = ready;
     this.#send(ready.messages);
     const hasHardStateChanged = vote !== undefined || resetTo !== undefined || commit !== undefined;
@@ -357,7 +420,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     if (changes.length === 0) return;
     this.#watches.onClusterChange(changes);
     this.#onClusterChange();
-  };
+  }
 
   /** Sends the votes and acknowledgements whose batches are durable. */
   #sendDurable(): void {
@@ -482,14 +545,22 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     this.#consistency.onSnapshotRestored();
   }
 
+  get #acceptsWrites(): boolean {
+    return this.#state.role === 'leader' && this.#state.transfer === undefined;
+  }
+
+  get #hasLeadershipChanged(): boolean {
+    const { term, leader } = this.#state;
+    const last = this.#lastLeadership;
+    return last?.term !== term || last.leader !== leader || last.acceptsWrites !== this.#acceptsWrites;
+  }
+
   /** Sends the waiting requests to a new leader. */
   #checkLeaderChange(): void {
-    const { term, leader, role, transfer } = this.#state;
-    const acceptsWrites = role === 'leader' && transfer === undefined;
-    const previous = this.#lastLeadership;
-    if (previous?.term === term && previous.leader === leader && previous.acceptsWrites === acceptsWrites)
-      return;
-    this.#lastLeadership = { term, leader, acceptsWrites };
+    if (!this.#hasLeadershipChanged) return;
+    const { term, leader } = this.#state;
+    this.#lastLeadership = { term, leader, acceptsWrites: this.#acceptsWrites };
+    this.#sweepsWithoutWork = 0;
     this.#reads.onLeaderChange();
     this.#writes.onLeaderChange();
   }
@@ -614,6 +685,13 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
 
 function isHeartbeat(message: Message): message is ExtendedHeartbeat | ExtendedHeartbeatResponse {
   return message.type === 'heartbeat' || message.type === 'heartbeat-answer';
+}
+
+function hasOnlyMessages(ready: Ready): boolean {
+  const { vote, resetTo, commit, entries, committed, messagesAfterSync, reads, snapshotChunks } = ready;
+  const count =
+    entries.length + committed.length + messagesAfterSync.length + reads.length + snapshotChunks.length;
+  return count === 0 && (vote ?? resetTo ?? commit) === undefined;
 }
 
 /** The default for a replica that cannot hold its feature level. */

@@ -407,6 +407,11 @@ export class Writes {
     accepted.push({ responder, until, term, size, loggedAt: this.#toPropose.sweptAt });
   }
 
+  /** Whether a write is queued, or has been forwarded in order. */
+  get isWaiting(): boolean {
+    return !this.#toPropose.isEmpty || this.#awaitingLeader.length > 0 || this.#forwardsInFlight > 0;
+  }
+
   get isInLongCommand(): boolean {
     return this.#longCommand !== undefined;
   }

@@ -216,7 +216,7 @@ export const FAILED_LOGINS_BEFORE_WARNING = 20;
 export const PEER_CONNECT_TIMEOUT_MS = 2_000;
 /**
  * How long sent messages may go unacknowledged before the connection is replaced. A healthy peer that is receiving
- * messages sends a receipt at least every 250 ms.
+ * messages sends a receipt at least every second.
  */
 export const PEER_RECEIPT_TIMEOUT_MS = 4_000;
 /** Time without a chunk after which a follower discards an incomplete snapshot. */
