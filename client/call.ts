@@ -25,8 +25,10 @@ const OP_TRAITS: ReadonlyMap<string, OpTraits> = new Map(
   (Object.keys(OPS) as OpName[]).map(op => {
     // Opening a second session does no harm, since an unused session expires.
     const isSafe = op === 'session' || !isMutating(op);
-    const isNumberable = op !== 'session' && Object.hasOwn(OPS[op].optional, 'seq');
-    const isBound = (isNumberable && op !== 'grant') || op === 'watch';
+    const isWrite = op !== 'session' && Object.hasOwn(OPS[op].optional, 'seq');
+    // A renewal may be repeated, and without a session it needs no log entry.
+    const isNumberable = isWrite && op !== 'renew';
+    const isBound = (isWrite && op !== 'grant') || op === 'watch';
     return [op, { quotedName: JSON.stringify(op), isSafe, isNumberable, isBound }];
   }),
 );
@@ -152,7 +154,7 @@ export class Call {
 
   /** Whether the call can be retried even if an earlier attempt may have been applied. */
   get isRepeatable(): boolean {
-    return this.isSafe || this.sessionStamp !== undefined || this.#hasCallerSession;
+    return this.isSafe || this.op === 'renew' || this.sessionStamp !== undefined || this.#hasCallerSession;
   }
 
   /**

@@ -30,6 +30,7 @@ export class Attempt {
   readonly #request: Request;
   readonly #node: SimNode;
   readonly #minRev: number;
+  readonly #sentAt: number;
   readonly #onResult: (result: AttemptResult) => void;
   #isFinished = false;
 
@@ -43,6 +44,7 @@ export class Attempt {
     this.#request = request;
     this.#node = context.rng.pick(context.nodes);
     this.#minRev = minRev;
+    this.#sentAt = context.timeline.now;
     this.#onResult = onResult;
   }
 
@@ -80,7 +82,7 @@ export class Attempt {
     const { timeline, rng, replyChecker, guard, trace } = this.#context;
     let rev = 0;
     guard(() => {
-      rev = replyChecker.checkReply(this.#node.id, this.#request, outcome, this.#minRev);
+      rev = replyChecker.checkReply(this.#node.id, this.#request, outcome, this.#minRev, this.#sentAt);
     });
     trace(() => `${this.#node.id} replies to ${describeRequest(this.#request)}: ${describeOutcome(outcome)}`);
     if (rng.chance(0.005)) return; // the connection breaks, and the reply is lost

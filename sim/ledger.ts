@@ -1,8 +1,10 @@
 import { encodeEntryLine } from '../src/disk/record.ts';
 import type { Entry } from '../src/raft/log.ts';
 import type { Command } from '../src/state/command-levels.ts';
+import type { LeaseId } from '../src/wire/fields.ts';
 import type { Condition } from '../src/wire/key-ops.ts';
 import type { WriteRequest } from '../src/wire/ops.ts';
+import type { Expiring } from './model/sessions.ts';
 import { type Effect, Model, payloadOf } from './model.ts';
 import { violated } from './violation.ts';
 
@@ -44,6 +46,8 @@ export class Ledger {
   readonly #denied = new Set<string>();
   /** Writes that got a definite error, so they must never commit. */
   readonly #forbidden = new Map<string, string>();
+  /** The leases that have ended, when that was committed, and when their expiry was logged if they expired. */
+  readonly #endedLeases: { id: LeaseId; lease: Expiring; at: number; expiredAtMs: number | undefined }[] = [];
 
   constructor(options: LedgerOptions) {
     this.#options = options;
@@ -91,6 +95,27 @@ export class Ledger {
     for (const { effect } of this.commitsOf(mark)) checkDenied(mark, effect);
   }
 
+  /**
+   * Records that a renewal, sent at `sentAt`, was acknowledged with this TTL. The lease must have existed since then,
+   * and must not expire within its TTL.
+   */
+  promiseLease(id: LeaseId, ttl: unknown, sentAt: number): void {
+    const sentAtMs = sentAt / 1_000;
+    const ended = this.#endedLeases.filter(end => end.id === id && end.lease.ttl === ttl && end.at >= sentAt);
+    const lease = this.model.leases.get(id);
+    if (ended.length === 0 && lease !== undefined && lease.ttl === ttl) {
+      lease.trulyRenewedAt = Math.max(lease.trulyRenewedAt, sentAtMs);
+      return;
+    }
+    const wasKept = ({ lease, expiredAtMs = Number.POSITIVE_INFINITY }: (typeof ended)[number]) =>
+      (expiredAtMs - sentAtMs) * this.#options.maxClockRate >= lease.ttl * 1_000;
+    if (lease?.ttl !== ttl && !ended.some(wasKept))
+      violated(
+        'nothing expires early',
+        `lease ${id} was renewed for ${ttl} s, but has ended or never existed`,
+      );
+  }
+
   recordAppend({ index, term }: Entry): void {
     this.#appendedAt.set(entryKey(index, term), this.#options.now());
   }
@@ -119,8 +144,13 @@ export class Ledger {
     const appendedAtMs = (this.#appendedAt.get(entryKey(index, term)) ?? this.#options.now()) / 1_000;
     // `put` exists only in the next version, as another name for `set`.
     const isPut = (command.op as string) === 'put';
+    const leases = [...this.model.leases];
     const effect = this.model.apply(isPut ? ({ ...command, op: 'set' } as Command) : command, appendedAtMs);
     this.#checkNoEarlyExpiry(appendedAtMs);
+    const expiredAtMs = command.op === 'time' ? appendedAtMs : undefined;
+    for (const [id, lease] of leases)
+      if (!this.model.leases.has(id))
+        this.#endedLeases.push({ id, lease, at: this.#options.now(), expiredAtMs });
     if (command.op === 'time' || command.op === 'upgrade' || command.op === 'refused') return;
     if (command.op === 'token-key') return;
     const mark = markOf(command);

@@ -49,6 +49,7 @@ const ENVELOPE_FIELDS = [
   'violations',
   'documentViolation',
   'ticket',
+  'ahead',
 ];
 
 /** Serializes a write without its envelope, so that a request, its log entry and its retries give the same string. */
@@ -93,8 +94,10 @@ export class Model {
     this.#simulationTimeMs = trueTime;
     if (command.op !== 'upgrade') this.time = Math.max(this.time, command.at ?? 0);
     if (command.op === 'upgrade') this.#upgrade(command.level);
-    else if (command.op === 'time') this.#expire(command.most);
-    else if (command.op === 'token-key') this.tokenKey ??= command.key;
+    else if (command.op === 'time') {
+      this.#expire(command.most);
+      for (const [id, at] of command.renewed ?? []) this.#close(id, at);
+    } else if (command.op === 'token-key') this.tokenKey ??= command.key;
     else if (command.op !== 'refused') {
       const reply = this.#applyOnce(command, command.op === 'add' ? command.login : command.by);
       return { reply, rev: this.rev };
@@ -352,14 +355,23 @@ export class Model {
     return chosen ?? this.#lastLease;
   }
 
-  #renewLeases({ lease: id, leases: ids = [] }: RequestOf<'renew'>, login: Login): Fields {
-    if (id !== undefined) return { lease: id, ttl: this.#renew(this.#lease(id)) };
+  #renewLeases(
+    { lease: id, leases: ids = [], ahead }: RequestOf<'renew'> & { readonly ahead?: number },
+    login: Login,
+  ): Fields {
+    if (id !== undefined) return { lease: id, ttl: this.#renew(this.#lease(id), ahead) };
     const ttls = ids.map(leaseId => {
       const lease = this.leases.get(leaseId);
       const isAllowed = this.#rejectionOf({ op: 'renew', lease: leaseId }, login) === undefined;
-      return lease !== undefined && isAllowed ? this.#renew(lease) : 0;
+      return lease !== undefined && isAllowed ? this.#renew(lease, ahead) : 0;
     });
     return { ttls };
+  }
+
+  /** Takes back what a renewal with `ahead` has granted beyond the last renewal. */
+  #close(id: LeaseId, lastRenewedAt: number): void {
+    const lease = this.leases.get(id);
+    if (lease !== undefined) lease.renewedAt = Math.min(lease.renewedAt, lastRenewedAt);
   }
 
   /** Removes a lease and its keys. Returns the number of keys. */
@@ -405,8 +417,8 @@ export class Model {
   }
 
   /** Renews a lease or a session, and returns its TTL. */
-  #renew(expiring: Expiring): number {
-    expiring.renewedAt = this.time;
+  #renew(expiring: Expiring, aheadMs = 0): number {
+    expiring.renewedAt = this.time + aheadMs;
     expiring.trulyRenewedAt = this.#simulationTimeMs;
     return expiring.ttl;
   }

@@ -78,7 +78,7 @@ export class OrderedConnection {
       () => `${this.#node.id} replies to ${this.#options.name} ${request.op}: ${JSON.stringify(outcome)}`,
     );
     guard(() => {
-      const rev = replyChecker.checkReply(this.#node.id, request, outcome, minRev);
+      const rev = replyChecker.checkReply(this.#node.id, request, outcome, minRev, sentAt);
       if (outcome.ok && timeline.now - sentAt < MAX_FOLLOWER_LAG_MS * MS)
         this.#checkRev(request, outcome.rev);
       if (outcome.ok) this.#highestSeenRev = Math.max(this.#highestSeenRev, outcome.rev);

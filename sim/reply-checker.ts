@@ -1,4 +1,5 @@
-import { isOfKind, OPS, type Request, type WriteRequest } from '../src/wire/ops.ts';
+import type { LeaseId } from '../src/wire/fields.ts';
+import { isOfKind, OPS, type Request, type RequestOf, type WriteRequest } from '../src/wire/ops.ts';
 import type { Outcome, Success } from '../src/wire/reply.ts';
 import { type Ledger, markOf } from './ledger.ts';
 import { type KeyRead, MAX_PAYLOAD_BYTES, readKeys, repliesWithoutLeased } from './model/reads.ts';
@@ -38,12 +39,17 @@ export class ReplyChecker {
     return this.#highestSeenRev;
   }
 
-  /** Checks a reply of a node. Returns the revision that the client will know when the reply arrives. */
-  checkReply(node: string, request: Request, outcome: Outcome, minRev: number): number {
+  /**
+   * Checks the reply to a request that was sent at `sentAt` microseconds. Returns the revision that the client will
+   * know when the reply arrives.
+   */
+  checkReply(node: string, request: Request, outcome: Outcome, minRev: number, sentAt: number): number {
     if (!outcome.ok && outcome.error.code === 'INTERNAL')
       violated(NO_EXCEPTION_PROPERTY, `${node}: ${outcome.error.message}`);
     // Skip the operation that only the next version has.
     if (!Object.hasOwn(OPS, request.op)) return 0;
+    if (request.op === 'renew' && request.session === undefined && outcome.ok)
+      return this.#checkRenewal(node, request, outcome, minRev, sentAt);
     if (isOfKind(request, 'change')) return this.#checkWrite(node, request, outcome, minRev);
     const readsKeys = request.op === 'get' || request.op === 'list' || request.op === 'range';
     return readsKeys && outcome.ok ? this.#checkRead(node, request, outcome, minRev) : 0;
@@ -76,6 +82,27 @@ export class ReplyChecker {
         `${node} shows ${JSON.stringify(request)} at revision ${rev}, when ${minRev} had been shown before`,
       );
     }
+    return rev;
+  }
+
+  /** A renewal may have no entry. Either way, the ledger then holds the cluster to what the reply has promised. */
+  #checkRenewal(
+    node: string,
+    request: RequestOf<'renew'>,
+    outcome: Success,
+    minRev: number,
+    sentAt: number,
+  ): number {
+    const { rev, ttl, ttls = [ttl] } = outcome as Success & { readonly ttls?: readonly unknown[] };
+    const ids = request.leases ?? [request.lease as LeaseId];
+    const isLogged = this.#ledger.candidatesFor(request).some(({ effect }) => matches(outcome, effect.reply));
+    if (rev < minRev || rev > this.#ledger.model.rev)
+      violated(
+        'linearizable writes',
+        `${node} renewed at revision ${rev}, when ${minRev} had been shown before`,
+      );
+    for (const [position, id] of ids.entries())
+      if (ttls[position] !== 0 || !isLogged) this.#ledger.promiseLease(id, ttls[position], sentAt);
     return rev;
   }
 

@@ -308,10 +308,11 @@ export class World {
     login?: number,
   ): void {
     const { minRev } = this.replyChecker;
+    const sentAt = this.timeline.now;
     const checkAndReply = (outcome: Outcome) => {
       this.trace(() => `${node.id} replies to ${request.op}: ${JSON.stringify(outcome)}`);
       this.#guard(() =>
-        this.replyChecker.markSeen(this.replyChecker.checkReply(node.id, request, outcome, minRev)),
+        this.replyChecker.markSeen(this.replyChecker.checkReply(node.id, request, outcome, minRev, sentAt)),
       );
       onReply(outcome);
     };

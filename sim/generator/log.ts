@@ -66,6 +66,8 @@ export class LogGenerator {
     const mayHaveTicket = (write.op === 'txn' || write.op === 'remove') && this.#model.level >= 8;
     if (mayHaveTicket && rng.chance(0.2))
       return { ...this.#asCommand(write, login), ticket: 'n2 1' } as Command;
+    if (write.op === 'renew' && rng.chance(0.3))
+      return { ...this.#asCommand(write, login), ahead: rng.pick([500, 40_000]) } as Command;
     if (rng.chance(0.6)) return this.#asCommand(write, login);
     const user = this.#model.accounts.userOf(login)?.id;
     const usableSessions = [...this.#model.sessions].filter(
@@ -131,6 +133,11 @@ export class LogGenerator {
       ...this.#timestamp(),
       at: isAtDeadline ? rng.pick(deadlines) - rng.below(2) : time + rng.exponential(400),
       ...sometimes(rng, 0.4, () => ({ most: rng.pick([1, 2, 3, 512]) })),
+      ...sometimes(rng, 0.2, () => ({
+        renewed: [...leases.keys(), 999]
+          .filter(() => rng.chance(0.5))
+          .map(id => [id, Math.max(0, time - rng.below(2_000))] as const),
+      })),
     };
   }
 

@@ -10,6 +10,20 @@ export const STORE_MUTANTS: readonly Mutant[] = [
     caughtBy: 'a batched renewal extends each of its leases',
   },
   {
+    name: 'a lease is closed at its last logged renewal',
+    file: 'src/replica/renewals.js',
+    find: 'due.push([id, isInherited ? now : renewedAt])',
+    replace: 'due.push([id, store.time])',
+    caughtBy: 'a lease that is renewed in memory expires on time',
+  },
+  {
+    name: 'a leader replies to a renewal without confirming that it still leads',
+    file: 'src/replica/renewals.js',
+    find: 'this.#replyIfStillLeader(responder, {',
+    replace: 'responder.reply({',
+    caughtBy: 'a deposed leader confirms no renewal',
+  },
+  {
     name: "the reply to compact depends on the node's own history",
     file: 'src/state/commands.js',
     find: 'if (rev > store.rev)',

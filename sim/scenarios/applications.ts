@@ -132,7 +132,9 @@ scenario('a lease expires on time under a new leader', driver => {
   const lease = driver.grantLease(leader, LEASE_TTL_SECONDS);
   driver.requestOk(leader, { op: 'set', key: '/l', value: 'held', lease }, 'a key of the lease');
   driver.elapse(1_000);
-  driver.requestOk(leader, { op: 'renew', lease }, 'its renewal');
+  // With a session, the renewal does not cover later ones, so the new leader depends on cluster time alone.
+  const session = driver.openSession(leader, 60);
+  driver.requestOk(leader, { op: 'renew', lease, session, seq: 1 }, 'its renewal');
   const renewedAt = world.seconds;
   driver.establishLeader(other);
   driver.waitUntil(

@@ -25,6 +25,31 @@ scenario('a batched renewal extends each of its leases', driver => {
   driver.requestOk(leader, { op: 'list' }, 'a read');
 });
 
+/** The log has only the first renewal of each window. */
+scenario('a lease that is renewed in memory expires on time', driver => {
+  const leader = startAtLatestLevel(driver);
+  const lease = driver.grantLease(leader, 4);
+  for (let round = 0; round < 17; round += 1) {
+    driver.elapse(1_500);
+    driver.requestOk(driver.node(2), { op: 'renew', lease }, 'a renewal');
+  }
+  driver.waitUntil(() => !driver.world.ledger.model.leases.has(lease), 'the lease expires', 5_000);
+});
+
+/** A paused leader is replaced, and its successor closes the lease. A renewal reaches it before any peer does. */
+scenario('a deposed leader confirms no renewal', driver => {
+  const leader = startAtLatestLevel(driver);
+  const lease = driver.grantLease(leader, 3);
+  driver.requestOk(leader, { op: 'renew', lease }, 'a renewal that is logged');
+  driver.elapse(200);
+  driver.world.pause(leader, 2_500);
+  driver.isolate(leader);
+  driver.establishLeader(driver.node(2));
+  driver.elapse(2_000);
+  driver.request(leader, { op: 'renew', lease });
+  driver.waitUntil(() => !driver.world.ledger.model.leases.has(lease), 'the lease expires');
+});
+
 /** A user exhausts a quota while a follower is down. The follower learns the usage only from a snapshot. */
 scenario(
   'a follower enforces quotas after it installs a snapshot',

@@ -29,7 +29,14 @@ export const MESSAGE_FIELDS: {
   'append-refused': { numbers: ['term', 'prevIndex', 'hint', 'hintTerm'] },
   heartbeat: {
     numbers: ['term', 'commit', 'round'],
-    optional: { at: 'number', hash: 'string', most: 'boolean', stalled: 'boolean', stuck: 'boolean' },
+    optional: {
+      at: 'number',
+      hash: 'string',
+      most: 'boolean',
+      stalled: 'boolean',
+      stuck: 'boolean',
+      renewed: 'string',
+    },
   },
   'heartbeat-answer': {
     numbers: ['term', 'round'],

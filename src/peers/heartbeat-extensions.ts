@@ -21,6 +21,8 @@ export interface ExtendedHeartbeat extends Heartbeat, Partial<StateHashCheck> {
   readonly stalled?: boolean;
   /** The leader has seen no replication progress or no response from the receiver for several seconds. */
   readonly stuck?: boolean;
+  /** The leases that the leader has just renewed in memory, as JSON (see `Renewals`). */
+  readonly renewed?: string;
 }
 
 export interface ExtendedHeartbeatResponse extends HeartbeatResponse, Partial<Omit<StateHashCheck, 'most'>> {

@@ -2,9 +2,12 @@ import { TIMESTAMP_RESOLUTION_MS } from '../state/store.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { ReplicaContext } from './context.ts';
 
-/** The interval between time entries while leases exist. A restart loses up to this much cluster time. */
-const LEASE_TIME_ENTRY_INTERVAL_MS = 1_000;
-/** The interval while there are sessions but no leases. Sessions last much longer, so precision matters less. */
+/** The interval between time entries while a lease expires soon. A restart of the cluster loses up to one interval. */
+const SHORT_TIME_ENTRY_INTERVAL_MS = 1_000;
+const SOON_MS = 20_000;
+/** The interval while all leases have more time left. */
+const LEASE_TIME_ENTRY_INTERVAL_MS = 15_000;
+/** The interval while there are only sessions and open leases. Sessions last much longer, so precision matters less. */
 const SESSION_TIME_ENTRY_INTERVAL_MS = 30_000;
 /** A longer gap between two calls of `dueTime` means that the process was paused, and the excess does not count. */
 const PAUSE_THRESHOLD_MS = 500;
@@ -54,6 +57,8 @@ export class ClusterTime {
   #loggedTerm = 0;
   #loggedTime = 0;
   #loggedEpoch: number | undefined;
+  /** A peer may have restarted since the last time entry, and lost the time that has passed. */
+  #hasNewPeer = false;
 
   constructor(context: Context) {
     this.#context = context;
@@ -75,6 +80,10 @@ export class ClusterTime {
     this.#offsetMs = store.time - clock.now();
   }
 
+  onPeerConnected(): void {
+    this.#hasNewPeer = this.#context.state.role === 'leader';
+  }
+
   /** Whether this node may log the time: it is the leader, and has applied all entries of earlier terms. */
   get canPropose(): boolean {
     const { role, transfer, lastApplied, termStartIndex } = this.#context.state;
@@ -89,7 +98,7 @@ export class ClusterTime {
     return this.canPropose && (this.#context.store.leases.nextExpiry ?? NEVER) <= this.#lastExpiryTime;
   }
 
-  /** The current cluster time. Valid only while `canPropose`. */
+  /** The current cluster time. Only an estimate unless `canPropose`. */
   now(): number {
     const { store, clock } = this.#context;
     return Math.max(store.time, Math.floor(clock.now() + this.#offsetMs));
@@ -123,8 +132,11 @@ export class ClusterTime {
     this.#loggedEpoch = epoch;
   }
 
-  /** The time to log if a lease or session has expired or the last time entry is old. Called periodically. */
-  dueTime(): number | undefined {
+  /**
+   * The time to log if a lease or session has expired or the last time entry is old. Called periodically. Open leases
+   * (see `Renewals`) need no time entries, since a new leader restarts their TTL.
+   */
+  dueTime(openLeases = 0): number | undefined {
     const { store, state, clock } = this.#context;
     const elapsedMs = clock.now() - this.#checkedAt;
     this.#checkedAt = clock.now();
@@ -138,10 +150,21 @@ export class ClusterTime {
     const needsTimestamp = history.bounds.time !== undefined && rev > this.#timestampedRev;
     if (nextExpiry === NEVER && !needsTimestamp) return undefined;
     const now = this.now();
-    const intervalMs =
-      leases.size > 0 || needsTimestamp ? LEASE_TIME_ENTRY_INTERVAL_MS : SESSION_TIME_ENTRY_INTERVAL_MS;
+    const intervalMs = needsTimestamp ? SHORT_TIME_ENTRY_INTERVAL_MS : this.#intervalMs(now, openLeases);
     if (nextExpiry > now && now - time < intervalMs) return undefined;
     this.#timestampedRev = rev;
+    this.#hasNewPeer = false;
     return now;
+  }
+
+  #intervalMs(now: number, openLeases: number): number {
+    const { leases, level } = this.#context.store;
+    const { nextExpiry } = leases;
+    if (nextExpiry === undefined) return SESSION_TIME_ENTRY_INTERVAL_MS;
+    // Earlier versions report the time that a lease has left as of the last time entry.
+    const needsPrecision =
+      nextExpiry - now < SOON_MS || this.#hasNewPeer || level < FEATURE_LEVEL.unloggedRenewals;
+    if (needsPrecision) return SHORT_TIME_ENTRY_INTERVAL_MS;
+    return leases.size > openLeases ? LEASE_TIME_ENTRY_INTERVAL_MS : SESSION_TIME_ENTRY_INTERVAL_MS;
   }
 }

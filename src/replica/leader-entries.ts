@@ -5,6 +5,7 @@ import type { ClusterFeatureLevel } from './cluster-level.ts';
 import type { ClusterTime } from './cluster-time.ts';
 import type { ReplicaContext } from './context.ts';
 import type { FailedLoginReports } from './failed-logins.ts';
+import type { Renewals } from './renewals.ts';
 
 /** How many leases and keys one entry may expire. Such an entry takes about 6 ms to apply; writes run in between. */
 const MAX_EXPIRIES_PER_ENTRY = 512;
@@ -17,6 +18,7 @@ export class LeaderEntries {
   readonly #time: ClusterTime;
   readonly #featureLevel: ClusterFeatureLevel;
   readonly #failedLogins: FailedLoginReports;
+  readonly #renewals: Renewals;
   readonly #newTokenKey: (() => string) | undefined;
   /** The last entry proposed here. Within a term, no further entry is proposed until this one is applied. */
   #lastProposed: Position = { index: 0, term: 0 };
@@ -26,6 +28,7 @@ export class LeaderEntries {
     time: ClusterTime,
     featureLevel: ClusterFeatureLevel,
     failedLogins: FailedLoginReports,
+    renewals: Renewals,
     newTokenKey?: () => string,
   ) {
     this.#newTokenKey = newTokenKey;
@@ -33,30 +36,32 @@ export class LeaderEntries {
     this.#time = time;
     this.#featureLevel = featureLevel;
     this.#failedLogins = failedLogins;
+    this.#renewals = renewals;
   }
 
   /** Leader only: proposes the entry that is due, if any. */
   propose(): void {
     const { core, state, storage, scheduleReadyCycle } = this.#context;
-    const clusterTime = this.#time.dueTime();
+    const clusterTime = this.#time.dueTime(this.#renewals.openCount);
     const { index, term } = this.#lastProposed;
     const isInFlight = term === state.term && state.lastApplied < index;
-    if (isInFlight || storage.isFull) return;
-    const upgrade = this.#time.canPropose ? this.#featureLevel.proposeUpgrade() : undefined;
+    if (!this.#time.canPropose || isInFlight || storage.isFull) return;
     const command =
-      upgrade ??
+      this.#featureLevel.proposeUpgrade() ??
       this.#tokenKeyCommand() ??
-      (clusterTime === undefined ? this.#failedLoginsCommand() : this.#timeCommand(clusterTime));
+      this.#timeCommand(clusterTime) ??
+      this.#failedLoginsCommand();
     if (command === undefined) return;
     const proposedIndex = core.propose([storage.encode(state.log.last.index + 1, state.term, command)]);
     this.#lastProposed = { index: proposedIndex, term: state.term };
+    this.#renewals.onProposed(command, proposedIndex);
     scheduleReadyCycle();
   }
 
   #tokenKeyCommand(): TokenKeyCommand | undefined {
     const { access, level, tokenKey } = this.#context.store;
     const isMissing = access.isOn && tokenKey === undefined && level >= FEATURE_LEVEL.signedTokens;
-    if (!isMissing || !this.#time.canPropose || this.#newTokenKey === undefined) return undefined;
+    if (!isMissing || this.#newTokenKey === undefined) return undefined;
     const clusterTime = this.#time.now();
     return {
       op: 'token-key',
@@ -67,15 +72,23 @@ export class LeaderEntries {
   }
 
   #failedLoginsCommand(): FailedLoginsCommand | undefined {
-    const report =
-      this.#time.canPropose && this.#context.state.hasQuorum ? this.#failedLogins.dueCommand : undefined;
+    const report = this.#context.state.hasQuorum ? this.#failedLogins.dueCommand : undefined;
     const clusterTime = this.#time.now();
     return report && { ...report, at: clusterTime, ...this.#time.timeOfDay(clusterTime) };
   }
 
-  #timeCommand(clusterTime: number): TimeCommand {
+  #timeCommand(dueTime: number | undefined): TimeCommand | undefined {
+    const renewed = this.#renewals.dueRenewals();
+    if (dueTime === undefined && renewed.length === 0) return undefined;
+    const clusterTime = dueTime ?? this.#time.now();
     const expiryLimit =
       this.#context.store.level < FEATURE_LEVEL.batchedExpiry ? {} : { most: MAX_EXPIRIES_PER_ENTRY };
-    return { op: 'time', at: clusterTime, ...this.#time.timeOfDay(clusterTime), ...expiryLimit };
+    return {
+      op: 'time',
+      at: clusterTime,
+      ...this.#time.timeOfDay(clusterTime),
+      ...expiryLimit,
+      ...(renewed.length > 0 && { renewed }),
+    };
   }
 }

@@ -38,6 +38,7 @@ import { LeadershipTransfers } from './leadership-transfers.ts';
 import { type AdmissionOptions, MembershipChanges } from './membership.ts';
 import { ClusterOrigin } from './origin.ts';
 import { Reads } from './reads.ts';
+import { Renewals } from './renewals.ts';
 import { RequestRouter } from './request-router.ts';
 import { StoreMemory } from './store-memory.ts';
 import { Watches } from './watches.ts';
@@ -128,6 +129,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
   readonly #forwarding: RequestForwarder;
   readonly #writes: Writes;
   readonly #reads: Reads;
+  readonly #renewals: Renewals;
   readonly #watches: Watches;
   readonly #time: ClusterTime;
   readonly #storeMemory: StoreMemory;
@@ -232,8 +234,9 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     this.health = new Health(context);
     this.#time = new ClusterTime(context);
     this.#featureLevel = new ClusterFeatureLevel(context);
-    this.#writes = new Writes(context, this.#forwarding, this.#time, this.#featureLevel);
     this.#reads = new Reads(context, firstRequestId);
+    this.#renewals = new Renewals(context, this.#time, this.#reads);
+    this.#writes = new Writes(context, this.#forwarding, this.#time, this.#featureLevel, this.#renewals);
     this.#watches = new Watches(context, this.#reads, this.#cluster);
     this.#transfers = new LeadershipTransfers(context);
     this.#origin = new ClusterOrigin(context, random);
@@ -248,11 +251,13 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
       this.#time,
       this.#featureLevel,
       this.#failedLogins,
+      this.#renewals,
       newTokenKey,
     );
     this.requests = new RequestRouter(context, {
       writes: this.#writes,
       reads: this.#reads,
+      renewals: this.#renewals,
       watches: this.#watches,
       transfers: this.#transfers,
       membership: this.#membership,
@@ -291,12 +296,15 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
 
   #onHeartbeatExtensions(from: string, message: ExtendedHeartbeat | ExtendedHeartbeatResponse): void {
     this.#consistency.onHashCheck(from, message);
-    if (message.type === 'heartbeat') this.health.onHeartbeat(message);
-    else if (message.refused !== undefined) this.#failedLogins.receive(message.refused);
+    if (message.type === 'heartbeat') {
+      this.health.onHeartbeat(message);
+      this.#renewals.onHeartbeat(message);
+    } else if (message.refused !== undefined) this.#failedLogins.receive(message.refused);
   }
 
   onLinkUp(to: string): void {
     this.core.onLinkUp(to);
+    this.#time.onPeerConnected();
     this.#scheduleReadyCycle();
   }
 
@@ -450,7 +458,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     const annotated = this.#consistency.annotate(to, message);
     return annotated.type === 'heartbeat-answer'
       ? this.#failedLogins.annotate(annotated)
-      : this.health.annotate(to, annotated);
+      : this.health.annotate(to, this.#renewals.annotate(annotated));
   }
 
   /** Sends a batch of entries from disk. The core requests more in the next cycle. */
@@ -541,6 +549,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     this.store.replaceWith(step.value);
     this.#state.lastApplied = index;
     this.#time.reset();
+    this.#renewals.reset();
     this.#reads.setPaused(false);
     this.#consistency.onSnapshotRestored();
   }
@@ -570,6 +579,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     this.#writes.sweep();
     this.#reads.sweep();
     this.#watches.sweep();
+    this.#renewals.sweep();
     this.#leaderEntries.propose();
     this.#featureLevel.sweep(this.#clock.now());
     this.#compaction.sweep();

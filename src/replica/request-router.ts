@@ -12,6 +12,7 @@ import { leaderOf, noLeader, notLeader } from './leadership.ts';
 import type { LeadershipTransfers } from './leadership-transfers.ts';
 import type { MembershipChanges } from './membership.ts';
 import type { Reads } from './reads.ts';
+import type { Renewals } from './renewals.ts';
 import { withViolations } from './schema-violations.ts';
 import type { Watches } from './watches.ts';
 import type { Writes } from './writes.ts';
@@ -25,6 +26,7 @@ type Context = Pick<
 export interface RequestHandlers {
   readonly writes: Writes;
   readonly reads: Reads;
+  readonly renewals: Renewals;
   readonly watches: Watches;
   readonly transfers: LeadershipTransfers;
   readonly membership: MembershipChanges;
@@ -87,9 +89,10 @@ export class RequestRouter {
   /** Handles every request except those of kind `node`, which `ClientRequests` serves. */
   route(request: Request, responder: Responder): void {
     const { store, clock, hasHeartbeats } = this.#context;
-    const { writes, reads, watches, compaction } = this.#handlers;
+    const { writes, reads, renewals, watches, compaction } = this.#handlers;
     if (isQuery(request)) {
-      if (hasHeartbeats) reads.read(request, responder);
+      if (hasHeartbeats)
+        reads.read(request, request.op === 'leases' ? renewals.withTimeLeft(responder) : responder);
       else responder.reply(readLocally(store, request, responder.maxReplyBytes));
       return;
     }

@@ -19,7 +19,6 @@ import {
 } from '../state/command-levels.ts';
 import { apply, needsTime, startLongCommand } from '../state/commands.ts';
 import { mayHaveLargeResult } from '../state/result-budget.ts';
-import type { Findings } from '../state/violations.ts';
 import type { Work } from '../state/work.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
@@ -41,6 +40,7 @@ import {
 } from './leadership.ts';
 import { advanceRenewal, type PendingWrite, ProposalQueue, type Proposed } from './proposal-queue.ts';
 import { ProposalValidator } from './proposal-validator.ts';
+import type { Renewals } from './renewals.ts';
 
 /** The largest write, with room for what the leader adds. Every version since 0.5.0 can replicate this much. */
 const MAX_ENTRY_BYTES = LARGE_LIMITS.entry + 32_768;
@@ -111,6 +111,7 @@ export class Writes {
   readonly #forwarding: RequestForwarder;
   readonly #time: ClusterTime;
   readonly #featureLevel: ClusterFeatureLevel;
+  readonly #renewals: Renewals;
   readonly #validator: ProposalValidator;
   readonly #toPropose: ProposalQueue;
   /** Writes that are waiting for a leader, or for a leadership transfer to finish. */
@@ -132,6 +133,7 @@ export class Writes {
     forwarding: RequestForwarder,
     time: ClusterTime,
     featureLevel: ClusterFeatureLevel,
+    renewals: Renewals,
   ) {
     this.#context = context;
     this.#core = context.core;
@@ -140,6 +142,7 @@ export class Writes {
     this.#forwarding = forwarding;
     this.#time = time;
     this.#featureLevel = featureLevel;
+    this.#renewals = renewals;
     this.#validator = new ProposalValidator(context, (request, responder) =>
       this.#commandOf(request, responder, time.now()),
     );
@@ -379,7 +382,13 @@ export class Writes {
       return 'done';
     }
     // No policy concerns a renewal.
-    const verdict = request.op === 'renew' ? undefined : this.#validator.check(request, responder);
+    if (request.op === 'renew') {
+      const index = batch.firstIndex + batch.proposals.length;
+      if (!this.#renewals.renewInMemory(request, responder, index, batch.clusterTime))
+        this.#add(batch, pending, this.#renewals.aheadField(request, index, batch.clusterTime));
+      return 'done';
+    }
+    const verdict = this.#validator.check(request, responder);
     if (verdict?.type === 'wait' || verdict?.type === 'defer') return verdict.type;
     if (verdict?.type === 'rejected') batch.rejected.push([responder, verdict.failure]);
     else this.#add(batch, pending, verdict?.type === 'checked' ? verdict.findings : undefined);
@@ -387,12 +396,12 @@ export class Writes {
   }
 
   /** Encodes a write as the next entry of the batch, or rejects it. */
-  #add(batch: Batch, { request, responder, until }: PendingWrite, findings?: Findings): void {
+  #add(batch: Batch, { request, responder, until }: PendingWrite, addedFields?: object): void {
     const { clusterTime, firstIndex, proposals, accepted, rejected } = batch;
     const { term } = this.#state;
     const index = firstIndex + proposals.length;
     const command = this.#commandOf(request, responder, clusterTime);
-    if (findings !== undefined) Object.assign(command, findings);
+    if (addedFields !== undefined) Object.assign(command, addedFields);
     const timeOfDay = proposals.length === 0 ? this.#time.peekTimeOfDay(clusterTime) : undefined;
     const proposal = this.#context.storage.encode(index, term, Object.assign(command, timeOfDay));
     const { size } = proposal;
@@ -402,6 +411,7 @@ export class Writes {
     }
     if (timeOfDay !== undefined) this.#time.onLogged(timeOfDay);
     this.#validator.onProposed(request, responder.login, index);
+    this.#renewals.onProposed(command as Command, index);
     this.#toPropose.onLogged(size);
     proposals.push(proposal);
     accepted.push({ responder, until, term, size, loggedAt: this.#toPropose.sweptAt });
@@ -446,6 +456,8 @@ export class Writes {
     if (this.#longCommand === undefined) {
       if (command.op !== 'upgrade' && command.at !== undefined)
         this.#time.onTimeApplied(term, command.at, command.op === 'time');
+      if (command.op === 'renew' || command.op === 'grant') return this.#renewals.apply(term, command);
+      if (command.op === 'time') this.#renewals.onClosed(command.renewed);
       this.#longCommand = startLongCommand(this.#context.store, command);
       if (this.#longCommand === undefined) return apply(this.#context.store, command);
     }

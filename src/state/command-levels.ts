@@ -23,7 +23,11 @@ export interface TimeCommand {
   readonly epoch?: number;
   /** The maximum number of leases and keys that this entry expires. A lease is never split between entries. */
   readonly most?: number;
+  /** Leases whose deadlines are ahead of their last renewals, and are brought back after this entry's expiries. */
+  readonly renewed?: readonly LastRenewal[];
 }
+
+export type LastRenewal = readonly [lease: LeaseId, at: number];
 
 /** Raises the cluster's feature level, once every member supports it. */
 export interface UpgradeCommand {
@@ -65,6 +69,8 @@ interface CommandMetadata {
    * and is empty if that was the leader.
    */
   readonly ticket?: string;
+  /** Set on a `renew` whose TTL starts this many milliseconds later, to cover renewals that are not logged. */
+  readonly ahead?: number;
 }
 
 /** The payload of a log entry for the state machine. A write by an authenticated user carries the login. */
@@ -81,7 +87,7 @@ export function loginField(op: string): 'by' | 'login' {
   return op === 'add' ? 'login' : 'by';
 }
 
-const { upgrades, logins, auditLog, batchedExpiry, signedTokens } = FEATURE_LEVEL;
+const { upgrades, logins, auditLog, batchedExpiry, signedTokens, unloggedRenewals } = FEATURE_LEVEL;
 
 /** The feature level of each field of a command. The `op` entry is the level of the command itself. */
 type LevelsOf<Content extends { readonly op: string }> = {
@@ -100,7 +106,7 @@ type LevelsOf<Content extends { readonly op: string }> = {
 const INTERNAL_COMMAND_LEVELS: LevelsOf<
   TimeCommand | UpgradeCommand | FailedLoginsCommand | TokenKeyCommand | Configuration
 > = {
-  time: { op: 1, at: 1, epoch: auditLog, most: batchedExpiry },
+  time: { op: 1, at: 1, epoch: auditLog, most: batchedExpiry, renewed: unloggedRenewals },
   refused: { op: auditLog, logins: auditLog, at: auditLog, epoch: auditLog },
   'token-key': { op: signedTokens, key: signedTokens, at: signedTokens, epoch: signedTokens },
   upgrade: { op: upgrades, level: upgrades, version: upgrades },
@@ -122,6 +128,7 @@ for (const [op, spec] of Object.entries<Op>(OPS)) {
   if (spec.kind !== 'change') continue;
   const levels = levelsOfOp(spec).set('at', 1).set(loginField(op), logins);
   if (op === 'txn' || op === 'remove') levels.set('ticket', FEATURE_LEVEL.largeResults);
+  if (op === 'renew') levels.set('ahead', unloggedRenewals);
   if (spec.writesValue) levels.set('violations', FEATURE_LEVEL.policies);
   if (spec.writesValue || op === 'remove') levels.set('documentViolation', FEATURE_LEVEL.standardSchemas);
   writeLevels.set(op, levels.set('epoch', auditLog).set('who', auditLog));

@@ -12,7 +12,15 @@ import { Access, type AccessRequest, clusterFull, quotaExceeded } from './access
 import { type Command, loginField, type TimeCommand, type UpgradeCommand } from './command-levels.ts';
 import { fingerprintOf, type Hash } from './digest.ts';
 import { isRangeRemoval, prepareQuotaCheck, removeAll, writeKey } from './key-writes.ts';
-import { authorizeLease, deleteLease, grant, renew, revoke, type WithLogin } from './lease-writes.ts';
+import {
+  authorizeLease,
+  closeLeases,
+  deleteLease,
+  grant,
+  renew,
+  revoke,
+  type WithLogin,
+} from './lease-writes.ts';
 import { retainedForm } from './legacy-messages.ts';
 import { changePolicy, purge, visitsManyVersions } from './policy-requests.ts';
 import type { RetainedResult, Session, WriteResult } from './sessions.ts';
@@ -96,7 +104,11 @@ function* applyOnCopy(store: Store, command: LongCommand): Work<Outcome> {
 
 function* applyInSteps(store: Store, command: LongCommand): Work<Outcome> {
   recordTimeAndUser(store, command);
-  if (command.op === 'time') return yield* expireLeasesAndSessions(store, command.most);
+  if (command.op === 'time') {
+    const outcome = yield* expireLeasesAndSessions(store, command.most);
+    closeLeases(store, command.renewed ?? []);
+    return outcome;
+  }
   const sessionWrite = admitWrite(store, command);
   if (sessionWrite === undefined) return renderOutcome(yield* applyLongWrite(store, command));
   return 'ok' in sessionWrite

@@ -6,6 +6,7 @@ import type { RequestOf } from '../wire/ops.ts';
 import { type ApplyResult, type Rejection, rejection } from '../wire/rejection.ts';
 import type { ReplyOf } from '../wire/replies.ts';
 import { clusterFull, quotaExceeded } from './access.ts';
+import type { LastRenewal } from './command-levels.ts';
 import { checkLeaseUse } from './lease-permissions.ts';
 import type { Store } from './store.ts';
 import type { Work } from './work.ts';
@@ -50,9 +51,10 @@ export function newImplicitLease(store: Store, ttl: number, login: number | unde
 /** Renews one lease or a batch. In a batch, a missing or forbidden lease is not an error, and gets a TTL of 0. */
 export function renew(
   store: Store,
-  { lease: id, leases, by }: RequestOf<'renew'> & WithLogin,
+  { lease: id, leases, by, ahead = 0 }: RequestOf<'renew'> & WithLogin & { readonly ahead?: number },
 ): ApplyResult<ReplyOf<'renew'>> {
-  const { rev, time } = store;
+  const { rev } = store;
+  const time = store.time + ahead;
   if (id === undefined) {
     const ttls = (leases ?? []).map(leaseId => {
       const isAllowed = checkLeaseUse(store, by, leaseId) === undefined;
@@ -63,6 +65,14 @@ export function renew(
   const lease = store.leases.renew(id, time);
   if (lease === undefined) return leaseNotFound(id);
   return { ok: true, rev, lease: id, ttl: lease.ttl };
+}
+
+/** Makes the TTL of each lease count from its last renewal. That never extends a lease. */
+export function closeLeases({ leases }: Store, renewals: readonly LastRenewal[]): void {
+  for (const [id, at] of renewals) {
+    const lease = leases.get(id);
+    if (lease !== undefined && at + lease.ttl * 1_000 < lease.deadline) leases.renew(id, at);
+  }
 }
 
 export function* revoke(

@@ -61,7 +61,7 @@ describe(
         const lease = await client.lease(3);
         await other.waitForRequests(1);
         expect(other.received[0]).to.include({ op: 'renew', lease: 1 });
-        expect(rejectingServer.received.map(({ op }) => op)).to.deep.equal(['grant', 'renew']);
+        expect([...new Set(rejectingServer.received.map(({ op }) => op))]).to.deep.equal(['grant', 'renew']);
         expect(lease.isHeld).to.equal(true);
       } finally {
         for (const resource of resources) await resource.close();

@@ -155,9 +155,14 @@ describe('the times that a leader logs', () => {
 
   for (const [what, command, times] of [
     [
-      'every second while leases exist, and when one expires',
+      'every second while a lease expires soon, and when it does',
       { op: 'grant', ttl: 2, at: 500 },
       [1_500, 2_500],
+    ],
+    [
+      'every 15 seconds until a lease has 20 seconds left',
+      { op: 'grant', ttl: 60, at: 500 },
+      [15_500, 30_500, ...Array.from({ length: 20 }, (_, second) => 40_800 + second * 1_000)],
     ],
     ['every 30 seconds while only sessions exist', { op: 'session', ttl: 40, at: 500 }, [30_500]],
   ] as const)

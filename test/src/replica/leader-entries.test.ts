@@ -3,6 +3,8 @@ import { ClusterFeatureLevel } from '../../../src/replica/cluster-level.ts';
 import { ClusterTime } from '../../../src/replica/cluster-time.ts';
 import { FailedLoginReports } from '../../../src/replica/failed-logins.ts';
 import { LeaderEntries } from '../../../src/replica/leader-entries.ts';
+import { Reads } from '../../../src/replica/reads.ts';
+import { Renewals } from '../../../src/replica/renewals.ts';
 import { FakeNode, type Fields } from './fake-node.ts';
 
 class ProposingNode extends FakeNode {
@@ -14,11 +16,13 @@ class ProposingNode extends FakeNode {
     super(level);
     Object.assign(this.levels, { n2: level, n3: level });
     const { context, logins } = this;
+    const time = new ClusterTime(context);
     this.#entries = new LeaderEntries(
       context,
-      new ClusterTime(context),
+      time,
       new ClusterFeatureLevel(context),
       logins,
+      new Renewals(context, time, new Reads(context, 0)),
       newTokenKey,
     );
   }

@@ -323,6 +323,36 @@ describe('the Ready cycle of a replica', () => {
     expect(node.sent[2]).to.include({ stalled: true, at: 11 });
   });
 
+  it('an idle replica still ticks and answers heartbeats, but sweeps once a second until it has work', () => {
+    const countIn = (milliseconds: number) => {
+      node.calls.length = 0;
+      node.clock.advance(milliseconds);
+      return ['tick', 'sweep'].map(name => node.calls.filter(call => call === name).length);
+    };
+    expect([countIn(2_000), countIn(2_000)]).to.deep.equal([
+      [40, 20],
+      [40, 2],
+    ]);
+    node.readies.push({ messages: [envelope('heartbeat-answer')] } as never);
+    node.receive({ type: 'heartbeat', term: 2 });
+    expect([node.sent.length, node.clock.due]).to.deep.equal([1, []]);
+    node.receive({ type: 'vote' });
+    expect(countIn(1_000), 'after another message').to.deep.equal([20, 10]);
+    node.follow(null);
+    expect(countIn(5_000), 'without a leader').to.deep.equal([100, 50]);
+  });
+
+  it('an idle replica handles whatever a heartbeat or a tick brings about', () => {
+    node.clock.advance(3_000);
+    node.follow('n3', 3);
+    node.receive({ type: 'heartbeat', term: 3 });
+    expect(node.calls.at(-1)).to.equal('change');
+    node.clock.advance(3_000);
+    node.readies.push({ ...node.commit(SET), vote: { term: 3, votedFor: null } });
+    node.clock.advance(50);
+    expect([node.store.rev, node.batches.length]).to.deep.equal([1, 1]);
+  });
+
   it('a batch that does not become durable is reported as a disk stall', () => {
     node.readies.push(...Array(200).fill({ mark: 1 }));
     node.clock.advance(5_100);

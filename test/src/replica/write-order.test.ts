@@ -27,7 +27,13 @@ function setUp() {
     forward: ({ key }: { key: string }, responder: Responder) => inFlight.set(key, responder),
   };
   const featureLevel = { checkLeaderSupport: () => undefined };
-  const writes = new Writes(context as never, forwarder as never, {} as never, featureLevel as never);
+  const writes = new Writes(
+    context as never,
+    forwarder as never,
+    {} as never,
+    featureLevel as never,
+    {} as never,
+  );
   const submit = (key: string, pipeline?: Pipeline) =>
     writes.submit(
       { op: 'set', key, value: '' },

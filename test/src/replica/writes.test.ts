@@ -3,6 +3,8 @@ import type { RequestForwarder } from '../../../src/peers/forwarding.ts';
 import type { Responder } from '../../../src/ports/requests.ts';
 import { ClusterFeatureLevel } from '../../../src/replica/cluster-level.ts';
 import { ClusterTime } from '../../../src/replica/cluster-time.ts';
+import { Reads } from '../../../src/replica/reads.ts';
+import { Renewals } from '../../../src/replica/renewals.ts';
 import { Writes } from '../../../src/replica/writes.ts';
 import { OutdatedVersionError } from '../../../src/state/command-levels.ts';
 import { type ErrorCode, failure } from '../../../src/wire/errors.ts';
@@ -38,7 +40,9 @@ class WritingNode extends FakeNode {
       onApplied: (_: string, ticket: string) => this.tickets.push(ticket),
     } as unknown as RequestForwarder;
     const { context } = this;
-    this.writes = new Writes(context, forwarding, new ClusterTime(context), new ClusterFeatureLevel(context));
+    const time = new ClusterTime(context);
+    const renewals = new Renewals(context, time, new Reads(context, 0));
+    this.writes = new Writes(context, forwarding, time, new ClusterFeatureLevel(context), renewals);
   }
 
   submit(request: object, responder: Partial<Responder> = {}): Call {

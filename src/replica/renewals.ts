@@ -1,0 +1,279 @@
+import type { ExtendedHeartbeat } from '../peers/heartbeat-extensions.ts';
+import type { Responder } from '../ports/requests.ts';
+import type { Position } from '../raft/log.ts';
+import type { Command, LastRenewal } from '../state/command-levels.ts';
+import { apply } from '../state/commands.ts';
+import { checkLeaseUse } from '../state/lease-permissions.ts';
+import type { Lease } from '../state/leases.ts';
+import { failure } from '../wire/errors.ts';
+import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
+import type { LeaseId } from '../wire/fields.ts';
+import { parseJson } from '../wire/json.ts';
+import type { RequestOf } from '../wire/ops.ts';
+import type { ReplyOf } from '../wire/replies.ts';
+import { failed, type Outcome } from '../wire/reply.ts';
+import type { ClusterTime } from './cluster-time.ts';
+import type { ReplicaContext } from './context.ts';
+import { leaderOf } from './leadership.ts';
+import type { Reads } from './reads.ts';
+
+/** How long one logged renewal covers later ones. */
+const RENEWAL_WINDOW_MS = 20_000;
+/** Twice the window, because the next leader may have counted the window on a faster clock. */
+const AHEAD_MS = 2 * RENEWAL_WINDOW_MS;
+/** A lease is closed when its next renewal is this late. */
+const MISSED_RENEWAL_MS = 1_000;
+/** Bounds the size of heartbeats and `time` entries. The renewals of more leases share their fsyncs anyway. */
+const MAX_OPEN_LEASES = 1_024;
+
+interface OpenLease {
+  /** The term whose leader may renew it in memory, and until when on its own clock. */
+  readonly term: number;
+  readonly windowEndsAt: number;
+  /** In cluster time. At a follower, the last renewal that it has heard of. */
+  renewedAt: number;
+  /** The time between the last two renewals. */
+  intervalMs: number;
+  /** The last entry that may change the deadline. The lease is left alone until that is applied. */
+  awaited: Position;
+}
+
+type Context = Pick<ReplicaContext, 'store' | 'state' | 'clock'>;
+
+const NOWHERE: Position = { index: 0, term: 0 };
+
+/**
+ * Keeps most lease renewals out of the log, where each would cost every node an fsync.
+ *
+ * The leader *opens* a lease by logging a renewal with `ahead`, which puts the deadline far enough into the future to
+ * cover the renewals of a whole window. It serves those like linearizable reads, and notes their time in memory. When a
+ * renewal is missed, it *closes* the lease: it logs the time of the last one, which brings the deadline back.
+ *
+ * The deadline in the log is thus never too early, whatever the nodes forget. A new leader does not know the last
+ * renewals, but they all came before its election, so it closes the open leases as if they were renewed then. That
+ * extends a lease by the time without a leader, and by at most one interval between renewals and `MISSED_RENEWAL_MS`.
+ */
+export class Renewals {
+  readonly #context: Context;
+  readonly #time: ClusterTime;
+  readonly #reads: Pick<Reads, 'confirm'>;
+  readonly #open = new Map<LeaseId, OpenLease>();
+  /** Leader only: the latest run of consecutive renewals in the log. */
+  #run = { term: 0, from: 0, to: 0 };
+  /** Leader only: how many leases the entries up to `until` are about to open. */
+  #opening = { count: 0, until: NOWHERE };
+  /** Leader only: the leases that were renewed since the last round of heartbeats, and those in that round. */
+  readonly #unannounced = new Set<LeaseId>();
+  #announcement: { readonly round: number; readonly renewed: string } | undefined;
+
+  constructor(context: Context, time: ClusterTime, reads: Pick<Reads, 'confirm'>) {
+    this.#context = context;
+    this.#time = time;
+    this.#reads = reads;
+    this.reset();
+  }
+
+  /** Called when a snapshot replaces the state. Only its deadline shows that a lease is open. */
+  reset(): void {
+    const { leases, time } = this.#context.store;
+    this.#open.clear();
+    for (const lease of leases.entries())
+      if (loggedRenewalOf(lease) > time)
+        this.#open.set(lease.id, {
+          term: 0,
+          windowEndsAt: 0,
+          renewedAt: time,
+          intervalMs: 0,
+          awaited: NOWHERE,
+        });
+  }
+
+  get openCount(): number {
+    return this.#open.size;
+  }
+
+  // ---- The leader ----
+
+  /** Serves a renewal without the log, in place of the entry `index`. Returns false if it has to be logged. */
+  renewInMemory(request: RequestOf<'renew'>, responder: Responder, index: number, now: number): boolean {
+    const { store, state, clock } = this.#context;
+    if (this.#open.size === 0 || !this.#maySkipLog(request, index)) return false;
+    if (store.access.checkPermission(responder.login, request) !== undefined) return false;
+    const clockTime = clock.now();
+    const renewed: [Lease, OpenLease][] = [];
+    for (const id of leasesOf(request)) {
+      const [lease, open] = [store.leases.get(id), this.#open.get(id)];
+      if (lease === undefined || open?.term !== state.term || clockTime > open.windowEndsAt) return false;
+      if (this.#isPending(open.awaited) || checkLeaseUse(store, responder.login, id)) return false;
+      renewed.push([lease, open]);
+    }
+    for (const [{ id }, open] of renewed) {
+      open.intervalMs = now - open.renewedAt;
+      open.renewedAt = now;
+      this.#unannounced.add(id);
+    }
+    const ttls = renewed.map(([{ ttl }]) => ttl);
+    const fields = request.lease === undefined ? { ttls } : { lease: request.lease, ttl: ttls[0] };
+    this.#replyIfStillLeader(responder, { ok: true, rev: store.rev, ...fields });
+    return true;
+  }
+
+  /** A session retains the reply to its write, and a renewal must not overtake any other kind of entry. */
+  #maySkipLog({ session }: RequestOf<'renew'>, index: number): boolean {
+    const { store, state } = this.#context;
+    if (session !== undefined || store.level < FEATURE_LEVEL.unloggedRenewals) return false;
+    const { term, from, to } = this.#run;
+    const firstUnapplied = state.lastApplied + 1;
+    return index === firstUnapplied || (term === state.term && from <= firstUnapplied && to === index - 1);
+  }
+
+  /** A deposed leader must not reply: its successor may have closed the lease before the renewal arrived. */
+  #replyIfStillLeader(responder: Responder, outcome: Outcome): void {
+    const { state } = this.#context;
+    const { term } = state;
+    const fail = (): void => {
+      const message = 'this node lost leadership before it could confirm the renewal; renew again';
+      responder.reply(failed(failure('LEADER_LOST', message, { definite: false, leader: leaderOf(state) })));
+    };
+    this.#reads.confirm({ deadline: responder.deadline, reply: fail }, () =>
+      state.term === term ? responder.reply(outcome) : fail(),
+    );
+  }
+
+  /** The field that makes the entry `index` open its leases; undefined if that would save no later entry. */
+  aheadField(request: RequestOf<'renew'>, index: number, now: number): { ahead: number } | undefined {
+    if (!this.#maySkipLog(request, index)) return undefined;
+    if (!this.#isPending(this.#opening.until)) this.#opening.count = 0;
+    const ids = leasesOf(request);
+    if (this.#open.size + this.#opening.count + ids.length > MAX_OPEN_LEASES) return undefined;
+    const isFrequent = (id: LeaseId) => now - this.#lastRenewalOf(id) <= RENEWAL_WINDOW_MS;
+    return ids.some(isFrequent) ? { ahead: AHEAD_MS } : undefined;
+  }
+
+  /** The last renewals of the leases that have to be closed. Call only while the leader may log the time. */
+  dueRenewals(): LastRenewal[] {
+    const { store, state } = this.#context;
+    const now = this.#time.now();
+    const due: LastRenewal[] = [];
+    for (const [id, { term, renewedAt, intervalMs, awaited }] of this.#open) {
+      const isInherited = term !== state.term;
+      const ttlMs = (store.leases.get(id)?.ttl ?? 0) * 1_000;
+      const isMissed = now - renewedAt >= Math.min(intervalMs + MISSED_RENEWAL_MS, ttlMs);
+      if (ttlMs > 0 && (isInherited || isMissed) && !this.#isPending(awaited))
+        due.push([id, isInherited ? now : renewedAt]);
+    }
+    return due;
+  }
+
+  /** Called for each command that this node logs. */
+  onProposed(command: Command, index: number): void {
+    const { op } = command;
+    if (op !== 'renew' && op !== 'grant' && op !== 'time') return;
+    const { term } = this.#context.state;
+    const ids = leasesOf(command);
+    for (const id of ids) {
+      const open = this.#open.get(id);
+      if (open !== undefined) open.awaited = { index, term };
+    }
+    if (command.op !== 'renew') return;
+    if (this.#run.term === term && this.#run.to === index - 1) this.#run.to = index;
+    else this.#run = { term, from: index, to: index };
+    if (command.ahead !== undefined)
+      this.#opening = { count: this.#opening.count + ids.length, until: { index, term } };
+  }
+
+  #isPending({ index, term }: Position): boolean {
+    const { state } = this.#context;
+    return term === state.term && index > state.lastApplied;
+  }
+
+  /** Tells the followers of the latest renewals. They need them only to report the time that a lease has left. */
+  annotate(heartbeat: ExtendedHeartbeat): ExtendedHeartbeat {
+    const { round } = heartbeat;
+    if (this.#announcement?.round !== round) this.#announcement = undefined;
+    if (this.#announcement === undefined && this.#unannounced.size > 0) {
+      this.#announcement = { round, renewed: JSON.stringify([...this.#unannounced]) };
+      this.#unannounced.clear();
+    }
+    return this.#announcement === undefined
+      ? heartbeat
+      : { ...heartbeat, renewed: this.#announcement.renewed };
+  }
+
+  // ---- Every node ----
+
+  onHeartbeat({ term, renewed }: ExtendedHeartbeat): void {
+    const ids = renewed === undefined ? undefined : parseJson(renewed);
+    if (!Array.isArray(ids)) return;
+    const now = this.#time.now();
+    for (const id of ids) {
+      const open = this.#open.get(id);
+      if (open?.term === term) open.renewedAt = now;
+    }
+  }
+
+  /** Applies a renewal or a grant, and notes which leases that opens or closes. */
+  apply(term: number, command: Extract<Command, { op: 'renew' | 'grant' }>): Outcome {
+    const { store, state, clock } = this.#context;
+    const ahead = command.op === 'renew' ? (command.ahead ?? 0) : 0;
+    if (ahead === 0 && this.#open.size === 0) return apply(store, command);
+    const before = leasesOf(command).map(id => [id, this.#lastRenewalOf(id)] as const);
+    const outcome = apply(store, command);
+    const { time } = store;
+    const windowEndsAt = clock.now() - (this.#time.now() - time) + ahead / 2;
+    const awaited = { index: state.log.last.index, term: state.term };
+    for (const [id, lastRenewal] of before) {
+      const lease = store.leases.get(id);
+      if (lease === undefined || loggedRenewalOf(lease) !== time + ahead) continue; // the command was rejected
+      if (ahead === 0) this.#open.delete(id);
+      else
+        this.#open.set(id, { term, windowEndsAt, renewedAt: time, intervalMs: time - lastRenewal, awaited });
+    }
+    return outcome;
+  }
+
+  /** Called when a `time` command is applied. */
+  onClosed(renewals: readonly LastRenewal[] = []): void {
+    for (const [id] of renewals) this.#open.delete(id);
+  }
+
+  /** Forgets the leases that have ended. */
+  sweep(): void {
+    const { leases } = this.#context.store;
+    for (const id of this.#open.keys()) if (leases.get(id) === undefined) this.#open.delete(id);
+  }
+
+  /** When a lease was last renewed, as far as this node knows; minus infinity if there is no such lease. */
+  #lastRenewalOf(id: LeaseId): number {
+    const lease = this.#context.store.leases.get(id);
+    if (lease === undefined) return Number.NEGATIVE_INFINITY;
+    return this.#open.get(id)?.renewedAt ?? loggedRenewalOf(lease);
+  }
+
+  /** Corrects `left` in the reply to `leases`, since the store knows neither the time nor the latest renewals. */
+  withTimeLeft(responder: Responder): Responder {
+    const { deadline, pipeline, login, maxReplyBytes } = responder;
+    const reply: Responder['reply'] = (outcome, onSent) => {
+      if (!outcome.ok) return responder.reply(outcome, onSent);
+      const now = this.#time.now();
+      const leases = (outcome as ReplyOf<'leases'>).leases.map(status => {
+        const elapsedSeconds = Math.max(0, Math.floor((now - this.#lastRenewalOf(status.lease)) / 1_000));
+        return { ...status, left: Math.max(0, status.ttl - elapsedSeconds) };
+      });
+      responder.reply({ ...outcome, leases }, onSent);
+    };
+    return { deadline, pipeline, login, maxReplyBytes, reply };
+  }
+}
+
+/** The time from which the TTL counts according to the log. For an open lease, it is in the future. */
+function loggedRenewalOf({ deadline, ttl }: Lease): number {
+  return deadline - ttl * 1_000;
+}
+
+/** The leases that a command names. */
+function leasesOf(command: Extract<Command, { op: 'renew' | 'grant' | 'time' }>): readonly LeaseId[] {
+  if (command.op === 'time') return command.renewed?.map(([id]) => id) ?? [];
+  if (command.lease !== undefined) return [command.lease];
+  return command.op === 'renew' ? (command.leases ?? []) : [];
+}
