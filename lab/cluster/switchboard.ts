@@ -7,7 +7,7 @@ import {
   type Socket,
   type Server as TcpServer,
 } from 'node:net';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { setImmediate, setTimeout as sleep } from 'node:timers/promises';
 import { formatAddress, parseAddress } from '../../src/wire/address.ts';
 import { MAX_TIMER_MS } from '../../src/wire/limits.ts';
 
@@ -223,6 +223,8 @@ export class Switchboard {
     }
     for (const { source, bytes } of streams) source.on('data', chunk => bytes.push(chunk)).resume();
     await sleep(INTERCEPT_LINGER_MS);
+    // After a stall of this process, timers run before sockets are read.
+    await setImmediate();
     for (const { source, target, bytes } of streams) {
       resetSocket(source);
       if (target !== undefined && bytes.length === 0) resetSocket(target);

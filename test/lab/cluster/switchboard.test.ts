@@ -124,6 +124,37 @@ describe('the switchboard between nodes', () => {
       await eventually('the bytes arrive', () => b.received === 'late');
     });
 
+    it('is cut before it carries more bytes than allowed, and holds the rest back', async () => {
+      const socket = await dialRoute(await board.openRoute('a', 'b'));
+      board.link('a', 'b').cutAfter(8);
+      socket.write('short ');
+      await eventually('the first bytes arrive', () => b.received === 'short ');
+      socket.write('long');
+      await eventually('the link is cut', () => board.cuts.length > 0);
+      expect(b.received).to.equal('short ');
+      board.heal();
+      await eventually('the rest arrives', () => b.received === 'short long');
+    });
+
+    for (const isEstablished of [true, false])
+      it(`delivers intercepted bytes of ${isEstablished ? 'an open' : 'a pending'} connection after those of a later one`, async () => {
+        const address = await board.openRoute('a', 'b');
+        if (!isEstablished) board.cut('a', 'b');
+        const first = await dialRoute(address);
+        if (isEstablished) await eventually('b has accepted', () => b.sockets.length === 1);
+        board.cut('a', 'b');
+        await new Promise(resolve => first.write('old ', resolve));
+        for (let turn = 0; turn < 10; turn += 1) await setImmediate();
+        const deliver = await board.intercept('a', 'b');
+        await eventually('the sender sees a reset', () => first.destroyed);
+        board.reset('a', 'b');
+        board.heal();
+        (await dialRoute(address)).write('new ');
+        await eventually('the new bytes arrive', () => b.received === 'new ');
+        deliver();
+        await eventually('the old bytes arrive', () => b.received === 'new old ');
+      });
+
     it('fails the writes of a sender that never reads, once its peer has closed', async () => {
       const socket = await dialRoute(await board.openRoute('a', 'b'));
       await eventually('b has accepted', () => b.sockets.length === 1);
