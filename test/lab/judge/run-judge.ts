@@ -57,6 +57,11 @@ export function useJudge(suite: Mocha.Suite) {
   };
 }
 
+/** The checks that a stage adds, optional ones included. The test of stage 8 runs the earlier ones on the same chapters. */
+export function checksOf(stage: number): string[] {
+  return CHECKS.filter(check => check.stage === stage).map(({ name }) => name);
+}
+
 export function raftlineStage(stage: number): string[] {
   return [process.execPath, PROGRAM, 'serve', '--stage', String(stage)];
 }
