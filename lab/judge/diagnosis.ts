@@ -2,8 +2,8 @@
  * A mistake often shows first in a check that aims at something else. So the hint is chosen here, from the recording, and
  * not from the name of the check.
  */
+import { slowdownFactor } from './deadline.ts';
 import type { ClientOperation, Contradiction, OutdatedRead } from './history.ts';
-import { LIVENESS_TIMEOUT_MS } from './program-cluster.ts';
 import { describeState, type Recording, type StateChange } from './recording.ts';
 
 /** The usual causes of each symptom, the most likely first. */
@@ -54,6 +54,8 @@ export interface Diagnosis {
 
 /** Roles are polled, so a change is recorded up to this much later. */
 const ROLE_LAG_MS = 150;
+/** Most of a liveness timeout on an idle machine, and nothing from before it. */
+const RECENT_MS = 8_000;
 /** With this many elections within one timeout, no leader lasts long enough to be the problem. */
 const UNSTABLE_ELECTIONS = 4;
 
@@ -72,7 +74,7 @@ function describeRestarts(nodes: readonly string[]): string {
 
 /** The changes of state during the wait that has just timed out. */
 function recentStates({ states, now }: Recording): StateChange[] {
-  return states.filter(({ at }) => at > now - LIVENESS_TIMEOUT_MS);
+  return states.filter(({ at }) => at > now - RECENT_MS * slowdownFactor());
 }
 
 export function diagnoseContradiction(recording: Recording, { outdated }: Contradiction): Diagnosis {

@@ -103,6 +103,11 @@ export function formatReport(report: FailureReport): string {
     operation.node,
     describeOperation(operation),
   ]);
+  const replies = operations.map(operation => ({
+    at: operation.end ?? operation.start,
+    text: `${operation.node}: ${describeOperation(operation)}`,
+  }));
+  const history = [...beforeFailure(events, 0), ...replies].sort((a, b) => a.at - b.at);
   const outputSections = Object.entries(output).map(([id, lines]) =>
     section(
       `Output of ${id}`,
@@ -122,10 +127,7 @@ export function formatReport(report: FailureReport): string {
     section('Operations', alignColumns(operationRows)),
     section(
       'What happened',
-      formatTimed(
-        [...beforeFailure(events, 0), { at: failedAt, text: 'the check fails' }],
-        MAX_PRINTED_STEPS,
-      ),
+      formatTimed([...history, { at: failedAt, text: 'the check fails' }], MAX_PRINTED_STEPS),
     ),
     ...outputSections,
     section('What to check', splitSentences(hint)),

@@ -97,8 +97,8 @@ export const COMPACTION_CHECKS: readonly Check[] = [
       cluster.recording.addStep(
         `write until the files of ${leader} shrink, so that its log ends with a snapshot`,
       );
-      for (let count = 0, before = 0; count < WRITES_BEYOND_SNAPSHOT; count += 1) {
-        await clients.commit([leader, b], '/bulk', { length: BULK_VALUE_LENGTH });
+      for (let count = 0, before = 0; count < WRITES_UNTIL_SNAPSHOT; count += 1) {
+        await clients.commit([leader, b], '/bulk');
         const size = sizeOfFiles(data);
         if (size < before / 2) break;
         before = size;

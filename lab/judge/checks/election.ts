@@ -80,14 +80,17 @@ async function expectVotes(
   };
   if (await cluster.waitFor(haveVoted, STATUS_LAG_MS)) return;
   const message = `${winner.id} became leader in term ${winner.term}, although no majority has reached that term: ${monitor.describeNodes(voters)}`;
-  const hint =
-    'A candidate counts only granted votes of its current term, and starts each election with none but its own. Pre-votes are not votes. A voter adopts the term of the request (§5.2).';
-  throw new Violation('electionSafety', message, { hint });
+  throw new Violation('electionSafety', message);
 }
 
 async function replaceIsolatedLeader(context: CheckContext): Promise<void> {
   const { cluster, monitor } = context;
   const { leader, a, b } = await settle(context);
+  // Both followers get their last heartbeat at the same moment, so only a random timeout can separate them.
+  cluster.cut([leader], [a, b]);
+  await cluster.sleep(ROUND_TRIP_MS);
+  cluster.mend([leader], [a, b]);
+  await cluster.sleep(FAST_POLL_INTERVAL_MS);
   cluster.delay(MESSAGE_DELAY_MS);
   cluster.partition([leader]);
   const termOfPartition = await monitor.highestTerm(a, b);
@@ -304,7 +307,7 @@ export const ELECTION_CHECKS: readonly Check[] = [
     name: 'elections',
     stage: 6,
     title: 'one leader is elected, stays while it is reachable, and is replaced when it is not',
-    hint: 'Follow the rules for followers and candidates in Figure 2.',
+    hint: 'A candidate counts only granted votes of its current term, and starts each election with none but its own. Pre-votes are not votes. A voter adopts the term of the request (§5.2).',
     needsNoLog: true,
     shape: { nodes: 3 },
     async run(context) {

@@ -25,6 +25,8 @@ const PENDING_WRITE_TIMEOUT_MS = 8_000;
 const MORE_THAN_A_BATCH = 70;
 /** Uncommitted entries that take several messages, and how much of them gets through. */
 const BACKLOG = { writes: 150, valueLength: 2_000, deliveredBytes: 280_000 };
+/** Entries that take more than one read of a socket, so that the judge can hold back their end. */
+const LONG_TAIL = { writes: 3, valueLength: 25_000, deliveredBytes: 72_000 };
 /** Connections that are opened at once. More could overflow the program's listen queue. */
 const BACKLOG_BURST = 15;
 /** A value that is larger than any heartbeat, so that the judge can stop the message with it. */
@@ -300,11 +302,17 @@ export const LEADER_CHANGE_CHECKS: readonly Check[] = [
       const { leader, a, b } = await findRoles(context);
       cluster.partition([leader]);
       await appendUncommitted(context, leader, 12);
-      await clients.commitMany([a, b], '/committed', 3);
+      for (let count = 0; count < LONG_TAIL.writes; count += 1)
+        await clients.commit([a, b], '/committed', { length: LONG_TAIL.valueLength });
       // The next leader's nextIndex for the first one points into the uncommitted entries.
       await cluster.restart(...cluster.ids);
-      await clients.commit([a, b]);
+      const { node: third } = await clients.commit([a, b]);
       cluster.heal();
+      // The message that overwrites them must not follow before the node has applied what it takes for committed.
+      cluster.cutAfter(third, leader, LONG_TAIL.deliveredBytes);
+      await cluster.watchFor(() => cluster.isCut(third, leader), ELECTION_WAIT_MS);
+      await cluster.sleep(ROUND_TRIP_MS);
+      cluster.mend([third], [leader]);
       await clients.verify(cluster.ids);
     },
   },

@@ -200,9 +200,12 @@ export async function overtakeMessages(
   const { cluster, clients, monitor } = context;
   const term = monitor.lastLeaderTerm;
   const deliver = await cluster.intercept(leader, a);
-  void cluster.background(cluster.sleep(MAX_INTERCEPTION_MS).then(deliver));
   cluster.partition([b]);
+  const hasReconnected = clients.commit([leader, a]).then(() => true);
+  if (!(await Promise.race([hasReconnected, cluster.sleep(MAX_INTERCEPTION_MS)]))) deliver();
+  await hasReconnected;
   await clients.commitMany([leader, a], '/overtaking', writes);
+  cluster.recording.addStep(`${a} has acknowledged ${writes} later writes, which ${b} lacks`);
   cluster.isolateAll();
   const isSameTerm = monitor.lastLeaderTerm === term;
   deliver();
