@@ -77,6 +77,12 @@ describe('raftline judge', function () {
     expect(JSON.parse(failed.out)).to.include({ ok: false, seed: 5, runs: 1 });
   });
 
+  long.it('--elections-only skips the checks that need a log', async () => {
+    const { checks, failure } = await judge.verdict(6, faulty('none'), '--elections-only');
+    expect(checks.map(({ name }) => name)).to.deep.equal(['ping', 'elections']);
+    expect(failure?.message).to.include('replied to status');
+  });
+
   long.it('garbage is quoted, and can control neither the terminal nor the timeline', async () => {
     const { out } = await judge.run('0', '--', ...faulty('garbage'));
     expect(out).to.match(/n1 replied to \{"op":"ping"\} with "HTTP.*which is not JSON/);

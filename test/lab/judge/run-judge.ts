@@ -57,7 +57,7 @@ export function useJudge(suite: Mocha.Suite) {
   };
 }
 
-/** The checks that a stage adds, optional ones included. The test of stage 8 runs the earlier ones on the same chapters. */
+/** The checks that a stage adds. The test of stage 8 runs the earlier ones on the same chapters. */
 export function checksOf(stage: number): string[] {
   return CHECKS.filter(check => check.stage === stage).map(({ name }) => name);
 }
