@@ -142,17 +142,24 @@ function diagnoseStaleRead(recording: Recording, { read }: OutdatedRead): Diagno
 }
 
 /** `reads` are stale reads of one key with different values. */
-export function diagnoseDifference({ operations }: Recording, reads: readonly ClientOperation[]): Diagnosis {
-  const current = operations.findLast(({ op, ok, key }) => op === 'get' && ok && key === reads[0]?.key);
-  const wrong = reads.find(({ value }) => value !== current?.value);
-  const write = operations.find(({ op, value }) => op === 'set' && value === wrong?.value);
-  if (write !== undefined && !write.ok) {
-    const observed = `${wrong?.node} has applied a write that ${write.node} never acknowledged, and that the leader does not have.`;
+export function diagnoseDifference(recording: Recording, reads: readonly ClientOperation[]): Diagnosis {
+  const { operations, now } = recording;
+  const writeOf = (read: ClientOperation) =>
+    operations.find(({ op, value }) => op === 'set' && value === read.value);
+  // The leader may itself be the node that is wrong, so its value decides nothing.
+  for (const read of reads) {
+    const write = writeOf(read);
+    if (write === undefined || write.ok) continue;
+    const restart = restartedBetween(recording, write.start, now).includes(read.node)
+      ? ` ${read.node} has restarted since.`
+      : '';
+    const observed = `${read.node} has applied a write that ${write.node} never acknowledged, and that the other node does not have.${restart}`;
     return { symptom: 'foreign-entry', observed };
   }
+  const [behind] = reads.toSorted((a, b) => (writeOf(a)?.start ?? 0) - (writeOf(b)?.start ?? 0));
   return {
     symptom: 'missing-entry',
-    observed: `${wrong?.node} lacks a committed write, although it has applied later ones.`,
+    observed: `${behind?.node} lacks a committed write, although it has applied later ones.`,
   };
 }
 

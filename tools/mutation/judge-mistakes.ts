@@ -400,8 +400,15 @@ export const MISTAKES: readonly Mistake[] = [
     check: 'uncommitted-change',
     patches: [
       [
+        '        self.tasks = set()\n',
+        '        self.tasks = set()\n        self.latest = self.log.configuration_at(self.log.last_index())\n',
+      ],
+      [
         '        return self.log.configuration_at(self.log.last_index())',
-        '        latest = self.log.configuration_at(self.log.last_index())\n        if latest["index"] >= getattr(self, "latest", latest)["index"] and "store" not in latest or not hasattr(self, "latest"):\n            self.latest = latest\n        return self.latest',
+        '        latest = self.log.configuration_at(self.log.last_index())\n' +
+          '        if latest["index"] >= self.latest["index"]:\n' +
+          '            self.latest = latest\n' +
+          '        return self.latest',
       ],
     ],
   },

@@ -1,7 +1,7 @@
 import { sizeOfFiles } from '../data-files.ts';
 import { Violation } from '../violation.ts';
 import type { Check } from './check.ts';
-import { findRoles, forceElection, offerStaleCandidate, overtakeMessages, ROUND_TRIP_MS } from './moves.ts';
+import { findRoles, offerStaleCandidate, overtakeMessages, ROUND_TRIP_MS } from './moves.ts';
 
 const BULK_WRITES = 1_200;
 const BULK_VALUE_LENGTH = 4_000;
@@ -56,8 +56,12 @@ export const COMPACTION_CHECKS: readonly Check[] = [
       await clients.commitMany([leader, b], '/bulk', WRITES_BEYOND_SNAPSHOT);
       await cluster.start(a);
       await clients.verify(cluster.ids);
-      await cluster.restart(a);
-      await forceElection(context, a, leader);
+      // The only surviving copy of this write follows the snapshot that the node has received.
+      cluster.partition([b]);
+      await clients.commit([leader, a], '/after');
+      await cluster.kill(leader, a);
+      cluster.heal();
+      await cluster.start(a);
       await clients.verify([a, b]);
     },
   },

@@ -69,7 +69,7 @@ describe("the judge's diagnosis", () => {
     expect(appliedBy('n3').symptom).to.equal('foreign-entry');
   });
 
-  it('of two nodes that differ, the one that disagrees with the leader is blamed', () => {
+  it('of two nodes that differ, the one with an unacknowledged or an older value is blamed', () => {
     const compare = (...events: string[]) => {
       const recording = record(...events);
       return diagnoseDifference(recording, recording.operations.slice(-2) as ClientOperation[]);
