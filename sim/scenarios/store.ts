@@ -40,14 +40,18 @@ scenario('a lease that is renewed in memory expires on time', driver => {
 scenario('a deposed leader confirms no renewal', driver => {
   const leader = startAtLatestLevel(driver);
   const lease = driver.grantLease(leader, 3);
-  driver.requestOk(leader, { op: 'renew', lease }, 'a renewal that is logged');
-  driver.elapse(200);
-  driver.world.pause(leader, 2_500);
+  for (let round = 0; round < 3; round += 1) {
+    driver.elapse(1_550);
+    driver.requestOk(leader, { op: 'renew', lease }, 'a renewal');
+  }
+  driver.world.pause(leader, 3_600_000);
   driver.isolate(leader);
   driver.establishLeader(driver.node(2));
   driver.elapse(2_000);
-  driver.request(leader, { op: 'renew', lease });
+  leader.process?.loop.resume();
+  const renewal = driver.request(leader, { op: 'renew', lease });
   driver.waitUntil(() => !driver.world.ledger.model.leases.has(lease), 'the lease expires');
+  driver.expect(renewal.outcome?.ok !== true, 'the renewal at the old leader fails');
 });
 
 /** A user exhausts a quota while a follower is down. The follower learns the usage only from a snapshot. */
