@@ -12,6 +12,8 @@ import { Recording } from './recording.ts';
 /** How long the cluster has for anything that it must eventually do, on an idle machine. */
 export const LIVENESS_TIMEOUT_MS = 10_000;
 const RETRY_INTERVAL_MS = 20;
+/** The pause between probes grows to this share of the time waited, since a stuck cluster is not worth the CPU time. */
+const BACKOFF_SHARE = 0.03;
 
 export interface Program {
   readonly argv: readonly string[];
@@ -101,9 +103,12 @@ export class ProgramCluster {
   async waitFor<T>(
     probe: () => Promise<T | false | undefined> | T | false | undefined,
     timeoutMs = LIVENESS_TIMEOUT_MS,
-    intervalMs = RETRY_INTERVAL_MS,
+    intervalMs?: number,
   ): Promise<T | undefined> {
-    for (const deadline = new Deadline(timeoutMs); ; await this.sleep(intervalMs)) {
+    const startedAt = performance.now();
+    const backoffMs = () => Math.min(timeoutMs, performance.now() - startedAt) * BACKOFF_SHARE;
+    const pause = () => this.sleep(intervalMs ?? Math.max(RETRY_INTERVAL_MS, backoffMs()));
+    for (const deadline = new Deadline(timeoutMs); ; await pause()) {
       // The last probe starts after the deadline, in case this process itself was stalled.
       const isLast = deadline.remainingMs === 0;
       const result = await probe();
@@ -116,7 +121,7 @@ export class ProgramCluster {
   watchFor<T>(
     probe: () => Promise<T | false | undefined> | T | false | undefined,
     durationMs: number,
-    intervalMs?: number,
+    intervalMs = RETRY_INTERVAL_MS,
   ): Promise<T | undefined> {
     const end = performance.now() + durationMs;
     const probeUntilEnd = async () => {
