@@ -184,21 +184,27 @@ async function collectVotes(context: CheckContext, { leader, a, b }: Roles): Pro
   await expectNoElection(context, [candidate], term, situation);
 }
 
-/** The same if a campaign takes two pre-votes. One of the two nodes is cut off before the real request reaches it. */
-async function collectVotesWithPreVote(context: CheckContext, candidate: string): Promise<void> {
+/**
+ * The same if a campaign takes two pre-votes. One of the two nodes is cut off before the real request reaches it. Returns
+ * whether both cuts came in time.
+ */
+async function collectVotesWithPreVote(context: CheckContext, candidate: string): Promise<boolean> {
   const { cluster, monitor } = context;
   const others = without(cluster.ids, candidate);
   cluster.isolateAll();
-  await Promise.all(others.map(id => restartIfLeader(context, id)));
+  await Promise.all(cluster.ids.map(id => restartIfLeader(context, id)));
   cluster.delay(MESSAGE_DELAY_MS);
   for (const [voter = '', bystander = ''] of [others.slice(0, 2), others.slice(2)]) {
     const term = await monitor.highestTerm(candidate);
     connectOnlyThrough(context, candidate, voter, bystander);
-    await watchForTermAfter(context, candidate, term, 3 * ELECTION_WAIT_MS);
+    if (!(await watchForTermAfter(context, candidate, term, 3 * ELECTION_WAIT_MS))) return false;
     cluster.partition([candidate, voter], ...without(others, voter).map(id => [id]));
     const winner = await watchForLeader(context, [candidate], term, MIN_ELECTION_TIMEOUT_MS);
-    if (winner !== undefined) return expectVotes(context, winner, others);
+    if (winner === undefined) continue;
+    await expectVotes(context, winner, others);
+    return false;
   }
+  return true;
 }
 
 /** Returns whether the vote reached a candidate of a later term. */
@@ -342,7 +348,8 @@ export const ELECTION_CHECKS: readonly Check[] = [
         `only ${a} and ${b} of 5 nodes could vote for it`,
       );
       const hasPreVote = (await monitor.highestTerm(a, b)) === termOfPartition;
-      await (hasPreVote ? collectVotesWithPreVote(context, a) : collectVotes(context, roles));
+      if (hasPreVote) await repeatAndHeal(context, 1, () => collectVotesWithPreVote(context, a));
+      else await collectVotes(context, roles);
     },
   },
   {
