@@ -163,7 +163,10 @@ export class CacheFile {
     mkdirSync(directory, { recursive: true, mode: 0o700 });
     try {
       writeFileSync(join(directory, temporary), text, { flag: 'wx', mode: 0o600, flush: true });
-      for (const other of readdirSync(directory))
+      const names = readdirSync(directory);
+      // A writer that has lost must not make the winner lose too.
+      if (!names.includes(temporary)) return false;
+      for (const other of names)
         if (other !== temporary && other.startsWith(name) && TEMPORARY_SUFFIX.test(other.slice(name.length)))
           removeIfPermitted(join(directory, other));
       if (this.#mayReplaceWith(view)) renameSync(join(directory, temporary), this.#path);

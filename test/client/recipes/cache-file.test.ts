@@ -3,6 +3,7 @@ import fs, {
   mkdirSync,
   readdirSync,
   readFileSync,
+  rmSync,
   statSync,
   symlinkSync,
   writeFileSync,
@@ -227,6 +228,25 @@ describe(
         }
         expect([readdirSync(cluster.temporaryDirectory), warnings]).to.deep.equal([['cache.json'], []]);
       });
+
+    it('a writer that has lost its temporary file does not take that of the winner', () => {
+      const { writeFileSync: original } = fs;
+      const winner = cluster.write('cache.json.0123456789abcdef.tmp', '');
+      const winnerExists: boolean[] = [];
+      const loseFirstAttempt: typeof original = (file, ...args) => {
+        original(file, ...args);
+        if (winnerExists.push(fs.existsSync(winner)) === 1) rmSync(String(file));
+      };
+      try {
+        fs.writeFileSync = loseFirstAttempt;
+        syncBuiltinESMExports();
+        open().save(viewAt(1));
+      } finally {
+        fs.writeFileSync = original;
+        syncBuiltinESMExports();
+      }
+      expect([winnerExists, savedRev()]).to.deep.equal([[true, true], 1]);
+    });
 
     it('a write removes what a killed writer left behind, and nothing else', () => {
       for (const name of ['cache.json.0123456789abcdef.tmp', 'cache.json.tmp']) cluster.write(name, '');
