@@ -1,5 +1,5 @@
 import { sleep } from '../../src/ports/clock.ts';
-import type { ClientError } from '../errors.ts';
+import { type ClientError, isQuotaExceeded } from '../errors.ts';
 import type { Entry, EventsUpdate, WatchEvent, WatchUpdate } from '../results.ts';
 import type { ClientContext } from './context.ts';
 import { type WatchHooks, type WatchTarget, watch } from './watch.ts';
@@ -22,11 +22,11 @@ export interface CacheChange {
 }
 
 export interface FeedOwner {
-  /** `rev` or `isCurrent` may have changed. After an update, the feed waits for `resume`. */
+  /** `rev`, `isCurrent` or `refusal` may have changed. After an update, the feed waits for `resume`. */
   onUpdate(): void;
   /** The store is at an earlier revision than the feed had reached. */
   onRewind(): void;
-  /** An attempt has failed. The feed retries, unless this throws. */
+  /** An attempt has failed. The feed retries until it is stopped. */
   onSetback(error: ClientError): void;
   onFailure(error: Error): void;
 }
@@ -48,6 +48,8 @@ export class Feed {
   dueRev = 0;
   /** Whether the watch is connected and caught up. */
   isCurrent = false;
+  /** Why the node has refused the watch. Until it accepts one, the feed advances only by being read again. */
+  refusal: ClientError | undefined;
   readonly #context: ClientContext;
   readonly #owner: FeedOwner;
   #stopController = new AbortController();
@@ -63,6 +65,10 @@ export class Feed {
     this.#context = context;
     this.target = target;
     this.#owner = owner;
+  }
+
+  get isRead(): boolean {
+    return this.rev !== UNREAD_REV;
   }
 
   get heldRev(): number | undefined {
@@ -104,11 +110,17 @@ export class Feed {
       onCurrent: (isCurrent, requestProgress) => {
         if (signal.aborted) return;
         this.isCurrent = isCurrent;
+        if (isCurrent) this.refusal = undefined;
         this.#requestProgress = requestProgress;
         this.#owner.onUpdate();
       },
       onSetback: error => {
-        if (!signal.aborted) this.#owner.onSetback(error);
+        if (signal.aborted) return;
+        // A connection that has too many watches gets BUSY.
+        const isRefusal = this.isRead && (isQuotaExceeded(error) || error.code === 'BUSY');
+        if (!isRefusal) return this.#owner.onSetback(error);
+        this.refusal = error;
+        this.#owner.onUpdate();
       },
     };
     const options = { initial: true, progress: true, signal };
@@ -129,7 +141,7 @@ export class Feed {
     if (update.type === 'reset') {
       // The pages may be of different revisions. Replaying the events up to the last one makes them agree.
       this.dueRev = lastPageRev;
-      this.isCurrent = true;
+      this.isCurrent = this.refusal === undefined;
       this.stageAll(update.entries);
     } else if (update.events.length > 0) this.#held = update;
   }

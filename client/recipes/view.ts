@@ -1,12 +1,15 @@
 import { formatAge, formatIsoTime } from '../../src/text/time.ts';
 import { backoffMs } from '../backoff.ts';
-import { type ClientError, isQuotaExceeded, localError } from '../errors.ts';
+import { type ClientError, localError } from '../errors.ts';
 import type { Entry } from '../results.ts';
 import { onAbort } from '../signals.ts';
 import { CacheFile, hasTargets, type SavedSection } from './cache-file.ts';
 import { type ClientContext, notifyListeners, SlowStartWarning, warn } from './context.ts';
 import { type CacheChange, Feed, type FeedOwner } from './view-feed.ts';
 import { idOfTarget, type WatchTarget } from './watch.ts';
+
+/** How often feeds without a watch may be read at different revisions before that counts as a failure to start. */
+const MAX_REREADS_AT_START = 20;
 
 export interface CacheOptions {
   /**
@@ -47,7 +50,7 @@ export type EntryLookup = (target: WatchTarget) => ReadonlyMap<string, Entry> | 
  *
  * Each of them has a feed with its own read and watch, so the view needs no permission beyond them. It merges the
  * feeds in the order of revisions, and publishes a revision once every feed has reached it. A feed without events
- * cannot know that it has, so it asks its node for progress.
+ * cannot know that it has, so it asks its node for progress. One without a watch is read again.
  */
 export class View {
   /** Resolves when the view is no longer kept up to date: it was closed, or `failure` says why. */
@@ -63,13 +66,15 @@ export class View {
   readonly #listeners = new Set<(changes: readonly CacheChange[]) => void>();
   readonly #stopController = new AbortController();
   /** Undefined once a `load` has succeeded. From then on, the view outlasts any outage. */
-  #startup: { readonly at: number; readonly warning: SlowStartWarning; rereads: number } | undefined;
+  #slowStartWarning: SlowStartWarning | undefined;
   #reader: (entriesOf: EntryLookup) => unknown = () => {};
   #wakeLoad = (): void => {};
   /** The revision at which the staged changes can be published. */
   #dueRev = 0;
   /** The latest revision that a feed has events for. */
   #wantedRev = 0;
+  /** How often the feeds without a watch were read since the view was last whole. */
+  #rereads = 0;
   #isAdvanceScheduled = false;
   #isProgressScheduled = false;
   /** The last evidence for the published entries: they were those of `cluster` at `rev`, at the time `confirmedAt`. */
@@ -83,8 +88,7 @@ export class View {
     this.#context = context;
     this.#options = options;
     this.#file = cacheFile === undefined ? undefined : new CacheFile(context, cacheFile, onWarning);
-    const warning = new SlowStartWarning(context, `the watch of ${subject}`);
-    this.#startup = { at: context.clock.now(), warning, rereads: 0 };
+    this.#slowStartWarning = new SlowStartWarning(context, `the watch of ${subject}`);
     const unregister = context.endOnClose(async () => this.close());
     this.ended = new Promise<void>(resolve => onAbort(this.#stopController.signal, resolve)).then(() => {
       unregister();
@@ -127,7 +131,7 @@ export class View {
       const isClosed = this.#stopController.signal.aborted;
       if (!isClosed) this.#select(targets);
       if ([...targets.keys()].every(id => this.#feeds.get(id)?.isLoaded)) {
-        this.#startup = undefined;
+        this.#slowStartWarning = undefined;
         return { result, markGood: this.checkpoint() };
       }
       if (isClosed)
@@ -200,24 +204,26 @@ export class View {
     this.#scheduleAdvance();
   }
 
-  #restart(delayMs = 0): void {
+  #restart(): void {
     this.isCurrent = false;
     this.#dueRev = 0;
-    for (const feed of this.#feeds.values()) feed.start(delayMs);
+    for (const feed of this.#feeds.values()) feed.start();
   }
 
   readonly #feedOwner: FeedOwner = {
     onUpdate: () => this.#scheduleAdvance(),
     onRewind: () => this.#restart(),
     onSetback: error => this.#handleSetback(error),
-    onFailure: error => {
-      this.failure = error;
-      this.close();
-      // Warn, because nobody may be awaiting the view, and stale values look like current ones.
-      if (!this.#context.failFast)
-        warn(`${this.#options.subject} is not kept up to date in memory: ${error.message}`);
-    },
+    onFailure: error => this.#fail(error),
   };
+
+  #fail(error: Error): void {
+    this.failure = error;
+    this.close();
+    // Warn, because nobody may be awaiting the view, and stale values look like current ones.
+    if (!this.#context.failFast)
+      warn(`${this.#options.subject} is not kept up to date in memory: ${error.message}`);
+  }
 
   // ---- Merging ----
 
@@ -243,12 +249,27 @@ export class View {
     const isWhole = reachedRev >= this.#dueRev;
     this.isCurrent = isWhole && feeds.every(feed => feed.isCurrent);
     const hasChanges = isWhole && feeds.some(feed => feed.hasStagedChanges);
-    if (feeds.length === 0 || !(hasChanges || this.isCurrent)) return;
-    const { identity, clock } = this.#context;
-    this.#confirmation = { cluster: identity.cluster, rev: reachedRev, confirmedAt: clock.date() };
-    this.#isFromFile = false;
-    if (hasChanges) this.#publish(this.#dueRev);
-    else if (this.#content.sections !== undefined) this.checkpoint()();
+    if (isWhole) this.#rereads = 0;
+    if (feeds.length > 0 && (hasChanges || this.isCurrent)) {
+      const { identity, clock } = this.#context;
+      this.#confirmation = { cluster: identity.cluster, rev: reachedRev, confirmedAt: clock.date() };
+      this.#isFromFile = false;
+      if (hasChanges) this.#publish(this.#dueRev);
+      else if (this.#content.sections !== undefined) this.checkpoint()();
+    }
+    // A read drops the staged changes, so later events must not cause one before those have been published.
+    this.#rereadUnwatchedBefore(isWhole ? this.#wantedRev : this.#dueRev);
+  }
+
+  /** If one feed without a watch is behind, all of them are read: reads that are sent together usually agree. */
+  #rereadUnwatchedBefore(rev: number): void {
+    const unwatched = [...this.#feeds.values()].filter(({ refusal }) => refusal !== undefined);
+    const refusal = unwatched.find(feed => feed.rev < rev)?.refusal;
+    if (refusal === undefined || !unwatched.every(({ isRead }) => isRead)) return;
+    this.#rereads += 1;
+    const delayMs = backoffMs(this.#rereads, this.#context.random);
+    for (const feed of unwatched) feed.start(delayMs);
+    if (this.#rereads > MAX_REREADS_AT_START) this.#handleSetback(refusal);
   }
 
   /** Waits for the input that has arrived, since it often has the same revision for the other feeds. */
@@ -273,19 +294,12 @@ export class View {
   // ---- Starting without the cluster ----
 
   #handleSetback(error: ClientError): void {
-    const startup = this.#startup;
-    if (startup === undefined) return;
+    const warning = this.#slowStartWarning;
+    if (warning === undefined) return;
     // A user's quota or rate limit is enforced by a cluster that works.
     if (error.code !== 'LIMIT_REACHED' && this.#startFromFile(error)) return;
-    const { clock, random, timeout, failFast } = this.#context;
-    const lacksWatches = isQuotaExceeded(error);
-    const mayWait = lacksWatches && clock.now() < startup.at + timeout;
-    if (!mayWait && (failFast || this.#options.timesOut?.())) throw error;
-    startup.warning.recordFailure(error);
-    if (!lacksWatches) return;
-    // Reads that are sent together usually see one revision, and then need no watch to agree.
-    startup.rereads += 1;
-    this.#restart(backoffMs(startup.rereads, random));
+    if (this.#context.failFast || this.#options.timesOut?.()) this.#fail(error);
+    else warning.recordFailure(error);
   }
 
   /** Returns false if there is no usable file. */
@@ -304,7 +318,7 @@ export class View {
       return false;
     }
 
-    this.#startup = undefined;
+    this.#slowStartWarning = undefined;
     this.#select(targets);
     this.#restart();
     for (const [id, feed] of this.#feeds) feed.stageAll(entriesById.get(id) ?? []);

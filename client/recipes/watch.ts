@@ -37,7 +37,7 @@ export interface WatchHooks {
   readonly onCurrent?: (isCurrent: boolean, requestProgress?: () => void) => void;
   /** Called before a reset is yielded, with the revision of its last page. */
   readonly onRead?: (lastPageRev: number) => void;
-  /** Called before the retry of an attempt that got nowhere. With this hook, the watch gives up only if it throws. */
+  /** Called before the retry of an attempt that got nowhere. With this hook, retryable errors never end the watch. */
   readonly onSetback?: (error: ClientError) => void;
   /** Whether to throw, instead of retrying, when no node has accepted the watch within the timeout of the client. */
   readonly timesOut?: () => boolean;

@@ -2,6 +2,7 @@ import { expect } from 'chai';
 import { type Client, connect } from '../../../client/client.ts';
 import { type ClientContext, contextsByClient } from '../../../client/recipes/context.ts';
 import { View } from '../../../client/recipes/view.ts';
+import type { ErrorCode } from '../../../src/wire/errors.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { clientAs, logIn } from '../../shared/features.ts';
 import { long } from '../../shared/long.ts';
@@ -141,19 +142,78 @@ describe(
       ]);
     });
 
-    it('without a watch quota, a view starts by reading again until its reads agree', async () => {
+    /** A watch reports its second failure in a row. */
+    async function refuseWatch(prefix: string, code: ErrorCode = 'LIMIT_REACHED'): Promise<void> {
+      for (let attempt = 0; attempt < 2; attempt += 1)
+        await streamOf(prefix).end(code, { resource: 'watches' });
+    }
+
+    for (const code of ['LIMIT_REACHED', 'BUSY'] as const)
+      it(`if its watches get ${code}, a view starts by reading all prefixes again until they agree`, async () => {
+        context.failFast = true;
+        const published = record(new View(context, { subject: 'test', isLive: false }), ['/a/', '/b/']);
+        await list(5, '/a/k', 'a5');
+        await list(6, '/b/k', 'b6');
+        await refuseWatch('/a/', code);
+        await advance(100);
+        await list(7, '/a/k', 'a7');
+        await refuseWatch('/b/', code);
+        await advance(100);
+        for (const key of ['/a/k', '/b/k']) await list(8, key, 'new');
+        expect(published).to.deep.equal(['8 new new']);
+      });
+
+    it('a client that fails fast gives up if it has no watch, and its pages never agree', async () => {
       context.failFast = true;
-      const ready = outcomeOf(
-        new View(context, { subject: 'test', isLive: false }).follow(['/a/', '/b/']).ready,
-      );
+      const view = new View(context, { subject: 'test' });
+      const ready = outcomeOf(view.follow(['/a/']).ready);
+      for (let rev = 1; rev < 100 && view.failure === undefined; rev += 2) {
+        await list(rev, '/a/1', 'old', '/a/1');
+        await list(rev + 1, '/a/2', 'new');
+        if (rev === 1) await refuseWatch('/a/');
+        await advance(1_000);
+      }
+      expect(view.failure).to.include({ code: 'LIMIT_REACHED' });
+      expect([ready.state, context.ops]).to.deep.equal(['rejected', []]);
+    });
+
+    it('a refused watch does not interrupt the first read of another prefix', async () => {
+      const published = record(new View(context, { subject: 'test' }), ['/a/', '/b/']);
       await list(5, '/a/k', 'a5');
-      await list(6, '/b/k', 'b6');
-      await context.stream.end('LIMIT_REACHED', { resource: 'watches' });
-      await context.stream.end('LIMIT_REACHED', { resource: 'watches' });
+      await refuseWatch('/a/');
+      await list(5, '/b/k', 'b5');
+      expect(published).to.deep.equal(['5 a5 b5']);
+    });
+
+    it('a prefix without a watch is read again when another has changed, which keeps its watch', async () => {
+      const published = record(new View(context, { subject: 'test' }), ['/a/', '/b/']);
+      await list(5, '/a/k', 'a5');
+      await list(5, '/b/k', 'b5');
+      const a = streamOf('/a/');
+      await a.accept(5);
+      await refuseWatch('/b/');
       await advance(100);
-      await list(7, '/a/k', 'a7');
+      expect(context.ops).to.deep.equal([]);
+      await a.push(6, [set('/a/k', 'a6')]);
+      await advance(100);
       await list(7, '/b/k', 'b7');
-      expect(ready.state).to.equal('resolved');
+      expect(published).to.deep.equal(['5 a5 b5']);
+      await a.push(7, [set('/a/k', 'a7')]);
+      expect([published, a.isClosed]).to.deep.equal([['5 a5 b5', '7 a7 b7'], false]);
+    });
+
+    it('a prefix that keeps changing does not starve one without a watch', async () => {
+      const published = record(new View(context, { subject: 'test' }), ['/a/', '/b/', '/c/']);
+      for (const name of ['a', 'b', 'c']) await list(5, `/${name}/k`, `${name}5`);
+      const [a, c] = [streamOf('/a/'), streamOf('/c/')];
+      for (const stream of [a, c]) await stream.accept(5);
+      await refuseWatch('/b/');
+      for (const rev of [6, 8]) await a.push(rev, [set('/a/k', `a${rev}`)]);
+      await advance(100);
+      await c.push(6);
+      await list(7, '/b/k', 'b7');
+      await c.push(8);
+      expect(published).to.deep.equal(['5 a5 b5 c5', '7 a6 b7 c5']);
     });
   }),
 );
