@@ -28,6 +28,9 @@ import { ChangeTracker, SETTLE_FLAG, type SettlePolicy, settlePolicyOf } from '.
 import { CACHE_FILE_FLAG, openView } from './open-view.ts';
 import { warnWhenStale } from './stale-warning.ts';
 
+/** Changes that follow each other within this time cause one rendering. */
+const DEBOUNCE_MS = 50;
+
 export const render = clientCommand({
   name: 'render',
   staysConnected: true,
@@ -287,7 +290,7 @@ class TemplateRenderer {
 
   /** Resolves when a key that the template reads has changed, or the signal is aborted. */
   async waitForChange(signal: AbortSignal): Promise<void> {
-    if (this.#view.failure === undefined) await this.#changeTracker.waitForChange(signal);
+    if (this.#view.failure === undefined) await this.#changeTracker.waitForChange(signal, DEBOUNCE_MS);
     if (this.#view.failure !== undefined) throw this.#view.failure;
   }
 

@@ -26,6 +26,7 @@ describe(
       });
     const waitForOut = (text: string) =>
       eventually(`the file has ${text}`, () => existsSync(out) && readFileSync(out, 'utf8') === text);
+    const countWrites = ({ output }: { output: string }) => output.split('is written').length - 1;
     const INDIRECT = '{% assign name = "/current" | key %}{{ "/sites/" | append: name | key }}';
 
     it('a later layer of env overrides a variable, however its key is spelled, and --sources names it', async () => {
@@ -94,20 +95,31 @@ describe(
     });
 
     long.it(
-      'render --watch keeps its file while only one of two keys of a revision has arrived',
+      'render --watch follows a watched key, and reads the keys that exceed the quota with it',
       async () => {
         client = await logIn(cluster, { read: ['/tls/'], limits: { watches: 1 } });
         await write({ '/tls/cert': 'old', '/tls/key': 'old' });
         const template = cluster.write('t', '{{ "/tls/cert" | key }} {{ "/tls/key" | key }}');
-        cluster.launch('render', template, '--out', out, '--watch');
+        const program = cluster.launch('render', template, '--out', out, '--watch');
         await waitForOut('old old');
         await write({ '/tls/cert': 'new', '/tls/key': 'new' });
         await advance(5_000);
-        expect(readFileSync(out, 'utf8')).to.equal('old old');
-        await client.request('set-role', { role: 'app', limits: { watches: 2 } });
-        await waitForOut('new new');
+        expect([readFileSync(out, 'utf8'), countWrites(program)]).to.deep.equal(['new new', 2]);
       },
     );
+
+    it('render --watch writes its file once for changes that follow each other within 50 ms', async () => {
+      await write({ '/a': '0', '/b': '0' });
+      const template = cluster.write('t', '{{ "/a" | key }} {{ "/b" | key }}');
+      const program = cluster.launch('render', template, '--out', out, '--watch');
+      await waitForOut('0 0');
+      await advance(100);
+      const first = client.set('/a', '1');
+      await advance(20);
+      await Promise.all([first, client.set('/b', '1')]);
+      await advance(200);
+      expect([readFileSync(out, 'utf8'), countWrites(program)]).to.deep.equal(['1 1', 2]);
+    });
 
     long.it('render --watch starts from the last keys that passed --check, and catches up', async () => {
       await write({ '/current': 'a', '/sites/a': 'good a', '/sites/b': 'bad', '/sites/c': 'good c' });
