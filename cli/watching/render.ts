@@ -113,7 +113,8 @@ async function renderOnce(renderer: TemplateRenderer, invocation: Invocation): P
 }
 
 /**
- * Renders after each change until the signal is aborted. Errors are not fatal, because the next change may fix them.
+ * Renders after each change until the signal is aborted, unless there is nothing to watch. Errors are not fatal, because
+ * the next change may fix them.
  */
 async function renderOnChanges(
   renderer: TemplateRenderer,
@@ -131,6 +132,7 @@ async function renderOnChanges(
     } catch (error) {
       reportRenderError(error, invocation);
     }
+    if (view.failure === undefined && !renderer.hasTargets) break;
     if (isFirst) warnWhenStale(view, `render ${quoteIfNeeded(invocation.args[0] ?? '')}`);
     await renderer.waitForChange(stopSignal);
   }
@@ -235,8 +237,11 @@ class TemplateRenderer {
   readonly #engine: Liquid;
   readonly #changeTracker: ChangeTracker;
   readonly #options: RendererOptions;
-  /** How the current pass reads keys, and the data URLs that it has read. */
+  /** The names that stay watched if the template breaks, so that their next change finds it repaired. */
+  #keptTargets: readonly WatchTarget[] = [];
+  /** How the current pass reads keys, and the names and data URLs that it has read. */
   #entriesOf: EntryLookup = () => undefined;
+  #targets: WatchTarget[] = [];
   #binaryValues = new Set<string>();
   #hasWarnedOfDataUrls = false;
 
@@ -267,25 +272,38 @@ class TemplateRenderer {
     this.#engine.registerFilter('parse_json', (render: unknown) => parseJson(String(render)));
   }
 
-  /** Renders the template from the keys of one revision. The view then has exactly the keys that it has read. */
+  get hasTargets(): boolean {
+    return this.#keptTargets.length > 0;
+  }
+
+  /** Renders the template from the keys of one revision. After a success, the view has only the keys that it has read. */
   async render(): Promise<Rendering> {
     const template = this.#parse();
     const { result, markGood } = await this.#view.load(entriesOf => {
-      this.#changeTracker.markSeen();
-      this.#entriesOf = entriesOf;
-      this.#binaryValues = new Set();
-      // A pass that lacks keys may fail for that reason, so only the error of the last one counts.
-      try {
-        return { text: this.#engine.renderSync(template) as string };
-      } catch (error) {
-        return { error };
-      }
+      const pass = this.#renderPass(template, entriesOf);
+      const isComplete = 'text' in pass && this.#targets.length > 0;
+      if (!isComplete) for (const target of this.#keptTargets) entriesOf(target);
+      return { ...pass, isComplete };
     });
+    if (result.isComplete || !this.hasTargets) this.#keptTargets = this.#targets;
     if ('error' in result) throw result.error;
     const { text } = result;
     if (this.#options.decodesBinary) return { content: replaceWithBytes(text, this.#binaryValues), markGood };
     this.#warnOfDataUrls(text);
     return { content: text, markGood };
+  }
+
+  /** A pass that lacks keys may fail for that reason, so only the error of the last one counts. */
+  #renderPass(template: Template[], entriesOf: EntryLookup): { text: string } | { error: unknown } {
+    this.#changeTracker.markSeen();
+    this.#entriesOf = entriesOf;
+    this.#targets = [];
+    this.#binaryValues = new Set();
+    try {
+      return { text: this.#engine.renderSync(template) };
+    } catch (error) {
+      return { error };
+    }
   }
 
   /** Resolves when a key that the template reads has changed, or the signal is aborted. */
@@ -312,6 +330,7 @@ class TemplateRenderer {
 
   /** The entries in the order of their keys; undefined while they are loading. */
   #read(target: WatchTarget): Entry[] | undefined {
+    this.#targets.push(target);
     const entries = this.#entriesOf(target);
     for (const { value } of entries?.values() ?? [])
       if (value !== null && isDataUrl(value)) this.#binaryValues.add(value);

@@ -121,6 +121,33 @@ describe(
       expect([readFileSync(out, 'utf8'), countWrites(program)]).to.deep.equal(['1 1', 2]);
     });
 
+    long.it('render --watch keeps its watches while its template is broken or empty', async () => {
+      await write({ '/a': '0' });
+      const template = '{{ "/a" | key }}';
+      const program = cluster.launch('render', cluster.write('t', template), '--out', out, '--watch');
+      await waitForOut('0');
+      cluster.write('t', `{{ typo }}${template}`);
+      await write({ '/a': '1' });
+      await eventually('it reports the error', () => program.errors.includes('typo'));
+      cluster.write('t', '');
+      await write({ '/a': '2' });
+      await waitForOut('');
+      cluster.write('t', template);
+      await write({ '/a': '3' });
+      await waitForOut('3');
+    });
+
+    it('render --watch exits if its template reads no key', async () => {
+      const { status, err } = await cluster.run(
+        'render',
+        cluster.write('t', 'plain'),
+        '--out',
+        out,
+        '--watch',
+      );
+      expect([status, err, readFileSync(out, 'utf8')]).to.deep.equal([0, '', 'plain']);
+    });
+
     long.it('render --watch starts from the last keys that passed --check, and catches up', async () => {
       await write({ '/current': 'a', '/sites/a': 'good a', '/sites/b': 'bad', '/sites/c': 'good c' });
       const render = ['render', cluster.write('t', INDIRECT), '--out', out, ...cache];
