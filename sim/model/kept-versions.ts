@@ -132,7 +132,12 @@ function selects({ key, to, prefix = '' }: Selector, name: string): boolean {
   return compareStrings(name, key) >= 0 && (to === '' || compareStrings(name, to) < 0);
 }
 
-/** Two intervals intersect if one contains the start of the other. */
+/** Two intervals intersect if each starts before the other ends. A range may end before its own start. */
 function intersect(a: Selector, b: Selector): boolean {
-  return selects(a, b.key ?? b.prefix ?? '') || selects(b, a.key ?? a.prefix ?? '');
+  return startsBeforeEnd(a, b) && startsBeforeEnd(b, a);
+}
+
+function startsBeforeEnd(a: Selector, b: Selector): boolean {
+  const start = a.key ?? a.prefix ?? '';
+  return selects(b, start) || compareStrings(start, b.to || (b.key ?? b.prefix ?? '')) < 0;
 }
