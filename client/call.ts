@@ -26,7 +26,7 @@ const OP_TRAITS: ReadonlyMap<string, OpTraits> = new Map(
     // Opening a second session does no harm, since an unused session expires.
     const isSafe = op === 'session' || !isMutating(op);
     const isWrite = op !== 'session' && Object.hasOwn(OPS[op].optional, 'seq');
-    // A renewal may be repeated, and without a session it needs no log entry.
+    // Repeating a renewal does no harm, and without a session it may need no log entry.
     const isNumberable = isWrite && op !== 'renew';
     const isBound = (isWrite && op !== 'grant') || op === 'watch';
     return [op, { quotedName: JSON.stringify(op), isSafe, isNumberable, isBound }];
@@ -115,6 +115,8 @@ export class Call {
   sessionStamp: SessionStamp | undefined;
   /** The last node that was sent the request and did not reply. If set, a write may have been applied. */
   unansweredBy: string | undefined;
+  /** Set for a renewal that may be retried although it has no sequence number. */
+  isRetriedRenewal = false;
   #isSettled = false;
   #onSettled: (() => void) | undefined;
 
@@ -154,7 +156,7 @@ export class Call {
 
   /** Whether the call can be retried even if an earlier attempt may have been applied. */
   get isRepeatable(): boolean {
-    return this.isSafe || this.op === 'renew' || this.sessionStamp !== undefined || this.#hasCallerSession;
+    return this.isSafe || this.isRetriedRenewal || this.sessionStamp !== undefined || this.#hasCallerSession;
   }
 
   /**

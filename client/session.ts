@@ -86,6 +86,12 @@ export class Session {
     return this.#waitingWrites.size === 0;
   }
 
+  /** Whether writes are sent without a sequence number for now. */
+  get isUnavailable(): boolean {
+    const state = this.#state;
+    return state.is === 'unsupported' || (state.is === 'limited' && this.#clock.now() < state.until);
+  }
+
   /** The node's error from the last attempt to open a session. */
   get openError(): ClientError | undefined {
     return this.#state.is === 'opening' ? this.#state.request.lastError : undefined;
@@ -109,9 +115,8 @@ export class Session {
   }
 
   #isReady(call: Call): boolean {
+    if (this.isUnavailable) return true;
     const state = this.#state;
-    if (state.is === 'unsupported' || (state.is === 'limited' && this.#clock.now() < state.until))
-      return true;
     while (this.#writesBySeq.first?.isSettled) this.#writesBySeq.shift();
     const lowestSeq = this.#writesBySeq.first?.sessionStamp?.seq;
     // An idle session may have expired. Opening a new one avoids a rejection.

@@ -61,10 +61,25 @@ describe(
         const lease = await client.lease(3);
         await other.waitForRequests(1);
         expect(other.received[0]).to.include({ op: 'renew', lease: 1 });
-        expect([...new Set(rejectingServer.received.map(({ op }) => op))]).to.deep.equal(['grant', 'renew']);
+        expect(rejectingServer.received.map(({ op }) => op)).to.deep.equal(['grant', 'renew']);
         expect(lease.isHeld).to.equal(true);
       } finally {
         for (const resource of resources) await resource.close();
+      }
+    });
+
+    it('a renewal whose reply was lost is retried without a session, unless sessions are off', async () => {
+      const server = await startScriptedServer(({ id }, socket, requestNumber) => {
+        if (requestNumber <= 2) socket.destroy();
+        else reply(socket, id, { ok: true, lease: 1, ttl: 3 });
+      });
+      const [sessionless, client] = [connect(server.address, { session: false }), connect(server.address)];
+      try {
+        expect(await failureOf<ClientError>(sessionless.renew(1))).to.include({ definite: false });
+        expect(await client.renew(1)).to.include({ ttl: 3 });
+        expect(server.received.map(request => 'session' in request)).to.deep.equal([false, false, false]);
+      } finally {
+        for (const resource of [sessionless, client, server]) await resource.close();
       }
     });
 
