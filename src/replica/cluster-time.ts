@@ -57,8 +57,8 @@ export class ClusterTime {
   #loggedTerm = 0;
   #loggedTime = 0;
   #loggedEpoch: number | undefined;
-  /** A peer may have restarted since the last time entry, and lost the time that has passed. */
-  #hasNewPeer = false;
+  /** This node or a peer may have restarted since this node last logged the time, and lost what has passed since. */
+  #mayHaveLostTime = true;
 
   constructor(context: Context) {
     this.#context = context;
@@ -69,7 +69,10 @@ export class ClusterTime {
   onTimeApplied(term: number, clusterTime: number, isExpiryEntry = false): void {
     const { state, clock } = this.#context;
     if (isExpiryEntry) this.#lastExpiryTime = clusterTime;
-    if (state.role === 'leader' && term === state.term) return; // this node wrote the entry: keep the offset
+    if (state.role === 'leader' && term === state.term) {
+      this.#mayHaveLostTime = false;
+      return; // this node wrote the entry: keep the offset
+    }
     // Always use the latest entry: if the leader's clock runs slower, an older offset would put this node ahead.
     this.#offsetMs = clusterTime - clock.now();
   }
@@ -81,7 +84,7 @@ export class ClusterTime {
   }
 
   onPeerConnected(): void {
-    this.#hasNewPeer = this.#context.state.role === 'leader';
+    this.#mayHaveLostTime = true;
   }
 
   /** Whether this node may log the time: it is the leader, and has applied all entries of earlier terms. */
@@ -153,7 +156,6 @@ export class ClusterTime {
     const intervalMs = needsTimestamp ? SHORT_TIME_ENTRY_INTERVAL_MS : this.#intervalMs(now, openLeases);
     if (nextExpiry > now && now - time < intervalMs) return undefined;
     this.#timestampedRev = rev;
-    this.#hasNewPeer = false;
     return now;
   }
 
@@ -163,7 +165,7 @@ export class ClusterTime {
     if (nextExpiry === undefined) return SESSION_TIME_ENTRY_INTERVAL_MS;
     // Earlier versions report the time that a lease has left as of the last time entry.
     const needsPrecision =
-      nextExpiry - now < SOON_MS || this.#hasNewPeer || level < FEATURE_LEVEL.unloggedRenewals;
+      nextExpiry - now < SOON_MS || this.#mayHaveLostTime || level < FEATURE_LEVEL.unloggedRenewals;
     if (needsPrecision) return SHORT_TIME_ENTRY_INTERVAL_MS;
     return leases.size > openLeases ? LEASE_TIME_ENTRY_INTERVAL_MS : SESSION_TIME_ENTRY_INTERVAL_MS;
   }

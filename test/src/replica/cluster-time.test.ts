@@ -170,6 +170,7 @@ describe('the times that a leader logs', () => {
       const node = new FakeNode();
       const time = new ClusterTime(node.context);
       node.apply(command);
+      time.onTimeApplied(node.state.term, command.at);
       const expiry = node.store.leases.nextExpiry ?? node.store.sessions.nextExpiry ?? 0;
       const logged: number[] = [];
       for (; node.clock.time < 80_000; node.clock.time += 50) {
@@ -180,6 +181,24 @@ describe('the times that a leader logs', () => {
       }
       expect(logged).to.deep.equal([...times, expiry]);
     });
+
+  it('after a start or a new connection, the time is logged within a second', () => {
+    const node = new FakeNode();
+    node.apply({ op: 'grant', ttl: 60, at: 0 });
+    const time = new ClusterTime(node.context);
+    const logged: number[] = [];
+    for (; node.clock.time < 10_000; node.clock.time += 100) {
+      if (node.clock.time === 4_000) node.follow(null);
+      if (node.clock.time === 5_000) time.onPeerConnected();
+      if (node.clock.time === 6_000) node.lead();
+      const at = time.dueTime();
+      if (at === undefined) continue;
+      logged.push(at);
+      node.apply({ op: 'time', at });
+      time.onTimeApplied(node.state.term, at, true);
+    }
+    expect(logged).to.deep.equal([1_000, 6_000]);
+  });
 
   it('only a leader with a quorum logs the time, after its no-op and outside a transfer', () => {
     const dueTimeWith = (state: object) => {
