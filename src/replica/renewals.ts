@@ -27,13 +27,15 @@ const MISSED_RENEWAL_MS = 1_000;
 const MAX_OPEN_LEASES = 1_024;
 
 interface OpenLease {
+  /** The lease's `loggedRenewalOf`. If that changes, the lease was closed, or it ended and another one has its id. */
+  readonly loggedRenewal: number;
   /** The term whose leader may renew it in memory, and until when on its own clock. */
   readonly term: number;
-  readonly windowEndsAt: number;
+  windowEndsAt: number;
   /** In cluster time. At a follower, the last renewal that it has heard of. */
   renewedAt: number;
-  /** The time between the last two renewals. */
-  intervalMs: number;
+  /** When the next renewal counts as missed, in cluster time. */
+  closesAt: number;
   /** The last entry that may change the deadline. The lease is left alone until that is applied. */
   awaited: Position;
 }
@@ -64,7 +66,7 @@ export class Renewals {
   #opening = { count: 0, until: NOWHERE };
   /** Leader only: the leases that were renewed since the last round of heartbeats, and those in that round. */
   readonly #unannounced = new Set<LeaseId>();
-  #announcement: { readonly round: number; readonly renewed: string } | undefined;
+  #announcement: { readonly round: number; readonly renewed?: string } = { round: 0 };
 
   constructor(context: Context, time: ClusterTime, reads: Pick<Reads, 'confirm'>) {
     this.#context = context;
@@ -80,16 +82,23 @@ export class Renewals {
     for (const lease of leases.entries())
       if (loggedRenewalOf(lease) > time)
         this.#open.set(lease.id, {
+          loggedRenewal: loggedRenewalOf(lease),
           term: 0,
           windowEndsAt: 0,
           renewedAt: time,
-          intervalMs: 0,
+          closesAt: 0,
           awaited: NOWHERE,
         });
   }
 
   get openCount(): number {
     return this.#open.size;
+  }
+
+  #findOpen(lease: Lease | undefined): OpenLease | undefined {
+    if (lease === undefined) return undefined;
+    const open = this.#open.get(lease.id);
+    return open?.loggedRenewal === loggedRenewalOf(lease) ? open : undefined;
   }
 
   // ---- The leader ----
@@ -102,15 +111,16 @@ export class Renewals {
     const clockTime = clock.now();
     const renewed: [Lease, OpenLease][] = [];
     for (const id of leasesOf(request)) {
-      const [lease, open] = [store.leases.get(id), this.#open.get(id)];
+      const lease = store.leases.get(id);
+      const open = this.#findOpen(lease);
       if (lease === undefined || open?.term !== state.term || clockTime > open.windowEndsAt) return false;
       if (this.#isPending(open.awaited) || checkLeaseUse(store, responder.login, id)) return false;
       renewed.push([lease, open]);
     }
-    for (const [{ id }, open] of renewed) {
-      open.intervalMs = now - open.renewedAt;
+    for (const [lease, open] of renewed) {
+      open.closesAt = closingTimeOf(lease, open.renewedAt, now);
       open.renewedAt = now;
-      this.#unannounced.add(id);
+      this.#unannounced.add(lease.id);
     }
     const ttls = renewed.map(([{ ttl }]) => ttl);
     const fields = request.lease === undefined ? { ttls } : { lease: request.lease, ttl: ttls[0] };
@@ -155,20 +165,27 @@ export class Renewals {
     const { store, state } = this.#context;
     const now = this.#time.now();
     const due: LastRenewal[] = [];
-    for (const [id, { term, renewedAt, intervalMs, awaited }] of this.#open) {
+    for (const [id, { term, renewedAt, closesAt, awaited }] of this.#open) {
       const isInherited = term !== state.term;
-      const ttlMs = (store.leases.get(id)?.ttl ?? 0) * 1_000;
-      const isMissed = now - renewedAt >= Math.min(intervalMs + MISSED_RENEWAL_MS, ttlMs);
-      if (ttlMs > 0 && (isInherited || isMissed) && !this.#isPending(awaited))
+      const isDue = (isInherited || now >= closesAt) && !this.#isPending(awaited);
+      if (isDue && this.#findOpen(store.leases.get(id)) !== undefined)
         due.push([id, isInherited ? now : renewedAt]);
     }
     return due;
   }
 
+  /** The peer may have missed renewals. Closing the leases tells it of them, through the log. */
+  onPeerConnected(): void {
+    for (const open of this.#open.values()) {
+      open.windowEndsAt = 0;
+      open.closesAt = 0;
+    }
+  }
+
   /** Called for each command that this node logs. */
   onProposed(command: Command, index: number): void {
     const { op } = command;
-    if (op !== 'renew' && op !== 'grant' && op !== 'time') return;
+    if (op !== 'renew' && op !== 'grant' && op !== 'revoke' && op !== 'time') return;
     const { term } = this.#context.state;
     const ids = leasesOf(command);
     for (const id of ids) {
@@ -190,44 +207,44 @@ export class Renewals {
   /** Tells the followers of the latest renewals. They need them only to report the time that a lease has left. */
   annotate(heartbeat: ExtendedHeartbeat): ExtendedHeartbeat {
     const { round } = heartbeat;
-    if (this.#announcement?.round !== round) this.#announcement = undefined;
-    if (this.#announcement === undefined && this.#unannounced.size > 0) {
-      this.#announcement = { round, renewed: JSON.stringify([...this.#unannounced]) };
+    // Only a new round reaches every follower.
+    if (this.#announcement.round !== round) {
+      const ids = [...this.#unannounced];
+      this.#announcement = ids.length === 0 ? { round } : { round, renewed: JSON.stringify(ids) };
       this.#unannounced.clear();
     }
-    return this.#announcement === undefined
-      ? heartbeat
-      : { ...heartbeat, renewed: this.#announcement.renewed };
+    const { renewed } = this.#announcement;
+    return renewed === undefined ? heartbeat : { ...heartbeat, renewed };
   }
 
   // ---- Every node ----
 
   onHeartbeat({ term, renewed }: ExtendedHeartbeat): void {
     const ids = renewed === undefined ? undefined : parseJson(renewed);
-    if (!Array.isArray(ids)) return;
+    if (!Array.isArray(ids) || term !== this.#context.state.term) return;
     const now = this.#time.now();
     for (const id of ids) {
       const open = this.#open.get(id);
-      if (open?.term === term) open.renewedAt = now;
+      if (open !== undefined) open.renewedAt = now;
     }
   }
 
-  /** Applies a renewal or a grant, and notes which leases that opens or closes. */
-  apply(term: number, command: Extract<Command, { op: 'renew' | 'grant' }>): Outcome {
+  /** Applies a renewal, and notes which leases it opens. */
+  apply(term: number, command: Extract<Command, { op: 'renew' }>): Outcome {
     const { store, state, clock } = this.#context;
-    const ahead = command.op === 'renew' ? (command.ahead ?? 0) : 0;
-    if (ahead === 0 && this.#open.size === 0) return apply(store, command);
+    const { ahead } = command;
+    if (ahead === undefined) return apply(store, command);
     const before = leasesOf(command).map(id => [id, this.#lastRenewalOf(id)] as const);
     const outcome = apply(store, command);
     const { time } = store;
+    const loggedRenewal = time + ahead;
     const windowEndsAt = clock.now() - (this.#time.now() - time) + ahead / 2;
     const awaited = { index: state.log.last.index, term: state.term };
     for (const [id, lastRenewal] of before) {
       const lease = store.leases.get(id);
-      if (lease === undefined || loggedRenewalOf(lease) !== time + ahead) continue; // the command was rejected
-      if (ahead === 0) this.#open.delete(id);
-      else
-        this.#open.set(id, { term, windowEndsAt, renewedAt: time, intervalMs: time - lastRenewal, awaited });
+      if (lease === undefined || loggedRenewalOf(lease) !== loggedRenewal) continue; // the command was rejected
+      const closesAt = closingTimeOf(lease, lastRenewal, time);
+      this.#open.set(id, { loggedRenewal, term, windowEndsAt, renewedAt: time, closesAt, awaited });
     }
     return outcome;
   }
@@ -237,17 +254,20 @@ export class Renewals {
     for (const [id] of renewals) this.#open.delete(id);
   }
 
-  /** Forgets the leases that have ended. */
+  /** Forgets the leases that are no longer open. */
   sweep(): void {
     const { leases } = this.#context.store;
-    for (const id of this.#open.keys()) if (leases.get(id) === undefined) this.#open.delete(id);
+    for (const id of this.#open.keys())
+      if (this.#findOpen(leases.get(id)) === undefined) this.#open.delete(id);
+    // A leader without peers sends no heartbeats.
+    for (const id of this.#unannounced) if (!this.#open.has(id)) this.#unannounced.delete(id);
   }
 
   /** When a lease was last renewed, as far as this node knows; minus infinity if there is no such lease. */
   #lastRenewalOf(id: LeaseId): number {
     const lease = this.#context.store.leases.get(id);
     if (lease === undefined) return Number.NEGATIVE_INFINITY;
-    return this.#open.get(id)?.renewedAt ?? loggedRenewalOf(lease);
+    return this.#findOpen(lease)?.renewedAt ?? loggedRenewalOf(lease);
   }
 
   /** Corrects `left` in the reply to `leases`, since the store knows neither the time nor the latest renewals. */
@@ -271,8 +291,15 @@ function loggedRenewalOf({ deadline, ttl }: Lease): number {
   return deadline - ttl * 1_000;
 }
 
+/** When to close a lease, given its last two renewals: the next one is expected after the same interval. */
+function closingTimeOf({ ttl }: Lease, previous: number, latest: number): number {
+  return latest + Math.min(latest - previous + MISSED_RENEWAL_MS, ttl * 1_000);
+}
+
 /** The leases that a command names. */
-function leasesOf(command: Extract<Command, { op: 'renew' | 'grant' | 'time' }>): readonly LeaseId[] {
+function leasesOf(
+  command: Extract<Command, { op: 'renew' | 'grant' | 'revoke' | 'time' }>,
+): readonly LeaseId[] {
   if (command.op === 'time') return command.renewed?.map(([id]) => id) ?? [];
   if (command.lease !== undefined) return [command.lease];
   return command.op === 'renew' ? (command.leases ?? []) : [];

@@ -305,6 +305,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
   onLinkUp(to: string): void {
     this.core.onLinkUp(to);
     this.#time.onPeerConnected();
+    this.#renewals.onPeerConnected();
     this.#scheduleReadyCycle();
   }
 

@@ -456,7 +456,7 @@ export class Writes {
     if (this.#longCommand === undefined) {
       if (command.op !== 'upgrade' && command.at !== undefined)
         this.#time.onTimeApplied(term, command.at, command.op === 'time');
-      if (command.op === 'renew' || command.op === 'grant') return this.#renewals.apply(term, command);
+      if (command.op === 'renew') return this.#renewals.apply(term, command);
       if (command.op === 'time') this.#renewals.onClosed(command.renewed);
       this.#longCommand = startLongCommand(this.#context.store, command);
       if (this.#longCommand === undefined) return apply(this.#context.store, command);

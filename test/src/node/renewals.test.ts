@@ -95,6 +95,46 @@ describe(
       },
     );
 
+    for (const isRenewed of [true, false])
+      long.it(
+        `a generated lease that gets the id of a revoked one lasts for its TTL since its ${isRenewed ? 'renewal' : 'grant'}`,
+        async () => {
+          await cluster.request(leader, { op: 'revoke', lease });
+          lease += 1;
+          await cluster.request(leader, { op: 'grant', ttl: TTL_MS / 1_000, lease });
+          await renew(3);
+          await advance(900);
+          let sentAt = now();
+          const [, granted] = await Promise.all([
+            cluster.request(leader, { op: 'revoke', lease }),
+            cluster.request(leader, { op: 'grant', ttl: TTL_MS / 1_000 }),
+          ]);
+          expect(granted.lease).to.equal(lease);
+          await cluster.request(leader, { op: 'set', key: '/leased', value: '', lease });
+          if (isRenewed) sentAt = await renew(3);
+          expect((await waitForExpiry(leader)) - sentAt).to.be.within(TTL_MS, TTL_MS + 600);
+        },
+      );
+
+    for (const source of ['log', 'snapshot'])
+      long.it(`a follower that restarts from the ${source} reports the time that is left`, async () => {
+        const timeLeft = async (id: string): Promise<number> =>
+          (await cluster.request(id, { op: 'leases' })).leases[0]?.left;
+        await cluster.request(leader, { op: 'revoke', lease });
+        await cluster.request(leader, { op: 'grant', ttl: 12, lease });
+        for (let count = 0; count < 3; count += 1) {
+          await advance(5_000);
+          await cluster.request(leader, { op: 'renew', lease });
+        }
+        if (source === 'snapshot') await cluster.request(follower, { op: 'snapshot' });
+        cluster.node(follower).kill();
+        await cluster.node(follower).restart();
+        await advance(2_500);
+        expect(await timeLeft(follower)).to.be.closeTo(await timeLeft(leader), 1);
+        await cluster.request(leader, { op: 'renew', lease });
+        expect(await timeLeft(follower)).to.equal(12);
+      });
+
     long.it('a leader without a quorum confirms no renewal', async () => {
       await renew(2);
       cluster.partition([[leader]]);
