@@ -35,7 +35,7 @@ const SETTING_FLAGS: Readonly<Record<string, Flag>> = {
     type: 'string',
     value: 'GLOB[,GLOB…]',
     isRepeatable: true,
-    about: 'mask the values of these keys, relative to PREFIX, or none',
+    about: 'mask the values of these keys, relative to PREFIX; the word none clears the list',
   },
 };
 

@@ -180,7 +180,7 @@ export const SINGLE_OPS = {
     writesValue: true,
     needsTime: false,
     about:
-      'add key by [ttl, window, if, prev, message]: atomically increments the integer in a key, starting from 0; ttl sets the TTL of a new key, and window that of any key without a lease',
+      'add key by [ttl, window, if, prev, message]: atomically increments the integer in a key, starting from 0; ttl sets the TTL of a new key, and window also that of an existing key without a lease',
     example: '{"op":"add","key":"/limits/ann","by":1}',
     required: { key: fromLevel(4, key), by: fromLevel(4, amount) },
     optional: {

@@ -133,7 +133,7 @@ export const OPS = {
     writesValue: true,
     needsTime: false,
     about:
-      'txn then [if, else, message, large, dryRun]: atomically executes the operations in then if all conditions hold, and those in else otherwise',
+      'txn then [if, else, message, large, dryRun]: atomically executes the operations in then if all conditions hold, and those in else otherwise; large raises the size limits',
     example:
       '{"op":"txn","if":{"key":"/app/db","exists":true},"then":[{"op":"set","key":"/app/ready","value":"yes"}]}',
     // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
@@ -153,7 +153,7 @@ export const OPS = {
     right: 'read',
     isNamespaced: true,
     about:
-      'watch key or prefix [from, prev, who], or cluster: streams the changes to a key or prefix, or changes of the leader and the membership',
+      'watch key or prefix [from, prev, who], or cluster: streams the changes to a key or prefix, or changes of the leader and the membership; who adds the time and user of each change',
     example: '{"op":"watch","prefix":"/app/","from":1}',
     required: {},
     optional: { key, prefix, from: revision, prev: flag, who: flag, cluster: literalTrue },
@@ -347,7 +347,7 @@ export const OPS = {
     writesValue: false,
     needsTime: false,
     about:
-      'set-role role [read, write, cluster, backup, all, limits, seen]: creates or updates a role, with its permissions and per-user quotas; read and write list key prefixes; seen works as in set-user',
+      'set-role role [read, write, cluster, backup, all, limits, seen]: creates or updates a role, with its permissions and per-user quotas; read and write list key prefixes; with seen, it fails if a user or role has changed since that revision',
     example: '{"op":"set-role","role":"web","read":["/app/"],"write":["/app/web/"]}',
     required: { role: fromLevel(3, accountName) },
     optional: {
