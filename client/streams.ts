@@ -83,7 +83,7 @@ export class Streams {
     this.#owner.submit(call, undefined);
   }
 
-  /** Turns the reply into a push for each stream, so that it stays in order with their events. */
+  /** Delivers the reply to each watch as a progress notification, so that it stays in order with the events. */
   #handleProgress(link: Link, call: Call, { rev }: Success): void {
     const streams = this.#progressRequests.get(call) ?? [];
     this.#progressRequests.delete(call);

@@ -10,9 +10,9 @@ export interface ValueChange {
 }
 
 const MAX_DIFF_LINES = 5_000;
-/** In a list, larger changes are deferred. */
+/** In a list of changes, a larger one is sent without its diff (`deferred`). */
 const MAX_LISTED_CHANGE_CHARS = 8_000;
-/** Once a list has this much, all its further changes are deferred. */
+/** The budget for the values of one list. A change that exceeds what is left is also sent without its diff. */
 const MAX_LIST_CHARS = 200_000;
 const LINE_TYPES: Readonly<Record<string, DiffLine['type']>> = {
   '+': 'added',

@@ -46,7 +46,7 @@ export interface ViewOptions extends CacheOptions {
 export type EntryLookup = (target: WatchTarget) => ReadonlyMap<string, Entry> | undefined;
 
 /**
- * A copy of several keys and prefixes that is always whole at one revision (docs/design/watches.md).
+ * A copy of several keys and prefixes that is always consistent at one revision (docs/design/watches.md).
  *
  * Each of them has a feed with its own read and watch, so the view needs no permission beyond them. It merges the
  * feeds in the order of revisions, and publishes a revision once every feed has reached it. A feed without events
@@ -72,8 +72,8 @@ export class View {
   /** The revision at which the staged changes can be published. */
   #dueRev = 0;
   /** The latest revision that a feed has events for. */
-  #wantedRev = 0;
-  /** How often the feeds without a watch were read since the view was last whole. */
+  #latestEventRev = 0;
+  /** How often the feeds without a watch were read since the view was last consistent. */
   #rereads = 0;
   #isAdvanceScheduled = false;
   #isProgressScheduled = false;
@@ -227,7 +227,7 @@ export class View {
 
   // ---- Merging ----
 
-  /** Feeds tend to report together, and one step for all of them keeps the work linear in their number. */
+  /** Coalesces the updates of all watches into one `#advance`. It visits every feed, so one each would be quadratic. */
   #scheduleAdvance(): void {
     if (this.#isAdvanceScheduled) return;
     this.#isAdvanceScheduled = true;
@@ -242,9 +242,9 @@ export class View {
     const reachedRev = feeds.reduce((min, { rev }) => Math.min(min, rev), Number.POSITIVE_INFINITY);
     for (const feed of feeds) feed.stageUpTo(reachedRev);
     this.#dueRev = feeds.reduce((max, { dueRev }) => Math.max(max, dueRev), this.#dueRev);
-    this.#wantedRev = feeds.reduce((max, { heldRev = 0 }) => Math.max(max, heldRev), this.#dueRev);
+    this.#latestEventRev = feeds.reduce((max, { heldRev = 0 }) => Math.max(max, heldRev), this.#dueRev);
     for (const feed of feeds) if (this.#options.isLive !== false || feed.rev < this.#dueRev) feed.resume();
-    if (feeds.some(feed => feed.isIdleBefore(this.#wantedRev))) this.#scheduleProgressRequests();
+    if (feeds.some(feed => feed.isIdleBefore(this.#latestEventRev))) this.#scheduleProgressRequests();
 
     const isWhole = reachedRev >= this.#dueRev;
     this.isCurrent = isWhole && feeds.every(feed => feed.isCurrent);
@@ -258,7 +258,7 @@ export class View {
       else if (this.#content.sections !== undefined) this.checkpoint()();
     }
     // A read drops the staged changes, so later events must not cause one before those have been published.
-    this.#rereadUnwatchedBefore(isWhole ? this.#wantedRev : this.#dueRev);
+    this.#rereadUnwatchedBefore(isWhole ? this.#latestEventRev : this.#dueRev);
   }
 
   /** If one feed without a watch is behind, all of them are read: reads that are sent together usually agree. */
@@ -272,14 +272,14 @@ export class View {
     if (this.#rereads > MAX_REREADS_AT_START) this.#handleSetback(refusal);
   }
 
-  /** Waits for the input that has arrived, since it often has the same revision for the other feeds. */
+  /** Runs after pending socket input, which often brings the other feeds to the same revision without a request. */
   #scheduleProgressRequests(): void {
     if (this.#isProgressScheduled) return;
     this.#isProgressScheduled = true;
     this.#context.clock.soon(() => {
       this.#isProgressScheduled = false;
       for (const feed of this.#feeds.values())
-        if (feed.isIdleBefore(this.#wantedRev)) feed.requestProgress(this.#wantedRev);
+        if (feed.isIdleBefore(this.#latestEventRev)) feed.requestProgress(this.#latestEventRev);
     });
   }
 

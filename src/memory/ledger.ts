@@ -39,7 +39,7 @@ const LIMITS = {
   calls: { share: 1 / 4, bytes: Number.POSITIVE_INFINITY },
   /** The content of partially received and pending requests. */
   requests: { share: 1 / 8, bytes: 256 * MEBIBYTE },
-  /** Replies and notifications that clients have not read, and the replies that equal reads share. */
+  /** Replies and notifications that clients have not read, and the cached replies to identical reads. */
   replies: { share: 1 / 8, bytes: 256 * MEBIBYTE },
   /** Replaces the four accounts above for connections that have not logged in, while access control is on. */
   anonymous: { share: 1 / 16, bytes: 64 * MEBIBYTE },

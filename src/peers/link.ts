@@ -20,7 +20,8 @@ export const INITIAL_BACKOFF_MS = 25;
 export const MAX_BACKOFF_MS = 1_000;
 /**
  * The maximum backoff while the peer's host refuses connections. The peer may restart at any moment with an empty disk,
- * and must be reached within its `BOOTSTRAP_DELAY_MS`. A refused attempt costs only two packets.
+ * and would bootstrap a new cluster unless it is reached within `BOOTSTRAP_DELAY_MS`. A refused attempt costs only two
+ * packets.
  */
 const MAX_CONNECTION_REFUSED_BACKOFF_MS = 150;
 

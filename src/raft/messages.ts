@@ -101,7 +101,7 @@ export interface TimeoutNow extends MessageBase {
 
 /**
  * InstallSnapshot (§7, Figure 13): the chunk at byte `offset` of the snapshot that covers the log up to `lastIndex`.
- * The host fills in `piece` (the lines of the chunk), `bytes` and `hash`.
+ * The Raft core does no I/O, so its caller fills in `piece` (the lines of the chunk), `bytes` and `hash`.
  */
 export interface InstallSnapshot extends MessageBase {
   readonly type: 'install';

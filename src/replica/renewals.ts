@@ -128,7 +128,10 @@ export class Renewals {
     return true;
   }
 
-  /** A session retains the reply to its write, and a renewal must not overtake any other kind of entry. */
+  /**
+   * Whether a renewal may be answered without a log entry. One in a client session may not, since the session caches
+   * its reply in the replicated state. Nor may a renewal overtake an unapplied entry of any other kind.
+   */
   #maySkipLog({ session }: RequestOf<'renew'>, index: number): boolean {
     const { store, state } = this.#context;
     if (session !== undefined || store.level < FEATURE_LEVEL.unloggedRenewals) return false;

@@ -46,7 +46,10 @@ const KEYWORDS: ReadonlySet<string> = new Set(
 /** Checks schemas against the meta-schema. It is shared, since compiling the meta-schema takes long. */
 let metaValidator: Ajv2020 | undefined;
 
-/** What version 0.5.0 would refuse in a schema; undefined if it can enforce it. */
+/**
+ * What version 0.5.0 would refuse in a schema; undefined if it can enforce it. The messages thrown in this file are
+ * noun phrases, which complete the sentence "it requires raftline 0.6.0 …, because of …".
+ */
 export function* whyNotLegacy(schema: unknown): Validation<string | undefined> {
   try {
     const parts: Parts = { directories: [], values: [] };

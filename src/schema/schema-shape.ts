@@ -12,14 +12,14 @@ import {
 } from './subschema.ts';
 import type { Meter } from './work.ts';
 
-/** What all shapes of one schema share. */
+/** The state that all `SchemaShape` objects of one root schema share. */
 interface Context {
   readonly meter: Meter;
-  /** A recursive schema has endlessly many shapes. */
-  cacheableShapes: number;
+  /** The room left in the cache. It is bounded, since a recursive schema describes infinitely many paths. */
+  freeCacheSlots: number;
 }
 
-/** The subschemas that lead to one place. */
+/** The subschemas that apply at one path of a document. */
 interface Sources {
   /** Every valid document meets these. */
   readonly certain: readonly Subschema[];
@@ -33,7 +33,7 @@ const OTHER_NAMES = Symbol('other names');
 const MAX_CACHED_SHAPES = 10_000;
 const WORK_PER_SUBSCHEMA = 10;
 
-/** What a schema says about one place in a document, as far as it is known without the document. */
+/** The constraints of a schema at one path of a document, as far as they are known without the document. */
 export class SchemaShape implements Shape {
   readonly types: Types;
   /** The types that are valid whatever the rest of the document is. `types` may be a guess; this is not. */
@@ -44,7 +44,7 @@ export class SchemaShape implements Shape {
   #members: Map<string | symbol, SchemaShape> | undefined;
 
   static of(root: Subschema, meter: Meter): SchemaShape {
-    const context = { meter, cacheableShapes: MAX_CACHED_SHAPES };
+    const context = { meter, freeCacheSlots: MAX_CACHED_SHAPES };
     return new SchemaShape(context, { certain: [root], possible: [], isCounted: false });
   }
 
@@ -62,7 +62,7 @@ export class SchemaShape implements Shape {
     return this.#closureOf(this.#sources.certain, ({ allOf }) => allOf);
   }
 
-  /** Whether the keys below this place must be validated together. */
+  /** Whether the keys below this path must be validated together. */
   get spansKeys(): boolean {
     return this.#objectRules.spansKeys;
   }
@@ -94,8 +94,8 @@ export class SchemaShape implements Shape {
       ...sources,
       isCounted: countsAllNames || countedNames.has(name),
     });
-    if (context.cacheableShapes > 0 && (isNamed || !hasPatterns)) {
-      context.cacheableShapes -= 1;
+    if (context.freeCacheSlots > 0 && (isNamed || !hasPatterns)) {
+      context.freeCacheSlots -= 1;
       this.#members ??= new Map();
       this.#members.set(cacheKey, member);
     }

@@ -38,7 +38,10 @@ export class Leases {
   readonly digest: Digest;
   readonly #quotaUsage: QuotaUsage;
   #lastId: number;
-  /** Client-chosen ids that `#nextId` has skipped, and that a rollback must therefore not delete. */
+  /**
+   * Ids that `#nextId` skipped because a client had already chosen them for a lease. `rollBackTo` deletes a range of
+   * generated ids when a write fails, and must spare these.
+   */
   readonly #skippedIds = new Set<LeaseId>();
   #idLevel: number;
   #implicitCount: number;

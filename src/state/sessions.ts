@@ -326,7 +326,8 @@ export class Sessions {
    * the size limit, the oldest large results are replaced by a marker that the write was applied.
    */
   retainResult(session: Session, seq: number, result: WriteResult, now: number, featureLevel: number): void {
-    // The total may be over the limit from an earlier feature level. If so, only cap its growth: shrinking is slow.
+    // Earlier feature levels had no limit on the total size of large cached results, so it may already be exceeded.
+    // Then only prevent further growth, since evicting the whole excess in one write would be slow.
     const maxEvictable = Math.max(MAX_EVICTABLE_CHARACTERS, this.#evictableCharacters);
     const writable = this.#copyOnWrite(session);
     this.#removeFromTotals(writable);

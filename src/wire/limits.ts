@@ -135,9 +135,9 @@ export const PARTIAL_REQUEST_TIMEOUT_MS = 30_000;
 export const MAX_UNREAD_BYTES = 1_048_576;
 /** How much a client must read to make progress, unless it reads all of its output. */
 export const MIN_PROGRESS_BYTES = 65_536;
-/** Time without progress after which a client loses the memory that others need. */
+/** Time without reading after which a client may be disconnected to free memory for other clients. */
 export const CLIENT_STALLED_AFTER_MS = 3_000;
-/** Time without progress after which a large revision or a closing connection is broken off. */
+/** How long a client may stop reading within a large message, or on a closing connection, before it is aborted. */
 export const STALLED_CLIENT_TIMEOUT_MS = 30_000;
 /** Silence after which an HTTP/2 connection is pinged. */
 export const KEEP_ALIVE_INTERVAL_MS = 60_000;

@@ -48,6 +48,7 @@ export interface Rejection<R extends RejectionReason = RejectionReason> {
   readonly ok: false;
   readonly code: ErrorCode;
   readonly reason: R;
+  /** The parameters of the message template for `reason`. */
   readonly facts: Readonly<RejectionFacts[R]>;
   /** The fields that the reply's `error` has besides its code and message. */
   readonly details: Readonly<Record<string, unknown>>;
