@@ -137,7 +137,7 @@ function checkTypes({ tsconfigDir, path }: Attempt): Promise<string | undefined>
 }
 
 /** Runs the tests in a worker thread, which can be terminated if the learner's code hangs. */
-function runInWorker(job: WorkerJob, signal: AbortSignal | undefined): Promise<Verdict> {
+export function runInWorker(job: WorkerJob, signal?: AbortSignal): Promise<Verdict> {
   return new Promise(resolve => {
     const worker = new Worker(WORKER_URL, { workerData: job, env: { ...process.env, SCHEDULES } });
     const failures: TestResult[] = [];
