@@ -5,9 +5,9 @@ import { parseArgs } from 'node:util';
 import { describeDisk, makeDirectory } from './disk.ts';
 import { buildBenchmarkTool, findEtcd } from './etcd.ts';
 import { FIGURES, type Figure, type MeasuredFigure } from './figures.ts';
-import { type FleetPlan, measureFleet } from './fleet.ts';
+import { type FleetPlan, LEASE_TTL_SECONDS, measureFleet } from './fleet.ts';
 import { describeFleet, FLEET_TITLE, formatFleet } from './fleet-report.ts';
-import { FLEET_PARTS, fleetSubjects } from './fleet-subjects.ts';
+import { FLEET_PARTS, type FleetPart, fleetSubjects } from './fleet-subjects.ts';
 import { type Measurement, measureTable, type Plan } from './measure.ts';
 import { type MeasuredTable, printFigure, printLoad, printRemarks, toMarkdown } from './report.ts';
 import { scale } from './scale.ts';
@@ -35,9 +35,9 @@ const FULL_FLEET = {
   applications: 5_000,
   rounds: 3,
   kills: 20,
-  restSeconds: 15,
-  idleSeconds: 20,
-  leaseSeconds: 40,
+  restSeconds: 100,
+  idleSeconds: 50,
+  leaseSeconds: 140,
 };
 const QUICK_FLEET = {
   applications: 500,
@@ -167,13 +167,14 @@ function parseCount(flag: string, text: string | undefined, fallback: number): n
 }
 
 function estimateFleetSeconds(plan: FleetPlan): number {
-  const seconds = {
-    start: plan.rounds * (FLEET_SECONDS.round + plan.applications * FLEET_SECONDS.application),
-    failover: plan.kills * FLEET_SECONDS.kill,
-    idle: plan.restSeconds + plan.idleSeconds,
-    disk: plan.leaseSeconds,
-  };
-  return plan.parts.reduce((sum, part) => sum + seconds[part], 0);
+  const ifMeasured = (part: FleetPart, seconds: number) => (plan.parts.includes(part) ? seconds : 0);
+  const roundSeconds = FLEET_SECONDS.round + plan.applications * FLEET_SECONDS.application;
+  const idleSeconds = ifMeasured('idle', plan.restSeconds + plan.idleSeconds);
+  return (
+    ifMeasured('start', plan.rounds * roundSeconds) +
+    ifMeasured('failover', plan.kills * FLEET_SECONDS.kill) +
+    Math.max(idleSeconds, ifMeasured('disk', LEASE_TTL_SECONDS + plan.leaseSeconds))
+  );
 }
 
 async function main(): Promise<void> {

@@ -1,4 +1,11 @@
-import { FLEET_DATA, type FleetColumn, type FleetPlan, LEASE_TTL_SECONDS, type Quantity } from './fleet.ts';
+import {
+  FLEET_DATA,
+  type FleetColumn,
+  type FleetPlan,
+  LEASE_TTL_SECONDS,
+  MAX_LIBRARY_APPLICATIONS,
+  type Quantity,
+} from './fleet.ts';
 import { spread } from './measure.ts';
 import { formatCount, formatRatio } from './report.ts';
 
@@ -28,6 +35,8 @@ const ROWS: readonly FleetRow[] = [
     scale: MIB,
     goal: ['2×', etcd => etcd / 2],
   },
+  { name: 'all `settings` are ready', quantity: 'settingsStartMs', unit: 's', scale: 1_000 },
+  { name: 'one change reaches all `settings`', quantity: 'settingsChangeMs', unit: 'ms', scale: 1 },
   {
     name: '`kill -9` of the leader to the next write',
     quantity: 'failoverMs',
@@ -60,12 +69,15 @@ const ROWS: readonly FleetRow[] = [
 
 export const FLEET_TITLE = 'A fleet of applications';
 
-export function describeFleet({ applications, rounds, kills, idleSeconds, leaseSeconds }: FleetPlan): string {
+export function describeFleet(plan: FleetPlan): string {
+  const { applications, rounds, kills, restSeconds, idleSeconds, leaseSeconds } = plan;
   return (
     `Three nodes hold ${FLEET_DATA.keys} keys of ${FLEET_DATA.size} bytes. ${formatCount(applications)} applications ` +
-    `connect at once, read the keys and watch them. Starts: ${rounds}. Kills: ${kills}. Idle nodes are observed for ` +
-    `${idleSeconds} s, and the renewals of a lease with a TTL of ${LEASE_TTL_SECONDS} s for ${leaseSeconds} s. A cell ` +
-    'has the median, the range, and how many times better that is than etcd. "!" marks a missed goal.'
+    `connect at once, read the keys and watch them. With the client library, ` +
+    `${Math.min(applications, MAX_LIBRARY_APPLICATIONS)} of them call \`settings\` in one process. Starts: ${rounds}. Kills: ${kills}. Idle nodes are observed for ` +
+    `${idleSeconds} s after ${restSeconds} s of rest, and the renewals of a lease with a TTL of ${LEASE_TTL_SECONDS} s for ` +
+    `${leaseSeconds} s. A cell has the median, the range, and how many times better that is than etcd. "!" marks a ` +
+    'missed goal.'
   );
 }
 

@@ -8,6 +8,8 @@ import type { FleetResult, FleetTask } from './requests.ts';
 
 export const FLEET_DATA = { prefix: '/fleet/', keys: 500, size: 100 } as const;
 export const LEASE_TTL_SECONDS = 10;
+/** Clients of the library share one process, where each takes megabytes and decodes every key. More would measure that. */
+export const MAX_LIBRARY_APPLICATIONS = 250;
 const CHANGES_PER_ROUND = 5;
 /** The pause before a change or a kill. Its second half is random, so that they fall anywhere between two heartbeats. */
 const PAUSE_MS = 400;
@@ -19,7 +21,10 @@ export interface FleetPlan {
   /** How often the fleet starts, each time on a new cluster. */
   readonly rounds: number;
   readonly kills: number;
-  /** How long a cluster rests before it counts as idle, and how long it is then observed. */
+  /**
+   * How long a cluster rests before it counts as idle, and how long it is then observed. A node needs more than a minute
+   * to settle: until V8 has optimised the heartbeats, it uses less memory and more CPU time.
+   */
   readonly restSeconds: number;
   readonly idleSeconds: number;
   /** A multiple of the TTL, so that the window has whole renewal periods. */
@@ -32,6 +37,8 @@ export type Quantity =
   | 'generatorCpuMs'
   | 'changeMs'
   | 'peakBytes'
+  | 'settingsStartMs'
+  | 'settingsChangeMs'
   | 'failoverMs'
   | 'idleCpuShare'
   | 'idleBytes'
@@ -41,7 +48,7 @@ export type Quantity =
 export class FleetColumn {
   readonly subject: FleetSubject;
   readonly samples: { [Name in Quantity]?: number[] } = {};
-  /** One for each application or failover that failed or timed out. */
+  /** One for each application, failover or whole trial that failed or timed out. */
   readonly errors: string[] = [];
 
   constructor(subject: FleetSubject) {
@@ -64,14 +71,14 @@ async function withTrial(
   directory: string,
   use: (trial: Trial) => Promise<void>,
 ): Promise<void> {
-  const { name, protocol, start } = column.subject;
+  const { protocol, start } = column.subject;
   await using cluster = await start(mkdtempSync(`${directory}-`));
   await using generators = new LoadGenerators();
   const run: Trial['run'] = async (step, nodes, more) => {
     const addresses = nodes.map(({ address }) => address);
     const task = { ...FLEET_DATA, step, protocol, addresses, ...more };
     const result = await generators.runFleetStep(task).catch((error: Error) => {
-      throw new Error(`${name}, ${step}: ${error.message}`);
+      throw new Error(`${step}: ${error.message}`);
     });
     for (const error of result.errors) column.errors.push(`${step}: ${error}`);
     return result;
@@ -82,20 +89,23 @@ async function withTrial(
 
 const pause = () => sleep(PAUSE_MS * (0.5 + Math.random() / 2));
 
-async function measureStart(column: FleetColumn, trial: Trial, { applications }: FleetPlan): Promise<void> {
+async function measureStart(column: FleetColumn, trial: Trial, plan: FleetPlan): Promise<void> {
+  // A smaller fleet compares with the others only in its CPU time per application.
+  const isLibrary = column.subject.protocol === 'library';
+  const applications = isLibrary ? Math.min(plan.applications, MAX_LIBRARY_APPLICATIONS) : plan.applications;
   const nodes = await trial.nodes();
   const pids = nodes.map(({ pid }) => pid);
   await pause();
   const cpuBefore = cpuTimeMs(pids);
   const { ms, cpuMs } = await trial.run('start', nodes, { applications });
-  column.record('startMs', ms);
+  column.record(isLibrary ? 'settingsStartMs' : 'startMs', ms);
   column.record('nodeCpuMs', (cpuTimeMs(pids) - cpuBefore) / applications);
   column.record('generatorCpuMs', cpuMs / applications);
   for (let change = 0; change < CHANGES_PER_ROUND; change += 1) {
     await pause();
-    column.record('changeMs', (await trial.run('change', nodes)).ms);
+    column.record(isLibrary ? 'settingsChangeMs' : 'changeMs', (await trial.run('change', nodes)).ms);
   }
-  column.record('peakBytes', Math.max(...pids.map(peakMemoryBytes)));
+  if (!isLibrary) column.record('peakBytes', Math.max(...pids.map(peakMemoryBytes)));
 }
 
 async function measureFailovers(column: FleetColumn, trial: Trial, { kills }: FleetPlan): Promise<void> {
@@ -120,23 +130,31 @@ async function highestRate(
   return Math.max(...growth) / (performance.now() - startedAt);
 }
 
-async function measureAtRest(column: FleetColumn, trial: Trial, plan: FleetPlan): Promise<void> {
+async function measureIdle(column: FleetColumn, trial: Trial, plan: FleetPlan): Promise<void> {
   const nodes = await trial.nodes();
-  if (plan.parts.includes('idle')) {
-    await sleep(plan.restSeconds * 1_000);
-    const observe = () => sleep(plan.idleSeconds * 1_000);
-    column.record('idleCpuShare', await highestRate(nodes, pid => cpuTimeMs([pid]), observe));
-    column.record('idleBytes', Math.max(...nodes.map(({ pid }) => residentMemoryBytes(pid))));
-  }
-  if (plan.parts.includes('disk')) {
-    const lease = { ttl: LEASE_TTL_SECONDS, seconds: plan.leaseSeconds };
-    await trial.run('grant', nodes, lease);
-    // etcd writes a change to its database file up to 100 ms after the log.
-    await pause();
-    const rate = await highestRate(nodes, diskWriteBytes, () => trial.run('renew', nodes, lease));
-    column.record('diskBytesPerDay', rate * MS_PER_DAY);
-  }
+  await sleep(plan.restSeconds * 1_000);
+  const observe = () => sleep(plan.idleSeconds * 1_000);
+  column.record('idleCpuShare', await highestRate(nodes, pid => cpuTimeMs([pid]), observe));
+  column.record('idleBytes', Math.max(...nodes.map(({ pid }) => residentMemoryBytes(pid))));
 }
+
+async function measureDisk(column: FleetColumn, trial: Trial, { leaseSeconds }: FleetPlan): Promise<void> {
+  const nodes = await trial.nodes();
+  const ttl = LEASE_TTL_SECONDS;
+  const renewFor = (seconds: number) => trial.run('renew', nodes, { ttl, seconds });
+  await trial.run('grant', nodes, { ttl });
+  // The grant and the first renewals cause writes that do not recur, and so must not be extrapolated to a day.
+  await renewFor(ttl);
+  const rate = await highestRate(nodes, diskWriteBytes, () => renewFor(leaseSeconds));
+  column.record('diskBytesPerDay', rate * MS_PER_DAY);
+}
+
+const MEASUREMENTS = {
+  start: measureStart,
+  failover: measureFailovers,
+  idle: measureIdle,
+  disk: measureDisk,
+};
 
 export async function measureFleet(
   subjects: readonly FleetSubject[],
@@ -144,19 +162,27 @@ export async function measureFleet(
   directory: string,
 ): Promise<FleetColumn[]> {
   const columns = subjects.map(subject => new FleetColumn(subject));
-  const columnsOf = (...parts: FleetPart[]) =>
-    columns.filter(({ subject }) =>
-      parts.some(part => plan.parts.includes(part) && subject.parts.includes(part)),
+  const columnsOf = (part: FleetPart) =>
+    columns.filter(({ subject }) => plan.parts.includes(part) && subject.parts.includes(part));
+  const measure = async (column: FleetColumn, part: FleetPart): Promise<void> => {
+    const startedAt = performance.now();
+    // The other trials take minutes, and are still worth having if one fails.
+    await withTrial(column, directory, trial => MEASUREMENTS[part](column, trial, plan)).catch(
+      (error: Error) => column.errors.push(error.message),
     );
-  const measure = (column: FleetColumn, part: typeof measureStart) =>
-    withTrial(column, directory, trial => part(column, trial, plan));
+    const seconds = Math.round((performance.now() - startedAt) / 1_000);
+    console.error(`${column.subject.name}, ${part}: ${seconds} s, ${column.errors.length} failures so far`);
+  };
   for (let round = 0; round < plan.rounds; round += 1) {
     // Odd rounds run in reverse order, so that a subject does not always follow the same neighbour.
     for (const column of round % 2 ? columnsOf('start').reverse() : columnsOf('start'))
-      await measure(column, measureStart);
+      await measure(column, 'start');
   }
-  for (const column of columnsOf('failover')) await measure(column, measureFailovers);
+  for (const column of columnsOf('failover')) await measure(column, 'failover');
   // Idle clusters hardly affect each other, so they share the time.
-  await Promise.all(columnsOf('idle', 'disk').map(column => measure(column, measureAtRest)));
-  return columns.filter(({ samples }) => Object.keys(samples).length > 0);
+  await Promise.all([
+    ...columnsOf('idle').map(column => measure(column, 'idle')),
+    ...columnsOf('disk').map(column => measure(column, 'disk')),
+  ]);
+  return columns.filter(({ samples, errors }) => Object.keys(samples).length + errors.length > 0);
 }

@@ -196,10 +196,16 @@ describe('the exercises', () => {
 
   long.it('a failed random schedule is explained by the rule that it violates', async () => {
     const exercise = EXERCISES.find(({ name }) => name === '6/two-leaders') as Exercise;
-    const attempt = { text: brokenSourceOf(exercise), directory: directoryOf(exercise), path: fileOf(exercise) };
+    const attempt = {
+      text: brokenSourceOf(exercise),
+      directory: directoryOf(exercise),
+      path: fileOf(exercise),
+    };
     // A run ends soon after its first failure, so a busy machine would not get from the other tests to these.
     const tests = testsOf(exercise).filter(test => 'file' in test && test.file.endsWith('/schedules'));
-    const { failures } = await withAttempt(exercise, attempt, tree => runInWorker({ tree, tests, path: attempt.path }));
+    const { failures } = await withAttempt(exercise, attempt, tree =>
+      runInWorker({ tree, tests, path: attempt.path }),
+    );
     const [schedule] = failures;
     expect(schedule && ruleOf(schedule)).to.match(/^A node persists its term, its vote/);
   });
