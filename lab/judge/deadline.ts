@@ -28,9 +28,37 @@ export function slowdownFactor(): number {
   return factor;
 }
 
-/** A timeout that is specified for an idle machine, and scaled up on a busy one. */
+/** If the judge does not run for this long, the heartbeats that it forwards may come too late. */
+const STALL_MS = 150;
+
+let watchers = 0;
+let lastTickAt = 0;
+let totalStallMs = 0;
+
+/** For how long this process has been stalled so far. It is the nodes' network, so a stall is a fault for them. */
+export function stalledMs(): number {
+  const now = performance.now();
+  if (watchers > 0) totalStallMs += Math.max(0, now - lastTickAt - STALL_MS);
+  lastTickAt = now;
+  return totalStallMs;
+}
+
+/** Measures stalls until the returned function is called. */
+export function watchForStalls(): () => void {
+  stalledMs();
+  watchers += 1;
+  const timer = setInterval(stalledMs, STALL_MS / 3);
+  return () => {
+    watchers -= 1;
+    clearInterval(timer);
+  };
+}
+
+const runningTimeMs = (): number => performance.now() - stalledMs();
+
+/** A timeout that is specified for an idle machine, and scaled up on a busy one. It pauses while the judge is stalled. */
 export class Deadline {
-  readonly #startedAt = performance.now();
+  readonly #startedAt = runningTimeMs();
   readonly #idleTimeoutMs: number;
 
   constructor(idleTimeoutMs: number) {
@@ -38,7 +66,7 @@ export class Deadline {
   }
 
   get remainingMs(): number {
-    const elapsedMs = performance.now() - this.#startedAt;
+    const elapsedMs = runningTimeMs() - this.#startedAt;
     if (elapsedMs < this.#idleTimeoutMs) return this.#idleTimeoutMs - elapsedMs;
     return Math.max(0, this.#idleTimeoutMs * slowdownFactor() - elapsedMs);
   }

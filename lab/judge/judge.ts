@@ -4,6 +4,7 @@ import { Rng } from '../../sim/core/rng.ts';
 import { CHECKS } from './checks/catalog.ts';
 import type { Check } from './checks/check.ts';
 import { Clients } from './clients.ts';
+import { watchForStalls } from './deadline.ts';
 import { type ClusterShape, type Program, ProgramCluster } from './program-cluster.ts';
 import type { Recording } from './recording.ts';
 import { RoleMonitor } from './role-monitor.ts';
@@ -50,7 +51,9 @@ export interface CheckResult {
 
 /** Runs the checks. The results end with the first check that failed. */
 export function runJudge(options: JudgeOptions): Promise<CheckResult[]> {
-  return new Run(options).execute();
+  const run = new Run(options);
+  const stopWatching = watchForStalls();
+  return run.execute().finally(stopWatching);
 }
 
 /** Checks that use one cluster, one after the other. */

@@ -1,4 +1,5 @@
 /* The checks of elections alone. They send no writes, so they suit a program that has no log yet. */
+import { stalledMs } from '../deadline.ts';
 import { LIVENESS_TIMEOUT_MS } from '../program-cluster.ts';
 import type { NodeStatus } from '../role-monitor.ts';
 import { Violation } from '../violation.ts';
@@ -23,6 +24,8 @@ import {
 const STATUS_LAG_MS = 2_000;
 /** A busy machine causes elections, so a leader gets many chances to outlast an election timeout. */
 const STABILITY_TIMEOUT_MS = 2 * LIVENESS_TIMEOUT_MS;
+/** How many leaders must be replaced while the judge forwards their heartbeats in time. */
+const MIN_UNPROVOKED_ELECTIONS = 4;
 
 /** A vote that was probably granted: one node campaigns, and the other has followed it into its term. */
 interface Vote {
@@ -54,12 +57,17 @@ async function settle(context: CheckContext): Promise<Roles & { readonly term: n
 
 async function expectStableLeader(context: CheckContext): Promise<void> {
   const { cluster, monitor } = context;
+  let unprovokedElections = 0;
   const outlastsTimeout = async () => {
+    const stalledBefore = stalledMs();
     const { term } = await settle(context);
     await cluster.sleep(ELECTION_WAIT_MS);
-    return (await monitor.highestTerm(...cluster.ids)) === term;
+    if ((await monitor.highestTerm(...cluster.ids)) === term) return true;
+    if (stalledMs() === stalledBefore) unprovokedElections += 1;
+    return false;
   };
-  if (await cluster.waitFor(outlastsTimeout, STABILITY_TIMEOUT_MS)) return;
+  const isStable = await cluster.waitFor(outlastsTimeout, STABILITY_TIMEOUT_MS);
+  if (isStable || unprovokedElections < MIN_UNPROVOKED_ELECTIONS) return;
   const message = `no leader lasted ${ELECTION_WAIT_MS / 1_000} s within ${STABILITY_TIMEOUT_MS / 1_000} s, although there was no fault`;
   const diagnosis = {
     symptom: 'unstable-leader',
@@ -102,6 +110,9 @@ async function replaceIsolatedLeader(context: CheckContext): Promise<void> {
     monitor.expectDurable(voter, winner.term);
     await cluster.restart(voter);
     await monitor.status(voter);
+    // The old leader learns the new term from a reply. The winner's heartbeat would depose it even if it ignored that.
+    cluster.partition([leader, voter]);
+    await watchForTermAfter(context, leader, termOfPartition, MIN_ELECTION_TIMEOUT_MS);
   }
   cluster.heal();
 }
@@ -322,7 +333,9 @@ export const ELECTION_CHECKS: readonly Check[] = [
       await replaceIsolatedLeader(context);
       const { a, b } = await settle(context);
       await splitVote(context, a, b);
-      await monitor.waitForLeader([a, b]);
+      const { id, term } = await monitor.waitForLeader([a, b], FAST_POLL_INTERVAL_MS);
+      // If each has voted for the other, both lead until the first heartbeat arrives.
+      await watchForLeader(context, without([a, b], id), term - 1, MESSAGE_DELAY_MS, FAST_POLL_INTERVAL_MS);
       cluster.delay(0);
       cluster.heal();
       await settle(context);
@@ -381,7 +394,7 @@ export const ELECTION_CHECKS: readonly Check[] = [
       cluster.heal();
       const ask = hasPreVote ? askInTurn : askAfterElection;
       await repeatAndHeal(context, 1, () => ask(context, false));
-      await repeatAndHeal(context, 2, () => ask(context, true));
+      await repeatAndHeal(context, 3, () => ask(context, true));
     },
   },
 ];
