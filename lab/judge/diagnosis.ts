@@ -29,7 +29,7 @@ export const ADVICE = {
   'no-winner':
     "Draw a new random timeout for each election, and clear votedFor in each new term (§5.2). Grant a vote if the candidate's last term is later, or if it is equal and its log is at least as long (§5.4.1). A candidate counts its own vote, and does not wait for nodes that are down.",
   'two-votes':
-    'A node votes once per term, and a candidate has voted for itself. Only a later term clears votedFor. A candidate counts each voter once, and only votes of its current term. A leader that adopts a later term becomes a follower (§5.1, §5.2).',
+    'A node votes once per term, and a candidate has voted for itself. Only a later term clears votedFor. A candidate needs more than half of all voters. It counts each once, only votes of its current term, and no pre-votes. A leader that adopts a later term becomes a follower (§5.1, §5.2).',
   'forgotten-vote':
     'Write currentTerm and votedFor to disk before replying to RequestVote, and read both back at startup (Figure 2). A node grants its vote only if votedFor is empty or names that candidate.',
   'unstable-leader':

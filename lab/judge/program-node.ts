@@ -118,7 +118,7 @@ export class ProgramNode {
     const [signal] = Object.entries(constants.signals).find(([, number]) => number === status - 128) ?? [];
     const exit = `${this.id} exited with status ${status}${signal === undefined ? '' : ` (${signal})`}`;
     const restartHint =
-      'Its output should say why. After kill -9, the last record of a file may be incomplete.';
+      'Its output should say why. After kill -9, the last record of a file may be incomplete. Check that everything it reads at startup was stored, including a snapshot from the leader.';
     const violation = this.#isUp
       ? new Violation('crash', `${exit}, although the judge had not killed it`, {
           hint: 'Its output should say why. Clients and other nodes may disconnect at any moment.',

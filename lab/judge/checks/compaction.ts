@@ -1,7 +1,7 @@
 import { sizeOfFiles } from '../data-files.ts';
 import { Violation } from '../violation.ts';
-import type { Check } from './check.ts';
-import { findRoles, offerStaleCandidate, overtakeMessages, ROUND_TRIP_MS } from './moves.ts';
+import type { Check, CheckContext } from './check.ts';
+import { findRoles, offerStaleCandidate, overtakeMessages, ROUND_TRIP_MS, repeat, without } from './moves.ts';
 
 const BULK_WRITES = 1_200;
 const BULK_VALUE_LENGTH = 4_000;
@@ -13,6 +13,22 @@ const MAX_DISK_BYTES = 2_000_000;
 const WRITES_UNTIL_SNAPSHOT = 240;
 /** More than two of the contract's snapshot intervals, since a program may retain one interval of its log. */
 export const WRITES_BEYOND_SNAPSHOT = 450;
+
+/** Returns whether the snapshot arrived in the term in which it was sent. */
+async function deliverSnapshotLate(context: CheckContext): Promise<boolean> {
+  const { cluster, clients } = context;
+  const { a } = await findRoles(context);
+  await cluster.kill(a);
+  await clients.commitMany(cluster.upIds, '/early', 4, { length: BULK_VALUE_LENGTH });
+  cluster.recording.addStep(`write ${WRITES_BEYOND_SNAPSHOT} values, so that ${a} needs a snapshot`);
+  await clients.commitMany(cluster.upIds, '/bulk', WRITES_BEYOND_SNAPSHOT);
+  const { id: leader } = await context.monitor.waitForLeader(cluster.upIds);
+  const [b = ''] = without(cluster.ids, leader, a);
+  cluster.cutAfter(leader, a, BYTES_BEFORE_SNAPSHOT);
+  await cluster.start(a);
+  await cluster.watchFor(() => cluster.isCut(leader, a), SNAPSHOT_WAIT_MS);
+  return overtakeMessages(context, { leader, a, b }, WRITES_UNTIL_SNAPSHOT);
+}
 
 export const COMPACTION_CHECKS: readonly Check[] = [
   {
@@ -45,7 +61,7 @@ export const COMPACTION_CHECKS: readonly Check[] = [
     stage: 7,
     title: 'a follower catches up from a snapshot, keeps it, and can lead with it',
     hint: "If a follower's nextIndex is no longer in the log, send InstallSnapshot. The follower stores the snapshot, replaces its state with it, and sets commitIndex and lastApplied. The snapshot's index and term stand in for the discarded entry in AppendEntries and RequestVote (Figure 13).",
-    explains: ['lagging', 'missing-entry', 'lost-write', 'no-commit'],
+    explains: ['lagging', 'missing-entry', 'lost-write', 'early-read', 'no-commit'],
     shape: { nodes: 3 },
     async run(context) {
       const { cluster, clients } = context;
@@ -72,19 +88,7 @@ export const COMPACTION_CHECKS: readonly Check[] = [
     hint: 'Ignore an InstallSnapshot that ends at or before commitIndex. The follower may have acknowledged later entries since the leader sent it (§7).',
     explains: ['lost-write', 'missing-entry', 'lagging'],
     shape: { nodes: 3 },
-    async run(context) {
-      const { cluster, clients } = context;
-      const roles = await findRoles(context);
-      const { leader, a, b } = roles;
-      await cluster.kill(a);
-      await clients.commitMany([leader, b], '/early', 4, { length: BULK_VALUE_LENGTH });
-      cluster.recording.addStep(`write ${WRITES_BEYOND_SNAPSHOT} values, so that ${a} needs a snapshot`);
-      await clients.commitMany([leader, b], '/bulk', WRITES_BEYOND_SNAPSHOT);
-      cluster.cutAfter(leader, a, BYTES_BEFORE_SNAPSHOT);
-      await cluster.start(a);
-      await cluster.watchFor(() => cluster.isCut(leader, a), SNAPSHOT_WAIT_MS);
-      await overtakeMessages(context, roles, WRITES_UNTIL_SNAPSHOT);
-    },
+    run: context => repeat(1, () => deliverSnapshotLate(context)),
   },
   {
     name: 'compacted-vote',

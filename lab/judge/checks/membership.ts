@@ -177,7 +177,7 @@ export const MEMBERSHIP_CHECKS: readonly Check[] = [
     name: 'uncommitted-change',
     stage: 8,
     title: 'one change is pending at a time, and is undone if its entry is replaced',
-    hint: 'Reject a change while the latest configuration is uncommitted. When the entry of a configuration is deleted from the log, return to the configuration before it (thesis §4.1).',
+    hint: 'Acknowledge a change only once it is committed, and reject any other change until then. When the entry of a configuration is deleted from the log, return to the configuration before it (thesis §4.1).',
     explains: WRONG_QUORUM,
     shape: SHAPE,
     async run(context) {
@@ -245,16 +245,22 @@ export const MEMBERSHIP_CHECKS: readonly Check[] = [
     explains: WRONG_QUORUM,
     shape: SHAPE,
     async run(context) {
-      const { cluster, clients } = context;
-      const { leader, a, b } = await findRoles(context);
+      const { cluster, clients, monitor } = context;
+      const founders = cluster.upIds;
+      const { a } = await findRoles(context);
       await cluster.kill(a);
-      const members = await remove(context, await add(context, [leader, a, b], 'n4'), b);
+      const grown = await add(context, founders, 'n4');
+      // A leader that was deposed while removing itself would have the latest log, and might never campaign again.
+      const { id } = await monitor.waitForLeader(cluster.upIds);
+      const [removed = ''] = without(founders, a, id);
+      const [kept = ''] = without(founders, a, removed);
+      const members = await remove(context, grown, removed);
       cluster.recording.addStep(`write ${WRITES_BEYOND_SNAPSHOT} values`);
-      await clients.commitMany([leader, 'n4'], '/bulk', WRITES_BEYOND_SNAPSHOT);
+      await clients.commitMany([kept, 'n4'], '/bulk', WRITES_BEYOND_SNAPSHOT);
       await cluster.start(a);
       await clients.verify(members);
       // Only the snapshot that it received can tell this node that the vote of n4 counts.
-      await forceElection(context, a, leader);
+      await forceElection(context, a, kept);
       await clients.verify([a, 'n4']);
       await cluster.restart(a, 'n4');
       await clients.verify([a, 'n4']);

@@ -211,7 +211,7 @@ export const REPLICATION_CHECKS: readonly Check[] = [
       const { cluster, clients } = context;
       await clients.commit(cluster.ids, '/x');
       await clients.sync(cluster.ids);
-      const { leader, a, b } = await findRoles(context);
+      const { a } = await findRoles(context);
       cluster.partition([a]);
       await clients.commit(without(cluster.ids, a), '/x');
       const readAtFollower = () => clients.get(a, '/x', OPTIONAL_REPLY_TIMEOUT_MS);
@@ -219,6 +219,7 @@ export const REPLICATION_CHECKS: readonly Check[] = [
       if (!(await readAtFollower()).ok) await readAtFollower();
       clients.assertLinearizable();
 
+      const { leader, b } = await findRoles(context, without(cluster.ids, a));
       cluster.partition([leader, b]);
       let read: ClientOperation | undefined;
       const rejectsRead = async () => {
