@@ -42,7 +42,9 @@ export function useJudge(suite: Mocha.Suite) {
 
     async expectPass(stage: number, argv: readonly string[], only?: readonly string[]): Promise<void> {
       const { checks, failure } = await verdict(stage, argv, ...(only ? ['--check', only.join(',')] : []));
-      expect(failure, JSON.stringify(failure, undefined, 1)).to.equal(undefined);
+      // The reporter prints the first line at once, and the rest only at the end of the run.
+      const summary = `${failure?.check}: ${failure?.message}\n${JSON.stringify(failure, undefined, 1)}`;
+      expect(failure, summary).to.equal(undefined);
       const names = only ?? requiredChecks(stage).map(({ name }) => name);
       expect(checks.map(({ name }) => name)).to.deep.equal(['ping', ...names]);
     },
@@ -57,9 +59,22 @@ export function useJudge(suite: Mocha.Suite) {
   };
 }
 
-/** The checks that a stage adds. The test of stage 8 runs the earlier ones on the same chapters. */
-export function checksOf(stage: number): string[] {
-  return CHECKS.filter(check => check.stage === stage).map(({ name }) => name);
+/** Each of these aims at one rule inside a chapter that the stages share, so it is enough that stage 8 runs them. */
+const CHAPTER_CHECKS = [
+  'late-replies',
+  'torn-record',
+  'old-votes',
+  'late-votes',
+  'new-leader-reads',
+  'late-heartbeats',
+  'late-requests',
+  're-elected-leader',
+];
+
+/** The checks up to a stage that depend on how it wires its chapters, including the optional ones. */
+export function wiringChecks(stage: number): string[] {
+  const names = CHECKS.filter(check => check.stage <= stage).map(({ name }) => name);
+  return names.filter(name => !CHAPTER_CHECKS.includes(name));
 }
 
 export function raftlineStage(stage: number): string[] {
