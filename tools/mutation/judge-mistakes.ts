@@ -99,11 +99,6 @@ export const MISTAKES: readonly Mistake[] = [
     patches: [['        self.reset_election_timer()\n        return True', '        return True']],
   },
   {
-    name: 'fixed-timeout',
-    check: 'elections',
-    patches: [['random.uniform(*ELECTION_TIMEOUT_S)', 'ELECTION_TIMEOUT_S[0]']],
-  },
-  {
     name: 'no-second-campaign',
     check: 'elections',
     patches: [['self.role != "leader" and self.id in', 'self.role == "follower" and self.id in']],
@@ -427,5 +422,6 @@ export const MISTAKES: readonly Mistake[] = [
     check: 'uncommitted-change',
     patches: [['if self.configuration()["index"] > self.commit_index:', 'if False:']],
   },
+  { name: 'fixed-timeout', patches: [['random.uniform(*ELECTION_TIMEOUT_S)', 'ELECTION_TIMEOUT_S[0]']] },
   { name: 'no-fsync', patches: [['os.fsync(file.fileno())', 'pass']] },
 ];

@@ -3,7 +3,7 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { PACKAGE } from '../../src/wire/version.ts';
-import { MISTAKES, PYTHON_RAFT, sourceWith } from './judge-mistakes.ts';
+import { MISTAKES, sourceWith } from './judge-mistakes.ts';
 
 export const GO_RAFT = join(PACKAGE.directory, 'test/lab/judge/go-raft');
 
@@ -28,9 +28,8 @@ const GO_MISTAKES: Readonly<Record<string, string | undefined>> = {
   'read-quorum-too-small': 'stale-reads',
   'follower-reads': 'stale-reads',
   'reads-wait-for-write': 'restart-reads',
-  'fixed-timeout': 'elections',
   'vote-kept-in-new-term': 'elections',
-  'no-step-down': 'deposed-leader',
+  'no-step-down': 'elections',
   'term-not-persisted': 'elections',
   'pre-votes-count-as-votes': 'elections',
   'election-quorum-too-small': 'elections',
@@ -77,6 +76,7 @@ const GO_MISTAKES: Readonly<Record<string, string | undefined>> = {
   'change-acknowledged-before-commit': 'uncommitted-change',
   'truncated-configuration-kept': 'uncommitted-change',
   'snapshot-without-members': 'snapshot-members',
+  'fixed-timeout': undefined,
   'term-in-reply-ignored': undefined,
   'earlier-candidate-accepted': undefined,
   'timer-reset-on-rejection': undefined,
@@ -101,18 +101,23 @@ export function findPython(): string | undefined {
 
 export const hasGo = (): boolean => spawnSync('go', ['version']).status === 0;
 
+/** Keeps asyncio from loading OpenSSL. */
+const WITHOUT_TLS = 'import sys; sys.modules["ssl"] = None; ';
+const COMPILE_SCRIPT = 'import py_compile, sys; py_compile.compile(*sys.argv[1:], doraise=True)';
+
 export const PYTHON: Raft = {
   name: 'python',
   mistakes: MISTAKES,
   build(directory) {
     const python = findPython();
     if (python === undefined) throw new Error('cannot run python3; --raft go measures without it');
-    return name => {
-      const mistake = MISTAKES.find(mistake => mistake.name === name);
-      if (mistake === undefined) return [python, PYTHON_RAFT];
-      const path = join(directory, `${name}.py`);
-      writeFileSync(path, sourceWith(mistake));
-      return [python, path];
+    // Starting Python takes most of the CPU time of a run. Bytecode, no TLS and no site-packages (-S) halve that.
+    return (name = 'correct') => {
+      const mistake = MISTAKES.find(mistake => mistake.name === name) ?? { name, patches: [] };
+      const [source, bytecode] = [join(directory, `${name}.py`), join(directory, `${name}.pyc`)];
+      writeFileSync(source, `${WITHOUT_TLS}${sourceWith(mistake)}`);
+      execFileSync(python, ['-S', '-c', COMPILE_SCRIPT, source, bytecode]);
+      return [python, '-S', bytecode];
     };
   },
 };

@@ -97,6 +97,17 @@ function meetsTarget(row: Row): boolean {
   return row.check === undefined || countFailures(row) >= MIN_DETECTION_RATE * row.runs;
 }
 
+/** Spreads the runs of each row evenly. A run of all checks has several clusters, so many at once would overload the machine. */
+function schedule(rows: readonly Row[]): { row: Row; seed: number }[] {
+  const runsOf = (row: Row, position: number) =>
+    Array.from({ length: row.runs }, (_, index) => ({
+      row,
+      seed: index + 1,
+      progress: (index + position / rows.length) / row.runs,
+    }));
+  return rows.flatMap(runsOf).sort((a, b) => a.progress - b.progress);
+}
+
 function rejectUnknown(what: string, word: string | undefined, choices: readonly string[]): void {
   if (word !== undefined && !choices.includes(word))
     throw new UsageError(`unknown ${what} "${word}": choose from ${[...new Set(choices)].join(', ')}`);
@@ -143,16 +154,15 @@ export async function measureJudge(args: string[]): Promise<number> {
     );
   });
   for (const row of rows) removeDirectory(directoryOf(row));
-  const queue = rows
-    .flatMap(row => Array.from({ length: row.runs }, (_, index) => ({ row, seed: index + 1 })))
-    .sort((a, b) => a.seed - b.seed)
-    .values();
+  const queue = schedule(rows).values();
   const work = async () => {
     for (const { row, seed } of queue) {
+      const startedAt = performance.now();
       const failure = await judge(row, seed);
       if (failure !== undefined) row.failures.push(failure);
+      const seconds = Math.round((performance.now() - startedAt) / 1_000);
       const verdict = failure === undefined ? 'passed' : `failed ${describeFailure(row.name, failure)}`;
-      print(`${row.raft} ${row.name}, seed ${seed}: ${verdict}`);
+      print(`${row.raft} ${row.name}, seed ${seed}, ${seconds} s: ${verdict}`);
     }
   };
   await Promise.all(Array.from({ length: jobs }, work));
