@@ -6,6 +6,7 @@ import { expect } from 'chai';
 import { CHECKS } from '../../../lab/judge/checks/catalog.ts';
 import { runJudge } from '../../../lab/judge/judge.ts';
 import { PACKAGE } from '../../../src/wire/version.ts';
+import { GO, PYTHON } from '../../../tools/mutation/judge-rafts.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { Program } from '../../shared/program.ts';
@@ -13,6 +14,8 @@ import { skip } from '../../shared/skip.ts';
 import { useJudge } from './run-judge.ts';
 
 const FAULTY_PROGRAM = fileURLToPath(new URL('faulty-program.js', import.meta.url));
+
+const readGuide = () => readFileSync(join(PACKAGE.directory, 'docs/guides/build-your-own.md'), 'utf8');
 
 describe('raftline judge', function () {
   const judge = useJudge(this);
@@ -22,9 +25,16 @@ describe('raftline judge', function () {
       ? readFileSync(judge.path('pids'), 'utf8').split('\n').filter(Boolean)
       : [];
 
+  it('the guide has a detection rate for every mistake that a check aims at', () => {
+    const rows = [...readGuide().matchAll(/^\| `([\w-]+)` \|[^|]+\| `([\w-]+)` \|[^|]+\|[^|]+\|$/gm)];
+    const aimed = [...PYTHON.mistakes, ...GO.mistakes].flatMap(({ name, check }) =>
+      check === undefined ? [] : [`${name} ${check}`],
+    );
+    expect(rows.map(([, name, check]) => `${name} ${check}`)).to.have.members([...new Set(aimed)]);
+  });
+
   it('the guide lists every check with its stage', () => {
-    const guide = readFileSync(join(PACKAGE.directory, 'docs/guides/build-your-own.md'), 'utf8');
-    const rows = [...guide.matchAll(/^\| (\d) \| `([\w-]+)` \|/gm)].map(
+    const rows = [...readGuide().matchAll(/^\| (\d) \| `([\w-]+)` \|/gm)].map(
       ([, stage, name]) => `${stage} ${name}`,
     );
     expect(rows).to.deep.equal(['0 ping', ...CHECKS.map(({ stage, name }) => `${stage} ${name}`)]);
