@@ -8,7 +8,7 @@ const MAX_LATENESS_MS = 80;
  * neither send nor read in that time, and afterwards Node.js runs timers before it reads sockets. So a timeout that
  * counted the pause would blame a healthy node. Never use it for a lease, which expires during a pause too.
  *
- * It notices a pause by its interval timers, and the exchange has one whenever a request is pending.
+ * A late interval timer reveals a pause. `Exchange` runs such a timer whenever a request is pending.
  */
 export class AwakeClock implements Clock {
   readonly date: Clock['date'];
@@ -60,7 +60,7 @@ export class AwakeClock implements Clock {
     };
   }
 
-  /** Records the delay after which a timer runs next, if it does. */
+  /** Records when a timer is next due. An undefined delay means that it has stopped. */
   #expect(timer: Timer, delayMs: number | undefined): void {
     const now = this.now();
     if (delayMs === undefined) this.#dueTimes.delete(timer);

@@ -54,7 +54,7 @@ function encodeBody(op: string, fields: Fields): string {
   }
   const isLong = typeof fields.value === 'string' && fields.value.length >= LONG_STRING_LENGTH;
   const isLarge = fields.large === true;
-  // A node looks for `large` at the start of a long line.
+  // Put `large` first, because a node looks for it at the start of a long line.
   const ordered = isLarge ? { large: true, ...fields } : fields;
   const json = (isLong && stringifyLong(ordered)) || JSON.stringify(ordered);
   const limit = isLarge ? LARGE_LIMITS.line : LIMITS.line;

@@ -616,9 +616,9 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * Runs `work` as the leader of an election, and resolves with its result. If leadership is lost, the turn's `signal`
-   * is aborted; the client waits for `work` to finish, campaigns again, and reruns `work` once re-elected. If `work`
-   * throws while leading, the client resigns and the promise rejects. Resolves with undefined when the client is
+   * Runs `work` as the leader of an election, and resolves with its result. If leadership is lost, the `signal` passed
+   * to `work` is aborted; the client waits for `work` to finish, campaigns again, and reruns `work` once re-elected. If
+   * `work` throws while leading, the client resigns and the promise rejects. Resolves with undefined when the client is
    * closed.
    *
    *     await client.lead('scheduler', 'web-1', async ({ signal, guard }) => {

@@ -69,7 +69,7 @@ export class ClusterIdentity {
     return this.#clusterReplaced.signal;
   }
 
-  /** Handles a node's reply to `status`. A node that denies it for good is trusted, since nothing more can be learned. */
+  /** Handles a node's reply to `status`. A permanent error counts as `same`, since nothing more can be learned. */
   observeStatus(reply: Reply): ClusterVerdict {
     if (!reply.ok) return (reply.error as { retry?: unknown } | null)?.retry === true ? 'unknown' : 'same';
     const { cluster, origin, role, stage, level } = reply;

@@ -4,7 +4,7 @@ import { Call } from './call.ts';
 import { type ClusterId, clusterIdOf, isSameCluster } from './cluster-identity.ts';
 import type { Dial, DialledAddress, Link, LinkOwner, Reply } from './link.ts';
 
-/** The longest time for which a survey delays requests while it waits for the other addresses to reply. */
+/** How long requests may be delayed while the client asks its other addresses for their cluster. */
 export const SURVEY_TIMEOUT_MS = 500;
 /** The timeout is counted in timer ticks, so that an event-loop stall cannot expire it before the replies are read. */
 const SURVEY_TICKS = 20;

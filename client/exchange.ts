@@ -168,7 +168,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
 
   /** Dispatches a call. A write that needs a sequence number goes through the session first. */
   #enqueue(call: Call): void {
-    // Like any other write, a renewal is not retried by a client that has to do without sessions.
+    // Like any other write, a renewal is retried only if sessions are available.
     if (call.op === 'renew') call.isRetriedRenewal ||= this.#session?.isUnavailable === false;
     if (this.#session !== undefined && call.needsSessionStamp && call.sessionStamp === undefined)
       this.#session.enqueue(call);

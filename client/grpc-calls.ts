@@ -38,7 +38,7 @@ const KEEPALIVE_TIMEOUT_MS = 5_000;
 /** Requests are validated against the last stage. A node of an earlier stage rejects what it does not support. */
 const ANY_STAGE = Number.POSITIVE_INFINITY;
 
-// The client reports connection errors itself.
+// Silence grpc-js, because the client reports connection errors itself.
 setLogVerbosity(logVerbosity.NONE);
 
 /** A request with the fields of the line protocol. */

@@ -151,7 +151,7 @@ export class GrpcLink implements Link {
   }
 }
 
-/** Converts a push to line-protocol fields, dropping the default values that protobuf fills in. */
+/** Converts a watch message to line-protocol fields, dropping the default values that protobuf fills in. */
 function toPushFields({ rev, events, progress, ...rest }: Fields, { cluster }: Request): Fields {
   if (progress === true) return { rev, ...rest, progress };
   return cluster === true ? { ...rest, events } : { rev, ...rest, events };

@@ -213,7 +213,7 @@ export class LineLink implements Link {
     return canRetry ? { ...(error as Failure), retry: true } : error;
   }
 
-  /** Handles a push. It may belong to a stream that the client has just closed. */
+  /** Handles a message of a watch stream, which the client may have just closed. */
   #handlePush(push: Push, size: number): void {
     const stream = this.streams.get(push.watch);
     if (push.closed === undefined) stream?.handlePush(push, size, this.name);

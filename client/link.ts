@@ -43,7 +43,7 @@ export interface DialledAddress extends Address {
 
 export type Dial = (address: DialledAddress, owner: LinkOwner) => Link;
 
-/** A stream on a connection. The node closes it with a push that says why. */
+/** A watch stream on a connection. When the node closes it, its last message says why. */
 export class LinkStream {
   readonly op: string;
   readonly #listener: StreamListener;
@@ -64,7 +64,7 @@ export class LinkStream {
     this.#listener.onOpen(reply);
   }
 
-  /** `address` identifies the node that sent the push. */
+  /** `address` identifies the node that sent the message. */
   handlePush(push: Push, size: number, address: string): void {
     if (this.#isFinished) return;
     if (push.closed === undefined) this.#listener.onPush(push, size);
@@ -87,9 +87,7 @@ export class LinkStream {
 /** Opening a stream has no side effects, so an unknown error counts as definite and retryable. */
 const UNKNOWN_ERROR_TRAITS = { definite: true, retry: true };
 
-/**
- * The error with which a node has closed a stream. The push has only the code, which determines `definite` and `retry`.
- */
+/** The error with which a node closed a stream. The node omits `definite` and `retry`, so they follow from the code. */
 function streamClosedError(closed: unknown, op: string, address: string): ClientError {
   const { code } = (closed ?? {}) as { code?: unknown };
   const { definite, retry } =
@@ -99,7 +97,7 @@ function streamClosedError(closed: unknown, op: string, address: string): Client
   return replyError({ definite, retry, ...(closed as object) }, op, address, '');
 }
 
-/** A line that a node pushes, such as the events of a watch. */
+/** A message that a node sends on a stream without a request, such as the events of a watch. */
 export interface Push {
   readonly watch: number;
   readonly [field: string]: unknown;
@@ -107,7 +105,7 @@ export interface Push {
 
 /** Handles the events of a stream. No method is called after the stream's `close`. */
 export interface StreamListener {
-  /** The node has accepted the request. This reply comes before the first push. */
+  /** The node has accepted the request. This reply precedes all events. */
   onOpen(reply: Success): void;
   /** `size` is the length of the pushed line in characters. */
   onPush(push: Push, size: number): void;

@@ -26,7 +26,7 @@ interface HeldReply {
 }
 
 export interface VerifierOwner {
-  /** The node has answered a probe. The owner must now take the held replies. */
+  /** The node has answered a probe. The owner must now call `takeHeldReplies`. */
   onVerdict(link: Link, verdict: ClusterVerdict): void;
   /** The client's addresses lead to two clusters, and this node must not be used. */
   onConflict(link: Link, conflict: ClusterConflict): void;
@@ -152,7 +152,7 @@ export class NodeVerifier {
     this.#cancelCheck();
   }
 
-  /** The reads whose replies were held are sent again. */
+  /** Cancels the cluster check, and requeues the reads whose replies it held back. */
   #cancelCheck(): void {
     this.#clusterCheck.cancel();
     for (const { call } of this.takeHeldReplies()) this.#outbox.push(call);

@@ -14,7 +14,6 @@ export class Outbox {
   /** The client's own requests have negative ids, so that the ids of the caller's requests have no gaps. */
   #nextInternalId = -1;
 
-  /** The number of queued calls. */
   get size(): number {
     return this.#queue.length;
   }
@@ -42,7 +41,6 @@ export class Outbox {
     return this.#queue.every(call => isDiscardable(call) || call.isSettled);
   }
 
-  /** The queued calls. */
   get calls(): readonly Call[] {
     return this.#queue;
   }

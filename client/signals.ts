@@ -1,6 +1,6 @@
 /*
- * An application may pass one signal, such as that of its shutdown, to millions of calls. So a call must leave nothing on
- * it. `AbortSignal.any` does: Node.js keeps an entry for each result for as long as the source lives.
+ * An application may pass one signal, such as its shutdown signal, to millions of calls, so a call must not leak memory
+ * on it. `AbortSignal.any` leaks: Node.js keeps an entry for each result for as long as the source lives.
  */
 
 /** Each signal has one listener for all its callbacks, since Node.js warns of a leak when there are more than ten. */
@@ -10,7 +10,7 @@ function runCallbacks({ target }: Event): void {
   for (const callback of callbacksBySignal.get(target as AbortSignal) ?? []) callback();
 }
 
-/** Calls back when the signal is aborted from now on. Returns a function that cancels this. */
+/** Calls `callback` on a future abort of the signal. Returns a function that unregisters it. */
 export function onAbort(signal: AbortSignal, callback: () => void): () => void {
   const callbacks = callbacksBySignal.get(signal) ?? new Set();
   if (callbacks.size === 0) {

@@ -88,11 +88,15 @@ it last. Watches and requests are counted per node. If a user has several roles,
       cluster: { type: 'boolean', about: 'allow managing nodes and membership' },
       backup: { type: 'boolean', about: 'allow backups, which contain all keys and password hashes' },
       all: ALL_FLAG,
-      'max-keys': { type: 'string', value: 'N', about: 'maximum keys per user, or none for no limit' },
+      'max-keys': {
+        type: 'string',
+        value: 'N',
+        about: 'maximum keys per user; the word none removes a limit',
+      },
       'max-bytes': {
         type: 'string',
         value: 'SIZE',
-        about: 'maximum bytes in those keys and values, such as 10M',
+        about: 'maximum size of keys and values per user, such as 10M',
       },
       'max-leases': { type: 'string', value: 'N', about: 'maximum leases per user' },
       'max-sessions': { type: 'string', value: 'N', about: 'maximum sessions per user' },
@@ -191,7 +195,7 @@ export const access = commandGroup(
     name: 'access',
     about: 'turns access control on or off',
     usage: 'access on | access off',
-    details: `Requires an existing user with --all, who can turn it off again. While access control is on, every request requires a login.
+    details: `Turning it on requires a user with --all, who can turn it off again. While access control is on, every request requires a login.
 
   raftline user set me --all
   raftline access on

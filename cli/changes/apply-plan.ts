@@ -19,10 +19,19 @@ import { REVEAL_FLAG } from './sensitive.ts';
 import { findViolations, plannedWritesOf, rejectViolations } from './violations.ts';
 
 export const PLAN_FLAGS: Readonly<Record<string, Flag>> = {
-  exclude: { type: 'string', value: 'PATTERN[,…]', isRepeatable: true, about: 'leave matching keys alone' },
+  exclude: {
+    type: 'string',
+    value: 'PATTERN[,…]',
+    isRepeatable: true,
+    about: 'do not write or remove the keys that match these patterns',
+  },
   ...MESSAGE_FLAG,
   'dry-run': { type: 'boolean', about: 'show the diff and its id, and write nothing' },
-  'diff-id': { type: 'string', value: 'ID', about: 'apply only the diff with this id, without asking' },
+  'diff-id': {
+    type: 'string',
+    value: 'ID',
+    about: 'apply the diff without asking, but only if it has this id from --dry-run',
+  },
   yes: { type: 'boolean', about: 'do not ask for confirmation' },
   ...REVEAL_FLAG,
   json: { type: 'boolean', about: 'print a JSON object for each difference, and one with the new revision' },
@@ -32,7 +41,7 @@ export const PLAN_HELP = `The command shows the diff, asks for confirmation at a
 changed since the diff, nothing is written and the exit status is 1. A change of more than about 1 MB is rejected. Keys with a
 lease are left alone. Without a trailing slash, /a means that key and all keys under it.
 
-A key that matches --exclude is neither written nor removed, and may change meanwhile. Patterns are relative to the prefix. * stands
+A key that matches --exclude is neither written nor removed, and changing it is not a conflict. Patterns are relative to the prefix. * stands
 for any characters, including slashes, and a pattern also covers the keys below it. A JSON value is left alone as a whole if an
 excluded member of it would change. That causes a warning, as does a pattern that matches nothing.
 
@@ -71,7 +80,7 @@ export async function applyPlan(
   const target = baseOf(sides.target.keys);
   const summary = `${quoteIfNeeded(target)}: ${summarise(plan.differences)}`;
   await printDiff(command, invocation, policies, plan, [sides.target, sides.source]);
-  // A long diff must not scroll these out of sight before the confirmation.
+  // Print the warnings after the diff, so that a long diff cannot scroll them out of sight.
   for (const warning of warningsOf(plan, baseOf(sides.source.keys), target))
     printError(`${command}: warning: ${warning}`);
   const id = isDryRun || approvedId !== undefined ? await plan.diffId(options) : undefined;
@@ -97,7 +106,7 @@ export async function applyPlan(
   return 0;
 }
 
-/** A script must be able to tell its own mistake, such as an unset variable, from a diff that has changed. */
+/** Rejects a malformed id, so that a script can tell a mistake, such as an unset variable, from a changed diff. */
 export function checkDiffId(command: string, id: unknown): void {
   if (id === undefined || new RegExp(`^[0-9a-f]{${DIFF_ID_LENGTH}}$`).test(String(id))) return;
   const rule = `the ${DIFF_ID_LENGTH} hex digits that --dry-run prints`;
@@ -124,7 +133,7 @@ function warningsOf(
   ];
 }
 
-/** A reviewer may be allowed only to read. */
+/** Checks the plan with a dry run. DENIED causes only a warning, because a reviewer may have read-only access. */
 export async function checkIfPermitted(
   command: string,
   invocation: Invocation,

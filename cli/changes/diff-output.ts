@@ -33,7 +33,7 @@ export async function printDiff(
   if (differences.length > 0 && !json)
     await print(colourise('heading', `--- ${label(before)}\n+++ ${label(after)}`));
   for (const difference of differences) {
-    // A secret is the same secret in the other state, even if only one of them has a policy.
+    // Mask both values if a policy marks the key as sensitive on either side.
     const masked = [before, after].some(({ keys }) =>
       isMasked(baseOf(keys) + difference.path, difference.before, difference.after),
     );
@@ -80,7 +80,7 @@ function formatValue(value: string): string {
   return `(binary, ${formatCount(bytes.length, 'byte')}, sha256 ${digest})`;
 }
 
-/** Tabs stay, since they are the indentation of many files. */
+/** Escapes invisible characters except tabs, which many files use for indentation. */
 function escapeLine(line: string): string {
   return line.split('\t').map(escapeInvisible).join('\t');
 }

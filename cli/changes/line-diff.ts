@@ -14,7 +14,7 @@ const CONTEXT_LINES = 3;
 const MAX_EDITS = 2_000;
 /** A JSON value longer than this is compared field by field, even if it is a single line. */
 const MAX_INLINE_LENGTH = 60;
-/** Indenting takes quadratic time and, for deep nesting, quadratic space. */
+/** Longer JSON is not pretty-printed, which takes quadratic time and, for deep nesting, quadratic space. */
 const MAX_INDENTED_LENGTH = 20_000;
 
 /** Whether two values are too long to be compared at a glance. */
@@ -42,13 +42,13 @@ function comparableTexts(before: string, after: string): [string, string] {
     oldJson !== undefined && newJson !== undefined && oldJson !== newJson
       ? [oldJson, newJson]
       : [before, after];
-  // A missing final newline is worth a remark only if the other value has one.
+  // The diff should mention a missing final newline only if the other value has one.
   const lacksNewline = [oldText, newText].every(text => !text.endsWith('\n'));
   const terminate = (text: string) => (lacksNewline && text !== '' ? `${text}\n` : text);
   return [terminate(oldText), terminate(newText)];
 }
 
-/** Keeps the spelling of numbers and strings, unlike `JSON.stringify`. Undefined for anything but one line of JSON. */
+/** Pretty-prints one line of JSON; undefined for other text. `JSON.stringify` would reformat numbers and strings. */
 function indentedJson(value: string): string | undefined {
   if (!/^[[{][^\n]*$/.test(value) || value.length > MAX_INDENTED_LENGTH) return undefined;
   if (parseJson(value) === undefined) return undefined;

@@ -1,4 +1,4 @@
-/* What keys lose when their policy changes, or when they are copied to where it does not apply. */
+/* Warnings for keys that lose a schema, masking or kept versions, because their policy changes or they are copied. */
 import type { Policy } from '../../client/client.ts';
 import { isSensitive } from '../../src/document/sensitive.ts';
 import { isInDocument } from '../../src/schema/document-validation.ts';
@@ -15,7 +15,7 @@ interface Copied {
   readonly value?: string | null;
 }
 
-/** For each setting of a policy, what its loss means, and whether it applies to a key. */
+/** Maps the warning for the loss of each policy setting to a test of whether that setting applies to a key. */
 const PROTECTIONS = new Map<
   string,
   (policies: readonly Policy[], key: string, value?: string | null) => boolean
@@ -36,7 +36,7 @@ function hasSchema(policies: readonly Policy[], key: string): boolean {
   return policies.some(policy => policy.schema !== undefined && isInDocument(policy, key));
 }
 
-/** Undefined unless a change of policies has discarded versions under a prefix. */
+/** The warning that a policy change has discarded kept versions under a prefix; undefined if it has not. */
 export function describeDiscarded(
   prefix: string,
   before: readonly Policy[],
@@ -49,8 +49,8 @@ export function describeDiscarded(
 }
 
 /**
- * Undefined if copies in `target` are as protected as their originals. `entries` are the keys to copy with their values;
- * by default, keys that stand for everything that the policies of `source` cover.
+ * The warning that copies in `target` are less protected than their originals; undefined if they are not. `entries` are
+ * the keys to copy, and default to sample keys for the policies of `source`.
  */
 export async function describeUnprotected(
   source: Place,
@@ -70,7 +70,7 @@ export async function describeUnprotected(
   return `the policies of ${from} are not copied: under ${to}, ${losses.join(', ')}; add these with raftline policy set`;
 }
 
-/** A pattern matches its own text, so it serves as a key that it covers. */
+/** Sample keys that the policies cover. A glob matches its own text, so each glob is used as a key. */
 function samplesOf({ prefix: base, policies }: Place): Copied[] {
   return policies
     .flatMap(({ prefix, sensitive = [] }) =>
@@ -80,7 +80,7 @@ function samplesOf({ prefix: base, policies }: Place): Copied[] {
     .map(key => ({ key }));
 }
 
-/** `--sensitive` replaces the whole list, so a typo in it uncovers a secret. */
+/** The warning about removed globs. `--sensitive` replaces the whole list, so a typo can unmask a secret. */
 export function describeUnmasked(
   prefix: string,
   before: readonly Policy[],

@@ -14,9 +14,9 @@ export const PAST_FLAGS: Readonly<Record<string, Flag>> = {
 };
 
 /**
- * A time in whole seconds means the start of that second, since scripts record it just before a write. Piped output
- * rounds the time of a change down to that form, hence the warning. When daylight saving time ends, a time may also
- * have occurred twice, and the changes of `name` decide.
+ * Resolves `--rev` or `--at`. A time in whole seconds means the start of that second, since scripts record it just
+ * before a write. It may also be the rounded time of a change, so changes within that second cause a warning. If a
+ * local time occurred twice (daylight saving), the first occurrence with a change under `name` is preferred.
  */
 export async function resolvePast(
   command: string,
@@ -60,7 +60,7 @@ async function revisionsIn(client: Client, name: string, { first, last }: TimeSp
         if (!('lease' in (change.type === 'set' ? change : (change.prev ?? {})))) revisions.add(change.rev);
       }
     } catch (error) {
-      // A permission for `/app/` does not cover the key `/app`. If it matters, reading the keys reports it.
+      // A permission for `/app/` does not cover the key `/app`. If the command needs that key, its read fails later.
       if (!hasCode(error, 'DENIED')) throw error;
     }
   }

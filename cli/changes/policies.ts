@@ -5,13 +5,13 @@ import type { SchemaPolicy } from '../../src/schema/policy-schemas.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { hasFeatureLevel } from '../program/library.ts';
 
-/** A policy in the form that the validator takes. It caches a schema by this object, so a command reads them once. */
+/** A policy as the validator takes it. The validator caches schemas by object identity, so reuse these objects. */
 export type ClusterPolicy = Policy & SchemaPolicy;
 
 export async function policiesOf(client: Client): Promise<ClusterPolicy[]> {
   const policies = (await client.policies().catch(ignoreUnsupported)) ?? [];
   const mayBeStandard = ({ schema, legacySchema }: Policy) => schema !== undefined && !legacySchema;
-  // A node of version 0.5.0 has only legacy schemas, and does not say so.
+  // A node of version 0.5.0 has only legacy schemas, but does not mark them with `legacySchema`.
   if (!policies.some(mayBeStandard) || !(await hasFeatureLevel(client, FEATURE_LEVEL.standardSchemas)))
     return policies;
   return policies.map(policy => ({ ...policy, isStandard: mayBeStandard(policy) }));

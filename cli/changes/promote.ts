@@ -42,7 +42,7 @@ ${PLAN_HELP}
   },
 });
 
-/** Environments may differ in their schemas and kept versions on purpose, but a secret is one in both. */
+/** Warns only about masking: environments may differ in schemas and kept versions on purpose, but not in secrets. */
 async function warnOfLostMasks(
   all: readonly ClusterPolicy[],
   plan: ReviewablePlan,

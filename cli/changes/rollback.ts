@@ -15,7 +15,7 @@ export const rollback = clientCommand({
     'rollback PREFIX (--rev REV | --at TIME) [--exclude PATTERN] [-m TEXT] [--dry-run] [--diff-id ID] [--yes]',
   details: `Restores the values, and removes the keys that were created since. The rollback is a new revision, so it can be undone in the
 same way. If the history no longer has a key at that point, nothing is written and the exit status is 1. A policy with
---keep-versions protects that history from other traffic. A time that "changes" shows at a terminal or with --json selects its version.
+--keep-versions retains that history longer. To select a version by time, use the exact time that "changes" shows at a terminal or with --json.
 
 ${PLAN_HELP}
 
@@ -34,7 +34,7 @@ ${PLAN_HELP}
       plan = await client.planRollback(keys, when, planOptionsOf('rollback', invocation, context));
     } catch (error) {
       const patterns = error instanceof ClientError ? error.failure.exclude : undefined;
-      // These patterns would leave nothing to roll back.
+      // Do not suggest an `--exclude` that matches every key, since it would leave nothing to roll back.
       if (!Array.isArray(patterns) || patterns.includes('') || patterns.includes('*')) throw error;
       const status = reportError(error, errorPrefixOf(rollback, invocation));
       printError(

@@ -1,4 +1,4 @@
-/* The schemas of a cluster, for the commands that apply them themselves. */
+/* Loads the schemas of a cluster, for the commands that validate or convert values locally. */
 import { pathOf, rootKeyOf, shapeAt } from '../../src/document/paths.ts';
 import { ANY_SHAPE, type Shape } from '../../src/document/shape.ts';
 import { isInDocument } from '../../src/schema/document-validation.ts';
@@ -8,8 +8,8 @@ import type { StandardSchema } from '../../src/schema/standard-schema.ts';
 import { runToCompletion } from '../../src/state/work.ts';
 
 /**
- * Tells for a key whether `import` rejects a null or an empty object that the schema forbids there. Under a schema that
- * version 0.5.0 accepts too, scripts rely on these being left out.
+ * Returns a test of whether `import` fails on a null or an empty object that the schema forbids at a key. Under a
+ * schema that 0.5.0 accepts too, it skips them instead, because existing scripts rely on that.
  */
 export function rejectsEmptyValues(policies: readonly SchemaPolicy[]): (key: string) => boolean {
   const strict = policies.filter(
@@ -42,7 +42,7 @@ export function shapeOfPrefix(all: readonly SchemaPolicy[], prefix: string): Sha
   return combine(shapes, inner, key);
 }
 
-/** The innermost schema decides how a text is read, and each can demand or reject an empty value. */
+/** Merges nested schemas. The innermost decides the types, but any can require or reject an empty value. */
 function combine(shapes: readonly Shape[], inner: readonly SchemaPolicy[], key: string): Shape {
   if (inner.length === 0 && shapes.length <= 1) return shapes[0] ?? ANY_SHAPE;
   return {

@@ -42,7 +42,7 @@ export async function findViolations(
 
   const documentWrites = new Map<SchemaPolicy, PlannedWrite[]>();
   for await (const { key, value, isLeased } of writes) {
-    // Only a write can carry a large value, and the node validates it then.
+    // A `validate` request cannot carry a large value, so the node checks such a value only when it is written.
     if (value !== null && !isLargeValue(value) && policies.some(policy => isInDocument(policy, key)))
       batch.push({ key, value });
     if (batch.length === MAX_CONCURRENT_CHECKS) await checkBatch();

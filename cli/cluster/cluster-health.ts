@@ -22,8 +22,8 @@ export class ClusterHealth {
   /** The members that responded and have the expected identity. */
   readonly #responding: readonly StatusReply[];
   /**
-   * The id of the leader, also if it denies this client its status. The seed can be trusted then, because a leader
-   * without a majority steps down.
+   * The id of the leader. If the leader denies this client its status, the id is taken from the seed, which is reliable
+   * because a leader without a majority steps down.
    */
   readonly #leaderId: string | undefined;
   readonly #voters: { readonly total: number; readonly reachable: number; readonly needed: number };
@@ -161,7 +161,7 @@ export class ClusterHealth {
     yield `There are two clusters, and each may have data that the other lacks. ${summary}. Keep every data directory, and choose one cluster (see raftline recover --help)`;
   }
 
-  /** Several members may report the same notice. */
+  /** The notices of all members, without duplicates. */
   #notices(): Set<string> {
     const notices = this.#probes.flatMap(probe => {
       const mismatch = mismatchOf(this.#seed, probe);
@@ -293,7 +293,7 @@ export class ClusterHealth {
   }
 }
 
-/** The notices of a node or, if it has none, a phrase about it. */
+/** The messages of a node's notices or, if it has none, its name followed by `fallback`. */
 function ownProblems(status: StatusReply, fallback: string): string[] {
   const messages = noticesIn(status).map(({ message }) => message);
   return messages.length > 0 ? messages : [`${status.node} ${fallback}`];

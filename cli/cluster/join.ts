@@ -90,8 +90,8 @@ export async function retry<T>(
 }
 
 /**
- * The address at which other nodes reach this one. A node that listens on all interfaces, and was given none, uses the
- * local address of a connection to a seed. It waits until a seed accepts one.
+ * The address at which other nodes reach this one. Without `--advertise`, a node that listens on all interfaces uses
+ * the local address of a connection to a seed, and waits until a seed accepts one.
  */
 export async function advertisedAddress(
   given: Address | undefined,
@@ -150,7 +150,7 @@ function createUserSender(client: Client, { signal }: JoinOptions): SendRequest 
   };
 }
 
-/** A seed may be joining too. Its status then lists the nodes of its `--nodes`, or none, instead of the members. */
+/** Fails the `status` reply of a seed that is still joining, because it does not list the real members yet. */
 function replyTo<Op extends OpName>(op: Op, outcome: Outcome): Outcome<ReplyTo<Op>> {
   if (op === 'status' && outcome.ok) {
     const { node, cluster, members } = outcome as StatusReply;

@@ -84,8 +84,8 @@ export function noticesIn({ node, notices, notice }: StatusReply): readonly Repo
 }
 
 /**
- * Nodes before 0.6.0 send only text. It is kept whole, since a part may be dangerous advice on its own. Its wording can
- * no longer change, so it is safe to recognise the one code that the findings depend on.
+ * Wraps the notice of a node before 0.6.0, which is plain text. It is not split, since a part may be dangerous advice
+ * on its own. Released wording cannot change, so it is safe to recognise `lost-data` from the text.
  */
 function releasedNotices(id: string, message: string): ReportedNotice[] {
   return [{ message, ...(message.includes(`${id} has lost its data`) && { code: 'lost-data' }) }];

@@ -117,7 +117,7 @@ export function formatStatus({ state, heading, columns, rows, findings }: Health
   ].join('\n');
 }
 
-/** The accounts of the memory ledger that hold a megabyte or more, largest first. */
+/** Lists each kind of data that uses a megabyte or more of the node's memory, largest first. */
 export function formatMemory({ node, memory = {} }: Pick<StatusReply, 'node' | 'memory'>): string {
   const accounts = Object.entries(memory)
     .filter(([, bytes]) => bytes >= 1_000_000)

@@ -33,7 +33,7 @@ export interface ConsoleApi {
   planDocument(request: DocumentEdit): Promise<PlanPreview>;
   planDiff(request: { plan: string; key: string; reveal: boolean }): Promise<Diff>;
   applyPlan(request: { plan: string; message: string }): Promise<{ rev: number }>;
-  /** The names of the last two methods in version 0.5.0. */
+  /** The names that `planDiff` and `applyPlan` had in version 0.5.0. */
   rollbackDiff: ConsoleApi['planDiff'];
   applyRollback: ConsoleApi['applyPlan'];
 
@@ -84,11 +84,11 @@ export interface PolicyView {
   readonly sensitive: readonly string[];
   readonly schema: string | undefined;
   readonly hasLegacySchema: boolean;
-  /** Differs if the settings do. */
+  /** Changes whenever the settings do, so that a concurrent edit is detected. */
   readonly etag: string;
 }
 
-/** The fields of the form for a policy. An empty one has no setting, and `sensitive` has a pattern on each line. */
+/** The fields of the policy form. An empty field means that it is unset. `sensitive` has one pattern per line. */
 export interface PolicyTexts {
   readonly keepVersions: string;
   readonly sensitive: string;
@@ -97,7 +97,7 @@ export interface PolicyTexts {
 
 export interface PolicyEdit extends PolicyTexts {
   readonly prefix: string;
-  /** That of the policy which the edit is based on. Empty for a new policy. */
+  /** The etag of the policy that the edit is based on. Empty for a new policy. */
   readonly etag: string;
 }
 
@@ -172,14 +172,14 @@ export interface DocumentName {
 }
 
 export interface DocumentEdit extends DocumentName {
-  /** That of the document which the text is based on. */
+  /** The version of the document that the text is based on. */
   readonly version: string;
   readonly text: string;
 }
 
 export interface DocumentView {
   readonly text: string;
-  /** Changes whenever a key of the prefix that has no lease does. */
+  /** Changes whenever a key under the prefix changes, unless that key has a lease. */
   readonly version: string;
   /** The text has all changes up to this revision. */
   readonly rev: number;
@@ -195,7 +195,7 @@ export interface DiffLine {
   readonly text: string;
 }
 
-/** Lists defer the diffs of large values, which the page requests one by one. */
+/** A list of changes omits large diffs (`deferred`). The page requests those one by one. */
 export type Diff =
   | { readonly state: 'masked' | 'deferred' }
   | { readonly state: 'shown'; readonly lines: readonly DiffLine[]; readonly omittedLines: number };
@@ -238,7 +238,7 @@ export interface Sides {
 export interface Comparison {
   /** The prefixes and revisions that were read. */
   readonly sides: Sides;
-  /** Their keys are relative to the prefixes. */
+  /** The keys of these changes are relative to the prefixes. */
   readonly changes: readonly KeyChange[];
   readonly omittedChanges: number;
   /** The number of keys that are not compared because they have a lease. */

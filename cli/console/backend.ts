@@ -25,7 +25,7 @@ import { typeOfValue } from './value-type.ts';
 
 const MAX_CHILDREN = 200;
 const MAX_PREVIEW_CHARS = 200;
-/** Numbers of revisions. */
+/** How many of the latest revisions to search for changes of a prefix. Each size is tried until enough are found. */
 const HISTORY_WINDOWS = [64, 512, 4_096];
 
 /** Implements the console's API with the client library, so the cluster checks the permissions of each request. */
@@ -36,7 +36,7 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
   const sensitivity = () => readMasking(currentClient());
   const maskedDiff = async (key: string, change: ValueChange, reveal: boolean) =>
     diffOf(change, !reveal && (await sensitivity())(key, change.before, change.after));
-  // A rule that spans keys can make a write fail because of another key's value.
+  // Mask the errors of writes: a schema rule that spans keys can report on another key's sensitive value.
   const revisionOf = (write: Promise<{ readonly rev: number }>) =>
     write.then(
       ({ rev }) => ({ rev }),

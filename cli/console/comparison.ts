@@ -49,14 +49,14 @@ export async function compareValues(
   return diffOf(change, !reveal && (await maskingOf(client, sides))(path, change));
 }
 
-/** A secret is the same secret on the other side, even if only one side has a policy. */
+/** Masks both values if a policy marks the key as sensitive on either side. */
 async function maskingOf(client: Client, { from, to }: Sides) {
   const isMasked = await readMasking(client);
   return (path: string, { before, after }: ValueChange) =>
     [from, to].some(prefix => isMasked(prefix + path, before, after));
 }
 
-/** `client.diff` has the present on one side, so two earlier revisions need the readers that it is built on. */
+/** Reads one side of a comparison. `client.diff` is not used, because it cannot compare two past revisions. */
 async function stateAt(client: Client, keys: KeySelection, base: string, rev: number): Promise<KeyState> {
   const context = contextOf(client);
   const present = await readState(context, { keys, base }, {});

@@ -10,7 +10,7 @@ export interface ValueChange {
 }
 
 const MAX_DIFF_LINES = 5_000;
-/** In a list of changes, a larger one is sent without its diff (`deferred`). */
+/** In a list of changes, a change with more characters than this is sent without its diff. */
 const MAX_LISTED_CHANGE_CHARS = 8_000;
 /** The budget for the values of one list. A change that exceeds what is left is also sent without its diff. */
 const MAX_LIST_CHARS = 200_000;
@@ -39,7 +39,7 @@ export function listedDiffs(): typeof diffOf {
   };
 }
 
-/** Text as it is, and binary data as a description that differs if the bytes do. */
+/** Returns text unchanged, and describes binary data by its size and hash, so that a diff shows any change. */
 export function displayValue(value: string): string {
   const bytes = decodeBinaryValue(value);
   if (typeof bytes === 'string') return value;

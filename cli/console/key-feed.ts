@@ -11,7 +11,7 @@ const FLUSH_INTERVAL_MS = 100;
 
 /**
  * Sends the names of the readable keys, and then their changes, until `stop` is aborted. It also returns if a watch has
- * lost its place in the history: the page then requests a new feed.
+ * missed compacted events: the page then requests a new feed.
  */
 export async function feedKeys(
   client: Client,
@@ -20,7 +20,7 @@ export async function feedKeys(
 ): Promise<void> {
   const finished = new AbortController();
   const signal = AbortSignal.any([stop, finished.signal]);
-  // There is a watch for each readable prefix.
+  // Each readable prefix has a watch that listens to the signal, so disable Node's listener limit.
   setMaxListeners(0, signal);
   const listedRevs = new Map<string, number>();
   for (const prefix of (await readPermissions(client)).readable) {

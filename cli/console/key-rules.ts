@@ -21,7 +21,7 @@ const LIMIT_PHRASES: Readonly<Record<string, (limit: unknown) => string>> = {
   format: name => `format ${name}`,
 };
 
-/** Describes the rules that hold whatever the other keys are. Those under a condition show up in the review. */
+/** Describes the unconditional rules for a key. Rules that depend on other keys are checked in the save dialog. */
 export function rulesOf(policies: readonly Policy[], key: string): KeyRules {
   const shapes = policies.flatMap(({ prefix, schema }) => {
     if (schema === undefined || !key.startsWith(prefix) || key === prefix) return [];
@@ -74,7 +74,7 @@ function describeLimits(subschemas: readonly Subschema[]): string[] {
   ];
 }
 
-/** The texts to store. Empty if the schemas do not list the values. */
+/** The allowed values of a key, as they would be stored. Empty if the schemas do not list them. */
 function choicesOf(subschemas: readonly Subschema[], types: Types): string[] {
   const lists = subschemas.flatMap(schema => {
     const branches = alternativesOf(schema).map(({ assertions }) => constantsOf(assertions));

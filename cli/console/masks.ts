@@ -1,4 +1,4 @@
-/* What the console must not send to the browser unless the user asks for it. */
+/* Keeps sensitive values out of the replies to the browser, including the messages about schema violations. */
 import { type Client, ClientError, type Violation } from '../../client/client.ts';
 import { ignoring } from '../../client/errors.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
@@ -9,12 +9,12 @@ import { type Masking, maskingOf } from '../changes/sensitive.ts';
 const MAX_LISTED_VIOLATIONS = 100;
 const HIDDEN_REASON = 'has a sensitive value that the schema rejects';
 
-/** Call it after reading the values, so that it knows every policy that is older than they are. */
+/** Call this after reading the values, so that it includes every policy that was set before they were read. */
 export async function readMasking(client: Client): Promise<Masking> {
   return maskingOf(await policiesOf(client));
 }
 
-/** A reason never quotes a value, but it names the members of a JSON value, which are part of the secret. */
+/** Whether a value is sensitive JSON. The reason for a violation can name its members, so it must be hidden too. */
 export function hasMaskedMembers(value: string | null, isMasked: boolean): boolean {
   return isMasked && /^\s*[[{]/.test(value ?? '');
 }
@@ -38,7 +38,7 @@ export async function describeViolations(
   return omitted === 0 ? sentences : [...sentences, `… and ${omitted} more`];
 }
 
-/** Rethrows the error of a write. If it is a violation, its message gets the same care as those of a review. */
+/** Rethrows the error of a write. For a schema violation, hides the reason if it could name part of a secret. */
 export async function rethrowMasked(
   client: Client,
   error: unknown,
@@ -56,7 +56,7 @@ function sentenceOf(key: string, reason: string, rule: string): string {
   return `${escapeInvisible(key)} ${reason} (rule "${rule}")`;
 }
 
-/** A violation of a whole document names its prefix, which may be neither readable nor a valid key. */
+/** The stored value, or null. A violation of a whole document names a prefix, which may not be a readable key. */
 async function storedValueOf(client: Client, { key }: { readonly key: string }): Promise<string | null> {
   return (await client.get(key).catch(ignoring('DENIED', 'BAD_REQUEST')))?.value ?? null;
 }

@@ -10,12 +10,12 @@ import type { Diff, PlanPreview } from './api.ts';
 import { diffOf, listedDiffs } from './diffs.ts';
 import { describeViolations, hasMaskedMembers, readMasking, rethrowMasked } from './masks.ts';
 
-/** A plan, with what precedes its paths in the keys that it writes and in those that their values come from. */
+/** A plan, with the prefix that it writes to (`target`) and the prefix that its values come from (`source`). */
 export interface LocatedPlan {
   readonly plan: ReviewablePlan;
   readonly target: string;
   readonly source: string;
-  /** Set if the maker of the plan has validated it already. */
+  /** Set if the plan has already been validated against the schemas. */
   readonly violations?: readonly Violation[];
   readonly warnings?: readonly string[];
 }
@@ -79,7 +79,7 @@ export class PendingPlans {
 
   async #masksOf({ plan, target, source }: LocatedPlan) {
     const masking = await readMasking(this.#currentClient());
-    // A secret is the same secret on the other side, even if only one side has a policy.
+    // Mask both values if a policy marks the key as sensitive on either side.
     const isMasked = ({ path, before, after }: Difference) =>
       [...new Set([target, source])].some(base => masking(base + path, before, after));
     const masked = plan.differences.filter(isMasked);

@@ -41,8 +41,8 @@ export async function reviewPolicy(client: Client, edit: PolicyEdit): Promise<Po
 }
 
 /**
- * The cluster has no conditions on policies, so `etag` is checked just before the write. Only the changed settings are
- * sent: an untouched legacy schema keeps its meaning, and a concurrent change of another setting is never undone.
+ * Policy writes cannot be conditional, so `etag` is checked just before the write. Only the changed settings are sent:
+ * an untouched legacy schema keeps its meaning, and a concurrent change of another setting is never undone.
  */
 export async function savePolicy(client: Client, edit: PolicyEdit): Promise<{ rev: number }> {
   const { edited, changed, problems } = await readEdit(client, edit);
@@ -67,7 +67,7 @@ async function readEdit(client: Client, edit: PolicyEdit) {
   if (count !== '' && !(/^[1-9]\d*$/.test(count) && Number(count) <= MAX_KEPT_VERSIONS))
     problems.push(`The number of kept versions must be an integer from 1 to ${MAX_KEPT_VERSIONS}, or empty.`);
 
-  // A stored pattern may contain a comma. In a new line, commas separate patterns, as on the command line.
+  // A stored pattern may contain a comma. In a line that the user added, commas separate patterns, as in the CLI.
   const sensitive = edit.sensitive
     .split('\n')
     .flatMap(line =>

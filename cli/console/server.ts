@@ -33,7 +33,7 @@ const SECURITY_HEADERS = {
   'x-content-type-options': 'nosniff',
 };
 
-/** The nonce is for the style sheet that CodeMirror generates. Trusted types make every HTML sink throw. */
+/** The nonce allows the style sheet that CodeMirror generates. Trusted Types block `innerHTML` and similar APIs. */
 function contentSecurityPolicy(styleNonce: string): string {
   return [
     "default-src 'none'",

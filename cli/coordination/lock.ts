@@ -63,7 +63,11 @@ until it is done and exit with 0. If it fails, the next one tries, up to 3 attem
     ttl: TTL_FLAG,
     json: { type: 'boolean', about: 'has no effect' },
     wait: { type: 'seconds', about: 'give up after this time; 0 means do not wait' },
-    once: { type: 'string', value: 'RUN', about: 'run only if no machine has completed this RUN yet' },
+    once: {
+      type: 'string',
+      value: 'RUN',
+      about: 'run COMMAND only if no machine has completed it for this id, such as a date',
+    },
     'conflict-exit-code': {
       type: 'integer',
       value: 'N',

@@ -44,8 +44,12 @@ instance; this process reports that, and registers again when the other one is g
   raftline register web web-1 10.0.0.5:8080 --check 'curl -fs localhost:8080/health' --every 5s
   raftline register web web-1 10.0.0.5:8080 -- ./web-server`,
   flags: {
-    meta: { type: 'string', value: 'JSON', about: 'metadata for clients' },
-    check: { type: 'string', value: 'COMMAND', about: 'remove the instance while this command fails' },
+    meta: { type: 'string', value: 'JSON', about: 'metadata that clients receive with the instance' },
+    check: {
+      type: 'string',
+      value: 'COMMAND',
+      about: 'a health check; the instance is deregistered while this command fails',
+    },
     every: { type: 'duration', about: 'the health check interval (default: 10s)' },
     ttl: TTL_FLAG,
     json: { type: 'boolean', about: 'print the instance as a JSON object' },

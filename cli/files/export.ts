@@ -61,7 +61,7 @@ a warning. With --bytes, every file gets the exact bytes of its value, and impor
 
 --rev and --at export the keys as of that revision or time, within the retained history (see raftline serve --help). TIME is local
 time, such as "2026-12-22 18:00", 18:00, yesterday or "yesterday 18:00"; 2h means two hours ago. All keys under PREFIX must fit in
-memory. If the history cannot establish the keys at that point, nothing is exported and the exit status is 1.
+memory. If the history does not reach back to that point, nothing is exported and the exit status is 1.
 
 --from reads the keys from a backup file, without contacting a node.
 
@@ -74,7 +74,7 @@ memory. If the history cannot establish the keys at that point, nothing is expor
   raftline export /app/ --to config/ --prune && git -C config/ commit -a -m 'as it is now'`,
   flags: {
     ...PROGRESS_FLAG,
-    as: { type: 'string', value: 'PREFIX', about: 'replace PREFIX with this prefix' },
+    as: { type: 'string', value: 'PREFIX', about: 'print the keys under this prefix instead of their own' },
     format: { type: 'string', value: 'FORMAT', about: 'print one document, as yaml or json' },
     ...REVEAL_FLAG,
     rev: { type: 'integer', value: 'REV', about: 'export the keys as of this revision' },
@@ -85,7 +85,7 @@ memory. If the history cannot establish the keys at that point, nothing is expor
     prune: { type: 'boolean', about: 'with --to: remove files that have no key' },
     leased: {
       type: 'boolean',
-      about: 'also print keys with a lease, and its id; import skips them',
+      about: 'also print keys that have a lease, with the lease id; import skips them',
     },
     base64: { type: 'boolean', about: 'print the bytes of each value in base64, for other stores' },
     json: { type: 'boolean', about: 'has no effect: the default output is JSON lines' },

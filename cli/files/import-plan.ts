@@ -1,6 +1,6 @@
 /*
- * The plan of an import. It has the id and the transaction of the client's plans, but reads only the keys that it
- * writes: the source may not fit in memory, and other keys of the prefix may be busy or unreadable.
+ * The plan of an import. It computes its diff id and its transaction as the client library's plans do, but reads only
+ * the keys that it writes: the source may not fit in memory, and other keys of the prefix may be busy or unreadable.
  */
 import type { Client, Entry, TxnOp, WriteOptions } from '../../client/client.ts';
 import { hasCode, ignoring } from '../../client/errors.ts';
@@ -32,7 +32,7 @@ export interface ImportCounts {
 export interface ImportGoal {
   readonly keys: AsyncIterable<ImportedKey>;
   readonly removals: readonly Replacement[];
-  /** Whether the change may be applied only to the values that were read. Otherwise the last writer wins. */
+  /** Whether each write is conditional on its key being unchanged since it was read. Otherwise the last writer wins. */
   readonly isGuarded: boolean;
   /** The plan updates these, and then calls `onProgress`. */
   readonly counts: ImportCounts;
@@ -87,7 +87,7 @@ export class ImportPlan {
     try {
       if (this.#isOneRevision) return await this.#commit(this.#wholeChange, options);
     } catch (error) {
-      // A node also limits the work of a transaction, which only it can tell.
+      // A node also limits the work of a transaction, which the client cannot predict. Fall back to batches then.
       if (this.#goal.isGuarded || !hasCode(error, 'TOO_LARGE')) throw error;
     }
     const removals = [...this.#goal.removals];

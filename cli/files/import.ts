@@ -67,7 +67,7 @@ that are not in the DIRECTORY or configuration file are removed, except those wi
 cluster, and its value in the source.
 
 --dry-run prints the same lines, but exits with 0, and prints the id of the diff on standard error. With
---diff-id, nothing is written and the exit status is 1 unless the diff still has that id. Only a change of one revision has an id.
+--diff-id, nothing is written and the exit status is 1 unless the diff still has that id. Only an import that fits in one revision has an id.
 
   raftline import app.ndjson
   raftline import config.yaml --prefix /app/
@@ -101,7 +101,7 @@ cluster, and its value in the source.
       type: 'boolean',
       about: 'print what would change and the id of that diff, and write nothing',
     },
-    'diff-id': { type: 'string', value: 'ID', about: 'apply only the diff with this id' },
+    'diff-id': { type: 'string', value: 'ID', about: 'import only if the diff has this id from --dry-run' },
     ...REVEAL_FLAG,
     yes: { type: 'boolean', about: 'allow --prune for the whole store, as with the prefix /' },
     'allow-empty': { type: 'boolean', about: 'accept an input of zero bytes' },
@@ -109,7 +109,7 @@ cluster, and its value in the source.
     ...PROGRESS_FLAG,
     json: {
       type: 'boolean',
-      about: 'print the numbers of keys as a JSON object, or with --compare or --dry-run one for each key',
+      about: 'print the key counts as JSON; with --compare or --dry-run, print a JSON object for each key',
     },
   },
   arity: [0, 1],
@@ -198,7 +198,7 @@ cluster, and its value in the source.
   },
 });
 
-/** A watch that resumes above the cluster's revision waits for that revision, and gets no error. */
+/** Warns if this cluster's revision is below etcd's, because a resumed etcd watch would silently miss events. */
 async function warnOfLowerRevision(
   { etcdRev }: KeySource,
   client: Client,
@@ -315,7 +315,7 @@ async function checkFeatureLevel({ extendedKey }: SourceScan, client: Client): P
   );
 }
 
-/** A masked export must not create another prefix without its secrets. */
+/** Rejects a masked value whose key does not exist, since there is no stored value to keep. */
 async function checkKeptKeys({ keptKeys }: SourceScan, client: Client): Promise<void> {
   const entries = await readEntries(client, keptKeys);
   for (const [index, key] of keptKeys.entries()) if (entries[index] === undefined) rejectKeptValue(key);
@@ -370,7 +370,7 @@ function formatCounts({ imported, unchanged, removed }: ImportCounts): string {
   return parts.join(', ');
 }
 
-/** The nulls and empty objects of a file that stop the import. The others are left out with a note. */
+/** The schema violations by nulls and empty objects that stop the import. The others are skipped with a note. */
 function rejectedMisfits(
   misfits: readonly Violation[] = [],
   policies: readonly ClusterPolicy[],

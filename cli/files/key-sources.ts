@@ -38,7 +38,7 @@ export interface SourceItem {
   readonly fault?: string;
   /** Leased keys are skipped, because their imported copies would never expire. */
   readonly isLeased?: boolean;
-  /** The value is masked in the source, so the key keeps its own. */
+  /** The value is masked in the source, so the key keeps its stored value. */
   readonly isKept?: boolean;
 }
 
@@ -169,7 +169,7 @@ async function readSettings(
         `import: ${name} exceeds the limit of ${MAX_SETTINGS_CHARS} characters for a configuration file; split it, or convert it to JSON lines`,
       );
   }
-  // A valid .env file stays one under a name such as `.env.toml`, whose parser would change `a.b` or `[1, 2]`.
+  // Try .env first even for a name such as `.env.toml`, because the TOML parser would change `a.b` or `[1, 2]`.
   const prefersEnv = formats.includes('env') && !NESTED_YAML.test(text);
   let primaryError: UsageError | undefined;
   for (const format of prefersEnv ? new Set(['env', ...formats] as const) : formats) {

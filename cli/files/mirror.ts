@@ -57,7 +57,7 @@ prefix are replaced only with --overwrite.
     compare: { type: 'boolean', about: 'list the keys that differ and exit' },
     overwrite: {
       type: 'boolean',
-      about: 'replace existing keys under the target prefix, or a copy of another source',
+      about: 'replace existing keys under the target prefix, even if they were mirrored from another source',
     },
     'to-user': {
       type: 'string',
@@ -77,7 +77,7 @@ prefix are replaced only with --overwrite.
     'to-tls-key': {
       type: 'string',
       value: 'FILE',
-      about: 'private key of that certificate (RAFTLINE_TO_TLS_KEY)',
+      about: 'private key of the --to-tls-cert certificate (RAFTLINE_TO_TLS_KEY)',
     },
     json: { type: 'boolean', about: 'print each report as a JSON object' },
   },
@@ -128,7 +128,7 @@ async function runMirror(
     if (invocation.flags.json)
       await print(JSON.stringify({ time: currentDate().toISOString(), event, ...report }));
     else if (!invocation.flags.quiet) await print(`${currentDate().toISOString()} ${message}`);
-    // This waits for a report, since a mirror may be started while a cluster is down.
+    // Compare the policies only after a report, since a cluster may be down when the mirror starts.
     if (!hasComparedPolicies)
       hasComparedPolicies = await comparePolicies(invocation, source, target, mapping);
   };

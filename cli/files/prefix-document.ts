@@ -21,7 +21,7 @@ import { KEPT_VALUE, MAX_SETTINGS_CHARS, parseSettings, rejectKeptValue, violati
 const DOCUMENT_FORMATS = ['yaml', 'json'] as const;
 export type DocumentFormat = (typeof DOCUMENT_FORMATS)[number];
 
-/** Below the nesting depth that a file may have. */
+/** Less than the maximum nesting depth of a configuration file, so that the document can be imported again. */
 const MAX_PATH_SEGMENTS = 100;
 
 export interface StoredEntry {
@@ -48,7 +48,7 @@ export interface DocumentView {
   readonly escapeLine?: Escaper;
 }
 
-/** What it takes to save a document later. It can be sent as JSON, and reveals no value. */
+/** Identifies the document that was read, so that an edit can be saved later. It contains no stored values. */
 export interface DocumentOrigin {
   readonly prefix: string;
   readonly format: DocumentFormat;
@@ -161,12 +161,12 @@ export async function planDocument(
     else if (!values.delete(path)) rejectKeptValue(prefix + path);
   }
   const plan = await client.planUpdate(prefix, values);
-  // The plan guards the prefix only from its own revision on.
+  // The plan detects only conflicts after its own revision, so check for changes between the two reads.
   if (plan.rev !== rev) await readUnchanged(client, origin);
   const [leased] = plan.leased;
   if (leased !== undefined)
     rejectRequest('BAD_REQUEST', `${excerpt(prefix + leased)} has a lease; leave it out of the document`);
-  // One stray keystroke turns a mask into a new value, which a masked diff would not show.
+  // Reject a mask with a typo in it: it would overwrite the secret, and the masked diff would not show that.
   const mangled = plan.differences.find(
     ({ before, after }) => after?.includes(KEPT_VALUE) && !before?.includes(KEPT_VALUE),
   );

@@ -87,7 +87,7 @@ export async function parseSettings(
   return settings;
 }
 
-/** The rule that a null or an empty object breaks. It has no key, so no node can report it. */
+/** The schema violation for a null or an empty object. These produce no key, so no node can report them. */
 export function violationOf(prefix: string, { path, expected = new Set() }: Misfit): Violation {
   const types = [...expected].filter(type => type !== 'integer' || !expected.has('number'));
   const broken =

@@ -24,7 +24,7 @@ import { keyPrefix } from './prefix.ts';
 
 /** The maximum number of attempts for a batch that conflicts with concurrent writes. */
 const MAX_ATTEMPTS = 100;
-/** A large batch may never get through between the writes of an application. After this many attempts it is split. */
+/** A large batch may keep conflicting with an application's writes, so it is split after this many attempts. */
 const MAX_ATTEMPTS_IF_LARGE = 3;
 
 type ListedEntry = Pick<Entry, 'key'> & Partial<Entry>;

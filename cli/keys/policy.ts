@@ -28,14 +28,19 @@ const SETTING_FLAGS: Readonly<Record<string, Flag>> = {
   'keep-versions': {
     type: 'string',
     value: 'N',
-    about: `keep the last N versions of each key (at most ${MAX_KEPT_VERSIONS}), or none`,
+    about: `keep the last N versions of each key (at most ${MAX_KEPT_VERSIONS}); the word none removes the setting`,
   },
-  schema: { type: 'string', value: 'FILE', about: 'reject values that violate this JSON Schema, or none' },
+  schema: {
+    type: 'string',
+    value: 'FILE',
+    about: 'reject values that violate this JSON Schema; the word none removes the schema',
+  },
   sensitive: {
     type: 'string',
     value: 'GLOB[,GLOB…]',
     isRepeatable: true,
-    about: 'mask the values of these keys, relative to PREFIX; the word none clears the list',
+    about:
+      'mask the values of the keys that match these globs, relative to PREFIX; the word none clears the list',
   },
 };
 

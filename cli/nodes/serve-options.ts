@@ -103,7 +103,7 @@ const COMPACTION_FLAGS: Readonly<Record<string, Flag>> = {
   'tail-entries': {
     type: 'integer',
     value: 'N',
-    about: `entries before a snapshot that stay in the log, for slightly lagging followers (default: ${DEFAULT_COMPACTION_LIMITS.tail})`,
+    about: `entries to keep in the log after compaction, for slightly lagging followers (default: ${DEFAULT_COMPACTION_LIMITS.tail})`,
   },
   'segment-bytes': {
     type: 'integer',
@@ -147,7 +147,7 @@ const HISTORY_FLAGS: Readonly<Record<string, Flag>> = {
   'history-size': {
     type: 'integer',
     value: 'N',
-    about: `characters of keys and values that the history may always retain (default: ${characters})`,
+    about: `maximum size of the history, in characters of keys and values (default: ${characters})`,
     min: 1,
   },
 };
@@ -159,7 +159,7 @@ export function readHistory({ flags }: Invocation): HistoryBounds | undefined {
     revisions: Number(maxRevisions ?? revisions),
     characters: Number(size ?? characters),
     ...(time !== undefined && { time: Number(time) }),
-    // Without a size or a number of revisions, a node with an etcd port uses its spare memory.
+    // With `--etcd` and no explicit limit, the node keeps additional history while it has spare memory.
     ...(flags.etcd !== undefined && (maxRevisions ?? size) === undefined && { extendedTime: Number(time) }),
   };
 }
@@ -208,7 +208,7 @@ export const SERVE_FLAGS: Readonly<Record<string, Flag>> = {
   stage: {
     type: 'integer',
     value: 'N',
-    about: `which stage to run (${STAGES.map(candidate => candidate.number).join(', ')}; default ${lastStage})`,
+    about: `which stage of the course to run (${STAGES.map(candidate => candidate.number).join(', ')}; default ${lastStage})`,
   },
   transport: {
     type: 'string',

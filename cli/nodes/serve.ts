@@ -249,7 +249,7 @@ interface MembershipOptions {
   readonly signal: AbortSignal;
 }
 
-/** Makes a running node a member as its flags say, logs its state, and lets it rejoin. Settles as `bootstrap` does. */
+/** Bootstraps or joins a cluster as the flags say, logs membership changes, and rejoins. Settles with `bootstrap`. */
 export async function manageMembership(
   node: RunningNode,
   { stage, options, bootstrap, log, signal }: MembershipOptions,

@@ -2,7 +2,7 @@
 import type { Client } from '../../client/client.ts';
 import type { ClientContext } from '../../client/recipes/context.ts';
 
-/** Gives requests their reply types, and serves the recipes that only send requests. The CLI has no namespaces. */
+/** A minimal context for typed requests, and for recipes that only send requests. The CLI uses no namespaces. */
 export function contextOf(client: Client): ClientContext {
   const unchanged = (key: string) => key;
   return {

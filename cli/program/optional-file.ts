@@ -9,7 +9,7 @@ export function readOptionalFile(path: string): string {
   }
 }
 
-/** The fields of /proc/PID/stat from the third, the state, on (see proc(5)). All are missing if there is no such file. */
+/** The fields of /proc/PID/stat, starting with the process state (see proc(5)). Empty if there is no such file. */
 export function readProcessStat(pid: number | string): string[] {
   const stat = readOptionalFile(`/proc/${pid}/stat`);
   // The name of the process is in parentheses, and may contain any character.

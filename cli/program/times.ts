@@ -56,8 +56,8 @@ export interface TimeSpan {
 }
 
 /**
- * The moments that a valid time can stand for. One that ends in whole seconds, as `formatLocalTime` prints it, covers
- * that second. A local time has two spans if the clocks were set back over it.
+ * The time spans that a valid time can mean. A time in whole seconds, as `formatLocalTime` prints it, covers that
+ * second. A local time has two spans if it occurred twice, when daylight saving time ended.
  */
 export function parseTimeSpans(text: string, now = currentDate()): TimeSpan[] {
   const first = parseTime(text, now) as number;
@@ -110,7 +110,7 @@ export function formatLocalTime(time: string | number | undefined): string {
   return time === undefined ? '' : formatExactLocalTime(new Date(time).getTime()).replace(/\.\d+$/, '');
 }
 
-/** The time of a revision. A terminal shows all its digits, and piped output has the seconds that scripts expect. */
+/** The time of a revision: with milliseconds at a terminal, but in whole seconds when piped, as scripts expect. */
 export function formatVersionTime(time: string | undefined): string {
   return time !== undefined && process.stdout.isTTY
     ? formatExactLocalTime(Date.parse(time))

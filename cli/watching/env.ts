@@ -34,7 +34,7 @@ type Sources = Map<string, { readonly layer: Layer; readonly entry: Entry }>;
 interface WatchedKeys {
   readonly view: View;
   readonly layers: readonly Layer[];
-  /** The start of a message about them. */
+  /** The prefix of messages about these keys. */
   readonly name: string;
 }
 
@@ -77,7 +77,7 @@ so that several machines do not restart at once. Without --settle, a restart wai
     watch: { type: 'boolean', about: 'restart COMMAND when its variables change' },
     ...SETTLE_FLAG,
     splay: { type: 'duration', about: 'the maximum random delay before a restart', min: 0 },
-    format: { type: 'string', value: 'FORMAT', about: 'quote the printed variables for: shell or dotenv' },
+    format: { type: 'string', value: 'FORMAT', about: 'how to quote the printed variables: shell or dotenv' },
     sources: { type: 'boolean', about: 'print which layer and key each variable comes from' },
     ...CACHE_FILE_FLAG,
     json: { type: 'boolean', about: 'print the variables as one JSON object' },
@@ -125,7 +125,7 @@ function validateFlags({ flags, childArgv }: Invocation): void {
     throw new UsageError('env: --format cannot be combined with --json or a command');
 }
 
-/** If `./server` counted as a layer, `env /app/ ./server` would print the variables, which may be secret, and succeed. */
+/** Catches a forgotten `--`: `env /app/ ./server` would otherwise print the variables, which may be secret. */
 function rejectCommandAsLayer([, ...layers]: readonly string[]): void {
   const isFile = (path: string) => existsSync(path) && statSync(path).isFile();
   const word = layers.find(arg => !arg.endsWith('/') && (!arg.startsWith('/') || isFile(arg)));
@@ -173,8 +173,8 @@ async function runWithRestarts(
 }
 
 /**
- * The current variables, which go into the cache file. If the command cannot be started with them, prints the reason
- * and returns undefined.
+ * Returns the current variables, and saves their keys to the cache file. If the command cannot be started with them,
+ * prints the reason and returns undefined.
  */
 function latestVariables(
   { view, layers, name }: WatchedKeys,

@@ -124,7 +124,7 @@ async function renderOnChanges(
 ): Promise<number> {
   for (let isFirst = true; !stopSignal.aborted; isFirst = false) {
     try {
-      // With a signal for each rendering, neither a listener nor the content stays attached to `stopSignal`.
+      // Use a new signal for each rendering, so that `stopSignal` does not retain a listener and the rendered content.
       const rendering = await withAnySignal([stopSignal], signal =>
         Promise.race([renderer.render(), whenAborted(signal)]),
       );
@@ -237,7 +237,7 @@ class TemplateRenderer {
   readonly #engine: Liquid;
   readonly #changeTracker: ChangeTracker;
   readonly #options: RendererOptions;
-  /** The names that stay watched if the template breaks, so that their next change finds it repaired. */
+  /** The keys and prefixes that stay watched while rendering fails, so that their next change triggers a retry. */
   #keptTargets: readonly WatchTarget[] = [];
   /** How the current pass reads keys, and the names and data URLs that it has read. */
   #entriesOf: EntryLookup = () => undefined;
@@ -293,7 +293,10 @@ class TemplateRenderer {
     return { content: text, markGood };
   }
 
-  /** A pass that lacks keys may fail for that reason, so only the error of the last one counts. */
+  /**
+   * Renders once, and returns an error instead of throwing it, because the pass may only lack keys that are still
+   * loading.
+   */
   #renderPass(template: Template[], entriesOf: EntryLookup): { text: string } | { error: unknown } {
     this.#changeTracker.markSeen();
     this.#entriesOf = entriesOf;
@@ -338,7 +341,7 @@ class TemplateRenderer {
   }
 
   #keyFilter(key: string, [fallback]: readonly unknown[]): unknown {
-    // No key is empty, but a name is while the key that holds it is loading.
+    // The name is empty if it comes from another key that is still loading. No real key is empty.
     const entries = key === '' ? [] : this.#read({ key });
     const value = entries === undefined ? '' : (entries[0]?.value ?? fallback);
     if (value !== undefined) return value;

@@ -11,7 +11,7 @@ const MAX_STALE_POLLS = 3;
  * the command would otherwise look healthy. `subject` is the prefix of the message.
  */
 export function warnWhenStale(cache: Pick<Cached, 'isCurrent' | 'stale' | 'ended'>, subject: string): void {
-  // A start from a cache file has had its warning.
+  // If the view started from a cache file, it has already warned that it is stale.
   let stalePolls = cache.stale?.isFromFile ? MAX_STALE_POLLS : 0;
   const timer = currentPlatform().clock.every(POLL_INTERVAL_MS, () => {
     if (cache.isCurrent && stalePolls >= MAX_STALE_POLLS) printError(`${subject}: receiving changes again`);

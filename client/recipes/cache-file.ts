@@ -25,7 +25,7 @@ const FORMAT = 'raftline cache 1';
 const MIN_WRITE_INTERVAL_MS = 1_000;
 /** Unchanged entries are written again after this long, to record that they were still current. */
 const REFRESH_INTERVAL_MS = 60_000;
-/** How often a write is tried while other processes write the file too. */
+/** The maximum number of attempts to write the file if other processes write it too. */
 const MAX_WRITE_ATTEMPTS = 5;
 const TEMPORARY_SUFFIX = /^\.[0-9a-f]{16}\.tmp$/;
 
@@ -42,21 +42,21 @@ export interface SavedView {
   readonly sections: readonly SavedSection[];
 }
 
-/** Whose view it is. A client that is offline cannot know its cluster, so the addresses stand for it. */
+/** Identifies the client that wrote the file. Offline, it cannot know its cluster id, so addresses are compared. */
 interface Owner {
   readonly addresses: readonly string[];
   readonly user: string;
   readonly namespace: string;
 }
 
-/** What is at the path. A `foreign` file is neither read nor replaced. A `problem` follows the name of the file. */
+/** The state of the file. A `foreign` one is neither read nor replaced. `problem` follows its name in a warning. */
 type Finding =
   | { readonly is: 'valid'; readonly view: SavedView }
   | { readonly is: 'missing' | 'invalid' | 'foreign'; readonly problem: string };
 
 /**
- * The file from which a view starts during an outage. It is one JSON document with a checksum. No problem with it is
- * more than a warning. It is written synchronously, so that a process may exit as soon as its view is ready.
+ * The file from which a view starts during an outage: one JSON document with a checksum. Problems with it only cause
+ * warnings. It is written synchronously, so that a process may exit as soon as its view is ready.
  */
 export class CacheFile {
   /** Names the file in messages. */
@@ -136,7 +136,7 @@ export class CacheFile {
     const saved = finding.view;
     const targets = view.sections.map(({ target }) => target);
     const hasSameTargets = hasTargets(saved, targets);
-    // After the first write, other targets are those that this view had before.
+    // Warn only before the first write: later, the file may just hold this view's earlier targets.
     if (!hasSameTargets && this.#lastWrite === undefined) this.warnOfOtherTargets();
     const isSameCluster = saved.cluster === view.cluster;
     if (isSameCluster && saved.rev !== view.rev) return saved.rev < view.rev;
@@ -164,7 +164,7 @@ export class CacheFile {
     try {
       writeFileSync(join(directory, temporary), text, { flag: 'wx', mode: 0o600, flush: true });
       const names = readdirSync(directory);
-      // A writer that has lost must not make the winner lose too.
+      // Another writer has removed our temporary file. Give up, so that we do not remove theirs too.
       if (!names.includes(temporary)) return false;
       for (const other of names)
         if (other !== temporary && other.startsWith(name) && TEMPORARY_SUFFIX.test(other.slice(name.length)))
@@ -242,7 +242,7 @@ function checksumOf(content: unknown): string {
   return createHash('sha256').update(JSON.stringify(content)).digest('hex');
 }
 
-/** In a shared directory, a file with such a name may belong to another user, who cannot replace the cache file. */
+/** Ignores errors: in a shared directory, the temporary file may be another user's, who cannot replace our file. */
 function removeIfPermitted(path: string): void {
   try {
     rmSync(path, { force: true });

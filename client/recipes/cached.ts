@@ -6,9 +6,9 @@ import { type CacheOptions, type Staleness, View } from './view.ts';
 import type { CacheChange } from './view-feed.ts';
 
 /**
- * An in-memory copy of all keys with a prefix, kept current by a watch. It is always whole at one revision. Reads are
- * synchronous, and keep working during an outage. The cache lags slightly behind the cluster; for a linearizable read,
- * use `client.get`.
+ * An in-memory copy of all keys with a prefix, kept current by a watch. It is always consistent at one revision. Reads
+ * are synchronous, and keep working during an outage. The cache lags slightly behind the cluster; for a linearizable
+ * read, use `client.get`.
  */
 export class Cached {
   readonly prefix: string;
@@ -41,7 +41,7 @@ export class Cached {
     this.#view = view;
     this.#ready = ready;
     this.#entries = entries[0] as ReadonlyMap<string, Entry>;
-    // A getter of the class could not be optional in the exported type.
+    // Defined here, because a class getter cannot be optional in the exported type.
     Object.defineProperty(this, 'stale', { get: () => view.stale });
   }
 

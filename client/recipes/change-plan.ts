@@ -33,7 +33,7 @@ export interface PromotePlan extends ChangePlan {
   readonly unmatchedPatterns: readonly string[];
 }
 
-/** A plan, with what it takes to review it before it is applied. */
+/** A plan that can be reviewed before it is applied. */
 export interface ReviewablePlan extends PromotePlan {
   /** The paths that differ but are left alone, because their JSON values differ in an excluded member. */
   readonly withheld: readonly string[];
@@ -163,7 +163,7 @@ function planOf(context: ClientContext, target: KeyState, goal: Goal, exclusion:
   };
 }
 
-/** Apart from `planOf`, so that the closures do not retain both states. */
+/** Separate from `planOf`, so that the closures do not keep both states in memory. */
 function actionsOf(
   context: ClientContext,
   { base, rev }: KeyState,
@@ -189,7 +189,7 @@ function actionsOf(
           .request('txn', { ...transactionOf(writes), if: conditions, message }, options)
           .catch(explain);
         if (reply.succeeded) return { rev: reply.rev };
-        // The conflict is certain, even if the key cannot be found out.
+        // Report the conflict even if the changed key cannot be found.
         key = await guard.findChangedKey(options).catch(() => undefined);
       }
       const problem = `${base} has changed since it was compared at revision ${rev}, so nothing was written`;

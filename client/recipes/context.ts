@@ -25,11 +25,11 @@ export interface ClientIdentity {
 
 /** The parts of a client that the recipes use. */
 export interface ClientContext {
-  /** Parts of the client's platform. The type `Platform` would make applications need Node.js's types. */
+  /** These three come from `Platform`, which is not used here because applications would then need Node.js's types. */
   readonly clock: Clock;
   readonly random: () => number;
   readonly processName: () => string;
-  /** The clock for timeouts that a node is blamed for. It does not count the pauses of this process. */
+  /** The clock for request timeouts. It does not count the pauses of this process. */
   readonly awakeClock: Clock;
   /** The default request timeout in milliseconds. */
   readonly timeout: number;

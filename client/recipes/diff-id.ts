@@ -15,13 +15,13 @@ export interface Replacement {
   readonly after: Version | undefined;
 }
 
-/** 128 bits, since whoever can edit the source could search for two diffs with the same shorter id. */
+/** 128 bits. With a shorter id, someone who can edit the source could search for a collision. */
 export const DIFF_ID_LENGTH = 32;
 
 /**
- * A hash of what a plan writes and replaces. It is meant to be published, and a hash of a password can be reversed by
- * guessing, so a sensitive value is represented by the key and revision that it was read from. One that is not stored
- * has neither. It is hashed with the cluster's random `origin`, which readers of the id cannot guess.
+ * A hash of what a plan writes and replaces. It may be published, and a hashed password can be guessed, so a sensitive
+ * value is represented by the key and revision that it was read from. If such a value is not stored yet, the hash is
+ * salted with the cluster's random `origin` instead.
  */
 export async function diffIdOf(
   context: ClientContext,

@@ -23,7 +23,7 @@ export interface Diff {
   readonly leased: readonly string[];
 }
 
-/** Values by path. They need not be stored. */
+/** One side of a comparison: values by path, stored or not. */
 export interface Comparable {
   readonly entries: ReadonlyMap<string, Pick<Entry, 'value'> & Partial<Entry>>;
 }

@@ -43,9 +43,9 @@ export class Exclusion {
     );
   }
 
-  /** Where the excluded keys are, if `base` precedes each path. */
+  /** The key ranges under `base` that can contain excluded keys. */
   rangesAt(context: ClientContext, base: string): ExcludedRange[] {
-    // Patterns ignore a slash at the start of a path. At the root of a namespace, so do keys.
+    // Patterns ignore a leading slash in a path, so also cover `base/`, unless `base` already ends with a slash.
     const mayFollowSlash = !context.canonicalKey(base).endsWith('/');
     const starts = mayFollowSlash ? [base, `${base}/`] : [base];
     return this.#patterns.flatMap(pattern => {

@@ -18,7 +18,7 @@ export function rangeOfKey(key: string): KeyRange {
 }
 
 export function rangeOfPrefix(prefix: string): KeyRange {
-  // The keys would not start with the prefix as strings, so their paths would name other keys.
+  // Paths are cut from keys as strings, which fails if the prefix ends inside a character.
   if (stemOfPrefix(prefix) !== prefix)
     throw localError('BAD_REQUEST', 'the prefix ends inside a UTF-8 character; use a shorter or longer one', {
       op: 'range',

@@ -15,7 +15,7 @@ export type KeySelection = string | { readonly key: string; readonly recursive?:
 /** A selection in which a string is always a plain prefix. */
 export interface Scope {
   readonly keys: KeySelection;
-  /** What precedes the path in each key. */
+  /** The start of each key. The rest of a key is its path. */
   readonly base: string;
 }
 
@@ -48,7 +48,7 @@ export async function resolveScopes<const Selections extends readonly KeySelecti
     const message = `${names.find(endsWithName)} is a key, but the other side is a prefix; end both with a slash, or neither`;
     throw localError('BAD_REQUEST', message, { op: 'range' });
   }
-  // Callers append a path to the name that they gave. Only next to a prefix does a name get its slash.
+  // Callers build keys as name + path, so a name gets a trailing slash only if the other side is a prefix.
   const keepsNames = names.every(endsWithName);
   return resolved.map((keys, index) => ({ keys, base: keepsNames ? names[index] : baseOf(keys) })) as never;
 }
@@ -89,7 +89,7 @@ async function kindOf(
     // A permission for `/app/` does not cover the key `/app`.
     if (error.code === 'DENIED') return 'directory';
     if (error.code !== 'COMPACTED') throw error;
-    // Nor does a policy for `/app/` keep that key, and it shows that the name is a directory.
+    // A policy for `/app/` keeps no history of the key `/app`, but shows that the name is a directory.
     return (await hasPolicy(context, `${name}/`, options)) ? 'directory' : 'key';
   }
   return (await hasKeys(rangeOfPrefix(`${name}/`))) ? 'directory' : 'missing';

@@ -23,7 +23,7 @@ export interface PastState extends KeyState {
   readonly skippedPaths: readonly string[];
 }
 
-/** Each key that has lost its version costs a request, and lengthens the error. */
+/** Limits the keys that a COMPACTED error names, since finding each one costs a request. */
 const MAX_REPORTED_KEYS = 5;
 
 /** Reads page by page. After an error, it can go on with another revision or fewer ranges. */
@@ -66,8 +66,8 @@ export async function readState(
 }
 
 /**
- * Reads the scope of `present` as it was at a revision or time. A busy key soon loses its kept versions, which must
- * not matter if the key is excluded or has a lease. So this reads around each such key that a node reports.
+ * Reads the keys of `present` as they were at a revision or time. The old versions of a busy key are soon compacted. If
+ * a node reports that for a key that is excluded or has a lease, the read skips that key and continues.
  */
 export async function readPastState(
   context: ClientContext,
@@ -82,7 +82,7 @@ export async function readPastState(
   const skippedPaths: string[] = [];
   const lostPatterns: string[] = [];
   let firstError: ClientError | undefined;
-  /** Undefined if the past of these keys is no longer known. */
+  /** Resolves `when` to a revision; undefined if the history of these keys is compacted. */
   const revisionOf = async (target: { key: string } | { prefix: string }) => {
     if (typeof when === 'number') return when;
     try {
@@ -93,7 +93,7 @@ export async function readPastState(
       return undefined;
     }
   };
-  // If one key makes the whole scope unknown at that time, start from another, and let the reads name it.
+  // One compacted key can fail the lookup for the whole prefix. Then use the first key; the reads find the culprit.
   reader.rev =
     (await revisionOf(typeof keys === 'string' || keys.recursive ? { prefix: baseOf(keys) } : keys)) ??
     (await revisionOf({ key: (reader.unread[0] as KeyRange).key }));
@@ -113,7 +113,7 @@ export async function readPastState(
         isOneKey && (exclusion.covers(path) || present.entries.get(path)?.lease !== undefined);
       const unneeded =
         excludedRanges.find(range => isInRange(lost.key, range)) ?? (isUnneeded ? lost : undefined);
-      // A time is resolved from the kept changes, so the dropped change of this key may be the last one before it.
+      // The revision may be too early, if this key's last change before `when` was compacted. Resolve it for this key.
       const rev: number = (unneeded === undefined ? await revisionOf({ key: lost.key }) : undefined) ?? 0;
       if (rev > reader.rev) reader.rev = rev;
       else {
@@ -131,7 +131,7 @@ function isCompacted(error: unknown): error is ClientError {
   return error instanceof ClientError && error.code === 'COMPACTED';
 }
 
-/** The keys that a node blames for COMPACTED. It reports them with the prefixes of all namespaces. */
+/** The keys that a COMPACTED error names, converted from absolute keys to those of the namespace. */
 function lostRangeOf(context: ClientContext, base: string, { failure }: ClientError): KeyRange | undefined {
   const { key, to } = failure;
   if (typeof key !== 'string') return undefined;
@@ -144,7 +144,7 @@ function lostRangeOf(context: ClientContext, base: string, { failure }: ClientEr
   };
 }
 
-/** Its `exclude` has the patterns with which the other keys can be read. */
+/** A COMPACTED error. Its `exclude` lists the patterns to exclude so that the other keys can be read. */
 function lostVersionsError(
   cause: ClientError,
   base: string,

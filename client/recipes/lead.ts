@@ -12,7 +12,7 @@ export interface Turn {
    * caller's `signal` was aborted, or the client was closed.
    */
   readonly signal: AbortSignal;
-  /** The fencing token: a number that is greater than that of every earlier turn. */
+  /** The fencing token: a number that is greater than that of every earlier holder. */
   readonly fence: number;
   /** A condition for writes (`if: turn.guard`). After a loss, the write fails with CONFLICT. */
   readonly guard: Condition & { readonly key: string; readonly create: number };
@@ -57,7 +57,7 @@ export function runWhileHolding<T>(
     ) {
       const { lost, fence, guard } = handle;
       try {
-        // Never unlinked, since tasks that `work` has started may outlive it. Both sources end with this call.
+        // The signal stays linked, since tasks that `work` started may outlive it. Its sources are short-lived.
         const result = await work({ signal: linkSignals([lost, stopSignal]).signal, fence, guard });
         if (!lost.aborted || stopSignal.aborted) return result;
       } catch (error) {

@@ -89,7 +89,7 @@ export async function withLock<T>(
 ): Promise<T> {
   const queueEntry = await waitForLock(context, name, options);
   const acquired = toLock(context, name, queueEntry);
-  // Whoever closes the client cannot stop `work`, so for `work` the release is a loss.
+  // Closing the client releases the lock while `work` still runs, so report the lock as lost.
   const stopListening = onAbort(context.closing, () => queueEntry.markLost(context.closing.reason));
   try {
     context.closing.throwIfAborted();

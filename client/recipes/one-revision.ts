@@ -9,7 +9,7 @@ import type { CallOptions, Txn, TxnOp } from '../options.ts';
 import type { ClientContext } from './context.ts';
 import type { Replacement } from './diff-id.ts';
 
-/** One transaction holds the others, each with as many writes as it may have. */
+/** The capacity of a full transaction of full nested transactions. */
 export const MAX_WRITES_PER_REVISION = LIMITS.operations ** 2;
 /** Leaves room in the request line for the conditions, the message and the envelope. */
 const RESERVED_BYTES = 32_768;
@@ -21,7 +21,7 @@ export function writeOf({ key, after }: Replacement, condition?: Condition): Txn
     : { op: 'set', key, value: after.value ?? '', ...guard };
 }
 
-/** Nests the writes only if they exceed one list of operations, since older clusters cannot. */
+/** Nests transactions only if the writes exceed the operation limit, since older clusters do not support nesting. */
 export function transactionOf(writes: readonly TxnOp[]): Txn {
   const nested: TxnOp[] = [];
   for (let start = 0; start < writes.length; start += LIMITS.operations)

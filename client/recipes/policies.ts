@@ -39,7 +39,7 @@ export async function setPolicy(
     setting === null || (Array.isArray(setting) && setting.length === 0);
   const unset = POLICY_SETTINGS.filter(name => isRemoval(fields[name]));
   for (const name of unset) fields[name] = undefined;
-  // As text, a schema may be nested more deeply than a request.
+  // Send the schema as text, so that the nesting limit of a request does not apply to it.
   if (typeof fields.schema === 'object') fields.schema = JSON.stringify(fields.schema);
   const reply = await context.request(
     'set-policy',

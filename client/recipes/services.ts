@@ -254,7 +254,7 @@ export class Registration {
     this.#rev = 0;
   }
 
-  /** Writes the key unconditionally. A pause or an outage can outlast the lease before the write arrives. */
+  /** Writes the key unconditionally, and retries if its lease expires before the write arrives. */
   async #writeFirstKey(signal: AbortSignal): Promise<void> {
     for (;;) {
       try {

@@ -49,11 +49,11 @@ interface Place {
 type Sources = Map<string, number>;
 
 /**
- * Derives the value of one setting from the documents of its layers (see src/document). The default decides what the
- * keys leave open. Its properties are looked up directly, so that an update does not scan the entries.
+ * Derives the value of one setting from the documents of its layers (see src/document). The default supplies types and
+ * missing values. Its properties are looked up directly, so that an update does not scan the entries.
  *
- * Each layer is laid over the result of the earlier ones. A stored value replaces everything at its path, even if it is
- * a list or a JSON object. The keys below a path replace single properties.
+ * Each layer overrides the result of the earlier ones. A stored value replaces everything at its path, even if it is a
+ * list or a JSON object. The keys below a path replace single properties.
  */
 export class SettingReader {
   /** The problems found by the last `read`. */
@@ -127,7 +127,7 @@ export class SettingReader {
     return trimName(name) === name || !isEmpty(this.#nodeAt(index, key)) ? key : parent + trimName(name);
   }
 
-  /** Lays the last valid content of a place over `below`. Returns the result as a one-element array; empty if it has none. */
+  /** Merges the last valid value at `place` over `below`. Returns `[result]`, or `[]` if there is no such value. */
   #overlay(place: Place, defaultValue: unknown, below: unknown, sources: Sources): unknown[] {
     const { index, key, path } = place;
     const text = this.#layer(index).entries.get(key)?.value ?? undefined;
@@ -210,7 +210,7 @@ function membersOf(value: unknown): Map<string, unknown> {
   return new Map(kindOf(value) === 'object' ? Object.entries(value as object) : []);
 }
 
-/** An empty object as the default stands for nested maps of strings. */
+/** Merges the keys under a setting whose default is `{}`, which stands for nested maps of strings. */
 function overlayTexts(
   node: DocumentNode,
   below: unknown,
@@ -220,7 +220,7 @@ function overlayTexts(
 ): unknown {
   const isObjectBelow = kindOf(below) === 'object';
   if (node.text !== undefined) {
-    // Only an object has sources below its path, and a large map must not be searched for each of its keys.
+    // `replaceSource` scans all sources, so call it only for an object, which alone can have sources below it.
     if (isObjectBelow) replaceSource(sources, path, index);
     else sources.set(path, index);
     return node.text;

@@ -99,7 +99,7 @@ export function settings<Values extends object>(
       changed.push({ name, value, before: current[name] });
       defineSetting(name, value);
     }
-    // A process that starts from this revision would lack the last valid values, so the file keeps the one that has them.
+    // Do not save invalid values to the cache file: a process that starts from it would lack the last valid ones.
     if (cacheFile !== undefined && ![...readers.values()].some(reader => reader.keepsLastValue))
       view.checkpoint()();
     if (changed.length > 0)

@@ -10,8 +10,8 @@ import { type KeyState, readState } from './key-state.ts';
 /**
  * Detects changes to the target of a plan, except to leased and excluded keys, which may change all the time.
  *
- * Conditions on ranges do this atomically, and leave a hole wherever a pattern may match. The hole of a pattern such as
- * `*.tmp` has other keys too. There, each write tests its own key, and the rest is read again just before the commit.
+ * Range conditions do this atomically, and skip each range in which a pattern may match. For a pattern such as `*.tmp`,
+ * that range has other keys too. There, each write checks its own key, and the rest is reread just before the commit.
  */
 export class TargetGuard {
   /** For the `if` of the transaction. */
@@ -43,7 +43,7 @@ export class TargetGuard {
     this.isComplete = ranges.length <= LIMITS.conditions && holes.every(({ isExact }) => isExact);
   }
 
-  /** What a write must test itself. `mod` is that of the key when it was read, if it existed. */
+  /** The condition that one write needs, if any. `mod` is the key's mod revision when it was read. */
   conditionOn(key: string, mod: number | undefined): Condition | undefined {
     // The conditions on the ranges do not notice a key that was created with a lease.
     if (mod === undefined) return { absent: true };

@@ -54,7 +54,7 @@ export class Feed {
   readonly #owner: FeedOwner;
   #stopController = new AbortController();
   #held: EventsUpdate | undefined;
-  /** Undefined stands for a removal. If the changes are `isComplete`, all other keys are removed too. */
+  /** Unpublished changes, where undefined is a removal. If `isComplete`, all other keys are removed too. */
   #staged: { readonly changes: Map<string, Entry | undefined>; readonly isComplete: boolean } | undefined;
   #resume = (): void => {};
   /** Defined while the watch has caught up, and has no request for progress pending. */
@@ -139,7 +139,7 @@ export class Feed {
   #receive(update: WatchUpdate, lastPageRev: number): void {
     this.rev = update.rev;
     if (update.type === 'reset') {
-      // The pages may be of different revisions. Replaying the events up to the last one makes them agree.
+      // The pages may be from different revisions, so they are consistent only after the events up to `lastPageRev`.
       this.dueRev = lastPageRev;
       this.isCurrent = this.refusal === undefined;
       this.stageAll(update.entries);

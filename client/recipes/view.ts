@@ -8,7 +8,7 @@ import { type ClientContext, notifyListeners, SlowStartWarning, warn } from './c
 import { type CacheChange, Feed, type FeedOwner } from './view-feed.ts';
 import { idOfTarget, type WatchTarget } from './watch.ts';
 
-/** How often feeds without a watch may be read at different revisions before that counts as a failure to start. */
+/** Feeds without a watch are reread until their revisions agree. After this many tries, the start counts as failed. */
 const MAX_REREADS_AT_START = 20;
 
 export interface CacheOptions {
@@ -48,9 +48,9 @@ export type EntryLookup = (target: WatchTarget) => ReadonlyMap<string, Entry> | 
 /**
  * A copy of several keys and prefixes that is always consistent at one revision (docs/design/watches.md).
  *
- * Each of them has a feed with its own read and watch, so the view needs no permission beyond them. It merges the
- * feeds in the order of revisions, and publishes a revision once every feed has reached it. A feed without events
- * cannot know that it has, so it asks its node for progress. One without a watch is read again.
+ * Each key or prefix has a `Feed` with its own read and watch, so the view needs no wider permission. The view
+ * publishes a revision once every feed has reached it. An idle feed learns that from a progress notification, which it
+ * requests. A feed whose watch was refused is reread instead.
  */
 export class View {
   /** Resolves when the view is no longer kept up to date: it was closed, or `failure` says why. */
@@ -77,10 +77,10 @@ export class View {
   #rereads = 0;
   #isAdvanceScheduled = false;
   #isProgressScheduled = false;
-  /** The last evidence for the published entries: they were those of `cluster` at `rev`, at the time `confirmedAt`. */
+  /** When a node last confirmed the published entries, and for which cluster and revision. */
   #confirmation: { readonly cluster: string; readonly rev: number; readonly confirmedAt: number } | undefined;
   #isFromFile = false;
-  /** Is replaced whenever the entries change. It has `sections` once the present ones were saved. */
+  /** A new object after each change of the entries. `sections` is set once they are saved to the cache file. */
   #content: { sections?: readonly SavedSection[] } = {};
 
   constructor(context: ClientContext, options: ViewOptions) {
@@ -227,7 +227,7 @@ export class View {
 
   // ---- Merging ----
 
-  /** Coalesces the updates of all watches into one `#advance`. It visits every feed, so one each would be quadratic. */
+  /** Coalesces updates into one `#advance`. It visits every feed, so one call per update would take quadratic time. */
   #scheduleAdvance(): void {
     if (this.#isAdvanceScheduled) return;
     this.#isAdvanceScheduled = true;
@@ -257,11 +257,11 @@ export class View {
       if (hasChanges) this.#publish(this.#dueRev);
       else if (this.#content.sections !== undefined) this.checkpoint()();
     }
-    // A read drops the staged changes, so later events must not cause one before those have been published.
+    // Rereading drops a feed's staged changes, so reread for later events only once those changes are published.
     this.#rereadUnwatchedBefore(isWhole ? this.#latestEventRev : this.#dueRev);
   }
 
-  /** If one feed without a watch is behind, all of them are read: reads that are sent together usually agree. */
+  /** Rereads all feeds without a watch if any is behind, since reads sent together usually see the same revision. */
   #rereadUnwatchedBefore(rev: number): void {
     const unwatched = [...this.#feeds.values()].filter(({ refusal }) => refusal !== undefined);
     const refusal = unwatched.find(feed => feed.rev < rev)?.refusal;
@@ -296,7 +296,7 @@ export class View {
   #handleSetback(error: ClientError): void {
     const warning = this.#slowStartWarning;
     if (warning === undefined) return;
-    // A user's quota or rate limit is enforced by a cluster that works.
+    // A quota or rate limit error is not an outage, so it does not trigger the cache file.
     if (error.code !== 'LIMIT_REACHED' && this.#startFromFile(error)) return;
     if (this.#context.failFast || this.#options.timesOut?.()) this.#fail(error);
     else warning.recordFailure(error);

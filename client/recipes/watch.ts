@@ -31,13 +31,13 @@ const STABLE_STREAM_MS = 1_000;
 /** How a watch reports to the recipe that uses it. */
 export interface WatchHooks {
   /**
-   * Called with true after each push, once the reader has reached the stream's start revision, and with false when the
-   * stream ends. `requestProgress` makes the watch report the node's present revision soon.
+   * Called with true after each message, once the reader has reached the stream's start revision, and with false when
+   * the stream ends. `requestProgress` makes the watch report the node's current revision soon.
    */
   readonly onCurrent?: (isCurrent: boolean, requestProgress?: () => void) => void;
   /** Called before a reset is yielded, with the revision of its last page. */
   readonly onRead?: (lastPageRev: number) => void;
-  /** Called before the retry of an attempt that got nowhere. With this hook, retryable errors never end the watch. */
+  /** Called before retrying a watch that no node accepted. With this hook, retryable errors never end the watch. */
   readonly onSetback?: (error: ClientError) => void;
   /** Whether to throw, instead of retrying, when no node has accepted the watch within the timeout of the client. */
   readonly timesOut?: () => boolean;
@@ -158,14 +158,14 @@ export async function followLeader(
 }
 
 /**
- * The reply to a watch, or one of its pushes. A push without events reports progress. It has a time and a user if the
- * watch has asked for them, and if they are known.
+ * The reply to a watch, or a later message of its stream. A message without events reports progress. It has a time and
+ * a user if the watch has asked for them, and if they are known.
  */
 interface WatchMessage extends Attribution {
   readonly isReply?: true;
   /**
-   * Of the reply. gRPC and nodes before 0.3.0 have no `progress` operation. Then this calls `onReopen` and ends the
-   * stream, because a watch that resumes in the past reports its progress when it has caught up.
+   * Set only on the reply. gRPC and nodes before 0.3.0 have no `progress` operation. There, this calls `onReopen` and
+   * ends the stream, because a resumed watch reports its progress when it has caught up.
    */
   readonly requestProgress?: (onReopen: () => void) => void;
   readonly rev: number;
@@ -176,7 +176,7 @@ function attributionOf({ time, user }: Attribution): Attribution {
   return { ...(time !== undefined && { time }), ...(user !== undefined && { user }) };
 }
 
-/** Yields the reply and the pushes of one stream. Returns if the caller must resume it, as after an overflow. */
+/** Yields the reply and the messages of one stream. Returns if the caller must resume it, as after an overflow. */
 export async function* streamWatch(
   context: ClientContext,
   fields: Readonly<Record<string, unknown>>,
@@ -210,7 +210,7 @@ class WatchRetries {
   readonly #context: ClientContext;
   readonly #hooks: WatchHooks;
   readonly #slowStartWarning: SlowStartWarning;
-  /** Whether a node has ever accepted the watch, or `onSetback` decides about its start. */
+  /** Whether a node has ever accepted the watch. Always true with `onSetback`, which handles a failed start. */
   #hasStarted: boolean;
   /** When a node accepted the current stream. Undefined once the stream has failed. */
   #streamStartedAt: number | undefined;
@@ -293,9 +293,9 @@ class ResetFilter {
 }
 
 /**
- * Keeps the pushes of a stream until the reader takes them, up to a limit. Beyond that, the stream is closed. When
- * the reader has caught up, a new stream continues where this one ended. So a slow reader needs little memory, and
- * does not delay the other requests of the client.
+ * Buffers the messages of a stream until the reader takes them, up to a limit. Beyond that, the stream is closed. When
+ * the reader has caught up, a new stream continues where this one ended. So a slow reader needs little memory, and does
+ * not delay the other requests of the client.
  */
 class StreamBuffer implements StreamListener {
   readonly #maxChars: number;
@@ -307,7 +307,7 @@ class StreamBuffer implements StreamListener {
   #error: ClientError | undefined;
   #wake: (() => void) | undefined;
 
-  /** A single push may exceed `maxChars`. */
+  /** A single message may exceed `maxChars`. */
   constructor(maxChars: number, closeStream: () => void) {
     this.#maxChars = maxChars;
     this.#closeStream = closeStream;
@@ -332,7 +332,7 @@ class StreamBuffer implements StreamListener {
     this.#wake?.();
   }
 
-  /** Closes the stream. The reader still gets the pushes that are buffered. */
+  /** Closes the stream. The reader still gets the buffered messages. */
   cutOff(): void {
     this.#isCutOff = true;
     this.#closeStream();
@@ -353,8 +353,8 @@ class StreamBuffer implements StreamListener {
   }
 
   /**
-   * The next push. Undefined once the buffer has been cut off and drained. If the stream has ended, rejects with its
-   * error after the last push.
+   * The next message. Undefined once the buffer has been cut off and drained. If the stream has ended, rejects with its
+   * error after the last message.
    */
   async nextPush(signal: AbortSignal | undefined): Promise<Push | undefined> {
     for (;;) {

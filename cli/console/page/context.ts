@@ -12,7 +12,7 @@ export interface Draft {
 interface ConsoleState {
   readonly session: Session;
   reloadSession(): void;
-  /** By key. Drafts outlive navigation, but not the page: they may contain secrets. */
+  /** Unsaved values by key. They survive navigation but are kept only in memory, because they may contain secrets. */
   readonly drafts: ReadonlyMap<string, Draft>;
   setDraft(key: string, draft: Draft | undefined): void;
   /** Clears the draft that a write was submitted with. Text that was typed while the write was pending is kept. */

@@ -10,12 +10,12 @@ const SIGNS = { added: '+', removed: '−', context: ' ', gap: '⋯' } as const;
 
 interface DiffViewProps {
   readonly diff: Diff;
-  /** Requests a diff that was masked or deferred. */
+  /** Requests a diff that the server left out because it is sensitive or large. */
   load(reveal: boolean): Promise<Diff>;
 }
 
 export function DiffView(props: DiffViewProps) {
-  // The key drops a loaded diff when a new policy masks it.
+  // A new `key` remounts the component, which discards a loaded diff when a new policy masks it.
   return <LoadableDiff key={props.diff.state} {...props} />;
 }
 

@@ -24,7 +24,7 @@ export function DocumentTab({ prefix }: { prefix: string }) {
   const [format, setFormat] = useState(draft?.format ?? 'yaml');
   const [reviewed, setReviewed] = useState<DocumentDraft>();
   const query = useQuery('document', { prefix, format });
-  // A prefix that is too large would be read in vain after each change.
+  // Do not reload a prefix that is too large, since the read would fail again after each change.
   const isTooLarge = query.error?.code === 'TOO_LARGE';
   useLiveReload(isTooLarge ? { ...query, reload: () => {} } : query, { path: prefix, isPrefix: true });
   const stored = query.data;
@@ -112,7 +112,7 @@ export function DocumentTab({ prefix }: { prefix: string }) {
 }
 
 function ChangesSince({ prefix, rev }: { prefix: string; rev: number }) {
-  // An empty store is at revision 0, which a comparison takes for the present.
+  // An empty store is at revision 0, but to `compare` 0 means the present, so use at least 1.
   const { data, error, reload } = useQuery('compare', {
     from: prefix,
     fromRev: Math.max(1, rev),

@@ -28,13 +28,13 @@ interface EditorProps {
   onSave(): void;
 }
 
-/** A text editor that returns every character that the user did not touch, including line endings. */
+/** A text editor that preserves every character that the user did not edit, including line endings. */
 export function Editor(props: EditorProps) {
   const parent = useRef<HTMLDivElement>(null);
   const view = useRef<EditorView | undefined>(undefined);
   const latest = useRef(props);
   latest.current = props;
-  /** What the editor contains. If the property differs, the value was replaced from outside. */
+  /** What the editor contains. If the `value` prop differs, the parent has replaced the value. */
   const shown = useRef<{ value: string; isReadOnly: boolean } | undefined>(undefined);
   const { value, isReadOnly } = props;
 

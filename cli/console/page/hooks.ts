@@ -21,7 +21,7 @@ export function sleep(milliseconds: number): Promise<void> {
 export function useQuery<Name extends keyof ConsoleApi>(
   name: Name,
   request: Parameters<ConsoleApi[Name]>[0],
-  /** Requests with the same identity show each other's data while they load. */
+  /** While a changed request loads, the previous reply stays visible if `identity` is unchanged. */
   identity = JSON.stringify(request),
 ): Query<Reply<Name>> {
   const [result, setResult] = useState<{ identity: string; data?: Reply<Name>; error?: ApiError }>();
@@ -82,7 +82,7 @@ export function useInterval(callback: () => void, intervalMs: number | undefined
   }, [callback, intervalMs]);
 }
 
-/** A value of the browser that changes with an event of the window. */
+/** Tracks a piece of browser state, such as the window height, and rereads it on each window `event`. */
 export function useBrowserState<Value>(event: string, read: () => Value): Value {
   const [value, setValue] = useState(read);
   useEffect(() => {
@@ -104,7 +104,7 @@ export function useUnloadWarning(hasUnsavedText: boolean): void {
   }, [hasUnsavedText]);
 }
 
-/** A value that follows `value` once that has stopped changing, so that typing does not send a request for each key. */
+/** Debounces `value`, so that typing does not send a request for each keystroke. */
 export function useSettled<Value>(value: Value): Value {
   const [settled, setSettled] = useState(value);
   useEffect(() => {

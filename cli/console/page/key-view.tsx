@@ -16,7 +16,7 @@ export function KeyView({ path }: { path: string }) {
   const [reveal, setReveal] = useState(false);
   const query = useQuery('entry', { key: path, reveal }, path);
   useLiveReload(query, { path, isPrefix: false });
-  /** A dialog keeps the revision that the user saw when it opened. */
+  /** Each dialog keeps the mod revision from when it opened, so that a later change is a conflict. */
   const [editToSave, setEditToSave] = useState<Edit>();
   const [modToDelete, setModToDelete] = useState<number>();
   /** The user's own write, which is shown until the key has been read again. */

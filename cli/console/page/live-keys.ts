@@ -27,7 +27,7 @@ export function useLiveReload({ reload, error }: Query<unknown>, { path, isPrefi
   useInterval(reload, error === undefined ? undefined : RETRY_INTERVAL_MS);
 }
 
-/** For a query that reads a whole prefix, which is too much work for each change. A new policy must still mask its values. */
+/** Reloads a costly query not on each change, but only when all keys are invalidated, as by a new policy. */
 export function useFullReload(reload: () => void): void {
   useEffect(() => {
     const listener = (keys: readonly string[] | undefined) => keys === undefined && reload();

@@ -10,7 +10,7 @@ import { call } from './requests.ts';
 interface PlanDialogProps {
   readonly preview: Query<PlanPreview>;
   readonly title: ComponentChildren;
-  /** Such as `Roll back`, and `Rolled back`. */
+  /** `action` labels the button (`Roll back`), and `outcome` reports its success (`Rolled back`). */
   readonly action: string;
   readonly outcome: string;
   onApplied?(): void;

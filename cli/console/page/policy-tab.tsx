@@ -72,7 +72,7 @@ function Violations({ prefix }: { prefix: string }) {
   );
 }
 
-/** Follows the store until the user types. `original` tells the user's changes from those of others. */
+/** Shows the stored policy until the user types. `original` separates the user's edits from concurrent ones. */
 function PolicyForm({ prefix, policy }: { prefix: string; policy: PolicyView | undefined }) {
   const isReadOnly = !useConsole().session.canSetPolicies;
   const { draft, setDraft, clearSubmitted } = usePrefixDraft<{ original: PolicyTexts; edit: PolicyEdit }>(

@@ -1,4 +1,4 @@
-/* Unsaved documents and policies. Like the drafts of keys, they outlive navigation, but not the page. */
+/* Unsaved documents and policies. Like the drafts of keys, they survive navigation, but not a page reload. */
 import { useState } from 'preact/hooks';
 
 const drafts = new Map<string, unknown>();
@@ -16,7 +16,7 @@ export function usePrefixDraft<Draft>(kind: 'document' | 'policy', prefix: strin
   return {
     draft: drafts.get(id) as Draft | undefined,
     setDraft,
-    /** Text that was typed while the write was pending is kept. */
+    /** Clears the draft that was saved. Text that was typed while the write was pending is kept. */
     clearSubmitted: (submitted: Draft | undefined) => drafts.get(id) === submitted && setDraft(undefined),
   };
 }

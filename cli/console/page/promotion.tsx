@@ -10,7 +10,7 @@ interface PromotionProps {
   readonly hasDifferences: boolean;
 }
 
-/** The options of `raftline promote`. The dialog then shows what they leave of the comparison. */
+/** A form with the options of `raftline promote`. Submitting it opens a dialog with the resulting plan. */
 export function Promotion({ source, target, hasDifferences }: PromotionProps) {
   const [exclude, setExclude] = useState('');
   const [prune, setPrune] = useState(false);

@@ -11,7 +11,7 @@ export class ApiError extends Error {
   }
 }
 
-/** The query string of the page has the token. */
+/** Sends an API request with the page's query string, which contains the access token. */
 async function send(name: string, init: RequestInit): Promise<Response> {
   const response = await fetch(`api/${name}${location.search}`, init).catch(() => {
     const message = 'raftline ui does not respond: check that it is still running';

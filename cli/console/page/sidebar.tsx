@@ -47,7 +47,7 @@ export function Sidebar({ tree, selected }: { tree: KeyTree | undefined; selecte
     list.current?.scrollTo(0, 0);
     setScrollTop(0);
   }, [query, rows.length === 0]);
-  // On a narrow screen, the list has no height while something is selected, and scrolls when it is shown again.
+  // Scroll the cursor into view. On a narrow screen the list may be hidden, and then scrolls once it is shown again.
   useLayoutEffect(() => {
     const element = list.current;
     if (element === null || element.clientHeight === 0 || foundIndex === -1) return;

@@ -7,11 +7,11 @@ import { ErrorNotice, formatCount } from './parts.tsx';
 import { call } from './requests.ts';
 
 const HEX_PREVIEW_BYTES = 256;
-/** No value is this large. The cluster checks the exact limit. */
+/** Above any value limit, so a larger file is rejected without an upload. The cluster checks the exact limit. */
 const MAX_FILE_BYTES = 4_194_304;
 
 interface ValueFieldProps {
-  /** Its last segment names a downloaded file. */
+  /** The key. Its last segment is the file name of a download. */
   readonly path: string;
   readonly label?: string;
   /** Replaces the type and size of the value in the bar below the editor. */

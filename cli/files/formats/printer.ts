@@ -9,7 +9,7 @@ import { SettingsError } from './tree.ts';
 export type Escaper = (line: string) => string;
 
 const INDENT = '  ';
-/** Prints a number with its own digits, and without a tag. */
+/** Prints a number exactly as it was written, without a YAML tag. */
 const LITERAL_TAG: ScalarTag = {
   tag: '!literal',
   default: true,
@@ -26,7 +26,7 @@ export function printDocument(document: Document, format: 'yaml' | 'json', escap
   return text.split('\n').map(escapeLine).join('\n');
 }
 
-/** The parser of files keeps the spelling of numbers and the order of names. It rejects a name that is repeated. */
+/** Parses a stored JSON list. Unlike `JSON.parse`, this keeps number spelling and key order, and rejects duplicates. */
 function parseList(json: string): ConfigNode {
   try {
     return parseJson(json)[0]?.root ?? null;

@@ -17,7 +17,7 @@ export interface ParseOptions {
   readonly documents?: readonly number[] | undefined;
   /** What the schemas say about the document. */
   readonly shape?: Shape | undefined;
-  /** Reports a null or an empty object that the shape rejects. */
+  /** Reports a null or an empty object that the schemas reject. */
   onMisfit?(misfit: Misfit): void;
   /** Reports something that does not prevent the import, but that the user may not expect. */
   warn(message: string): void;
@@ -31,7 +31,7 @@ export class SettingsError extends Error {}
 
 export class InvisibleCharacterError extends SettingsError {}
 
-/** Copying from a web page or joining files leaves these characters, which parsers do not treat as white space. */
+/** Invisible characters left by copying from a web page or joining files. Parsers do not treat them as white space. */
 const INVISIBLE_AT_EDGE = /^(?! )[\p{Zs}\u200b\u2060\ufeff]|(?! )[\p{Zs}\u200b\u2060\ufeff]$/u;
 
 export function hasInvisibleEdge(text: string): boolean {

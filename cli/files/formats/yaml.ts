@@ -43,7 +43,7 @@ const UNQUOTED_MESSAGES: Readonly<Partial<Record<ErrorCode, string>>> = {
   BAD_SCALAR_START: 'Plain value cannot start with a special character',
   BAD_DIRECTIVE: 'Invalid directive',
 };
-/** Other messages may end with a token. A stray bracket is harmless. */
+/** Matches the source text at the end of other messages, which is removed too, unless it is only a bracket. */
 const QUOTED_TOKEN = /(?<=\w): (?!"[\]}]"$).*/s;
 
 /** Hints for common mistakes, because the parser's message names only the violated rule. */
