@@ -28,6 +28,13 @@ export function unimplemented(feature: string, hint: string): EtcdError {
   return new EtcdError('UNIMPLEMENTED', `raftline does not support ${feature}: ${hint}`);
 }
 
+/** A unary method that always fails with UNIMPLEMENTED. */
+export function unimplementedMethod(method: string, hint: string): () => Promise<never> {
+  return async () => {
+    throw unimplemented(method, hint);
+  };
+}
+
 export function invalidToken(failure?: Failure): EtcdError {
   return new EtcdError('UNAUTHENTICATED', 'etcdserver: invalid auth token', failure);
 }
@@ -104,7 +111,8 @@ export function failureCodeOf(error: unknown): ErrorCode | undefined {
 
 /** Converts a raftline failure to the equivalent etcd error. */
 export function errorFromFailure(failure: Failure): EtcdError {
-  // etcd has no error for a feature level that is too low. Only an operator can release a hold, so clients must not retry.
+  // etcd has no error for a feature level that is too low. If an operator has pinned the level with `hold-level`,
+  // retrying cannot help, so the status is not UNAVAILABLE.
   if (failure.code === 'CHANGE_IN_PROGRESS' && failure.level !== undefined)
     return new EtcdError(failure.retry ? 'UNAVAILABLE' : 'FAILED_PRECONDITION', failure.message, failure);
   const [name, text = failure.message] = ETCD_ERRORS[failure.code];

@@ -10,7 +10,7 @@ import { crossOriginError, EtcdError, etcdErrorOf } from './errors.ts';
 import { heldLevelProblem } from './held-level.ts';
 import { messageFromJson, messageToJson, stringifyInSteps } from './json-messages.ts';
 import { isLargeReply } from './large-replies.ts';
-import { ETCD_VERSION } from './members.ts';
+import { ETCD_VERSION } from './maintenance.ts';
 import { ServerCall } from './server-call.ts';
 
 /** The HTTP status for each status code of gRPC; 500 for the others. */
@@ -91,10 +91,13 @@ function sendError(exchange: Exchange, error: EtcdError): void {
   exchange.respond(httpStatusOf(error), JSON_HEADERS, JSON.stringify({ error: message, code, message }));
 }
 
-/** Its request is a series of JSON objects. A unary reply is one object, and a stream has one on each line. */
+/**
+ * A call to the JSON gateway. The request body is a series of JSON objects. A unary reply is one object, and a stream
+ * has one per line.
+ */
 class JsonCall extends ServerCall {
   readonly encoding = 'json';
-  /** For base64. */
+  /** Keys and values are sent as base64, which is a third longer. */
   protected readonly expansion = 4 / 3;
   readonly #exchange: Exchange;
   #output: 'nothing' | 'complete' | 'in a line' = 'nothing';
@@ -191,7 +194,7 @@ class JsonCall extends ServerCall {
     this.#writeText(`${text.slice(end)}\n`);
   }
 
-  /** Sends the head of the response, unless that has happened. */
+  /** Sends the HTTP status and headers, unless they were already sent. */
   #begin(status: number, size?: number): void {
     if (this.#output !== 'nothing') return;
     this.#output = 'complete';

@@ -14,7 +14,8 @@ import { JsonServer } from './json.ts';
 import { createKvService } from './keys.ts';
 import { createLeaseService } from './leases.ts';
 import { createLockService } from './lock.ts';
-import { createClusterService, createMaintenanceService } from './members.ts';
+import { createMaintenanceService } from './maintenance.ts';
+import { createClusterService } from './members.ts';
 import { RequestBridge } from './requests.ts';
 import { createWatchService } from './watches.ts';
 

@@ -1,5 +1,6 @@
 import { expect } from 'chai';
-import { createClusterService, createMaintenanceService } from '../../../../src/api/etcd/members.ts';
+import { createMaintenanceService } from '../../../../src/api/etcd/maintenance.ts';
+import { createClusterService } from '../../../../src/api/etcd/members.ts';
 import { numericIdOf } from '../../../../src/api/etcd/requests.ts';
 import { failure } from '../../../../src/wire/errors.ts';
 import { simulated } from '../../../shared/simulated.ts';
