@@ -4,15 +4,15 @@ import type { Work } from '../state/work.ts';
 /** The events of a large revision, in the encoding of a gRPC or etcd client. */
 interface EncodedRevision {
   readonly bytes: number;
-  /** Undefined if they were only measured. They must then be encoded again, at the client's pace. */
+  /** Undefined if only the size was kept. The events are then encoded again, as fast as the client reads them. */
   readonly chunks: readonly Buffer[] | undefined;
 }
 
 const encodedRevisions = new WeakMap<NotifiedRevision, Map<string, EncodedRevision>>();
 
 /**
- * Encodes a revision, one chunk in each step. All watches that name the same `encoding` share the result, and a watch
- * with a filter of its own names none.
+ * Encodes a revision, one chunk in each step. The result is cached per `encoding`, for other watches. A watch with its
+ * own filter passes no `encoding`, and so bypasses the cache.
  */
 export function* encodeOnce(
   revision: NotifiedRevision,

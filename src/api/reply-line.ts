@@ -5,7 +5,7 @@ import { encodeReply, type Outcome, type Success } from '../wire/reply.ts';
 
 export type ReplyLine = string | SplitLine;
 
-/** Like `encodeReply`, but equal reads share the bytes after their `id` and `rev`. */
+/** Like `encodeReply`, but the replies to identical reads reuse one encoding of everything after `id` and `rev`. */
 export function encodeReplyLine(id: RequestId | undefined, outcome: Outcome): ReplyLine {
   const shared = sharedReplyOf(outcome);
   return shared === undefined ? encodeReply(id, outcome) : new SharedLine(id, outcome as Success, shared);

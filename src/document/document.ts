@@ -21,7 +21,7 @@ function hidesKeysBelow(text: string | undefined): boolean {
   return text !== 'null' && text !== '{}';
 }
 
-/** A place in a document. It has a stored text, keys below it, or both. Only the root can have neither. */
+/** One path in a document. It has a stored text, keys below it, or both. Only the root can have neither. */
 export class DocumentNode {
   readonly key: string;
   readonly shape: Shape;
@@ -47,7 +47,7 @@ export class DocumentNode {
   }
 }
 
-/** The document that some keys of a prefix form. */
+/** The nested document that is built from keys with a common prefix. */
 export class Document {
   readonly root: DocumentNode;
   readonly #prefix: string;
@@ -97,7 +97,10 @@ export function expandValue(path: string, text: string): ReadonlyMap<string, str
   return new Map([...members].map(([name, member]) => [path === '' ? name : `${path}/${name}`, member]));
 }
 
-/** For an object that cannot be stored as keys. Each leaf gets the whole text, so any change counts as its change. */
+/**
+ * The leaf paths of an object that cannot be stored as keys. Each maps to the whole text, so a change anywhere in the
+ * object counts as a change of every leaf.
+ */
 function leavesOf(object: object, text: string): Map<string, string> {
   const leaves = new Map<string, string>();
   const pending: [path: string, value: unknown][] = Object.entries(object);
@@ -118,7 +121,7 @@ function treeOfMembers({ members }: DocumentNode, depth: number, parseList: List
   return tree;
 }
 
-/** A text becomes another type only if `flatten` gives it back unchanged. */
+/** Converts a stored text to a number, boolean, list or empty value only if `flatten` would return the same text. */
 function treeOfText(text: string, shape: Shape, depth: number, parseList: ListParser): ConfigNode {
   const value = readValue(text, shape.types);
   if (typeof value === 'string') return text;

@@ -1,4 +1,4 @@
-/* From a document to keys. `document.ts` has the rules of the mapping, and its other direction. */
+/* Converts a document to keys. `document.ts` describes the mapping, and implements the reverse direction. */
 import { LIMITS } from '../wire/limits.ts';
 import { shapeAt } from './paths.ts';
 import { ANY_SHAPE, type Shape, trimName } from './shape.ts';
@@ -104,7 +104,7 @@ function isBlank(node: ConfigNode): boolean {
   return node instanceof Literal && node.text === '';
 }
 
-/** Numbers keep their digits. */
+/** Serialises a list as JSON. Numbers keep their original spelling, such as `1.0`. */
 function serialiseList(list: ConfigNode[], path: string, listDepth: number): string {
   const parts: string[] = [];
   let chars = 0;

@@ -9,7 +9,7 @@ export interface PathStep {
   readonly end: number;
 }
 
-/** A path can be split in exponentially many ways. */
+/** Limits the backtracking in `splitPath`, since a path can be split in exponentially many ways. */
 const MAX_DEAD_ENDS = 128;
 
 /** The key that holds the document of a prefix if it is stored as one JSON value: `/app` for `/app/`. */
@@ -24,8 +24,8 @@ export function pathOf(prefix: string, key: string): string {
 }
 
 /**
- * Splits a path into names. Each slash separates two names, unless the shape declares a name that contains it, or has
- * room for the path only that way: in a map of strings, `example.com/team` is one name.
+ * Splits a path into names. Each slash separates two names, unless the shape declares a name that contains it, or no
+ * other split fits the shape: in a map of strings, `example.com/team` is one name.
  */
 export function splitPath(path: string, root: Shape): PathStep[] {
   const nested = splitAtEachSlash(path, root);
@@ -46,7 +46,9 @@ export function splitPath(path: string, root: Shape): PathStep[] {
   return search(root, 0) ?? firstSplit(path, root);
 }
 
-/** A fast path for what the search tries first. Undefined if that does not fit, or a declared name may have a slash. */
+/**
+ * The fast path of `splitPath`. Undefined if this split does not fit the shape, or a declared name may contain a slash.
+ */
 function splitAtEachSlash(path: string, root: Shape): PathStep[] | undefined {
   const steps: PathStep[] = [];
   let last = { shape: root, end: -1 };
@@ -76,7 +78,7 @@ export function shapeAt(path: string, root: Shape): Shape {
   return (splitPath(path, root).at(-1) as PathStep).shape;
 }
 
-/** For a path that fits the shape in no way. */
+/** The fallback if no split fits the shape: takes the most likely name at each level. */
 function firstSplit(path: string, root: Shape): PathStep[] {
   const steps: PathStep[] = [];
   for (let last = { shape: root, end: -1 }; last.end < path.length; ) {
@@ -100,13 +102,13 @@ function* possibleSteps(path: string, start: number, parent: Shape): Generator<P
   for (const [text, end] of leadingNames(path, start)) {
     for (const name of [text, `/${text}`]) {
       const shape = parent.member(name);
-      // A name with a slash needs a rule that describes it, or it would be a way around the rule for its first part.
+      // Accept a name with a slash only if the schema describes it, or it could bypass the rule for its first segment.
       if (!name.includes('/') || shape.types !== undefined) yield { name, shape, end };
     }
   }
 }
 
-/** `a/b/c` starts with `a`, `a/b` and `a/b/c`. */
+/** Yields the candidate names at `start`: for `a/b/c`, these are `a`, `a/b` and `a/b/c`. */
 function* leadingNames(path: string, start: number): Generator<[name: string, end: number]> {
   for (let end = start - 1, count = 0; end < path.length && count < MAX_NAME_SEGMENTS; count += 1) {
     const slash = path.indexOf('/', end + 1);

@@ -10,10 +10,15 @@ export type JsonType = 'string' | 'integer' | 'number' | 'boolean' | 'null' | 'a
 export interface Shape {
   /** The types that are expected here; undefined if nothing is known. Empty if nothing may be here. */
   readonly types: ReadonlySet<JsonType> | undefined;
-  /** The member that is declared under this name, as it is spelled there. See `trimName`. */
+  /**
+   * The schema's own spelling of a member name, given its trimmed form (see `trimName`); undefined if it is not
+   * declared.
+   */
   declaredName(trimmedName: string): string | undefined;
   member(name: string): Shape;
-  /** What becomes of a null or an empty object here. It needs a key only if a rule can tell it from a missing one. */
+  /**
+   * How to store a null or an empty object here. It needs a key only if a rule distinguishes it from a missing member.
+   */
   whenEmpty(type: 'null' | 'object'): 'omit' | 'store' | 'reject';
 }
 
@@ -25,7 +30,7 @@ export const ANY_SHAPE: Shape = {
   whenEmpty: () => 'omit',
 };
 
-/** A key does not record the slashes at the ends of a name. */
+/** Strips the leading and trailing slashes of a name, which are not stored in its key. */
 export function trimName(name: string): string {
   return name.replace(/^\/+|(?<!\/)\/+$/g, '');
 }
@@ -40,7 +45,7 @@ export function allowsType(types: Shape['types'], type: JsonType): boolean {
   return types === undefined || types.has(type) || (type === 'integer' && types.has('number'));
 }
 
-/** Spares most strings the exception that `JSON.parse` would throw. */
+/** A quick test before `JSON.parse`, which avoids a slow exception for most plain strings. */
 const START_OF_JSON = /^\s*(?:[-\d[{]|true|false|null)/;
 
 /** A stored text is read as JSON if that gives it one of the expected types. Otherwise it is a string. */

@@ -1,4 +1,4 @@
-/* A document as a file has it: names keep their order, and numbers their digits. */
+/* The syntax tree of a configuration file. It preserves the order of names and the spelling of numbers. */
 
 /** An unquoted number or boolean, in its original spelling. A YAML key without a value has empty text. */
 export class Literal {
@@ -15,7 +15,7 @@ export type ConfigMap = Map<string, ConfigNode>;
 
 /** A document that cannot be stored as keys. The message says why, and what to do. */
 export class DocumentError extends Error {
-  /** If set, the message is the rest of a sentence about this path. */
+  /** The path that the error is about, if any. The message is then worded to follow it, as in "is defined twice". */
   readonly path: string | undefined;
 
   constructor(message: string, path?: string) {

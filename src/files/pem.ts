@@ -128,7 +128,7 @@ export function isSignedBy(certificate: X509Certificate, issuer: X509Certificate
   return certificate.checkIssued(issuer) && certificate.verify(issuer.publicKey);
 }
 
-/** The date at which certificates must be valid. */
+/** The current time, for checking the validity period of certificates. */
 export function validationTime(): number {
   // biome-ignore lint/plugin: OpenSSL checks them against the real date, whatever the platform
   return Date.now();

@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net';
 import type { Clock } from '../ports/clock.ts';
 
-/** No connection waits longer for others to join its batch, beyond the end of the current iteration. */
+/** The longest that a connection waits for others to join its batch, checked after each event-loop iteration. */
 const MAX_WAIT_MS = 10;
 
 /**

@@ -24,7 +24,7 @@ export interface ConnectionHandler {
   sweep(now: number): void;
   /** Takes no new requests, and closes the connection once the pending ones have their replies. */
   shutDown?(): void;
-  /** Reports the connection limit to the client. Without this, the connection is just closed. */
+  /** Reports the connection limit to the client. If a protocol lacks this method, the connection is just closed. */
   rejectOverLimit?(rejection: Failure): void;
   /** Called just before the node closes the connection to get its memory back. */
   onDisconnect?(cause: DisconnectCause): void;
@@ -94,7 +94,7 @@ export class ClientConnection {
     this.flow.isAnonymous = false;
   }
 
-  /** A peer leaves the limits and the accounts of clients. */
+  /** Marks the connection as a peer's, which exempts it from the connection and memory limits of clients. */
   becomePeer(): void {
     this.role = 'peer';
     this.overflow = undefined;

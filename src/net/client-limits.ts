@@ -3,7 +3,7 @@ import { failure } from '../wire/errors.ts';
 import type { OpName } from '../wire/ops.ts';
 import type { ClientConnection } from './client-connection.ts';
 
-/** What the objects of a pending request take, apart from its content. */
+/** The estimated memory overhead of a pending request, excluding its content. */
 export const PENDING_REQUEST_BYTES = 512;
 /** How long a client has to close its side after the last reply. */
 export const LINGER_MS = 2_000;

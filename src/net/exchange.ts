@@ -24,17 +24,17 @@ export interface ExchangeHandler {
 
 /** A request and its response, over HTTP/1.1 or HTTP/2. It closes when the response is sent or cancelled. */
 export abstract class Exchange extends CallFlow {
-  /** Without one, the body of the request is discarded. */
+  /** Receives the request body. Without a handler, the body is discarded. */
   handler: ExchangeHandler | undefined;
   /** Whether the request is complete. */
   hasEnded = false;
 
   abstract writeHead(status: number, headers: ResponseHeaders): void;
-  /** The bytes count as unread until the client has taken them. */
+  /** Writes part of the response body. The bytes are charged to the memory ledger until the client has read them. */
   abstract write(bytes: Buffer): void;
   /** Ends the response, after everything that was written. */
   abstract endBody(): void;
-  /** Breaks off the response. */
+  /** Aborts the response: resets the HTTP/2 stream, or closes the HTTP/1.1 connection. */
   abstract reset(error: ErrorName): void;
 
   onRemoteEnd(): void {

@@ -36,7 +36,7 @@ export interface PortProtocols {
   readonly http2?: Acceptor | undefined;
 }
 
-/** A gRPC, HTTP or etcd server, for what concerns all of its connections. */
+/** The server-wide hooks of the gRPC, HTTP or etcd adapter: its periodic sweep and its shutdown. */
 export interface ProtocolListener {
   sweep?(now: number): void;
   /** Ends the calls that would not finish by themselves. */
@@ -61,7 +61,7 @@ const SWEEP_INTERVAL_MS = 50;
 const RESERVED_PEER_CONNECTIONS = 32;
 /** File descriptors reserved for the node's own files. */
 const RESERVED_DESCRIPTORS = 64;
-/** Mostly outside the heap. */
+/** The estimated memory of a TLS connection, most of which is outside the V8 heap. */
 const BYTES_PER_TLS_CONNECTION = 65_536;
 const SOCKET_OPTIONS = {
   // A client such as `nc` may half-close the connection before it has received its reply.
@@ -88,7 +88,7 @@ export abstract class Frontend {
   readonly log = logger('server');
   /** The pending gRPC, HTTP and etcd requests. A line connection times out its own. */
   readonly timedRequests = new TransientMap<{ timeOut(now: number): void }>();
-  /** These two must be set before `listen`. Peers that use gRPC speak HTTP/2 on the main port. */
+  /** `listeners` and `acceptHttp2` must be set before `listen`. `acceptHttp2` serves gRPC peers on the main port. */
   readonly listeners: ProtocolListener[] = [];
   acceptHttp2: Acceptor | undefined;
   meter: MetricsRecorder | undefined;
@@ -222,7 +222,7 @@ export abstract class Frontend {
   #admitSoon(socket: Socket, admit: (socket: Socket) => void): void {
     const batch = this.#newConnections;
     batch.add(socket, admit);
-    // Beyond the limit, each connection has to make room for the next one.
+    // Over the connection limit, admit at once, since each new connection may have to evict an older one.
     if (this.#connections.size + batch.size > this.#maxClients) batch.admitAll();
   }
 

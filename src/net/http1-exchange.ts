@@ -3,9 +3,12 @@ import { IndexedQueue } from '../collections/indexed-queue.ts';
 import type { ConnectionFlow } from '../memory/connection-flow.ts';
 import { Exchange, type RequestHead, type ResponseHeaders } from './exchange.ts';
 
-/** What the request and response objects of `node:http` take. */
+/** The estimated memory of the request and response objects of `node:http`. */
 const EXCHANGE_BYTES = 16_384;
-/** Node.js completes all buffered writes together, so it gets only this much at a time, to show a client's progress. */
+/**
+ * Limits the bytes handed to Node.js at a time. It completes all buffered writes together, which would hide the
+ * progress of a slow client.
+ */
 const MAX_WRITE_BYTES = 262_144;
 
 export class Http1Exchange extends Exchange implements RequestHead {

@@ -7,9 +7,12 @@ import { Http1Exchange } from './http1-exchange.ts';
 
 /** Reading stops when this much input waits. Below that it goes on, so that a disconnect is noticed. */
 const MAX_QUEUED_BYTES = 16_384;
-/** The parser gets at most this many pieces in a row, so that a body of line feeds cannot block the node. */
+/**
+ * Parsing yields to the event loop after this many header blocks or body lines, so that a body of line feeds cannot
+ * block the node.
+ */
 const PIECES_PER_YIELD = 256;
-/** What this stream and the parser of `node:http` take. */
+/** The estimated memory of this stream and its `node:http` parser. */
 const PARSER_BYTES = 16_384;
 /** One second more than `node:http` announces, so that a client does not reuse a connection that is being closed. */
 const KEEP_ALIVE_TIMEOUT_MS = 6_000;

@@ -150,7 +150,7 @@ export class Http2Output {
 
   remove(stream: Sender): void {
     this.#awaitingDrain.delete(stream);
-    // Its data no longer counts as unread, so other streams may go on.
+    // The removed stream's data no longer counts as unread, so streams that were waiting may resume.
     if (stream.isBlocked && this.#blockedStreams.delete(stream)) this.#flushSoon();
   }
 

@@ -5,7 +5,7 @@ import { type ErrorName, FLAG, FRAME, MAX_FRAME_BYTES, NO_PAYLOAD } from './http
 import type { Http2Output } from './http2-output.ts';
 
 export const STREAM_RECEIVE_WINDOW_BYTES = 4_194_304;
-/** What a stream takes, with the objects of its call. An idle watch stream has about 1,500 bytes. */
+/** The estimated memory of a stream and its call. An idle watch stream uses about 1,500 bytes. */
 export const STREAM_BYTES = 2_048;
 /** How long a client may keep sending a request after its HTTP response is complete. */
 const LINGER_MS = 5_000;
@@ -45,7 +45,9 @@ export class Stream extends Exchange {
     return this.#output.isFull(this);
   }
 
-  /** A stream that is full without blocked data of its own waits for its connection. */
+  /**
+   * If a stream is full but has no blocked data of its own, it waits for the connection, whose progress then counts.
+   */
   override get msWithoutProgress(): number {
     return this.isBlocked || !this.isFull ? super.msWithoutProgress : this.#output.flow.msWithoutProgress;
   }

@@ -84,7 +84,10 @@ export class Http2Session implements FrameHandler, ConnectionHandler {
     return this.#streams.size;
   }
 
-  /** Backpressure: allows the streams that this client has, and those for which there is memory. It queues the rest. */
+  /**
+   * Backpressure: sets MAX_CONCURRENT_STREAMS to the open streams plus as many as fit in memory. The client queues
+   * further calls.
+   */
   #announceSettings(): void {
     const affordable = this.#streams.size + this.flow.spareCallBytes / STREAM_BYTES;
     const streams = Math.min(MAX_STREAMS, Math.max(1, Math.floor(affordable / MIN_STREAMS)) * MIN_STREAMS);
@@ -124,7 +127,10 @@ export class Http2Session implements FrameHandler, ConnectionHandler {
     this.#sendGoAway(ERROR.NONE);
   }
 
-  /** `close` comes only after all other sockets have been read, and they may take the released memory at once. */
+  /**
+   * Cancels the streams without waiting for the socket's `close` event. That fires only after all other sockets have
+   * been read, and those may need the streams' memory at once.
+   */
   onDisconnect(): void {
     process.nextTick(() => this.#cancelStreams());
   }
@@ -162,7 +168,7 @@ export class Http2Session implements FrameHandler, ConnectionHandler {
     return this.#streamsSinceYield < STREAMS_PER_YIELD && !this.flow.lacksCallMemory;
   }
 
-  /** The rest of the input waits as bytes, most of it in the kernel. */
+  /** Pauses the socket, so that further input stays unparsed, most of it in the kernel's buffer. */
   #suspendParsing(unparsed: Buffer): void {
     this.#streamsSinceYield = 0;
     this.#isSuspended = true;
@@ -176,7 +182,9 @@ export class Http2Session implements FrameHandler, ConnectionHandler {
     this.#resumeReading();
   }
 
-  /** Blocked bytes must not keep the socket paused: the WINDOW_UPDATE that unblocks them has to be read. */
+  /**
+   * Output that is blocked by flow control must not keep the socket paused, or its WINDOW_UPDATE would never be read.
+   */
   #resumeReading(): void {
     const socket = this.#socket;
     if (socket.isPaused() && !this.#isSuspended && socket.writableLength < MAX_UNREAD_BYTES) socket.resume();

@@ -57,7 +57,7 @@ export class ReplyWriter {
     return this.#charsThisTick >= MAX_CHARS_PER_TICK || this.isBackedUp;
   }
 
-  /** True when the client should read some replies before this node pushes more to it. */
+  /** True when the client should read some replies before this node sends it more notifications. */
   get isBackedUp(): boolean {
     return this.isInLongLine || this.#buffered.length + this.#flow.unreadBytes >= MAX_UNREAD_BYTES;
   }
@@ -146,7 +146,10 @@ export class ReplyWriter {
     if (text !== '' && this.#socket.writable) this.#send(text);
   }
 
-  /** A socket counts a string in characters, and keeps it besides its bytes. So output that may wait is encoded here. */
+  /**
+   * Output that may queue up is converted to a buffer first. A socket would count a string in characters instead of
+   * bytes, and would keep both the string and its encoding in memory.
+   */
   #send(text: string): void {
     const mayWait = text.length >= MAX_CHARS_PER_TICK || this.#flow.unreadBytes >= MAX_CHARS_PER_TICK;
     this.#socket.write(mayWait ? Buffer.from(text) : text);

@@ -35,7 +35,7 @@ export interface RaftService extends Service {
 export interface Tokens {
   /** Resolves with undefined if the login is no longer valid. `password` is the one that was just used for it. */
   issue(login: number, password: string): Promise<string | Failure | undefined>;
-  /** Counts as a use of a token that `authenticate` has accepted. Returns false if it has expired since. */
+  /** Extends the lifetime of a token that `authenticate` has accepted. Returns false if it has expired since. */
   extend(token: string): boolean;
 }
 

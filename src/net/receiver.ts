@@ -6,7 +6,10 @@ import {
 } from '../ports/requests.ts';
 import type { Work } from '../state/work.ts';
 
-/** A connection or a call to which watches and backups push. It tells them when it drains, and when it closes. */
+/**
+ * A connection or call that receives watch notifications or backup chunks. It tells their sender when its output has
+ * drained, and when it closes.
+ */
 export abstract class Receiver implements Client {
   readonly watchTerms = NATIVE_WATCH_TERMS;
   readonly #receivers: Set<Receiver>;

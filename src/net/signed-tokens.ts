@@ -5,7 +5,7 @@ import { decodeLegacyToken } from './legacy-token.ts';
 /** As in etcd. */
 const DEFAULT_TOKEN_TTL_MS = 300_000;
 const KEY_BYTES = 32;
-/** Further tokens are valid only until their signed expiry. */
+/** The number of tokens that a node extends on use. Further tokens are valid only until their signed expiry. */
 const MAX_ACTIVE_TOKENS = 100_000;
 const TOKEN_PATTERN = /^([1-9]\d{0,15})\.(\d{1,16})\.([\w-]{43})$/;
 
@@ -36,7 +36,9 @@ export class SignedTokens {
   readonly #activeTokens = new Map<string, ActiveToken>();
   #prunedAt = 0;
 
-  /** With a TTL of 0, this node ignores expiry. Its tokens still have one, so that the choice can be reversed. */
+  /**
+   * With a TTL of 0, this node ignores expiry. Its tokens still carry an expiry, so that a TTL can be enabled later.
+   */
   constructor(ttlMs = DEFAULT_TOKEN_TTL_MS) {
     this.#ttlMs = ttlMs || DEFAULT_TOKEN_TTL_MS;
     this.#enforcesExpiry = ttlMs > 0;

@@ -317,7 +317,7 @@ export class Bootstrap {
     return [notice('awaiting-bootstrap', `${id} has no data, and ${reason}`), ...notices];
   }
 
-  /** Mentions bootstrapping only where it is safe advice: not once a cluster exists, or is known to have existed. */
+  /** Why this node is waiting. It suggests bootstrapping only if no cluster exists or is known to have existed. */
   get #waitReason(): string | undefined {
     const members = this.#peersThatAre('member');
     if (members.length > 0) return `waits until ${members.join(', ')} can reach it`;

@@ -137,7 +137,7 @@ export class ClientRequests implements RaftService {
       const hint = 'send init with the list of its nodes, or run raftline init';
       return failure('NOT_INITIALISED', `${id} waits for a cluster: ${hint}`);
     }
-    // A remote client cannot read the status of a node that has no users, so the error has these fields of it.
+    // A remote client cannot read the status of a node that has no users, so the error includes `lost` and `notices`.
     const message = `${id} belongs to no cluster, try another node: ${formatNotices(notices)}`;
     return failure('NOT_INITIALISED', message, { ...(lost && { lost }), notices });
   }
@@ -161,8 +161,8 @@ export class ClientRequests implements RaftService {
   }
 
   /**
-   * A request that has to wait enters here again afterwards, with the name of what it has waited for. It waits at most
-   * once for this node to join its `cluster`, and then at most once for new `users` to replicate to this node.
+   * A request that has to wait is passed to this method again, with `waitedFor` set. It waits at most once for this
+   * node to join its `cluster`, and then at most once for new `users` to replicate to this node.
    */
   execute(request: Request, responder: Responder, waitedFor?: 'cluster' | 'users'): void {
     if (waitedFor === undefined && this.#mustWaitForCluster(request, responder)) {

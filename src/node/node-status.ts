@@ -97,7 +97,7 @@ export function memberStatus(
   };
 }
 
-/** Causes come before their effects. */
+/** The problems of a member, ordered so that causes come before their effects. */
 function* memberNotices(
   self: NodeAddress,
   { replica, peers }: JoinedCluster,

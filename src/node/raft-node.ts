@@ -97,8 +97,8 @@ type Phase =
   | { readonly is: 'waiting' | 'initialising'; readonly bootstrap: Bootstrap }
   | ({ readonly is: 'member' } & JoinedCluster)
   /**
-   * The node really belongs to the cluster of the member `by`. If it has only just found out, its replica runs until it
-   * has cancelled its watches and the fence is durable.
+   * The node has stopped serving, because it belongs to the cluster of the member `by` (see `SplitBrainGuard`). Its
+   * replica keeps running only until it has cancelled its watches and the fence is durable.
    */
   | { readonly is: 'fenced'; readonly by: NodeAddress; readonly replica?: Replica };
 

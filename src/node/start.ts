@@ -72,7 +72,7 @@ function resolveLimits(
     limits: number < OPS.snapshot.stage ? NO_COMPACTION : { ...limitsForHeap(ledger), ...limits },
     history: history ?? {
       ...DEFAULT_HISTORY,
-      // A character can take two bytes.
+      // The history is limited in characters and the ledger in bytes, and V8 may use two bytes per character.
       characters: Math.min(DEFAULT_HISTORY.characters, ledger.accounts.history.maxBytes / 2),
       ...(etcd !== undefined && { extendedTime: ETCD_HISTORY_TIME_MS }),
     },

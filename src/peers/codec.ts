@@ -101,7 +101,10 @@ export const raftCodec: Codec<NodeMessage> = {
   },
 };
 
-/** Of the messages without entries or chunks, only forwarded requests and their replies can be large or need order. */
+/**
+ * Whether a message without entries or chunks may use the control connection (see `Link`). Forwarded requests and their
+ * replies may not, since they can be large or must stay in order. Lease renewals are the exception.
+ */
 function isControl(message: NodeMessage): boolean {
   if (message.type === 'forward') return message.overtakes === true;
   return message.type !== 'forwarded' || message.op === 'renew';

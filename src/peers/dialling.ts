@@ -2,7 +2,9 @@ import type { LookupFunction, Socket } from 'node:net';
 import type { Network } from '../ports/platform.ts';
 import { parseAddress } from '../wire/address.ts';
 
-/** Heartbeats have their own connection, so only keep-alives stop a firewall from forgetting an idle one. */
+/**
+ * Heartbeats use a separate connection, so the main one needs TCP keep-alives, or a firewall may drop it while idle.
+ */
 const SOCKET_OPTIONS = { noDelay: true, keepAlive: true, keepAliveInitialDelay: 15_000 } as const;
 
 /**
@@ -48,7 +50,7 @@ export class AddressRotation {
  * Why a connection ended.
  *
  * - `refused`: nothing listens at the peer's address.
- * - `unavailable`: the attempt failed as quickly, but says nothing about the peer. Its proxy may be down.
+ * - `unavailable`: the attempt failed at once, but the peer may be up. For example, its proxy is down.
  * - `rejected`: one side rejects the other.
  */
 export type BreakCode = 'refused' | 'unavailable' | 'rejected' | 'lost';
@@ -65,7 +67,7 @@ class ProxyError extends Error {
   }
 }
 
-/** What an error of `connectToNode` says about the node. A proxy that refuses the connection itself says nothing. */
+/** Classifies an error of `connectToNode`. If the proxy itself refuses the connection, the node may still be up. */
 export function breakCodeOf(error: NodeJS.ErrnoException, proxy: URL | undefined): BreakCode {
   if (error instanceof ProxyError && error.status === BAD_GATEWAY_STATUS) return 'refused';
   if (error.code !== 'ECONNREFUSED') return 'lost';

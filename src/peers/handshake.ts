@@ -30,7 +30,7 @@ export interface Handshake {
   readonly expects?: string | undefined;
   /** From stage 8: the data-directory id of the caller. */
   readonly instance?: string;
-  /** From stage 8: the origin of the caller's cluster, once it is known. */
+  /** From stage 8: the origin id of the caller's cluster (see `Status.origin`), once it is known. */
   readonly origin?: string | undefined;
   /** From stage 8: the caller's etcd client URL, such as `http://10.0.0.1:2379`. */
   readonly etcd?: string | undefined;
@@ -52,7 +52,7 @@ export interface MembershipView {
    */
   readonly instance: string;
   readonly instances: Readonly<Record<string, string>>;
-  /** The origin of the cluster, once it is committed. */
+  /** The cluster's origin id (see `Status.origin`), once it is committed. */
   readonly origin: string | undefined;
   /** Durably records a node's data-directory id from its handshake. */
   readonly storeInstance: (id: string, instance: string) => void;
@@ -60,7 +60,7 @@ export interface MembershipView {
   readonly etcd?: string | undefined;
   /** Set while an operator has pinned the feature level with `hold-level`. */
   readonly hold: LevelHold | undefined;
-  /** Stores a hold that was learned from another node. */
+  /** Stores a feature-level hold that another node has announced. */
   readonly storeHold: (hold: LevelHold) => void;
 }
 

@@ -3,7 +3,7 @@
 import type { Socket } from 'node:net';
 import type { Clock, Timer } from '../ports/clock.ts';
 
-/** A quarter of the time after which the peer gives up. Each receipt wakes both nodes. */
+/** A quarter of `PEER_RECEIPT_TIMEOUT_MS`. Receipts are not sent more often, since each one wakes both nodes. */
 const RECEIPT_DELAY_MS = 1_000;
 
 /**

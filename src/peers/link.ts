@@ -107,8 +107,8 @@ export function dialWith<Encoded>(connector: Connector<Encoded>, options: LinkOp
  * The outbound connection to one peer. It starts with a handshake, and reconnects with backoff whenever it breaks.
  * The wire format is left to the transport: `OutgoingLines` or `OutgoingCall`.
  *
- * Nothing can overtake the megabytes that a slow connection has handed to the kernel. So if the peer offers it, a second
- * link carries the control traffic. The two share their fate: when either breaks, both reconnect.
+ * On a slow connection, a heartbeat would queue behind megabytes of entries in the kernel. So if the peer supports it,
+ * a second link carries the control traffic, such as heartbeats and votes. When either breaks, both reconnect.
  */
 class Link<Encoded> implements PeerLink {
   readonly #route: Route<Encoded>;

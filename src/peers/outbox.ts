@@ -77,8 +77,8 @@ export class Outbox<Encoded> {
   }
 
   /**
-   * A slow peer may hold no more than the account has left, so that it leaves room for the others. One batch is always
-   * allowed, which admits control traffic, and a message of any size.
+   * All peers share one memory account. A slow peer may queue no more than is still free in it, which leaves room for
+   * the others. One batch is always allowed, so that control traffic and a message of any size get through.
    */
   #hasRoomFor({ header }: Frame): boolean {
     const { bytes, maxBytes } = this.#account;

@@ -30,7 +30,7 @@ const AJV_PARTS = ['ajv/dist/compile/validate/index.js', 'ajv/dist/compile/index
 export class Assertions {
   readonly #meter: Meter;
   readonly #compiled = new Map<SchemaObject, Compiled>();
-  /** Most subschemas have the same assertions as many others. */
+  /** Compiled assertions by their JSON text, since many subschemas have identical ones. */
   readonly #byText = new Map<string, Compiled>();
   #ajv: Ajv2020 | undefined;
 
@@ -97,7 +97,7 @@ export function objectConstantsOf(assertions: SchemaObject): object[] {
   return constantsOf(assertions).filter(isObject);
 }
 
-/** A node without schemas never does this. */
+/** Loads Ajv in steps. It is loaded on demand, so a node without schemas never pays for it. */
 export function* loadAjv(): Validation<void> {
   for (const part of AJV_PARTS) {
     createRequire(import.meta.url)(part);
@@ -120,7 +120,7 @@ function formats(): typeof import('ajv-formats/dist/formats.js').fullFormats {
 }
 
 const REPLACED_KEYWORDS: readonly KeywordDefinition[] = [
-  // Ajv divides in binary, and so finds that 1234567.89 is no multiple of 0.01.
+  // Ajv's own `multipleOf` ignores floating-point error, and so rejects 1234567.89 as a multiple of 0.01.
   {
     keyword: 'multipleOf',
     type: 'number',
@@ -128,7 +128,7 @@ const REPLACED_KEYWORDS: readonly KeywordDefinition[] = [
     error: { message: ({ schema }) => `must be multiple of ${schema}` },
     validate: (divisor: number, value: number) => isMultiple(value, divisor),
   },
-  // Ajv compares each item with each other one.
+  // Ajv's own `uniqueItems` compares all pairs of items, which takes quadratic time.
   {
     keyword: 'uniqueItems',
     type: 'array',

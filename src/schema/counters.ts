@@ -9,7 +9,7 @@ export type InvalidIntegers = BrokenRule & { readonly from?: number; readonly to
 const BOUND_KEYWORDS = ['minimum', 'maximum', 'exclusiveMinimum', 'exclusiveMaximum', 'const', 'enum'];
 /** The integers that satisfy these keywords do not form a few ranges. */
 const IRREGULAR_KEYWORDS = ['multipleOf', 'pattern', 'minLength', 'maxLength'];
-/** The formats of strings accept all negative integers or none, and likewise the others. */
+/** The integers at which the verdict of a `format` can change: the bounds of `int32`, and the change of sign. */
 const FORMAT_BOUNDS = [-(2 ** 31), 0, 2 ** 31];
 const MAX_BOUNDS = 32;
 
@@ -24,7 +24,7 @@ export function* invalidIntegers(schema: KeyRules, key: string): Validation<Inva
     ...('format' in subschema ? FORMAT_BOUNDS : []),
   ]);
   schema.meter.charge(subschemas.length + constants.length);
-  // A constant such as "5" matters too, because the sum is stored as a string.
+  // A constant such as "5" matters too, because the result of an `add` is stored as a string.
   const bounds = new Set(
     constants
       .map(constant => (typeof constant === 'object' ? Number.NaN : Math.floor(Number(constant))))

@@ -1,6 +1,7 @@
 /*
- * The rules that span keys, such as `required` and `oneOf`. A write may not add a violation of them to the document of a
- * prefix. Keys with a lease are not part of that document, so an expiry, which cannot be refused, adds none either.
+ * Checks the rules that involve several keys, such as `required` and `oneOf`. A write is rejected if it adds a
+ * violation of them to the document of a prefix. Keys with a lease are left out of that document, since their expiry
+ * cannot be rejected and so must not add a violation.
  */
 import type { Document } from '../document/document.ts';
 import { pathOf, rootKeyOf, splitPath } from '../document/paths.ts';
@@ -27,7 +28,7 @@ export interface KeyView {
 export interface KeyChange {
   readonly before: KeyView;
   readonly after: KeyView;
-  /** The keys that it sets or removes. */
+  /** The keys that the write sets or removes. */
   readonly keys: readonly string[];
 }
 
@@ -123,7 +124,10 @@ function* findingsIn(schema: StandardSchema, document: Document): Validation<Fin
   return text === undefined && members === undefined ? [] : yield* schema.checkDocument(document);
 }
 
-/** For each key, the outermost object around it that has a rule that spans keys, or else the key and those below it. */
+/**
+ * The keys to read in order to validate a change. For each changed key, that is the outermost enclosing object with a
+ * rule that spans keys, or else just the key and those below it.
+ */
 function* extentOf(schema: StandardSchema, changedKeys: Iterable<string>): Validation<Extent> {
   const { prefix, shape, meter } = schema;
   const extent = { keys: new Set([rootKeyOf(prefix)]), prefixes: new Set<string>() };
@@ -133,7 +137,7 @@ function* extentOf(schema: StandardSchema, changedKeys: Iterable<string>): Valid
     const path = pathOf(prefix, key);
     for (const step of splitPath(path, shape)) {
       const parent = key.slice(0, key.length - path.length + step.end);
-      // A value at a parent would hide the key.
+      // Read each parent key too, since a value there hides the keys below it.
       extent.keys.add(parent);
       if (parent !== key && !(step.shape as SchemaShape).spansKeys) continue;
       extent.prefixes.add(`${parent}/`);
@@ -173,7 +177,7 @@ function isEmpty(view: KeyView, prefix: string): boolean {
   return first === undefined && view.get(rootKeyOf(prefix)) === undefined;
 }
 
-/** The key that a finding is about. That of the whole document is its prefix. */
+/** The key to report for a finding. A finding about the whole document is reported at the prefix. */
 function keyOf(prefix: string, { node, missingName }: Finding): string {
   if (missingName !== undefined) return `${node.key}/${trimName(missingName)}`;
   return node.key === rootKeyOf(prefix) && node.text === undefined ? prefix : node.key;

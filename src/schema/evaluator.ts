@@ -31,7 +31,7 @@ export interface BrokenRule {
 export interface Finding extends BrokenRule {
   /** The key that holds the value, or the parent of the keys that form it. */
   readonly node: DocumentNode;
-  /** The name that a `required` misses below `node`. */
+  /** For a `required` rule: the name of the missing member of `node`. */
   readonly missingName?: string | undefined;
 }
 
@@ -42,8 +42,8 @@ export interface EvaluationOptions {
    */
   readonly subject: 'key' | 'document';
   /**
-   * How to read a text that may be a string or something else. `shape`: once, for the whole document. `rule`: as each
-   * subschema for its key expects it.
+   * How to type a stored text such as `50`, which may be a string or a number. `shape`: the same way for all
+   * subschemas, as the document's `Shape` expects. `rule`: as each subschema expects.
    */
   readonly reading: 'shape' | 'rule';
 }
@@ -51,19 +51,19 @@ export interface EvaluationOptions {
 /** A value in the document. */
 interface Place {
   readonly node: DocumentNode;
-  /** For an object that consists of keys, its members are their nodes. */
+  /** If `isKeys`, this is an object that is stored as separate keys, and its members are `DocumentNode`s. */
   readonly value: unknown;
   readonly isKeys: boolean;
-  /** For a part of a stored value: the whole that it is a member or an item of. */
+  /** For a value nested in a stored JSON text: the object or list that contains it. */
   readonly parent?: Place;
   readonly name?: string | number;
 }
 
-/** Where findings go. */
+/** Collects the findings of an evaluation. */
 interface Sink {
   readonly findings: Finding[];
   readonly stopsAtFirst: boolean;
-  /** False while only rules for single keys have led here, in an evaluation that leaves those out. */
+  /** Whether findings are recorded. In a `document` evaluation it is false until a rule that spans keys is reached. */
   readonly isActive: boolean;
 }
 
@@ -74,7 +74,7 @@ const WORK_PER_SUBSCHEMA = 15;
 const WORK_PER_MEMBER = 5;
 /** Also bounds the memory of the findings. */
 const WORK_PER_FINDING = 200;
-/** Each level takes a few frames of the stack. */
+/** Limits the recursion through subschemas, so that the stack cannot overflow. */
 const MAX_DEPTH = 400;
 
 export class Evaluation {
@@ -93,7 +93,7 @@ export class Evaluation {
     this.#options = options;
   }
 
-  /** The first rule that a JSON value breaks, if it has nothing to do with keys. Throws a `TooExpensiveError`. */
+  /** The first rule that a plain JSON value breaks, regardless of keys. Throws a `TooExpensiveError`. */
   static *checkValue(
     assertions: Assertions,
     meter: Meter,
@@ -126,7 +126,7 @@ export class Evaluation {
     const { value } = place;
     const evaluated =
       (schema.unevaluatedProperties ?? schema.unevaluatedItems) ? new Set<string | number>() : outer;
-    // On an object of keys, all assertions and conditions span keys.
+    // If an object is stored as separate keys, every assertion and condition on it involves several keys.
     const spanning = !place.isKeys
       ? sink
       : this.#options.subject === 'key'
@@ -150,7 +150,7 @@ export class Evaluation {
     this.#depth -= 1;
   }
 
-  /** Whether a value meets a subschema. Only then do the members that it has evaluated count. */
+  /** Whether a value meets a subschema. If so, the members that it evaluated are added to `outer`. */
   *#holds(schema: Subschema, place: Place, outer?: Evaluated): Validation<boolean> {
     const sink = { findings: [], stopsAtFirst: true, isActive: true };
     const evaluated = outer && new Set<string | number>();
@@ -236,7 +236,7 @@ export class Evaluation {
           this.#report(sink, member, INVALID_NAME);
       }
       const children = propertySchemasOf(schema, name, this.#meter);
-      // Spares the parsing of a value to which no rule will apply.
+      // Avoid parsing a value to which no rule will apply.
       if (sink.isActive || place.node.members?.get(name)?.visibleText === undefined)
         for (const child of children)
           yield* this.#apply(child, this.#memberOf(place, name, child), sink, undefined);
@@ -275,7 +275,7 @@ export class Evaluation {
     return { node: object.node, value, isKeys: false, parent: object, name };
   }
 
-  /** The value of a node, as `schema` is to see it. */
+  /** The value of a node, with an ambiguous text typed for `schema` (see `EvaluationOptions.reading`). */
   #placeOf(node: DocumentNode, schema: Subschema): Place {
     const text = node.visibleText;
     if (text !== undefined) return { node, value: this.#read(node, text, schema), isKeys: false };

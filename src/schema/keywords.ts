@@ -74,7 +74,7 @@ function forType(
 
 const recent = (argument: Argument): Keyword => ({ ...argument, isRecent: true });
 
-/** The keywords that are rules. */
+/** The keywords that constrain values, as opposed to annotations. */
 export const KEYWORDS: ReadonlyMap<string, Keyword> = new Map<string, Keyword>([
   ...Object.entries({ type: types, nullable: flag, enum: values, const: anything, format: text }),
   ...Object.entries({ $ref: text, $dynamicRef: text, $recursiveRef: text }),
@@ -117,13 +117,13 @@ export const KEYWORDS: ReadonlyMap<string, Keyword> = new Map<string, Keyword>([
   }),
 ]);
 
-/** Keywords that nobody takes for rules, so that they need no mention. */
+/** Annotations and identifiers. They obviously constrain nothing, so they are not reported as ignored. */
 export const DESCRIPTIVE_KEYWORDS: ReadonlySet<string> = new Set([
   ...['$schema', '$id', 'id', '$anchor', '$dynamicAnchor', '$recursiveAnchor', '$defs', 'definitions'],
   ...['$comment', 'title', 'description', 'default', 'examples', 'deprecated'],
 ]);
 
-/** The keywords whose arguments have names of the user's choice. */
+/** The keywords whose argument is an object keyed by user-chosen names, which must not be read as keywords. */
 export const NAMING_KEYWORDS: ReadonlySet<unknown> = new Set([
   ...['properties', 'patternProperties', 'dependencies', 'dependentRequired', 'dependentSchemas'],
   ...['$defs', 'definitions'],
@@ -131,7 +131,10 @@ export const NAMING_KEYWORDS: ReadonlySet<unknown> = new Set([
 
 const MIN_LENGTH_FOR_TWO_TYPOS = 8;
 
-/** The rule that an unknown keyword is a typo of. A vendor's `"note": "…"` is not `not`, which takes no string. */
+/**
+ * The keyword that an unknown one is probably a typo of. The argument must fit too: `"note": "…"` is not a typo of
+ * `not`, which takes no string.
+ */
 export function intendedKeyword(name: string, argument: unknown): string | undefined {
   const closest = closestMatch(name, KEYWORDS.keys());
   if (closest === undefined || name.startsWith('x-') || !KEYWORDS.get(closest)?.accepts(argument))

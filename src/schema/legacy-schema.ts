@@ -1,7 +1,7 @@
 /*
- * A schema that was set below `FEATURE_LEVEL.standardSchemas` keeps its verdicts. Version 0.5.0 looked for the rules of
- * each key on its own, in directories that must be objects, and allowed no key below a single value. This file finds
- * the rules that way, and the evaluator applies them.
+ * A schema that was set below `FEATURE_LEVEL.standardSchemas` accepts and rejects the same values as in 0.5.0. Version
+ * 0.5.0 looked for the rules of each key on its own, in directories that must be objects, and allowed no key below a
+ * single value. This file finds the rules that way, and the evaluator applies them.
  */
 import { pathOf, rootKeyOf } from '../document/paths.ts';
 import { readValue } from '../document/shape.ts';
@@ -32,7 +32,7 @@ interface Directory {
 interface SingleValue {
   readonly source: SchemaObject;
   readonly types: Types;
-  /** Read when it is first needed. */
+  /** Parsed from `source` when it is first needed. */
   subschema?: Subschema;
 }
 
@@ -79,14 +79,14 @@ export class LegacySchema implements KeyRules {
     return subschemas;
   }
 
-  /** Plain text at the root key was never taken for the document, and may have been given another use. */
+  /** The rules for a key. Plain text at the root key has none, since 0.5.0 did not treat it as the document. */
   #targetsOf(key: string, text: string): Target[] {
     if (key === rootKeyOf(this.#prefix) && /^\s*[[{]/.test(text))
       return this.#targetsAt(this.#root, undefined);
     return key.startsWith(this.#prefix) ? this.#targetsAt(this.#root, pathOf(this.#prefix, key)) : [];
   }
 
-  /** `path` is undefined at the node itself. */
+  /** The rules at `path` below a node, or at the node itself if `path` is undefined. */
   #targetsAt(node: SchemaNode, path: string | undefined): Target[] {
     if (typeof node === 'boolean') return node ? [] : [NOT_DECLARED];
     if (path === undefined) return [node];

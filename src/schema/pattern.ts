@@ -11,7 +11,7 @@ const WORK_PER_COMPILATION = 5_000;
 const SPACES = String.raw`\t-\r\x20\xa0\u1680\u2000-\u200a\u2028\u2029\u202f\u205f\u3000\ufeff-\ufeff`;
 const NON_SPACES = String.raw`\x00-\x08\x0e-\x1f!-\x9f\xa1-\u167f\u1681-\u1fff\u200b-\u2027\u202a-\u202e\u2030-\u205e\u2060-\u2fff\u3001-\ufefe\uff00-\x{10ffff}`;
 const RANGES: Readonly<Record<string, string>> = { '\\s': SPACES, '\\S': NON_SPACES };
-/** What RE2 needs for the same meaning, outside a character class. */
+/** The RE2 equivalents of JavaScript's syntax, outside a character class. */
 const TRANSLATIONS: Readonly<Record<string, string>> = {
   '\\s': `[${SPACES}]`,
   '\\S': `[${NON_SPACES}]`,
@@ -53,7 +53,7 @@ export class Pattern {
     if (this.#linear === null || work > MAX_WORK_PER_OPERATION)
       return meter.runWithTimeout(() => this.#native.test(text));
     meter.charge(work);
-    // Unlike `test` of the library, a matcher retains no cache of states.
+    // Use a matcher, since RE2JS's own `test` would retain a cache of automaton states.
     return this.#linear.matcher(text).find();
   }
 }

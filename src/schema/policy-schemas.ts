@@ -16,10 +16,12 @@ const TOO_EXPENSIVE: BrokenRule = {
   reason: 'is too large to be validated against its schema',
 };
 
-/** A policy object is replaced whenever the policy changes. */
+/** The cache of loaded schemas. It cannot go stale, since a policy object is replaced whenever the policy changes. */
 const loaded = new WeakMap<SchemaPolicy, KeyRules>();
 
-/** This is not charged, or the first request after an election would have a smaller budget than the next. */
+/**
+ * Loading is not charged to the request's work budget, or the first request after an election would have less of it.
+ */
 export function* loadSchema(policy: SchemaPolicy): Validation<KeyRules> {
   const known = loaded.get(policy);
   if (known !== undefined) return known;
@@ -36,7 +38,9 @@ export function* loadSchema(policy: SchemaPolicy): Validation<KeyRules> {
   }
 }
 
-/** Whether a schema has a rule such as `required`. One that is not loaded yet may. */
+/**
+ * Whether a schema may have a rule that spans keys, such as `required`. A standard schema that is not loaded yet may.
+ */
 export function maySpanKeys(policy: SchemaPolicy): boolean {
   const schema = loaded.get(policy);
   return schema instanceof StandardSchema ? schema.spansKeys : policy.isStandard === true;

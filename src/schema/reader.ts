@@ -18,7 +18,7 @@ import {
 } from './subschema.ts';
 import type { Validation } from './work.ts';
 
-/** Something to say about one place in a schema. */
+/** A problem or a warning, with its location in the schema. */
 export interface Remark {
   readonly location: Location | undefined;
   readonly text: string;
@@ -28,7 +28,7 @@ export interface ReadSchema {
   readonly root: Subschema;
   /** The objects that a validation can reach. */
   readonly sources: ReadonlySet<unknown>;
-  /** Why the schema must be refused. The graph lacks the rules that they concern. */
+  /** Why the schema must be refused. The invalid rules are left out of the graph. */
   readonly problems: readonly Remark[];
   /** The keywords that have no effect. */
   readonly ignored: readonly Remark[];
@@ -46,7 +46,7 @@ class SchemaReader {
   readonly #references: References;
   /** The number of the declared draft, if it is older than 2019-09. */
   readonly #oldDraft: string | undefined;
-  /** Also the queue of the objects to read. */
+  /** The subschema for each source object. `read` iterates over it while it grows, so it is also the work queue. */
   readonly #bySource = new Map<unknown, readonly [Subschema, Located]>();
   readonly #hasTypes = new Map<Subschema, 'pending' | 'done'>();
   readonly #problems: Remark[] = [];
@@ -276,7 +276,7 @@ function addNestedProperty(schema: Subschema, names: readonly string[], property
   parent.allOf.push(property);
 }
 
-/** Requires the types of the subschemas that apply in place. */
+/** The types that a subschema allows. Those of its in-place subschemas (see `inPlaceOf`) must already be inferred. */
 function typesOf({ assertions = {}, allOf, anyOf, oneOf, condition }: Subschema): Types {
   const constants = constantsOf(assertions).map(value =>
     typeof value === 'number' ? 'number' : jsonTypeOf(value),

@@ -16,7 +16,7 @@ export interface Located {
 /** The arguments of these keywords are data, in which `$id` is only a name. */
 const DATA_KEYWORDS: ReadonlySet<string> = new Set(['const', 'enum', 'default', 'examples']);
 const DEFAULT_BASE = 'schema:/';
-/** Each nested `$id` could otherwise lengthen the address of the next. */
+/** Limits the length of a URI, since each nested relative `$id` can make the base URI longer. */
 const MAX_ADDRESS_LENGTH = 2_048;
 const WORK_PER_OBJECT = 50;
 
@@ -37,7 +37,7 @@ export function namesOf(location: Location | undefined): string[] {
 /** Resolves the references within one schema. Nothing is ever fetched. */
 export class References {
   readonly #root: Located;
-  /** By absolute address. That of an anchor has a fragment. */
+  /** The targets of references, by absolute URI. The URI of an anchor has a fragment. */
   readonly #targets = new Map<string, Located>();
   readonly #bases = new Map<unknown, string>();
 
@@ -80,7 +80,8 @@ export class References {
     const isPointer = fragment === '' || fragment.startsWith('/');
     const target = isPointer ? follow(resource, fragment) : this.#targets.get(`${address}#${fragment}`);
     if (target !== undefined) return keyword === '$ref' ? target : this.#outermost(target, fragment);
-    // Tools that put an `$id` on every subschema still mean the root, and some do not escape a name.
+    // Fall back to the root, with the pointer as written. Some generators put an `$id` on every subschema but still
+    // write pointers from the root, and some do not percent-encode names.
     return reference.startsWith('#/') ? follow(this.#root, reference.slice(1)) : undefined;
   }
 

@@ -84,7 +84,7 @@ export class SchemaShape implements Shape {
       return parents.flatMap(parent => propertySchemasOf(parent, name, context.meter));
     };
     const sources = { certain: schemasIn(certain), possible: schemasIn(possible) };
-    // That one branch forbids a name says nothing about it, if another one allows unknown names.
+    // Ignore the branches that forbid this name if another branch allows unknown names.
     const isOpen = (parent: Subschema) =>
       parent.properties !== undefined && parent.additionalProperties === undefined;
     if (sources.possible.every(({ isFalse }) => isFalse) && possible.some(isOpen)) sources.possible = [];

@@ -17,7 +17,7 @@ export interface SchemaReport {
   readonly ignored: readonly string[];
 }
 
-/** Nothing that works with a schema may overflow the stack. */
+/** Limits the nesting of a schema, so that the code that recurses over it cannot overflow the stack. */
 const MAX_NESTING_DEPTH = 1_000;
 const WORK_PER_VALUE = 10;
 
@@ -55,7 +55,7 @@ interface LineRemark {
   readonly text: string;
 }
 
-/** The positions in a text that is valid JSON. `JSON.parse` has none, and hides repeated names. */
+/** Finds line numbers and duplicate names in valid JSON text. `JSON.parse` reports neither. */
 class SourceText {
   readonly #text: string;
   readonly #root: Node;
@@ -80,7 +80,7 @@ class SourceText {
     return located;
   }
 
-  /** Finds each name that replaces a different rule of the same name. A repeated annotation drops no rule. */
+  /** Finds duplicate JSON names where the later one overrides a different rule. Duplicate annotations are harmless. */
   *findRepeatedRules(schema: object, sources: ReadonlySet<unknown>): Validation<LineRemark[]> {
     const found: LineRemark[] = [];
     const pending: [Node, value: unknown, Location | undefined, hasNames: boolean][] = [

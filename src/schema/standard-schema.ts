@@ -9,7 +9,7 @@ import { SchemaShape } from './schema-shape.ts';
 import { closureOf, inPlaceOf, newSubschema, type Subschema, spansKeys, typesNamed } from './subschema.ts';
 import { Meter, type Validation } from './work.ts';
 
-/** What a schema of either era says about single keys. */
+/** The checks of single keys, which both `StandardSchema` and `LegacySchema` implement. */
 export interface KeyRules {
   readonly meter: Meter;
   /** The first rule that a key breaks on its own. */
@@ -64,12 +64,12 @@ export class StandardSchema implements KeyRules {
     return subschemas;
   }
 
-  /** The broken rules that span keys. Where they apply, the document must have all keys. */
+  /** The broken rules that span keys. The document must include every key that those rules cover. */
   checkDocument({ root }: Document): Validation<Finding[]> {
     return this.#evaluate(root, 'document');
   }
 
-  /** Texts that are stored alike share one verdict, so a document is valid if either reading of them is. */
+  /** The number 50 and the string "50" are stored as the same text, so a document is valid if either reading is. */
   *#evaluate(root: DocumentNode, subject: EvaluationOptions['subject']): Validation<Finding[]> {
     const first = new Evaluation(this.#assertions, this.meter, { subject, reading: 'shape' });
     const findings = yield* first.run(this.#root, root);

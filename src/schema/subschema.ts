@@ -50,7 +50,7 @@ interface Condition {
   readonly ifFalse: Subschema | undefined;
 }
 
-/** The assertions that can hold for some keys of an object and fail for all of them, or the reverse. */
+/** The assertions whose result depends on all keys of an object, so that they cannot be checked key by key. */
 const SPANNING_ASSERTIONS = ['required', 'minProperties', 'maxProperties', 'enum', 'const'];
 
 export function newSubschema(source: SchemaObject = {}): Subschema {
@@ -70,7 +70,7 @@ export function inPlaceOf(schema: Subschema): Subschema[] {
   return [...allOf, ...anyOf, ...oneOf, ...others.filter(other => other !== undefined)];
 }
 
-/** The subschemas that every valid object meets too. A union with one branch for objects leaves no choice. */
+/** The subschemas that every valid object must also meet: `allOf`, and a union's branch if no other allows objects. */
 export function certainForObjects({ allOf, anyOf, oneOf }: Subschema): Subschema[] {
   return [...allOf, ...[anyOf, oneOf].flatMap(branches => onlyBranchForObjects(branches) ?? [])];
 }

@@ -7,7 +7,7 @@ import type { Context, Script } from 'node:vm';
 
 export type Validation<Result> = Generator<number, Result, void>;
 
-/** What is left of the work of one request. */
+/** The units of work that one request may still use. */
 export interface Budget {
   workLeft: number;
 }
@@ -21,9 +21,12 @@ const WORK_PER_STEP = 2_000;
 const MAX_WORK_PER_STEP = 2 * MAX_WORK_PER_OPERATION;
 const UNITS_PER_MS = 10_000;
 
-/** A busy machine can make any attempt time out, so only the failure of the last one counts. */
+/**
+ * The timeouts of successive attempts. A short one can expire just because the machine is busy, so only the last is
+ * final.
+ */
 const TIMEOUTS_MS = [1, 10, 100];
-/** Starting and stopping the thread that enforces a timeout. */
+/** The cost of starting and stopping the thread that enforces a timeout. */
 const WORK_PER_TIMEOUT = 2_000;
 
 export class TooExpensiveError extends Error {}
@@ -33,7 +36,7 @@ export class Meter {
   #work = 0;
   #maxWork = MAX_WORK_PER_STEP;
 
-  /** For a command, which has nothing else to do meanwhile and takes no steps. */
+  /** Lifts the limit per step. The CLI uses this, since it has no other work to yield to. */
   removeLimit(): void {
     this.#maxWork = Number.POSITIVE_INFINITY;
   }
@@ -42,7 +45,7 @@ export class Meter {
     return this.#work >= WORK_PER_STEP;
   }
 
-  /** Call it before the work. Throws a `TooExpensiveError` if the step would take too long. */
+  /** Counts work that is about to be done. Throws a `TooExpensiveError` if the step would take too long. */
   charge(work: number): void {
     this.#work += Math.min(work, MAX_WORK_PER_STEP);
     if (this.#work >= this.#maxWork) throw new TooExpensiveError();

@@ -79,7 +79,10 @@ function characterAt(bytes: Uint8Array, offset: number): number | undefined {
   return utf8LengthOf(codePoint) === length && !isSurrogate && codePoint <= 0x10ffff ? codePoint : undefined;
 }
 
-/** Whether a string is the spelling of its bytes: its lone surrogates are escapes, and they do not form a character. */
+/**
+ * Whether a string is the one valid spelling of a key: each lone surrogate escapes a byte, and those bytes are not
+ * UTF-8.
+ */
 export function isCanonicalKey(key: string): boolean {
   return !isBinaryKey(key) || keyFromBytes(keyToBytes(key)) === key;
 }

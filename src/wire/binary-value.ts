@@ -6,7 +6,7 @@ import { LARGE_LIMITS, LIMITS } from './limits.ts';
 /** The maximum bytes that fit into a value as a data URL. */
 export const MAX_BINARY_VALUE_BYTES = Math.floor((LIMITS.value - DATA_URL_PREFIX.length) / 4) * 3;
 
-/** Longer JSON takes a data URL, so that a value and its predecessor fit in a reply of 4 MiB. */
+/** Text with longer JSON is stored as a data URL, so that a value and its previous value fit in a reply of 4 MiB. */
 const MAX_LARGE_TEXT_JSON_BYTES = LARGE_LIMITS.value - 65_536;
 
 /**

@@ -45,7 +45,7 @@ export const FEATURE_LEVEL = {
   signedTokens: 8,
   /** A write with `large` can store values that earlier versions cannot replicate. */
   largeValues: 8,
-  /** The results of a write with a `ticket` may exceed a line. */
+  /** The result of a write may exceed the line limit if its log entry has a `ticket`, as for etcd clients. */
   largeResults: 8,
   /** Keys can have bytes that are not UTF-8 (see `binary-key.ts`). */
   binaryKeys: 8,

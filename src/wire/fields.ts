@@ -76,7 +76,7 @@ function checkString(input: unknown, name: string, type: string, limit: number):
   return input;
 }
 
-/** Earlier stages have no log, and replicate writes as protobuf strings. */
+/** Earlier stages replicate writes as protobuf strings, which cannot hold binary keys. */
 const FIRST_STAGE_WITH_BINARY_KEYS = 4;
 
 /** Checks a key, a prefix or a bound. Unlike other strings, these can spell any bytes (see `binary-key.ts`). */

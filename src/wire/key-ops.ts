@@ -45,7 +45,7 @@ export interface Condition {
   readonly key?: string;
   /** Applies the condition to every key from `key` up to, but excluding, this one. Only in transactions. */
   readonly to?: string;
-  /** How the tests of `mod`, `create`, `version`, `value` and `lease` compare; `=` by default. */
+  /** The operator for comparing `mod`, `create`, `version`, `value` and `lease`; `=` by default. */
   readonly is?: Comparison;
   readonly mod?: number;
   readonly create?: number;
@@ -158,7 +158,7 @@ export const SINGLE_OPS = {
     writesValue: true,
     needsTime: false,
     about:
-      'set key value [if, lease, ttl, prev, keep, message, large]: writes a key if all conditions hold; ttl expires it after that many seconds, and keep preserves its current value or lease',
+      'set key value [if, lease, ttl, prev, keep, message, large]: writes a key if all conditions hold; "ttl" expires it after that many seconds, and "keep" preserves its current value or lease',
     example: '{"op":"set","key":"/app/db","value":"pg","if":{"absent":true}}',
     required: { key: fromLevel(1, key), value: fromLevel(1, value) },
     optional: {
@@ -180,7 +180,7 @@ export const SINGLE_OPS = {
     writesValue: true,
     needsTime: false,
     about:
-      'add key by [ttl, window, if, prev, message]: atomically increments the integer in a key, starting from 0; ttl sets the TTL of a new key, and window also that of an existing key without a lease',
+      'add key by [ttl, window, if, prev, message]: atomically adds "by" to the integer in a key, starting from 0; "ttl" expires a new key after that many seconds; "window" does the same, and also for an existing key without a lease',
     example: '{"op":"add","key":"/limits/ann","by":1}',
     required: { key: fromLevel(4, key), by: fromLevel(4, amount) },
     optional: {
@@ -201,7 +201,7 @@ export const SINGLE_OPS = {
     writesValue: false,
     needsTime: false,
     about:
-      'remove key or prefix [to, if, prev, message]: deletes a key, a range of keys (to is exclusive), or all keys with a prefix',
+      'remove key or prefix [to, if, prev, message]: deletes a key, a range of keys ("to" is exclusive), or all keys with a prefix',
     example: '{"op":"remove","key":"/app/db"}',
     required: {},
     optional: {
@@ -220,7 +220,7 @@ export const SINGLE_OPS = {
     isNamespaced: true,
     level: 1,
     about:
-      'list [prefix, depth, values, limit, after, since, before, read]: lists keys in order, or by create revision with since or before; pass next as after to get the next page',
+      'list [prefix, depth, values, limit, after, since, before, read]: lists the keys with a prefix in key order; "since" or "before" orders them by create revision instead; for the next page, pass the "next" of the reply as "after"',
     example: '{"op":"list","prefix":"/app/","depth":1}',
     required: {},
     optional: {
@@ -239,7 +239,7 @@ export const SINGLE_OPS = {
     isNamespaced: true,
     level: 5,
     about:
-      'range key [to, limit, by, bytes, desc, only, minMod, maxMod, minCreate, maxCreate, rev, read]: returns and counts the keys in a range (to is exclusive), optionally sorted and filtered; rev reads at a past revision',
+      'range key [to, limit, by, bytes, desc, only, minMod, maxMod, minCreate, maxCreate, rev, read]: returns and counts the keys in a range ("to" is exclusive), optionally sorted and filtered; "rev" reads at a past revision',
     example: '{"op":"range","key":"/app/","to":"/app0","by":"mod","desc":true,"limit":1}',
     required: { key: fromLevel(5, rangeStart) },
     optional: {

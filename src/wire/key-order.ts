@@ -75,8 +75,8 @@ export function prefixEnd(prefix: string): string | undefined {
 const CHARACTER_COUNT = 0x110000 - 0x800;
 
 /**
- * The smallest text that is not less than a bound; undefined if there is none. Among keys that are text, it selects the
- * same ones as the bound.
+ * The smallest text that is not less than a bound; undefined if there is none. As a range bound, it selects the same
+ * UTF-8 keys as the original, which may be binary.
  */
 export function ceilingText(bound: string): string | undefined {
   if (!isBinaryKey(bound)) return bound;

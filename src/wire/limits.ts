@@ -61,7 +61,7 @@ export const MAX_RANGE_KEYS = 1_048_576;
 export const MAX_SCANNED_KEYS = 2 ** 21;
 /** The timeout of a request without `timeout`. */
 export const DEFAULT_REQUEST_TIMEOUT_MS = 5_000;
-/** The same for `auth` and `set-user`. Hashing a password can take long on a busy node. */
+/** The default timeout of `auth` and `set-user`. Hashing a password can take long on a busy node. */
 export const PASSWORD_TIMEOUT_MS = 60_000;
 
 export function defaultTimeoutMs(op: string): number {
@@ -82,7 +82,7 @@ export const LARGE_LIMITS = {
   entry: 10_485_760,
 } as const;
 
-/** How near to its start a line above the normal limit must have its `"large": true`. */
+/** How far into an oversized line its `"large": true` may appear. */
 export const LARGE_MARKER_BYTES = 256;
 /** Levels of a protobuf message. It allows for `LARGE_LIMITS.nesting` and the envelope. */
 export const MAX_MESSAGE_DEPTH = 300;
@@ -100,13 +100,13 @@ export const MAX_ROLES = 1_000;
 export const MAX_POLICIES = 1_000;
 /** Versions that a policy can keep of each key. Each write copies the key's list of versions, so it must stay short. */
 export const MAX_KEPT_VERSIONS = 1_000;
-/** A schema, without its white space. */
+/** The size of a schema, without its white space. */
 export const MAX_SCHEMA_BYTES = 262_144;
 /** Characters of a pattern in a schema. */
 export const MAX_PATTERN_LENGTH = 8_192;
 /** Segments of a property name with slashes in a schema. */
 export const MAX_NAME_SEGMENTS = 32;
-/** Permission changes in the audit log, and as many failed logins. Neither kind can evict the other. */
+/** Permission changes that the audit log retains, and separately failed logins. Neither kind can evict the other. */
 export const MAX_ACCESS_RECORDS = 1_000;
 /** Client sessions. */
 export const MAX_SESSIONS = 100_000;
@@ -114,26 +114,27 @@ export const MAX_SESSIONS = 100_000;
 export const DEFAULT_SESSION_TTL_SECONDS = 3_600;
 /** Results that a session retains for retries. */
 export const MAX_RESULTS_PER_SESSION = 1_024;
-/** Characters of those results, above which the oldest are evicted. */
+/** Characters of one session's retained results, above which the oldest are evicted. */
 export const MAX_CHARACTERS_PER_SESSION = 8_388_608;
 /**
- * Characters of large results in all sessions, above which the least recently used lose theirs. Results share their
- * strings with the store, so the memory limit does not bound them, but a snapshot serialises each one in full.
+ * Characters of large results in all sessions, above which those of the least recently used sessions are evicted.
+ * Results share their strings with the store, so the memory limit does not bound them, but a snapshot serialises each
+ * one in full.
  */
 export const MAX_EVICTABLE_CHARACTERS = 2 ** 29;
 
 // ## Connections
 // The number of connections is limited by the open file limit (`ulimit -n`) and by [memory](../design/memory.md).
 
-/** Pending requests at which a connection or a stream is no longer read. */
+/** Pending requests on a connection or a stream, at which the node stops reading from it. */
 export const MAX_PENDING_REQUESTS = 1_024;
-/** The size of its pending requests at which a line connection is no longer read. */
+/** The total size of a line connection's pending requests, at which the node stops reading from it. */
 export const MAX_PENDING_BYTES = 2_097_152;
 /** How long a client may take to send the rest of a request. */
 export const PARTIAL_REQUEST_TIMEOUT_MS = 30_000;
-/** Unread output at which a connection or a call is given no more work. */
+/** Output that a client has not read, at which the node applies backpressure to its connection or call. */
 export const MAX_UNREAD_BYTES = 1_048_576;
-/** How much a client must read to make progress, unless it reads all of its output. */
+/** How much of its pending output a client must read so as not to count as stalled. */
 export const MIN_PROGRESS_BYTES = 65_536;
 /** Time without reading after which a client may be disconnected to free memory for other clients. */
 export const CLIENT_STALLED_AFTER_MS = 3_000;
@@ -141,7 +142,7 @@ export const CLIENT_STALLED_AFTER_MS = 3_000;
 export const STALLED_CLIENT_TIMEOUT_MS = 30_000;
 /** Silence after which an HTTP/2 connection is pinged. */
 export const KEEP_ALIVE_INTERVAL_MS = 60_000;
-/** How long it has to answer that ping. */
+/** How long an HTTP/2 client has to answer a keep-alive ping. */
 export const KEEP_ALIVE_TIMEOUT_MS = 20_000;
 /** Concurrent calls on a connection of the native gRPC API. Clients queue further calls. */
 export const MAX_GRPC_CALLS_PER_CONNECTION = 256;
@@ -161,16 +162,22 @@ export const MAX_WATCHES_PER_CONNECTION = 10_000;
 export const WATCH_PROGRESS_INTERVAL_MS = 10_000;
 /** Events that may wait for a stalled client before its watch is cancelled. */
 export const MAX_WATCH_BACKLOG_BYTES = 8_388_608;
-/** Characters of one revision as JSON. This protects the memory of the node and its clients. */
+/**
+ * Characters of one revision as JSON, above which a watch is cancelled. This protects the memory of the node and its
+ * clients.
+ */
 export const MAX_NOTIFICATION_CHARACTERS = 67_108_864;
 /** How long an HTTP request with `wait` waits for a change, unless it has a `timeout`. */
 export const DEFAULT_HTTP_WAIT_MS = 60_000;
-/** The longest such wait. */
+/** The maximum `timeout` of an HTTP request with `wait`. */
 export const MAX_HTTP_WAIT_MS = 600_000;
 
 // ## The etcd API
 
-/** A write. This is etcd's default `--max-request-bytes`, less the smallest envelope in which it proposes a request. */
+/**
+ * The size of a write. This is etcd's default `--max-request-bytes`, less the smallest envelope in which it proposes a
+ * request.
+ */
 export const MAX_ETCD_WRITE_BYTES = 1_572_864 - 17;
 /** Operations in a Txn, including nested ones. etcd limits only each individual list. */
 export const MAX_ETCD_TXN_OPERATIONS = 1_024;
@@ -186,8 +193,8 @@ export const ETCD_NO_LEADER_TIMEOUT_MS = 3_000;
 // ## Health and warnings
 
 /**
- * The share of the heap that the state and the runtime take when memory is full. The rest is for requests, snapshots
- * and garbage.
+ * The share of the heap, used by the state and the runtime, at which memory counts as full. The rest is for requests,
+ * snapshots and garbage.
  */
 export const FULL_MEMORY_RATIO = 0.65;
 /**

@@ -1,6 +1,6 @@
 /**
- * The columns of the operation table. Whatever must hold for a whole class of operations asks the table instead of
- * listing names, and no column has a default, so a new operation cannot bypass a rule by omission.
+ * The columns of the operation table. Whatever must hold for a whole class of operations is looked up in the table
+ * instead of a list of names, and no column has a default, so a new operation cannot bypass a rule by omission.
  */
 import type { Fields, LoggedFields, SESSION_FIELDS, writeMessage } from './fields.ts';
 

@@ -133,7 +133,7 @@ export const OPS = {
     writesValue: true,
     needsTime: false,
     about:
-      'txn then [if, else, message, large, dryRun]: atomically executes the operations in then if all conditions hold, and those in else otherwise; large raises the size limits',
+      'txn then [if, else, message, large, dryRun]: atomically executes the operations in "then" if all conditions hold, and those in "else" otherwise; "large" raises the size limits, and "dryRun" returns the results without changing anything',
     example:
       '{"op":"txn","if":{"key":"/app/db","exists":true},"then":[{"op":"set","key":"/app/ready","value":"yes"}]}',
     // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
@@ -153,7 +153,7 @@ export const OPS = {
     right: 'read',
     isNamespaced: true,
     about:
-      'watch key or prefix [from, prev, who], or cluster: streams the changes to a key or prefix, or changes of the leader and the membership; who adds the time and user of each change',
+      'watch key or prefix [from, prev, who], or cluster: streams the changes to a key or prefix, or with "cluster" the changes of leader and membership; "who" adds the time and user of each change',
     example: '{"op":"watch","prefix":"/app/","from":1}',
     required: {},
     optional: { key, prefix, from: revision, prev: flag, who: flag, cluster: literalTrue },
@@ -164,7 +164,7 @@ export const OPS = {
     right: 'read',
     isNamespaced: true,
     about:
-      'changes [key or prefix, since, from, limit, after, read]: lists past changes to keys, each with its time and user; pass next as after to get the next page',
+      'changes [key or prefix, since, from, limit, after, read]: lists past changes to keys, each with its time and user; for the next page, pass the "next" of the reply as "after"',
     example: '{"op":"changes","prefix":"/app/","since":"2026-12-22T18:00:00Z"}',
     required: {},
     optional: {
@@ -260,7 +260,7 @@ export const OPS = {
     right: 'read',
     isNamespaced: false,
     about:
-      'leases [from, limit, lease, read]: lists the leases with their remaining TTL, or one lease with its keys; pass next as from to get the next page',
+      'leases [from, limit, lease, read]: lists the leases with their remaining TTL, or one lease with its keys; for the next page, pass the "next" of the reply as "from"',
     example: '{"op":"leases"}',
     required: {},
     optional: { from: leaseId, limit: pageSize, lease: leaseId, read: readMode },
@@ -276,7 +276,7 @@ export const OPS = {
     writesValue: false,
     needsTime: true,
     about:
-      'session [ttl]: opens a client session; a write that carries its session and seq is applied exactly once, even if it is retried',
+      'session [ttl]: opens a client session; a write with that "session" id and a sequence number ("seq") is applied exactly once, even if it is retried',
     example: '{"op":"session"}',
     required: {},
     optional: { ttl: fromLevel(1, seconds), ...SESSION_FIELDS },
@@ -310,7 +310,7 @@ export const OPS = {
     writesValue: false,
     needsTime: false,
     about:
-      'set-user user [password, roles, all, seen]: creates or updates a user; omitted fields stay unchanged; with seen, it fails if a user or role has changed since that revision',
+      'set-user user [password, roles, all, seen]: creates or updates a user; omitted fields stay unchanged; with "seen", it fails if a user or role has changed since that revision',
     example: '{"op":"set-user","user":"app","password":"…","roles":["web"]}',
     required: { user: fromLevel(3, accountName) },
     optional: {
@@ -347,7 +347,7 @@ export const OPS = {
     writesValue: false,
     needsTime: false,
     about:
-      'set-role role [read, write, cluster, backup, all, limits, seen]: creates or updates a role, with its permissions and per-user quotas; read and write list key prefixes; with seen, it fails if a user or role has changed since that revision',
+      'set-role role [read, write, cluster, backup, all, limits, seen]: creates or updates a role, with its permissions and per-user quotas; "read" and "write" are lists of key prefixes; with "seen", it fails if a user or role has changed since that revision',
     example: '{"op":"set-role","role":"web","read":["/app/"],"write":["/app/web/"]}',
     required: { role: fromLevel(3, accountName) },
     optional: {
@@ -395,7 +395,7 @@ export const OPS = {
     right: 'all',
     isNamespaced: false,
     about:
-      'users [after, limit, read, usage]: lists the users and their roles, and with usage their quota usage; pass next as after to get the next page',
+      'users [after, limit, read, usage]: lists the users and their roles, and with "usage" how much of their quotas they use; for the next page, pass the "next" of the reply as "after"',
     example: '{"op":"users"}',
     required: {},
     optional: { after: accountName, limit: pageSize, read: readMode, usage: flag },
@@ -406,7 +406,7 @@ export const OPS = {
     right: 'all',
     isNamespaced: false,
     about:
-      'roles [after, limit, read]: lists the roles with their permissions and quotas; pass next as after to get the next page',
+      'roles [after, limit, read]: lists the roles with their permissions and quotas; for the next page, pass the "next" of the reply as "after"',
     example: '{"op":"roles"}',
     required: {},
     optional: { after: accountName, limit: pageSize, read: readMode },
@@ -417,7 +417,7 @@ export const OPS = {
     stage: 5,
     right: 'cluster',
     about:
-      'clients [from, limit]: lists the client connections of this node, with their request rates and watch counts; pass next as from to get the next page',
+      'clients [from, limit]: lists the client connections of this node, with their request rates and watch counts; for the next page, pass the "next" of the reply as "from"',
     example: '{"op":"clients"}',
     required: {},
     optional: { from: positive, limit: pageSize },
@@ -446,7 +446,7 @@ export const OPS = {
     stage: 8,
     right: 'cluster',
     about:
-      'hold-level on: pins the feature level during a rolling upgrade, so that nodes can still be downgraded; false releases it',
+      'hold-level on: pins the feature level during a rolling upgrade, so that nodes can still be downgraded; "on":false unpins it',
     example: '{"op":"hold-level","on":true}',
     required: { on: flag },
     optional: {},
@@ -500,7 +500,7 @@ export const OPS = {
     stage: 8,
     right: 'cluster',
     about:
-      'change-membership members [expect, force]: replaces the set of voters with the given members, and removes the other voters from the cluster',
+      'change-membership members [expect, force]: replaces the set of voters with the given members, and removes the other voters from the cluster; with "expect", it fails unless those are the current voters',
     example: '{"op":"change-membership","members":["n1","n2","n4"]}',
     required: { members: nodeIds },
     optional: { expect: nodeIds, force: flag },

@@ -48,7 +48,9 @@ export interface Violation {
 
 /** A violation in a log entry. */
 export interface LoggedViolation extends Violation {
-  /** Which of the write's operations that store a value has it. If omitted, all do. */
+  /**
+   * The position of the violating operation among those that store a value. If omitted, the whole write is rejected.
+   */
   readonly index?: number;
   /** For an `add`: the violation applies only to a sum in this inclusive range. */
   readonly from?: number;
@@ -132,7 +134,7 @@ export const POLICY_OPS = {
   purge: {
     kind: 'change',
     stage: 5,
-    // Kept versions show what a writer did, so a writer must not be able to erase them.
+    // Kept versions are an audit trail, so write permission must not be enough to erase them.
     right: 'all',
     isNamespaced: true,
     level: 8,
@@ -151,7 +153,7 @@ export const POLICY_OPS = {
     right: 'login',
     isNamespaced: false,
     about:
-      'policies [prefix, after, limit, read]: lists the policies that apply to readable keys with a prefix; pass next as after to get the next page',
+      'policies [prefix, after, limit, read]: lists the policies that apply to readable keys with a prefix; for the next page, pass the "next" of the reply as "after"',
     example: '{"op":"policies"}',
     required: {},
     optional: { prefix, after: prefix, limit: pageSize, read: readMode },
@@ -162,7 +164,7 @@ export const POLICY_OPS = {
     right: 'read',
     isNamespaced: false,
     about:
-      'validate key value, or prefix [after, read]: checks a value without writing it, or the stored keys with a prefix, against their schemas; pass next as after to get the next page',
+      'validate key value, or prefix [after, read]: checks a value without writing it, or the stored keys with a prefix, against their schemas; for the next page, pass the "next" of the reply as "after"',
     example: '{"op":"validate","prefix":"/app/"}',
     required: {},
     optional: { key, value, prefix, after: prefix, read: readMode },

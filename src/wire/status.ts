@@ -16,7 +16,7 @@ export interface MemberStatus extends NodeAddress {
   readonly role: 'voter' | 'learner';
   /** Only from the leader, once the member has responded to it: the member's match index. */
   readonly match?: number;
-  /** Like `match`: the number of log entries that the member still lacks. */
+  /** Only from the leader, once the member has responded to it: the number of log entries that the member lacks. */
   readonly lag?: number;
   /** Only from the leader: whether it has heard from the member recently. */
   readonly active?: boolean;
@@ -31,8 +31,8 @@ export interface MemberStatus extends NodeAddress {
 /**
  * The reply to `status`, shared by the nodes and the client library. Indexes count log entries, sizes are bytes.
  *
- * To add a field, name it here: then `src/api/lines/status.ts` and `src/node/node-status.ts` do not compile until they give it,
- * and `npm run check` fails until `StatusReply` of `proto/raftline.proto` has it.
+ * To add a field, declare it here. Then `src/api/lines/status.ts` and `src/node/node-status.ts` do not compile until
+ * they set it, and `npm run check` fails until `StatusReply` of `proto/raftline.proto` has it.
  */
 export interface Status {
   readonly node: string;

@@ -75,7 +75,7 @@ export function createAuthService(node: EtcdNode) {
 
   /**
    * Serialises this node's writes to users and roles, since each is a read-modify-write. If another node writes in
-   * between, the guard fails and the handler is retried. Below the guard's feature level, the last write wins.
+   * between, the guard fails and the handler is retried. At a feature level too low for the guard, the last write wins.
    */
   function serialized<Request>(
     handler: (request: Request, call: Call, guard: RevisionGuard) => Promise<HeaderOnly>,

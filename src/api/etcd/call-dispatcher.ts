@@ -8,10 +8,10 @@ import { errorFromFailure, errorFromThrown, etcdErrorOf, invalidToken } from './
 import type { ServerCall } from './server-call.ts';
 
 const STREAM_CHECK_INTERVAL_MS = 500;
-/** This method ignores tokens: clientv3 attaches the invalid token to the call that is to replace it. */
+/** Authenticate ignores the token of its call, since clientv3 still sends its invalid token when it logs in again. */
 const AUTHENTICATE_PATH = '/etcdserverpb.Auth/Authenticate';
 const WATCH_PATH = '/etcdserverpb.Watch/Watch';
-/** No user has this login, so its requests fail like those of a removed user. */
+/** A login id that no user has. Requests with it fail like those of a removed user. */
 const INVALID_LOGIN = -1;
 
 /**
@@ -89,6 +89,6 @@ function identityOf(result: Identity | Failure, call: ServerCall, { path }: Endp
   if (!('code' in result)) return result;
   if (result.code !== 'UNAUTHENTICATED') throw errorFromFailure(result);
   if (path !== WATCH_PATH || call.encoding !== 'protobuf') throw invalidToken();
-  // As in etcd, the watches fail, not their stream: the npm client etcd3 would silently reopen it forever.
+  // As in etcd, accept the stream and reject its watches. The npm client etcd3 would reopen a rejected stream forever.
   return { ...call.connection.identity, login: INVALID_LOGIN };
 }

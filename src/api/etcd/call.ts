@@ -30,13 +30,13 @@ export interface Call {
 }
 
 export interface UnaryCall extends Call {
-  /** Backpressure: resolves once memory is reserved for the reply to this request. Undefined if that is small. */
+  /** Backpressure: resolves once memory is reserved for the reply to this request. Undefined for a small reply. */
   reserveReply(request: Request): Promise<void> | undefined;
   /** Encodes the `tail` of a `SplitReply`. Only gRPC calls have it, since protobuf messages can be concatenated. */
   encodeTail?(fields: object): Buffer;
 }
 
-/** The reply of a unary method, if the fields after its `head` are sent to other clients too. */
+/** A unary reply in two parts: a `head` for this client, and an encoded `tail` that other clients receive too. */
 export class SplitReply {
   readonly head: object;
   readonly tail: Buffer;
@@ -50,8 +50,8 @@ export class SplitReply {
 /** A call with any number of messages in both directions. */
 export interface StreamCall<Request, Reply> extends Call {
   /**
-   * Must be called synchronously by the method, so that no message is missed. A message holds its memory until
-   * the listener's promise resolves, and further messages wait while many do.
+   * Must be called synchronously by the method, so that no message is missed. A message stays charged to the memory
+   * ledger until the listener's promise resolves. Delivery pauses while too many messages are pending.
    */
   onMessage(listener: (message: Request) => Promise<void> | void): void;
   /** Fires when the client half-closes the stream. */
@@ -72,7 +72,7 @@ export interface StreamCall<Request, Reply> extends Call {
     chunks: Iterable<Buffer>,
     bytes: number,
   ): Work<void>;
-  /** Runs steps that write to the call, each once the client has capacity for it. Later output waits behind them. */
+  /** Runs `steps`, which write to the call, only as fast as the client reads. Later messages queue behind them. */
   sendPaced(steps: Work<void>): void;
   readonly isPacing: boolean;
   /** Backpressure: true while the client is behind on reading. */
@@ -130,8 +130,8 @@ export function withoutCancellation({ identity, connection }: Call, { isFollowUp
 }
 
 /**
- * A copy of the call for the requests that follow its first. They ignore cancellation and the user's rate limit, so
- * that a call which was admitted can finish or undo its work.
+ * A copy of a call that needs several requests, for all but the first. These ignore cancellation and the user's rate
+ * limit, so that an admitted call can finish or undo its work.
  */
 export function asFollowUp(call: Call): Call {
   return withoutCancellation(call, { isFollowUp: true });

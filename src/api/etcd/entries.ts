@@ -18,12 +18,12 @@ export function keyValueOf({ key, value, create, mod, version, lease }: Entry): 
   return lease === undefined ? keyValue : Object.assign(keyValue, { lease });
 }
 
-/** Spells the bytes of a key as in the line protocol. */
+/** Converts the bytes of a key to the string that the line protocol uses for it (see `wire/binary-key.ts`). */
 export function decodeKey(bytes: Buffer): string {
   return isUtf8(bytes) ? bytes.toString() : keyFromBytes(bytes);
 }
 
-/** The content of a `bytes` field in a reply, where a string may be a binary key. A string that is returned is text. */
+/** Prepares a `bytes` field of a reply. A binary key is converted back to its bytes, and text stays a string. */
 export function encodeBytes(content: Bytes): Bytes {
   return typeof content === 'string' && isBinaryKey(content) ? keyToBytes(content) : content;
 }

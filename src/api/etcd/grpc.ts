@@ -77,7 +77,9 @@ export class GrpcCall extends ServerCall {
     if (this.isAwaitingInput) throw new EtcdError('INTERNAL', 'the call has no request message');
   }
 
-  /** The full size of a message is charged, so the accounts also bound the work that one read can cause. */
+  /**
+   * The decompressed size is charged to the memory ledger, which also bounds the CPU time that one socket read costs.
+   */
   #decompress(payload: Buffer, flag: number | undefined): Buffer {
     if (flag !== COMPRESSED_FLAG) throw new EtcdError('INTERNAL', `invalid compression flag ${flag}`);
     if (this.#compression === undefined || this.#compression === 'identity')

@@ -26,11 +26,14 @@ export class IncomingBytes {
     return this.#buffer.subarray(0, size);
   }
 
-  /** Buffers the unconsumed tail of `append`'s result. Decoded messages may share the rest, which is never overwritten. */
+  /**
+   * Keeps the unconsumed end of `append`'s result. The consumed part is never overwritten, since decoded messages may
+   * point into it.
+   */
   keepRemainder(bytes: Buffer, consumed: number): void {
     const size = bytes.length - consumed;
     if (size === 0) this.#buffer = EMPTY_BUFFER;
-    // A long tail stays in place, so that reading it a few messages at a time takes linear time.
+    // A long remainder is not copied, so that reading it a few messages at a time takes linear time.
     else if (this.#size > 0 && (consumed === 0 || 4 * size >= bytes.buffer.byteLength))
       this.#buffer = this.#buffer.subarray(consumed);
     else this.#buffer = Buffer.from(bytes.subarray(consumed));

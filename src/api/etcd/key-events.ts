@@ -24,7 +24,7 @@ export class KeyEvents extends Receiver {
   #wakeReader: (() => void) | undefined;
 
   constructor(node: EtcdNode, call: Call) {
-    // Not among the connection's receivers, since the client has not requested these watches.
+    // These watches are internal, so they are not registered with the client's connection.
     super({ receivers: new Set() });
     this.#node = node;
     this.#call = asFollowUp(call);

@@ -26,14 +26,14 @@ const SORT_TARGETS = [undefined, 'version', 'create', 'mod', 'value'] as const;
 export type KeyQuery = RequestOf<'get'> | RequestOf<'range'>;
 export type QueryReply = ReplyOf<KeyQuery['op']>;
 
-/** Converts a Range that is served as a read. Most are for the current value of one key, for which `get` is fastest. */
+/** Converts a Range that needs no log entry. Most ask for the current value of one key, for which `get` is fastest. */
 export function toQuery(request: RangeRequest): KeyQuery {
   if (isGet(request)) return { op: 'get', key: decodeKey(request.key) };
   const rev = clampToStoreRange(request.revision);
   return rev > 0 ? Object.assign(toRangeOp(request), { rev }) : toRangeOp(request);
 }
 
-/** Converts a Range for a log entry, which cannot have a revision. */
+/** Converts a Range inside a Txn that writes. `revision` is dropped, since a log entry cannot read the history. */
 export function toRangeOp(request: RangeRequest): Op<'range'> {
   const { limit, sortTarget, sortOrder } = request;
   const op: Writable<Op<'range'>> = { op: 'range', ...toKeyRange(request.key, request.rangeEnd) };

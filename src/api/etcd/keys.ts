@@ -46,7 +46,9 @@ function buildReply<Reply>(
   return converter.isDone ? reply : runInSteps(clock, converter.remainingWork()).then(() => reply);
 }
 
-/** Equal ranges share the encoding of all but their header. Undefined if this one is not shared. */
+/**
+ * Identical Range requests share one encoded response, apart from its header. Undefined if this reply is not shared.
+ */
 function sharedRangeResponse(header: ResponseHeader, reply: object, call: UnaryCall): SplitReply | undefined {
   const shared = sharedReplyOf(reply);
   const encodeTail = shared && call.encodeTail?.bind(call);
@@ -63,7 +65,7 @@ function whenReserved<Reply>(call: UnaryCall, request: Request, send: () => Prom
 
 /** etcd's KV service: keys, ranges and transactions. */
 export function createKvService(node: EtcdNode) {
-  /** Resolves with the reply, and with the source of the results of its ranges. */
+  /** Resolves with the reply and, if needed, a function that gives the result of each Range in the Txn. */
   async function executeTxn(
     request: TxnRequest,
     txn: RequestOf<'txn'>,

@@ -6,7 +6,9 @@ import type { StreamCall } from './call.ts';
 import type { WatchRequest, WatchResponse } from './schema.ts';
 import { type EventFilter, splitIntoFragments, toEtcdEvents } from './watch-events.ts';
 
-/** A larger revision is not kept in encoded form, since a few copies would exceed the account of unread replies. */
+/**
+ * A larger revision is not cached in encoded form, since a few copies would exceed the memory limit for unread replies.
+ */
 const MAX_BUFFERED_BYTES = 16_777_216;
 const EMPTY_CHUNK = Buffer.alloc(0);
 

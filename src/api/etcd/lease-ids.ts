@@ -1,7 +1,7 @@
 /**
  * The ids of leases that etcd clients are granted. The store numbers leases from 1, so a cluster that was wiped, or
- * restored twice from one backup, repeats its predecessor's ids. A native client notices the new cluster by its origin,
- * but an etcd client would renew the lease of another client, and both would hold its lock.
+ * restored twice from one backup, repeats its predecessor's ids. A native client detects the new cluster by its
+ * `origin` id, but an etcd client would renew the lease of another client, and both would hold its lock.
  *
  * So, as in etcd, the node that receives a request chooses the id. Each node counts up from a random point among
  * 2^52 ids. They are far above the store's own, and below 2^53, so that native clients see them as numbers.
@@ -38,7 +38,8 @@ export class LeaseIds {
         return await send({ op: 'grant', ttl, lease: this.#next() });
       } catch (error) {
         const code = failureCodeOf(error);
-        // The feature level is too low for chosen ids. It is then also too low for etcd clients to renew any lease.
+        // The feature level is too low for a `grant` with an id, so the store picks one. That is safe, since etcd
+        // clients cannot renew any lease at such a level.
         if (code === 'CHANGE_IN_PROGRESS') return send({ op: 'grant', ttl });
         if (code !== 'LEASE_EXISTS') throw error;
         // A client has chosen this id, and possibly the following ones.

@@ -38,11 +38,14 @@ export function createLeaseService(node: EtcdNode) {
     if (isForbidden(lease, call)) throw etcdErrorOf('DENIED');
   }
 
-  /** Renewals are frequent, so only one that this node would reject waits for the leader. */
+  /**
+   * Renewals are frequent, so the node catches up with the leader first only if its own state denies the permission.
+   */
   async function renew(lease: Int64, call: Call): Promise<Renewal> {
     if (isForbidden(lease, call)) await requireWritableKeys(lease, call);
     const renewal = await renewals.renew(lease, call);
-    // A batch gives a forbidden lease a TTL of 0, which the client would take for an expiry.
+    // A batched `renew` reports a TTL of 0 for a lease without permission, which the client would mistake for an
+    // expiry.
     if (renewal.ttl === 0 && service.isAccessControlOn) await requireWritableKeys(lease, call);
     return renewal;
   }
@@ -119,7 +122,7 @@ export function createLeaseService(node: EtcdNode) {
 }
 
 const RENEWAL_BATCH_WINDOW_MS = 20;
-/** A batch of this many leases is worth a log entry, so it does not wait for the end of its window. */
+/** A batch that reaches this size is sent without waiting for `RENEWAL_BATCH_WINDOW_MS`. */
 const EARLY_BATCH_RENEWALS = 16;
 /** The maximum number of leases in one `renew` request. */
 const MAX_RENEWALS_PER_BATCH = 1_000;

@@ -6,8 +6,8 @@ import type { Request } from '../../wire/ops.ts';
 const releasedEntries = new WeakSet<object>();
 
 /**
- * Admits the delete of a key of the user's own lease above the rate limit, because etcd clients release a lock that way
- * and do not retry. Each version of a key gets one attempt, or a delete whose condition fails could repeat without limit.
+ * Exempts a delete from the rate limit if the user owns the key's lease, because etcd clients release a lock that way
+ * and do not retry. Each version of a key is exempt only once, or a delete whose condition fails could repeat forever.
  */
 export function admitLockRelease(store: Store, login: number | undefined, request: Request): boolean {
   const key = deletedKeyOf(request);

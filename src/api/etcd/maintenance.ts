@@ -2,7 +2,17 @@ import type { Call, EtcdNode, StreamingMethod, UnaryMethod } from './call.ts';
 import { EtcdError, unimplemented, unimplementedMethod } from './errors.ts';
 import { heldLevelProblem } from './held-level.ts';
 import { numericIdOf } from './requests.ts';
-import { ALARM, ALARM_ACTION, type AlarmRequest, type AlarmResponse, type Empty, type HashResponse, type HeaderOnly, type MoveLeaderRequest, type StatusResponse } from './schema.ts';
+import {
+  ALARM,
+  ALARM_ACTION,
+  type AlarmRequest,
+  type AlarmResponse,
+  type Empty,
+  type HashResponse,
+  type HeaderOnly,
+  type MoveLeaderRequest,
+  type StatusResponse,
+} from './schema.ts';
 
 /** The etcd version whose API is implemented. Clients detect features by its major and minor number. */
 export const ETCD_VERSION = '3.6.0';

@@ -2,13 +2,16 @@ import type { Backlog } from '../../memory/backlog.ts';
 import { type Clock, yieldToEventLoop } from '../../ports/clock.ts';
 import { type EtcdError, errorFromThrown } from './errors.ts';
 
-/** Writes a little. Returns true if it must be called again. */
+/** Writes one chunk or message. Returns true if it must be called again. */
 type Step = () => unknown;
 
-/** The latest turn of each node. Its streams share one step per event-loop iteration, so that they cannot block it. */
+/**
+ * The last scheduled step of each node, by its clock. A node runs one step per event-loop iteration across all its
+ * streams, so that they cannot block it.
+ */
 const lastTurns = new WeakMap<Clock, Promise<void>>();
 
-/** Writes a message that may not fit in memory only as fast as the client reads it, and then whatever waits behind it. */
+/** Writes a very large message only as fast as the client reads it, and then the messages queued behind it. */
 export class PacedOutput {
   readonly #output: Pick<Backlog, 'isFull'>;
   readonly #clock: Clock;
@@ -32,7 +35,7 @@ export class PacedOutput {
     this.#steps.push(step);
   }
 
-  /** Called when the client has read. */
+  /** Called when the client has read enough for more output to be written. */
   resume(): void {
     this.#resume?.();
   }

@@ -18,19 +18,25 @@ import type { RangeRequest, TxnRequest } from './schema.ts';
 import { sendWithTextFallback } from './text-fallback.ts';
 import { type ResultOfRange, type TxnResult, toTxnOp } from './transactions.ts';
 
-/** A rollback is followed by another write only if a concurrent one changes the branch, or creates the future revision. */
+/**
+ * A rolled-back Txn is retried only if a concurrent write has changed its branch, or has created the future revision
+ * that it reads.
+ */
 const MAX_ATTEMPTS = 8;
 
 // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
 const NO_OP: KeyOp = { op: 'txn', then: [] };
 
-/** etcd cannot read at the last compacted revision, as raftline can, nor at the older ones that a policy keeps. */
+/**
+ * Whether etcd would report `rev` as compacted. raftline itself can still read the last compacted revision, and older
+ * ones that a policy keeps.
+ */
 export function isCompacted(node: EtcdNode, rev: number): boolean {
   const { compacted } = node.server.service.store.history;
   return compacted > 0 && rev <= compacted;
 }
 
-/** Why etcd would not have read the revision of a Range; undefined if it would. */
+/** The error that etcd would return for the revision of a Range; undefined if the revision is readable. */
 function revisionErrorOf(
   node: EtcdNode,
   { revision }: RangeRequest,
@@ -48,7 +54,7 @@ export function requireRevision(node: EtcdNode, range: RangeRequest, outcome: ob
   return outcome as QueryReply;
 }
 
-/** The ranges at a given revision, in all branches or, with a result, in those that were taken. */
+/** The ranges of a Txn that specify a revision. With `result`, only those in the branches that were taken. */
 export function pastRangesOf({ success, failure }: TxnRequest, result?: TxnResult): RangeRequest[] {
   const ranges: RangeRequest[] = [];
   for (const ops of result === undefined ? [success, failure] : [result.succeeded ? success : failure]) {
@@ -75,8 +81,8 @@ export async function writeWithPastRanges(
   for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
     const { results } = await readTxn(node, reads, call);
     const outcomes = new Map(ranges.map((range, index) => [range, results[index] as Outcome]));
-    // A rollback does not say which branches were taken, so the read evaluates the conditions again. The write goes
-    // first, because a missing permission takes precedence over an unavailable revision.
+    // A rollback does not say which branches were taken, so the read evaluates the conditions again. The first attempt
+    // skips this check, because a missing permission takes precedence over an unavailable revision.
     const takenRanges = attempt === 0 ? [] : pastRangesOf(request, results.at(-1) as ReplyOf<'txn'>);
     for (const range of takenRanges) requireRevision(node, range, outcomes.get(range) as Outcome);
     const txn = toTxnOp(request, range => {

@@ -107,7 +107,10 @@ export class WaitQueue {
     }
   }
 
-  /** A client that has lost its login can log in again and renew its lease, so its key must not stay in the queue. */
+  /**
+   * Leaves the queue, with the node's own identity if the client's login has become invalid. The client could log in
+   * again and renew its lease, so its key would otherwise stay in the queue.
+   */
   #leave(request: Request, call: Call): Promise<void> {
     return leaveWithRetries(this.#node.clock, () =>
       this.#node.send(request, asFollowUp(call)).catch(error => {

@@ -12,7 +12,7 @@ const MAX_ORDINARY_TXN_DEPTH = Math.floor((LIMITS.nesting - 3) / 2);
 
 /**
  * Validates a request, with etcd's size limit. It sets `large` only on a write that exceeds the ordinary limits, so
- * that all others work below the feature level of that field.
+ * that other writes still work at a feature level without `large`.
  */
 export function checkEtcdRequest(request: Request, call: Call, stage: number): void {
   const fields: Record<string, unknown> = request;
@@ -35,7 +35,7 @@ export function checkEtcdRequest(request: Request, call: Call, stage: number): v
   checkRequest(fields, stage);
 }
 
-/** A read-only transaction becomes no log entry, so only its keys are limited, like those of separate reads. */
+/** A read-only transaction is not written to the log, so its size is not limited. Each read is validated on its own. */
 function checkReads({ if: conditions = [], then, else: elseOps = [] }: TxnBranches, stage: number): void {
   for (const { key, to } of conditions)
     checkRequest(to === undefined ? { op: 'get', key } : { op: 'range', key, to }, stage);

@@ -35,7 +35,7 @@ export class RequestBridge implements EtcdNode {
   #clusterId = 0;
   /** The highest revision in any response header. Replies from the leader can put it ahead of the local store. */
   #highestRepliedRev = 0;
-  /** A stage without a log stays at revision 0. */
+  /** True until the store is past revision 0. Always false in the stages without a log, which stay at revision 0. */
   #needsFirstRevision: boolean;
   #bootstrapping: Promise<void> | undefined;
 
@@ -157,7 +157,10 @@ class EtcdRequest extends PendingRequest {
     this.#call = call;
   }
 
-  /** Dashboards take `txn` for a write, so a Txn that only gets keys or lists ranges counts as such a read. */
+  /**
+   * Dashboards treat `txn` as a write, so a read-only Txn is counted as a `get` or a `range` if it is equivalent to
+   * one.
+   */
   protected override get meteredOp(): string {
     const { request } = this;
     if (!isReadTxn(request)) return request.op;
@@ -167,7 +170,7 @@ class EtcdRequest extends PendingRequest {
     return conditions.length === 0 ? 'range' : 'txn';
   }
 
-  /** etcd reads and sorts any number of keys, for as long as its client waits. */
+  /** Extends the timeout of a long read to the client's own deadline, since etcd reads and sorts any number of keys. */
   onLongRead(): void {
     if (this.isPending) this.deadline = this.#call.deadline;
   }

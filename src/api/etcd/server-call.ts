@@ -44,9 +44,9 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
   /** When a sweep first found the call waiting for its current message. */
   #awaitingSince: number | undefined;
   #unaryRequest: object | undefined;
-  /** The messages of a stream that its method has not finished handling. */
+  /** The number of stream messages that the method has not finished handling. */
   #pendingMessages = 0;
-  /** Set while a message is written at the client's pace. */
+  /** Set while a large message is being written as fast as the client reads it. */
   #paced: PacedOutput | undefined;
   #onMessage: ((message: object) => Promise<void> | void) | undefined;
   #onEnd: (() => void) | undefined;
@@ -144,7 +144,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
         const otherBytes = exchange.requestBytes - (end - start);
         const message = this.decode(endpoint, bytes, start, end);
         start = end;
-        // Decompression adds to the reservation of a message.
+        // The message's reserved size is computed after decoding, since decompression increases it.
         this.#deliver(endpoint, message, exchange.requestBytes - otherBytes);
       }
       this.incoming.keepRemainder(bytes, start);
@@ -179,13 +179,13 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     });
   }
 
-  /** Whether the client owes this call input, and so may time out. A stream may stay silent. */
+  /** Whether the call is waiting for its request, and so may time out. A streaming call may stay idle. */
   protected get isAwaitingInput(): boolean {
     return this.endpoint?.isStreaming === false && this.#unaryRequest === undefined;
   }
 
   sweep(now: number): void {
-    // A paced message keeps its source data in memory, which no account has.
+    // A partly written message keeps its source data in memory, which the memory ledger does not count.
     if (this.#paced !== undefined && this.#exchange.msWithoutProgress > STALLED_CLIENT_TIMEOUT_MS) {
       const message = `the client has not read a large message for ${STALLED_CLIENT_TIMEOUT_MS} ms`;
       this.abort(new EtcdError('UNAVAILABLE', message));

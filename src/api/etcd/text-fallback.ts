@@ -13,7 +13,9 @@ import type { ReplyOf } from '../../wire/replies.ts';
 import type { Call, EtcdNode } from './call.ts';
 import type { EtcdError } from './errors.ts';
 
-/** The leader's rejection decides, since this node may not have applied the latest upgrade yet. */
+/**
+ * Sends the original request first: only the leader knows the current feature level, since this node may be lagging.
+ */
 export function sendWithTextFallback<Write extends RequestOf<'remove'> | RequestOf<'txn'>>(
   node: EtcdNode,
   request: Write,

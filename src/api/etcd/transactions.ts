@@ -154,7 +154,7 @@ export interface TxnResult {
   readonly results: readonly object[];
 }
 
-/** Gives what a Range has read, from the result of its operation. It may throw, which fails the call. */
+/** Maps a Range and the result of its operation to the keys that it read. If it throws, the call fails. */
 export type ResultOfRange = (range: RangeRequest, result: object) => QueryReply;
 
 /** `header` has the revision after the transaction. */

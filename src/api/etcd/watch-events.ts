@@ -11,7 +11,7 @@ const EVENT_OVERHEAD_BYTES = 64;
 /** An event, with the key's previous state if the client requested it. */
 type NodeEvent = KeyEvent & { readonly prev?: Omit<Entry, 'key'> | null };
 
-/** Reduces events to what the client gets. */
+/** Drops the events and fields that a watch must not receive. */
 export type EventFilter = (events: readonly Event[]) => readonly Event[];
 
 /** etcd has no previous values for the events of its compaction revision, and Kubernetes' tests rely on that. */

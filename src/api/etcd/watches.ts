@@ -17,7 +17,10 @@ import { createEventFilter, type EventFilter, splitIntoFragments, toEtcdEvents }
 /** The watch id of a response that concerns no watch, or all watches of the stream. */
 const NO_WATCH_ID = -1;
 
-/** etcd's clients create thousands of watches, and wait for each `created` response before they request the next. */
+/**
+ * A watch is acknowledged without waiting for the leader to confirm its permission. etcd's clients create thousands of
+ * watches, and wait for each `created` response before they request the next.
+ */
 const ETCD_WATCH_TERMS: WatchTerms = {
   ack: 'before barrier',
   maxRevisionCharacters: Number.POSITIVE_INFINITY,
@@ -176,8 +179,8 @@ class WatchStream extends Receiver {
       const reason = { canceled: true, cancelReason: error.message };
       this.#call.send({ header, watchId: NO_WATCH_ID, created: true, ...reason });
     }
-    // A stream without a login has no watches, and can get none. After a rejection, the npm client etcd3 requests its
-    // other watches only on a new stream.
+    // An unauthenticated stream can never create a watch, so end it. After a rejection, the npm client etcd3 requests
+    // its other watches only on a new stream.
     if (code === 'UNAUTHENTICATED') this.#end(new EtcdError('UNAVAILABLE', error.message));
   }
 
@@ -227,7 +230,7 @@ class WatchStream extends Receiver {
     if (first.revision === undefined) {
       const { closed, rev = 0 } = first.fields as WatchNotification;
       if (closed !== undefined) this.#onWatchClosed(watch, closed);
-      // Only on request: clients that have not asked for progress expect an event in every message.
+      // Send progress only to watches that asked for it, since other clients expect an event in every message.
       else if (watch.wantsProgress && rev >= watch.from)
         this.#call.send({ header: this.#node.header(rev), watchId: watch.id });
     } else if (first.revision.rev < watch.from) {
@@ -312,14 +315,14 @@ function toWatchedRange(key: Buffer, end: Buffer): WatchedRange {
   const from = decodeKey(key);
   if (end.equals(ZERO_BYTE)) {
     if (key.compare(ZERO_BYTE) <= 0) return { watched: { prefix: '' } };
-    // Only keys with the same leading 0xff bytes can follow.
+    // Every key from `key` on starts with the same leading 0xff bytes, so those are the common prefix.
     const [prefix = ''] = /^\udcff*/.exec(from) ?? [];
     return { watched: { prefix }, includes: name => byCodePoint(from, name) <= 0 };
   }
   if (key.compare(end) >= 0) throw new EtcdError('INVALID_ARGUMENT', 'mvcc: watcher range is empty');
   const to = decodeKey(end);
   if (to === prefixEnd(from)) return { watched: { prefix: from } };
-  // A range that ends where a prefix ends has that whole prefix in common.
+  // If `end` is the range end of a prefix of `key`, all keys in the range start with that prefix.
   const lastPrefix = Buffer.from(end);
   lastPrefix[lastPrefix.length - 1] = (lastPrefix.at(-1) ?? 0) - 1;
   let length = 0;

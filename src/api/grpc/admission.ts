@@ -12,7 +12,7 @@ import { PARTIAL_REQUEST_TIMEOUT_MS } from '../../wire/limits.ts';
 import { type AdmittedCall, serviceErrorOf } from './calls.ts';
 import { MAX_MESSAGE_BYTES } from './peer-stream.ts';
 
-/** What a session and a call of grpc-js take. */
+/** The estimated memory of one grpc-js session, and of one call. */
 const SESSION_BYTES = 16_384;
 const CALL_BYTES = 16_384;
 /** The bytes charged to an anonymous client per message: about the size of a reflection reply. */
@@ -33,13 +33,13 @@ const TIMEOUT_FAILURE = failure(
 export const admittedCalls = new WeakMap<Metadata, AdmittedCall>();
 
 /**
- * Logs in the calls of one connection, and accounts for them before any handler sees them. grpc-js hides its buffers,
- * so the size of partial requests is inferred from the bytes that the socket has read.
+ * Authenticates the calls of one connection, and charges them to the memory ledger before any handler sees them.
+ * grpc-js hides its buffers, so the size of partial requests is inferred from the bytes that the socket has read.
  */
 export class GrpcAdmission implements ConnectionHandler {
   readonly connection: ClientConnection;
   readonly #server: Frontend;
-  /** When each call whose request has not arrived began, the oldest first. */
+  /** The start time of each call that is still waiting for its request, oldest first. */
   readonly #receivingSince = new Map<TransportCall, number>();
   /** The part of the socket's `bytesRead` that is known not to be buffered. */
   #settledBytes = 0;
@@ -59,7 +59,7 @@ export class GrpcAdmission implements ConnectionHandler {
     return new ServerInterceptingCall(call, {
       start: next =>
         next({
-          // The login comes before the request is read, which may be too large for an anonymous client.
+          // Authenticate before reading the request, which may exceed the memory limit for anonymous clients.
           onReceiveMetadata: (metadata, receive) => {
             const proceed = (caller: AdmittedCall['caller']): void => {
               admittedCalls.set(metadata, { server: this.#server, connection, flow, caller });
@@ -97,7 +97,10 @@ export class GrpcAdmission implements ConnectionHandler {
     this.#reservePartialRequests(false);
   }
 
-  /** Returns false if they do not fit. Those of a user count only if one is slow, as a prompt one is soon delivered. */
+  /**
+   * Reserves memory for partially received requests, and returns false if they do not fit. Those of an authenticated
+   * client count only if one is slow, since the others are about to be delivered.
+   */
   #reservePartialRequests(isSlow: boolean): boolean {
     const { socket, flow, isAnonymous } = this.connection;
     // A stream can buffer more after its first message, so all calls of an anonymous client count.

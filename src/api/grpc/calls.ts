@@ -65,7 +65,7 @@ export function readRequest(method: Method, bytes: Buffer): IncomingRequest {
   }
 }
 
-/** What the admission of a call has established, before its request was read. */
+/** The connection, caller and flow control of a call, which `GrpcAdmission` determines before the request is read. */
 export interface AdmittedCall {
   readonly server: Frontend;
   readonly connection: ClientConnection;
@@ -143,7 +143,7 @@ function encodeReply(server: Frontend, method: Method, { ok, ...reply }: Outcome
   try {
     return encode(method, reply as Fields);
   } catch (error) {
-    // BAD_ENCODING would promise that a write had no effect.
+    // Only a read may fail with BAD_ENCODING here, since that code tells the client that its request had no effect.
     if (error instanceof BinaryKeyError && !isMutating(method.op)) return error.failure;
     server.log('%s: cannot encode reply: %O', method.op, error);
     // The request was executed; only its reply cannot be encoded.

@@ -47,7 +47,7 @@ export class GrpcServer implements ProtocolListener {
   readonly #grpc: Server;
   readonly #injector: ConnectionInjector;
   readonly #health: HealthService;
-  /** By the name that gRPC's `getPeer` gives a connection. */
+  /** The admission state of each connection, by the `address:port` that gRPC's `getPeer` returns. */
   readonly #admissions = new Map<string, GrpcAdmission>();
   #healthCheckedAt = 0;
   #isShuttingDown = false;

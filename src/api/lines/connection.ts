@@ -37,7 +37,7 @@ import { IncomingPeer } from './incoming-peer.ts';
 import { LineRequest, PendingSet, Pipeline } from './pipeline.ts';
 import { helpText } from './status.ts';
 
-/** A shorter line counts as one byte per character, which errs by less than `PENDING_REQUEST_BYTES`. */
+/** The memory of a shorter line is estimated at one byte per character. The error is below `PENDING_REQUEST_BYTES`. */
 const MIN_MEASURED_LINE_LENGTH = 512;
 /** Before a forced disconnect, requests are rejected for this long, so that the client can close first. */
 const DISCONNECT_GRACE_MS = 250;
@@ -89,9 +89,11 @@ export class Connection extends Receiver implements ConnectionHandler {
   /** Requests without an id. Reading is paused while one is blocked behind earlier ones. */
   readonly pipeline: Pipeline;
   readonly #pendingWithId = new PendingSet();
-  /** Requests that later lines wait for: a login, which changes their user, or one that waits for reply memory. */
+  /**
+   * The number of requests that block later lines: a login, which changes the user, or one waiting for reply memory.
+   */
   #barriers = 0;
-  /** Just one while the node lacks memory for calls. */
+  /** The limit on pending requests. It drops to 1 while the node lacks memory for calls. */
   #maxPending = MAX_PENDING_REQUESTS;
   /** When the lines that are being handled were read. Their timeouts start then. */
   #readAt = 0;
@@ -367,7 +369,8 @@ export class Connection extends Receiver implements ConnectionHandler {
       if (this.#flow.unreadBytes > 0) phase.since = now;
       else if (now - phase.since > LINGER_MS) socket.destroy();
     }
-    // No account has the queued parts of a long line, or the slot of a connection that has ended.
+    // Disconnect a client that has stopped reading here: the memory ledger counts neither the queued parts of a long
+    // line nor the connection slot of a lingering client.
     if (
       (phase.is === 'lingering' || this.#output.isInLongLine) &&
       this.#flow.msWithoutProgress > STALLED_CLIENT_TIMEOUT_MS
@@ -402,7 +405,7 @@ export class Connection extends Receiver implements ConnectionHandler {
   }
 
   onDisconnect(cause: DisconnectCause): void {
-    // Not left to the `close` event, so that no more replies are encoded in this event-loop iteration.
+    // Do not wait for the `close` event, so that no more replies are encoded in this event-loop iteration.
     this.#markClosed();
     if (cause === 'stalled') return;
     this.send(encodeReply(null, failed(EVICTED_FAILURE)));

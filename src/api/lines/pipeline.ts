@@ -28,7 +28,7 @@ export class LineRequest implements Responder {
   replyLine: ReplyLine | undefined = undefined;
   /** The connection calls this when it has sent the reply. */
   onSent: (() => void) | undefined = undefined;
-  /** Set if memory is reserved for the reply. */
+  /** Releases the memory that is reserved for the reply, if any. */
   release: Release | undefined = undefined;
 
   constructor(client: RequestSource, request: Request, bytes: number, deadline: number) {
