@@ -1,5 +1,5 @@
 /**
- * A map for items that live as long as a request, in any order of deletion.
+ * A map for short-lived items, such as pending requests, that may be deleted in any order.
  *
  * When a `Map` rehashes, its old table still refers to the items and to the new table. Once one table has reached V8's
  * old generation, all later tables and their items follow it there, and only a full garbage collection frees them. Here

@@ -21,7 +21,7 @@ for (let value = 0; value < 16; value += 1) HEX_DIGIT_VALUES[value.toString(16).
 
 const HEX_BY_BYTE = Array.from({ length: 256 }, (_, byte) => byte.toString(16).padStart(2, '0'));
 
-/** Eight hex digits. `toString(16)` takes twenty times as long for numbers from 2^31 on. */
+/** Formats a CRC as eight hex digits. It avoids `toString(16)`, which is twenty times slower from 2^31 on. */
 export function formatChecksum(crc: number): string {
   return `${HEX_BY_BYTE[crc >>> 24]}${HEX_BY_BYTE[(crc >>> 16) & 0xff]}${HEX_BY_BYTE[(crc >>> 8) & 0xff]}${HEX_BY_BYTE[crc & 0xff]}`;
 }

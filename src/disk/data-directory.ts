@@ -50,9 +50,9 @@ export interface DirectoryIdentity {
   readonly lost?: boolean;
   /** The node bootstrapped its cluster from a `--nodes` that lists only itself, without consulting any peer. */
   readonly soleFounder?: boolean;
-  /** A peer whose cluster lists this node as a member. While set, the node must not serve the cluster stored here. */
+  /** A peer from another cluster that also lists this node as a member. While set, this node must not serve. */
   readonly fencedBy?: NodeAddress;
-  /** The founders that were down when `init --force` created the cluster. */
+  /** The founding members that were down when `init --force` created the cluster. */
   readonly absent?: readonly string[];
   /**
    * The cluster's feature level (see `command-levels.ts`). It is stored as `format`, so that any raftline version
@@ -63,7 +63,7 @@ export interface DirectoryIdentity {
   readonly hold?: LevelHold;
 }
 
-/** What a founder records about the bootstrap of its cluster. */
+/** What a founding member records about the bootstrap of its cluster. */
 export type Founding = Pick<DirectoryIdentity, 'peers' | 'absent' | 'soleFounder'>;
 
 /** The subdirectory of a data directory in which a restore stages its files. Removed when the restore completes. */

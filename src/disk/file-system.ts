@@ -269,7 +269,7 @@ class Encoder {
     for (const [index, chunk] of chunks.entries()) {
       const size = sizes[index] ?? 0;
       if (typeof chunk !== 'string') buffer.set(chunk, offset);
-      else buffer.write(chunk, offset, size === chunk.length ? 'latin1' : 'utf8'); // text of equal length is ASCII
+      else buffer.write(chunk, offset, size === chunk.length ? 'latin1' : 'utf8'); // one byte per character means ASCII
       offset += size;
     }
     return buffer.subarray(0, length);

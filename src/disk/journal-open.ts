@@ -31,7 +31,7 @@ export interface JournalOptions {
   readonly segmentBytes?: number;
   /** The size in bytes at which the vote file is rewritten. */
   readonly voteFileBytes?: number;
-  /** The size of the store up to which a snapshot's history is loaded; unlimited by default. */
+  /** A snapshot's oldest revisions are dropped on loading if the store would exceed this size; unlimited by default. */
   readonly maxStoreBytes?: number;
   /** The memory for decoded log entries at startup; unlimited by default. */
   readonly maxDecodedBytes?: number;
@@ -275,7 +275,7 @@ class JournalOpener {
     const { path, snapshots } = this.#directory;
     files.makeDirectory(snapshots); // an earlier version did not create it
     this.#directory.syncDirectory(path);
-    for (const file of unfinished) files.remove(file); // one that stays is removed at the next start
+    for (const file of unfinished) files.remove(file); // if this fails, the next start tries again
     for (const fault of faults) {
       const quarantinePath = `${fault.path}.damaged`;
       files.rename(fault.path, quarantinePath);

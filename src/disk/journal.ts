@@ -232,7 +232,7 @@ export class Journal implements Storage<Store> {
   #sync(): void {
     if (this.#isSyncing) return;
     const mark = this.#writtenMark;
-    // A queued batch with no other blocker means that the segment is full, so the whole file must be synced.
+    // A batch that is queued although `#blockedBy` is unset waits for a segment rotation, and so for a full sync.
     const isFullSegment = this.#queue.length > 0 && this.#blockedBy === undefined;
     if (isFullSegment ? !this.#log.isFullyDurable : !this.#log.isDurable) {
       this.#isSyncing = true;

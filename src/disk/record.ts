@@ -135,7 +135,7 @@ export function hasLongEntry(entries: readonly Entry[]): boolean {
 /** The record of a long entry with its newline. A leader encodes it only once, for all followers and its own log. */
 export function encodeEntryBytes(entry: Entry): Uint8Array {
   entry.bytes ??= entry.line === undefined ? encodeLongRecord(entry) : Buffer.from(`${entry.line}\n`);
-  entry.line = undefined; // seldom needed again, and the garbage collector would copy it
+  entry.line = undefined; // free the string, which is rarely needed again and slows down the GC
   return entry.bytes;
 }
 

@@ -143,7 +143,7 @@ interface ReplayOptions {
   readonly keepsCommands?: boolean;
   /** Stop reading at this location instead of the end of the log. */
   readonly until?: LogLocation;
-  /** The size of the store up to which a snapshot's history is loaded; unlimited by default. */
+  /** A snapshot's oldest revisions are dropped on loading if the store would exceed this size; unlimited by default. */
   readonly maxStoreBytes?: number | undefined;
   /** The memory for decoded entries; unlimited by default. Later entries stay encoded until they are used. */
   readonly maxDecodedBytes?: number | undefined;
@@ -317,7 +317,7 @@ export class LogReplay {
   /** Returns an entry in the form that is kept in memory: decoded, encoded, or without its command. */
   #toRetainedForm(entry: Entry, reader: RecordReader): Entry {
     if (!this.#keepsCommands) return { ...entry, command: null };
-    if (entry.index <= this.#base.index) return entry; // dropped at once
+    if (entry.index <= this.#base.index) return entry; // `#append` discards it anyway
     this.#decodedBytesLeft -= DECODED_TO_ENCODED_RATIO * entry.size;
     const staysDecoded = this.#decodedBytesLeft >= 0 || entry.size < MIN_ENCODED_ENTRY_BYTES;
     return staysDecoded ? entry : new EncodedEntry(entry, reader.line);

@@ -143,7 +143,7 @@ export class SegmentedLog {
     for (const entry of entries) {
       this.#options.index.add(entry.index, this.#currentFirstIndex, offset);
       offset += entry.bytes?.length ?? bytesOf(encodeEntryLine(entry), isAscii) + 1;
-      if (isLong) entry.line = undefined; // seldom needed again, and the garbage collector would copy it
+      if (isLong) entry.line = undefined; // free the string, which is rarely needed again and slows the GC
       this.#lastIndex = entry.index;
     }
     if (entries.length > 0) this.#entriesEnd = this.#file.size;

@@ -28,7 +28,7 @@ import { loadInSteps, SnapshotReader, SnapshotSource } from './snapshot-format.t
 const RENAME_RETRY_MS = 100;
 
 interface SnapshotFilesOptions {
-  /** The size of the store up to which a snapshot's history is loaded; unlimited by default. */
+  /** A snapshot's oldest revisions are dropped on loading if the store would exceed this size; unlimited by default. */
   readonly maxStoreBytes?: number | undefined;
   readonly files: FileSystem;
   readonly spare: SpareDescriptor;

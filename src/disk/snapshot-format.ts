@@ -34,7 +34,7 @@ export type LoadedSnapshot = ParsedSnapshot<Store>;
 export class SnapshotSource implements SnapshotStream {
   readonly #header: SnapshotHeader;
   readonly #records: Iterator<unknown>;
-  /** Read ahead, because the header needs the feature level from this record. */
+  /** The first record of the state. It is read ahead, because the header needs its feature level. */
   #firstRecord: unknown;
   readonly #hash = createHash('sha256');
   readonly #block = new RecordBuffer();

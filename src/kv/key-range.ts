@@ -29,8 +29,8 @@ export function isWithinPrefix({ from, to }: KeyRange, prefix: string): boolean 
 }
 
 /**
- * The part of a range beyond a text prefix, provided that only binary keys can lie in it. A client that knows only text
- * ends the range for п (D0 BF) at р (D1 80), which adds the keys from D0 C0 on.
+ * The part of a range that extends past a text prefix, if only binary (non-UTF-8) keys can lie in that part. For
+ * example, a client that handles only text ends the range for the prefix п (D0 BF) at р (D1 80) instead of D0 C0.
  */
 export function binaryOverhang({ from, to }: KeyRange, prefix: string): KeyRange | undefined {
   const end = isBinaryKey(prefix) || !hasPrefix(from, prefix) ? undefined : prefixEnd(prefix);

@@ -70,7 +70,7 @@ export class Keyspace<S extends Slot = Slot> {
     for (const [key, { entry }] of this.tree.entries(this.order.toBound(from))) yield [key, entry];
   }
 
-  /** A range in the form in which the tree must be searched for it. */
+  /** Converts the ends of a range to bounds that the tree's comparator orders correctly (see `KeyOrder.toBound`). */
   boundsOf({ from, to }: KeyRange): KeyRange {
     return { from: this.order.toBound(from), to: to === undefined ? to : this.order.toBound(to) };
   }

@@ -9,7 +9,7 @@ import { failed, type Outcome } from '../wire/reply.ts';
 import type { Entry, KeyReader } from './keyspace.ts';
 import { ABSENT_ENTRY } from './replies.ts';
 
-/** Leaves room on the reply's line for `id`, `rev`, `next` and brackets. */
+/** The size limit of a page. It leaves room within the protocol's line limit for `id`, `rev`, `next` and brackets. */
 export const MAX_PAGE_BYTES = LIMITS.line - 16_384;
 /** An upper bound for the JSON of an entry without its key and value. */
 const ENTRY_OVERHEAD_BYTES = 128;

@@ -5,7 +5,7 @@ export interface RunTime {
   readonly elapsedMs: number;
 }
 
-/** The output that a client has not read, on a connection or on one call. It defines when a client is stalled. */
+/** Tracks the output that a client has not read yet, on a connection or on one call, to detect a stalled client. */
 export class Backlog {
   readonly #time: RunTime;
   #unreadBytes = 0;
@@ -25,17 +25,17 @@ export class Backlog {
     return this.#unreadBytes >= MAX_UNREAD_BYTES;
   }
 
-  /** How long output has been waiting without progress. */
+  /** How long output has been waiting since the client last read `MIN_PROGRESS_BYTES`, or all of its output. */
   get msWithoutProgress(): number {
     return this.#unreadBytes === 0 ? 0 : this.#time.elapsedMs - this.#progressAt;
   }
 
-  /** Whether the client has stopped reading altogether. One that reads too little for progress keeps its watches. */
+  /** Whether the client has stopped reading altogether. A client that only reads slowly is not stalled. */
   get isStalled(): boolean {
     return this.#unreadBytes > 0 && this.#time.elapsedMs - this.#readAt > CLIENT_STALLED_AFTER_MS;
   }
 
-  /** `bytes` is negative when the client has read. Returns true if `msWithoutProgress` starts again. */
+  /** Adds unread output; `bytes` is negative when the client has read. Returns true if `msWithoutProgress` resets. */
   protected count(bytes: number): boolean {
     const wasEmpty = this.#unreadBytes === 0;
     this.#unreadBytes += bytes;

@@ -10,7 +10,7 @@ export class CallFlow extends Backlog {
   #releaseReply: Release | undefined;
   #isClosed = false;
 
-  /** `stateBytes`: what the objects of a call take in its protocol. */
+  /** `stateBytes`: the memory of the objects that the protocol allocates for one call. */
   constructor(connection: ConnectionFlow, stateBytes: number) {
     super(connection.control);
     this.#connection = connection;
@@ -51,7 +51,7 @@ export class CallFlow extends Backlog {
     else this.#releaseReply = release;
   }
 
-  /** `bytes` is negative when the client has read. */
+  /** Adds unread output, or subtracts what the client has read if `bytes` is negative. */
   addUnread(bytes: number): void {
     if (this.#isClosed) return;
     this.count(bytes);

@@ -4,14 +4,14 @@ import type { DisconnectCause, FlowControl } from './flow-control.ts';
 import { Account } from './ledger.ts';
 import { type Release, ReplyQueue } from './reply-reservations.ts';
 
-/** What an idle connection holds, whatever its protocol. */
+/** The memory that an idle connection uses, whatever its protocol. */
 const CONNECTION_BYTES = 4_096;
-/** Clients are asked to keep their calls within this fraction of the account. The rest is for calls in flight. */
+/** The stream limit announced to clients uses this fraction of the `calls` account. The rest is for calls in flight. */
 const ANNOUNCED_CALLS_RATIO = 0.75;
-/** A connection whose calls hold more than this waits earlier, and so leaves room for the others. */
+/** A connection whose calls use more memory than this is throttled before the `calls` account is completely full. */
 export const LIGHT_CONNECTION_BYTES = 262_144;
 const HEAVY_CONNECTION_RATIO = 0.875;
-/** The shares of a closed connection move here, so that late releases need no check. */
+/** An unlimited dummy account for closed connections, so that a late release of memory needs no special case. */
 const NO_ACCOUNT = new Account(Number.POSITIVE_INFINITY);
 
 export interface FlowOwner {
@@ -46,7 +46,7 @@ export class Share {
     this.#account.release(bytes);
   }
 
-  /** Adds bytes that cannot be refused, or subtracts them. That can disconnect this client or others. */
+  /** Charges bytes unconditionally, or releases them if negative. Exceeding the limit can disconnect any client. */
   add(bytes: number): void {
     const account = this.#account;
     this.#bytes += bytes;
@@ -106,7 +106,7 @@ export class ConnectionFlow extends Backlog {
     if (accounts.anonymous.bytes > accounts.anonymous.maxBytes) this.control.shed(accounts.anonymous);
   }
 
-  /** Moves all shares to one account, or each to its own. */
+  /** Charges all of this connection's memory to `account`, or without one, each kind of memory to its usual account. */
   #moveShares(account: Account | undefined): void {
     const { requests, calls, replies, connections } = this.control.accounts;
     this.requests.moveTo(account ?? requests);
@@ -115,26 +115,26 @@ export class ConnectionFlow extends Backlog {
     this.#buffers.moveTo(account ?? connections);
   }
 
-  /** Reports what the protocol holds for the connection itself, such as unparsed input. */
+  /** Records the size of the protocol's buffers for this connection, such as unparsed input. */
   setBufferedBytes(bytes: number): void {
     const total = CONNECTION_BYTES + bytes + this.#owner.socket.readableLength;
     if (total !== this.#buffers.bytes) this.#buffers.add(total - this.#buffers.bytes);
   }
 
-  /** The memory for further calls that this client may be promised. */
+  /** The memory left for new calls, from which the stream limit announced to this client is derived. */
   get spareCallBytes(): number {
     const { bytes, maxBytes } = this.control.accounts.calls;
     return Math.max(0, maxBytes * ANNOUNCED_CALLS_RATIO - bytes);
   }
 
-  /** Backpressure: whether the next call has to wait. A connection can always have one. */
+  /** Backpressure: whether the next call has to wait for memory. A connection with no open call never waits. */
   get lacksCallMemory(): boolean {
     const { bytes, maxBytes } = this.control.accounts.calls;
     if (bytes < maxBytes * HEAVY_CONNECTION_RATIO) return false;
     return this.calls.bytes > (bytes < maxBytes ? LIGHT_CONNECTION_BYTES : 0);
   }
 
-  /** `bytes` is negative when the client has read. */
+  /** Adds unread output, or subtracts what the client has read if `bytes` is negative. */
   addUnread(bytes: number): void {
     if (this.count(bytes)) {
       this.control.readers.delete(this);
@@ -143,7 +143,7 @@ export class ConnectionFlow extends Backlog {
     this.#replies.add(bytes);
   }
 
-  /** For a protocol that writes to the socket itself. Call this after a write, and when one may have completed. */
+  /** Counts the socket's write buffer as unread output. Call this after a write, and when one may have completed. */
   countSocketOutput(): void {
     const change = this.#owner.socket.writableLength - this.#socketBytes;
     if (change === 0) return;

@@ -1,8 +1,8 @@
 /*
  * What happens when the clients of a node reach the limit of an account (see docs/design/memory.md):
  *
- * - `requests` refuses, and `calls` makes connections wait. Each `ConnectionFlow` decides that for itself.
- * - `replies` and `anonymous` hold bytes that cannot be refused, so this class disconnects clients.
+ * - `requests` rejects new requests, and `calls` makes new calls wait. Each `ConnectionFlow` does that itself.
+ * - `replies` and `anonymous` count memory that is already allocated, so this class disconnects clients.
  */
 import type { Clock } from '../ports/clock.ts';
 import { CLIENT_STALLED_AFTER_MS } from '../wire/limits.ts';
@@ -31,7 +31,7 @@ export class FlowControl {
   readonly accounts: Ledger['accounts'];
   readonly clock: Clock;
   readonly reservations: ReplyReservations;
-  /** Advanced by sweeps, so that a pause of this process is not blamed on its clients. */
+  /** The node's running time. Only `sweep` advances it, so a pause of this process is not blamed on clients. */
   elapsedMs = 0;
   /** The connections with unread output. The one that has made no progress for the longest time comes first. */
   readonly readers = new Set<Holder>();
@@ -63,7 +63,7 @@ export class FlowControl {
     }
   }
 
-  /** Evicts by the product of memory and age. Rejecting new connections instead would lock users out. */
+  /** Disconnects unauthenticated clients, highest memory × age first. Refusing new ones would lock users out. */
   #evictAnonymous(): void {
     const { anonymous: account } = this.accounts;
     const now = this.clock.now();

@@ -6,24 +6,24 @@
 import { FULL_MEMORY_RATIO } from '../wire/limits.ts';
 import type { Account, AccountName, Ledger } from './ledger.ts';
 
-/** The share for the state at its peak: with the snapshots in flight, and during the removal of all keys. */
+/** The fraction of the heap that the state may use at its peak: during snapshots and the removal of all keys. */
 const PEAK_RATIO = 0.88;
-/** The share that one write may reach while it is applied. */
+/** The fraction of the heap that may be in use while a write is applied. */
 const LIMIT_RATIO = 0.95;
-/** A follower with less memory than the majority can reach this share, since the cluster keeps accepting writes. */
+/** Above this fraction of the heap, a follower drops entries that add data. This happens if its heap is too small. */
 const EXHAUSTED_RATIO = 0.85;
-/** A full node accepts writes again once this share is free. */
+/** A node whose memory was full accepts writes again once this fraction of the heap is free. */
 const RECOVERY_RATIO = 0.02;
-/** The history keeps this share even while memory is full, so that watches work. */
+/** The history keeps this fraction of the heap even while memory is full, so that watches work. */
 const MIN_HISTORY_RATIO = 1 / 64;
 const MIN_RUNTIME_BYTES = 8_000_000;
-/** A full node measures again after a millisecond for each of these bytes of heap, which takes a few percent of a core. */
+/** While memory is full, measurements are 1 ms apart per this many bytes of heap, to use a few percent of a core. */
 const HEAP_BYTES_PER_MEASUREMENT_MS = 100_000;
 
 /** The bytes of each account, and under `runtime` those that the heap holds beyond all accounts. */
 export type MemoryUsage = Readonly<Record<AccountName | 'runtime', number>>;
 
-/** The most that a node can load from a snapshot without its history, and with it. */
+/** The largest snapshot that fits in the heap: `stateBytes` without its history, and `storeBytes` with it. */
 export function snapshotLimitsOf({ heap }: Ledger): { stateBytes: number; storeBytes: number } {
   return {
     stateBytes: LIMIT_RATIO * heap.capacityBytes - MIN_RUNTIME_BYTES,
@@ -39,7 +39,7 @@ export class Headroom {
   #state: 'available' | 'measuring' | 'full' = 'available';
   #nextMeasurementAt = 0;
   #isBuildingStore = false;
-  /** What the heap holds beyond the accounts, and the least that the last collection has found of that. */
+  /** The estimated heap use that no account explains, and the lower bound for it from the last garbage collection. */
   #unaccountedBytes = MIN_RUNTIME_BYTES;
   #lastMinBytes = MIN_RUNTIME_BYTES;
 
@@ -49,7 +49,7 @@ export class Headroom {
     this.stop = ledger.heap.observe(usedBytes => this.#onMeasured(usedBytes));
   }
 
-  /** True only after a measurement has confirmed it. */
+  /** Whether memory is full. The ledger's estimate is not enough: a heap measurement must have confirmed it. */
   get isFull(): boolean {
     return this.#state === 'full';
   }
@@ -64,12 +64,12 @@ export class Headroom {
     return this.#heldBytes > EXHAUSTED_RATIO * this.#capacityBytes;
   }
 
-  /** How much data can still be added. Negative beyond the limits. The history does not count, since it yields. */
+  /** How much data can still be added; negative above the limits. History can be compacted, so it counts as free. */
   get freeBytes(): number {
     return Math.min(FULL_MEMORY_RATIO * this.#capacityBytes - this.#stateBytes, this.reservableBytes);
   }
 
-  /** How much more can be reserved for removals. */
+  /** How much more memory can be set aside for the temporary cost of removing keys (the `removals` account). */
   get reservableBytes(): number {
     return PEAK_RATIO * this.#capacityBytes - this.#heldBytes - this.#ledger.accounts.removals.bytes;
   }
@@ -104,8 +104,9 @@ export class Headroom {
   }
 
   /**
-   * Results may share their strings, so a measurement can lower this account. It lowers no other, since it does not
-   * see the unused ends of pages.
+   * The `sessions` account, reduced if the measured heap is smaller than the ledger says, since cached results may
+   * share strings. No other account is reduced, because a measurement misses the unused space at the ends of V8's
+   * pages.
    */
   get #sessionBytes(): number {
     const { bytes } = this.#ledger.accounts.sessions;
@@ -136,9 +137,9 @@ export class Headroom {
   }
 
   /**
-   * The accounts of sockets mix strings on the heap with buffers outside it, so a measurement gives only a range, into
-   * which the estimate moves. A collection keeps what became garbage while it ran, so an increase counts only once the
-   * next one confirms it.
+   * Updates the estimate of the heap use that no account explains. The network accounts include buffers outside the
+   * heap, so a measurement gives only a lower and an upper bound, and the estimate is clamped to them. An increase
+   * counts only once the next collection confirms it, because objects that die during a collection survive it.
    */
   #onMeasured(usedBytes: number): void {
     if (this.#isBuildingStore) return;

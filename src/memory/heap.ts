@@ -92,7 +92,7 @@ export const PROCESS_HEAP: Heap = {
   },
 };
 
-/** Without the young generation, which fills with garbage again before a collection is reported. */
+/** The heap in use. It excludes the young generation, which refills with garbage before a collection is reported. */
 function usedBytes(): number {
   const oldSpaces = getHeapSpaceStatistics().filter(({ space_name }) => !space_name.startsWith('new_'));
   return oldSpaces.reduce((sum, { space_used_size }) => sum + space_used_size, 0);

@@ -12,7 +12,7 @@ interface Limit {
   readonly bytes: number;
 }
 
-/** The replicated state cannot be refused, so admission limits it instead. */
+/** For memory that a node must allocate, such as committed state. The leader limits it by rejecting writes instead. */
 const UNLIMITED: Limit = { share: 1, bytes: Number.POSITIVE_INFINITY };
 
 const LIMITS = {
@@ -21,15 +21,15 @@ const LIMITS = {
   leases: UNLIMITED,
   /** Beyond this limit, a node whose memory is full rejects reads whose results a session would retain. */
   sessions: { share: 1 / 8, bytes: Number.POSITIVE_INFINITY },
-  /** Not allocated yet: what the removal of all keys would need. Nobody can refuse it when their lease expires. */
+  /** A reserve for the temporary memory that removing all keys would need, since a lease expiry cannot be rejected. */
   removals: UNLIMITED,
   /** The revisions that the history must keep until watches have received them. */
   watches: UNLIMITED,
-  /** The other revisions. Beyond this limit, the history keeps only what its flags ask for. */
+  /** The rest of the history. Above this limit, it keeps only the revisions that the `--history-*` flags require. */
   history: { share: 1 / 4, bytes: Number.POSITIVE_INFINITY },
   /** Entries in memory. The limit applies to the writes that are queued or uncommitted at the leader. */
   log: { share: 1 / 8, bytes: 64 * MEBIBYTE },
-  /** What only the snapshots and backups in flight keep in memory. */
+  /** Overwritten or deleted data that stays in memory because a snapshot or backup in progress still refers to it. */
   snapshots: UNLIMITED,
   /** Messages to and from other nodes. */
   peers: { share: 1 / 8, bytes: 256 * MEBIBYTE },
@@ -52,7 +52,7 @@ export type AccountName = keyof typeof LIMITS;
 /** The bytes that one consumer holds. */
 export class Account {
   readonly maxBytes: number;
-  /** Releases what the account holds only to save time. Called before anybody suffers for exceeding the limit. */
+  /** Frees the caches that are charged to this account. Called at the limit, before any client is disconnected. */
   dropCache: (() => void) | undefined;
   #bytes = 0;
 
@@ -71,7 +71,7 @@ export class Account {
     return true;
   }
 
-  /** Charges bytes that cannot be refused, even beyond the limit. */
+  /** Charges bytes unconditionally, even if they exceed the limit. */
   charge(bytes: number): void {
     this.#bytes += bytes;
   }

@@ -9,7 +9,7 @@ import type { Clock } from '../ports/clock.ts';
 export const LARGE_REPLY_BYTES = 4_096;
 /** The maximum bytes that one connection may reserve. The cap is lower if the account is small. */
 const MAX_RESERVED_BYTES_PER_CONNECTION = 4_194_304;
-/** Replies up to this size can use the headroom, so that a slow reader of a huge reply does not block them. */
+/** A reply up to this size is "ordinary". Such replies have headroom, so a slowly read huge one cannot block them. */
 const MAX_ORDINARY_REPLY_BYTES = 4_194_304;
 /** The fraction of the limit that ordinary replies can always reserve, even if huge ones have taken all of it. */
 const HEADROOM_RATIO = 0.25;
@@ -22,7 +22,7 @@ export class ReplyReservations {
   readonly maxConnectionBytes: number;
   readonly #maxBytes: number;
   readonly #clock: Clock;
-  /** The connections whose next request waits only for the node, in the order in which they began to wait. */
+  /** The connections whose next request waits for the node-wide limit rather than their own, longest waiting first. */
   readonly #waiting = new Set<ReplyQueue>();
   #bytes = 0;
   /** The part of `#bytes` that is for ordinary replies. */

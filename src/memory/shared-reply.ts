@@ -3,19 +3,19 @@ import type { Account } from './ledger.ts';
 
 const sharedReplies = new WeakMap<object, SharedReply>();
 
-/** Undefined unless this very outcome is the reply to several reads. */
+/** The cached reply that this outcome object belongs to; undefined if the outcome is not cached. */
 export function sharedReplyOf(outcome: object): SharedReply | undefined {
   return sharedReplies.get(outcome);
 }
 
 /**
- * The reply to equal reads, with its encoding in each protocol that has sent it. Its readers differ only in their ids
- * and in `rev`, so an encoding has the fields after those.
+ * A cached reply to identical reads, with its encoding in each protocol that has sent it. The replies differ only in
+ * the request id and `rev`, so a cached encoding covers only the fields after those two.
  */
 export class SharedReply {
   readonly #encodings = new Map<string, Buffer>();
   #outcome: Success;
-  /** Undefined once the encodings are released. A reader that gets its reply later encodes it alone. */
+  /** Undefined after `release`. From then on, each read encodes the reply itself. */
   #account: Account | undefined;
 
   constructor(outcome: Success, account: Account) {

@@ -1,4 +1,4 @@
-/** What V8 holds for a value, on a 64-bit machine. Replicated limits must not use these sizes. */
+/** Estimates of the heap that V8 uses for values, on a 64-bit machine. Replicated limits must not depend on them. */
 
 const STRING_HEADER_BYTES = 16;
 const WORD_BYTES = 8;
@@ -8,10 +8,10 @@ const PAGE_HEADER_BYTES = 4_608;
 const MAX_PAGED_OBJECT_BYTES = PAGE_BYTES / 2;
 /** Smaller objects leave less than 2% of a page unused. */
 const MAX_WELL_PACKED_BYTES = 4_096;
-/** V8 knows that a one-byte string cannot match, and does not scan it. */
+/** This test is fast for one-byte strings: V8 knows that they cannot match, and does not scan them. */
 const TWO_BYTE_CHARACTER = /[\u0100-\uffff]/;
 
-/** A string with any character above U+00FF takes two bytes for each. Its size includes its share of a page. */
+/** The heap size of a string, including wasted page space. One character above U+00FF makes all take two bytes. */
 export function stringBytes(text: string): number {
   const payload = TWO_BYTE_CHARACTER.test(text) ? 2 * text.length : text.length;
   const bytes = (STRING_HEADER_BYTES + payload + WORD_BYTES - 1) & -WORD_BYTES;
@@ -20,7 +20,7 @@ export function stringBytes(text: string): number {
   return Math.ceil(PAGE_BYTES / Math.floor((PAGE_BYTES - PAGE_HEADER_BYTES) / bytes));
 }
 
-/** A parsed JSON value, such as a request. */
+/** The heap size of a parsed JSON value, such as a request. */
 export function valueBytes(value: unknown): number {
   if (typeof value === 'string') return stringBytes(value);
   if (typeof value !== 'object' || value === null) return 0;
@@ -29,7 +29,7 @@ export function valueBytes(value: unknown): number {
   return bytes;
 }
 
-/** The objects behind each item of the state, with their slots in trees and lists, but without their strings. */
+/** The heap size of each kind of item in the state, including its slots in trees and lists, but not its strings. */
 export const OBJECT_BYTES = {
   key: 80,
   /** A value with its revisions, whether it is current or replaced. */
@@ -47,7 +47,7 @@ export const OBJECT_BYTES = {
   /** A key in the results of a write. Its strings are those of the store. */
   returnedKey: 104,
   policy: 200,
-  /** What a node remembers of a large read, in case an equal one follows. */
+  /** An entry in the cache of large reads (see `SharedReads`). */
   page: 400,
   /** The event and the undo record of a key, while the write that removes it is applied. */
   removal: 88,
@@ -61,5 +61,5 @@ export function entryBytes(value: string): number {
   return OBJECT_BYTES.entry + (value.length > MAX_INTERNED_LENGTH ? stringBytes(value) : 0);
 }
 
-/** The most that a log entry takes when it is decoded, for each byte of its record. */
+/** An upper bound for the heap size of a decoded log entry, per byte of its encoded record. */
 export const DECODED_TO_ENCODED_RATIO = 3;

@@ -22,8 +22,8 @@ export interface Network {
 }
 
 /**
- * Everything that makes one run of a node or a client differ from the next, apart from its files. The simulator has the
- * other implementation (sim/system/host.ts), and `npm run check` keeps `src` and `client` from going around it.
+ * All sources of nondeterminism in a node or a client, apart from its files. The simulator has the other implementation
+ * (sim/system/host.ts), and `npm run check` keeps `src` and `client` from bypassing it.
  */
 export interface Platform {
   readonly clock: Clock;

@@ -75,24 +75,24 @@ export interface Responder {
   login?: number | undefined;
   /** The name in the certificate of the client, if no user has this name. It is forwarded with the request, too. */
   who?: string | undefined;
-  /** The size limit for the reply to a read. If set, the results of a write need not fit on a line either. */
+  /** The size limit for the reply to a read. If set, the results of a write may also exceed `LIMITS.line`. */
   readonly maxReplyBytes?: number | undefined;
-  /** Set on a forwarded write whose sender accepts results larger than a line. See `RequestForwarder.onApplied`. */
+  /** Set on a forwarded write whose results may exceed `LIMITS.line`. See `RequestForwarder.onApplied`. */
   readonly ticket?: string | undefined;
   /**
-   * Returns true to admit a request whatever its user's rate limit says, because it completes work that was admitted.
-   * It is asked before the request is counted, and again if the request exceeds the limit.
+   * Returns true to exempt a request from its user's rate limit, because it completes work that was already admitted.
+   * Called before the request is counted, and again if it exceeds the limit.
    */
   waiveRateLimit?(isExceeded: boolean): boolean;
-  /** Called when a read no longer waits for the cluster, but takes several time slices. It may extend `deadline`. */
+  /** Called when a read turns out to need several time slices to execute. The callback may extend `deadline`. */
   onLongRead?(): void;
   /** Set on a forwarded write: only the leader of this term may execute it. */
   readonly term?: number | undefined;
   /** Set on a forwarded write that must take effect after the earlier ones from its node. */
   readonly isOrdered?: boolean;
-  /** Equal for the forwarded writes of one pipeline, and 0 for one without a pipeline. */
+  /** Identifies the `Pipeline` of a forwarded write at the node that forwarded it; 0 if the write has none. */
   readonly forwardedPipeline?: number | undefined;
-  /** `onSent` is called when the reply has been sent. Notifications that are pushed from then on follow the reply. */
+  /** `onSent` is called when the reply has been sent. Notifications sent from then on arrive after the reply. */
   reply(outcome: Outcome, onSent?: () => void): void;
 }
 
@@ -112,16 +112,16 @@ export interface Identity {
   readonly isRemote?: boolean;
 }
 
-/** The client of a request. A watch or a backup pushes notifications to it until the connection closes. */
+/** The client of a request. A watch or a backup sends notifications to it until the connection closes. */
 export interface Client {
   readonly watchTerms: WatchTerms;
   /**
-   * Sends one notification, or consecutive revisions of a watch. `watch` is the id of the watch that they belong to.
-   * A large revision comes alone (see `NotifiedRevision.isLarge`). If the protocol has to encode it, this returns the steps
-   * that do so. The last step sends it, and the caller may give up before that.
+   * Sends one notification, or consecutive revisions of a watch. `watch` is the id of the watch that they belong to. A
+   * large revision is passed on its own (see `NotifiedRevision.isLarge`). If the protocol has to encode it, this
+   * returns a generator that encodes it in steps and sends it in the last one. The caller may abandon the generator.
    */
   push(notifications: readonly Notification[], watch?: number): Generator<void, void, void> | void;
-  /** Backpressure: true while so much output is unread that nothing more should be pushed. */
+  /** Backpressure: true while so much output is unread that nothing more should be sent. */
   readonly isFull: boolean;
   /** Whether the client has stopped reading, as `Backlog` defines it. */
   readonly isStalled: boolean;
@@ -131,18 +131,18 @@ export interface Client {
   setListener(listener: ClientListener): void;
 }
 
-/** What a protocol promises about its watches. */
+/** The watch behaviour that differs between client protocols. */
 export interface WatchTerms {
   /**
-   * Whether a watch is acknowledged only after the leader has confirmed its permission. Otherwise its events still wait
-   * for that, and it is closed if the permission is gone.
+   * Whether a new watch is acknowledged after or before the read barrier that confirms its permission. Its events
+   * always wait for the barrier, and the watch is closed if the permission has been revoked.
    */
   readonly ack: 'after barrier' | 'before barrier';
   /** A revision that is longer than this as JSON ends the watch. */
   readonly maxRevisionCharacters: number;
 }
 
-/** The terms of PROTOCOL.md. */
+/** The watch behaviour of the native protocol (PROTOCOL.md). */
 export const NATIVE_WATCH_TERMS: WatchTerms = {
   ack: 'after barrier',
   maxRevisionCharacters: MAX_NOTIFICATION_CHARACTERS,
@@ -185,7 +185,7 @@ export interface NotifiedRevision {
   chunks(): Iterable<Fields>;
 }
 
-/** A message that a watch or a backup pushes to clients. It is serialised once for all of them. */
+/** A message that a watch or a backup sends to clients unprompted. It is serialised once for all of them. */
 export class Notification {
   #fields: Fields | (() => Fields);
   #parts: readonly string[] | undefined;

@@ -17,7 +17,7 @@ export function withSharedInterval(clock: Clock, intervalMs: number): Clock {
   const runDueTasks = (): void => {
     const now = clock.now();
     for (const task of tasks) {
-      // A task runs at the wake-up that is nearest to its time.
+      // Run each task on the tick of the shared timer that is closest to its due time, even if that is slightly early.
       if (task.dueAt - now >= intervalMs / 2) continue;
       task.dueAt = now + task.periodMs;
       task.run();

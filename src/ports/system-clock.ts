@@ -4,7 +4,7 @@ import { MAX_TIMER_MS } from '../wire/limits.ts';
 import type { Clock, Timer } from './clock.ts';
 import { withSharedInterval } from './shared-interval.ts';
 
-// An application's tests may fake the globals, but the nodes run in real time, and so must the client.
+// Taken from `node:timers`, so that the client keeps real time when an application's tests fake the global timers.
 const { clearTimeout, setImmediate, setInterval, setTimeout } = timers;
 
 /** The default tick. A node's other periodic work runs at multiples of it. */

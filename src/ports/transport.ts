@@ -35,7 +35,7 @@ export interface Frame {
   readonly bytes?: readonly Uint8Array[];
   /** The bytes of all lines, if the sender knows them. */
   readonly size?: number;
-  /** `entries`: urgent, since clients are waiting. `commit`: only a commit index, which the next append supersedes. */
+  /** `entries` is sent urgently, since clients wait. `commit` is only a commit index, superseded by the next append. */
   readonly payloadKind?: 'entries' | 'commit';
   /** Set on a small message that may overtake earlier ones, and must not wait for them. */
   readonly isControl?: boolean;

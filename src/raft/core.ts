@@ -32,11 +32,11 @@ export interface LogCore {
   onDurable(mark: number): void;
   /** Reports that the connection to a peer has been (re-)established. */
   onLinkUp(peer: string): void;
-  /** Returns what the host has to send, persist and apply. */
+  /** Returns what the caller has to send, persist and apply, since the core does no I/O. */
   ready(): Ready;
 }
 
-/** The Raft features ("chapters") that later stages add, and that the host calls directly. */
+/** The Raft features ("chapters") that later stages add. `Replica`, which hosts the core, calls them directly. */
 export interface Chapters {
   /** Stage 5. */
   readonly heartbeats: HeartbeatsCore;
@@ -50,7 +50,7 @@ export interface Chapters {
   readonly failover: FailoverCore;
 }
 
-/** The complete Raft core as the host sees it. `withDefaultChapters` completes the core of an earlier stage. */
+/** The complete Raft core. `withDefaultChapters` adds what the core of an earlier stage lacks. */
 export interface Core extends LogCore, Chapters {}
 
 /** Leader liveness and linearizable reads. */
@@ -115,14 +115,14 @@ export interface SnapshotCore {
  */
 export type ChangeBlocker = 'not-leading' | 'no-op' | 'change' | 'transfer';
 
-/** The host never takes snapshots before stage 7. */
+/** Never called, since nodes take no snapshots before stage 7. */
 function unsupported(): never {
   throw new BrokenInvariantError('this stage has no snapshots');
 }
 
 /**
- * Fills in the chapters that an early stage lacks, so that one host can run every stage. With these defaults each
- * node serves reads locally, the leader never changes, the log is never compacted, and membership is static.
+ * Adds defaults for the features that an early stage lacks, so that `Replica` can run every stage. With these defaults
+ * each node serves reads locally, the leader never changes, the log is never compacted, and membership is static.
  */
 export function withDefaultChapters(raft: LogCore & Partial<Chapters>): Core {
   const { state } = raft;

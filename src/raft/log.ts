@@ -49,7 +49,7 @@ const MIN_CACHE_BYTES_TO_EVICT = 262_144;
 
 /**
  * The in-memory view of the log: the term of every entry after the base, run-length encoded, and a cache of the most
- * recent entries. The host reads older entries from disk when a follower needs them.
+ * recent entries. Older entries are read from disk when a follower needs them.
  */
 export class Log {
   /** The position just before the first entry, covered by a snapshot (§7). Index 0 and term 0 if never compacted. */

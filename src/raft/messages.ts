@@ -12,8 +12,8 @@ export interface StoredEntryRange {
 }
 
 /**
- * AppendEntries (Figure 2). If the entries are no longer in memory, the core sets `stored` instead, and the host
- * fills `entries` from disk before sending.
+ * AppendEntries (Figure 2). If the entries are no longer in memory, the core sets `stored` instead, and its caller
+ * reads them from disk into `entries` before sending.
  */
 export interface AppendEntries extends MessageBase {
   readonly type: 'append';
@@ -147,9 +147,9 @@ export interface ReadGrant {
   readonly index: number;
 }
 
-/** The output of one Ready cycle. The host may send, persist and apply in any order, except as noted. */
+/** The output of one Ready cycle. The core's caller may send, persist and apply in any order, except as noted. */
 export interface Ready {
-  /** The sequence number of the batch to persist. The host calls `onDurable(mark)` once it is durable. */
+  /** The sequence number of the batch to persist. Call `onDurable(mark)` once it is durable. */
   readonly mark: number;
   /** To persist, before `entries`. */
   readonly vote: Vote | undefined;

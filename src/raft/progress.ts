@@ -5,7 +5,7 @@ export interface PendingSnapshot {
   readonly snapshot: Position;
   /** Bytes that the follower has acknowledged. */
   offset: number;
-  /** The offset of the next chunk to send. Undefined while the host reads one, during a stall, and after the last. */
+  /** The offset of the next chunk to send. Undefined during a disk read or a stall, and after the last chunk. */
   next: number | undefined;
   /** Restarts of the transfer since it last made progress. */
   retries: number;
@@ -44,14 +44,14 @@ export class Progress {
    */
   mode: 'probe' | 'stream' | 'snapshot' = 'probe';
   pendingSnapshot: PendingSnapshot | undefined;
-  /** In `probe` and `snapshot`: a response is outstanding. In `stream`: the host is reading entries from disk. */
+  /** In `probe` and `snapshot`: a response is outstanding. In `stream`: entries are being read from disk. */
   isWaiting = false;
   /** In `stream`: the unacknowledged messages, oldest first. */
   readonly #inFlight: { readonly lastIndex: number; readonly size: number }[] = [];
   #inFlightBytes = 0;
   /** The commit index that the last message carried. */
   sentCommitIndex = 0;
-  /** Counts only while a response is outstanding. */
+  /** Ticks since the follower last made progress, counted only while a response is outstanding. */
   ticksWithoutProgress = 0;
   /** The follower has reported that its memory is full. */
   isFull = false;
@@ -83,7 +83,7 @@ export class Progress {
     this.nextIndex = lastIndex + 1;
   }
 
-  /** In `stream`: the host has read the entries up to `lastIndex` from disk and sent them. */
+  /** In `stream` mode: called when the entries up to `lastIndex` have been read from disk and sent. */
   onStoredEntriesSent(lastIndex: number, size: number): void {
     this.isWaiting = false;
     this.onEntriesSent(lastIndex, size);

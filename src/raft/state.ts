@@ -61,7 +61,7 @@ export class State {
   hasQuorum = true;
   /** This node's memory is full. When too many nodes are full, the leader rejects writes that add data. */
   isFull = false;
-  /** The highest index that the host has applied to the state machine. */
+  /** The highest index that has been applied to the state machine. */
   lastApplied: number;
   /**
    * Leader only: the index of its no-op. Once that is committed, the leader's commit index covers all earlier terms
@@ -181,7 +181,7 @@ export class State {
     return this.#applyingIndex;
   }
 
-  /** The host is still applying the last batch of committed entries, and gets no more until it is done. */
+  /** Whether the last batch of committed entries is still being applied. `ready` returns no more until it is done. */
   get isApplying(): boolean {
     return this.lastApplied < this.#applyingIndex;
   }
@@ -332,12 +332,12 @@ export class State {
     this.#messagesAfterSync.push({ to, message });
   }
 
-  /** Allows the host to serve a batch of reads. */
+  /** Adds a confirmed read index to the next `Ready`, so that its batch of reads can be served. */
   grantRead(read: ReadGrant): void {
     this.#reads.push(read);
   }
 
-  /** Passes a snapshot chunk to the host. */
+  /** Adds a received snapshot chunk to the next `Ready`, to be written to disk. */
   receiveChunk(chunk: InstallSnapshot): void {
     this.#snapshotChunks.push(chunk);
   }

@@ -38,7 +38,7 @@ export function streamBackup(
   sendBackup({ text, ...reply }, responder, clock, frozen);
 }
 
-/** Pushes the lines of a snapshot to the client, with backpressure, and then replies. */
+/** Streams the lines of a snapshot to the client, with backpressure, and then replies. */
 export function sendBackup(
   { text, ...reply }: Backup,
   responder: Responder,
@@ -46,7 +46,7 @@ export function sendBackup(
   source?: Pick<FrozenStore, 'isReleased' | 'release'>,
 ): void {
   const { client, deadline } = responder;
-  /** Returns the reply once the backup has ended. */
+  /** Sends chunks for one time slice. Returns undefined if there is more to send. */
   const sendSlice = (): Outcome | 'abandoned' | undefined => {
     const sliceDeadline = clock.now() + TIME_SLICE_MS;
     if (client === undefined)

@@ -32,7 +32,7 @@ export class ClusterFeatureLevel {
   readonly #context: Context;
   /** The last upgrade that this node proposed. */
   #lastProposedUpgrade = { level: 0, term: 0 };
-  /** Release requests that are waiting for the level to rise. */
+  /** The `hold-level off` requests that are waiting for the level to rise. */
   #releaseRequests: Responder[] = [];
 
   constructor(context: Context) {
@@ -166,8 +166,8 @@ export class ClusterFeatureLevel {
   }
 
   /**
-   * Whether to send a hold to a node. If its version is unknown, assume support for the leader and for connected nodes:
-   * they would otherwise learn of the hold only at the next handshake, possibly after raising the level.
+   * Whether a node supports `hold-level`. If its version is unknown, assume so for the leader and connected nodes: they
+   * would otherwise learn of the hold only at the next handshake, possibly after raising the level.
    */
   #supportsHolds(id: string): boolean {
     const { state, levelOf, transport } = this.#context;
@@ -175,7 +175,7 @@ export class ClusterFeatureLevel {
     return (levelOf(id) ?? assumedLevel) >= FEATURE_LEVEL.holdLevel;
   }
 
-  /** Rejects a release if the leader runs a version that does not support holds. */
+  /** Rejects `hold-level off` if the leader runs a version that does not support it. */
   checkReleaseSupport(leader: string): Failure | undefined {
     return this.#supportsHolds(leader) ? undefined : this.#releaseRejection([leader]);
   }
@@ -198,7 +198,7 @@ export class ClusterFeatureLevel {
     responder.reply({ ok: true, rev, level });
   }
 
-  /** Replies to release requests once the level has risen. Called periodically. */
+  /** Replies to `hold-level off` requests once the level has risen. Called periodically. */
   sweep(now: number): void {
     if (this.#releaseRequests.length === 0) return;
     const isLeader = this.#context.state.role === 'leader';

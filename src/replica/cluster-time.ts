@@ -2,12 +2,12 @@ import { TIMESTAMP_RESOLUTION_MS } from '../state/store.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { ReplicaContext } from './context.ts';
 
-/** The interval between time entries while a lease expires soon. A restart of the cluster loses up to one interval. */
+/** How often the leader logs the time while a lease is about to expire. A cluster restart loses up to one interval. */
 const SHORT_TIME_ENTRY_INTERVAL_MS = 1_000;
 const SOON_MS = 20_000;
-/** The interval while all leases have more time left. */
+/** How often the leader logs the time while no lease expires within `SOON_MS`. */
 const LEASE_TIME_ENTRY_INTERVAL_MS = 15_000;
-/** The interval while there are only sessions and open leases. Sessions last much longer, so precision matters less. */
+/** How often the leader logs the time if there are only sessions and leases renewed in memory (see `Renewals`). */
 const SESSION_TIME_ENTRY_INTERVAL_MS = 30_000;
 /** A longer gap between two calls of `dueTime` means that the process was paused, and the excess does not count. */
 const PAUSE_THRESHOLD_MS = 500;
@@ -57,7 +57,7 @@ export class ClusterTime {
   #loggedTerm = 0;
   #loggedTime = 0;
   #loggedEpoch: number | undefined;
-  /** This node or a peer may have restarted since this node last logged the time, and lost what has passed since. */
+  /** This node or a peer may have restarted, which sets its cluster time back to the last time entry. */
   #mayHaveLostTime = true;
 
   constructor(context: Context) {
@@ -107,7 +107,7 @@ export class ClusterTime {
     return Math.max(store.time, Math.floor(clock.now() + this.#offsetMs));
   }
 
-  /** `peekTimeOfDay` for an entry that will certainly be proposed. */
+  /** Like `peekTimeOfDay`, but also records the timestamp as logged. The caller must propose the entry. */
   timeOfDay(clusterTime: number): TimeOfDay | undefined {
     const timeOfDay = this.peekTimeOfDay(clusterTime);
     if (timeOfDay !== undefined) this.onLogged(timeOfDay);
@@ -136,8 +136,8 @@ export class ClusterTime {
   }
 
   /**
-   * The time to log if a lease or session has expired or the last time entry is old. Called periodically. Open leases
-   * (see `Renewals`) need no time entries, since a new leader restarts their TTL.
+   * The time to log if a lease or session has expired or the last time entry is old. Called periodically. Leases that
+   * are renewed in memory (`openLeases`, see `Renewals`) need no time entries, since a new leader restarts their TTL.
    */
   dueTime(openLeases = 0): number | undefined {
     const { store, state, clock } = this.#context;

@@ -196,7 +196,7 @@ export class Compaction {
       log('entry %d: %o, %d ms', index, snapshotInfo, this.#clock.now() - startedAt);
       this.#onSnapshotWritten(header, snapshotInfo);
     };
-    // When the snapshot holds more memory than is left, finishing it soon matters more than the latency of requests.
+    // Stop throttling the snapshot once the old data that it keeps alive exceeds the free memory.
     const { memory, ledger } = this.#context;
     const isServing = () =>
       this.#clock.now() - this.#lastServedAt < IDLE_THRESHOLD_MS &&

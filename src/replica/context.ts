@@ -9,7 +9,7 @@ import type { State } from '../raft/state.ts';
 import type { LevelHold } from '../state/command-levels.ts';
 import type { Store } from '../state/store.ts';
 
-/** Persists holds of the feature level (see `ClusterFeatureLevel`). */
+/** Persists an operator's `hold-level`, which keeps the feature level from rising (see `ClusterFeatureLevel`). */
 export interface LevelHoldStore {
   /** The latest hold, which may have been released since. */
   latest(): LevelHold | undefined;
@@ -36,7 +36,7 @@ export interface ReplicaContext {
   readonly hasHeartbeats: boolean;
   /** The highest feature level that a peer supports; undefined while it is not connected. */
   readonly levelOf: (node: string) => number | undefined;
-  /** Whether a node is a founder that was unreachable during `init --force`, and has not connected since. */
+  /** Whether a node is a founding member that was unreachable during `init --force`, and has not connected since. */
   readonly isAbsent?: ((node: string) => boolean) | undefined;
   readonly holds: LevelHoldStore;
   readonly scheduleReadyCycle: () => void;

@@ -8,7 +8,7 @@ import { MAX_NOTIFICATION_CHARACTERS } from '../wire/limits.ts';
 const EVENTS_PER_STEP = 64;
 /** The cache is emptied as a whole when it reaches this size. Deleting the oldest items of a `Map` is slow. */
 const MAX_CACHED_BYTES = 8_388_608;
-/** Each cached event counts for at least this much, so that small ones do not live long enough to be promoted. */
+/** Each cached event counts at least this much, so that small ones are evicted before reaching V8's old generation. */
 const MIN_CACHED_EVENT_BYTES = 1_024;
 /** A revision above either of these sizes is large: encoding it at once would block the node. */
 const MAX_EVENTS_PER_ITERATION = 20_000;
@@ -29,7 +29,7 @@ export function bytesOfEvents(events: Revision, withPrev: boolean): number {
   return events.reduce((sum, event) => sum + bytesOfEvent(event, withPrev), 0);
 }
 
-/** Serialises the events of watches. With its cache, each event is serialised once for all groups. */
+/** Serialises the events of watches. With its cache, each event is serialised once for all watch groups. */
 export class EventSerializer {
   /** Events as JSON, with and without the previous value. */
   readonly #cache = { with: new Map<KeyEvent, string>(), without: new Map<KeyEvent, string>() };
@@ -57,7 +57,7 @@ export class EventSerializer {
     let part = attribution === undefined ? `"rev":${rev}` : JSON.stringify(header).slice(1, -1);
     part += ',"events":[';
     let size = 0;
-    // The events of a larger revision would evict everything else.
+    // Do not cache a revision with many events, since it would evict everything else.
     const isCacheable = events.length <= EVENTS_PER_CHUNK;
     for (let index = 0; index < events.length; index += 1) {
       const event = events[index] as KeyEvent;

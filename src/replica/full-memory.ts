@@ -1,4 +1,4 @@
-/** Decides which writes fit in memory. A committed entry cannot be refused, so its worst cost is checked before. */
+/** Decides which writes fit in memory. A committed entry must be applied, so its worst-case cost is checked first. */
 import { rangeOf } from '../kv/key-range.ts';
 import type { MemoryUsage } from '../memory/headroom.ts';
 import { OBJECT_BYTES } from '../memory/sizes.ts';
@@ -50,8 +50,8 @@ export function isMemoryFull({ id, role, isFull, quorum, progress }: State): boo
 }
 
 /**
- * Why the leader cannot propose a write; undefined if it can. A write waits, and is not rejected, while a measurement
- * or the `unappliedBytes` of earlier writes leave the result open.
+ * Why the leader lacks the memory for a write; undefined if it fits. Returns `wait` if that is not known yet, because
+ * the heap is being measured or earlier writes (`unappliedBytes`) may still fill it.
  */
 export function checkMemory(
   request: WriteRequest,
@@ -76,8 +76,9 @@ export function checkMemory(
 }
 
 /**
- * A read-only transaction adds no keys, but its session retains the results. That is tolerated up to a limit. New
- * sessions are tolerated for longer, since the client library opens one before it removes a key.
+ * Whether a write adds to memory. Results that a session caches for a read-only transaction count only once the
+ * `sessions` account is over its limit. New sessions are accepted for longer, since the client library opens one before
+ * it removes a key.
  */
 function keepsData(request: WriteRequest, { memory, ledger }: Context): boolean {
   if (addsData(request)) return true;
@@ -89,7 +90,7 @@ function keepsData(request: WriteRequest, { memory, ledger }: Context): boolean 
   return growsSessions && memory.usage.sessions > ledger.accounts.sessions.maxBytes;
 }
 
-/** What a policy adds to the reserve: from now on, removing one of its keys keeps a version. */
+/** How much a `keepVersions` policy adds to the memory reserved for removals, since each one then stores a version. */
 function reserveBytesOf(request: WriteRequest, store: Store): number {
   if (request.op !== 'set-policy' || request.keepVersions === undefined) return 0;
   const { prefix, keepVersions } = request;
@@ -97,8 +98,8 @@ function reserveBytesOf(request: WriteRequest, store: Store): number {
 }
 
 /**
- * The most that a write allocates to remove keys and to return them. The reserve covers the removals, unless a version
- * without a ledger or a node with more memory admitted the keys.
+ * The most temporary memory that a write needs to remove keys and to return them. Memory for removals is normally
+ * reserved, but not for keys that were written under an older version or a leader with more memory.
  */
 function scratchBytesOf(request: WriteRequest, store: Store): number {
   if (request.op !== 'txn' && request.op !== 'remove' && request.op !== 'revoke') return 0;

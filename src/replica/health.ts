@@ -8,7 +8,7 @@ import { LatencyTimer, MemberTimer } from './stall-timers.ts';
 
 /** Caps the time that one sample adds, so that a pause of this process is not reported as a peer or disk stall. */
 const MAX_SAMPLE_MS = 250;
-/** How long the leader must keep reporting this node as stuck, since the first heartbeats after any outage do so. */
+/** How long the leader must report this node as stuck before it counts. Brief reports are normal after any outage. */
 const STUCK_CONFIRMATION_MS = 1_000;
 
 type Context = Pick<

@@ -42,7 +42,7 @@ export class Lookahead {
     this.#context = context;
   }
 
-  /** Every step of a dry run must take place while a batch is assembled. */
+  /** Called when the leader starts to assemble a batch of entries. Dry runs may advance only during that assembly. */
   startBatch(batch: readonly Proposal[]): void {
     this.#batch = batch;
   }
@@ -60,7 +60,7 @@ export class Lookahead {
     if (this.#head !== undefined && index >= this.#head.expiresAt) this.#head = undefined;
   }
 
-  /** The result is true of the log as it is at the last step. It takes longer if other writes are proposed meanwhile. */
+  /** Runs a command as if it were the next log entry. It starts over if other writes are proposed meanwhile. */
   *dryRun(command: Command): Work<DryRun> {
     for (;;) {
       const before = copyOf(yield* this.#catchUp(), NO_HISTORY);
@@ -68,7 +68,7 @@ export class Lookahead {
       const after = copyOf(before, UNBOUNDED_HISTORY);
       const { ok } = yield* applyInSteps(after, command);
       const result = { before, after, events: after.history.at(before.rev + 1) ?? [] };
-      // Renewals and expiries are never held back, and must not make a long write start over forever.
+      // Lease renewals and expiries continue during a dry run. Ignore them if possible, or it could restart forever.
       if (ok && writeCount === this.#writeCount && !dependsOnLeasedKeys(before, command)) return result;
       const { rev, leases } = yield* this.#catchUp();
       if (writeCount === this.#writeCount && rev === before.rev && leases.size === before.leases.size)
@@ -76,7 +76,7 @@ export class Lookahead {
     }
   }
 
-  /** The state after the last entry. */
+  /** Applies all proposed entries to the copy, and returns the resulting state. */
   *#catchUp(): Work<Store> {
     const { state, store } = this.#context;
     for (;;) {
@@ -114,7 +114,7 @@ function* applyInSteps(store: Store, command: Command): Work<Outcome> {
   return work === undefined ? apply(store, command) : yield* work;
 }
 
-/** Whether an expiry could make a write that succeeds do something else, rather than just fail. */
+/** Whether a lease expiry could change what a successful write does, other than by making it fail. */
 function dependsOnLeasedKeys(store: Store, command: Command): boolean {
   const isLeased = (key = '') => store.get(key)?.lease !== undefined;
   const depends = (op: Command | KeyOp) =>

@@ -58,7 +58,7 @@ export class MembershipChanges {
   readonly #status: ClusterStatus;
   readonly #admission: AdmissionOptions;
   #pending: PendingChange | undefined;
-  /** Requests deferred until the cluster's origin is committed, or until a majority of the new voters has responded. */
+  /** Requests that wait for the `ClusterOrigin` to be committed, or for a majority of the new voters to respond. */
   #deferred: ReceivedRequest[] = [];
 
   constructor(context: Context, origin: ClusterOrigin, status: ClusterStatus, admission: AdmissionOptions) {

@@ -4,7 +4,7 @@ import type { PendingRequest } from './leadership.ts';
 
 export type PendingWrite = PendingRequest<WriteRequest>;
 
-/** `done`: the write was logged or rejected. `defer`: it stays queued. `wait`: so do the writes after it. */
+/** `done`: the write was logged or rejected. `defer`: it stays queued. `wait`: it and all later writes stay queued. */
 export type Proposed = 'done' | 'defer' | 'wait';
 
 interface QueuedWrite {
@@ -12,25 +12,25 @@ interface QueuedWrite {
   readonly size: number;
 }
 
-/** This much may always be uncommitted. A link of 5 Mbit/s carries it within the default election timeout. */
+/** The minimum limit on uncommitted bytes. A 5 Mbit/s link carries this much within the default election timeout. */
 const MIN_WINDOW_BYTES = 262_144;
 
 /**
- * The writes that the leader has accepted, but not yet logged. They wait here while they are validated, and
- * while the log is a full window ahead of its commit. Nothing can overtake an entry once it is in the log, so the window
- * holds only what the cluster has recently committed within `targetMs`.
+ * The writes that the leader has accepted, but not yet logged. They wait here while they are validated, and while the
+ * uncommitted entries fill the flow-control window. An urgent write cannot overtake entries in the log, so the window
+ * is limited to about what the cluster can commit in `targetMs`.
  *
- * Lease renewals do not wait, because expiry does not either.
+ * Lease renewals skip the queue, since a lease could otherwise expire while its renewal waits.
  */
 export class ProposalQueue {
   readonly #targetMs: number;
   readonly #maxWindowBytes: number;
   #writes: QueuedWrite[] = [];
-  /** How many of the writes have waited through a `drain`. */
+  /** How many writes at the front of the queue were already left there by the last `drain`. */
   #waitingCount = 0;
   #queuedBytes = 0;
   #uncommittedBytes = 0;
-  /** The bytes that were committed in time. The sum decays, and so covers about the last `targetMs`. */
+  /** The bytes of writes that committed within `targetMs`. The sum decays, so it covers about the last `targetMs`. */
   #recentBytes = 0;
   /** The time of the last sweep, which is precise enough to time a commit. */
   sweptAt = 0;
@@ -65,8 +65,8 @@ export class ProposalQueue {
   }
 
   /**
-   * Passes writes to `propose` until the window is full or one must wait. Then passes the renewals among the rest. A
-   * deferred write holds back only those of its pipeline and its session.
+   * Passes writes to `propose` until the window is full or one must wait. Lease renewals further back are passed
+   * anyway. A deferred write blocks only later writes of the same pipeline or session.
    */
   drain(propose: (pending: PendingWrite) => Proposed): void {
     const windowBytes = Math.min(MIN_WINDOW_BYTES + this.#recentBytes, this.#maxWindowBytes);
@@ -138,7 +138,10 @@ export class ProposalQueue {
   }
 }
 
-/** The pipelines and sessions that have a deferred write. A session gives up on a write that too many others pass. */
+/**
+ * The pipelines and sessions that have a deferred write. Their later writes must wait too: a pipeline is ordered, and a
+ * session rejects a write that too many later ones have overtaken.
+ */
 class HeldSequences {
   readonly #pipelines = new Set<Pipeline | number | undefined>();
   readonly #sessions = new Set<number | undefined>();
@@ -158,8 +161,8 @@ class HeldSequences {
 }
 
 /**
- * A renewal that must take effect after earlier writes cannot overtake them. This copy goes ahead instead, and keeps the
- * leases alive meanwhile. Nobody receives its reply.
+ * Copies a lease renewal that has to stay queued behind earlier writes. The copy skips the queue and keeps the leases
+ * alive meanwhile. Its reply is discarded.
  */
 export function advanceRenewal(
   { session, seq, answered, ...request }: RequestOf<'renew'>,

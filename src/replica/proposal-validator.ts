@@ -24,21 +24,21 @@ export type Verdict =
   | { readonly type: 'checked'; readonly findings?: Findings | undefined }
   | { readonly type: 'rejected'; readonly failure: Failure };
 
-/** Yields the verdict that applies if the time slice ends at that point. A step of a schema's rules means `defer`. */
+/** A validation in steps. If the time slice ends, a yielded `'wait'` blocks all writes, a number only this one. */
 type Steps<Result> = Generator<number | 'wait', Result, void>;
 
 const VALID: Verdict = { type: 'checked' };
 const DEFER: Verdict = { type: 'defer' };
 const WAIT: Verdict = { type: 'wait' };
-/** For a write that the state machine will deny. It looks at permissions first, so no client sees this violation. */
+/** For a write that will be denied. The state machine checks permissions first, so no client sees this placeholder. */
 const NOT_VALIDATED: Verdict = {
   type: 'checked',
   findings: { violations: [{ key: '', prefix: '', rule: 'limit', reason: 'was not validated' }] },
 };
-/** A permission can depend on which keys exist when the write is applied. Without any, it is the most generous. */
+/** A permission can depend on which keys exist when the write is applied. Assuming none is the most permissive. */
 const NO_KEYS = { isEmpty: () => true };
 
-/** Each schema that uses up its time in a cycle leaves a new slice to the others, up to this many in all. */
+/** Validation gets up to this many time slices per Ready cycle, so that one slow schema does not starve the others. */
 const SLICES_PER_CYCLE = 4;
 const SLICE_MS = TIME_SLICE_MS / SLICES_PER_CYCLE;
 
@@ -67,8 +67,8 @@ interface Unfinished {
 }
 
 /**
- * Validates the leader's writes against the schemas before they enter the log. The writes under one schema take turns,
- * and other writes pass them.
+ * Validates the leader's writes against the schemas before they enter the log. Writes under the same schema are
+ * validated one at a time, and unrelated writes may overtake them.
  *
  * A write must meet the schemas that are in force at its own index, so after a policy change the leader proposes nothing
  * until it has applied that change. A request that is going to be denied delays nothing.
@@ -120,7 +120,7 @@ export class ProposalValidator {
     return verdict;
   }
 
-  /** A deferred write is checked in every cycle, and a transaction can have thousands of operations. */
+  /** The schemas that a write affects. Cached for transactions, which can be large and are rechecked while deferred. */
   #schemasOf(request: WriteRequest): readonly Policy[] {
     const { policies } = this.#context.store;
     if (request.op !== 'txn' || policies.size === 0) return schemasAffectedBy(request, policies);
@@ -178,7 +178,7 @@ export class ProposalValidator {
     return index > state.lastApplied && term === state.term;
   }
 
-  /** This is known only while no change of permissions is waiting to be applied. */
+  /** Whether a write is certain to fail its permission check. False while a permission change is not applied yet. */
   #willBeDenied(request: WriteRequest, login: number | undefined): boolean {
     if (this.#isPending(this.#accessChange)) return false;
     return this.#context.store.access.checkPermission(login, request, NO_KEYS) !== undefined;
@@ -187,7 +187,7 @@ export class ProposalValidator {
   *#validate(request: WriteRequest, responder: Responder, schemas: readonly Policy[]): Steps<Verdict> {
     const { access, policies, level } = this.#context.store;
     if (request.op === 'set-policy') {
-      // Checking a schema is expensive, so not just any user may cause it.
+      // Checking a schema is expensive, so check the user's permission first.
       const denial = access.checkPermission(responder.login, request);
       if (denial !== undefined) return { type: 'rejected', failure: denial };
       const problem = yield* checkSchema(request.schema ?? '{}', level);
@@ -201,7 +201,7 @@ export class ProposalValidator {
     const findings = violations.length === 0 ? undefined : { violations };
     const documents = schemas.filter(maySpanKeys);
     if (documents.length === 0) return findings === undefined ? VALID : { type: 'checked', findings };
-    // A transaction that is only a dry run must be rejected for what it would do.
+    // Drop `dryRun`, so that such a transaction is validated against the changes that it would make.
     const { dryRun: _, ...fields } = this.#commandOf(request, responder) as Command & {
       readonly dryRun?: boolean;
     };
@@ -210,7 +210,7 @@ export class ProposalValidator {
     return { type: 'checked', findings: documentViolation === undefined ? findings : { documentViolation } };
   }
 
-  /** The first violation that a command adds to a document. The last step ensures that it is true of the next entry. */
+  /** The first rule spanning several keys that a command would newly break, if it were the next entry in the log. */
   *#checkDocuments(command: Command, policies: readonly Policy[]): Steps<Violation | undefined> {
     let checked: { readonly events: Revision; readonly violation: Violation | undefined } | undefined;
     for (;;) {
@@ -218,7 +218,7 @@ export class ProposalValidator {
       const { lastIndex } = this.#lookahead;
       const events = run.events.filter(({ key }) => policies.some(policy => isInDocument(policy, key)));
       if (events.length === 0) return undefined;
-      // The writes that have passed this one are outside its documents, but they may have changed its conditions.
+      // Writes that overtook this one did not touch its documents, so if its effect is unchanged, so is the result.
       if (checked !== undefined && haveSameEffect(events, checked.events)) return checked.violation;
       const change = {
         before: keyViewOf(run.before),
@@ -232,7 +232,7 @@ export class ProposalValidator {
     }
   }
 
-  /** No write may pass during a dry run, or it might never catch up with the log. */
+  /** Blocks all later writes during the dry run, which might otherwise never catch up with the log. */
   *#dryRun(command: Command): Steps<DryRun> {
     const work = this.#lookahead.dryRun(command);
     for (let step = work.next(); ; step = work.next()) {

@@ -237,7 +237,7 @@ export class Reads {
 
   setPaused(isPaused: boolean): void {
     this.#isPaused = isPaused;
-    // The pages would keep values of the replaced store alive.
+    // Clear the cached replies, which would keep values of the replaced store in memory.
     this.shared.clear();
     if (this.#readyReads.length > 0) this.#scheduleServe();
   }

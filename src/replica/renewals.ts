@@ -17,13 +17,13 @@ import type { ReplicaContext } from './context.ts';
 import { leaderOf } from './leadership.ts';
 import type { Reads } from './reads.ts';
 
-/** How long one logged renewal covers later ones. */
+/** For this long after a logged renewal, the leader may serve further renewals of that lease from memory. */
 const RENEWAL_WINDOW_MS = 20_000;
-/** Twice the window, because the next leader may have counted the window on a faster clock. */
+/** The extra TTL of a logged renewal. It is twice the window, because the next leader's clock may run faster. */
 const AHEAD_MS = 2 * RENEWAL_WINDOW_MS;
-/** A lease is closed when its next renewal is this late. */
+/** When a lease's next renewal is this late, the leader logs its true deadline ("closes" it, see `Renewals`). */
 const MISSED_RENEWAL_MS = 1_000;
-/** Bounds the size of heartbeats and `time` entries. The renewals of more leases share their fsyncs anyway. */
+/** The most leases that are renewed in memory, which bounds heartbeats and `time` entries. Others use the log. */
 const MAX_OPEN_LEASES = 1_024;
 
 interface OpenLease {
@@ -32,11 +32,11 @@ interface OpenLease {
   /** The term whose leader may renew it in memory, and until when on its own clock. */
   readonly term: number;
   windowEndsAt: number;
-  /** In cluster time. At a follower, the last renewal that it has heard of. */
+  /** The cluster time of the last renewal. At a follower, of the last one that it has heard of. */
   renewedAt: number;
   /** When the next renewal counts as missed, in cluster time. */
   closesAt: number;
-  /** The last entry that may change the deadline. The lease is left alone until that is applied. */
+  /** The last log entry that may change the deadline. In-memory renewals and closing wait until it is applied. */
   awaited: Position;
 }
 
@@ -75,7 +75,7 @@ export class Renewals {
     this.reset();
   }
 
-  /** Called when a snapshot replaces the state. Only its deadline shows that a lease is open. */
+  /** Rebuilds the set of open leases after a snapshot is loaded. An open lease's deadline is more than its TTL away. */
   reset(): void {
     const { leases, time } = this.#context.store;
     this.#open.clear();
@@ -153,7 +153,7 @@ export class Renewals {
     );
   }
 
-  /** The field that makes the entry `index` open its leases; undefined if that would save no later entry. */
+  /** The `ahead` field for a logged renewal, which lets later ones skip the log; undefined if renewals are rare. */
   aheadField(request: RequestOf<'renew'>, index: number, now: number): { ahead: number } | undefined {
     if (!this.#maySkipLog(request, index)) return undefined;
     if (!this.#isPending(this.#opening.until)) this.#opening.count = 0;
@@ -163,7 +163,7 @@ export class Renewals {
     return ids.some(isFrequent) ? { ahead: AHEAD_MS } : undefined;
   }
 
-  /** The last renewals of the leases that have to be closed. Call only while the leader may log the time. */
+  /** The open leases that are due to be closed, each with its last renewal. Requires `ClusterTime.canPropose`. */
   dueRenewals(): LastRenewal[] {
     const { store, state } = this.#context;
     const now = this.#time.now();
@@ -177,7 +177,7 @@ export class Renewals {
     return due;
   }
 
-  /** The peer may have missed renewals. Closing the leases tells it of them, through the log. */
+  /** A reconnected peer may have missed in-memory renewals. Closing all open leases writes them to the log. */
   onPeerConnected(): void {
     for (const open of this.#open.values()) {
       open.windowEndsAt = 0;
@@ -210,7 +210,7 @@ export class Renewals {
   /** Tells the followers of the latest renewals. They need them only to report the time that a lease has left. */
   annotate(heartbeat: ExtendedHeartbeat): ExtendedHeartbeat {
     const { round } = heartbeat;
-    // Only a new round reaches every follower.
+    // Take new renewals only at the start of a heartbeat round, since other heartbeats go to a single follower.
     if (this.#announcement.round !== round) {
       const ids = [...this.#unannounced];
       this.#announcement = ids.length === 0 ? { round } : { round, renewed: JSON.stringify(ids) };
@@ -232,7 +232,7 @@ export class Renewals {
     }
   }
 
-  /** Applies a renewal, and notes which leases it opens. */
+  /** Applies a logged renewal, and records which leases may now be renewed in memory. */
   apply(term: number, command: Extract<Command, { op: 'renew' }>): Outcome {
     const { store, state, clock } = this.#context;
     const { ahead } = command;
@@ -294,7 +294,7 @@ function loggedRenewalOf({ deadline, ttl }: Lease): number {
   return deadline - ttl * 1_000;
 }
 
-/** When to close a lease, given its last two renewals: the next one is expected after the same interval. */
+/** When a lease's next renewal counts as missed. It is expected after the same interval as between the last two. */
 function closingTimeOf({ ttl }: Lease, previous: number, latest: number): number {
   return latest + Math.min(latest - previous + MISSED_RENEWAL_MS, ttl * 1_000);
 }

@@ -48,7 +48,7 @@ import { Writes } from './writes.ts';
 const SWEEP_INTERVAL_MS = 100;
 /** A replica is idle after this many sweeps without work. */
 const SWEEPS_UNTIL_IDLE = 20;
-/** An idle replica runs only one in this many sweeps in full. */
+/** An idle replica does all of its periodic work only in every nth sweep. */
 const IDLE_SWEEP_RATIO = 10;
 
 const FIRST_STAGE_WITH_HEARTBEATS = 5;
@@ -286,8 +286,8 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
   }
 
   /**
-   * A node drops entries that it lacks the memory for, and falls behind. Otherwise it would abort, and again after each
-   * restart. The leader sends them again.
+   * Whether this node has the memory for a message's entries. If not, it drops them and the leader resends them later.
+   * Accepting them would crash the process, and again after each restart.
    */
   #hasMemoryFor(message: Message): boolean {
     if (message.type !== 'append' || message.entries.length === 0) return true;
@@ -313,7 +313,10 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     this.#forwarding.onLinkDown(to, wasUp);
   }
 
-  /** If this node has lost most of its peers, a shared proxy is the likelier cause, and no election could succeed. */
+  /**
+   * Starts a fast failover if the leader seems to have crashed. Skipped if most peers are unreachable too: the cause is
+   * then more likely a shared proxy, and no election could succeed.
+   */
   onPeerSuspected(peer: string): void {
     const { id, leader, quorum } = this.#state;
     if (peer !== leader || !quorum.hasMajority(voter => voter === id || this.#transport.isUp(voter))) return;
@@ -341,7 +344,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     return this.#sweepsWithoutWork >= SWEEPS_UNTIL_IDLE;
   }
 
-  /** Whether something is in progress or amiss, which the Ready cycles and sweeps have to follow. */
+  /** Whether work is pending or something is unhealthy, so that the replica must not become idle. */
   get #hasWork(): boolean {
     const { leader, log, lastApplied, progress, transfer } = this.#state;
     if (leader === null || transfer !== undefined || lastApplied < log.last.index) return true;
@@ -375,7 +378,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
       this.#onSweep();
       return;
     }
-    // Leases and watches have deadlines of their own.
+    // Lease expiry and watch timeouts must not be delayed, so check them in every sweep even while idle.
     if (this.#watches.count > 0) this.#watches.sweep();
     this.#leaderEntries.propose();
   }
@@ -387,7 +390,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     this.#scheduleRoutineCycle();
   };
 
-  /** Schedules a cycle that does not count as work. */
+  /** Schedules a Ready cycle without resetting the idle counter. */
   #scheduleRoutineCycle(): void {
     if (this.#isCycleScheduled || this.#isStopped) return;
     this.#isCycleScheduled = true;

@@ -81,7 +81,7 @@ export class RequestRouter {
     });
   }
 
-  /** The size of the reply to a read, if a recent one was equal. */
+  /** The size of the reply to a read, if it is known from a recent identical read. */
   knownReplyBytes(request: Request, maxBytes: number | undefined): number | undefined {
     return this.#handlers.reads.shared.replyBytesOf(request, maxBytes);
   }

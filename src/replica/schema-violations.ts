@@ -3,7 +3,7 @@ import type { Outcome } from '../wire/reply.ts';
 import type { ReplicaContext } from './context.ts';
 import type { Reads } from './reads.ts';
 
-/** Adds the first page of existing violations to the reply for a new schema, at the node that the client talks to. */
+/** Adds the first page of keys that violate a new schema to the `set-policy` reply. Skipped for a forwarded request. */
 export function withViolations(
   responder: Responder,
   prefix: string,

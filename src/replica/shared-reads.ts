@@ -26,22 +26,22 @@ interface Page {
   readonly keyCount: number;
   readonly replyBytes: number;
   readonly maxReplyBytes: number | undefined;
-  /** Kept from the second equal read on, so that a scan of the store leaves no copy of it behind. */
+  /** The reply is cached only once the read is repeated, so that a one-off scan does not fill the cache. */
   readonly reply: SharedReply | undefined;
-  /** What the account was charged, apart from the encodings of the reply. */
+  /** The bytes charged to the `replies` account for this page, not counting the encodings of its reply. */
   readonly chargedBytes: number;
-  /** A revision at which the keys of the range were those of the page. */
+  /** The latest revision at which the page is known to be up to date. */
   rev: number;
   /** The time of the first sweep after the last read. */
   unusedSince: number | undefined;
 }
 
 /**
- * Shares the reply between equal reads of unchanged keys, since a fleet that starts reads one prefix thousands of
- * times. Each read has waited for its own read index before it gets here, and its own permission is checked.
+ * Caches the replies to identical `list` and `range` reads, since thousands of clients may read the same prefix when
+ * they start. Each read has waited for its own read index before it gets here, and its own permission is checked.
  *
- * Writes know nothing of this. Instead, a read looks at the revisions since the page was last valid, so a page
- * outlives writes to other keys. Pages are charged to `replies`, and are dropped as soon as clients need that account.
+ * Writes do not invalidate the cache. Instead, a read checks the history for changes in the page's range since it was
+ * last valid. Pages are charged to the `replies` account, and are dropped as soon as clients need that memory.
  */
 export class SharedReads {
   readonly #store: Store;
@@ -54,7 +54,7 @@ export class SharedReads {
     this.#account.dropCache = () => this.clear();
   }
 
-  /** The outcome of a read, if an equal one has left it. */
+  /** The cached outcome of an identical read, if it is still valid and the user has permission. */
   find(request: Request, { login, maxReplyBytes }: Reader): Outcome | undefined {
     if (this.#pages.size === 0 || !isPageQuery(request)) return undefined;
     const store = this.#store;
@@ -78,7 +78,7 @@ export class SharedReads {
     if (!isPageQuery(request) || !outcome.ok) return;
     const items = (outcome.entries ?? outcome.keys) as readonly PageItem[];
     const replyBytes = estimatePageBytes(items);
-    // A small reply is cheap to build, and one that exceeds a line has to be encoded in steps.
+    // A small reply is cheap to build, and one above `LIMITS.line` has to be encoded in steps.
     if (replyBytes < LARGE_REPLY_BYTES || replyBytes > LIMITS.line) return;
     const range = rangeOf(request);
     const keyCount = items.length;
@@ -86,7 +86,7 @@ export class SharedReads {
     const name = nameOf(request, maxReplyBytes);
     const isRepeat = this.#currentPage(name) !== undefined;
     this.#drop(name);
-    // The name is at least as long as the bounds of the range. The values count too, since writes may replace them.
+    // Each range bound is at most as long as the name. Values count too, since the cache may outlive them in the store.
     const chargedBytes = OBJECT_BYTES.page + 3 * stringBytes(name) + (isRepeat ? valueBytes(outcome) : 0);
     if (!this.#account.reserve(chargedBytes)) return;
     const reply = isRepeat ? new SharedReply(outcome, this.#account) : undefined;
@@ -119,7 +119,7 @@ export class SharedReads {
     return (query.op === 'range' ? query.rev : undefined) ?? this.#store.rev;
   }
 
-  /** Drops the page instead if its keys may have changed. */
+  /** The cached page with this name. If its keys may have changed, drops it and returns undefined. */
   #currentPage(name: string): Page | undefined {
     const page = this.#pages.get(name);
     if (page === undefined) return undefined;
@@ -128,7 +128,7 @@ export class SharedReads {
     return this.#pages.get(name);
   }
 
-  /** False if the history cannot tell, or would take longer to read than the page. */
+  /** Whether no key in the range has changed. Also false if the history is compacted, or too long to scan. */
   #isUnchangedSince(since: number, { range, keyCount }: Pick<Page, 'range' | 'keyCount'>): boolean {
     const { history, rev: latest } = this.#store;
     let eventsLeft = MAX_EVENTS_PER_KEY * keyCount;
@@ -155,7 +155,7 @@ function isPageQuery(request: Request): request is PageQuery {
   return request.op === 'list' || request.op === 'range';
 }
 
-/** Equal for queries that select the same entries. Protocols with a size limit of their own get their own pages. */
+/** The cache key of a query. Protocols with their own limit on the reply size get separate entries. */
 function nameOf(query: PageQuery, maxReplyBytes: number | undefined): string {
   const { id, timeout, forward, read, rev, ...selection } = query as RequestOf<'range'>;
   return JSON.stringify([selection, maxReplyBytes === undefined]);

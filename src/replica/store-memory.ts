@@ -35,7 +35,7 @@ export class StoreMemory {
     accounts.removals.set(store.removalBytes());
     accounts.snapshots.set(pinnedBytes(store));
     accounts.watches.set(history.awaitedBytes);
-    // An extended history takes half of the free memory at most, so it yields well before memory is full.
+    // History beyond the configured limits may use at most half the free memory, so it shrinks before memory is full.
     const spareBytes = Math.min(accounts.history.maxBytes, memory.freeBytes / 2);
     history.fitMemory(memory.maxHistoryBytes, history.bounds.extendedTime === undefined ? 0 : spareBytes);
     accounts.history.set(history.bytes - history.awaitedBytes);

@@ -5,7 +5,7 @@ import type { ReplicaContext } from './context.ts';
 import { bytesOfEvents, EventSerializer } from './event-serializer.ts';
 import type { WatchBatch, WatchGroup } from './watcher.ts';
 
-/** The limits of a batch. Only its first revision may exceed them, and is then alone in it. */
+/** The limits of a batch of revisions. A single revision that exceeds them forms a batch of its own. */
 const MAX_BATCH_BYTES = 65_536;
 const MAX_SCANNED_EVENTS = 1_024;
 const MAX_CACHED_BYTES = 2_097_152;
@@ -18,12 +18,12 @@ const LONG_BATCH_TTL_MS = 5_000;
 export class WatchBatches {
   readonly #context: Pick<ReplicaContext, 'store' | 'clock'>;
   readonly #serializer = new EventSerializer();
-  /** By group and first revision. */
+  /** Recent batches, by watch group and first revision. */
   readonly #cache = new Map<WatchGroup, Map<number, WatchBatch>>();
   #cachedBytes = 0;
   /**
-   * Each group's latest batch above the limits, which nothing evicts. After a node failure many watchers replay it at
-   * once, and a copy for each could exhaust the heap.
+   * Each group's latest oversized batch, kept apart so that clearing the cache does not evict it. After a node failure
+   * many watchers replay it at once, and a copy for each could exhaust the heap.
    */
   readonly #longBatches = new Map<WatchGroup, { readonly batch: WatchBatch; usedAt: number }>();
 
@@ -56,7 +56,7 @@ export class WatchBatches {
   *build(group: WatchGroup, firstRev: number, firstEvents: Revision, lastRev: number): Work<WatchBatch> {
     const { prev = false, who = false } = group.selection;
     const { history } = this.#context.store;
-    // Taken from the history in one step, since it may be compacted between steps.
+    // Collect all events before the first `yield`, since the history may be compacted while this generator is paused.
     const matches = [];
     let [rev, bytes, scannedEvents] = [firstRev, 0, 0];
     for (; rev <= lastRev; rev += 1) {

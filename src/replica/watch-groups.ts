@@ -9,7 +9,7 @@ const KEY_CHARACTERS_PER_STEP = 16_384;
  * with the number of watches. Otherwise one client with many watches could block a node.
  */
 export class WatchGroups {
-  /** The watchers of the leader and the members. No key matches their group. */
+  /** The group of the watches on leader and membership changes. No key matches it. */
   readonly cluster = new WatchGroup({ op: 'watch', cluster: true });
   readonly #byHash = new Map<number, WatchGroup[]>();
 

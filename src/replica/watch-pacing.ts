@@ -3,9 +3,9 @@ import type { ReplicaContext } from './context.ts';
 import type { Reads } from './reads.ts';
 import type { WatchBatch } from './watcher.ts';
 
-/** How much of the history, in its own unit, a client that is still reading may lag before the node pauses. */
+/** How far a reading client may lag, in `History.characters`, before the node pauses applying entries. */
 const MAX_LAG_CHARACTERS = 2_097_152;
-/** A client earns one millisecond of pause credit each time it reads this much (8 MB/s). */
+/** For each this many bytes that a lagging client reads, the node may pause one millisecond for it (8 MB/s). */
 const READ_BYTES_PER_MS = 8_192;
 /** The shared pause budget grows by one millisecond each time the history grows by this much (4 MB/s). */
 const APPLIED_CHARACTERS_PER_MS = 4_096;
@@ -13,7 +13,7 @@ const APPLIED_CHARACTERS_PER_MS = 4_096;
 const NOTIFICATION_OVERHEAD_BYTES = 256;
 /** The maximum pause credit that a client, or the node, can accumulate. */
 export const MAX_PAUSE_MS = 100;
-/** The length of one pause. If its timer is late, the rest is not charged. */
+/** The length of one pause. If the timer fires late, the extra time is not deducted from any credit or budget. */
 const PAUSE_MS = 1;
 /** The longest that consecutive pauses may delay the entries that were committed when the first pause started. */
 export const MAX_APPLY_DELAY_MS = 1_500;
@@ -48,7 +48,7 @@ export class WatchPacing {
     this.#reads = reads;
   }
 
-  /** Records that a client which is behind had capacity for a batch. */
+  /** Gives a lagging client pause credit for a batch that it has accepted. */
   recordRead(client: Client, { notifications, bytes }: Pick<WatchBatch, 'notifications' | 'bytes'>): void {
     const earnedMs = (bytes + notifications.length * NOTIFICATION_OVERHEAD_BYTES) / READ_BYTES_PER_MS;
     const creditUntil = Math.max(this.#creditUntil.get(client) ?? 0, this.#pausedMs) + earnedMs;
@@ -60,8 +60,8 @@ export class WatchPacing {
   }
 
   /**
-   * Returns true if the next entry has to wait for a client with credit that has reached `rev`. When the pause ends,
-   * `onResume` is called and another Ready cycle is scheduled.
+   * Returns true if applying must pause for the slowest client with pause credit, which has received the revisions up
+   * to `rev`. When the pause ends, `onResume` is called and another Ready cycle is scheduled.
    */
   pausesFor(rev: number, onResume: () => void): boolean {
     const { store, clock, scheduleReadyCycle } = this.#context;

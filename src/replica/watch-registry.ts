@@ -11,7 +11,7 @@ import type { Reads } from './reads.ts';
 import { WatchGroups } from './watch-groups.ts';
 import type { Watcher, WatcherState } from './watcher.ts';
 
-/** The watches that are acknowledged early within this time share one read barrier. */
+/** Watches that are acknowledged before their read barrier are collected for this long, and then share one barrier. */
 const CONFIRM_DELAY_MS = 10;
 const SHUTDOWN_MESSAGE = 'this node is shutting down; resume the watch at another node';
 
@@ -36,7 +36,7 @@ export class WatchRegistry {
   readonly #cluster: Pick<ClusterStatus, 'events'>;
   readonly #delivery: Delivery;
   readonly #watchersByClient = new Map<Client, Map<number, Watcher>>();
-  /** Outlives the watches of a client, since a closing connection still gets replies, and their ids must differ. */
+  /** Kept after a client's watches are gone, so that replies on a closing connection never reuse a watch id. */
   readonly #lastWatchIdByClient = new WeakMap<Client, number>();
   readonly #countByUser = new Map<number | undefined, number>();
   /** The unconfirmed watchers whose read barrier has not been requested yet. */
@@ -95,7 +95,10 @@ export class WatchRegistry {
     return !cluster && (from === undefined || from > rev + 1 || access.isOn || this.#reads.isPaused);
   }
 
-  /** A client's first watch waits for the barrier in any case, so that the client does not stay on a partitioned node. */
+  /**
+   * Whether a watch may be acknowledged before its read barrier. A client's first watch may not, so that the client
+   * notices a partitioned node.
+   */
   #mayAckEarly(client: Client, request: RequestOf<'watch'>, { login }: Responder): boolean {
     const { access, rev } = this.#context.store;
     if (!access.isOn || client.watchTerms.ack !== 'before barrier' || request.from !== rev + 1) return false;
@@ -236,7 +239,7 @@ export class WatchRegistry {
     }
   }
 
-  /** Ends a watch with a last notification. One that is still opening cannot get it, and is checked when it starts. */
+  /** Ends a watch with a last notification. Skips one that is not acknowledged yet, which `#start` checks later. */
   close(watcher: Watcher, reason: Failure): void {
     if (watcher.state.is === 'opening' || watcher.state.is === 'closed') return;
     this.#remove(watcher);
@@ -249,7 +252,7 @@ export class WatchRegistry {
     if (core.membership.isRemoved && this.watchers.size > 0) this.#closeAll(this.watchers, noLeader(core));
   }
 
-  /** Tells each watch of keys the revision at which to resume. */
+  /** Closes watches, and tells each key watch the revision at which to resume. */
   #closeAll(watchers: Iterable<Watcher>, reason: Failure): void {
     for (const watcher of watchers) {
       const resume = this.#delivery.cursorOf(watcher);

@@ -7,17 +7,17 @@ import type { RequestOf } from '../wire/ops.ts';
 const EVENTS_PER_STEP = 1_024;
 
 export type WatcherState =
-  /** The reply with its id has not been sent yet, so nothing may be pushed. */
+  /** The reply with the watch id has not been sent yet, so no notification may be sent. */
   | { readonly is: 'opening' }
-  /** It was acknowledged early, and gets no events until a read barrier has confirmed its permission. */
+  /** The watch is acknowledged, but gets no events until a read barrier has confirmed its permission. */
   | { readonly is: 'unconfirmed' }
-  /** It started at a past revision and has not caught up yet, which does not count as being slow. */
+  /** The watch started at a past revision and has not caught up yet. This does not count as a slow consumer. */
   | { readonly is: 'replaying' }
-  /** It gets each revision when that is dispatched. */
+  /** The watch is up to date, and gets each new revision as it is dispatched. */
   | { readonly is: 'live' }
   /**
-   * It has missed a dispatch. `matchedBytes` is its group's count when it last got events. `batch` is a large revision
-   * that it has yet to be sent, which it holds until its client stalls.
+   * The watch has fallen behind. `matchedBytes` is the value of `WatchGroup.matchedBytes` when it last got events.
+   * `batch` is a large revision that is waiting to be sent, and is dropped if the client stalls.
    */
   | { readonly is: 'lagging'; readonly matchedBytes: number; batch?: WatchBatch | undefined }
   | { readonly is: 'closed' };
@@ -34,7 +34,7 @@ export interface Watcher {
   /** The store's revision when it was opened. A replay ends there. */
   readonly openedRev: number;
   state: WatcherState;
-  /** The first revision that it has not read. A live watcher is not told of revisions without events for it. */
+  /** The first revision that it has not read. While it is live, only revisions with matching events advance this. */
   nextRev: number;
   /** The last revision with events that it was sent; 0 if none. */
   sentRev: number;
@@ -59,7 +59,7 @@ export class WatchGroup {
   readonly stem: string;
   readonly includes: (key: string) => boolean;
   readonly watchers = new Set<Watcher>();
-  /** The running total of the events that were dispatched to this group. */
+  /** The total size of all events dispatched to this group so far. It measures a lagging watcher's backlog. */
   matchedBytes = 0;
 
   constructor(selection: WatchSelection) {

@@ -15,10 +15,10 @@ import { WatchPacing } from './watch-pacing.ts';
 import { compactedFailure, slowConsumerFailure, WatchRegistry } from './watch-registry.ts';
 import type { WatchBatch, Watcher, WatchGroup } from './watcher.ts';
 
-/** How much of the history, in its own unit, may wait for dispatch before the next entry is applied. */
+/** Applying entries pauses while more than this much history (in `History.characters`) is waiting for dispatch. */
 const MAX_UNDISPATCHED_CHARACTERS = 262_144;
 const PROGRESS_CHECK_INTERVAL_MS = 500;
-/** A group of this size cannot keep up with one message per watcher and revision, so its batches read ahead. */
+/** From this many watchers on, a group gets several revisions per message, since one message each would be too slow. */
 const MIN_READ_AHEAD_WATCHERS = 64;
 
 type Context = Pick<ReplicaContext, 'store' | 'core' | 'clock' | 'hasHeartbeats' | 'scheduleReadyCycle'>;
@@ -44,13 +44,13 @@ export class Watches {
   readonly #pacing: WatchPacing;
   /** The watchers that are neither live nor closed, by client, in the order of their turns. */
   readonly #behind = new Map<Client, Set<Watcher>>();
-  /** The clients that wait for a turn. A full client has none until it drains. */
+  /** The clients whose lagging watchers can be served. A client under backpressure is left out until it drains. */
   readonly #readyClients = new Set<Client>();
   /** The last revision that every live watcher has been sent. */
   #dispatchedRev: number;
-  /** The revision that the slowest watcher with pause credit has reached. */
+  /** The revision reached by the slowest watcher for which the node may pause (see `WatchPacing`). */
   #pacedRev = Number.POSITIVE_INFINITY;
-  /** What remains of each loop after its last time slice. */
+  /** The suspended generators of `#dispatch` and `#catchUp`, if their last time slice ended before they finished. */
   #dispatching: Work<void> | undefined;
   #catchingUp: Work<void> | undefined;
   #isScheduled = false;
@@ -147,7 +147,7 @@ export class Watches {
     return state.is === 'live' ? Math.max(nextRev, this.#dispatchedRev + 1) : nextRev;
   }
 
-  /** Moves the watcher out of its client's queue, or to the back, so that it cannot starve the other watches. */
+  /** Sets a watcher's state. A lagging one moves to the back of its client's queue, so it cannot starve others. */
   #setState(watcher: Watcher, state: Watcher['state']): void {
     const { client } = watcher;
     const watchers = this.#behind.get(client);
@@ -220,7 +220,7 @@ export class Watches {
     }
   }
 
-  /** Closes the live watchers whose next revision was compacted before its dispatch, as a snapshot does. */
+  /** Closes the live watchers whose next revision was compacted before its dispatch, for example by a snapshot. */
   #skipCompacted(): void {
     const { compacted } = this.#context.store.history;
     for (const watcher of this.#registry.watchers) {
@@ -248,8 +248,8 @@ export class Watches {
   }
 
   /**
-   * Clients take turns, of one batch each. So only one large revision is being encoded at any time, which matters
-   * because its chunks count against no memory limit until they are pushed.
+   * Serves lagging clients round-robin, one batch at a time. So at most one large revision is being encoded, which
+   * matters because its chunks count against no memory limit until they are sent.
    */
   *#catchUp(): Work<void> {
     for (const client of this.#readyClients) {
@@ -281,8 +281,8 @@ export class Watches {
   }
 
   /**
-   * Tells the history what the watchers that are behind still need, and finds the one that may pause the node. Those of
-   * a stalled client get neither, and are closed if too much waits for them.
+   * Tells the history which revisions lagging watchers still need, and finds the slowest watcher that may pause the
+   * node. Watchers of a stalled client are ignored for both, and are closed if their backlog is too large.
    */
   readonly #reviewLag = (): void => {
     const { history } = this.#context.store;
@@ -302,7 +302,7 @@ export class Watches {
         const rev = state.is === 'lagging' && state.batch !== undefined ? nextRev : nextRev - 1;
         if (isStalled || rev < history.compacted) continue;
         deliveredRev = Math.min(deliveredRev, rev);
-        // A requested compaction waits for a watcher that only waits for this node.
+        // A `compact` request waits for a watcher that lags because this node is busy, but not for a slow client.
         if (!isFull && state.is !== 'replaying') compactableRev = Math.min(compactableRev, rev);
         // Replaying the history on request does not count as lag.
         if (hasCredit) this.#pacedRev = Math.min(this.#pacedRev, Math.max(rev, openedRev));
@@ -330,7 +330,7 @@ export class Watches {
   #run(loop: Work<void>): Work<void> | undefined {
     const { clock } = this.#context;
     const deadline = clock.now() + TIME_SLICE_MS;
-    // The permissions cannot change during a slice, so nothing is sent after they were lost.
+    // The permissions cannot change during a slice, so one check here keeps events from users who lost access.
     this.#registry.checkPermissions();
     while (!loop.next().done) if (clock.now() >= deadline) return loop;
     return undefined;

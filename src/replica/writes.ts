@@ -71,7 +71,7 @@ interface ForwardQueue {
   term: number;
   /** Forwarded writes without a reply. */
   inFlight: number;
-  /** Those are renewals that travel apart from other writes, so no other write may follow them yet. */
+  /** The writes in flight are lease renewals on the control connection, so other writes must wait to stay in order. */
   isOvertaking: boolean;
   /** Writes that the leader rejected, or that could not be sent yet. */
   readonly held: { readonly sequence: number; readonly pending: PendingWrite }[];
@@ -266,7 +266,7 @@ export class Writes {
     };
   }
 
-  /** Whether the client's protocol and the feature level allow results that exceed a line. A session retains none. */
+  /** Whether the client's protocol and the feature level allow results above `LIMITS.line`. False in a session. */
   #allowsLargeResult(request: WriteRequest, { maxReplyBytes, ticket }: Responder): boolean {
     if ((maxReplyBytes ?? ticket) === undefined || request.session !== undefined) return false;
     return this.#context.store.level >= FEATURE_LEVEL.largeResults && mayHaveLargeResult(request);
@@ -381,7 +381,7 @@ export class Writes {
       batch.rejected.push([responder, rejection]);
       return 'done';
     }
-    // No policy concerns a renewal.
+    // Lease renewals write no keys, so they need no schema validation.
     if (request.op === 'renew') {
       const index = batch.firstIndex + batch.proposals.length;
       if (!this.#renewals.renewInMemory(request, responder, index, batch.clusterTime))
@@ -417,7 +417,7 @@ export class Writes {
     accepted.push({ responder, until, term, size, loggedAt: this.#toPropose.sweptAt });
   }
 
-  /** Whether a write is queued, or has been forwarded in order. */
+  /** Whether any write is queued, or a pipeline's forwarded write is waiting for its reply. */
   get isWaiting(): boolean {
     return !this.#toPropose.isEmpty || this.#awaitingLeader.length > 0 || this.#forwardsInFlight > 0;
   }

@@ -26,7 +26,7 @@ export interface AuditRecord extends Attribution {
 /** Failed logins, as a node reports them to the leader and the leader appends them to the log. */
 export type FailedLogins = readonly (readonly [user: string, count: number, address: string])[];
 
-/** The size limit for each of the two lists. Both go into one snapshot record, which must fit on one line. */
+/** The size limit for each of the two lists. Both go into one snapshot record, which must fit in `LIMITS.line`. */
 const MAX_LIST_BYTES = 480_000;
 /** Upper bounds for the JSON of a record without `about`, and of one character of `about`. */
 const RECORD_OVERHEAD_BYTES = 256;

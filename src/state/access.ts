@@ -28,7 +28,7 @@ interface Identity {
 export type AccessRole = Omit<RoleStatus, 'role'>;
 export type AccessPermissions = Omit<AccessRole, 'limits'>;
 
-/** The keys that a request would run on. */
+/** The store's keys, as far as a permission check needs them. */
 interface StoredKeys {
   isEmpty(range: KeyRange): boolean;
 }
@@ -204,8 +204,8 @@ export class Access {
   }
 
   /**
-   * Returns an error that names the first missing permission, if any. With `keys`, a range may exceed a permitted prefix
-   * by a `binaryOverhang` that is empty, as it always is below `FEATURE_LEVEL.binaryKeys`.
+   * Returns an error that names the first missing permission, if any. With `keys`, a range may extend past a permitted
+   * prefix if the excess (`binaryOverhang`) holds no keys, which is always so below `FEATURE_LEVEL.binaryKeys`.
    */
   checkPermission(
     login: number | undefined,

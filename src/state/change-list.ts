@@ -97,7 +97,7 @@ function momentOf({ history }: Store, rev: number): Moment {
   return { rev, date: history.attributionOf(rev).date };
 }
 
-/** The last revision known to be older than `date`. Before the history, only revisions with kept changes have a time. */
+/** The last revision known to be older than `date`. Of compacted revisions, only those with kept versions are dated. */
 function lastBefore(store: Store, date: number): Moment {
   const { history, versions } = store;
   const last = momentOf(store, history.firstSince(date) - 1);

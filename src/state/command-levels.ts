@@ -23,7 +23,7 @@ export interface TimeCommand {
   readonly epoch?: number;
   /** The maximum number of leases and keys that this entry expires. A lease is never split between entries. */
   readonly most?: number;
-  /** Leases whose deadlines are ahead of their last renewals, and are brought back after this entry's expiries. */
+  /** The last in-memory renewal of each of these leases. After the expiries, each TTL is reset to count from it. */
   readonly renewed?: readonly LastRenewal[];
 }
 
@@ -65,8 +65,8 @@ interface CommandMetadata {
   /** The name in the client's certificate. Set only if it is not the name of a user. */
   readonly who?: string;
   /**
-   * Set on a `txn` or `remove` whose results may exceed a line. It identifies the request at the node that received it,
-   * and is empty if that was the leader.
+   * Set on a `txn` or `remove` whose results may exceed `LIMITS.line`. It identifies the request at the node that
+   * received it, and is empty if that was the leader.
    */
   readonly ticket?: string;
   /** Set on a `renew` whose TTL starts this many milliseconds later, to cover renewals that are not logged. */

@@ -1,7 +1,7 @@
 import { serializeStore } from './image.ts';
 import { type Pin, Store } from './store.ts';
 
-/** A copy of the store for a snapshot or a backup. Until it is released, it keeps in memory what later writes replace. */
+/** A copy of the store for a snapshot or a backup. Until its release, it keeps overwritten data in memory. */
 export class FrozenStore implements Pin {
   readonly copy: Store;
   sharedKeyBytes: number;
@@ -35,7 +35,7 @@ export class FrozenStore implements Pin {
   }
 }
 
-/** What only the pinned copies keep in memory. They share most of that, so the largest one counts. */
+/** The memory that only `FrozenStore` copies keep alive. They share most of it, so only the largest copy is counted. */
 export function pinnedBytes(store: Store): number {
   let bytes = 0;
   for (const { copy, sharedKeyBytes } of store.pins) {

@@ -35,7 +35,7 @@ export class HistoricalKeys {
     }
   }
 
-  /** A leased key may have changed without a kept version, and then counts as absent before that change. */
+  /** Kept versions may omit changes to leased keys, so such a key counts as absent before its last write. */
   *#readKeptVersionsAfter(rev: number, meter: WorkMeter): Work<void> {
     const isLaterLeased = ({ lease, mod }: Entry) => lease !== undefined && !wasWrittenBy(mod, rev);
     for (const [key, { changes, isDeleted }] of this.#store.versions.inRange(this.#range)) {

@@ -33,7 +33,7 @@ export interface HistoryBounds {
   readonly characters: number;
   /** Revisions younger than this, in milliseconds of cluster time, are retained beyond the `revisions` limit. */
   readonly time?: number;
-  /** Like `time`, but as far as spare memory allows (see `History.fitMemory`). */
+  /** Like `time`, but may also exceed the `characters` limit while there is spare memory (see `History.fitMemory`). */
   readonly extendedTime?: number;
 }
 
@@ -44,14 +44,14 @@ export const UNBOUNDED_HISTORY: HistoryBounds = {
 export const DEFAULT_HISTORY = { revisions: 10_000, characters: 67_108_864 } as const;
 export const NO_HISTORY: HistoryBounds = { revisions: 0, characters: 0 };
 
-/** A full chunk is shared between copies, and freed as a whole. */
+/** Revisions are stored in chunks. Copies of the history share full chunks, and a chunk is freed as a whole. */
 const REVISIONS_PER_CHUNK = 32;
 /** A revision above this size is freed as soon as it is compacted, without waiting for the rest of its chunk. */
 const LARGE_REVISION_BYTES = 65_536;
 /** What `HistoryBounds.characters` counts for an event besides its key and value. */
 const EVENT_CHARACTERS = 64;
 
-/** The memory that an event alone holds. The entry that it wrote counts as a key until a later event replaces it. */
+/** The memory that only this event keeps alive. Its new entry is charged to the store until it is replaced. */
 export function eventBytes({ key, prev }: KeyEvent): number {
   return OBJECT_BYTES.event + (prev === undefined ? 0 : stringBytes(key) + entryBytes(prev.value));
 }
@@ -149,7 +149,7 @@ export class History {
     return this.#addedBytes - this.#removedBytes;
   }
 
-  /** The part of `bytes` that cannot yield: the revisions not yet dispatched, and the largest undelivered one. */
+  /** The part of `bytes` that must be retained for watches: undispatched revisions and the largest undelivered one. */
   get awaitedBytes(): number {
     const isLargestDispatched = this.#largestUndeliveredRev <= this.#dispatchedRev;
     return this.bytesAfter(this.#dispatchedRev) + (isLargestDispatched ? this.#largestNeeded.bytes : 0);
@@ -171,8 +171,8 @@ export class History {
   }
 
   /**
-   * Drops the revisions that only spare memory holds. A copy for a snapshot or a backup must do so at once: it can live
-   * for minutes, and would keep that memory in use when the keys need it.
+   * Drops the revisions that exceed the bounds and are retained only because of `extendedTime`. A copy for a snapshot
+   * or a backup must do so at once: it can live for minutes, and would keep that memory in use when the keys need it.
    */
   dropExtension(): void {
     const { revisions, characters, time, extendedTime } = this.#bounds;
@@ -217,8 +217,8 @@ export class History {
   }
 
   /**
-   * Limits the memory of the history to `maxBytes` plus `awaitedBytes`, whatever its bounds. Within `extendedBytes` it
-   * may exceed its bound in characters.
+   * Limits the memory of the history to `maxBytes` plus `awaitedBytes`, whatever its bounds. While it uses at most
+   * `extendedBytes`, it may exceed `bounds.characters`.
    */
   fitMemory(maxBytes: number, extendedBytes = 0): void {
     this.#maxBytes = maxBytes;
@@ -233,7 +233,7 @@ export class History {
   }
 
   /**
-   * Records the progress of the watches: synced ones have every revision through `dispatchedRev`, and those that are
+   * Records the progress of the watches: live ones have every revision through `dispatchedRev`, and those that are
    * catching up have every revision through `deliveredRev`. To retain undelivered revisions, the history may grow to
    * twice its bounds, plus one revision of any size. The limits of `fitMemory` are not doubled.
    */
@@ -376,7 +376,7 @@ export class History {
     return isNeeded ? this.#largest : NO_SIZE;
   }
 
-  /** Why the oldest revision has to go; undefined if it stays. */
+  /** Why the oldest revision must be compacted; undefined if it can be retained. */
   get #reasonToCompact(): 'request' | 'memory' | 'bounds' | undefined {
     if (this.#compactedRev < Math.min(this.#compactTargetRev, this.#dispatchedRev)) return 'request';
     const { revisions, characters, extendedTime } = this.#bounds;

@@ -309,7 +309,7 @@ export class ImageReader {
     const { time = 0 } = this.#header ?? {};
     // A revision's cluster time is not stored. Without a date to derive it from, it gets the time of the snapshot.
     const clusterTime = date === undefined || epoch === undefined ? time : Math.min(time, date - epoch);
-    // Previous values are left out of the size. The node that wrote the snapshot did not count those that it wrote (see
+    // Previous values are left out of the size. The node that wrote the snapshot counted few of them (see
     // `History.prevCharactersOf`), so counting them here would shorten a full history at each restart.
     let characters = 0;
     for (const event of this.#revision)

@@ -1,4 +1,4 @@
-/** Reads of the past that the history has compacted, from the versions that policies keep. */
+/** Serves reads at revisions that the history has compacted, from the versions that `keepVersions` policies retain. */
 import {
   isBeforeEnd,
   isWithinPrefix,
@@ -63,7 +63,7 @@ export function* firstLostPart(
   return undefined;
 }
 
-/** Kept changes from a position on, oldest first. They include all those of the target, and possibly others. */
+/** The kept changes from a position on, oldest first. For a prefix, the caller must filter out other keys. */
 export function keptChangesFrom(
   { versions }: Store,
   target: KeyTarget,

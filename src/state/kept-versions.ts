@@ -5,9 +5,9 @@
  * For each key, this is an undo log: a change holds the entry that it replaced. The entry that it wrote is the `prev` of
  * the key's next change, or else the current entry. Setting a policy therefore copies nothing.
  *
- * Locks and rate limiters write leased keys without end, and no rollback restores those. With `ignoresLeased`, the log
- * of a key therefore starts only when it involves an entry without a lease, and dropping a change that involves none
- * does not count as a loss. Once started, the log has every change, since a gap would break the chain of entries.
+ * Locks and rate limiters write leased keys constantly, and a rollback never restores those. So with `ignoresLeased`, a
+ * key's log starts only at a change that involves an entry without a lease, and dropping a change between leased
+ * entries does not set `trimmed`. Once started, the log has every change, since a gap would break the chain of entries.
  */
 import { BTree, type Tree } from '../kv/b-tree.ts';
 import { encloses, enclosingRange, isBeforeEnd, type KeyRange } from '../kv/key-range.ts';
@@ -57,7 +57,7 @@ export interface KeyVersions {
   readonly changes: readonly HashedChange[];
   /** Whether the last change is a deletion. */
   readonly isDeleted: boolean;
-  /** The last change that was lost. The key is unknown before that revision. */
+  /** The newest change that was dropped to stay within the limit. The key's value before that revision is unknown. */
   readonly trimmed: Moment | undefined;
 }
 
@@ -77,9 +77,9 @@ export class KeptVersions {
   #starts: ReadonlyMap<string, Moment>;
   #purges: readonly Purge[];
   #bytes: number;
-  /** What the keys of the current write had before it, for a rollback. */
+  /** The versions that each key had before the current write, so that the write can be rolled back. */
   readonly #beforeWrite = new Map<string, KeyVersions>();
-  /** The first step of each key that the current write has ignored, in case a later step removes its lease. */
+  /** The current write's first unrecorded change to each leased key, in case the write later removes the lease. */
   readonly #ignoredInWrite = new Map<string, KeptChange>();
 
   /** Creates an empty table, or a copy of `source` in O(1). */
@@ -159,7 +159,7 @@ export class KeptVersions {
     if (isIgnored || (isDeleted && change.prev === undefined)) this.rollBack(key, rev);
     else if (current !== undefined && change === last) this.#replace(key, current, { ...current, isDeleted });
     else {
-      // Spreading would allocate room for 16 more changes.
+      // Use `concat`, since an array built by spreading would reserve room for 16 more changes.
       const changes = (current?.changes ?? []).concat(withHash(change));
       const versions = { changes, isDeleted, trimmed: current?.trimmed };
       this.#replace(key, current, withLast(versions, limit, ignoresLeased));
@@ -254,7 +254,7 @@ export class KeptVersions {
     const { changes, isDeleted, trimmed } = versions;
     const firstShared = other?.changes[0]?.rev ?? Number.POSITIVE_INFINITY;
     const lastShared = other?.changes.at(-1)?.rev ?? 0;
-    // The shared changes are in the middle, and a write must not pay for visiting them.
+    // The changes that both have form a run in the middle, so visit only the two ends, which keeps writes fast.
     let [start, end] = [0, changes.length];
     for (; start < end && (changes[start] as HashedChange).rev < firstShared; start += 1)
       this.#accountChange(changes[start] as HashedChange, sign);
@@ -265,7 +265,7 @@ export class KeptVersions {
       this.#digest.toggle(
         combineHashes(hashOfText(key), hashOfNumbers(Number(isDeleted), trimmed?.rev ?? 0)),
       );
-    // Otherwise a user with a quota of keys could fill the memory with deleted ones.
+    // A deleted key with kept versions still counts toward the key quota, or a user could fill the memory with them.
     const owner = isDeleted ? (changes.at(-1)?.owner ?? 0) : 0;
     if (owner > 0) this.#quotaUsage.addKeys(owner, sign, 0);
   }

@@ -36,7 +36,7 @@ export function writeKey(
 ): ApplyResult {
   const conflictRejection = checkConditions(store, op.if, op.key);
   if (conflictRejection) return conflictRejection;
-  // The violations of an `add` depend on its sum.
+  // Whether an `add` violates a schema depends on the resulting sum, so `add` checks that itself.
   if (op.op === 'add') return add(store, op, login, violations);
   const schemaRejection = checkViolations(violations);
   if (schemaRejection) return schemaRejection;

@@ -1,6 +1,6 @@
 /**
- * Who may use a lease. A lease belongs to the user who granted it, and does not exist for others. Since a lease keeps
- * its keys alive and can delete them, using it also needs the permissions for those keys.
+ * Who may use a lease. A lease belongs to the user who granted it, and is invisible to others. Since a lease keeps its
+ * keys alive and can delete them, using it also needs the permissions for those keys.
  */
 import { hasPrefix } from '../wire/binary-key.ts';
 import { type Failure, failure } from '../wire/errors.ts';
@@ -10,7 +10,7 @@ import { prefixEnd } from '../wire/key-order.ts';
 import type { Lease } from './leases.ts';
 import type { Store } from './store.ts';
 
-/** A lease without an owner exists for every user, so that enabling access control does not take it from its holder. */
+/** A lease without an owner is visible to all users, so that its holder keeps it when access control is enabled. */
 export function isLeaseVisible(
   { access, level }: Store,
   login: number | undefined,
@@ -19,7 +19,7 @@ export function isLeaseVisible(
   return access.mayUse(login, user) || (user === undefined && level >= FEATURE_LEVEL.leasePermissions);
 }
 
-/** Why a user may not renew a lease, revoke it or attach a key to it. Undefined if the lease does not exist. */
+/** Why a user may not renew a lease, revoke it or attach a key to it. Undefined if allowed or the lease is absent. */
 export function checkLeaseUse(store: Store, login: number | undefined, id: LeaseId): Failure | undefined {
   const lease = store.access.isOn ? store.leases.get(id) : undefined;
   if (lease === undefined) return undefined;

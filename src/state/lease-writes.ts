@@ -67,7 +67,7 @@ export function renew(
   return { ok: true, rev, lease: id, ttl: lease.ttl };
 }
 
-/** Makes the TTL of each lease count from its last renewal. That never extends a lease. */
+/** Resets each lease's deadline to its last in-memory renewal plus its TTL (see `Renewals`). It never moves later. */
 export function closeLeases({ leases }: Store, renewals: readonly LastRenewal[]): void {
   for (const [id, at] of renewals) {
     const lease = leases.get(id);

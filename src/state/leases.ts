@@ -76,7 +76,7 @@ export class Leases {
     return this.#deadlines.next;
   }
 
-  /** The feature level that the ids of all leases so far need. Older versions cannot read them, even in the history. */
+  /** The feature level needed for every lease id used so far. It counts deleted leases too, for the history's sake. */
   get idLevel(): number {
     return this.#idLevel;
   }

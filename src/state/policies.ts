@@ -28,7 +28,7 @@ export class Policies {
   #bytes = 0;
   /** Sorted by prefix, in UTF-16 order. Built on first use. */
   #chains: readonly PolicyChain[] | undefined;
-  /** The policies with a schema and a prefix such as `/app/`, by `/app`. Built on first use. */
+  /** The policies with a schema whose prefix ends in a slash, keyed by the prefix without it. Built on first use. */
   #byRootKey: ReadonlyMap<string, Policy> | undefined;
 
   get size(): number {
@@ -96,7 +96,7 @@ export class Policies {
     for (const policy of this.#byPrefix.values()) if (policy.schema !== undefined) yield policy;
   }
 
-  /** The policies with a schema that apply to a key, longest prefix first. `/app` may hold the document of `/app/`. */
+  /** The policies with a schema that apply to a key, longest prefix first. The schema of `/app/` also covers `/app`. */
   schemasOf(key: string): Policy[] {
     this.#byRootKey ??= new Map(
       [...this.withSchemas()]

@@ -36,7 +36,7 @@ export function isScanQuery(query: Query): query is ScanQuery {
   return query.op === 'range' || query.op === 'validate' || query.op === 'txn';
 }
 
-/** Authorises a read, and serves it from the current state. `maxReplyBytes` replaces the size limit of a line. */
+/** Authorises a read, and serves it from the current state. `maxReplyBytes` overrides `MAX_PAGE_BYTES`. */
 export function readStore(store: Store, query: Query, login?: number, maxReplyBytes?: number): Outcome {
   if (isScanQuery(query)) return runToCompletion(readRangeInSteps(store, query, login, maxReplyBytes));
   const maxBytes = maxReplyBytes ?? MAX_PAGE_BYTES;
@@ -78,7 +78,7 @@ export function* readRangeInSteps(
   if (denial !== undefined) return failed(denial);
   if (query.op === 'validate') return yield* validate(store, query, login);
   const maxBytes = maxReplyBytes ?? MAX_PAGE_BYTES;
-  // Only protocols that do not send JSON lines ask for more than a line.
+  // A limit above `MAX_PAGE_BYTES` comes from a protocol other than JSON lines, so the page is not measured as JSON.
   return yield* range(store, query, { maxBytes, isJson: maxBytes <= MAX_PAGE_BYTES }, meter);
 }
 
@@ -175,7 +175,7 @@ function listPolicies(
   return { ok: true, rev: store.rev, policies, next };
 }
 
-/** The reply marks the exception: a schema that a cluster has kept from an earlier feature level. */
+/** A policy as it is listed. `legacySchema` marks a schema that was set before the cluster had standard schemas. */
 function describePolicy({ isStandard, ...policy }: Policy, level: number): ListedPolicy {
   const isLegacy = policy.schema !== undefined && !isStandard && level >= FEATURE_LEVEL.standardSchemas;
   return isLegacy ? { ...policy, legacySchema: true } : policy;

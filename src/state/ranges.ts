@@ -27,7 +27,7 @@ const MIN_ENTRY_BYTES = 48;
 const VISITS_PER_SORTED_KEY = 4;
 /** Counting this many keys costs about as much as visiting one. This value determines which transactions fail. */
 export const KEYS_COUNTED_PER_VISIT = 16;
-/** More than fit on a line, so that only larger pages take several steps. */
+/** More entries than fit in `MAX_PAGE_BYTES`, so that an ordinary page is built in one step. */
 const ENTRIES_PER_STEP = 32_768;
 
 type KeyEntryPair = readonly [key: string, entry: Entry];
@@ -62,12 +62,12 @@ export function* range(
       ? currentKeys(store, keyRange)
       : yield* HistoricalKeys.atRevision(store, keyRange, rev, meter);
   if ('code' in keys) return failed({ ...keys, ...(yield* firstLostPart(store, keyRange, rev ?? 0, meter)) });
-  // Protocols that take a whole range in one reply can also sort all of it.
+  // The limit on sorted keys applies only to JSON replies, since other protocols can return a whole range at once.
   const page = yield* pageOfRange(keys, query, pageLimit, meter, pageLimit.isJson);
   return renderOutcome('code' in page ? page : resultOf(store, keys, query, page));
 }
 
-/** What a range has beyond the permitted prefix must be empty at the requested revision. */
+/** Checks the permission for a range. Any part outside the permitted prefix must be empty at the requested revision. */
 export function* authorizeRange(
   store: Store,
   query: RequestOf<'range'>,
@@ -104,7 +104,7 @@ export function* rangeInTransaction(
   const result = resultOf(store, keys, query, page);
   const visits = result.count / KEYS_COUNTED_PER_VISIT;
   if (meter.endsStep(visits)) yield;
-  // A scan has already been charged in full.
+  // For a filtered or sorted range, `pageOfRange` has already charged the meter for every key.
   return (isScan(query) ? undefined : meter.chargeKeys(visits)) ?? result;
 }
 

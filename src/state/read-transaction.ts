@@ -94,7 +94,7 @@ function* readRange(context: Context, query: RequestOf<'range'>): Work<Outcome> 
   if (!outcome.ok) return outcome;
   const { entries, count, more } = outcome;
   for (const entry of entries) context.charactersLeft -= charactersOfEntry(entry);
-  // The entry that did not fit exceeds what was left.
+  // The size limit cut the page short, so mark the transaction's results as too large.
   if (more && entries.length !== query.limit) context.charactersLeft = -1;
   if (meter.endsStep(1 + count / KEYS_COUNTED_PER_VISIT)) yield;
   return outcome;

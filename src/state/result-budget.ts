@@ -25,7 +25,7 @@ interface OperationResult extends ResultEntry {
   readonly results?: readonly OperationResult[];
 }
 
-/** A size that takes no time to compute, however long the value is. */
+/** The approximate size of an entry, computed in constant time from the string lengths. */
 export function charactersOfEntry({ key, value }: ResultEntry): number {
   return ENTRY_OVERHEAD_CHARACTERS + (key?.length ?? 0) + (value?.length ?? 0);
 }
@@ -52,10 +52,10 @@ export function mayHaveLargeResult(write: WriteRequest): boolean {
 }
 
 /**
- * Bounds the results of one write, which fails if they exceed the bound. The charges are thus replicated behaviour.
+ * Bounds the results of one write, which fails if they exceed the bound. So all versions must count sizes alike.
  *
- * Ordinary results must fit on a line. Those of a write with a `ticket` go to a client of the etcd API. They only
- * refer to stored values, so they cost little memory and time at the nodes that discard them.
+ * Ordinary results must fit in `MAX_PAGE_BYTES`. A write with a `ticket` comes from the etcd API, and has a higher
+ * limit. Its results only refer to stored values, so they cost little memory and time at the nodes that discard them.
  */
 export class ResultBudget {
   readonly maxBytes: number;

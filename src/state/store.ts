@@ -191,7 +191,7 @@ export class Store {
     };
   }
 
-  /** The most that removing this many keys allocates under these policies, before it frees anything. */
+  /** An upper bound for the temporary memory needed to remove this many keys under these policies. */
   removalBytes(policies = this.policies, keys = this.size): number {
     const parts = this.#parts;
     if (parts.countedPolicies !== this.policies)
@@ -465,7 +465,7 @@ export class Store {
     // Fast path: most writes overwrite a key without changing its owner.
     if (before !== undefined && after !== undefined && before.owner === after.owner) {
       const [newValue, oldValue] = [after.entry.value, before.entry.value];
-      // The size of the key cancels out, except for a pin.
+      // The key's size cancels out, except in `Pin.sharedKeyBytes`, so only a snapshot or backup needs it.
       const bytesOfKey = this.pins.size > 0 ? stringBytes(key) : 0;
       this.#adjustMemory(bytesOfKey, before.entry, -1);
       this.#adjustMemory(bytesOfKey, after.entry, 1);

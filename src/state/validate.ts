@@ -11,7 +11,7 @@ import type { ReplyOf } from '../wire/replies.ts';
 import type { Store } from './store.ts';
 import type { Work } from './work.ts';
 
-/** Keeps a reply well below the size of a line. */
+/** Keeps a reply well below `LIMITS.line`. */
 const MAX_VIOLATIONS_PER_PAGE = 100;
 /** A page ends after this much work (see `schema/work.ts`), so that it does not time out. */
 const MAX_WORK_PER_PAGE = 5_000_000;
@@ -62,7 +62,7 @@ function* validatePage(
   return { violations: [...violations, ...(yield* violationsOfDocuments(store, prefix))], next: null };
 }
 
-/** The document of `/app/` may be the value of `/app`, which a permission for the prefix does not cover. */
+/** Validates the key `/app`, which the schema of `/app/` also covers. Reading it needs a permission of its own. */
 function* violationsOfRootKey(
   store: Store,
   prefix: string,
@@ -75,7 +75,7 @@ function* violationsOfRootKey(
   return yield* violationsOf(store, key, entry.value, { workLeft: MAX_WORK_PER_REQUEST });
 }
 
-/** The broken rules that span keys, as far as they are about keys with the prefix. */
+/** The violations of rules that involve several keys, limited to those reported for keys with this prefix. */
 function* violationsOfDocuments(store: Store, prefix: string): Validation<Violation[]> {
   const violations: Violation[] = [];
   for (const policy of store.policies.withSchemas()) {

@@ -9,7 +9,7 @@ import type { LoggedViolation, Violation } from '../wire/policy-ops.ts';
 import { type Rejection, rejection } from '../wire/rejection.ts';
 import type { Policies, Policy } from './policies.ts';
 
-/** What the leader has found wrong with a write, and logs with it. */
+/** The schema violations that the leader has found in a write. They are stored in its log entry. */
 export interface Findings {
   /** The rules that single keys break. Each rejects the write if its operation is executed. */
   readonly violations?: readonly LoggedViolation[];
@@ -41,7 +41,7 @@ export function schemasAffectedBy(write: WriteRequest, policies: Policies): read
   return [...affected];
 }
 
-/** The keys from the root key of a policy to the end of its prefix. */
+/** The range that a policy's schema can cover: for `/app/`, from the key `/app` to the end of the prefix. */
 function documentRangeOf({ prefix }: Policy): KeyRange {
   return { from: rootKeyOf(prefix), to: prefixEnd(prefix) };
 }

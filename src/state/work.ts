@@ -4,7 +4,7 @@ import { type Rejection, rejection } from '../wire/rejection.ts';
 /** A long operation that yields about once a millisecond, so that the node can handle other requests meanwhile. */
 export type Work<Result> = Generator<void, Result, void>;
 
-/** Runs all steps without a pause, where no node waits for them. */
+/** Runs all steps synchronously. Use it only for short work, or where blocking the event loop is harmless. */
 export function runToCompletion<Result>(work: Generator<unknown, Result, void>): Result {
   for (;;) {
     const { done, value } = work.next();

@@ -43,7 +43,7 @@ const CONDITION = {
   absent: oneOf(true),
   exists: oneOf(true),
 };
-/** Every request may have these. They have no effect on a single server that replies at once. */
+/** Fields that every request may have. They have no effect on a single server that replies at once. */
 const COMMON = { timeout: integer(1), forward: flag };
 
 export const OPERATIONS = {

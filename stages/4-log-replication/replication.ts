@@ -114,9 +114,9 @@ export class Replication {
   }
 
   /**
-   * A follower has acknowledged nothing for a while. If it is alive, its messages may be slow rather than lost, and
-   * sending them again would only slow them further. So an empty AppendEntries follows them, and its response shows
-   * where to continue.
+   * Called when a follower has acknowledged nothing for a while. If it is alive, its messages may be slow rather than
+   * lost, and sending them again would only slow them further. So an empty AppendEntries follows them, and its response
+   * shows where to continue.
    */
   checkForLoss(id: string, progress: Progress): void {
     const { log, term, commitIndex: commit } = this.#state;
@@ -176,7 +176,7 @@ export class Replication {
     }
     progress.sentCommitIndex = commitIndex;
     if (progress.mode === 'stream' && nextIndex <= log.last.index && nextIndex < log.firstCachedIndex) {
-      // The entries have been evicted. The host reads them from disk, then calls `progress.onStoredEntriesSent`.
+      // The entries are no longer in memory. The core's caller reads them from disk, then calls `onStoredEntriesSent`.
       progress.isWaiting = true;
       const to = Math.min(log.firstCachedIndex - 1, nextIndex + MAX_ENTRIES_PER_DISK_READ - 1);
       const stored = { from: nextIndex, to };

@@ -181,8 +181,8 @@ export class Heartbeats {
   }
 
   /**
-   * The request left after its reads had arrived, so it proves the same as a heartbeat response: its sender was still
-   * in this term. If the sender and the leader form a majority, as two of three nodes do, no round is needed.
+   * A ReadIndex request is sent after its reads arrive, so like a heartbeat response it proves that the follower was
+   * still in this term. If the sender and the leader form a majority, as two of three nodes do, no round is needed.
    */
   #onReadIndex(from: string, { number }: ReadIndex): void {
     const { id, role, quorum, term, commitIndex, termStartIndex } = this.#state;

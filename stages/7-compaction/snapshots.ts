@@ -93,7 +93,7 @@ export class Snapshots {
     }
   }
 
-  /** Leader only: the host has sent the chunks up to `nextOffset`, which is undefined at the end of the file. */
+  /** Leader only: called after sending the chunks up to `nextOffset`, which is undefined at the end of the file. */
   onChunksSent(to: string, snapshotIndex: number, nextOffset: number | undefined): void {
     const pending = this.#state.progress.get(to)?.pendingSnapshot;
     if (pending?.snapshot.index === snapshotIndex) pending.next = nextOffset;
@@ -133,7 +133,7 @@ export class Snapshots {
     return true;
   }
 
-  /** A rejection never aborts a transfer. After a stall it resumes it, since no chunk is still on its way. */
+  /** A rejected AppendEntries never aborts a transfer. It resumes a stalled one, since no chunk is still in flight. */
   #onAppendRejected(from: string): boolean {
     const progress = this.#state.progress.get(from);
     if (progress?.mode !== 'snapshot') return false;

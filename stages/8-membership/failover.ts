@@ -47,7 +47,7 @@ export class Failover {
     this.#timing = timing;
   }
 
-  /** The host has evidence that this peer has crashed. */
+  /** Called when the transport has evidence that a peer has crashed. Ignored unless that peer is the leader. */
   suspect(peer: string): void {
     const { id, leader, term, log } = this.#state;
     if (peer !== leader) return;
@@ -64,7 +64,7 @@ export class Failover {
     if (message.type !== 'request-vote' || !message.pre || message.term <= succession.term) return false;
     const contender = { id: from, index: message.lastIndex, term: message.lastTerm };
     if (isBetter(succession.best, contender)) {
-      // The sender may have ignored this node's request, if it still followed the leader then.
+      // Ask again: the sender may have ignored this node's earlier request because it still followed the leader.
       if (this.#state.role === 'pre-candidate') this.#election.requestPreVotes();
       return true;
     }
