@@ -10,8 +10,7 @@ const FAULT_SECONDS = 60;
 
 describe('random simulations', () => {
   long.it('simulated clusters keep every invariant through random faults, and recover', async function () {
-    // The pool ends a seed that hangs. A limit on the total would only fail on a busy machine.
-    this.timeout(0).slow(60_000);
+    this.timeout(1_500_000).slow(60_000);
     const summary = new Summary();
     const onResult = (result: TaskResult) => {
       summary.add(result);
