@@ -12,6 +12,7 @@ export function encodeReplyLine(id: RequestId | undefined, outcome: Outcome): Re
 }
 
 class SharedLine implements SplitLine {
+  /** The part that differs for each client: the JSON up to `rev`, without the closing brace. */
   readonly head: string;
   readonly #id: RequestId | undefined;
   readonly #outcome: Success;

@@ -467,7 +467,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     checkOwnEntry(nodes, { id, address: this.#address });
     if (phase.is === 'member' && (forward !== false || phase.cluster !== cluster)) {
       const message = `${id} already belongs to cluster ${phase.cluster}`;
-      const hint = 'to create another, give it another data directory, and keep this one';
+      const hint = 'to create another, start it with an empty data directory, and keep its current one';
       rejectRequest('ALREADY_INITIALISED', `${message}; ${hint}`);
     }
     if (phase.is === 'starting' || phase.is === 'initialising')

@@ -182,7 +182,7 @@ export class MembershipChanges {
       : undefined;
     if (rejection !== undefined) throw new RaftlineError(rejection);
     if (!isUninitialised && status.cluster !== cluster) {
-      const message = `${id} at ${address} belongs to cluster ${status.cluster}, not to ${cluster}; to add it here, give it another data directory, and keep this one`;
+      const message = `${id} at ${address} belongs to cluster ${status.cluster}, not to ${cluster}; to add it here, start it with an empty data directory, and keep its current one`;
       rejectRequest('CLUSTER_MISMATCH', message);
     }
     // The log lacks the data-directory ids of the founding members, but this node may know them from handshakes.

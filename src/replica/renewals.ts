@@ -64,8 +64,9 @@ export class Renewals {
   #run = { term: 0, from: 0, to: 0 };
   /** Leader only: how many leases the entries up to `until` are about to open. */
   #opening = { count: 0, until: NOWHERE };
-  /** Leader only: the leases that were renewed since the last round of heartbeats, and those in that round. */
+  /** Leader only: the leases that were renewed in memory, and that no heartbeat has reported yet. */
   readonly #unannounced = new Set<LeaseId>();
+  /** Leader only: the renewed leases that the current round of heartbeats reports to the followers. */
   #announcement: { readonly round: number; readonly renewed?: string } = { round: 0 };
 
   constructor(context: Context, time: ClusterTime, reads: Pick<Reads, 'confirm'>) {

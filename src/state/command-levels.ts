@@ -246,7 +246,7 @@ export function requiredFeatureLevel(command: unknown): number {
 function lookUpLevel(levelsByOp: ReadonlyMap<unknown, FieldLevels>, content: unknown): number {
   if (typeof content !== 'object' || content === null || !('op' in content)) return UNKNOWN_LEVEL;
   const fieldLevels = levelsByOp.get(content.op);
-  return fieldLevels === undefined ? UNKNOWN_LEVEL : levelOfFields(fieldLevels, content);
+  return fieldLevels === undefined ? UNKNOWN_LEVEL : requiredLevelOfFields(fieldLevels, content);
 }
 
 /** For fields whose items can need a higher level than the field itself: a function that returns an item's level. */
@@ -266,7 +266,7 @@ function levelOfKey(key: unknown): number {
   return typeof key === 'string' && isBinaryKey(key) ? FEATURE_LEVEL.binaryKeys : 1;
 }
 
-function levelOfFields(fieldLevels: FieldLevels, content: object): number {
+function requiredLevelOfFields(fieldLevels: FieldLevels, content: object): number {
   let level = 1;
   for (const name in content) {
     level = Math.max(level, fieldLevels.get(name) ?? UNKNOWN_LEVEL);
@@ -281,6 +281,6 @@ function levelOfFields(fieldLevels: FieldLevels, content: object): number {
 
 function levelOfObject(fieldLevels: FieldLevels, content: unknown): number {
   return typeof content === 'object' && content !== null
-    ? levelOfFields(fieldLevels, content)
+    ? requiredLevelOfFields(fieldLevels, content)
     : UNKNOWN_LEVEL;
 }

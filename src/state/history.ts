@@ -48,8 +48,8 @@ export const NO_HISTORY: HistoryBounds = { revisions: 0, characters: 0 };
 const REVISIONS_PER_CHUNK = 32;
 /** A revision above this size is freed as soon as it is compacted, without waiting for the rest of its chunk. */
 const LARGE_REVISION_BYTES = 65_536;
-/** What `HistoryBounds.characters` counts for an event besides its key and value. */
-const EVENT_CHARACTERS = 64;
+/** The fixed overhead of an event, counted against the history's size limit in addition to its key and value. */
+const EVENT_OVERHEAD_CHARACTERS = 64;
 
 /** The memory that only this event keeps alive. Its new entry is charged to the store until it is replaced. */
 export function eventBytes({ key, prev }: KeyEvent): number {
@@ -347,7 +347,10 @@ export class History {
   /** The size charged for an event of the next revision. */
   charactersOf(event: KeyEvent): number {
     return (
-      EVENT_CHARACTERS + event.key.length + (event.entry?.value.length ?? 0) + this.prevCharactersOf(event)
+      EVENT_OVERHEAD_CHARACTERS +
+      event.key.length +
+      (event.entry?.value.length ?? 0) +
+      this.prevCharactersOf(event)
     );
   }
 

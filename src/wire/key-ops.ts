@@ -180,7 +180,7 @@ export const SINGLE_OPS = {
     writesValue: true,
     needsTime: false,
     about:
-      'add key by [ttl, window, if, prev, message]: atomically adds "by" to the integer in a key, starting from 0; "ttl" expires a new key after that many seconds; "window" does the same, and also for an existing key without a lease',
+      'add key by [ttl, window, if, prev, message]: atomically adds "by" to the integer in a key, starting from 0; "ttl" sets a TTL in seconds if the key is new; "window" sets one on any key without a lease, for rate limits',
     example: '{"op":"add","key":"/limits/ann","by":1}',
     required: { key: fromLevel(4, key), by: fromLevel(4, amount) },
     optional: {

@@ -213,7 +213,7 @@ describe('raftline serve in a cluster that changes', function () {
     ]);
     programs.push(foreignNode);
     expect((await foreignNode.exit).status).to.equal(2);
-    expect(foreignNode.errors).to.contain('belongs to cluster').and.contain('keep this one');
+    expect(foreignNode.errors).to.contain('belongs to cluster').and.contain('keep its current one');
     expect(await roles()).to.deep.equal({ n1: 'voter' });
   });
 });

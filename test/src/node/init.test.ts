@@ -48,7 +48,7 @@ describe(
       const { error } = await LineClient.request(nodes.a, { op: 'init', nodes });
       expect(error).to.include({ code: 'ALREADY_INITIALISED' });
       expect(error?.message).to.contain(
-        'to create another, give it another data directory, and keep this one',
+        'to create another, start it with an empty data directory, and keep its current one',
       );
       for (const id of cluster.ids) await cluster.stop(id);
       for (const id of cluster.ids) await cluster.node(id).start();
