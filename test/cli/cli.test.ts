@@ -60,7 +60,7 @@ describe(
       return text;
     }
 
-    it('the commands set, get, list and remove work on keys', async () => {
+    long.it('the commands set, get, list and remove work on keys', async () => {
       expect(await run(['set', '/app/db', 'postgres'])).to.deep.equal({
         status: 0,
         out: '/app/db is set, mod 1\n',

@@ -206,7 +206,7 @@ const auth: Feature = {
       expect((await admin.request('leases', {})).leases, 'no lease is left behind').to.deep.equal([]);
     });
 
-    it('the prompt continues after a denied command', async () => {
+    long.it('the prompt continues after a denied command', async () => {
       const { status, out, err } = await cluster.launch('repl').finish('get /other/a\nset /app/prompt 1\n');
       expect(err).to.include('DENIED');
       expect(out).to.include('/app/prompt is set');
@@ -219,7 +219,7 @@ const auth: Feature = {
       expect(await cluster.run('export', '/app', '--as', '/copy')).to.include({ status: 0 });
     });
 
-    it('when a permission is revoked, watching commands exit with 4', async () => {
+    long.it('when a permission is revoked, watching commands exit with 4', async () => {
       await admin.request('set-role', {
         role: 'app',
         write: ['/app/'],

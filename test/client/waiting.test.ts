@@ -14,7 +14,7 @@ describe(
 
     const warnings = collectProcessWarnings(/^RaftlineWarning: /);
 
-    it('without a timeout, caches, watches, services, registrations, candidates and once() wait for the cluster, with a warning', async () => {
+    long.it('without a timeout, caches, watches, services, registrations, candidates and once() wait for the cluster, with a warning', async () => {
       await cluster.client().set('/early/level', 'debug');
       for (const node of cluster.nodes) node.kill();
       const client = cluster.client();

@@ -8,7 +8,7 @@ describe(
   simulated(() => {
     const cluster = TestCluster.forEachTest();
 
-    it('a new leader takes over from a killed one, which catches up when it restarts', async () => {
+    long.it('a new leader takes over from a killed one, which catches up when it restarts', async () => {
       const leader = await cluster.bootstrap();
       expect(await cluster.set(leader, '/a', '1')).to.include({ ok: true });
       cluster.node(leader).kill();

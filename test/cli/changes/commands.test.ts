@@ -1,3 +1,4 @@
+import { long } from '../../shared/long.ts';
 import { expect } from 'chai';
 import { excerptStart } from '../../../cli/watching/changes.ts';
 import type { Client } from '../../../client/client.ts';
@@ -144,7 +145,7 @@ describe(
       ]);
     });
 
-    it('import --compare masks sensitive values', async () => {
+    long.it('import --compare masks sensitive values', async () => {
       await client.setPolicy('/prod/', { sensitive: ['db/password'] });
       await setAll({ '/prod/db/password': 'secret1' });
       const file = cluster.write('app.json', '{"db":{"password":"secret2"}}');

@@ -1,3 +1,4 @@
+import { long } from '../../shared/long.ts';
 import { expect } from 'chai';
 import { describeUnprotected } from '../../../cli/changes/lost-protection.ts';
 import type { Policy } from '../../../client/client.ts';
@@ -36,7 +37,7 @@ describe(
   simulated(() => {
     const cluster = TestCluster.forEachTest({ nodes: 1 });
 
-    it('promote warns only if it copies a secret to a place without a mask', async () => {
+    long.it('promote warns only if it copies a secret to a place without a mask', async () => {
       const client = cluster.client();
       await client.setPolicy('/a/', { sensitive: ['password'], keepVersions: 2 });
       await client.set('/a/size', '1');
@@ -53,7 +54,7 @@ describe(
       expect(err).to.include('the policy no longer masks "db/password"\n');
     });
 
-    it('a mirror warns that the copy has none', async () => {
+    long.it('a mirror warns that the copy has none', async () => {
       const client = cluster.client();
       await client.setPolicy('/a/', { sensitive: ['password'] });
       await client.set('/a/password', 'secret');

@@ -42,7 +42,7 @@ describe(
       expect(await read('/p/a')).to.equal('good');
     });
 
-    it('each time that changes shows selects its version', async () => {
+    long.it('each time that changes shows selects its version', async () => {
       await setSlowly('/p/a', '0', '1', '2');
       await advance(2_000);
       await compact();
@@ -70,7 +70,7 @@ describe(
       expect(await read('/p/a')).to.equal('2');
     });
 
-    it('a refusal names the keys that have lost their versions, and its --exclude restores the others', async () => {
+    long.it('a refusal names the keys that have lost their versions, and its --exclude restores the others', async () => {
       await setSlowly('/p/busy', '0', '1');
       const rev = await setSlowly('/p/a', 'good');
       const time = (await shownTimes('/p/a'))[0] ?? '';
@@ -102,7 +102,7 @@ describe(
       expect(plan.differences).to.deep.equal([{ type: 'changed', path: 'a', before: '3', after: 'good' }]);
     });
 
-    it('a rate limiter does not stop a rollback, even on a key that once had no lease, or after a restore', async () => {
+    long.it('a rate limiter does not stop a rollback, even on a key that once had no lease, or after a restore', async () => {
       await client.set('/p/counter', '0');
       const rev = await setSlowly('/p/a', 'good');
       for (let count = 0; count < 6; count += 1)

@@ -1,3 +1,4 @@
+import { long } from '../../shared/long.ts';
 import { expect } from 'chai';
 import type { Client } from '../../../client/client.ts';
 import { encodeBinaryValue } from '../../../src/wire/binary-value.ts';
@@ -24,7 +25,7 @@ describe(
       return id;
     }
 
-    it('a malformed --diff-id is a usage error, and nothing is written', async () => {
+    long.it('a malformed --diff-id is a usage error, and nothing is written', async () => {
       const { rev } = await client.set('/s/a', '1');
       for (const command of [PROMOTE, ['rollback', '/s/', '--rev', '0'], ['import', 'values.yaml']])
         for (const id of ['', 'abc', 'g'.repeat(32)]) {
@@ -72,7 +73,7 @@ describe(
       expect([await read('/p/a'), await read('/p/b')]).to.deep.equal(['1', null]);
     });
 
-    it('the id does not depend on a sensitive value, but notices that it was written', async () => {
+    long.it('the id does not depend on a sensitive value, but notices that it was written', async () => {
       await client.setPolicy('/p/', { sensitive: ['*/password'] });
       const backup = cluster.path('before.ndjson');
       const ids = [];

@@ -172,7 +172,7 @@ describe(
     });
 
     describe('document', () => {
-      it('an edit is one revision, and leaves masked, leased and binary values as they are', async () => {
+      long.it('an edit is one revision, and leaves masked, leased and binary values as they are', async () => {
         await admin.setPolicy('/doc/', { sensitive: ['db/password'] });
         const untouched = { 'db/password': 'secret', logo: BINARY, имя: '007' };
         await setAll('/doc/', { ...untouched, 'db/port': '5432', old: 'x' });
@@ -228,7 +228,7 @@ describe(
         });
       });
 
-      it('a review names a syntax error, and the violations of the whole document', async () => {
+      long.it('a review names a syntax error, and the violations of the whole document', async () => {
         await setAll('/valid/', { host: 'a', port: '1' });
         await admin.setPolicy('/valid/', {
           schema: { required: ['host'], properties: { port: { type: 'integer' } } },

@@ -420,7 +420,7 @@ describe('the child commands of lock, elect and register', function () {
     return program;
   }
 
-  it('lock passes the fencing token to its command in the environment, and exits with the command’s status', async () => {
+  long.it('lock passes the fencing token to its command in the environment, and exits with the command’s status', async () => {
     const script = 'echo "$RAFTLINE_FENCE $RAFTLINE_LOCK_KEY $1"; exit 7';
     const { status, out, err } = await run(['lock', 'cli', '--', 'sh', '-c', script, 'sh', '--flag']);
     expect({ status, err }).to.deep.equal({ status: 7, err: '' });

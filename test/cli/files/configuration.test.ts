@@ -236,7 +236,7 @@ describe(
         expect(value).to.equal('data:application/octet-stream;base64,/wA=');
       });
 
-      it('import asks for --format if the values could be base64', async () => {
+      long.it('import asks for --format if the values could be base64', async () => {
         const list = [
           { key: '/list/replicas', value: '3' },
           { key: '/list/country', value: 'US' },
@@ -281,7 +281,7 @@ describe(
         }
       });
 
-      it('an invalid key-value list is rejected with the line number, and nothing is imported', async () => {
+      long.it('an invalid key-value list is rejected with the line number, and nothing is imported', async () => {
         const item = '{"key":"/wrong/a","value":"1"}';
         for (const [text, message] of [
           [`[${item},\n]`, 'line 1 is not JSON: trailing comma'],
@@ -450,7 +450,7 @@ describe(
       });
     });
 
-    it('history and get --rev show earlier values of a key until they are compacted', async () => {
+    long.it('history and get --rev show earlier values of a key until they are compacted', async () => {
       await client.set('/past/first', '');
       const revs: number[] = [];
       for (const value of ['one', 'two\nlines']) revs.push((await client.set('/past/a', value)).mod);
@@ -633,7 +633,7 @@ describe(
         rmSync(mountPoint, { recursive: true });
       });
 
-      it('render reports a missing key or a template error with its line, and writes nothing', async () => {
+      long.it('render reports a missing key or a template error with its line, and writes nothing', async () => {
         const out = write('kept.conf', 'old');
         await client.set('/several/a', '1');
         for (const [template, status, message] of [

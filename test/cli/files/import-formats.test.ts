@@ -1,3 +1,4 @@
+import { long } from '../../shared/long.ts';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -64,7 +65,7 @@ describe('detecting and reading the input of import', () => {
     }
   });
 
-  it('a file with several extensions is parsed in the format that matches its content', async () => {
+  long.it('a file with several extensions is parsed in the format that matches its content', async () => {
     for (const [name, text, keys] of [
       ['.env.yaml', 'db:\n  host: a', { 'db/host': 'a' }],
       ['.env.yaml', 'A=1', { A: '1' }],
@@ -147,7 +148,7 @@ describe('detecting and reading the input of import', () => {
     expect(await rejectionOf('a.json', { a: 1 }, 'etcd')).to.include('has no "kvs" list');
   });
 
-  it('a partial etcd response causes a warning, and truncated JSON causes an error', async () => {
+  long.it('a partial etcd response causes a warning, and truncated JSON causes an error', async () => {
     expect((await read('etcd.json', { header, kvs, more: true, count: 5 })).warnings).to.include(
       '1 of 5 keys',
     );

@@ -110,7 +110,7 @@ describe(
       expect(await revision()).to.equal(before);
     });
 
-    it('a null that the schema forbids is rejected, or left out if version 0.5.0 accepts that schema', async () => {
+    long.it('a null that the schema forbids is rejected, or left out if version 0.5.0 accepts that schema', async () => {
       const properties = { host: { type: 'string' }, size: { type: 'integer' } };
       await client.setPolicy('/p/', { schema: JSON.stringify({ properties, dependencies: { a: ['b'] } }) });
       expect((await importText('host: null\nsize: 1\n')).status).not.to.equal(0);

@@ -59,7 +59,7 @@ describe(
       expect(await entries()).to.deep.equal({ '/b/x': '/a/x', '/b/y': '/a/y', '/b/z': '/b/z' });
     });
 
-    it('nothing is renamed if one value violates the schema of the destination, and otherwise all at once', async () => {
+    long.it('nothing is renamed if one value violates the schema of the destination, and otherwise all at once', async () => {
       await client.setPolicy('/b/', { schema: { additionalProperties: { type: 'integer' } } });
       const values = new Map(Array.from({ length: 100 }, (_, index) => [String(index), '1']));
       await (await client.planUpdate('/a/', values.set('z', 'text'))).apply();

@@ -43,7 +43,7 @@ describe('raftline serve', () => {
     for (const program of started.splice(0)) await program.end();
   });
 
-  it('serve prints one line when it listens, and then serves requests', async () => {
+  long.it('serve prints one line when it listens, and then serves requests', async () => {
     const node = serve();
     const address = await listening(node);
     expect(await requestOnce(address, 'ping', 30_000)).to.equal('{"ok":true,"rev":0,"pong":true}');

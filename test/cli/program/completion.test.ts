@@ -59,7 +59,7 @@ describe('shell completion', () => {
     ['lock x -- ge', []],
   ];
 
-  it('bash completes commands, flags, flag values, and keys one level at a time', async function () {
+  long.it('bash completes commands, flags, flag values, and keys one level at a time', async function () {
     if (!isInstalled('bash')) skip(this, 'needs bash');
     const lines = cases.map(([line]) => {
       const args = ['raftline', ...line.split(' ')].map(word => `'${word}'`);

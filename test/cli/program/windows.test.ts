@@ -1,3 +1,4 @@
+import { long } from '../../shared/long.ts';
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -70,7 +71,7 @@ describe('the command line on Windows', () => {
     expect(start('node', 'a\nb').args).to.deep.equal(['a\nb']);
   });
 
-  it('replacing a file that another program has open is retried until the file is closed', () => {
+  long.it('replacing a file that another program has open is retried until the file is closed', () => {
     const inUse = (code: string) => () => {
       throw Object.assign(new Error(code), { code });
     };

@@ -18,7 +18,7 @@ describe(
     const queueLength = async (client: Client, name: string) =>
       (await collect(client.list(`/locks/${name}/`))).length;
 
-    it('a lock is held by one client at a time, in the order of the requests, with increasing fencing tokens', async () => {
+    long.it('a lock is held by one client at a time, in the order of the requests, with increasing fencing tokens', async () => {
       const clients = Array.from({ length: 6 }, () => cluster.client());
       const order: number[] = [];
       const fences: number[] = [];
@@ -104,7 +104,7 @@ describe(
       expect(await keys()).to.deep.equal([]);
     });
 
-    it('a lock timeout error names the lock and its current holder', async () => {
+    long.it('a lock timeout error names the lock and its current holder', async () => {
       const [first, second] = [cluster.client(), cluster.client()];
       const lock = await first.lock('taken', { value: 'machine 1' });
       const noWaitError = await failureOf<ClientError>(second.lock('taken', { wait: 0 }));

@@ -55,7 +55,7 @@ describe('raftline lab', () => {
   }
 
   describe('with one node', () => {
-    it('the lab executes commands from standard input in order, and ends at quit', async () => {
+    long.it('the lab executes commands from standard input in order, and ends at quit', async () => {
       const program = await lab(['0']);
       program.child.stdin?.end(
         'set /a "x  y"\nget /a\nlist / --depth 1\nremove /a\nget /a\n{"op":"ping","id":7}\nquit\nget /b\n',

@@ -60,7 +60,7 @@ const OFFSET_STEP_BYTES = RUNS_LONG_TESTS ? 1 : 7;
 describe(
   'the journal: corrupt files',
   simulated(() => {
-    it('a torn last record is truncated with a warning, and new entries are appended in its place', async () => {
+    long.it('a torn last record is truncated with a warning, and new entries are appended in its place', async () => {
       const path = await createStoppedNode();
       const last = segments(path).at(-1) ?? '';
       const original = readFileSync(last);

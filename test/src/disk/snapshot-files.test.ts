@@ -349,7 +349,7 @@ describe(
       expect(runToCompletion(snapshots.load(snapshotInfo))?.hash).to.equal(stateAt(index).hash);
     }
 
-    it('an installed snapshot replaces a log that does not match, and the log restarts after it', async () => {
+    long.it('an installed snapshot replaces a log that does not match, and the log restarts after it', async () => {
       const path = journals.directory();
       const journal = await journals.open(path, { segmentBytes: 400 });
       await journal.durable(journal.write({ vote }));
@@ -399,7 +399,7 @@ describe(
       );
     });
 
-    it('an installed snapshot survives a crash that happens before the log is reset', async () => {
+    long.it('an installed snapshot survives a crash that happens before the log is reset', async () => {
       for (const last of [20, 70]) {
         const path = journals.directory();
         const journal = await journals.open(path, { segmentBytes: 400 });

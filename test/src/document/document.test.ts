@@ -1,3 +1,4 @@
+import { long } from '../../shared/long.ts';
 import { expect } from 'chai';
 import { Rng } from '../../../sim/core/rng.ts';
 import { Document, expandValue } from '../../../src/document/document.ts';
@@ -105,7 +106,7 @@ describe('the keys of a document', () => {
     ]);
   });
 
-  it('flattening the tree of any keys returns those keys', () => {
+  long.it('flattening the tree of any keys returns those keys', () => {
     const texts = ['', 'x', '1.10', ' 1', 'true', 'null', '{}', '{"a":1}', '[1,"ü"]', '[1.0]', '[ ]', '"a"'];
     const storing: Shape = { ...ANY_SHAPE, member: () => storing, whenEmpty: () => 'store' };
     const shapes = [ANY_SHAPE, storing, mapOf(typed('string')), shapeOfExample({ 'a/b': 1, '/b': {} })];

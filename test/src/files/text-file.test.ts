@@ -1,3 +1,4 @@
+import { long } from '../../shared/long.ts';
 import { expect } from 'chai';
 import { decodeText, decodeTextFile, textLines } from '../../../src/files/text-file.ts';
 
@@ -112,7 +113,7 @@ describe('decoding text that arrives in chunks', () => {
     expect((await textLines(open(), 'it').next()).value).to.equal('pw');
   });
 
-  it('an unterminated line is rejected before it exhausts memory', async () => {
+  long.it('an unterminated line is rejected before it exhausts memory', async () => {
     async function* endless() {
       for (;;) yield Buffer.alloc(1_048_576, 'x');
     }

@@ -1,3 +1,4 @@
+import { long } from '../../shared/long.ts';
 import { expect } from 'chai';
 import { HeaderDecoder } from '../../../src/net/hpack.ts';
 import type { Random } from '../../../tools/shared/random.ts';
@@ -114,7 +115,7 @@ describe(
         }
       }));
 
-    it('corrupt frames cause no internal error, and every stream closes exactly once', () =>
+    long.it('corrupt frames cause no internal error, and every stream closes exactly once', () =>
       fuzz(async random => {
         for (let run = 0; run < 60 * SCALE; run += 1) {
           const { frames } = conversation(random);

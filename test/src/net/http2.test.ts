@@ -111,7 +111,7 @@ describe(
       return { headers: responseHeaders, trailers, body: Buffer.concat(parts) };
     }
 
-    it('concurrent calls on one connection all get replies', async () => {
+    long.it('concurrent calls on one connection all get replies', async () => {
       const client = open();
       const replies = await Promise.all(Array.from({ length: 500 }, () => request(client)));
       for (const { headers, trailers, body } of replies) {
@@ -149,7 +149,7 @@ describe(
       await eventually('nothing is unread', () => host.bytesOf('replies') === 0);
     });
 
-    it('reading continues while a reply waits for a flow-control window', async () => {
+    long.it('reading continues while a reply waits for a flow-control window', async () => {
       const client = open({ initialWindowSize: 4_000_000 });
       await once(client, 'connect');
       client.setLocalWindowSize(4_000_000);

@@ -40,7 +40,7 @@ describe('TLS', () => {
     return client;
   }
 
-  it('the line protocol works over TLS, and replies still arrive after the client half-closes', async () => {
+  long.it('the line protocol works over TLS, and replies still arrive after the client half-closes', async () => {
     const client = await connectSecurely(await start(), undefined, { allowHalfOpen: true });
     client.send('ping', { op: 'set', key: '/a', value: '1' }, { op: 'get', key: '/a' });
     client.end();

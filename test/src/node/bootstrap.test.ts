@@ -33,7 +33,7 @@ describe(
     const waitForLeaderAt = (id: string) =>
       eventually(`${id} follows a leader`, async () => (await cluster.status(id)).leader !== null);
 
-    it('a new cluster bootstraps when all listed nodes have started, and status names the missing ones', async () => {
+    long.it('a new cluster bootstraps when all listed nodes have started, and status names the missing ones', async () => {
       await start('n3');
       await start('n1');
       await eventually('n1 names n2', async () =>

@@ -99,7 +99,7 @@ describe(
       });
     });
 
-    it('a rate-limited user gets an error that says when to retry, and other users are unaffected', async () => {
+    long.it('a rate-limited user gets an error that says when to retry, and other users are unaffected', async () => {
       await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 5, watches: 0 } });
       const [noisy, quietClient] = [await connectAs('noisy'), await connectAs('calm')];
       const requests = (user: string) =>

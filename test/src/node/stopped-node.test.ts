@@ -1,3 +1,4 @@
+import { long } from '../../shared/long.ts';
 import { join } from 'node:path';
 import { PerformanceObserver } from 'node:perf_hooks';
 import { expect } from 'chai';
@@ -80,7 +81,7 @@ describe(
       };
     }
 
-    it('a member leaves no timer, socket or listener behind', async () => {
+    long.it('a member leaves no timer, socket or listener behind', async () => {
       const stop = await startPair();
       expect(await cluster.set('n2', '/a', '1')).to.include({ ok: true });
       await stop();

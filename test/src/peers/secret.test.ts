@@ -128,13 +128,13 @@ describe(
       expect(isReloaded()).to.equal(true);
     });
 
-    it('nodes with a common secret form a cluster, and forward requests', async () => {
+    long.it('nodes with a common secret form a cluster, and forward requests', async () => {
       await startCluster();
       for (const id of IDS) expect(await cluster.set(id, `/${id}`, '1')).to.include({ ok: true });
       await cluster.waitForEqualState(...IDS);
     });
 
-    it('a handshake is rejected if it lacks the secret, is replayed, or comes from another cluster', async () => {
+    long.it('a handshake is rejected if it lacks the secret, is replayed, or comes from another cluster', async () => {
       await startCluster();
       const { cluster: name } = await cluster.status('n1');
       const nonce = 'a nonce of the caller';

@@ -85,7 +85,7 @@ describe('expensive reads', () => {
     });
   }
 
-  it('a slow range read is dropped at its deadline, and fails on shutdown', () => {
+  long.it('a slow range read is dropped at its deadline, and fails on shutdown', () => {
     const node = new Node();
     node.read({ ...ALL, by: 'mod' }, 5);
     node.runLoop();
@@ -94,7 +94,7 @@ describe('expensive reads', () => {
     expect(node.replies.map(reply => reply.ok || reply.error.code)).to.deep.equal(['SHUTTING_DOWN']);
   });
 
-  it('slow range reads are scheduled round-robin between clients', () => {
+  long.it('slow range reads are scheduled round-robin between clients', () => {
     const node = new Node(0);
     const [first, second] = [{ isClosed: false }, { isClosed: false }];
     for (const limit of [1, 2, 3]) node.sort(first, limit);

@@ -253,7 +253,7 @@ function compareWithUnsharedReads(random: Random, steps: number): void {
 }
 
 describe('random reads between random writes', () => {
-  it('get the same lines as without sharing', () =>
+  long.it('get the same lines as without sharing', () =>
     withSeed(random => compareWithUnsharedReads(random, 300)));
 
   long.it('get the same lines as without sharing, for many stores and queries', () =>

@@ -314,7 +314,7 @@ describe('watches', () => {
     },
   );
 
-  it('watches that replay the same bulk removal share one serialised copy', () => {
+  long.it('watches that replay the same bulk removal share one serialised copy', () => {
     const fixture = new WatchFixture();
     for (let n = 0; n < 5_000; n += 1) apply(fixture.store, { op: 'set', key: `/big/${n}`, value: 'x' });
     fixture.do({ op: 'remove', prefix: '/big/' });

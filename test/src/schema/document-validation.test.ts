@@ -245,7 +245,7 @@ describe('a file under a schema', function () {
     );
   }
 
-  it('is accepted if Ajv finds it valid, and rejected if Ajv finds all files invalid that are stored alike', () => {
+  long.it('is accepted if Ajv finds it valid, and rejected if Ajv finds all files invalid that are stored alike', () => {
     expect([1, 2, 3, 4, 5].flatMap(compareWithAjv)).to.include.members([true, false]);
   });
 

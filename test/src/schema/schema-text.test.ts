@@ -1,3 +1,4 @@
+import { long } from '../../shared/long.ts';
 import { expect } from 'chai';
 import { checkSchemaText } from '../../../src/schema/schema-text.ts';
 import { checkSchema } from '../../../src/schema/write-validation.ts';
@@ -70,7 +71,7 @@ describe('the check of a new schema', function () {
     expect(runToCompletion(checkSchema(`{"const":${constant}}`, 9))).to.include('levels deep');
   });
 
-  it('below feature level 9, accepts only what version 0.5.0 can enforce', () => {
+  long.it('below feature level 9, accepts only what version 0.5.0 can enforce', () => {
     const newer = [
       { required: ['a'] },
       { type: 'array' },

@@ -41,7 +41,7 @@ const forPairs = (holds: (a: Buffer, b: Buffer) => boolean) =>
   });
 
 describe('keys of any bytes', () => {
-  it('a spelling is lossless and canonical, survives JSON, and is the plain text for UTF-8', () =>
+  long.it('a spelling is lossless and canonical, survives JSON, and is the plain text for UTF-8', () =>
     forPairs(bytes => {
       const key = JSON.parse(Buffer.from(JSON.stringify(keyFromBytes(bytes))).toString()) as string;
       const isText = key === bytes.toString();

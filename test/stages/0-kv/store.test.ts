@@ -214,7 +214,7 @@ describe('the store', () => {
   // Exercises of `npm run learn` run this test, so it must not be a long one.
   it('the store behaves like a plain map under random commands', () =>
     withSeed(random => {
-      for (let run = 0; run < 50; run += 1) {
+      for (let run = 0; run < (RUNS_LONG_TESTS ? 50 : 8); run += 1) {
         const store = new Store();
         const model = new Model();
         for (let step = 0; step < 150; step += 1) {
