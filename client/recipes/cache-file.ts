@@ -88,7 +88,7 @@ export class CacheFile {
   load(): SavedView | undefined {
     const finding = this.#inspect();
     if (finding.is === 'valid') return finding.view;
-    this.#warn(`is ignored, because it ${finding.problem}`);
+    this.#warn(finding.is === 'missing' ? 'does not exist yet' : `is ignored, because it ${finding.problem}`);
     return undefined;
   }
 

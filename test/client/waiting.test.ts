@@ -14,52 +14,55 @@ describe(
 
     const warnings = collectProcessWarnings(/^RaftlineWarning: /);
 
-    long.it('without a timeout, caches, watches, services, registrations, candidates and once() wait for the cluster, with a warning', async () => {
-      await cluster.client().set('/early/level', 'debug');
-      for (const node of cluster.nodes) node.kill();
-      const client = cluster.client();
-      const cache = client.cached('/early/');
-      const loaded = cache.ready;
-      const services = client.services('early');
-      const update = client.watch('/early/w').next();
-      const registration = client.register('early', { id: 'one', address: '10.0.0.1:80' });
-      const leadership = client.elect('early', 'me');
-      const work = client.once('early', 'run', () => {});
-      const rejected = await failureOf<ClientError>(client.get('/early/level'));
-      expect(rejected, 'a single request still has its time').to.include({ code: 'NODE_UNREACHABLE' });
-      for (const subject of [
-        'the watch of "/early/"',
-        'the watch of "/early/w"',
-        'the watch of "/services/early/"',
-        'the registration of "early/one"',
-        'a candidate in the election "early"',
-        'the work "once/early/run"',
-      ]) {
-        const message = `RaftlineWarning: ${subject} waits for the store: no node is reachable: `;
-        await eventually(`${subject} says that it waits`, () =>
-          warnings.some(warning => warning.startsWith(message)),
-        );
-      }
-      expect(cache.isCurrent).to.equal(false);
+    long.it(
+      'without a timeout, caches, watches, services, registrations, candidates and once() wait for the cluster, with a warning',
+      async () => {
+        await cluster.client().set('/early/level', 'debug');
+        for (const node of cluster.nodes) node.kill();
+        const client = cluster.client();
+        const cache = client.cached('/early/');
+        const loaded = cache.ready;
+        const services = client.services('early');
+        const update = client.watch('/early/w').next();
+        const registration = client.register('early', { id: 'one', address: '10.0.0.1:80' });
+        const leadership = client.elect('early', 'me');
+        const work = client.once('early', 'run', () => {});
+        const rejected = await failureOf<ClientError>(client.get('/early/level'));
+        expect(rejected, 'a single request still has its time').to.include({ code: 'NODE_UNREACHABLE' });
+        for (const subject of [
+          'the watch of "/early/"',
+          'the watch of "/early/w"',
+          'the watch of "/services/early/"',
+          'the registration of "early/one"',
+          'a candidate in the election "early"',
+          'the work "once/early/run"',
+        ]) {
+          const message = `RaftlineWarning: ${subject} waits for the store: no node is reachable: `;
+          await eventually(`${subject} says that it waits`, () =>
+            warnings.some(warning => warning.startsWith(message)),
+          );
+        }
+        expect(cache.isCurrent).to.equal(false);
 
-      await Promise.all(cluster.nodes.map(node => node.start()));
-      await loaded;
-      expect(cache.get('/early/level')).to.equal('debug');
-      expect(cache.isCurrent).to.equal(true);
-      expect((await registration).isThere).to.equal(true);
-      expect((await leadership).isHeld).to.equal(true);
-      expect(await work).to.equal(true);
-      await eventually('the instance is found', () => services.list().length === 1);
-      const writer = cluster.client();
-      let hasUpdate = false;
-      void update.then(() => {
-        hasUpdate = true;
-      });
-      await eventually('the watch has started', async () => {
-        await writer.set('/early/w', '1');
-        return hasUpdate;
-      });
-    });
+        await Promise.all(cluster.nodes.map(node => node.start()));
+        await loaded;
+        expect(cache.get('/early/level')).to.equal('debug');
+        expect(cache.isCurrent).to.equal(true);
+        expect((await registration).isThere).to.equal(true);
+        expect((await leadership).isHeld).to.equal(true);
+        expect(await work).to.equal(true);
+        await eventually('the instance is found', () => services.list().length === 1);
+        const writer = cluster.client();
+        let hasUpdate = false;
+        void update.then(() => {
+          hasUpdate = true;
+        });
+        await eventually('the watch has started', async () => {
+          await writer.set('/early/w', '1');
+          return hasUpdate;
+        });
+      },
+    );
 
     it('a call that waits for the cluster ends when it is aborted or the client is closed', async () => {
       for (const node of cluster.nodes) node.kill();

@@ -1,8 +1,8 @@
-import { long } from '../../shared/long.ts';
 import { expect } from 'chai';
 import { describeUnprotected } from '../../../cli/changes/lost-protection.ts';
 import type { Policy } from '../../../client/client.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 

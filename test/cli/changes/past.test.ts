@@ -70,27 +70,30 @@ describe(
       expect(await read('/p/a')).to.equal('2');
     });
 
-    long.it('a refusal names the keys that have lost their versions, and its --exclude restores the others', async () => {
-      await setSlowly('/p/busy', '0', '1');
-      const rev = await setSlowly('/p/a', 'good');
-      const time = (await shownTimes('/p/a'))[0] ?? '';
-      await setSlowly('/p/busy', '2', '3', '4', '5');
-      await setSlowly('/p/old/x', '1');
-      await client.request('purge', { prefix: '/p/old/' });
-      for (const when of [`--rev=${rev}`, `--at=${time}`]) {
-        await setSlowly('/p/a', 'bad');
-        await compact();
-        const { status, err } = await cluster.run('rollback', '/p', when);
-        expect(status).to.equal(1);
-        expect(err).to.include('/p/old/*, /p/busy').and.include("add --exclude 'old/*,busy'");
-        expect(await cluster.run('rollback', '/p', when, '--exclude', 'old/*,*sy')).to.include({
-          status: 0,
-          err: '',
-        });
-        expect([await read('/p/a'), await read('/p/busy')]).to.deep.equal(['good', '5']);
-        await client.setPolicy('/p/a', { keepVersions: 9 });
-      }
-    });
+    long.it(
+      'a refusal names the keys that have lost their versions, and its --exclude restores the others',
+      async () => {
+        await setSlowly('/p/busy', '0', '1');
+        const rev = await setSlowly('/p/a', 'good');
+        const time = (await shownTimes('/p/a'))[0] ?? '';
+        await setSlowly('/p/busy', '2', '3', '4', '5');
+        await setSlowly('/p/old/x', '1');
+        await client.request('purge', { prefix: '/p/old/' });
+        for (const when of [`--rev=${rev}`, `--at=${time}`]) {
+          await setSlowly('/p/a', 'bad');
+          await compact();
+          const { status, err } = await cluster.run('rollback', '/p', when);
+          expect(status).to.equal(1);
+          expect(err).to.include('/p/old/*, /p/busy').and.include("add --exclude 'old/*,busy'");
+          expect(await cluster.run('rollback', '/p', when, '--exclude', 'old/*,*sy')).to.include({
+            status: 0,
+            err: '',
+          });
+          expect([await read('/p/a'), await read('/p/busy')]).to.deep.equal(['good', '5']);
+          await client.setPolicy('/p/a', { keepVersions: 9 });
+        }
+      },
+    );
 
     it('a time finds its revision although that is the dropped change of one key, next to an excluded one', async () => {
       await setSlowly('/p/a', 'good');
@@ -102,22 +105,25 @@ describe(
       expect(plan.differences).to.deep.equal([{ type: 'changed', path: 'a', before: '3', after: 'good' }]);
     });
 
-    long.it('a rate limiter does not stop a rollback, even on a key that once had no lease, or after a restore', async () => {
-      await client.set('/p/counter', '0');
-      const rev = await setSlowly('/p/a', 'good');
-      for (let count = 0; count < 6; count += 1)
-        for (const key of ['/p/counter', '/p/rate']) await client.add(key, 1, { window: 600 });
-      await client.set('/p/a', 'bad');
-      await compact();
-      client = await backUpAndRestore(cluster);
-      const { status, err } = await cluster.run('rollback', '/p/', `--rev=${NEW_CLUSTER_OFFSET + rev}`);
-      expect([status, err.includes('2 keys left out because of a lease')], err).to.deep.equal([0, true]);
-      expect([await read('/p/a'), await read('/p/counter'), await read('/p/rate')]).to.deep.equal([
-        'good',
-        '6',
-        '6',
-      ]);
-    });
+    long.it(
+      'a rate limiter does not stop a rollback, even on a key that once had no lease, or after a restore',
+      async () => {
+        await client.set('/p/counter', '0');
+        const rev = await setSlowly('/p/a', 'good');
+        for (let count = 0; count < 6; count += 1)
+          for (const key of ['/p/counter', '/p/rate']) await client.add(key, 1, { window: 600 });
+        await client.set('/p/a', 'bad');
+        await compact();
+        client = await backUpAndRestore(cluster);
+        const { status, err } = await cluster.run('rollback', '/p/', `--rev=${NEW_CLUSTER_OFFSET + rev}`);
+        expect([status, err.includes('2 keys left out because of a lease')], err).to.deep.equal([0, true]);
+        expect([await read('/p/a'), await read('/p/counter'), await read('/p/rate')]).to.deep.equal([
+          'good',
+          '6',
+          '6',
+        ]);
+      },
+    );
 
     long.it('a lock below a policy can be used more often than the quota has keys', async () => {
       const root = await logIn(cluster, { write: ['/p/'], limits: { keys: 100 } });

@@ -1,8 +1,8 @@
-import { long } from '../../shared/long.ts';
 import { expect } from 'chai';
 import type { Client } from '../../../client/client.ts';
 import { encodeBinaryValue } from '../../../src/wire/binary-value.ts';
 import { backUpAndRestore, clientAs, logIn, startFromBackup } from '../../shared/features.ts';
+import { long } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 

@@ -172,31 +172,34 @@ describe(
     });
 
     describe('document', () => {
-      long.it('an edit is one revision, and leaves masked, leased and binary values as they are', async () => {
-        await admin.setPolicy('/doc/', { sensitive: ['db/password'] });
-        const untouched = { 'db/password': 'secret', logo: BINARY, имя: '007' };
-        await setAll('/doc/', { ...untouched, 'db/port': '5432', old: 'x' });
-        await setLeased('/doc/lock', 'held');
-        for (const format of ['yaml', 'json']) {
-          const document = await call('document', { prefix: '/doc/', format });
-          expect(document.text)
-            .to.contain(KEPT_VALUE)
-            .and.not.to.match(/secret|held/);
-          expect(document.omissions.join()).to.contain('/doc/lock');
-          expect((await planEdit('/doc/', text => text, format)).changes).to.deep.equal([]);
-        }
-        const preview = await planEdit('/doc/', text =>
-          text.replace('5432', '6432').replace('old: x', 'new: y'),
-        );
-        const { rev } = await admin.get('/doc/old');
-        expect(await apply(preview)).to.deep.equal({ rev: rev + 1 });
-        expect(await storedIn('/doc/')).to.deep.equal({
-          ...untouched,
-          'db/port': '6432',
-          new: 'y',
-          lock: 'held',
-        });
-      });
+      long.it(
+        'an edit is one revision, and leaves masked, leased and binary values as they are',
+        async () => {
+          await admin.setPolicy('/doc/', { sensitive: ['db/password'] });
+          const untouched = { 'db/password': 'secret', logo: BINARY, имя: '007' };
+          await setAll('/doc/', { ...untouched, 'db/port': '5432', old: 'x' });
+          await setLeased('/doc/lock', 'held');
+          for (const format of ['yaml', 'json']) {
+            const document = await call('document', { prefix: '/doc/', format });
+            expect(document.text)
+              .to.contain(KEPT_VALUE)
+              .and.not.to.match(/secret|held/);
+            expect(document.omissions.join()).to.contain('/doc/lock');
+            expect((await planEdit('/doc/', text => text, format)).changes).to.deep.equal([]);
+          }
+          const preview = await planEdit('/doc/', text =>
+            text.replace('5432', '6432').replace('old: x', 'new: y'),
+          );
+          const { rev } = await admin.get('/doc/old');
+          expect(await apply(preview)).to.deep.equal({ rev: rev + 1 });
+          expect(await storedIn('/doc/')).to.deep.equal({
+            ...untouched,
+            'db/port': '6432',
+            new: 'y',
+            lock: 'held',
+          });
+        },
+      );
 
       it('a masked value can be replaced, and its mask is never stored', async () => {
         await admin.setPolicy('/masks/', { sensitive: ['token'] });

@@ -420,19 +420,22 @@ describe('the child commands of lock, elect and register', function () {
     return program;
   }
 
-  long.it('lock passes the fencing token to its command in the environment, and exits with the command’s status', async () => {
-    const script = 'echo "$RAFTLINE_FENCE $RAFTLINE_LOCK_KEY $1"; exit 7';
-    const { status, out, err } = await run(['lock', 'cli', '--', 'sh', '-c', script, 'sh', '--flag']);
-    expect({ status, err }).to.deep.equal({ status: 7, err: '' });
-    expect(out).to.match(/^\d+ \/locks\/cli\/\d+ --flag\n$/);
-    expect((await run(['list', '/locks/cli/'])).out).to.equal('');
-    expect((await cluster.run('lock', 'cli', '--', 'sh', '-c', 'kill -9 $$')).status).to.equal(128 + 9);
-    const missing = await cluster.run('lock', 'cli', '--', '/no/such/command');
-    expect(missing.status).to.equal(127);
-    expect(missing.err).to.include('/no/such/command').and.include('cannot run');
-    expect((await run(['lock', 'cli'])).status).to.equal(2);
-    expect((await run(['lock', 'cli', 'ls'])).err).to.include('put the command after --');
-  });
+  long.it(
+    'lock passes the fencing token to its command in the environment, and exits with the command’s status',
+    async () => {
+      const script = 'echo "$RAFTLINE_FENCE $RAFTLINE_LOCK_KEY $1"; exit 7';
+      const { status, out, err } = await run(['lock', 'cli', '--', 'sh', '-c', script, 'sh', '--flag']);
+      expect({ status, err }).to.deep.equal({ status: 7, err: '' });
+      expect(out).to.match(/^\d+ \/locks\/cli\/\d+ --flag\n$/);
+      expect((await run(['list', '/locks/cli/'])).out).to.equal('');
+      expect((await cluster.run('lock', 'cli', '--', 'sh', '-c', 'kill -9 $$')).status).to.equal(128 + 9);
+      const missing = await cluster.run('lock', 'cli', '--', '/no/such/command');
+      expect(missing.status).to.equal(127);
+      expect(missing.err).to.include('/no/such/command').and.include('cannot run');
+      expect((await run(['lock', 'cli'])).status).to.equal(2);
+      expect((await run(['lock', 'cli', 'ls'])).err).to.include('put the command after --');
+    },
+  );
 
   long.it(
     'lock waits for the previous holder, forwards signals, and releases when its command has exited',

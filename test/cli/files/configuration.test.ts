@@ -281,24 +281,30 @@ describe(
         }
       });
 
-      long.it('an invalid key-value list is rejected with the line number, and nothing is imported', async () => {
-        const item = '{"key":"/wrong/a","value":"1"}';
-        for (const [text, message] of [
-          [`[${item},\n]`, 'line 1 is not JSON: trailing comma'],
-          [`[${item}\n${item}]`, 'line 2 is not JSON: a comma is missing'],
-          [`[\n${item}`, 'line 2 is not JSON: the text ends here, and the closing ] is missing'],
-          [`[\n${item.slice(0, -1)}`, 'line 2 is not JSON: the text ends here, and the closing } is missing'],
-          [`[${item},\n 7]`, 'line 2 is not an object with "key" and "value"'],
-          ['[{\n"key":"/wrong/a",\n"value":NaN}]', 'line 3 is not JSON: a string needs "double quotes"'],
-          [`[${item},\n{"key":"/wrong/b"}]`, 'line 2 is not an object with "key" and "value"'],
-          ['hello', 'name its format with --format'],
-        ] as const) {
-          const { status, err } = await run('import', write('wrong.json', text));
-          expect(status, text).to.equal(2);
-          expect(err, text).to.include(message).and.include('nothing was written');
-        }
-        expect(await collect(client.list('/wrong/'))).to.deep.equal([]);
-      });
+      long.it(
+        'an invalid key-value list is rejected with the line number, and nothing is imported',
+        async () => {
+          const item = '{"key":"/wrong/a","value":"1"}';
+          for (const [text, message] of [
+            [`[${item},\n]`, 'line 1 is not JSON: trailing comma'],
+            [`[${item}\n${item}]`, 'line 2 is not JSON: a comma is missing'],
+            [`[\n${item}`, 'line 2 is not JSON: the text ends here, and the closing ] is missing'],
+            [
+              `[\n${item.slice(0, -1)}`,
+              'line 2 is not JSON: the text ends here, and the closing } is missing',
+            ],
+            [`[${item},\n 7]`, 'line 2 is not an object with "key" and "value"'],
+            ['[{\n"key":"/wrong/a",\n"value":NaN}]', 'line 3 is not JSON: a string needs "double quotes"'],
+            [`[${item},\n{"key":"/wrong/b"}]`, 'line 2 is not an object with "key" and "value"'],
+            ['hello', 'name its format with --format'],
+          ] as const) {
+            const { status, err } = await run('import', write('wrong.json', text));
+            expect(status, text).to.equal(2);
+            expect(err, text).to.include(message).and.include('nothing was written');
+          }
+          expect(await collect(client.list('/wrong/'))).to.deep.equal([]);
+        },
+      );
 
       it('the error for a configuration file with an unknown extension asks for its format', async () => {
         for (const text of ['[db]\nhost=a\n', 'db:\n  host: a\n', '# shop\nHOST=a\n'])
@@ -633,30 +639,33 @@ describe(
         rmSync(mountPoint, { recursive: true });
       });
 
-      long.it('render reports a missing key or a template error with its line, and writes nothing', async () => {
-        const out = write('kept.conf', 'old');
-        await client.set('/several/a', '1');
-        for (const [template, status, message] of [
-          ['\n{{ "/render/none" | key }}', 1, /, line 2, column \d+: there is no key \/render\/none; .*/],
-          ['{% if %', 2, /, line 1, column \d+: /],
-          ['{{ nothing }}', 2, /wrong.liquid, line 1, column 4: undefined variable: nothing\n/],
-          ['{{ key "/a" }}', 2, /this is consul-template syntax: use {{ "\/app\/db" \| key }}/],
-          ['{{ env "HOME" }}', 2, /line 1, column 1: cannot render an object: .* as in env.HOME/],
-          ['{{ "/several/" | keys }}', 2, /add \| json/],
-          ['{{ "x" | constructor }}', 2, /undefined filter/],
-          [
-            '{{ /app/db }}',
-            2,
-            /column 4: invalid value .*; write a key in plain quotes: {{ "\/app\/db" \| key }}/,
-          ],
-          ['{{ “/app/db” | key }}', 2, /write a key in plain quotes/],
-        ] as const) {
-          const result = await run('render', write('wrong.liquid', template), '--out', out);
-          expect(result, template).to.include({ status, out: '' });
-          expect(result.err).to.match(message);
-        }
-        expect(readFileSync(out, 'utf8')).to.equal('old');
-      });
+      long.it(
+        'render reports a missing key or a template error with its line, and writes nothing',
+        async () => {
+          const out = write('kept.conf', 'old');
+          await client.set('/several/a', '1');
+          for (const [template, status, message] of [
+            ['\n{{ "/render/none" | key }}', 1, /, line 2, column \d+: there is no key \/render\/none; .*/],
+            ['{% if %', 2, /, line 1, column \d+: /],
+            ['{{ nothing }}', 2, /wrong.liquid, line 1, column 4: undefined variable: nothing\n/],
+            ['{{ key "/a" }}', 2, /this is consul-template syntax: use {{ "\/app\/db" \| key }}/],
+            ['{{ env "HOME" }}', 2, /line 1, column 1: cannot render an object: .* as in env.HOME/],
+            ['{{ "/several/" | keys }}', 2, /add \| json/],
+            ['{{ "x" | constructor }}', 2, /undefined filter/],
+            [
+              '{{ /app/db }}',
+              2,
+              /column 4: invalid value .*; write a key in plain quotes: {{ "\/app\/db" \| key }}/,
+            ],
+            ['{{ “/app/db” | key }}', 2, /write a key in plain quotes/],
+          ] as const) {
+            const result = await run('render', write('wrong.liquid', template), '--out', out);
+            expect(result, template).to.include({ status, out: '' });
+            expect(result.err).to.match(message);
+          }
+          expect(readFileSync(out, 'utf8')).to.equal('old');
+        },
+      );
 
       it('render prints nil as an empty string, and concatenates a list of strings', async () => {
         const template = write(

@@ -1,10 +1,10 @@
-import { long } from '../../shared/long.ts';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import type { Format } from '../../../cli/files/input-layout.ts';
 import { openSource } from '../../../cli/files/key-sources.ts';
+import { long } from '../../shared/long.ts';
 
 describe('detecting and reading the input of import', () => {
   let directory: string;

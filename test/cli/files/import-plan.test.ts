@@ -110,14 +110,17 @@ describe(
       expect(await revision()).to.equal(before);
     });
 
-    long.it('a null that the schema forbids is rejected, or left out if version 0.5.0 accepts that schema', async () => {
-      const properties = { host: { type: 'string' }, size: { type: 'integer' } };
-      await client.setPolicy('/p/', { schema: JSON.stringify({ properties, dependencies: { a: ['b'] } }) });
-      expect((await importText('host: null\nsize: 1\n')).status).not.to.equal(0);
-      await client.setPolicy('/p/', { schema: JSON.stringify({ properties }) });
-      const { status, err } = await importText('host: null\nsize: 1\n');
-      expect([status, err.includes('/p/host is left out')], err).to.deep.equal([0, true]);
-    });
+    long.it(
+      'a null that the schema forbids is rejected, or left out if version 0.5.0 accepts that schema',
+      async () => {
+        const properties = { host: { type: 'string' }, size: { type: 'integer' } };
+        await client.setPolicy('/p/', { schema: JSON.stringify({ properties, dependencies: { a: ['b'] } }) });
+        expect((await importText('host: null\nsize: 1\n')).status).not.to.equal(0);
+        await client.setPolicy('/p/', { schema: JSON.stringify({ properties }) });
+        const { status, err } = await importText('host: null\nsize: 1\n');
+        expect([status, err.includes('/p/host is left out')], err).to.deep.equal([0, true]);
+      },
+    );
 
     it('a masked value keeps the stored one, and is rejected if there is none', async () => {
       const text = 'password: (sensitive, not shown)\nsize: 1\n';

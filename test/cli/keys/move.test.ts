@@ -59,17 +59,20 @@ describe(
       expect(await entries()).to.deep.equal({ '/b/x': '/a/x', '/b/y': '/a/y', '/b/z': '/b/z' });
     });
 
-    long.it('nothing is renamed if one value violates the schema of the destination, and otherwise all at once', async () => {
-      await client.setPolicy('/b/', { schema: { additionalProperties: { type: 'integer' } } });
-      const values = new Map(Array.from({ length: 100 }, (_, index) => [String(index), '1']));
-      await (await client.planUpdate('/a/', values.set('z', 'text'))).apply();
-      const rejected = await move('/a/', '/b/');
-      expect(rejected).to.include({ status: 2, out: '' });
-      expect(rejected.err).to.include('/b/z must be integer');
-      expect(Object.keys(await entries()).filter(key => key.startsWith('/b/'))).to.deep.equal([]);
-      await client.set('/a/z', '1');
-      expect(JSON.parse((await move('/a/', '/b/', '--json')).out)).to.include({ moved: 101, revisions: 1 });
-    });
+    long.it(
+      'nothing is renamed if one value violates the schema of the destination, and otherwise all at once',
+      async () => {
+        await client.setPolicy('/b/', { schema: { additionalProperties: { type: 'integer' } } });
+        const values = new Map(Array.from({ length: 100 }, (_, index) => [String(index), '1']));
+        await (await client.planUpdate('/a/', values.set('z', 'text'))).apply();
+        const rejected = await move('/a/', '/b/');
+        expect(rejected).to.include({ status: 2, out: '' });
+        expect(rejected.err).to.include('/b/z must be integer');
+        expect(Object.keys(await entries()).filter(key => key.startsWith('/b/'))).to.deep.equal([]);
+        await client.set('/a/z', '1');
+        expect(JSON.parse((await move('/a/', '/b/', '--json')).out)).to.include({ moved: 101, revisions: 1 });
+      },
+    );
 
     it('a move warns if the keys leave the protection of their policy', async () => {
       await client.setPolicy('/a/', { keepVersions: 2, sensitive: ['db/password'] });

@@ -1,4 +1,3 @@
-import { long } from '../../shared/long.ts';
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -14,6 +13,7 @@ import {
   strippedQuotesHint,
   toSpawnSpec,
 } from '../../../cli/program/windows.ts';
+import { long } from '../../shared/long.ts';
 import { skip } from '../../shared/skip.ts';
 
 describe('the command line on Windows', () => {

@@ -254,6 +254,13 @@ describe(
       expect(readdirSync(cluster.temporaryDirectory)).to.have.members(['cache.json', 'cache.json.tmp']);
     });
 
+    it('a missing file is reported as not written yet', () => {
+      expect([open().load(), warnings]).to.deep.equal([
+        undefined,
+        [`the cache file ${path} does not exist yet`],
+      ]);
+    });
+
     it('a damaged file is ignored with a warning, and replaced', () => {
       open().save(viewAt(9));
       const text = readFileSync(path, 'utf8');

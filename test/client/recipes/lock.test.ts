@@ -18,40 +18,46 @@ describe(
     const queueLength = async (client: Client, name: string) =>
       (await collect(client.list(`/locks/${name}/`))).length;
 
-    long.it('a lock is held by one client at a time, in the order of the requests, with increasing fencing tokens', async () => {
-      const clients = Array.from({ length: 6 }, () => cluster.client());
-      const order: number[] = [];
-      const fences: number[] = [];
-      let holderCount = 0;
-      const attempts: Promise<void>[] = [];
-      for (const [index, client] of clients.entries()) {
-        attempts.push(
-          (async () => {
-            const lock = await client.lock('fair');
-            holderCount += 1;
-            expect(holderCount).to.equal(1);
-            expect(lock.isHeld).to.equal(true);
-            expect(lock.guard).to.deep.equal({ key: lock.key, create: lock.fence });
-            order.push(index);
-            fences.push(lock.fence);
-            if (index === 0)
-              await eventually('all the others wait', async () => (await queueLength(client, 'fair')) === 6);
-            await client.set('/locks-test/fair', String(index), { if: lock.guard });
-            holderCount -= 1;
-            await lock.release();
-            expect(lock.isHeld).to.equal(false);
-            expect(lock.lost.aborted).to.equal(false);
-          })(),
-        );
-        await eventually('the client is queued', async () => {
-          return order.includes(index) || (await queueLength(clients[0] as Client, 'fair')) > index;
-        });
-      }
-      await Promise.all(attempts);
-      expect(order).to.deep.equal([0, 1, 2, 3, 4, 5]);
-      expect(fences).to.deep.equal([...fences].sort((a, b) => a - b));
-      expect(await queueLength(clients[0] as Client, 'fair')).to.equal(0);
-    });
+    long.it(
+      'a lock is held by one client at a time, in the order of the requests, with increasing fencing tokens',
+      async () => {
+        const clients = Array.from({ length: 6 }, () => cluster.client());
+        const order: number[] = [];
+        const fences: number[] = [];
+        let holderCount = 0;
+        const attempts: Promise<void>[] = [];
+        for (const [index, client] of clients.entries()) {
+          attempts.push(
+            (async () => {
+              const lock = await client.lock('fair');
+              holderCount += 1;
+              expect(holderCount).to.equal(1);
+              expect(lock.isHeld).to.equal(true);
+              expect(lock.guard).to.deep.equal({ key: lock.key, create: lock.fence });
+              order.push(index);
+              fences.push(lock.fence);
+              if (index === 0)
+                await eventually(
+                  'all the others wait',
+                  async () => (await queueLength(client, 'fair')) === 6,
+                );
+              await client.set('/locks-test/fair', String(index), { if: lock.guard });
+              holderCount -= 1;
+              await lock.release();
+              expect(lock.isHeld).to.equal(false);
+              expect(lock.lost.aborted).to.equal(false);
+            })(),
+          );
+          await eventually('the client is queued', async () => {
+            return order.includes(index) || (await queueLength(clients[0] as Client, 'fair')) > index;
+          });
+        }
+        await Promise.all(attempts);
+        expect(order).to.deep.equal([0, 1, 2, 3, 4, 5]);
+        expect(fences).to.deep.equal([...fences].sort((a, b) => a - b));
+        expect(await queueLength(clients[0] as Client, 'fair')).to.equal(0);
+      },
+    );
 
     it('withLock releases the lock when the callback finishes, and propagates its result or error', async () => {
       const client = cluster.client();

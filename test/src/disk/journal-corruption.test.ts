@@ -60,27 +60,30 @@ const OFFSET_STEP_BYTES = RUNS_LONG_TESTS ? 1 : 7;
 describe(
   'the journal: corrupt files',
   simulated(() => {
-    long.it('a torn last record is truncated with a warning, and new entries are appended in its place', async () => {
-      const path = await createStoppedNode();
-      const last = segments(path).at(-1) ?? '';
-      const original = readFileSync(last);
-      for (let length = 0; length < original.length; length += OFFSET_STEP_BYTES) {
-        writeFileSync(last, original.subarray(0, length));
-        const journal = journals.openUnlocked(path);
-        const intact = original.subarray(0, lineAt(original, length));
-        expect(readFileSync(last, 'latin1'), 'cut back').to.equal(intact.toString('latin1'));
-        const count = intact.toString().match(/ \[/g)?.length ?? 0;
-        expect(summarize(journal.opened.recovered.entries)).to.deep.equal(summarize(entries(1, 6 + count)));
-        const isTorn = intact.length < length;
-        expect(journal.warnings).to.have.length(isTorn ? 1 : 0);
-        if (isTorn) expect(journal.warnings[0]).to.include(last).and.to.include(`byte ${intact.length}`);
-        await journal.durable(journal.write({ entries: entries(7 + count, 7 + count, 1, 'again') }));
-        await journal.close();
-        const reopened = journals.openUnlocked(path);
-        expect(reopened.opened.recovered.entries.at(-1)?.command).to.include({ value: '1again' });
-        await reopened.close();
-      }
-    });
+    long.it(
+      'a torn last record is truncated with a warning, and new entries are appended in its place',
+      async () => {
+        const path = await createStoppedNode();
+        const last = segments(path).at(-1) ?? '';
+        const original = readFileSync(last);
+        for (let length = 0; length < original.length; length += OFFSET_STEP_BYTES) {
+          writeFileSync(last, original.subarray(0, length));
+          const journal = journals.openUnlocked(path);
+          const intact = original.subarray(0, lineAt(original, length));
+          expect(readFileSync(last, 'latin1'), 'cut back').to.equal(intact.toString('latin1'));
+          const count = intact.toString().match(/ \[/g)?.length ?? 0;
+          expect(summarize(journal.opened.recovered.entries)).to.deep.equal(summarize(entries(1, 6 + count)));
+          const isTorn = intact.length < length;
+          expect(journal.warnings).to.have.length(isTorn ? 1 : 0);
+          if (isTorn) expect(journal.warnings[0]).to.include(last).and.to.include(`byte ${intact.length}`);
+          await journal.durable(journal.write({ entries: entries(7 + count, 7 + count, 1, 'again') }));
+          await journal.close();
+          const reopened = journals.openUnlocked(path);
+          expect(reopened.opened.recovered.entries.at(-1)?.command).to.include({ value: '1again' });
+          await reopened.close();
+        }
+      },
+    );
 
     it('NUL bytes at the end of the log are dropped as a block that was never written', async () => {
       const path = await createStoppedNode();

@@ -349,20 +349,23 @@ describe(
       expect(runToCompletion(snapshots.load(snapshotInfo))?.hash).to.equal(stateAt(index).hash);
     }
 
-    long.it('an installed snapshot replaces a log that does not match, and the log restarts after it', async () => {
-      const path = journals.directory();
-      const journal = await journals.open(path, { segmentBytes: 400 });
-      await journal.durable(journal.write({ vote }));
-      await fill(journal, 1, 20);
-      await receive(journal, 50);
-      await journal.durable(journal.write({ resetTo: { index: 50, term: 1 }, commit: 50 }));
-      await fill(journal, 51, 60);
-      expect(journal.storage.extent).to.include({ first: 51, last: 60 });
-      await journal.close();
-      const reopened = await journals.open(path);
-      expect(reopened.opened.recovered.base).to.deep.equal({ index: 50, term: 1 });
-      expect(stateOf(reopened).hash).to.equal(stateAt(60).hash);
-    });
+    long.it(
+      'an installed snapshot replaces a log that does not match, and the log restarts after it',
+      async () => {
+        const path = journals.directory();
+        const journal = await journals.open(path, { segmentBytes: 400 });
+        await journal.durable(journal.write({ vote }));
+        await fill(journal, 1, 20);
+        await receive(journal, 50);
+        await journal.durable(journal.write({ resetTo: { index: 50, term: 1 }, commit: 50 }));
+        await fill(journal, 51, 60);
+        expect(journal.storage.extent).to.include({ first: 51, last: 60 });
+        await journal.close();
+        const reopened = await journals.open(path);
+        expect(reopened.opened.recovered.base).to.deep.equal({ index: 50, term: 1 });
+        expect(stateOf(reopened).hash).to.equal(stateAt(60).hash);
+      },
+    );
 
     it('an installed snapshot replaces entries that are not on disk yet, and later entries stay', async () => {
       const path = journals.directory();

@@ -1,4 +1,3 @@
-import { long } from '../../shared/long.ts';
 import { expect } from 'chai';
 import { Rng } from '../../../sim/core/rng.ts';
 import { Document, expandValue } from '../../../src/document/document.ts';
@@ -6,6 +5,7 @@ import { flatten } from '../../../src/document/flatten.ts';
 import { ANY_SHAPE, type JsonType, jsonTypeOf, type Shape, trimName } from '../../../src/document/shape.ts';
 import { type ConfigMap, Literal, treeOf } from '../../../src/document/tree.ts';
 import { isObject } from '../../../src/wire/json.ts';
+import { long } from '../../shared/long.ts';
 
 /** The shape of documents that have the types of an example. */
 function shapeOfExample(example: unknown): Shape {

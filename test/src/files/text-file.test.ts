@@ -1,6 +1,6 @@
-import { long } from '../../shared/long.ts';
 import { expect } from 'chai';
 import { decodeText, decodeTextFile, textLines } from '../../../src/files/text-file.ts';
+import { long } from '../../shared/long.ts';
 
 const TEXT = 'name = Größe 🎉\r\nlast';
 

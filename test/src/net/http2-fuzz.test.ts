@@ -1,7 +1,7 @@
-import { long } from '../../shared/long.ts';
 import { expect } from 'chai';
 import { HeaderDecoder } from '../../../src/net/hpack.ts';
 import type { Random } from '../../../tools/shared/random.ts';
+import { long } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import {
   bodyOf,
@@ -139,7 +139,8 @@ describe(
           ]).to.deep.equal([0, 0]);
           for (const { events } of client.calls) expect(events.join()).to.match(/^(end|cancel|end,cancel)$/);
         }
-      }));
+      }),
+    );
 
     it('the HPACK decoder agrees with a model of the dynamic table', () =>
       fuzz(random => {

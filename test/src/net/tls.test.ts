@@ -40,14 +40,17 @@ describe('TLS', () => {
     return client;
   }
 
-  long.it('the line protocol works over TLS, and replies still arrive after the client half-closes', async () => {
-    const client = await connectSecurely(await start(), undefined, { allowHalfOpen: true });
-    client.send('ping', { op: 'set', key: '/a', value: '1' }, { op: 'get', key: '/a' });
-    client.end();
-    const replies = (await client.readUntilClosed()).map(line => JSON.parse(line));
-    expect(replies.map(({ ok }) => ok)).to.deep.equal([true, true, true]);
-    expect(replies[2].value).to.equal('1');
-  });
+  long.it(
+    'the line protocol works over TLS, and replies still arrive after the client half-closes',
+    async () => {
+      const client = await connectSecurely(await start(), undefined, { allowHalfOpen: true });
+      client.send('ping', { op: 'set', key: '/a', value: '1' }, { op: 'get', key: '/a' });
+      client.end();
+      const replies = (await client.readUntilClosed()).map(line => JSON.parse(line));
+      expect(replies.map(({ ok }) => ok)).to.deep.equal([true, true, true]);
+      expect(replies[2].value).to.equal('1');
+    },
+  );
 
   it('a plaintext client gets TLS_REQUIRED, which names the scheme to use, and is disconnected', async () => {
     const client = await LineClient.connect(await start());

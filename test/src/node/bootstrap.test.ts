@@ -33,18 +33,21 @@ describe(
     const waitForLeaderAt = (id: string) =>
       eventually(`${id} follows a leader`, async () => (await cluster.status(id)).leader !== null);
 
-    long.it('a new cluster bootstraps when all listed nodes have started, and status names the missing ones', async () => {
-      await start('n3');
-      await start('n1');
-      await eventually('n1 names n2', async () =>
-        /^n1 has no data, and waits for n2, .*: start it/.test((await cluster.status('n1')).notice),
-      );
-      expect(await cluster.status('n3')).to.include({ role: 'uninitialised', term: 0 });
-      await start('n2');
-      await Promise.all(['n1', 'n2', 'n3'].map(waitForLeaderAt));
-      expect(await cluster.set('n2', '/a', '1')).to.include({ ok: true });
-      expect((await cluster.status('n1')).notice).to.equal(undefined);
-    });
+    long.it(
+      'a new cluster bootstraps when all listed nodes have started, and status names the missing ones',
+      async () => {
+        await start('n3');
+        await start('n1');
+        await eventually('n1 names n2', async () =>
+          /^n1 has no data, and waits for n2, .*: start it/.test((await cluster.status('n1')).notice),
+        );
+        expect(await cluster.status('n3')).to.include({ role: 'uninitialised', term: 0 });
+        await start('n2');
+        await Promise.all(['n1', 'n2', 'n3'].map(waitForLeaderAt));
+        expect(await cluster.set('n2', '/a', '1')).to.include({ ok: true });
+        expect((await cluster.status('n1')).notice).to.equal(undefined);
+      },
+    );
 
     it('requests wait until the cluster has bootstrapped, and keep their order', async () => {
       await start('n1', { timing: SLOW_ELECTIONS });

@@ -99,33 +99,38 @@ describe(
       });
     });
 
-    long.it('a rate-limited user gets an error that says when to retry, and other users are unaffected', async () => {
-      await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 5, watches: 0 } });
-      const [noisy, quietClient] = [await connectAs('noisy'), await connectAs('calm')];
-      const requests = (user: string) =>
-        Array.from({ length: 200 }, (_, id) => ({ op: 'set', key: `/${user}/${id}`, value: 'x' }));
-      noisy.send(...requests('noisy'));
-      quietClient.send(...requests('calm'));
-      const [rejected, served] = await Promise.all([noisy.readReplies(200), quietClient.readReplies(200)]);
-      expect(codesIn(served)).to.deep.equal({ ok: 200 });
-      expect(codesIn(rejected)).to.have.all.keys('ok', 'LIMIT_REACHED');
-      const errors = rejected.flatMap(({ error }) => error ?? []);
-      expect(errors[0]).to.include({
-        resource: 'rate',
-        role: 'limited',
-        limit: 5,
-        definite: true,
-        retry: true,
-      });
-      const waitTimes = errors.map(({ wait }) => Number(wait));
-      expect(Math.min(...waitTimes)).to.be.above(0);
-      expect(Math.max(...waitTimes)).to.be.within(201, 1_000);
-      const startedAt = now();
-      noisy.send(...requests('noisy').slice(0, 20));
-      expect(codesIn(await noisy.readReplies(20))).to.include.keys('LIMIT_REACHED');
-      expect(now() - startedAt, 'a rejection is delayed').to.be.at.least(100);
-      expect(await noisy.request('status'), 'questions about the node do not count').to.include({ ok: true });
-    });
+    long.it(
+      'a rate-limited user gets an error that says when to retry, and other users are unaffected',
+      async () => {
+        await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 5, watches: 0 } });
+        const [noisy, quietClient] = [await connectAs('noisy'), await connectAs('calm')];
+        const requests = (user: string) =>
+          Array.from({ length: 200 }, (_, id) => ({ op: 'set', key: `/${user}/${id}`, value: 'x' }));
+        noisy.send(...requests('noisy'));
+        quietClient.send(...requests('calm'));
+        const [rejected, served] = await Promise.all([noisy.readReplies(200), quietClient.readReplies(200)]);
+        expect(codesIn(served)).to.deep.equal({ ok: 200 });
+        expect(codesIn(rejected)).to.have.all.keys('ok', 'LIMIT_REACHED');
+        const errors = rejected.flatMap(({ error }) => error ?? []);
+        expect(errors[0]).to.include({
+          resource: 'rate',
+          role: 'limited',
+          limit: 5,
+          definite: true,
+          retry: true,
+        });
+        const waitTimes = errors.map(({ wait }) => Number(wait));
+        expect(Math.min(...waitTimes)).to.be.above(0);
+        expect(Math.max(...waitTimes)).to.be.within(201, 1_000);
+        const startedAt = now();
+        noisy.send(...requests('noisy').slice(0, 20));
+        expect(codesIn(await noisy.readReplies(20))).to.include.keys('LIMIT_REACHED');
+        expect(now() - startedAt, 'a rejection is delayed').to.be.at.least(100);
+        expect(await noisy.request('status'), 'questions about the node do not count').to.include({
+          ok: true,
+        });
+      },
+    );
 
     it('a forwarded request counts towards the rate limit only at the node that the client contacted', async () => {
       await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 8, watches: 0 } });

@@ -1,4 +1,3 @@
-import { long } from '../../shared/long.ts';
 import { join } from 'node:path';
 import { PerformanceObserver } from 'node:perf_hooks';
 import { expect } from 'chai';
@@ -10,6 +9,7 @@ import type { Clock, Timer } from '../../../src/ports/clock.ts';
 import { UNLIMITED_HEAP } from '../../../src/ports/memory.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { freeAddresses } from '../../../tools/shared/free-ports.ts';
+import { long } from '../../shared/long.ts';
 import { advance, simulated, simulation } from '../../shared/simulated.ts';
 import { ANY_PORT, TestCluster } from '../../shared/test-cluster.ts';
 

@@ -134,58 +134,64 @@ describe(
       await cluster.waitForEqualState(...IDS);
     });
 
-    long.it('a handshake is rejected if it lacks the secret, is replayed, or comes from another cluster', async () => {
-      await startCluster();
-      const { cluster: name } = await cluster.status('n1');
-      const nonce = 'a nonce of the caller';
-      const hello = { op: 'peer', protocol: 1, cluster: name, from: 'n2', to: 'n1', level: 99, nonce };
-      const secret = secretIn(secretFile);
-      const rejections: [string, (challenge: string) => object][] = [
-        ['nothing is proved', () => ({ ...hello, nonce: undefined })],
-        ['nothing is signed', () => ({ op: 'peer', statement: JSON.stringify(hello), mac: '' })],
-        ['another challenge', () => ({ op: 'peer', ...secret?.sign({ ...hello, challenge: 'old' }) })],
-        [
-          'the secret of another cluster',
-          challenge => {
-            const other = pathOf('other');
-            writeFileSync(other, 'the secret of another one\n');
-            const otherSecret = secretIn(other);
-            return { op: 'peer', ...otherSecret?.sign({ ...hello, challenge }) };
-          },
-        ],
-        ['an answer of a node', challenge => ({ op: 'peer', ...secret?.sign({ op: 'welcome', challenge }) })],
-      ];
-      for (const [description, proof] of rejections) {
+    long.it(
+      'a handshake is rejected if it lacks the secret, is replayed, or comes from another cluster',
+      async () => {
+        await startCluster();
+        const { cluster: name } = await cluster.status('n1');
+        const nonce = 'a nonce of the caller';
+        const hello = { op: 'peer', protocol: 1, cluster: name, from: 'n2', to: 'n1', level: 99, nonce };
+        const secret = secretIn(secretFile);
+        const rejections: [string, (challenge: string) => object][] = [
+          ['nothing is proved', () => ({ ...hello, nonce: undefined })],
+          ['nothing is signed', () => ({ op: 'peer', statement: JSON.stringify(hello), mac: '' })],
+          ['another challenge', () => ({ op: 'peer', ...secret?.sign({ ...hello, challenge: 'old' }) })],
+          [
+            'the secret of another cluster',
+            challenge => {
+              const other = pathOf('other');
+              writeFileSync(other, 'the secret of another one\n');
+              const otherSecret = secretIn(other);
+              return { op: 'peer', ...otherSecret?.sign({ ...hello, challenge }) };
+            },
+          ],
+          [
+            'an answer of a node',
+            challenge => ({ op: 'peer', ...secret?.sign({ op: 'welcome', challenge }) }),
+          ],
+        ];
+        for (const [description, proof] of rejections) {
+          const client = await LineClient.connect(cluster.address('n1'));
+          const { challenge } = await client.request(hello);
+          expect(challenge).to.be.a('string');
+          expect((await handshakeReply(client, proof(challenge))).error?.code, description).to.equal(
+            'UNAUTHENTICATED',
+          );
+        }
         const client = await LineClient.connect(cluster.address('n1'));
         const { challenge } = await client.request(hello);
-        expect(challenge).to.be.a('string');
-        expect((await handshakeReply(client, proof(challenge))).error?.code, description).to.equal(
-          'UNAUTHENTICATED',
-        );
-      }
-      const client = await LineClient.connect(cluster.address('n1'));
-      const { challenge } = await client.request(hello);
-      const proof = { op: 'peer', ...secret?.sign({ ...hello, challenge }) };
-      const welcome = await client.request(proof);
-      expect(welcome).to.include({ ok: true, node: 'n1' });
-      expect(secret?.verify(welcome)).to.include({ op: 'welcome', nonce });
-      await client.close();
-      // A node connects to an impostor, which relays the signature to n1 to authenticate as that node.
-      for (const [to, code] of [
-        ['n9', 'UNAUTHENTICATED'],
-        ['n1', undefined],
-      ]) {
-        const relay = await LineClient.connect(cluster.address('n1'));
-        const statusHandshake = { op: 'peer', protocol: 1, from: 'n2', to, asks: true, nonce };
-        const { challenge: newChallenge } = await relay.request(statusHandshake);
-        relay.send({ op: 'peer', ...secret?.sign({ ...statusHandshake, challenge: newChallenge }) });
-        expect((await relay.readReply()).error?.code, `meant for ${to}`).to.equal(code);
-        await relay.close();
-      }
-      // A replay of the recorded handshake is rejected.
-      const secondClient = await LineClient.connect(cluster.address('n1'));
-      await secondClient.request(hello);
-      expect((await handshakeReply(secondClient, proof)).error?.code).to.equal('UNAUTHENTICATED');
-    });
+        const proof = { op: 'peer', ...secret?.sign({ ...hello, challenge }) };
+        const welcome = await client.request(proof);
+        expect(welcome).to.include({ ok: true, node: 'n1' });
+        expect(secret?.verify(welcome)).to.include({ op: 'welcome', nonce });
+        await client.close();
+        // A node connects to an impostor, which relays the signature to n1 to authenticate as that node.
+        for (const [to, code] of [
+          ['n9', 'UNAUTHENTICATED'],
+          ['n1', undefined],
+        ]) {
+          const relay = await LineClient.connect(cluster.address('n1'));
+          const statusHandshake = { op: 'peer', protocol: 1, from: 'n2', to, asks: true, nonce };
+          const { challenge: newChallenge } = await relay.request(statusHandshake);
+          relay.send({ op: 'peer', ...secret?.sign({ ...statusHandshake, challenge: newChallenge }) });
+          expect((await relay.readReply()).error?.code, `meant for ${to}`).to.equal(code);
+          await relay.close();
+        }
+        // A replay of the recorded handshake is rejected.
+        const secondClient = await LineClient.connect(cluster.address('n1'));
+        await secondClient.request(hello);
+        expect((await handshakeReply(secondClient, proof)).error?.code).to.equal('UNAUTHENTICATED');
+      },
+    );
   }),
 );

@@ -254,7 +254,8 @@ function compareWithUnsharedReads(random: Random, steps: number): void {
 
 describe('random reads between random writes', () => {
   long.it('get the same lines as without sharing', () =>
-    withSeed(random => compareWithUnsharedReads(random, 300)));
+    withSeed(random => compareWithUnsharedReads(random, 300)),
+  );
 
   long.it('get the same lines as without sharing, for many stores and queries', () =>
     withSeed(random => {

@@ -245,9 +245,12 @@ describe('a file under a schema', function () {
     );
   }
 
-  long.it('is accepted if Ajv finds it valid, and rejected if Ajv finds all files invalid that are stored alike', () => {
-    expect([1, 2, 3, 4, 5].flatMap(compareWithAjv)).to.include.members([true, false]);
-  });
+  long.it(
+    'is accepted if Ajv finds it valid, and rejected if Ajv finds all files invalid that are stored alike',
+    () => {
+      expect([1, 2, 3, 4, 5].flatMap(compareWithAjv)).to.include.members([true, false]);
+    },
+  );
 
   long.it('gets the verdict of Ajv under many random schemas', () => {
     for (let seed = 6; seed <= 400; seed += 1) compareWithAjv(seed);

@@ -1,8 +1,8 @@
-import { long } from '../../shared/long.ts';
 import { expect } from 'chai';
 import { checkSchemaText } from '../../../src/schema/schema-text.ts';
 import { checkSchema } from '../../../src/schema/write-validation.ts';
 import { runToCompletion } from '../../../src/state/work.ts';
+import { long } from '../../shared/long.ts';
 import { property } from './schemas.ts';
 
 const problemAt = (level: number, schema: object) =>

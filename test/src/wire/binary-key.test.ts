@@ -47,7 +47,8 @@ describe('keys of any bytes', () => {
       const isText = key === bytes.toString();
       const isLossless = bytes.equals(keyToBytes(key)) && keyBytes(key) === bytes.length;
       return isLossless && isCanonicalKey(key) && isText === isUtf8(bytes);
-    }));
+    }),
+  );
 
   it('keys are ordered as their bytes', () =>
     forPairs((a, b) => Math.sign(byCodePoint(keyFromBytes(a), keyFromBytes(b))) === Buffer.compare(a, b)));
