@@ -105,8 +105,10 @@ export class PageServer {
     const encoding = /\bbr\b/.test(String(request.headers['accept-encoding'])) ? 'br' : 'gzip';
     if (name === 'index.html') response.setHeader('content-security-policy', "frame-ancestors 'none'");
     const compressed = await this.#compress(`${encoding} ${name}`, content, encoding);
-    // The first page load fetches about a hundred small files, so the headers are kept minimal.
+    // The first page load fetches about two hundred small modules, so the headers are kept minimal. Browsers do not reuse
+    // a response that has neither an expiry nor Last-Modified.
     response.sendDate = false;
+    if (extname(name) === '.js') response.removeHeader('cache-control');
     response.removeHeader('connection');
     response.writeHead(200, {
       'content-type': type,
