@@ -14,6 +14,8 @@ const GRACE_MS = 1_000;
 const POLL_INTERVAL_MS = 10;
 /** Files are real in a simulation too. A socket locks a directory, and a timer paces the closing of removed files. */
 const FILE_SYSTEM_FRAME = /\/src\/disk\/(data-directory|file-system)\.js/;
+/** That timer serves the whole process, so it can run on through several files. It ends once the last file is closed. */
+const FILE_CLOSING_FRAME = /\/src\/disk\/file-system\.js/;
 
 const ADVICE =
   'Stop what a test starts. In a simulation, use advance() and currentPlatform() for time and sockets.';
@@ -40,7 +42,7 @@ function describeOrigin({ kind, frames }: Origin, finding: string): string {
 async function leftBehind(isOwner: (file: string | undefined) => boolean): Promise<Origin[]> {
   const startedAt = performance.now();
   for (let polledAt = startedAt; ; ) {
-    const open = tracker.open(isOwner);
+    const open = tracker.open(isOwner).filter(({ frames }) => !FILE_CLOSING_FRAME.test(frames.join()));
     if (open.length === 0 || polledAt - startedAt > GRACE_MS) return open;
     polledAt = performance.now();
     await sleep(POLL_INTERVAL_MS);
