@@ -1,3 +1,4 @@
+import { getOwn } from '../collections/get-own.ts';
 import type { Proposal } from '../raft/log.ts';
 import { type Command, isCommand } from '../state/command-levels.ts';
 import { apply, startLongCommand } from '../state/commands.ts';
@@ -5,6 +6,8 @@ import { type HistoryBounds, NO_HISTORY, type Revision, UNBOUNDED_HISTORY } from
 import { Store } from '../state/store.ts';
 import type { Work } from '../state/work.ts';
 import { type KeyOp, operationsOf } from '../wire/key-ops.ts';
+import type { Op } from '../wire/op-traits.ts';
+import { OPS, type ValueWrite } from '../wire/ops.ts';
 import type { Outcome } from '../wire/reply.ts';
 import type { ReplicaContext } from './context.ts';
 
@@ -114,12 +117,18 @@ function* applyInSteps(store: Store, command: Command): Work<Outcome> {
   return work === undefined ? apply(store, command) : yield* work;
 }
 
+/** Any write of a value other than `set`, such as `add`, may compute it from the stored one. */
+function mayComputeValue(op: Command | KeyOp): op is ValueWrite {
+  const row = getOwn<Op>(OPS, op.op);
+  return op.op !== 'set' && row?.kind === 'change' && row.writesValue;
+}
+
 /** Whether a lease expiry could change what a successful write does, other than by making it fail. */
 function dependsOnLeasedKeys(store: Store, command: Command): boolean {
   const isLeased = (key = '') => store.get(key)?.lease !== undefined;
   const depends = (op: Command | KeyOp) =>
     op.op === 'txn'
       ? op.if?.some(({ key, to, skipLeased }) => (to === undefined ? isLeased(key) : !skipLeased))
-      : op.op === 'add' && isLeased(op.key);
+      : mayComputeValue(op) && isLeased(op.key);
   return [command, ...(command.op === 'txn' ? operationsOf(command) : [])].some(depends);
 }

@@ -130,7 +130,7 @@ for (const [op, spec] of Object.entries<Op>(OPS)) {
   if (op === 'txn' || op === 'remove') levels.set('ticket', FEATURE_LEVEL.largeResults);
   if (op === 'renew') levels.set('ahead', unloggedRenewals);
   if (spec.writesValue) levels.set('violations', FEATURE_LEVEL.policies);
-  if (spec.writesValue || op === 'remove') levels.set('documentViolation', FEATURE_LEVEL.standardSchemas);
+  if (spec.writesValue || spec.right === 'write') levels.set('documentViolation', FEATURE_LEVEL.standardSchemas);
   writeLevels.set(op, levels.set('epoch', auditLog).set('who', auditLog));
 }
 const commandLevels: ReadonlyMap<unknown, FieldLevels> = new Map([

@@ -4,7 +4,7 @@ import { maySpanKeys } from '../schema/policy-schemas.ts';
 import { storesValue, valueWritesOf } from '../schema/write-validation.ts';
 import { operationsOf } from '../wire/key-ops.ts';
 import { prefixEnd } from '../wire/key-order.ts';
-import type { WriteRequest } from '../wire/ops.ts';
+import { OPS, type WriteRequest } from '../wire/ops.ts';
 import type { LoggedViolation, Violation } from '../wire/policy-ops.ts';
 import { type Rejection, rejection } from '../wire/rejection.ts';
 import type { Policies, Policy } from './policies.ts';
@@ -31,7 +31,7 @@ export function schemasAffectedBy(write: WriteRequest, policies: Policies): read
   for (const op of write.op === 'txn' ? operationsOf(write) : [write]) {
     if (op.op === 'remove' && (op.key === undefined || op.to !== undefined))
       removed = enclosingRange(rangeOf(op), removed ?? rangeOf(op));
-    else if (op.op === 'set' || op.op === 'add' || op.op === 'remove')
+    else if (OPS[op.op].right === 'write' && 'key' in op)
       for (const policy of policies.schemasOf(op.key ?? ''))
         if (storesValue(op) || maySpanKeys(policy)) affected.add(policy);
   }

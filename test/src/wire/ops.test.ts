@@ -1,5 +1,7 @@
 import { expect } from 'chai';
 import { loginField } from '../../../src/state/command-levels.ts';
+import { Policies } from '../../../src/state/policies.ts';
+import { schemasAffectedBy } from '../../../src/state/violations.ts';
 import { key, prefix, rangeEnd, rangeStart, textPrefix, value } from '../../../src/wire/fields.ts';
 import type { Op } from '../../../src/wire/op-traits.ts';
 import { OPS } from '../../../src/wire/ops.ts';
@@ -44,6 +46,14 @@ describe('the operation table', () => {
       if (fields.some(([, { check }]) => check === value.check)) expect(row.writesValue, op).to.equal(true);
       if (row.writesValue) expect(row.addsData, op).to.equal(true);
     }
+  });
+
+  it('the leader finds the schema of a key for every operation that may store a value', () => {
+    const policy = { prefix: '/', schema: '{}' };
+    const policies = new Policies().with(policy.prefix, policy);
+    for (const { op, row } of ROWS)
+      if (row.kind === 'change' && row.writesValue)
+        expect(schemasAffectedBy(JSON.parse(row.example), policies), op).to.deep.equal([policy]);
   });
 
   it('no write has a field that the leader adds to its log entry', () => {
