@@ -64,6 +64,7 @@ const PERMISSION_BY_OP: ReadonlyMap<string, Permission> = new Map(
 /** A user with the permissions and quotas of all roles merged. */
 interface Account {
   readonly login: number;
+  readonly name: string;
   readonly id: number;
   readonly permissions: AccessPermissions;
   /** Undefined if no role sets a limit. */
@@ -160,7 +161,7 @@ export class Access {
 
   /** The user name for a login; undefined if the login is no longer valid. */
   nameOf(login: number | undefined): string | undefined {
-    return login === undefined ? undefined : this.#logins.get(login);
+    return login === undefined ? undefined : this.#accountOf(login)?.name;
   }
 
   /** The user id behind a login, under which keys, leases and sessions are owned; undefined if it has no user. */
@@ -186,11 +187,12 @@ export class Access {
       this.#lastAccount = cached;
       return cached;
     }
-    const user = this.#users.get(this.#logins.get(login) ?? '');
+    const name = this.#logins.get(login) ?? '';
+    const user = this.#users.get(name);
     if (user === undefined) return undefined;
     const roles = user.roles.map(role => [role, this.#roles.get(role) ?? EMPTY_ROLE] as const);
     const permissions = user.all ? ALL_PERMISSIONS : mergePermissions(roles.map(([, role]) => role));
-    const account = { login, id: user.id, permissions, limits: mergeLimits(roles) };
+    const account = { login, name, id: user.id, permissions, limits: mergeLimits(roles) };
     this.#accounts.set(login, account);
     return account;
   }

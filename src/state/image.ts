@@ -152,7 +152,7 @@ export class ImageReader {
       this.#store.lastBackupAt = this.#header.backedUp;
       this.#store.ancestors = this.#header.ancestors;
       this.#store.tokenKey = this.#header.tokenKey;
-      if (this.#header.quickAfter !== undefined) this.#store.restoreFastHashAfterRev(this.#header.quickAfter);
+      this.#store.fastHashAfterRev = this.#header.quickAfter ?? Number.POSITIVE_INFINITY;
     } else if (Array.isArray(record)) this.#readKey(record);
     else this.#readTaggedRecord(record);
   }

@@ -9,7 +9,6 @@ import { Access } from './access.ts';
 import { AccessLog } from './access-log.ts';
 import { Digest, type Hash, hashOf, hashOfNumbers, isFastHashLength } from './digest.ts';
 import {
-  type Attribution,
   DEFAULT_HISTORY,
   eventBytes,
   History,
@@ -48,26 +47,6 @@ export interface Pin {
   sharedKeyBytes: number;
 }
 
-/** The private state of a `Store`. A copy shares every part that the constructor does not clone. */
-interface StoreParts {
-  keys: Keyspace<HashedEntry>;
-  digest: Digest;
-  time: number;
-  epoch: number | undefined;
-  featureLevel: number;
-  fastHashAfterRev: number;
-  /** Whether any key has ever been hashed with the fast hash. */
-  hasFastHashedKeys: boolean;
-  maxValueLength: number;
-  /** The memory of all keys and their entries. */
-  keyBytes: number;
-  /** How many keys have a policy that keeps versions. They are counted again once the policies have changed. */
-  versionedKeys: number;
-  countedPolicies: Policies | undefined;
-  /** The time and the user of the current write. */
-  attribution: Attribution;
-}
-
 /**
  * The replicated state: the key-value core plus leases, client sessions, users, and the cluster time, which only a log
  * entry can advance. Cloning is O(1), because the trees are copy-on-write.
@@ -81,6 +60,18 @@ export class Store {
   sessions: Sessions;
   readonly versions: KeptVersions;
   readonly history: History;
+  /** The cluster time in milliseconds, from the last log entry that had a time. Set it with `advanceTime`. */
+  time = 0;
+  /** The wall-clock time at which cluster time was 0, in Unix milliseconds; undefined until a log entry sets it. */
+  epoch: number | undefined = undefined;
+  /** The cluster's feature level (see `command-levels.ts`). Set it with `raiseFeatureLevel`. */
+  level = 1;
+  /** Long values written after this revision use the fast hash. Infinite below `FEATURE_LEVEL.fastHash`. */
+  fastHashAfterRev = Number.POSITIVE_INFINITY;
+  /** The time and the user of the current write. */
+  attribution = UNATTRIBUTED;
+  /** An upper bound for the length of any value. It depends on when this node started, so it is not replicated state. */
+  maxValueLength = 0;
   /** Users, roles and permissions. Immutable: each change replaces the object. */
   access = new Access();
   /** Immutable, like `access`. */
@@ -103,29 +94,23 @@ export class Store {
   tokenKey: string | undefined = undefined;
   /** See `FrozenStore`. Not replicated. */
   readonly pins = new Set<Pin>();
-  #parts: StoreParts = {
-    keys: new Keyspace(),
+  /** A copy of the store shares every part that the constructor does not clone. */
+  #parts = {
+    keys: new Keyspace<HashedEntry>(),
     digest: new Digest(),
-    time: 0,
-    epoch: undefined,
-    featureLevel: 1,
-    fastHashAfterRev: Number.POSITIVE_INFINITY,
+    /** Whether any key has ever been hashed with the fast hash. */
     hasFastHashedKeys: false,
-    maxValueLength: 0,
+    /** The memory of all keys and their entries. */
     keyBytes: 0,
+    /** How many keys keep versions under `countedPolicies`. `removalBytes` recounts them if the policies changed. */
     versionedKeys: 0,
-    countedPolicies: undefined,
-    attribution: UNATTRIBUTED,
+    countedPolicies: undefined as Policies | undefined,
   };
 
   // The remaining fields serve one write or one restore, and are never copied.
 
   /** Collects the keys while a snapshot is loaded. */
   #restoreBuilder: TreeBuilder<string, HashedEntry> | undefined;
-  /** The inputs from which the attribution was computed. Consecutive writes usually share them. */
-  #attributionTime = -1;
-  #attributionLogin: number | undefined;
-  #attributionAccess: Access | undefined;
   /** The `put` and `delete` calls since the last `commit`. */
   #pendingEvents: KeyEvent[] = [];
   /** Running totals for the pending events, so that `commit` need not iterate over them. */
@@ -154,7 +139,6 @@ export class Store {
     other.history.setBounds(this.history.bounds);
     Object.assign(this, other);
     this.#parts = other.#parts;
-    this.#attributionTime = -1;
   }
 
   /**
@@ -216,71 +200,35 @@ export class Store {
     return this.#keys.tree.size;
   }
 
-  /** The cluster time in milliseconds, from the last log entry that had a time. */
-  get time(): number {
-    return this.#parts.time;
-  }
-
-  /** The wall-clock time at which cluster time was 0, in Unix milliseconds; undefined until a log entry sets it. */
-  get epoch(): number | undefined {
-    return this.#parts.epoch;
-  }
-
-  set epoch(epoch: number | undefined) {
-    this.#parts.epoch = epoch;
-    this.#attributionTime = -1;
-  }
-
-  get attribution(): Attribution {
-    return this.#parts.attribution;
-  }
-
   /**
    * Attributes the current write to the user of a login, or else to the name in a client certificate. Timestamps are
    * rounded as in the log (see `ClusterTime`), so many revisions share one attribution object.
    */
   setAttribution(login: number | undefined, certificateName: string | undefined, message?: string): void {
-    const { access } = this;
-    const isCacheable = certificateName === undefined && !message;
-    const isSame = login === this.#attributionLogin && this.time === this.#attributionTime;
-    if (isSame && isCacheable && access === this.#attributionAccess) return;
-    const date = this.#parts.epoch === undefined ? undefined : this.#parts.epoch + this.time;
-    const rounded = date === undefined ? undefined : date - (date % TIMESTAMP_RESOLUTION_MS);
-    const user = access.nameOf(login) ?? certificateName;
-    const { date: lastDate, user: lastUser, message: lastMessage } = this.attribution;
-    if (message) this.#parts.attribution = { date: rounded, user, message };
-    else if (rounded !== lastDate || user !== lastUser || lastMessage !== undefined)
-      this.#parts.attribution = { date: rounded, user };
-    this.#attributionTime = isCacheable ? this.time : -1;
-    this.#attributionLogin = login;
-    this.#attributionAccess = access;
+    const exactDate = this.epoch === undefined ? undefined : this.epoch + this.time;
+    const date = exactDate === undefined ? undefined : exactDate - (exactDate % TIMESTAMP_RESOLUTION_MS);
+    const user = this.access.nameOf(login) ?? certificateName;
+    const last = this.attribution;
+    if (message) this.attribution = { date, user, message };
+    else if (date !== last.date || user !== last.user || last.message !== undefined)
+      this.attribution = { date, user };
   }
 
   /** Cluster time never moves backwards. */
   advanceTime(time: number): void {
-    if (time > this.time) this.#parts.time = time;
-  }
-
-  /** The cluster's feature level (see `command-levels.ts`). */
-  get level(): number {
-    return this.#parts.featureLevel;
+    if (time > this.time) this.time = time;
   }
 
   raiseFeatureLevel(featureLevel: number): void {
     if (featureLevel <= this.level) return;
-    this.#parts.featureLevel = featureLevel;
+    this.level = featureLevel;
     if (this.usesFastHash)
-      this.#parts.fastHashAfterRev = Math.min(this.#parts.fastHashAfterRev, this.#keys.rev);
+      this.fastHashAfterRev = Math.min(this.fastHashAfterRev, this.#keys.rev);
   }
 
   /** Whether long strings written from now on use the fast hash. */
   get usesFastHash(): boolean {
-    return this.#parts.featureLevel >= FEATURE_LEVEL.fastHash;
-  }
-
-  /** Long values written after this revision use the fast hash. Infinite below `FEATURE_LEVEL.fastHash`. */
-  get fastHashAfterRev(): number {
-    return this.#parts.fastHashAfterRev;
+    return this.level >= FEATURE_LEVEL.fastHash;
   }
 
   /**
@@ -288,7 +236,7 @@ export class Store {
    * not have recorded earlier changes, so the result is at least the revision at which the cluster reached that level.
    */
   get permissionsRev(): number {
-    return Math.max(this.#parts.fastHashAfterRev, this.accessLog.rights.at(-1)?.rev ?? 0);
+    return Math.max(this.fastHashAfterRev, this.accessLog.rights.at(-1)?.rev ?? 0);
   }
 
   /**
@@ -308,17 +256,12 @@ export class Store {
       this.#keys.order.hasBinaryKeys ? FEATURE_LEVEL.binaryKeys : 1,
       this.#parts.hasFastHashedKeys ? FEATURE_LEVEL.fastHash : 1,
     ];
-    this.#parts.featureLevel = Math.min(this.level, Math.max(...requiredLevels));
-    if (!this.usesFastHash) this.#parts.fastHashAfterRev = Number.POSITIVE_INFINITY;
+    this.level = Math.min(this.level, Math.max(...requiredLevels));
+    if (!this.usesFastHash) this.fastHashAfterRev = Number.POSITIVE_INFINITY;
   }
 
   get(key: string): Entry | undefined {
     return this.#keys.get(key);
-  }
-
-  /** An upper bound for the length of any value. It depends on when this node started, so it is not replicated state. */
-  get maxValueLength(): number {
-    return this.#parts.maxValueLength;
   }
 
   entries(from: string): Generator<[string, Entry]> {
@@ -422,8 +365,8 @@ export class Store {
   }
 
   #hashEntry(key: string, entry: Entry, owner: number): HashedEntry {
-    if (entry.value.length > this.#parts.maxValueLength) this.#parts.maxValueLength = entry.value.length;
-    const useFastHash = entry.mod > this.#parts.fastHashAfterRev;
+    if (entry.value.length > this.maxValueLength) this.maxValueLength = entry.value.length;
+    const useFastHash = entry.mod > this.fastHashAfterRev;
     if (useFastHash && isFastHashLength(entry.value)) this.#parts.hasFastHashedKeys = true;
     const { high, low } = hashOf(key, entry, owner, useFastHash);
     return { entry, high, low, owner };
@@ -563,15 +506,10 @@ export class Store {
     this.#restoreBuilder = undefined;
   }
 
-  /** Must be called before the keys are restored, since it determines their hashes. */
-  restoreFastHashAfterRev(rev: number): void {
-    this.#parts.fastHashAfterRev = rev;
-  }
-
   /** Must be called after everything else is restored. */
   restoreRev(rev: number, time: number): void {
     this.#keys.rev = rev;
-    this.#parts.time = time;
+    this.time = time;
   }
 
   /** A checksum of the replicated state, including its revision. */

@@ -152,12 +152,4 @@ describe('the keys of a store', () => {
     );
     expect(isShared).to.deep.equal([true, false, false, false, false, true]);
   });
-
-  it('a write with an unchanged login and time does not look up its user again', () => {
-    const store = storeWithAnn({});
-    let lookups = 0;
-    store.access.nameOf = () => `lookup ${++lookups}`;
-    for (const login of [ANN, ANN, 2, 2]) store.setAttribution(login, undefined);
-    expect(store.attribution.user).to.equal('lookup 2');
-  });
 });
