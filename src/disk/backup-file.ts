@@ -4,7 +4,6 @@ import { createGunzip } from 'node:zlib';
 import { decodeText } from '../files/text-file.ts';
 import { RaftlineError } from '../wire/errors.ts';
 import { DataDirectoryError } from './disk-errors.ts';
-import { peekStream } from './file-system.ts';
 import { type LoadedSnapshot, readSnapshot } from './snapshot-format.ts';
 
 /** The start of each line of an export. No record of a backup starts like this. */
@@ -64,4 +63,26 @@ async function* transcodeToUtf8(input: AsyncIterable<Buffer>, name: string): Asy
   const [firstByte = 0, secondByte = 1] = head;
   if (firstByte < 0x80 && secondByte !== 0) yield* stream;
   else for await (const text of decodeText(stream, name)) yield Buffer.from(text);
+}
+
+/**
+ * Peeks at the start of a stream: `first` has at least `length` bytes, unless the stream is shorter. `all` yields the
+ * whole stream, including the peeked bytes.
+ */
+async function peekStream(
+  input: AsyncIterable<Buffer>,
+  length: number,
+): Promise<{ readonly first: Buffer; readonly all: AsyncIterable<Buffer> }> {
+  const chunks = input[Symbol.asyncIterator]();
+  let first = Buffer.alloc(0);
+  while (first.length < length) {
+    const { done, value } = await chunks.next();
+    if (done === true) break;
+    first = Buffer.concat([first, value]);
+  }
+  async function* all() {
+    yield first;
+    yield* { [Symbol.asyncIterator]: () => chunks };
+  }
+  return { first, all: all() };
 }

@@ -362,7 +362,17 @@ export class SpareDescriptor {
     }
   }
 
-  /** Closes a file that `open` has opened, and refills the reserve if it is empty. */
+  /** Creates an empty file; undefined if the disk is full. */
+  create(path: string, flags: string): number | undefined {
+    try {
+      return this.open(path, flags, FILE_MODE);
+    } catch (error) {
+      if (isNoSpace(error)) return undefined;
+      throw error;
+    }
+  }
+
+  /** Closes a file that `open` or `create` has opened, and refills the reserve if it is empty. */
   close(fd: number): void {
     this.#files.close(fd);
     this.#refill();
@@ -382,26 +392,4 @@ export class SpareDescriptor {
       if (!isOutOfDescriptors(error)) throw error;
     }
   }
-}
-
-/**
- * Peeks at the start of a stream: `first` has at least `length` bytes, unless the stream is shorter. `all` yields the
- * whole stream, including the peeked bytes.
- */
-export async function peekStream(
-  input: AsyncIterable<Buffer>,
-  length: number,
-): Promise<{ readonly first: Buffer; readonly all: AsyncIterable<Buffer> }> {
-  const chunks = input[Symbol.asyncIterator]();
-  let first = Buffer.alloc(0);
-  while (first.length < length) {
-    const { done, value } = await chunks.next();
-    if (done === true) break;
-    first = Buffer.concat([first, value]);
-  }
-  async function* all() {
-    yield first;
-    yield* { [Symbol.asyncIterator]: () => chunks };
-  }
-  return { first, all: all() };
 }

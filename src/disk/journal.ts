@@ -4,11 +4,10 @@ import { BrokenInvariantError } from '../raft/invariant-error.ts';
 import { type Entry, isNonNegativeInteger, type Position, type Proposal, type Vote } from '../raft/log.ts';
 import type { Store } from '../state/store.ts';
 import { parseJson } from '../wire/json.ts';
-import { isNoSpace, throwCorruption } from './disk-errors.ts';
+import { throwCorruption } from './disk-errors.ts';
 import {
   AppendFile,
   type DoneCallback,
-  FILE_MODE,
   type FileSystem,
   type SpareDescriptor,
 } from './file-system.ts';
@@ -432,13 +431,8 @@ export class VoteFile {
   #replace(line: string, done: DoneCallback): boolean {
     const { path } = this.#file;
     const temporary = `${path}.tmp`;
-    let fd: number;
-    try {
-      fd = this.#spare.open(temporary, 'w+', FILE_MODE);
-    } catch (error) {
-      if (isNoSpace(error)) return false;
-      throw error;
-    }
+    const fd = this.#spare.create(temporary, 'w+');
+    if (fd === undefined) return false;
     const newFile = new AppendFile(this.#files, path, fd, 0);
     if (!newFile.append(line)) {
       this.#spare.close(fd);

@@ -4,11 +4,10 @@ import type { LogExtent } from '../ports/storage.ts';
 import { BrokenInvariantError } from '../raft/invariant-error.ts';
 import type { Entry, Position } from '../raft/log.ts';
 import { parseJson } from '../wire/json.ts';
-import { isNoSpace, throwCorruption } from './disk-errors.ts';
+import { throwCorruption } from './disk-errors.ts';
 import {
   AppendFile,
   type DoneCallback,
-  FILE_MODE,
   type FileSystem,
   ifExists,
   type SpareDescriptor,
@@ -179,13 +178,8 @@ export class SegmentedLog {
     const { files, spare, directory, directoryFd } = this.#options;
     const first = this.#lastIndex + 1;
     const path = segmentPath(directory, first);
-    let fd: number;
-    try {
-      fd = spare.open(path, 'wx+', FILE_MODE);
-    } catch (error) {
-      if (!isNoSpace(error)) throw error;
-      return false;
-    }
+    const fd = spare.create(path, 'wx+');
+    if (fd === undefined) return false;
     this.#closedSegments.push(this.#currentSegment());
     spare.close(this.#file.fd);
     this.#currentFirstIndex = first;

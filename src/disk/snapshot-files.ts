@@ -11,11 +11,9 @@ import type { Position } from '../raft/log.ts';
 import { ImageSizer } from '../state/image.ts';
 import type { Store } from '../state/store.ts';
 import type { Work } from '../state/work.ts';
-import { isNoSpace } from './disk-errors.ts';
 import {
   AppendFile,
   DIRECTORY_OPEN_FLAGS,
-  FILE_MODE,
   type FileSystem,
   ifExists,
   removeIfExists,
@@ -94,8 +92,9 @@ export class SnapshotFiles implements SnapshotStorage<Store> {
   ): void {
     const { files, clock, warn } = this.#options;
     const file = this.#createFile(`${this.#path(header)}.tmp`);
+    const noSpaceMessage = `no space on disk for a snapshot of entry ${header.index}; the log keeps growing`;
     if (file === undefined) {
-      warn(`no space on disk for a snapshot of entry ${header.index}; the log keeps growing`);
+      warn(noSpaceMessage);
       clock.soon(() => done(undefined));
       return;
     }
@@ -111,8 +110,7 @@ export class SnapshotFiles implements SnapshotStorage<Store> {
         this.#rename(file.path, snapshotInfo, () => done(snapshotInfo));
       } else {
         removeIfExists(files, file.path);
-        if (result === 'disk-full')
-          warn(`no space on disk for a snapshot of entry ${header.index}; the log keeps growing`);
+        if (result === 'disk-full') warn(noSpaceMessage);
         done(undefined);
       }
     });
@@ -124,13 +122,8 @@ export class SnapshotFiles implements SnapshotStorage<Store> {
 
   /** Creates a file; undefined when the disk is full. */
   #createFile(path: string): AppendFile | undefined {
-    const { files, spare } = this.#options;
-    try {
-      return new AppendFile(files, path, spare.open(path, 'w', FILE_MODE), 0);
-    } catch (error) {
-      if (isNoSpace(error)) return undefined;
-      throw error;
-    }
+    const fd = this.#options.spare.create(path, 'w');
+    return fd === undefined ? undefined : new AppendFile(this.#options.files, path, fd, 0);
   }
 
   /** Renames a durable file to its final name. `done` is called when the name is durable, and not before. */
@@ -338,9 +331,9 @@ class SnapshotWriter {
     const startedAt = this.#clock.now();
     const isServing = this.#isServing();
     try {
-      const isAllWritten = this.#writeSlice(startedAt + (isServing ? SLICE_UNDER_LOAD_MS : TIME_SLICE_MS));
-      if (isAllWritten === undefined) this.#done(null, 'disk-full');
-      else if (isAllWritten) this.#sync(() => this.#done(null, 'complete'));
+      const status = this.#writeSlice(startedAt + (isServing ? SLICE_UNDER_LOAD_MS : TIME_SLICE_MS));
+      if (status === 'disk-full') this.#done(null, status);
+      else if (status === 'complete') this.#sync(() => this.#done(null, status));
       else if (this.#file.size - this.#file.durableBytes >= SYNC_INTERVAL_BYTES)
         this.#sync(() => this.#runSlice());
       // Continue from a timer, so that pending I/O and this event-loop iteration's replies are handled first.
@@ -353,8 +346,7 @@ class SnapshotWriter {
     }
   }
 
-  /** Writes one slice. True when the snapshot is complete, undefined when the disk is full. */
-  #writeSlice(deadline: number): boolean | undefined {
+  #writeSlice(deadline: number): 'complete' | 'unfinished' | 'disk-full' {
     for (;;) {
       let lines = 0;
       let isTimeUp = false;
@@ -363,10 +355,10 @@ class SnapshotWriter {
         if (lines % LINES_PER_DEADLINE_CHECK === 0) isTimeUp = this.#clock.now() >= deadline;
         return isTimeUp || bytes >= WRITE_BLOCK_BYTES;
       });
-      if (!this.#file.append(block)) return undefined;
-      if (this.#source.hash !== undefined) return true;
+      if (!this.#file.append(block)) return 'disk-full';
+      if (this.#source.hash !== undefined) return 'complete';
       // Check the clock here too, since a block of large values is slow despite having few lines.
-      if (isTimeUp || this.#clock.now() >= deadline) return false;
+      if (isTimeUp || this.#clock.now() >= deadline) return 'unfinished';
     }
   }
 

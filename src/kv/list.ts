@@ -1,6 +1,6 @@
 import { hasPrefix, stemOfPrefix } from '../wire/binary-key.ts';
 import { failure } from '../wire/errors.ts';
-import { jsonStringBytes, LONG_STRING_LENGTH } from '../wire/json.ts';
+import { jsonBytesOf, LONG_STRING_LENGTH } from '../wire/json.ts';
 import { byCodePoint, prefixEnd } from '../wire/key-order.ts';
 import { LIMITS, MAX_KEYS_LISTED_BY_AGE } from '../wire/limits.ts';
 import type { RequestOf } from '../wire/ops.ts';
@@ -65,7 +65,7 @@ function pageOf(
   let bytesLeft = maxBytes;
   for (const [name, entry] of candidates) {
     const item = values ? { key: name, ...(entry ?? ABSENT_ENTRY) } : name;
-    bytesLeft -= jsonStringBytes(name) + 1 + (values ? ENTRY_OVERHEAD_BYTES + valueBytesOf(entry) : 0);
+    bytesLeft -= jsonBytesOf(name) + 1 + (values ? ENTRY_OVERHEAD_BYTES + valueBytesOf(entry) : 0);
     // A page has at least one item, or paging would never advance.
     if (items.length === limit || (bytesLeft < 0 && items.length > 0)) {
       next = lastName;
@@ -85,8 +85,8 @@ const longValueBytes = new WeakMap<Entry, number>();
 
 function valueBytesOf(entry: Entry | undefined): number {
   if (entry === undefined || entry.value.length < LONG_STRING_LENGTH)
-    return jsonStringBytes(entry?.value ?? '');
-  const bytes = longValueBytes.get(entry) ?? jsonStringBytes(entry.value);
+    return jsonBytesOf(entry?.value ?? '');
+  const bytes = longValueBytes.get(entry) ?? jsonBytesOf(entry.value);
   longValueBytes.set(entry, bytes);
   return bytes;
 }

@@ -4,7 +4,7 @@ import { prefixesOverlap } from '../wire/binary-key.ts';
 import { failure } from '../wire/errors.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { LeaseId } from '../wire/fields.ts';
-import { jsonBytesOf, jsonStringBytes } from '../wire/json.ts';
+import { jsonBytesOf } from '../wire/json.ts';
 import { byCodePoint } from '../wire/key-order.ts';
 import { LIMITS } from '../wire/limits.ts';
 import { isOfKind, type ReadRequest, type Request, type RequestOf } from '../wire/ops.ts';
@@ -129,7 +129,7 @@ function leaseWithKeys(
   let bytesLeft = maxBytes;
   const keyNames: string[] = [];
   for (const key of store.leases.keysOf(id, lease.keys)) {
-    bytesLeft -= maxBytes === Number.POSITIVE_INFINITY ? 0 : jsonStringBytes(key) + 1;
+    bytesLeft -= maxBytes === Number.POSITIVE_INFINITY ? 0 : jsonBytesOf(key) + 1;
     if (bytesLeft < 0) break;
     keyNames.push(key);
   }

@@ -1,6 +1,6 @@
 import { MAX_PAGE_BYTES } from '../kv/list.ts';
 import { isLargeValue } from '../wire/fields.ts';
-import { jsonBytesOf, jsonStringBytes } from '../wire/json.ts';
+import { jsonBytesOf } from '../wire/json.ts';
 import { type KeyOp, operationsOf } from '../wire/key-ops.ts';
 import { MAX_LARGE_RESULT_CHARACTERS } from '../wire/limits.ts';
 import type { WriteRequest } from '../wire/ops.ts';
@@ -90,7 +90,7 @@ export class ResultBudget {
     const { prev, entries, value: ownValue } = result as OperationResult;
     const value = (entries?.length === 1 ? entries[0]?.value : (prev?.value ?? ownValue)) ?? '';
     this.#hasExemptedValue = isLargeValue(value);
-    if (this.#hasExemptedValue) this.#bytesLeft += jsonStringBytes(value);
+    if (this.#hasExemptedValue) this.#bytesLeft += jsonBytesOf(value);
   }
 
   /** Charges for the JSON around the results of a nested transaction. Its last result needs no comma. */

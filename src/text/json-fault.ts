@@ -165,9 +165,8 @@ function describeUnexpectedCharacter(text: string, position: number): string | u
 }
 
 function describeMissingComma(text: string, position: number, isComplete: boolean): string {
-  if (isComplete)
-    return describeUnexpectedCharacter(text, position) ?? 'the value is complete, but more text follows';
-  return describeUnexpectedCharacter(text, position) ?? 'a comma is missing before it';
+  const reason = isComplete ? 'the value is complete, but more text follows' : 'a comma is missing before it';
+  return describeUnexpectedCharacter(text, position) ?? reason;
 }
 
 function describeBadValue(unit: string): string {

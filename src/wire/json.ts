@@ -3,11 +3,6 @@ export function isObject(input: unknown): input is object {
   return typeof input === 'object' && input !== null && !Array.isArray(input);
 }
 
-/** The bytes of a string as JSON in UTF-8. */
-export function jsonStringBytes(text: string): number {
-  return Buffer.byteLength(JSON.stringify(text));
-}
-
 /** Objects that contain a string of at least this many characters are serialised with `stringifyLong`. */
 export const LONG_STRING_LENGTH = 2_048;
 

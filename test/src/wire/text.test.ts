@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { closestMatch, closestNodeId } from '../../../src/text/suggestions.ts';
-import { jsonStringBytes, quoteJson, stringifyLong } from '../../../src/wire/json.ts';
+import { jsonBytesOf, quoteJson, stringifyLong } from '../../../src/wire/json.ts';
 import { escapeInvisible, isLongerThan, truncateText } from '../../../src/wire/text.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
 
@@ -41,7 +41,7 @@ describe('string helpers', () => {
 
   it('the size of a string as JSON is counted in bytes', () => {
     for (const text of ['', 'a', '"\\', '\u0000\n', 'é\u2028', '\u{1f600}']) {
-      expect(jsonStringBytes(text)).to.equal(Buffer.from(JSON.stringify(text)).length);
+      expect(jsonBytesOf(text)).to.equal(Buffer.from(JSON.stringify(text)).length);
     }
   });
 
