@@ -75,7 +75,7 @@ export function withSharingRetries(
 ): Pick<FileSystem, keyof ContendedCalls | 'tryRename'> {
   const { open, rename, remove } = calls;
   return {
-    // Only creating a file can collide with a pending deletion. For any other open, EPERM is final.
+    // Creating a file fails with EPERM while a deleted file of that name is still open. Other opens retry only EBUSY.
     open: (path, flags, mode) =>
       retryBlocking(() => open(path, flags, mode), flags.startsWith('w') ? FILE_IN_USE_CODES : ['EBUSY']),
     rename: (from, to) => retryBlocking(() => rename(from, to), FILE_IN_USE_CODES),

@@ -5,12 +5,7 @@ import { type Entry, isNonNegativeInteger, type Position, type Proposal, type Vo
 import type { Store } from '../state/store.ts';
 import { parseJson } from '../wire/json.ts';
 import { throwCorruption } from './disk-errors.ts';
-import {
-  AppendFile,
-  type DoneCallback,
-  type FileSystem,
-  type SpareDescriptor,
-} from './file-system.ts';
+import { AppendFile, type DoneCallback, type FileSystem, type SpareDescriptor } from './file-system.ts';
 import { encodeProposal, encodeRecord, RecordReader, readRecords } from './record.ts';
 import type { SegmentedLog } from './segmented-log.ts';
 import type { SnapshotFiles } from './snapshot-files.ts';
@@ -231,7 +226,8 @@ export class Journal implements Storage<Store> {
   #sync(): void {
     if (this.#isSyncing) return;
     const mark = this.#writtenMark;
-    // A batch that is queued although `#blockedBy` is unset waits for a segment rotation, and so for a full sync.
+    // If a batch is queued although `#blockedBy` is unset, the current segment is full. Before it can be rotated, all
+    // of it must be durable, including a commit index after its last entry.
     const isFullSegment = this.#queue.length > 0 && this.#blockedBy === undefined;
     if (isFullSegment ? !this.#log.isFullyDurable : !this.#log.isDurable) {
       this.#isSyncing = true;

@@ -208,12 +208,12 @@ export class SnapshotFiles implements SnapshotStorage<Store> {
     const path = `${this.#path(position)}.incoming.tmp`;
     const file = this.#createFile(path);
     if (file === undefined) return undefined;
-    this.#incoming = new IncomingSnapshot(file, position, hash, done => this.#syncAhead(file, done));
+    this.#incoming = new IncomingSnapshot(file, position, hash, done => this.#syncReceivedChunks(file, done));
     return this.#incoming;
   }
 
   /** Syncs the chunks received so far, so that the final sync is short. */
-  #syncAhead(file: AppendFile, done: () => void): void {
+  #syncReceivedChunks(file: AppendFile, done: () => void): void {
     this.#pendingOperations += 1;
     file.sync(error => {
       this.#onOperationDone();
@@ -382,15 +382,20 @@ class IncomingSnapshot {
   /** Whether the snapshot is complete and is being made durable. It can then no longer be discarded. */
   isSaving = false;
   readonly #sizer = new ImageSizer();
-  readonly #reader = new SnapshotReader(this.#sizer, { isExact: false });
-  readonly #syncAhead: (done: () => void) => void;
+  readonly #reader = new SnapshotReader(this.#sizer, { verifiesEachLine: false });
+  readonly #syncReceivedChunks: (done: () => void) => void;
   #isSyncing = false;
 
-  constructor(file: AppendFile, position: Position, hash: string, syncAhead: (done: () => void) => void) {
+  constructor(
+    file: AppendFile,
+    position: Position,
+    hash: string,
+    syncReceivedChunks: (done: () => void) => void,
+  ) {
     this.file = file;
     this.position = position;
     this.hash = hash;
-    this.#syncAhead = syncAhead;
+    this.#syncReceivedChunks = syncReceivedChunks;
   }
 
   /** Bytes received. The next chunk must start at this offset. */
@@ -423,7 +428,7 @@ class IncomingSnapshot {
     if (!this.file.append(text)) return false;
     if (!this.#isSyncing && this.file.size - this.file.durableBytes >= SYNC_INTERVAL_BYTES) {
       this.#isSyncing = true;
-      this.#syncAhead(() => {
+      this.#syncReceivedChunks(() => {
         this.#isSyncing = false;
       });
     }

@@ -102,7 +102,7 @@ export const NULL_STATE_BUILDER: StateBuilder<undefined> = { addRecord() {}, fin
  * Parses and validates the lines of a snapshot. Throws a `CorruptLineError` at the first corrupt or misplaced line.
  *
  * The SHA-256 in the footer detects any corruption. The per-line checksums locate it, but are slower, so a reader
- * without `isExact` skips them and may detect corruption only at the end.
+ * without `verifiesEachLine` skips them and may detect corruption only at the end.
  */
 export class SnapshotReader<State> {
   readonly #builder: StateBuilder<State>;
@@ -112,9 +112,9 @@ export class SnapshotReader<State> {
   #lineCount = 0;
   #loaded: ParsedSnapshot<State> | undefined;
 
-  constructor(builder: StateBuilder<State>, { isExact = true }: { readonly isExact?: boolean } = {}) {
+  constructor(builder: StateBuilder<State>, { verifiesEachLine = true } = {}) {
     this.#builder = builder;
-    this.#verifiesEachLine = isExact;
+    this.#verifiesEachLine = verifiesEachLine;
   }
 
   /** The snapshot, once its last line was added. */
@@ -218,21 +218,22 @@ export type SnapshotLoadResult =
  */
 export function loadSnapshot(files: FileSystem, path: string, maxStoreBytes?: number): SnapshotLoadResult {
   return withFile(files, path, 'r', fd => {
+    // Skip the checksums of the lines at first. If the file is corrupt, read it again with them to locate the fault.
     const file = runToCompletion(loadInSteps(files, fd, path, false, maxStoreBytes));
     return 'loaded' in file ? file : runToCompletion(loadInSteps(files, fd, path, true, maxStoreBytes));
   });
 }
 
-/** With `isExact`, every line's checksum is verified, so that a fault names the corrupt line. */
+/** Without `verifiesEachLine`, loading is faster, but a fault may not name the corrupt line. */
 export function* loadInSteps(
   files: FileSystem,
   fd: number,
   path: string,
-  isExact: boolean,
+  verifiesEachLine: boolean,
   maxStoreBytes: number | undefined,
 ): Work<SnapshotLoadResult> {
   const records = new RecordReader(files, fd, 0, READ_BUFFER_BYTES);
-  const reader = new SnapshotReader(new ImageReader(maxStoreBytes), { isExact });
+  const reader = new SnapshotReader(new ImageReader(maxStoreBytes), { verifiesEachLine });
   for (let lines = records.nextLines(); lines !== undefined; lines = records.nextLines()) {
     const fault = addLines(path, { lines, offset: records.offset }, reader);
     if (fault !== undefined) return { fault };

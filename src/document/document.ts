@@ -75,9 +75,12 @@ export class Document {
   }
 
   /**
-   * The document for a file, such that `flatten` with the same shape returns exactly its keys. So a stored JSON object
-   * stays a string, and the keys below a value `db` are listed under `db/`. A file has no name for the root key, or for
-   * a path whose first segment is empty. A list such as `[1.0]` stays a string unless `parseList` keeps its spelling.
+   * Converts the document to the tree of a file, from which `flatten` with the same shape returns the same keys:
+   * - A stored JSON object stays a string.
+   * - If `db` has both a value and keys below it, those keys are listed under the name `db/`.
+   * - A list such as `[1.0]` stays a string, unless `parseList` preserves its spelling.
+   *
+   * A file cannot represent the root key, or a path whose first segment is empty.
    */
   toTree(parseList: ListParser = json => treeOf(JSON.parse(json))): ConfigMap {
     return treeOfMembers(this.root, 0, parseList);

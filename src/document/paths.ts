@@ -102,7 +102,8 @@ function* possibleSteps(path: string, start: number, parent: Shape): Generator<P
   for (const [text, end] of leadingNames(path, start)) {
     for (const name of [text, `/${text}`]) {
       const shape = parent.member(name);
-      // Accept a name with a slash only if the schema describes it, or it could bypass the rule for its first segment.
+      // A name with a slash needs a type in the schema. Otherwise `db/port` could pass as one unknown name, and so
+      // bypass the rules for `db`.
       if (!name.includes('/') || shape.types !== undefined) yield { name, shape, end };
     }
   }

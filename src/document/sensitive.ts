@@ -22,10 +22,10 @@ export function isSensitive(
   );
   if (relevant.length === 0) return false;
   const members = values.flatMap(value => (value ? [...expandValue(key, value).keys()] : []));
-  return [key, ...members].some(name => relevant.some(policy => marks(policy, name)));
+  return [key, ...members].some(name => relevant.some(policy => marksAsSensitive(policy, name)));
 }
 
-function marks({ prefix, base = '', sensitive = [] }: SensitivePatterns, key: string): boolean {
+function marksAsSensitive({ prefix, base = '', sensitive = [] }: SensitivePatterns, key: string): boolean {
   if (!key.startsWith(prefix)) return false;
   const path = base + key.slice(prefix.length);
   // The value of `db` may hold `db/password` in a format other than JSON.

@@ -25,16 +25,17 @@ export function rangeOf({ key, to, prefix = '' }: KeyTarget): KeyRange {
 
 /** Whether every possible key of a range starts with the prefix. */
 export function isWithinPrefix({ from, to }: KeyRange, prefix: string): boolean {
-  return hasPrefix(from, prefix) && endsBy(to, prefixEnd(prefix));
+  return hasPrefix(from, prefix) && endsAtOrBefore(to, prefixEnd(prefix));
 }
 
 /**
  * The part of a range that extends past a text prefix, if only binary (non-UTF-8) keys can lie in that part. For
- * example, a client that handles only text ends the range for the prefix п (D0 BF) at р (D1 80) instead of D0 C0.
+ * example, the keys with the prefix п (bytes D0 BF) end at D0 C0. That is not UTF-8, so a client that handles only text
+ * ends its range at the next character, р (D1 80). The overhang is then the range from D0 C0 to D1 80.
  */
 export function binaryOverhang({ from, to }: KeyRange, prefix: string): KeyRange | undefined {
   const end = isBinaryKey(prefix) || !hasPrefix(from, prefix) ? undefined : prefixEnd(prefix);
-  if (end === undefined || endsBy(to, end) || !endsBy(to, ceilingText(end))) return undefined;
+  if (end === undefined || endsAtOrBefore(to, end) || !endsAtOrBefore(to, ceilingText(end))) return undefined;
   return { from: end, to };
 }
 
@@ -47,15 +48,18 @@ export function rangesOverlap(a: KeyRange, b: KeyRange): boolean {
 }
 
 export function encloses(outer: KeyRange, inner: KeyRange): boolean {
-  return byCodePoint(outer.from, inner.from) <= 0 && endsBy(inner.to, outer.to);
+  return byCodePoint(outer.from, inner.from) <= 0 && endsAtOrBefore(inner.to, outer.to);
 }
 
 /** The smallest range that covers both. */
 export function enclosingRange(a: KeyRange, b: KeyRange): KeyRange {
-  return { from: byCodePoint(a.from, b.from) < 0 ? a.from : b.from, to: endsBy(a.to, b.to) ? b.to : a.to };
+  return {
+    from: byCodePoint(a.from, b.from) < 0 ? a.from : b.from,
+    to: endsAtOrBefore(a.to, b.to) ? b.to : a.to,
+  };
 }
 
 /** Compares two upper bounds, of which undefined is the highest. */
-function endsBy(to: string | undefined, end: string | undefined): boolean {
+function endsAtOrBefore(to: string | undefined, end: string | undefined): boolean {
   return end === undefined || (to !== undefined && byCodePoint(to, end) <= 0);
 }

@@ -78,14 +78,13 @@ function pageOf(
 }
 
 /**
- * Caches the JSON size of long values. A page ends at the first value that does not fit, and a transaction can have
- * thousands of lists that would each measure that same value.
+ * Caches the JSON size of long values. A `list` must measure the first value that does not fit on its page, without
+ * returning it. So the reply limit would not stop thousands of lists in one transaction from measuring the same value.
  */
 const longValueBytes = new WeakMap<Entry, number>();
 
 function valueBytesOf(entry: Entry | undefined): number {
-  if (entry === undefined || entry.value.length < LONG_STRING_LENGTH)
-    return jsonBytesOf(entry?.value ?? '');
+  if (entry === undefined || entry.value.length < LONG_STRING_LENGTH) return jsonBytesOf(entry?.value ?? '');
   const bytes = longValueBytes.get(entry) ?? jsonBytesOf(entry.value);
   longValueBytes.set(entry, bytes);
   return bytes;

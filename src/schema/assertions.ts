@@ -19,14 +19,14 @@ interface Compiled {
   readonly objectScans: number;
 }
 
-/** For a shorter list, Ajv generates code for each item, which takes long to compile. */
+/** From this length on, Ajv loops over an `enum` or `required` list. Unrolling a long one is slow to compile. */
 const MIN_LOOPED_ITEMS = 8;
 const WORK_PER_UNIQUE_CHARACTER = 4;
 const WORK_PER_COMPILATION = 5_000;
 /** Loading Ajv takes about 100 ms. These parts of it are loaded first, each in a step of its own. */
 const AJV_PARTS = ['ajv/dist/compile/validate/index.js', 'ajv/dist/compile/index.js', 'ajv/dist/core.js'];
 
-/** Compiles the assertions of one schema when they are first needed. Ajv retains whatever it compiles. */
+/** Compiles the assertions of one schema on first use. Each schema has its own Ajv, which never frees compiled code. */
 export class Assertions {
   readonly #meter: Meter;
   readonly #compiled = new Map<SchemaObject, Compiled>();

@@ -1,6 +1,6 @@
 import type { BrokenRule } from './evaluator.ts';
 import type { KeyRules } from './standard-schema.ts';
-import { closureOf, inPlaceOf } from './subschema.ts';
+import { closureOf, inPlaceSubschemasOf } from './subschema.ts';
 import type { Validation } from './work.ts';
 
 /** A rule that the integers `from` to `to` (inclusive) break. Without bounds, it applies to every integer. */
@@ -18,7 +18,9 @@ const MAX_BOUNDS = 32;
  * integer is tested for each range between those numbers.
  */
 export function* invalidIntegers(schema: KeyRules, key: string): Validation<InvalidIntegers[]> {
-  const subschemas = closureOf(yield* schema.subschemasOf(key), inPlaceOf).map(({ source }) => source);
+  const subschemas = closureOf(yield* schema.subschemasOf(key), inPlaceSubschemasOf).map(
+    ({ source }) => source,
+  );
   const constants = subschemas.flatMap(subschema => [
     ...BOUND_KEYWORDS.flatMap(keyword => subschema[keyword] ?? []),
     ...('format' in subschema ? FORMAT_BOUNDS : []),

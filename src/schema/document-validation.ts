@@ -57,10 +57,12 @@ export function addedViolations(policy: SchemaPolicy, change: KeyChange): Valida
       if (schema.meter.isDue) yield schema.meter.take();
     }
     const extent = yield* extentOf(schema, keys);
-    const isDurable = (entry: StoredValue | undefined) => entry !== undefined && entry.lease === undefined;
-    const changesDurable = [...keys].some(key => isDurable(before.get(key)) || isDurable(after.get(key)));
+    const isUnleased = (entry: StoredValue | undefined) => entry !== undefined && entry.lease === undefined;
+    const changesUnleasedKey = [...keys].some(
+      key => isUnleased(before.get(key)) || isUnleased(after.get(key)),
+    );
     const storesLeased = [...keys].some(key => after.get(key)?.lease !== undefined);
-    const added = changesDurable ? yield* addedFindings(schema, change, keys, extent, false) : [];
+    const added = changesUnleasedKey ? yield* addedFindings(schema, change, keys, extent, false) : [];
     // A key with a lease cannot satisfy a rule, but it can break one, such as `maxProperties`.
     if (added.length === 0 && storesLeased) return yield* addedFindings(schema, change, keys, extent, true);
     return added;
@@ -100,6 +102,7 @@ function* validateDocument(
   );
 }
 
+/** The findings after a change, without those that existed before it and concern no key that it writes. */
 function* addedFindings(
   schema: StandardSchema,
   { before, after }: KeyChange,
@@ -110,7 +113,7 @@ function* addedFindings(
   const findings = yield* findingsIn(schema, yield* readDocument(schema, after, extent, includesLeased));
   if (findings.length === 0) return [];
   const previous = yield* readDocument(schema, before, extent, includesLeased);
-  // A lock may be taken in an empty prefix, although the keys that the schema requires are missing.
+  // For a leased key, an empty prefix counts as already lacking its required keys, so that a lock can be taken in it.
   const tolerated = yield* includesLeased ? schema.checkDocument(previous) : findingsIn(schema, previous);
   const idOf = ({ node, missingName, reason }: Finding) => JSON.stringify([node.key, missingName, reason]);
   const toleratedIds = new Set(tolerated.map(idOf));

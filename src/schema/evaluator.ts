@@ -12,7 +12,7 @@ import { type Assertions, constantsOf, objectConstantsOf } from './assertions.ts
 import type { SchemaShape } from './schema-shape.ts';
 import {
   closureOf,
-  inPlaceOf,
+  inPlaceSubschemasOf,
   onlyBranchForObjects,
   propertySchemasOf,
   type Subschema,
@@ -48,12 +48,12 @@ export interface EvaluationOptions {
   readonly reading: 'shape' | 'rule';
 }
 
-/** A value in the document. */
+/** A value in the document, and its location. */
 interface Place {
   readonly node: DocumentNode;
-  /** If `isKeys`, this is an object that is stored as separate keys, and its members are `DocumentNode`s. */
+  /** If `isStoredAsKeys`, this is an object whose members are `DocumentNode`s. */
   readonly value: unknown;
-  readonly isKeys: boolean;
+  readonly isStoredAsKeys: boolean;
   /** For a value nested in a stored JSON text: the object or list that contains it. */
   readonly parent?: Place;
   readonly name?: string | number;
@@ -67,7 +67,7 @@ interface Sink {
   readonly isActive: boolean;
 }
 
-/** The names or indexes that some subschema has applied to; undefined if no `unevaluated…` keyword asks. */
+/** The members that subschemas have evaluated. Tracked only for `unevaluatedProperties` and `unevaluatedItems`. */
 type Evaluated = Set<string | number> | undefined;
 
 const WORK_PER_SUBSCHEMA = 15;
@@ -102,7 +102,7 @@ export class Evaluation {
   ): Validation<BrokenRule | undefined> {
     const sink: Sink = { findings: [], stopsAtFirst: true, isActive: true };
     const evaluation = new Evaluation(assertions, meter, { subject: 'key', reading: 'shape' });
-    yield* evaluation.#apply(schema, { node: NO_KEY, value, isKeys: false }, sink, undefined);
+    yield* evaluation.#apply(schema, { node: NO_KEY, value, isStoredAsKeys: false }, sink, undefined);
     return sink.findings[0];
   }
 
@@ -115,36 +115,41 @@ export class Evaluation {
   }
 
   *#apply(schema: Subschema, place: Place, sink: Sink, outer: Evaluated): Validation<void> {
-    if (isFull(sink) || !(sink.isActive || place.isKeys)) return;
+    if (hasStopped(sink) || !(sink.isActive || place.isStoredAsKeys)) return;
     this.#meter.charge(WORK_PER_SUBSCHEMA);
     if (this.#meter.isDue) yield this.#meter.take();
     if (schema.isFalse) return this.#report(sink, place, notAllowed(place));
-    if (place.isKeys && !allowsType(schema.types, 'object'))
+    if (place.isStoredAsKeys && !allowsType(schema.types, 'object'))
       return this.#report(sink, place, this.#options.subject === 'key' ? BELOW_A_VALUE : HAS_KEYS_BELOW);
     this.#depth += 1;
     if (this.#depth > MAX_DEPTH) throw new TooExpensiveError();
     const { value } = place;
     const evaluated =
       (schema.unevaluatedProperties ?? schema.unevaluatedItems) ? new Set<string | number>() : outer;
-    // If an object is stored as separate keys, every assertion and condition on it involves several keys.
-    const spanning = !place.isKeys
+    // If an object is stored as separate keys, every assertion and condition on it involves several keys. The check of
+    // a single key skips those rules (no sink), and the check of a document records their findings.
+    const crossKeySink = !place.isStoredAsKeys
       ? sink
       : this.#options.subject === 'key'
         ? undefined
         : { ...sink, isActive: true };
 
-    if (spanning !== undefined) this.#assert(schema, place, spanning);
+    if (crossKeySink !== undefined) this.#assert(schema, place, crossKeySink);
     for (const child of schema.allOf) yield* this.#apply(child, place, sink, evaluated);
     for (const keyword of UNIONS) {
       if (schema[keyword] === undefined) continue;
-      const only = place.isKeys ? onlyBranchForObjects(schema[keyword]) : undefined;
+      const only = place.isStoredAsKeys ? onlyBranchForObjects(schema[keyword]) : undefined;
       if (only !== undefined) yield* this.#apply(only, place, sink, evaluated);
-      else if (spanning !== undefined) yield* this.#applyUnion(schema, keyword, place, spanning, evaluated);
+      else if (crossKeySink !== undefined)
+        yield* this.#applyUnion(schema, keyword, place, crossKeySink, evaluated);
     }
-    if (spanning !== undefined && (schema.not ?? schema.condition ?? schema.dependentSchemas) !== undefined)
-      yield* this.#applyConditions(schema, place, spanning, evaluated);
+    if (
+      crossKeySink !== undefined &&
+      (schema.not ?? schema.condition ?? schema.dependentSchemas) !== undefined
+    )
+      yield* this.#applyConditions(schema, place, crossKeySink, evaluated);
     if (Array.isArray(value)) yield* this.#applyToItems(schema, place, sink, evaluated);
-    else if (isObject(value)) yield* this.#applyToMembers(schema, place, sink, spanning, evaluated);
+    else if (isObject(value)) yield* this.#applyToMembers(schema, place, sink, crossKeySink, evaluated);
 
     if (evaluated !== outer) for (const name of evaluated ?? []) outer?.add(name);
     this.#depth -= 1;
@@ -162,16 +167,17 @@ export class Evaluation {
 
   #assert(schema: Subschema, place: Place, sink: Sink): void {
     const { assertions, pattern } = schema;
-    const { value, node, isKeys } = place;
+    const { value, node, isStoredAsKeys } = place;
     if (assertions !== undefined) {
-      const subject = isKeys && objectConstantsOf(assertions).length > 0 ? this.#wholeValueOf(node) : value;
+      const subject =
+        isStoredAsKeys && objectConstantsOf(assertions).length > 0 ? this.#wholeValueOf(node) : value;
       for (const error of this.#assertions.check(assertions, subject))
-        if (!isFull(sink)) this.#report(sink, place, describeError(error, schema, place));
+        if (!hasStopped(sink)) this.#report(sink, place, describeError(error, schema, place));
     }
     if (
       pattern !== undefined &&
       typeof value === 'string' &&
-      !isFull(sink) &&
+      !hasStopped(sink) &&
       !pattern.test(value, this.#meter)
     )
       this.#report(sink, place, { rule: 'pattern', reason: `must match pattern "${pattern.source}"` });
@@ -184,7 +190,7 @@ export class Evaluation {
     sink: Sink,
     evaluated: Evaluated,
   ): Validation<void> {
-    if (isFull(sink)) return;
+    if (hasStopped(sink)) return;
     let matches = 0;
     for (const branch of schema[rule] ?? []) {
       if (yield* this.#holds(branch, place, evaluated)) matches += 1;
@@ -197,9 +203,9 @@ export class Evaluation {
 
   *#applyConditions(schema: Subschema, place: Place, sink: Sink, evaluated: Evaluated): Validation<void> {
     const { not, condition, dependentSchemas = [] } = schema;
-    if (not !== undefined && !isFull(sink) && (yield* this.#holds(not, place)))
+    if (not !== undefined && !hasStopped(sink) && (yield* this.#holds(not, place)))
       this.#report(sink, place, { rule: 'not', reason: 'must NOT be valid' });
-    if (condition !== undefined && !isFull(sink)) {
+    if (condition !== undefined && !hasStopped(sink)) {
       const branch = (yield* this.#holds(condition.test, place, evaluated))
         ? condition.ifTrue
         : condition.ifFalse;
@@ -215,11 +221,11 @@ export class Evaluation {
     schema: Subschema,
     place: Place,
     sink: Sink,
-    spanning: Sink | undefined,
+    crossKeySink: Sink | undefined,
     evaluated: Evaluated,
   ): Validation<void> {
     const { properties, patternProperties, additionalProperties, propertyNames, nestedProperties } = schema;
-    const unevaluated = spanning && schema.unevaluatedProperties;
+    const unevaluated = crossKeySink && schema.unevaluatedProperties;
     if (
       (properties ?? patternProperties ?? additionalProperties ?? propertyNames ?? unevaluated) === undefined
     )
@@ -227,12 +233,12 @@ export class Evaluation {
     const names = Object.keys(place.value as object);
     this.#meter.charge(names.length);
     for (const name of names) {
-      if (isFull(sink)) return;
+      if (hasStopped(sink)) return;
       this.#meter.charge(WORK_PER_MEMBER);
       if (this.#meter.isDue) yield this.#meter.take();
       if (propertyNames !== undefined && sink.isActive) {
         const member = this.#memberOf(place, name, propertyNames);
-        if (!(yield* this.#holds(propertyNames, { ...member, value: name, isKeys: false })))
+        if (!(yield* this.#holds(propertyNames, { ...member, value: name, isStoredAsKeys: false })))
           this.#report(sink, member, INVALID_NAME);
       }
       const children = propertySchemasOf(schema, name, this.#meter);
@@ -241,7 +247,7 @@ export class Evaluation {
         for (const child of children)
           yield* this.#apply(child, this.#memberOf(place, name, child), sink, undefined);
       if (children.length === 0 && unevaluated && !evaluated?.has(name))
-        yield* this.#apply(unevaluated, this.#memberOf(place, name, unevaluated), spanning, undefined);
+        yield* this.#apply(unevaluated, this.#memberOf(place, name, unevaluated), crossKeySink, undefined);
       if (children.length > 0 || unevaluated) evaluated?.add(name);
     }
     if (nestedProperties !== undefined && couldBeKeys(place))
@@ -253,10 +259,10 @@ export class Evaluation {
     if ((prefixItems ?? items ?? contains ?? unevaluatedItems) === undefined) return;
     let matches = 0;
     for (const [index, value] of (place.value as unknown[]).entries()) {
-      if (isFull(sink)) return;
+      if (hasStopped(sink)) return;
       this.#meter.charge(WORK_PER_MEMBER);
       if (this.#meter.isDue) yield this.#meter.take();
-      const item = { node: place.node, value, isKeys: false, parent: place, name: index };
+      const item = { node: place.node, value, isStoredAsKeys: false, parent: place, name: index };
       const isMatch = contains !== undefined && (yield* this.#holds(contains.schema, item));
       if (isMatch) matches += 1;
       const child =
@@ -271,19 +277,19 @@ export class Evaluation {
 
   #memberOf(object: Place, name: string, schema: Subschema): Place {
     const value = (object.value as Readonly<Record<string, unknown>>)[name];
-    if (object.isKeys) return this.#placeOf(value as DocumentNode, schema);
-    return { node: object.node, value, isKeys: false, parent: object, name };
+    if (object.isStoredAsKeys) return this.#placeOf(value as DocumentNode, schema);
+    return { node: object.node, value, isStoredAsKeys: false, parent: object, name };
   }
 
   /** The value of a node, with an ambiguous text typed for `schema` (see `EvaluationOptions.reading`). */
   #placeOf(node: DocumentNode, schema: Subschema): Place {
     const text = node.visibleText;
-    if (text !== undefined) return { node, value: this.#read(node, text, schema), isKeys: false };
+    if (text !== undefined) return { node, value: this.#read(node, text, schema), isStoredAsKeys: false };
     if (!this.#values.has(node)) {
       this.#meter.charge(WORK_PER_MEMBER * (node.members?.size ?? 0));
       this.#values.set(node, Object.fromEntries(node.members ?? []));
     }
-    return { node, value: this.#values.get(node), isKeys: true };
+    return { node, value: this.#values.get(node), isStoredAsKeys: true };
   }
 
   #read(node: DocumentNode, text: string, schema: Subschema): unknown {
@@ -299,12 +305,14 @@ export class Evaluation {
     if (valueIf(certainTypes) === text || !allowsType(certainTypes, 'string')) return valueIf(certainTypes);
     this.hasAmbiguousText = true;
     if (reading === 'shape') return valueIf(types);
-    return this.#namesText(schema, text) ? text : valueIf(schema.types ?? types);
+    return this.#hasStringConstant(schema, text) ? text : valueIf(schema.types ?? types);
   }
 
   /** Whether a text is one of the constants of a subschema, as `"1"` is in `{"enum":["1",2]}`. */
-  #namesText(schema: Subschema, text: string): boolean {
-    const constants = closureOf([schema], inPlaceOf).map(({ assertions }) => constantsOf(assertions));
+  #hasStringConstant(schema: Subschema, text: string): boolean {
+    const constants = closureOf([schema], inPlaceSubschemasOf).map(({ assertions }) =>
+      constantsOf(assertions),
+    );
     this.#meter.charge(constants.reduce((sum, { length }) => sum + WORK_PER_SUBSCHEMA + length, 0));
     return constants.some(values => values.includes(text));
   }
@@ -319,7 +327,7 @@ export class Evaluation {
   }
 
   #report(sink: Sink, place: Place, broken: Omit<Finding, 'node'>): void {
-    if (!sink.isActive || isFull(sink)) return;
+    if (!sink.isActive || hasStopped(sink)) return;
     this.#meter.charge(sink.stopsAtFirst ? WORK_PER_SUBSCHEMA : WORK_PER_FINDING);
     const reason = place.parent === undefined ? broken.reason : `at ${pointerOf(place)} ${broken.reason}`;
     sink.findings.push({ rule: broken.rule, reason, missingName: broken.missingName, node: place.node });
@@ -358,7 +366,8 @@ function describeError(
   if (keyword === 'required') {
     const rule = requiredBy?.rule ?? keyword;
     const cause = requiredBy === undefined ? '' : ` when ${excerpt(requiredBy.name)} is present`;
-    if (place.isKeys) return { rule, reason: `is required${cause}`, missingName: params.missingProperty };
+    if (place.isStoredAsKeys)
+      return { rule, reason: `is required${cause}`, missingName: params.missingProperty };
     return { rule, reason: message + cause };
   }
   if (params.type === 'object' && place.parent === undefined) return NOT_AN_OBJECT;
@@ -371,11 +380,11 @@ function notAllowed({ name }: Place): BrokenRule {
   return typeof name === 'number' ? { rule: 'false', reason: 'is not allowed' } : NOT_DECLARED;
 }
 
-function isFull({ findings, stopsAtFirst }: Sink): boolean {
+function hasStopped({ findings, stopsAtFirst }: Sink): boolean {
   return stopsAtFirst && findings.length > 0;
 }
 
-/** Whether an object could also be stored as keys, which one in a list cannot. */
+/** Whether an object in a JSON value could also be stored as separate keys. An object inside a list cannot. */
 function couldBeKeys({ node, parent, name }: Place): boolean {
   return parent === undefined ? node !== NO_KEY : typeof name === 'string' && couldBeKeys(parent);
 }

@@ -14,7 +14,7 @@ interface Keyword extends Argument {
   /** The keyword has no effect on values of any other type. */
   readonly appliesTo?: 'number' | 'string' | 'array' | 'object';
   /** Added in 2019-09. It has no effect in a schema that declares an earlier draft. */
-  readonly isRecent?: true;
+  readonly isSince2019?: true;
 }
 
 const TYPE_NAMES: readonly unknown[] = ['array', 'boolean', 'integer', 'null', 'number', 'object', 'string'];
@@ -72,7 +72,7 @@ function forType(
   return Object.entries(keywords).map(([name, keyword]) => [name, { ...keyword, appliesTo }]);
 }
 
-const recent = (argument: Argument): Keyword => ({ ...argument, isRecent: true });
+const since2019 = (argument: Argument): Keyword => ({ ...argument, isSince2019: true });
 
 /** The keywords that constrain values, as opposed to annotations. */
 export const KEYWORDS: ReadonlyMap<string, Keyword> = new Map<string, Keyword>([
@@ -94,10 +94,10 @@ export const KEYWORDS: ReadonlyMap<string, Keyword> = new Map<string, Keyword>([
     items: either(schema, { ...schemas, accepts: Array.isArray }),
     prefixItems: schemas,
     additionalItems: schema,
-    unevaluatedItems: recent(schema),
+    unevaluatedItems: since2019(schema),
     contains: schema,
-    minContains: recent(count),
-    maxContains: recent(count),
+    minContains: since2019(count),
+    maxContains: since2019(count),
     minItems: count,
     maxItems: count,
     uniqueItems: flag,
@@ -106,14 +106,14 @@ export const KEYWORDS: ReadonlyMap<string, Keyword> = new Map<string, Keyword>([
     properties: namedSchemas,
     patternProperties: namedSchemas,
     additionalProperties: schema,
-    unevaluatedProperties: recent(schema),
+    unevaluatedProperties: since2019(schema),
     propertyNames: schema,
     required: names,
     minProperties: count,
     maxProperties: count,
     dependencies,
-    dependentRequired: recent(namedLists),
-    dependentSchemas: recent(namedSchemas),
+    dependentRequired: since2019(namedLists),
+    dependentSchemas: since2019(namedSchemas),
   }),
 ]);
 

@@ -53,7 +53,7 @@ let metaValidator: Ajv2020 | undefined;
 export function* whyNotLegacy(schema: unknown): Validation<string | undefined> {
   try {
     const parts: Parts = { directories: [], values: [] };
-    split(expand(schema), parts, true);
+    collectParts(expand(schema), parts, true);
     let patternSize = 0;
     for (const directory of parts.directories) {
       checkDirectory(directory);
@@ -98,11 +98,11 @@ interface Parts {
   readonly values: SchemaObject[];
 }
 
-function split(schema: Schema, parts: Parts, isRoot = false): void {
+function collectParts(schema: Schema, parts: Parts, isRoot = false): void {
   if (typeof schema === 'boolean') return;
   if (isRoot || isDirectory(schema)) {
     parts.directories.push(schema);
-    mapSubschemas(schema, child => split(child as Schema, parts));
+    mapSubschemas(schema, child => collectParts(child as Schema, parts));
   } else parts.values.push(schema);
 }
 

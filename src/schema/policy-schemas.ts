@@ -20,7 +20,8 @@ const TOO_EXPENSIVE: BrokenRule = {
 const loaded = new WeakMap<SchemaPolicy, KeyRules>();
 
 /**
- * Loading is not charged to the request's work budget, or the first request after an election would have less of it.
+ * Loads a schema in steps that report no work. Otherwise loading would use up part of a request's budget, and a write
+ * could fail only because it is the first one that a new leader validates.
  */
 export function* loadSchema(policy: SchemaPolicy): Validation<KeyRules> {
   const known = loaded.get(policy);
@@ -39,7 +40,7 @@ export function* loadSchema(policy: SchemaPolicy): Validation<KeyRules> {
 }
 
 /**
- * Whether a schema may have a rule that spans keys, such as `required`. A standard schema that is not loaded yet may.
+ * Whether a schema may have a rule that spans keys, such as `required`. Assumed of a standard schema until it is loaded.
  */
 export function maySpanKeys(policy: SchemaPolicy): boolean {
   const schema = loaded.get(policy);

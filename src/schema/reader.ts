@@ -8,7 +8,7 @@ import { DESCRIPTIVE_KEYWORDS, intendedKeyword, KEYWORDS, type SchemaObject } fr
 import { Pattern } from './pattern.ts';
 import { childOf, type Located, type Location, References } from './references.ts';
 import {
-  inPlaceOf,
+  inPlaceSubschemasOf,
   intersectionOf,
   newSubschema,
   type Subschema,
@@ -48,7 +48,7 @@ class SchemaReader {
   readonly #oldDraft: string | undefined;
   /** The subschema for each source object. `read` iterates over it while it grows, so it is also the work queue. */
   readonly #bySource = new Map<unknown, readonly [Subschema, Located]>();
-  readonly #hasTypes = new Map<Subschema, 'pending' | 'done'>();
+  readonly #typeInference = new Map<Subschema, 'pending' | 'done'>();
   readonly #problems: Remark[] = [];
   readonly #ignored: Remark[] = [];
 
@@ -113,6 +113,7 @@ class SchemaReader {
     this.#problems.push({ location, text });
   }
 
+  /** Whether a keyword constrains values. Records a problem if it is invalid, and a warning if it has no effect. */
   #isRule(name: string, argument: Located, source: SchemaObject): boolean {
     const { value, location } = argument;
     const keyword = KEYWORDS.get(name);
@@ -133,9 +134,9 @@ class SchemaReader {
   }
 
   #whyIneffective(name: string, source: SchemaObject): string | undefined {
-    const { isRecent, appliesTo } = KEYWORDS.get(name) ?? {};
+    const { isSince2019, appliesTo } = KEYWORDS.get(name) ?? {};
     const types = [source.type ?? appliesTo].flat().map(type => (type === 'integer' ? 'number' : type));
-    if (isRecent && this.#oldDraft !== undefined) return `in draft ${this.#oldDraft}`;
+    if (isSince2019 && this.#oldDraft !== undefined) return `in draft ${this.#oldDraft}`;
     if (appliesTo !== undefined && !types.includes(appliesTo)) return `without the type ${appliesTo}`;
     if (name === 'format' && !isKnownFormat(String(source.format))) return excerpt(String(source.format));
     if ((name === 'then' || name === 'else') && source.if === undefined) return 'without "if"';
@@ -238,7 +239,7 @@ class SchemaReader {
   }
 
   #inferTypes(schema: Subschema, depth: number): void {
-    const state = this.#hasTypes.get(schema);
+    const state = this.#typeInference.get(schema);
     if (state === 'done' || schema.isFalse) return;
     if (state === 'pending' || depth > MAX_IN_PLACE_DEPTH) {
       const location = this.#bySource.get(schema.source)?.[1].location;
@@ -247,12 +248,12 @@ class SchemaReader {
         location,
         text: `this schema ${problem}, without a property or an item in between`,
       });
-      this.#hasTypes.set(schema, 'done');
+      this.#typeInference.set(schema, 'done');
       return;
     }
-    this.#hasTypes.set(schema, 'pending');
-    for (const child of inPlaceOf(schema)) this.#inferTypes(child, depth + 1);
-    this.#hasTypes.set(schema, 'done');
+    this.#typeInference.set(schema, 'pending');
+    for (const child of inPlaceSubschemasOf(schema)) this.#inferTypes(child, depth + 1);
+    this.#typeInference.set(schema, 'done');
     schema.types = typesOf(schema);
   }
 }
@@ -276,7 +277,7 @@ function addNestedProperty(schema: Subschema, names: readonly string[], property
   parent.allOf.push(property);
 }
 
-/** The types that a subschema allows. Those of its in-place subschemas (see `inPlaceOf`) must already be inferred. */
+/** The types that a subschema allows. The types of its `inPlaceSubschemasOf` must already be inferred. */
 function typesOf({ assertions = {}, allOf, anyOf, oneOf, condition }: Subschema): Types {
   const constants = constantsOf(assertions).map(value =>
     typeof value === 'number' ? 'number' : jsonTypeOf(value),

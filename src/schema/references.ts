@@ -48,8 +48,8 @@ export class References {
 
   /** Finds all identifiers and anchors. Draft 4 has `id` in place of `$id`. */
   *index(idKeyword: 'id' | '$id'): Validation<void> {
-    const pending: [Located, base: string, hasNames: boolean][] = [[this.#root, DEFAULT_BASE, false]];
-    for (const [located, outerBase, hasNames] of pending) {
+    const pending: [Located, base: string, isNameMap: boolean][] = [[this.#root, DEFAULT_BASE, false]];
+    for (const [located, outerBase, isNameMap] of pending) {
       const object = located.value as SchemaObject;
       if (this.#bases.has(object)) continue;
       const base = this.#register(located, object[idKeyword], outerBase);
@@ -57,8 +57,8 @@ export class References {
         if (typeof anchor === 'string') this.#register(located, `#${anchor}`, base);
       this.#bases.set(object, base);
       for (const [name, value] of Object.entries(object))
-        if (typeof value === 'object' && value !== null && (hasNames || !DATA_KEYWORDS.has(name)))
-          pending.push([childOf(located, name), base, !hasNames && NAMING_KEYWORDS.has(name)]);
+        if (typeof value === 'object' && value !== null && (isNameMap || !DATA_KEYWORDS.has(name)))
+          pending.push([childOf(located, name), base, !isNameMap && NAMING_KEYWORDS.has(name)]);
       yield WORK_PER_OBJECT;
     }
   }
@@ -85,7 +85,7 @@ export class References {
     return reference.startsWith('#/') ? follow(this.#root, reference.slice(1)) : undefined;
   }
 
-  /** A validation always starts at the root, so a dynamic anchor there overrides all others. */
+  /** `$dynamicRef` resolves to the outermost matching anchor. Validation starts at the root, so its anchor wins. */
   #outermost(target: Located, anchor: string): Located {
     const outer = this.#targets.get(`${this.#bases.get(this.#root.value)}#${anchor}`);
     const isDynamic = ({ value }: Located) =>

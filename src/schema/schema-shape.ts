@@ -1,12 +1,12 @@
 import { allowsType, type Shape, trimName } from '../document/shape.ts';
 import {
-  certainForObjects,
   closureOf,
-  inPlaceOf,
+  inPlaceSubschemasOf,
   intersectionOf,
   propertySchemasOf,
   type Subschema,
   spansKeys,
+  subschemasRequiredOfObjects,
   type Types,
   unionOf,
 } from './subschema.ts';
@@ -26,7 +26,7 @@ interface Sources {
   /** These apply under a condition, or are part of one. */
   readonly possible: readonly Subschema[];
   /** Whether a rule of the parent depends on the presence of this member. */
-  readonly isCounted: boolean;
+  readonly isPresenceTested: boolean;
 }
 
 const OTHER_NAMES = Symbol('other names');
@@ -36,7 +36,7 @@ const WORK_PER_SUBSCHEMA = 10;
 /** The constraints of a schema at one path of a document, as far as they are known without the document. */
 export class SchemaShape implements Shape {
   readonly types: Types;
-  /** The types that are valid whatever the rest of the document is. `types` may be a guess; this is not. */
+  /** The types that the unconditional subschemas allow. If this is undefined, `types` comes from conditional ones. */
   readonly certainTypes: Types;
   readonly #context: Context;
   readonly #sources: Sources;
@@ -45,7 +45,7 @@ export class SchemaShape implements Shape {
 
   static of(root: Subschema, meter: Meter): SchemaShape {
     const context = { meter, freeCacheSlots: MAX_CACHED_SHAPES };
-    return new SchemaShape(context, { certain: [root], possible: [], isCounted: false });
+    return new SchemaShape(context, { certain: [root], possible: [], isPresenceTested: false });
   }
 
   private constructor(context: Context, sources: Sources) {
@@ -73,8 +73,8 @@ export class SchemaShape implements Shape {
 
   member(name: string): SchemaShape {
     const context = this.#context;
-    const { certain, possible, names, countedNames, countsAllNames, hasPatterns } = this.#objectRules;
-    const isNamed = countedNames.has(name) || names.has(name.includes('/') ? trimName(name) : name);
+    const { certain, possible, names, testedNames, testsAllNames, hasPatterns } = this.#objectRules;
+    const isNamed = testedNames.has(name) || names.has(name.includes('/') ? trimName(name) : name);
     // Without patterns, all names that the schema does not mention have the same shape.
     const cacheKey = isNamed || hasPatterns ? name : OTHER_NAMES;
     const cached = this.#members?.get(cacheKey);
@@ -84,7 +84,7 @@ export class SchemaShape implements Shape {
       return parents.flatMap(parent => propertySchemasOf(parent, name, context.meter));
     };
     const sources = { certain: schemasIn(certain), possible: schemasIn(possible) };
-    // Ignore the branches that forbid this name if another branch allows unknown names.
+    // If all branches that mention this name forbid it, but another allows unknown names, it can have any type.
     const isOpen = (parent: Subschema) =>
       parent.properties !== undefined && parent.additionalProperties === undefined;
     if (sources.possible.every(({ isFalse }) => isFalse) && possible.some(isOpen)) sources.possible = [];
@@ -92,7 +92,7 @@ export class SchemaShape implements Shape {
       sources.possible.push(...certain.flatMap(({ unevaluatedProperties }) => unevaluatedProperties ?? []));
     const member = new SchemaShape(context, {
       ...sources,
-      isCounted: countsAllNames || countedNames.has(name),
+      isPresenceTested: testsAllNames || testedNames.has(name),
     });
     if (context.freeCacheSlots > 0 && (isNamed || !hasPatterns)) {
       context.freeCacheSlots -= 1;
@@ -104,27 +104,27 @@ export class SchemaShape implements Shape {
 
   whenEmpty(type: 'null' | 'object'): 'omit' | 'store' | 'reject' {
     if (!allowsType(this.certainTypes, type)) return 'reject';
-    const { isCounted, possible } = this.#sources;
-    const matters = isCounted || possible.length > 0 || (type === 'object' && this.spansKeys);
+    const { isPresenceTested, possible } = this.#sources;
+    const matters = isPresenceTested || possible.length > 0 || (type === 'object' && this.spansKeys);
     return matters && allowsType(this.types, type) ? 'store' : 'omit';
   }
 
   get #objectRules(): ObjectRules {
     if (this.#object !== undefined) return this.#object;
-    const certain = this.#closureOf(this.#sources.certain, certainForObjects);
+    const certain = this.#closureOf(this.#sources.certain, subschemasRequiredOfObjects);
     const isCertain = new Set(certain);
-    const all = this.#closureOf([...certain, ...this.#sources.possible], inPlaceOf);
+    const all = this.#closureOf([...certain, ...this.#sources.possible], inPlaceSubschemasOf);
     const possible = all.filter(schema => !isCertain.has(schema) && allowsType(schema.types, 'object'));
     const declared = all.flatMap(({ properties }) => [...(properties?.keys() ?? [])]);
-    const counted = all.flatMap(countedNamesOf);
-    this.#context.meter.charge(WORK_PER_SUBSCHEMA * (declared.length + counted.length));
+    const tested = all.flatMap(testedNamesOf);
+    this.#context.meter.charge(WORK_PER_SUBSCHEMA * (declared.length + tested.length));
     this.#object = {
       certain,
       possible,
       spansKeys: certain.some(spansKeys),
       names: new Map(declared.map(name => [trimName(name), name])),
-      countedNames: new Set(counted),
-      countsAllNames: all.some(countsAllNames),
+      testedNames: new Set(tested),
+      testsAllNames: all.some(testsAllNames),
       hasPatterns: all.some(({ patternProperties }) => patternProperties !== undefined),
     };
     return this.#object;
@@ -146,17 +146,17 @@ interface ObjectRules {
   readonly spansKeys: boolean;
   /** The declared names, by their trimmed form. */
   readonly names: ReadonlyMap<string, string>;
-  readonly countedNames: ReadonlySet<string>;
-  readonly countsAllNames: boolean;
+  readonly testedNames: ReadonlySet<string>;
+  readonly testsAllNames: boolean;
   readonly hasPatterns: boolean;
 }
 
 /** The names whose presence a subschema tests. */
-function countedNamesOf({ assertions = {}, dependentSchemas = [] }: Subschema): string[] {
+function testedNamesOf({ assertions = {}, dependentSchemas = [] }: Subschema): string[] {
   return [...((assertions.required ?? []) as string[]), ...dependentSchemas.map(([name]) => name)];
 }
 
-function countsAllNames({ assertions = {}, propertyNames, types }: Subschema): boolean {
+function testsAllNames({ assertions = {}, propertyNames, types }: Subschema): boolean {
   const keywords = ['minProperties', 'maxProperties', 'enum', 'const'];
   return (
     allowsType(types, 'object') && (propertyNames !== undefined || keywords.some(name => name in assertions))

@@ -83,10 +83,10 @@ class SourceText {
   /** Finds duplicate JSON names where the later one overrides a different rule. Duplicate annotations are harmless. */
   *findRepeatedRules(schema: object, sources: ReadonlySet<unknown>): Validation<LineRemark[]> {
     const found: LineRemark[] = [];
-    const pending: [Node, value: unknown, Location | undefined, hasNames: boolean][] = [
+    const pending: [Node, value: unknown, Location | undefined, isNameMap: boolean][] = [
       [this.#root, schema, undefined, false],
     ];
-    for (const [node, value, parent, hasNames] of pending) {
+    for (const [node, value, parent, isNameMap] of pending) {
       const children = this.#childrenOf(node);
       const isSchema = sources.has(value);
       for (const [name, child] of entriesOf(node)) {
@@ -99,7 +99,7 @@ class SourceText {
             location,
             isSchema && NAMING_KEYWORDS.has(name),
           ]);
-        const isRule = hasNames || (isSchema && (KEYWORDS.has(name) || NAMING_KEYWORDS.has(name)));
+        const isRule = isNameMap || (isSchema && (KEYWORDS.has(name) || NAMING_KEYWORDS.has(name)));
         if (child !== last && isRule && this.#jsonOf(child) !== this.#jsonOf(last)) {
           const problem = `${excerpt(name)} is repeated, and replaces the one on line ${this.#lineOf(child)}`;
           found.push(this.#remarkAt(last, location, `${problem}; merge the two`));

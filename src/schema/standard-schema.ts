@@ -6,7 +6,14 @@ import { Assertions } from './assertions.ts';
 import { type BrokenRule, Evaluation, type EvaluationOptions, type Finding } from './evaluator.ts';
 import { readSchema } from './reader.ts';
 import { SchemaShape } from './schema-shape.ts';
-import { closureOf, inPlaceOf, newSubschema, type Subschema, spansKeys, typesNamed } from './subschema.ts';
+import {
+  closureOf,
+  inPlaceSubschemasOf,
+  newSubschema,
+  type Subschema,
+  spansKeys,
+  typesNamed,
+} from './subschema.ts';
 import { Meter, type Validation } from './work.ts';
 
 /** The checks of single keys, which both `StandardSchema` and `LegacySchema` implement. */
@@ -92,7 +99,7 @@ function subschemasForKeys(schema: Subschema): Subschema[] {
   if (!allowsType(types, 'object')) return [];
   const members = [...(properties?.values() ?? []), ...patternProperties.map(([, child]) => child)];
   return [
-    ...inPlaceOf(schema),
+    ...inPlaceSubschemasOf(schema),
     ...members,
     ...(additionalProperties === undefined ? [] : [additionalProperties]),
   ];

@@ -57,8 +57,8 @@ export function newSubschema(source: SchemaObject = {}): Subschema {
   return { source, types: undefined, allOf: [] };
 }
 
-/** The subschemas that may apply to the same value as this one. */
-export function inPlaceOf(schema: Subschema): Subschema[] {
+/** The subschemas that apply to the same value as this one, through in-place applicators such as `allOf` or `if`. */
+export function inPlaceSubschemasOf(schema: Subschema): Subschema[] {
   const { allOf, anyOf = [], oneOf = [], not, condition, dependentSchemas = [] } = schema;
   const others = [
     not,
@@ -71,7 +71,7 @@ export function inPlaceOf(schema: Subschema): Subschema[] {
 }
 
 /** The subschemas that every valid object must also meet: `allOf`, and a union's branch if no other allows objects. */
-export function certainForObjects({ allOf, anyOf, oneOf }: Subschema): Subschema[] {
+export function subschemasRequiredOfObjects({ allOf, anyOf, oneOf }: Subschema): Subschema[] {
   return [...allOf, ...[anyOf, oneOf].flatMap(branches => onlyBranchForObjects(branches) ?? [])];
 }
 
@@ -100,7 +100,7 @@ export function spansKeys(schema: Subschema): boolean {
   );
 }
 
-/** The given subschemas, and all that `next` leads to from them. */
+/** The transitive closure of `start` under `next`. */
 export function closureOf(
   start: Iterable<Subschema>,
   next: (schema: Subschema) => Iterable<Subschema>,

@@ -16,6 +16,7 @@ export interface Budget {
 export const MAX_WORK_PER_REQUEST = 20_000_000;
 /** The limit for one operation that cannot be interrupted, such as a match. */
 export const MAX_WORK_PER_OPERATION = 1_000_000;
+/** Scanning this many characters is one unit of work. */
 export const CHARACTERS_PER_UNIT = 16;
 const WORK_PER_STEP = 2_000;
 const MAX_WORK_PER_STEP = 2 * MAX_WORK_PER_OPERATION;
@@ -41,6 +42,7 @@ export class Meter {
     this.#maxWork = Number.POSITIVE_INFINITY;
   }
 
+  /** Whether this step has done enough work, so that the validation should yield. */
   get isDue(): boolean {
     return this.#work >= WORK_PER_STEP;
   }

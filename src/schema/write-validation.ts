@@ -33,7 +33,10 @@ export function valueWritesOf(write: WriteRequest): readonly ValueWrite[] {
   return (write.op === 'txn' ? operationsOf(write) : [write]).filter(storesValue);
 }
 
-/** Like `valueWritesOf`, with the branch of each operation. A nested branch fails with the one around it. */
+/**
+ * Yields the operations of `valueWritesOf`, each with a flag that all operations of its branch share. The caller sets
+ * the flag once an operation is certain to fail. A nested branch starts with the flag of the branch around it.
+ */
 function* withBranches(
   ops: readonly (KeyOp | WriteRequest)[],
   hasFailed = false,

@@ -41,6 +41,7 @@ const MERGE_WINDOW_MS = 60_000;
  * for the revision of the last permission change (see `Store.permissionsRev`).
  */
 export class AccessLog {
+  /** Changes of permissions and policies, and purges. Snapshots store both lists under these names. */
   readonly rights: readonly AuditRecord[];
   readonly logins: readonly AuditRecord[];
 

@@ -35,6 +35,7 @@ interface StoredKeys {
 
 /** A user's quotas, each with the role that sets it. */
 export type UserLimits = {
+  /** `most` is the limit. */
   readonly [Name in keyof RoleLimits]: { readonly most: number; readonly role: string };
 };
 
@@ -206,8 +207,10 @@ export class Access {
   }
 
   /**
-   * Returns an error that names the first missing permission, if any. With `keys`, a range may extend past a permitted
-   * prefix if the excess (`binaryOverhang`) holds no keys, which is always so below `FEATURE_LEVEL.binaryKeys`.
+   * Returns an error that names the first missing permission, if any.
+   *
+   * A client that handles only text cannot always end a range exactly at the end of a prefix (see `binaryOverhang`).
+   * Such a range is allowed if `keys` is given, and shows that no key lies between the two ends.
    */
   checkPermission(
     login: number | undefined,

@@ -8,7 +8,7 @@ import type { RequestOf } from '../wire/ops.ts';
 import type { ReplyOf, RevisionTime, WatchEvent } from '../wire/replies.ts';
 import type { AuditRecord } from './access-log.ts';
 import type { Attribution, KeyEvent } from './history.ts';
-import { entryAfter, keptChangesFrom, oldestKnown } from './kept-history.ts';
+import { entryAfter, keptChangesFrom, oldestReadableRevision } from './kept-history.ts';
 import type { Moment } from './kept-versions.ts';
 import type { Store } from './store.ts';
 import { runToCompletion, WorkMeter } from './work.ts';
@@ -68,7 +68,7 @@ export function listChanges(
   const { limit = LIMITS.listDefault, after, since } = query;
   const sinceMs = since === undefined ? undefined : parseIsoTime(since);
   const before = sinceMs === undefined ? momentOf(store, (query.from ?? 1) - 1) : lastBefore(store, sinceMs);
-  const oldest = runToCompletion(oldestKnown(store, rangeOf(query), new WorkMeter()));
+  const oldest = runToCompletion(oldestReadableRevision(store, rangeOf(query), new WorkMeter()));
   const from = before.rev + 1;
   const canReadAuditLog = store.access.checkPermission(login, { op: 'users' }) === undefined;
   const auditRecords = canReadAuditLog ? auditRecordsFrom(store, query.from ?? 0, sinceMs ?? 0) : [];

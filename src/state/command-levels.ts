@@ -23,7 +23,7 @@ export interface TimeCommand {
   readonly epoch?: number;
   /** The maximum number of leases and keys that this entry expires. A lease is never split between entries. */
   readonly most?: number;
-  /** The last in-memory renewal of each of these leases. After the expiries, each TTL is reset to count from it. */
+  /** Renewals that the leader confirmed without logging them. After the expiries, each TTL counts from its renewal. */
   readonly renewed?: readonly LastRenewal[];
 }
 
@@ -48,7 +48,7 @@ export interface FailedLoginsCommand {
   readonly epoch?: number;
 }
 
-/** Sets `Store.tokenKey`, unless an earlier entry has. */
+/** Sets the key that signs auth tokens. It is ignored if the store already has one. */
 export interface TokenKeyCommand {
   readonly op: 'token-key';
   readonly key: string;
@@ -69,7 +69,7 @@ interface CommandMetadata {
    * received it, and is empty if that was the leader.
    */
   readonly ticket?: string;
-  /** Set on a `renew` whose TTL starts this many milliseconds later, to cover renewals that are not logged. */
+  /** Extends a `renew` by this many milliseconds, during which the leader can confirm renewals without logging them. */
   readonly ahead?: number;
 }
 
@@ -130,7 +130,8 @@ for (const [op, spec] of Object.entries<Op>(OPS)) {
   if (op === 'txn' || op === 'remove') levels.set('ticket', FEATURE_LEVEL.largeResults);
   if (op === 'renew') levels.set('ahead', unloggedRenewals);
   if (spec.writesValue) levels.set('violations', FEATURE_LEVEL.policies);
-  if (spec.writesValue || spec.right === 'write') levels.set('documentViolation', FEATURE_LEVEL.standardSchemas);
+  if (spec.writesValue || spec.right === 'write')
+    levels.set('documentViolation', FEATURE_LEVEL.standardSchemas);
   writeLevels.set(op, levels.set('epoch', auditLog).set('who', auditLog));
 }
 const commandLevels: ReadonlyMap<unknown, FieldLevels> = new Map([

@@ -13,8 +13,8 @@ import { type Command, loginField, type TimeCommand, type UpgradeCommand } from 
 import { fingerprintOf, type Hash } from './digest.ts';
 import { isRangeRemoval, prepareQuotaCheck, removeAll, writeKey } from './key-writes.ts';
 import {
+  applyLastRenewals,
   authorizeLease,
-  closeLeases,
   deleteLease,
   grant,
   renew,
@@ -106,7 +106,7 @@ function* applyInSteps(store: Store, command: LongCommand): Work<Outcome> {
   recordTimeAndUser(store, command);
   if (command.op === 'time') {
     const outcome = yield* expireLeasesAndSessions(store, command.most);
-    closeLeases(store, command.renewed ?? []);
+    applyLastRenewals(store, command.renewed ?? []);
     return outcome;
   }
   const sessionWrite = admitWrite(store, command);
@@ -253,8 +253,9 @@ function retainResult(store: Store, { session, seq, command }: SessionWrite, app
 }
 
 /**
- * Clients usually acknowledge a result before its fingerprint is needed, so the fingerprint is computed lazily. A large
- * write is fingerprinted immediately, which frees its memory and reuses the value hash that the store just computed.
+ * Pairs an outcome with a fingerprint of its write, which tells a retry from a different write with the same `seq`.
+ * Clients usually acknowledge a result before the fingerprint is needed, so it is computed lazily. That keeps the write
+ * in memory, so a large write is fingerprinted at once.
  */
 function resultOf(store: Store, command: WriteCommand, outcome: WriteResult['outcome']): WriteResult {
   const { usesFastHash } = store;

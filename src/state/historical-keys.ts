@@ -4,7 +4,7 @@ import type { Entry } from '../kv/keyspace.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { byCodePoint } from '../wire/key-order.ts';
 import { explainRenumbering, wasWrittenBy } from '../wire/renumbered-revision.ts';
-import { oldestKnown } from './kept-history.ts';
+import { oldestReadableRevision } from './kept-history.ts';
 import type { Store } from './store.ts';
 import type { Work, WorkMeter } from './work.ts';
 
@@ -35,7 +35,7 @@ export class HistoricalKeys {
     }
   }
 
-  /** Kept versions may omit changes to leased keys, so such a key counts as absent before its last write. */
+  /** Changes to leased keys may not have been kept. So an entry with a lease counts as absent before it was written. */
   *#readKeptVersionsAfter(rev: number, meter: WorkMeter): Work<void> {
     const isLaterLeased = ({ lease, mod }: Entry) => lease !== undefined && !wasWrittenBy(mod, rev);
     for (const [key, { changes, isDeleted }] of this.#store.versions.inRange(this.#range)) {
@@ -64,7 +64,7 @@ export class HistoricalKeys {
       return failure('FUTURE_REV', message, { rev: store.rev });
     }
     const isInHistory = rev >= store.history.compacted;
-    const compacted = isInHistory ? 0 : (yield* oldestKnown(store, range, meter)).rev;
+    const compacted = isInHistory ? 0 : (yield* oldestReadableRevision(store, range, meter)).rev;
     if (rev < compacted) {
       const message = `revision ${rev} has been compacted: the oldest available revision is ${compacted}`;
       const hint =

@@ -62,7 +62,7 @@ const NO_SIZE = { characters: 0, bytes: 0 };
 interface HistoryChunk {
   /** A revision with one event is stored as that event. Most revisions have only one. */
   readonly revisions: (Revision | KeyEvent)[];
-  /** For each revision, the values of `#addedCharacters` and `#addedBytes` after it. */
+  /** For each revision, the total characters and bytes of all revisions up to and including it. */
   readonly offsets: number[];
   readonly byteOffsets: number[];
   readonly attributions: Attribution[];
@@ -149,7 +149,10 @@ export class History {
     return this.#addedBytes - this.#removedBytes;
   }
 
-  /** The part of `bytes` that must be retained for watches: undispatched revisions and the largest undelivered one. */
+  /**
+   * The part of `bytes` that cannot be freed, because watches still need it: all revisions that live watches have not
+   * received, and the largest revision that a watch which is catching up has not received.
+   */
   get awaitedBytes(): number {
     const isLargestDispatched = this.#largestUndeliveredRev <= this.#dispatchedRev;
     return this.bytesAfter(this.#dispatchedRev) + (isLargestDispatched ? this.#largestNeeded.bytes : 0);
@@ -355,8 +358,8 @@ export class History {
   }
 
   /**
-   * The size charged for an event's previous value: 0 if an earlier retained revision holds that value. The value stays
-   * uncharged after that revision is compacted.
+   * The size charged for an event's previous value. It is 0 if the revision that wrote that value is still retained,
+   * since that revision was charged for it. The charge is not corrected when that revision is compacted.
    */
   prevCharactersOf({ prev }: KeyEvent): number {
     return prev === undefined || prev.mod > this.#compactedRev ? 0 : prev.value.length;

@@ -11,7 +11,7 @@ import { type Attribution, type KeyEvent, UNATTRIBUTED, UNBOUNDED_HISTORY } from
 import { KeptVersionsReader, serializeKeptVersions } from './kept-versions-image.ts';
 import type { Policy } from './policies.ts';
 import { Store } from './store.ts';
-import { equalOr, StringPool } from './string-pool.ts';
+import { StringPool, shareIfEqual } from './string-pool.ts';
 
 /**
  * Serialises the state as an *image*: one JSON record per line of a snapshot or backup. No record is larger than the
@@ -168,7 +168,7 @@ export class ImageReader {
   #entryOf(record: unknown[], length = record.length): Entry {
     const { 0: key, 1: value } = record;
     if (typeof value === 'string')
-      record[1] = equalOr(this.#latestEntries.get(key as string)?.value, this.#strings.find(value));
+      record[1] = shareIfEqual(this.#latestEntries.get(key as string)?.value, this.#strings.find(value));
     const entry = parseEntry(record, length);
     this.#store.mayHaveLargeValues ||= isLargeValue(entry.value);
     return entry;
@@ -309,8 +309,8 @@ export class ImageReader {
     const { time = 0 } = this.#header ?? {};
     // A revision's cluster time is not stored. Without a date to derive it from, it gets the time of the snapshot.
     const clusterTime = date === undefined || epoch === undefined ? time : Math.min(time, date - epoch);
-    // Previous values are left out of the size. The node that wrote the snapshot counted few of them (see
-    // `History.prevCharactersOf`), so counting them here would shorten a full history at each restart.
+    // A running node rarely charges an event for its previous value (see `History.prevCharactersOf`). Charging for it
+    // here would make the same history count as larger, so that each restart would compact part of a full one.
     let characters = 0;
     for (const event of this.#revision)
       characters += history.charactersOf(event) - history.prevCharactersOf(event);

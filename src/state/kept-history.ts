@@ -14,7 +14,7 @@ import type { Store } from './store.ts';
 import type { Work, WorkMeter } from './work.ts';
 
 /** Since when the changes of every key in a range have been recorded; undefined unless one policy covers the range. */
-export function startOfKeeping({ policies, versions }: Store, range: KeyRange): Moment | undefined {
+export function versionsKeptSince({ policies, versions }: Store, range: KeyRange): Moment | undefined {
   for (let chain = policies.matching(range.from); chain !== undefined; chain = chain.outer) {
     const { prefix } = chain.policy;
     const start = versions.starts.get(prefix);
@@ -24,10 +24,10 @@ export function startOfKeeping({ policies, versions }: Store, range: KeyRange): 
 }
 
 /** The oldest revision at which every key of a range is known, from the history or from the kept versions. */
-export function* oldestKnown(store: Store, range: KeyRange, meter: WorkMeter): Work<Moment> {
+export function* oldestReadableRevision(store: Store, range: KeyRange, meter: WorkMeter): Work<Moment> {
   const { history, versions } = store;
   const compacted = { rev: history.compacted, date: history.attributionOf(history.compacted).date };
-  let oldest = startOfKeeping(store, range) ?? compacted;
+  let oldest = versionsKeptSince(store, range) ?? compacted;
   for (const purge of versions.purges)
     if (purge.rev > oldest.rev && rangesOverlap(purge, range)) oldest = purge;
   for (const [key, { trimmed }] of versions.inRange(range)) {
@@ -39,17 +39,18 @@ export function* oldestKnown(store: Store, range: KeyRange, meter: WorkMeter): W
 }
 
 /**
- * The first part of a range that a policy covers, but whose versions at a revision were dropped or purged. It ends
- * before `to`, or is the single `key`. A client can read around it.
+ * Finds the first keys of a range whose versions at `rev` were kept by a policy, but have since been trimmed or purged.
+ * The result is one `key`, or the range from `key` to `to`. A COMPACTED error reports it, so that the client can skip
+ * those keys and read the rest.
  */
-export function* firstLostPart(
+export function* firstUnreadableRange(
   store: Store,
   range: KeyRange,
   rev: number,
   meter: WorkMeter,
 ): Work<{ readonly key: string; readonly to?: string } | undefined> {
   const { versions } = store;
-  if ((startOfKeeping(store, range)?.rev ?? Number.POSITIVE_INFINITY) > rev) return undefined;
+  if ((versionsKeptSince(store, range)?.rev ?? Number.POSITIVE_INFINITY) > rev) return undefined;
   const purge = versions.purges.find(purge => purge.rev > rev && rangesOverlap(purge, range));
   if (purge !== undefined) {
     // The user may not be allowed to know of keys outside the range.

@@ -5,9 +5,11 @@
  * For each key, this is an undo log: a change holds the entry that it replaced. The entry that it wrote is the `prev` of
  * the key's next change, or else the current entry. Setting a policy therefore copies nothing.
  *
- * Locks and rate limiters write leased keys constantly, and a rollback never restores those. So with `ignoresLeased`, a
- * key's log starts only at a change that involves an entry without a lease, and dropping a change between leased
- * entries does not set `trimmed`. Once started, the log has every change, since a gap would break the chain of entries.
+ * Locks and rate limiters write leased keys constantly, and `raftline rollback` never restores those. So with
+ * `ignoresLeased`:
+ * - A key's log starts only when a change writes or replaces an entry without a lease.
+ * - From then on it records every change, since each change finds the entry that it wrote in the next one.
+ * - Trimming a change between two leased entries does not set `trimmed`, so earlier revisions stay readable.
  */
 import { BTree, type Tree } from '../kv/b-tree.ts';
 import { encloses, enclosingRange, isBeforeEnd, type KeyRange } from '../kv/key-range.ts';
@@ -27,7 +29,7 @@ import {
 import type { Attribution } from './history.ts';
 import type { QuotaUsage } from './quota-usage.ts';
 
-/** A revision, and its time in Unix milliseconds. Times are not hashed, since the epoch is not. */
+/** A revision, and its time in Unix milliseconds. Times derive from `Store.epoch`, and neither is in the state hash. */
 export interface Moment {
   readonly rev: number;
   readonly date?: number | undefined;
@@ -154,7 +156,8 @@ export class KeptVersions {
     // A transaction may write a key several times, and its first step has the entry from before the revision.
     const change = last?.rev === rev ? last : (this.#ignoredInWrite.get(key) ?? step);
     if (current !== undefined && change !== last) this.#beforeWrite.set(key, current);
-    const isIgnored = ignoresLeased && !this.#beforeWrite.has(key) && isEphemeral(change.prev, entry);
+    const isIgnored =
+      ignoresLeased && !this.#beforeWrite.has(key) && isLeasedOrAbsentThroughout(change.prev, entry);
     if (isIgnored) this.#ignoredInWrite.set(key, change);
     if (isIgnored || (isDeleted && change.prev === undefined)) this.rollBack(key, rev);
     else if (current !== undefined && change === last) this.#replace(key, current, { ...current, isDeleted });
@@ -162,7 +165,7 @@ export class KeptVersions {
       // Use `concat`, since an array built by spreading would reserve room for 16 more changes.
       const changes = (current?.changes ?? []).concat(withHash(change));
       const versions = { changes, isDeleted, trimmed: current?.trimmed };
-      this.#replace(key, current, withLast(versions, limit, ignoresLeased));
+      this.#replace(key, current, trimToLimit(versions, limit, ignoresLeased));
     }
   }
 
@@ -190,7 +193,7 @@ export class KeptVersions {
       const limit = limitOf(key);
       const excess = Math.max(0, current.changes.length - limit);
       if (excess > 0)
-        this.#replace(key, current, limit === 0 ? undefined : withLast(current, limit, ignoresLeased));
+        this.#replace(key, current, limit === 0 ? undefined : trimToLimit(current, limit, ignoresLeased));
       dropped += excess;
       visitsInStep += 1 + excess;
       if (visitsInStep < VISITS_PER_STEP) continue;
@@ -215,7 +218,7 @@ export class KeptVersions {
     this.#purges = isFull ? [{ ...next, ...enclosingRange(oldest, next) }, ...rest] : purges;
   }
 
-  /** Unlike `addPurge`, this keeps older purges that the new one encloses, which a merge can leave behind. */
+  /** Adds a purge from a snapshot. `addPurge` could drop or merge earlier ones, which would change the state hash. */
   restorePurge(purge: Purge): void {
     this.#purges = [...this.#purges, purge];
   }
@@ -254,7 +257,7 @@ export class KeptVersions {
     const { changes, isDeleted, trimmed } = versions;
     const firstShared = other?.changes[0]?.rev ?? Number.POSITIVE_INFINITY;
     const lastShared = other?.changes.at(-1)?.rev ?? 0;
-    // The changes that both have form a run in the middle, so visit only the two ends, which keeps writes fast.
+    // A write adds changes at the end and trims them at the start. The rest are shared, so visit only the two ends.
     let [start, end] = [0, changes.length];
     for (; start < end && (changes[start] as HashedChange).rev < firstShared; start += 1)
       this.#accountChange(changes[start] as HashedChange, sign);
@@ -314,17 +317,19 @@ function withHash({ key, rev, item, prev, owner, attribution }: KeptChange): Has
 }
 
 /** Whether a key has a lease or is absent, both before and after a change. */
-function isEphemeral(before: Entry | undefined, after: Entry | undefined): boolean {
+function isLeasedOrAbsentThroughout(before: Entry | undefined, after: Entry | undefined): boolean {
   return (
     (before === undefined || before.lease !== undefined) && (after === undefined || after.lease !== undefined)
   );
 }
 
-function withLast(versions: KeyVersions, limit: number, ignoresLeased: boolean): KeyVersions {
+function trimToLimit(versions: KeyVersions, limit: number, ignoresLeased: boolean): KeyVersions {
   const { changes, isDeleted, trimmed } = versions;
   if (changes.length <= limit) return versions;
   const lastLost = changes
     .slice(0, -limit)
-    .findLast(({ prev }, index) => !(ignoresLeased && isEphemeral(prev, changes[index + 1]?.prev)));
+    .findLast(
+      ({ prev }, index) => !(ignoresLeased && isLeasedOrAbsentThroughout(prev, changes[index + 1]?.prev)),
+    );
   return { changes: changes.slice(-limit), isDeleted, trimmed: lastLost ? momentOf(lastLost) : trimmed };
 }

@@ -1,10 +1,10 @@
 import { Digest, type Hash } from './digest.ts';
 
-/** Only the digest may modify `isCounted` and `isRemoved`. */
+/** Only the digest may modify `isInDigest` and `isRemoved`. */
 export interface LazyDigestItem {
   /** Computed when it is first read. */
   readonly hash: Hash;
-  isCounted: boolean;
+  isInDigest: boolean;
   isRemoved: boolean;
 }
 
@@ -27,7 +27,7 @@ export class LazyDigest {
 
   /** A large item is hashed at once, since a pending item stays in memory even after its removal. */
   add(item: LazyDigestItem, isLarge = false): void {
-    item.isCounted = isLarge;
+    item.isInDigest = isLarge;
     item.isRemoved = false;
     if (isLarge) this.#digest.toggle(item.hash);
     else if (this.#pending.push(item) === MAX_PENDING_ITEMS) this.#flush();
@@ -35,8 +35,8 @@ export class LazyDigest {
 
   /** To modify an item, remove it first and add it again afterwards. */
   remove(item: LazyDigestItem): void {
-    // A counted item may be shared with a copy, so it must not be modified.
-    if (item.isCounted) this.#digest.toggle(item.hash);
+    // Once an item is in the digest, a copy of the digest may share it, so its flags must not change.
+    if (item.isInDigest) this.#digest.toggle(item.hash);
     else item.isRemoved = true;
   }
 
@@ -47,9 +47,9 @@ export class LazyDigest {
 
   #flush(): void {
     for (const item of this.#pending) {
-      if (item.isCounted || item.isRemoved) continue;
+      if (item.isInDigest || item.isRemoved) continue;
       this.#digest.toggle(item.hash);
-      item.isCounted = true;
+      item.isInDigest = true;
     }
     this.#pending = [];
   }

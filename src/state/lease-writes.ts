@@ -67,8 +67,11 @@ export function renew(
   return { ok: true, rev, lease: id, ttl: lease.ttl };
 }
 
-/** Resets each lease's deadline to its last in-memory renewal plus its TTL (see `Renewals`). It never moves later. */
-export function closeLeases({ leases }: Store, renewals: readonly LastRenewal[]): void {
+/**
+ * A logged renewal sets a deadline beyond the TTL, to cover later renewals that the leader confirms without logging
+ * them (see `Renewals`). This moves each deadline back to the last such renewal plus the TTL, and never extends one.
+ */
+export function applyLastRenewals({ leases }: Store, renewals: readonly LastRenewal[]): void {
   for (const [id, at] of renewals) {
     const lease = leases.get(id);
     if (lease !== undefined && at + lease.ttl * 1_000 < lease.deadline) leases.renew(id, at);

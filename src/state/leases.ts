@@ -76,7 +76,7 @@ export class Leases {
     return this.#deadlines.next;
   }
 
-  /** The feature level needed for every lease id used so far. It counts deleted leases too, for the history's sake. */
+  /** The feature level needed for all lease ids so far. Deleted leases count, since the history may have their ids. */
   get idLevel(): number {
     return this.#idLevel;
   }

@@ -6,7 +6,7 @@ import { POLICY_SETTINGS } from '../wire/policy-ops.ts';
 import { type ApplyResult, rejection } from '../wire/rejection.ts';
 import type { ReplyOf } from '../wire/replies.ts';
 import { clusterFull } from './access.ts';
-import { startOfKeeping } from './kept-history.ts';
+import { versionsKeptSince } from './kept-history.ts';
 import type { Policy, PolicyRequest } from './policies.ts';
 import type { Store } from './store.ts';
 import type { Work } from './work.ts';
@@ -21,7 +21,7 @@ export function* changePolicy(store: Store, request: PolicyRequest): Work<ApplyR
     if (store.policies.size >= MAX_POLICIES) return clusterFull('policies', MAX_POLICIES);
   }
   const range = rangeOf({ prefix });
-  const start = startOfKeeping(store, range) ?? { rev: store.rev, date: store.attribution.date };
+  const start = versionsKeptSince(store, range) ?? { rev: store.rev, date: store.attribution.date };
   store.policies = store.policies.with(prefix, policy);
   if (policy?.keepVersions !== existing?.keepVersions) {
     store.versions.setStart(prefix, policy?.keepVersions === undefined ? undefined : start);

@@ -12,7 +12,7 @@ import { renderOutcome } from '../wire/rejection-messages.ts';
 import type { ReplyOf } from '../wire/replies.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
 import { HistoricalKeys } from './historical-keys.ts';
-import { firstLostPart } from './kept-history.ts';
+import { firstUnreadableRange } from './kept-history.ts';
 import { charactersOfEntry, type PageLimit } from './result-budget.ts';
 import type { Store } from './store.ts';
 import { DECODE_TO_COMPARE_COST_RATIO, type Work, type WorkMeter } from './work.ts';
@@ -25,7 +25,10 @@ type SortField = Exclude<RangeParams['by'], 'key' | undefined>;
 const MIN_ENTRY_BYTES = 48;
 /** Placing a key in a sorted selection takes about as long as visiting this many keys. */
 const VISITS_PER_SORTED_KEY = 4;
-/** Counting this many keys costs about as much as visiting one. This value determines which transactions fail. */
+/**
+ * Counting this many keys costs about as much as visiting one. It is part of a transaction's work limit, so changing it
+ * needs a new feature level.
+ */
 export const KEYS_COUNTED_PER_VISIT = 16;
 /** More entries than fit in `MAX_PAGE_BYTES`, so that an ordinary page is built in one step. */
 const ENTRIES_PER_STEP = 32_768;
@@ -61,7 +64,8 @@ export function* range(
     rev === undefined || rev === store.rev
       ? currentKeys(store, keyRange)
       : yield* HistoricalKeys.atRevision(store, keyRange, rev, meter);
-  if ('code' in keys) return failed({ ...keys, ...(yield* firstLostPart(store, keyRange, rev ?? 0, meter)) });
+  if ('code' in keys)
+    return failed({ ...keys, ...(yield* firstUnreadableRange(store, keyRange, rev ?? 0, meter)) });
   // The limit on sorted keys applies only to JSON replies, since other protocols can return a whole range at once.
   const page = yield* pageOfRange(keys, query, pageLimit, meter, pageLimit.isJson);
   return renderOutcome('code' in page ? page : resultOf(store, keys, query, page));
@@ -122,7 +126,7 @@ function* pageOfRange(
   query: RangeParams,
   { maxBytes, isJson }: PageLimit,
   meter: WorkMeter,
-  limitsSort: boolean,
+  isSortBounded: boolean,
 ): Work<Page | Rejection> {
   const { only, limit = Number.POSITIVE_INFINITY, by = 'key', desc = false } = query;
   if (only === 'count') return { entries: [], more: false, isTruncatedBySize: false };
@@ -134,7 +138,7 @@ function* pageOfRange(
   const neededCount = Math.min(limit, Math.floor(maxBytes / MIN_ENTRY_BYTES) + 1) + 1;
   if (by === 'key')
     return yield* pageOf(yield* firstMatches(keys.entries(desc), query, neededCount, meter), options);
-  const candidates = limitsSort ? yield* sortableMatches(keys, query, by, meter) : keys.entries(false);
+  const candidates = isSortBounded ? yield* sortableMatches(keys, query, by, meter) : keys.entries(false);
   if ('code' in candidates) return candidates;
   return yield* pageOf(yield* firstSorted(candidates, query, by, neededCount, meter), options);
 }

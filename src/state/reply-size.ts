@@ -89,8 +89,8 @@ function rangeBytes(store: Store, range: KeyRange, selection: Selection): number
   let count = 0;
   for (const [key, { value }] of store.entriesInRange(range, desc)) {
     if (count === samples) {
-      // Extrapolate from the sample. An exact count takes linear time, so count only if assuming `store.size` keys
-      // could overestimate by many pages. A slow count is never repeated, since its result exceeds `maxBytes`.
+      // Extrapolate from the sample. Counting the range takes linear time, so `store.size` stands in for the count
+      // while the estimate is capped at one page. A request with several ranges stops after the first large one.
       const shouldCount = maxBytes > MAX_PAGE_BYTES && limit >= store.size;
       const total = shouldCount ? store.count(range) : Math.min(limit, store.size);
       return Math.ceil((bytes / count) * total);

@@ -52,7 +52,8 @@ export function mayHaveLargeResult(write: WriteRequest): boolean {
 }
 
 /**
- * Bounds the results of one write, which fails if they exceed the bound. So all versions must count sizes alike.
+ * Limits the size of the results of one write. A write that exceeds the limit fails, so all versions of raftline must
+ * count sizes alike, or their states would diverge.
  *
  * Ordinary results must fit in `MAX_PAGE_BYTES`. A write with a `ticket` comes from the etcd API, and has a higher
  * limit. Its results only refer to stored values, so they cost little memory and time at the nodes that discard them.
@@ -86,7 +87,7 @@ export class ResultBudget {
     }
     this.#bytesLeft -= jsonBytesOf(result) + 1;
     if (this.#bytesLeft >= 0 || this.#hasExemptedValue) return;
-    // One large value is exempt, or no transaction could read it.
+    // A value written with `large` exceeds the limit by itself. Exempt one, or no transaction could read it.
     const { prev, entries, value: ownValue } = result as OperationResult;
     const value = (entries?.length === 1 ? entries[0]?.value : (prev?.value ?? ownValue)) ?? '';
     this.#hasExemptedValue = isLargeValue(value);

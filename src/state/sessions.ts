@@ -30,7 +30,7 @@ export class RetainedResult implements WriteResult, LazyDigestItem {
   readonly outcome: WriteResult['outcome'];
   /** The length of the serialised outcome. */
   readonly characters: number;
-  isCounted = false;
+  isInDigest = false;
   isRemoved = false;
   readonly #session: number;
   #fingerprint: Hash | (() => Hash);
@@ -76,6 +76,7 @@ type SessionFields = Pick<Session, 'id' | 'ttl' | 'used' | 'floor'> & Partial<Pi
  * once. Copies of `Sessions` share a session until one of them modifies it.
  */
 export class Session implements LazyDigestItem {
+  /** The token of the one `Sessions` table that may modify this object in place. */
   readonly owner: object;
   readonly id: number;
   /** The idle timeout, in seconds. */
@@ -91,7 +92,7 @@ export class Session implements LazyDigestItem {
   #characters = 0;
   #evictableCharacters = 0;
   #hash: Hash | undefined;
-  isCounted = false;
+  isInDigest = false;
   isRemoved = false;
 
   constructor(owner: object, { id, ttl, used, floor, user }: SessionFields, results: RetainedResult[] = []) {
@@ -108,7 +109,7 @@ export class Session implements LazyDigestItem {
     const copy = new Session(owner, this, this.#results.slice());
     copy.#characters = this.#characters;
     copy.#evictableCharacters = this.#evictableCharacters;
-    copy.isCounted = this.isCounted;
+    copy.isInDigest = this.isInDigest;
     copy.#hash = this.#hash;
     return copy;
   }
@@ -326,8 +327,8 @@ export class Sessions {
    * the size limit, the oldest large results are replaced by a marker that the write was applied.
    */
   retainResult(session: Session, seq: number, result: WriteResult, now: number, featureLevel: number): void {
-    // Earlier feature levels had no limit on the total size of large cached results, so it may already be exceeded.
-    // Then only prevent further growth, since evicting the whole excess in one write would be slow.
+    // Earlier feature levels did not limit the total size of large results, so the total may already exceed the limit.
+    // In that case only keep it from growing, since evicting the whole excess in one write would be slow.
     const maxEvictable = Math.max(MAX_EVICTABLE_CHARACTERS, this.#evictableCharacters);
     const writable = this.#copyOnWrite(session);
     this.#removeFromTotals(writable);

@@ -222,8 +222,7 @@ export class Store {
   raiseFeatureLevel(featureLevel: number): void {
     if (featureLevel <= this.level) return;
     this.level = featureLevel;
-    if (this.usesFastHash)
-      this.fastHashAfterRev = Math.min(this.fastHashAfterRev, this.#keys.rev);
+    if (this.usesFastHash) this.fastHashAfterRev = Math.min(this.fastHashAfterRev, this.#keys.rev);
   }
 
   /** Whether long strings written from now on use the fast hash. */
@@ -232,8 +231,9 @@ export class Store {
   }
 
   /**
-   * The revision of the last permission change, which is replicated state from `FEATURE_LEVEL.fastHash` on. Nodes may
-   * not have recorded earlier changes, so the result is at least the revision at which the cluster reached that level.
+   * The revision of the last permission change, with which the `seen` of a request is compared. All nodes must agree on
+   * it, but their audit logs may differ up to the revision at which the cluster reached the level that added `seen`.
+   * The same level added the fast hash, so `fastHashAfterRev` is that revision, and serves as a lower bound.
    */
   get permissionsRev(): number {
     return Math.max(this.fastHashAfterRev, this.accessLog.rights.at(-1)?.rev ?? 0);

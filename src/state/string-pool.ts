@@ -27,14 +27,14 @@ export class StringPool {
 
   /** The pooled copy of a string, or the string itself if the pool has none. */
   find(text: string): string {
-    return this.#lengths.has(text.length) ? equalOr(this.#strings.get(keyOf(text)), text) : text;
+    return this.#lengths.has(text.length) ? shareIfEqual(this.#strings.get(keyOf(text)), text) : text;
   }
 
   #add(text: string): string {
     if (text.length < MIN_POOLED_LENGTH) return text;
     const key = keyOf(text);
     const pooled = this.#strings.get(key);
-    if (pooled !== undefined) return equalOr(pooled, text);
+    if (pooled !== undefined) return shareIfEqual(pooled, text);
     if (this.#strings.size < MAX_POOLED_STRINGS) {
       this.#strings.set(key, text);
       this.#lengths.add(text.length);
@@ -50,6 +50,6 @@ function keyOf(text: string): string | number {
 }
 
 /** Returns `known` in place of an equal string, so that only one of the two stays in memory. */
-export function equalOr(known: string | undefined, text: string): string {
+export function shareIfEqual(known: string | undefined, text: string): string {
   return known === text ? known : text;
 }

@@ -88,8 +88,8 @@ export function isCanonicalKey(key: string): boolean {
 }
 
 /**
- * A prefix without the incomplete character at its end, if it has one. Every key with the bytes of the prefix starts
- * with this string, but may spell the rest of the prefix as part of a character.
+ * Removes an incomplete UTF-8 character from the end of a prefix. The prefix spells those bytes as escapes, but a key
+ * that completes the character spells it as text. So `startsWith` finds all keys of a prefix only by this stem.
  */
 export function stemOfPrefix(prefix: string): string {
   if (escapedByteAt(prefix, prefix.length - 1) === undefined) return prefix;

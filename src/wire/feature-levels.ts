@@ -45,7 +45,7 @@ export const FEATURE_LEVEL = {
   signedTokens: 8,
   /** A write with `large` can store values that earlier versions cannot replicate. */
   largeValues: 8,
-  /** The result of a write may exceed the line limit if its log entry has a `ticket`, as for etcd clients. */
+  /** The result of an etcd client's write may exceed the line limit. A `ticket` field marks its log entry. */
   largeResults: 8,
   /** Keys can have bytes that are not UTF-8 (see `binary-key.ts`). */
   binaryKeys: 8,
@@ -53,9 +53,9 @@ export const FEATURE_LEVEL = {
   policies: 8,
   /** A new schema is any JSON Schema, and its rules that span keys are enforced (see `schema/legacy-schema.ts`). */
   standardSchemas: 9,
-  /** Policies keep no versions of a key that has only had a lease (see `state/kept-versions.ts`). */
+  /** `keepVersions` skips a key that has had a lease in every version (see `state/kept-versions.ts`). */
   unkeptLeasedKeys: 9,
-  /** A forwarded renewal can overtake the other requests of its node. */
+  /** A follower forwards a lease renewal ahead of the other requests that it has queued for the leader. */
   overtakingRenewals: 9,
   /** A `txn` with `dryRun` is checked like any other, and then rolled back. */
   dryRuns: 9,

@@ -20,7 +20,8 @@ const scratchWords = new Int32Array(scratchBytes.buffer);
 
 /**
  * Whether a long string is ASCII without control characters, quotes or backslashes. It tests four bytes at a time,
- * twice as fast as the regular expression: the subtractions set the high bit of any byte that needs an escape.
+ * twice as fast as the regular expression. In each 32-bit word, the four terms set the high bit of a byte that is
+ * not ASCII, is below 0x20, is a quote (0x22) or is a backslash (0x5c), in that order.
  */
 function needsNoEscaping(text: string): boolean {
   for (let start = 0; start < text.length; start += ENCODE_CHUNK_LENGTH) {

@@ -47,8 +47,8 @@ function compareAt(a: string, b: string, index: number): number {
 }
 
 /**
- * Compares the bytes of a key, from the escape at `index` on, with a character. They differ within that character, or
- * else they would not be escaped.
+ * Compares the bytes of a key, from the escaped byte at `index` on, with the UTF-8 of a code point. The two are never
+ * equal, since bytes that form a character are not escaped.
  */
 function compareWithCharacter(key: string, index: number, codePoint: number): number {
   for (let offset = 0; index + offset < key.length; offset += 1) {
@@ -97,8 +97,9 @@ export function ceilingText(bound: string): string | undefined {
 }
 
 /**
- * A faster `byCodePoint` for a growing set of keys. It uses the native `<` as long as no key contains a code unit of
- * U+D800 or above. That is correct even if the other operand contains one, provided that it is text (see `toBound`).
+ * A faster `byCodePoint` for a growing set of keys. The native `<` agrees with byte order if one string has only code
+ * units below U+D800 and the other is not binary. So this class uses `<` until a key with a higher code unit is
+ * registered, and until then `toBound` converts binary search bounds to text.
  */
 export class KeyOrder {
   #canCompareNatively = true;

@@ -9,8 +9,9 @@ export function wasWrittenBy(mod: number, rev: number): boolean {
 }
 
 /**
- * The message for an unavailable revision that an earlier cluster issued; undefined for one of this cluster. The new
- * number is only a hint: if the revision was later than the restored state, that number belongs to an unrelated write.
+ * Explains why a revision from before a restore is unavailable; undefined for a revision that this cluster issued. The
+ * message suggests the renumbered revision, but only as a hint: if the original came after the restored state, it was
+ * lost, and its new number belongs to an unrelated write.
  */
 export function explainRenumbering(rev: number, oldestRev: number): string | undefined {
   const offset = oldestRev - (oldestRev % NEW_CLUSTER_OFFSET);

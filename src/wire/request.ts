@@ -29,6 +29,7 @@ export type ParsedLine =
 
 /** Never throws for bad input. */
 export function parseRequestLine(line: string, stage: number): ParsedLine {
+  // A reply has `"id":null` if the id could not be read, and no id if the request has none.
   let id: RequestId | null | undefined = null;
   try {
     const input = parseInput(line);

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { HistoricalKeys } from '../../../src/state/historical-keys.ts';
-import { keptChangesFrom, oldestKnown } from '../../../src/state/kept-history.ts';
+import { keptChangesFrom, oldestReadableRevision } from '../../../src/state/kept-history.ts';
 import type { Store } from '../../../src/state/store.ts';
 import { runToCompletion, WorkMeter } from '../../../src/state/work.ts';
 import { fill, read, set, storeAfter, write, yieldsOf } from './stores.ts';
@@ -8,7 +8,7 @@ import { fill, read, set, storeAfter, write, yieldsOf } from './stores.ts';
 const keep = (prefix: string, keepVersions = 1) => ({ op: 'set-policy', prefix, keepVersions });
 const compacted = (store: Store) => write(store, { op: 'compact', rev: store.rev });
 const oldestOf = (store: Store, from: string, to?: string) =>
-  runToCompletion(oldestKnown(store, { from, to }, new WorkMeter())).rev;
+  runToCompletion(oldestReadableRevision(store, { from, to }, new WorkMeter())).rev;
 
 describe('the oldest revision at which a range is known', () => {
   it('a range is known since the policy that covers all of it keeps versions', () => {
@@ -48,9 +48,9 @@ describe('the oldest revision at which a range is known', () => {
   it('the kept versions are examined 1,024 keys in a step, and only if the history does not suffice', () => {
     const store = fill(storeAfter(keep('/')), 1_024);
     const range = { from: '/', to: '0' };
-    expect(yieldsOf(oldestKnown(store, range, new WorkMeter()))).to.equal(0);
+    expect(yieldsOf(oldestReadableRevision(store, range, new WorkMeter()))).to.equal(0);
     compacted(store);
-    expect(yieldsOf(oldestKnown(store, range, new WorkMeter()))).to.equal(1);
+    expect(yieldsOf(oldestReadableRevision(store, range, new WorkMeter()))).to.equal(1);
     expect(yieldsOf(HistoricalKeys.atRevision(store, range, 1, new WorkMeter()))).to.equal(3);
   });
 

@@ -2,7 +2,7 @@ import { expect } from 'chai';
 import { LazyDigest, type LazyDigestItem } from '../../../src/state/lazy-digest.ts';
 
 class Item implements LazyDigestItem {
-  isCounted = false;
+  isInDigest = false;
   isRemoved = false;
   timesHashed = 0;
 
