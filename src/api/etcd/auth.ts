@@ -1,29 +1,11 @@
 import type { AccessRequest, AccessRole } from '../../state/access.ts';
 import { byCodePoint, prefixEnd } from '../../wire/key-order.ts';
 import { OPS, type RequestOf } from '../../wire/ops.ts';
-import { asNode, type Call, catchUp, type EtcdNode, type UnaryMethod } from './call.ts';
+import type { UserStatus as User } from '../../wire/replies.ts';
+import { type Call, catchUp, type EtcdNode, type UnaryMethod, withNodeIdentity } from './call.ts';
 import { decodeKey } from './entries.ts';
-import { EtcdError, errorFromFailure, unimplemented } from './errors.ts';
-import {
-  type AuthenticateRequest,
-  type AuthenticateResponse,
-  type AuthStatusResponse,
-  type Empty,
-  type HeaderOnly,
-  type NameRequest,
-  PERMISSION,
-  type Permission,
-  type RoleGetResponse,
-  type RoleGrantPermissionRequest,
-  type RoleRequest,
-  type RoleRevokePermissionRequest,
-  type RolesResponse,
-  type UserAddRequest,
-  type UserChangePasswordRequest,
-  type UserGrantRoleRequest,
-  type UserListResponse,
-  type UserRevokeRoleRequest,
-} from './schema.ts';
+import { EtcdError, errorFromFailure, failureCodeOf, unimplemented } from './errors.ts';
+import type { Bytes, Empty, WithHeader } from './schema.ts';
 
 /** etcd's superuser role. Here it is an ordinary role with all permissions. */
 const ROOT_NAME = 'root';
@@ -51,42 +33,66 @@ function authError(name: keyof typeof AUTH_ERRORS): EtcdError {
   return new EtcdError(code, `etcdserver: ${text}`);
 }
 
-/** A user in the reply to the `users` operation. */
-interface User {
-  readonly user: string;
-  readonly roles: readonly string[];
-  readonly all: boolean;
-  readonly password: boolean;
-}
-
 /** A role in the reply to the `roles` operation. */
 type Role = AccessRole & { readonly role: string };
 
 /** Makes a write conditional: it fails if any user or role has changed after revision `seen`. */
 type RevisionGuard = Pick<RequestOf<'set-role'>, 'seen'>;
 
+const PERMISSION = { READ: 0, WRITE: 1, READWRITE: 2 } as const;
+
+interface Permission<Key extends Bytes = Bytes> {
+  readonly permType: number;
+  readonly key: Key;
+  readonly rangeEnd: Key;
+}
+
+type AuthService = {
+  AuthEnable: UnaryMethod<Empty, WithHeader>;
+  AuthDisable: UnaryMethod<Empty, WithHeader>;
+  AuthStatus: UnaryMethod<Empty, WithHeader<{ enabled: boolean; authRevision: number }>>;
+  Authenticate: UnaryMethod<{ name: string; password: string }, WithHeader<{ token: string }>>;
+  UserAdd: UnaryMethod<
+    { name: string; password: string; options: { noPassword: boolean } | null },
+    WithHeader
+  >;
+  UserGet: UnaryMethod<{ name: string }, WithHeader<{ roles: readonly string[] }>>;
+  UserList: UnaryMethod<Empty, WithHeader<{ users: readonly string[] }>>;
+  UserDelete: UnaryMethod<{ name: string }, WithHeader>;
+  UserChangePassword: UnaryMethod<{ name: string; password: string }, WithHeader>;
+  UserGrantRole: UnaryMethod<{ user: string; role: string }, WithHeader>;
+  UserRevokeRole: UnaryMethod<{ name: string; role: string }, WithHeader>;
+  RoleAdd: UnaryMethod<{ name: string }, WithHeader>;
+  RoleGet: UnaryMethod<{ role: string }, WithHeader<{ perm: readonly Permission[] }>>;
+  RoleList: UnaryMethod<Empty, WithHeader<{ roles: readonly string[] }>>;
+  RoleDelete: UnaryMethod<{ role: string }, WithHeader>;
+  RoleGrantPermission: UnaryMethod<{ name: string; perm: Permission<Buffer> | null }, WithHeader>;
+  RoleRevokePermission: UnaryMethod<{ role: string; key: Buffer; rangeEnd: Buffer }, WithHeader>;
+};
+
 /**
  * etcd's Auth service, mapped onto raftline's users and roles. A permission that a raftline role cannot express is
  * rejected, since an approximation would be a security hole.
  */
-export function createAuthService(node: EtcdNode) {
+export function createAuthService(node: EtcdNode): AuthService {
   const { service } = node.server;
   let lastWrite: Promise<unknown> = Promise.resolve();
 
   /**
-   * Serialises this node's writes to users and roles, since each is a read-modify-write. If another node writes in
-   * between, the guard fails and the handler is retried. At a feature level too low for the guard, the last write wins.
+   * Serialises this node's writes to users and roles, since each is a read-modify-write. The handler adds `guard` to its
+   * write, which then fails if another node has written since the read, and the handler runs again. Low feature levels
+   * have no such guard, so there the last write wins.
    */
   function serialized<Request>(
-    handler: (request: Request, call: Call, guard: RevisionGuard) => Promise<HeaderOnly>,
-  ): UnaryMethod<Request, HeaderOnly> {
-    const attempt = async (request: Request, call: Call): Promise<HeaderOnly> => {
+    handler: (request: Request, call: Call, guard: RevisionGuard) => Promise<WithHeader>,
+  ): UnaryMethod<Request, WithHeader> {
+    const attempt = async (request: Request, call: Call): Promise<WithHeader> => {
       const supportsGuard = (node.status.level ?? 1) >= OPS['set-role'].optional.seen.level;
       const guard = supportsGuard ? { seen: (await node.send({ op: 'roles', limit: 1 }, call)).rev } : {};
       try {
         return await handler(request, call, guard);
       } catch (error) {
-        if (error instanceof EtcdError && error.failure?.code === 'CONFLICT') return attempt(request, call);
+        if (failureCodeOf(error) === 'CONFLICT') return attempt(request, call);
         throw error;
       }
     };
@@ -98,14 +104,14 @@ export function createAuthService(node: EtcdNode) {
   }
 
   /** Waits until this node has applied the write, so that the next call is checked against the new permissions. */
-  async function writeAccess(request: AccessRequest, call: Call): Promise<HeaderOnly> {
+  async function writeAccess(request: AccessRequest, call: Call): Promise<WithHeader> {
     const { rev } = await node.send(request, call);
     await service.catchUp();
     return { header: node.header(rev) };
   }
 
   /** All users or roles, with the header of the last page. */
-  async function listAll<Item>(op: 'users' | 'roles', call: Call): Promise<HeaderOnly & { items: Item[] }> {
+  async function listAll<Item>(op: 'users' | 'roles', call: Call): Promise<WithHeader<{ items: Item[] }>> {
     const items: Item[] = [];
     for (let after: unknown = null; ; ) {
       const page = await node.send({ op, ...(typeof after === 'string' && { after }) }, call);
@@ -132,142 +138,133 @@ export function createAuthService(node: EtcdNode) {
     return role;
   }
 
-  const AuthEnable: UnaryMethod<Empty, HeaderOnly> = async (_request, call) => {
-    const { items: users } = await listAll<User>('users', call);
-    const { items: roles } = await listAll<Role>('roles', call);
-    const isAdministrator = ({ all, roles: userRoles, password }: User) =>
-      password && (all || roles.some(role => role.all && userRoles.includes(role.role)));
-    if (!users.some(isAdministrator))
-      throw authError(users.some(({ user }) => user === ROOT_NAME) ? 'noRootRole' : 'noRootUser');
-    return writeAccess({ op: 'access', on: true }, call);
-  };
+  return {
+    AuthEnable: async (_request, call) => {
+      const { items: users } = await listAll<User>('users', call);
+      const { items: roles } = await listAll<Role>('roles', call);
+      const isAdministrator = ({ all, roles: userRoles, password }: User) =>
+        password && (all || roles.some(role => role.all && userRoles.includes(role.role)));
+      if (!users.some(isAdministrator))
+        throw authError(users.some(({ user }) => user === ROOT_NAME) ? 'noRootRole' : 'noRootUser');
+      return writeAccess({ op: 'access', on: true }, call);
+    },
 
-  const AuthDisable: UnaryMethod<Empty, HeaderOnly> = (_request, call) =>
-    writeAccess({ op: 'access', on: false }, call);
+    AuthDisable: (_request, call) => writeAccess({ op: 'access', on: false }, call),
 
-  const AuthStatus: UnaryMethod<Empty, AuthStatusResponse> = async (_request, call) => {
-    await catchUp(node);
-    const { rev, access } = await node.send({ op: 'whoami' }, call);
-    return { header: node.header(rev), enabled: access === true, authRevision: rev };
-  };
+    AuthStatus: async (_request, call) => {
+      await catchUp(node);
+      const { rev, access } = await node.send({ op: 'whoami' }, call);
+      return { header: node.header(rev), enabled: access === true, authRevision: rev };
+    },
 
-  /** Returns a token that every node accepts. Wrong passwords are throttled, as on the other ports. */
-  const Authenticate: UnaryMethod<AuthenticateRequest, AuthenticateResponse> = async (
-    { name, password },
-    call,
-  ) => {
-    if (!service.isAccessControlOn) await catchUp(node);
-    if (!service.isAccessControlOn) throw authError('notEnabled');
-    const { rev } = await node.send({ op: 'ping' }, call);
-    const basicAuth = `Basic ${Buffer.from(`${name}:${password}`).toString('base64')}`;
-    const loginResult = await call.connection.identify(basicAuth);
-    if ('code' in loginResult && loginResult.code !== 'UNAUTHENTICATED') throw errorFromFailure(loginResult);
-    const login = 'code' in loginResult ? undefined : loginResult.login;
-    const token = login === undefined ? undefined : await service.tokens.issue(login, password);
-    if (token === undefined) throw authError('wrongPassword');
-    if (typeof token !== 'string') throw errorFromFailure(token);
-    return { header: node.header(rev), token };
-  };
+    /** Returns a token that every node accepts. Wrong passwords are throttled, as on the other ports. */
+    Authenticate: async ({ name, password }, call) => {
+      if (!service.isAccessControlOn) await catchUp(node);
+      if (!service.isAccessControlOn) throw authError('notEnabled');
+      const { rev } = await node.send({ op: 'ping' }, call);
+      const basicAuth = `Basic ${Buffer.from(`${name}:${password}`).toString('base64')}`;
+      const loginResult = await call.connection.identify(basicAuth);
+      if ('code' in loginResult && loginResult.code !== 'UNAUTHENTICATED')
+        throw errorFromFailure(loginResult);
+      const login = 'code' in loginResult ? undefined : loginResult.login;
+      const token = login === undefined ? undefined : await service.tokens.issue(login, password);
+      if (token === undefined) throw authError('wrongPassword');
+      if (typeof token !== 'string') throw errorFromFailure(token);
+      return { header: node.header(rev), token };
+    },
 
-  const UserAdd = serialized<UserAddRequest>(async ({ name: user, password, options }, call, guard) => {
-    if (user === '') throw authError('emptyUser');
-    if ((await findUser(user, call)) !== undefined) throw authError('userExists');
-    const passwordField = options?.noPassword !== true && { password };
-    return writeAccess({ op: 'set-user', user, ...passwordField, ...guard }, call);
-  });
+    UserAdd: serialized(async ({ name: user, password, options }, call, guard) => {
+      if (user === '') throw authError('emptyUser');
+      if ((await findUser(user, call)) !== undefined) throw authError('userExists');
+      const passwordField = options?.noPassword !== true && { password };
+      return writeAccess({ op: 'set-user', user, ...passwordField, ...guard }, call);
+    }),
 
-  const UserGet: UnaryMethod<NameRequest, RolesResponse> = async ({ name }, call) => {
-    const { rev, user, roles, all: isAdmin } = await node.send({ op: 'whoami' }, call);
-    // Users may look up themselves; administrators may look up anyone.
-    if (user === name && isAdmin !== true) return { header: node.header(rev), roles: roles as string[] };
-    return { header: node.header(rev), roles: rolesOf(await requireUser(name, call)) };
-  };
+    UserGet: async ({ name }, call) => {
+      const { rev, user, roles, all: isAdmin } = await node.send({ op: 'whoami' }, call);
+      // Users may look up themselves; administrators may look up anyone.
+      if (user === name && isAdmin !== true) return { header: node.header(rev), roles };
+      return { header: node.header(rev), roles: rolesOf(await requireUser(name, call)) };
+    },
 
-  const UserList: UnaryMethod<Empty, UserListResponse> = async (_request, call) => {
-    const { header, items } = await listAll<User>('users', call);
-    return { header, users: items.map(({ user }) => user) };
-  };
+    UserList: async (_request, call) => {
+      const { header, items } = await listAll<User>('users', call);
+      return { header, users: items.map(({ user }) => user) };
+    },
 
-  const UserDelete = serialized<NameRequest>(async ({ name: user }, call) => {
-    await requireUser(user, call);
-    // The read above has brought `isAccessControlOn` up to date on this node.
-    if (service.isAccessControlOn && user === ROOT_NAME) throw authError('lockOut');
-    return writeAccess({ op: 'remove-user', user }, call);
-  });
+    UserDelete: serialized(async ({ name: user }, call) => {
+      await requireUser(user, call);
+      // `requireUser` made a linearizable read, so `isAccessControlOn` is not stale.
+      if (service.isAccessControlOn && user === ROOT_NAME) throw authError('lockOut');
+      return writeAccess({ op: 'remove-user', user }, call);
+    }),
 
-  const UserChangePassword = serialized<UserChangePasswordRequest>(
-    async ({ name: user, password }, call, guard) => {
+    UserChangePassword: serialized(async ({ name: user, password }, call, guard) => {
       await requireUser(user, call);
       return writeAccess({ op: 'set-user', user, password, ...guard }, call);
+    }),
+
+    UserGrantRole: serialized(async ({ user: name, role }, call, guard) => {
+      const user = await requireUser(name, call);
+      const existingRole = await findRole(role, call);
+      if (existingRole === undefined && role !== ROOT_NAME) throw authError('noRole');
+      // etcd lets the root role be granted before it has been added.
+      if (existingRole === undefined) await writeAccess({ op: 'set-role', role, all: true, ...guard }, call);
+      const roles = [...new Set([...user.roles, role])];
+      return writeAccess({ op: 'set-user', user: name, roles, all: user.all, ...guard }, call);
+    }),
+
+    UserRevokeRole: serialized(async ({ name, role }, call, guard) => {
+      const user = await requireUser(name, call);
+      if (service.isAccessControlOn && name === ROOT_NAME && role === ROOT_NAME) throw authError('lockOut');
+      if (!rolesOf(user).includes(role)) throw authError('roleNotGranted');
+      const roles = user.roles.filter(name => name !== role);
+      const all = user.all && role !== ROOT_NAME;
+      return writeAccess({ op: 'set-user', user: name, roles, all, ...guard }, call);
+    }),
+
+    RoleAdd: serialized(async ({ name: role }, call, guard) => {
+      if (role === '') throw authError('emptyRole');
+      if ((await findRole(role, call)) !== undefined) throw authError('roleExists');
+      return writeAccess({ op: 'set-role', role, all: role === ROOT_NAME, ...guard }, call);
+    }),
+
+    RoleGet: async ({ role }, call) => {
+      const { rev, roles } = await node.send({ op: 'whoami' }, call);
+      // Users may see their own roles. Listing roles needs an administrator, so this uses the node's own identity.
+      const isOwnRole = roles.includes(role);
+      const caller = isOwnRole ? withNodeIdentity(call) : call;
+      return { header: node.header(rev), perm: permissionsOf(await requireRole(role, caller)) };
     },
-  );
 
-  const UserGrantRole = serialized<UserGrantRoleRequest>(async ({ user: name, role }, call, guard) => {
-    const user = await requireUser(name, call);
-    const existingRole = await findRole(role, call);
-    if (existingRole === undefined && role !== ROOT_NAME) throw authError('noRole');
-    // etcd lets the root role be granted before it has been added.
-    if (existingRole === undefined) await writeAccess({ op: 'set-role', role, all: true, ...guard }, call);
-    const roles = [...new Set([...user.roles, role])];
-    return writeAccess({ op: 'set-user', user: name, roles, all: user.all, ...guard }, call);
-  });
+    RoleList: async (_request, call) => {
+      const { header, items } = await listAll<Role>('roles', call);
+      return { header, roles: items.map(({ role }) => role) };
+    },
 
-  const UserRevokeRole = serialized<UserRevokeRoleRequest>(async ({ name, role }, call, guard) => {
-    const user = await requireUser(name, call);
-    if (service.isAccessControlOn && name === ROOT_NAME && role === ROOT_NAME) throw authError('lockOut');
-    if (!rolesOf(user).includes(role)) throw authError('roleNotGranted');
-    const roles = user.roles.filter(name => name !== role);
-    const all = user.all && role !== ROOT_NAME;
-    return writeAccess({ op: 'set-user', user: name, roles, all, ...guard }, call);
-  });
+    RoleDelete: serialized(async ({ role }, call) => {
+      await requireRole(role, call);
+      if (service.isAccessControlOn && role === ROOT_NAME) throw authError('lockOut');
+      return writeAccess({ op: 'remove-role', role }, call);
+    }),
 
-  const RoleAdd = serialized<NameRequest>(async ({ name: role }, call, guard) => {
-    if (role === '') throw authError('emptyRole');
-    if ((await findRole(role, call)) !== undefined) throw authError('roleExists');
-    return writeAccess({ op: 'set-role', role, all: role === ROOT_NAME, ...guard }, call);
-  });
+    RoleGrantPermission: serialized(async ({ name, perm }, call, guard) => {
+      if (perm === null) throw authError('noPermission');
+      const prefix = prefixOf(perm);
+      if (perm.permType === PERMISSION.WRITE)
+        throw unimplemented('write-only permissions', 'write access implies read access; grant readwrite');
+      const permission = perm.permType === PERMISSION.READ ? 'read' : 'write';
+      const role = withoutPrefix(prefix, await requireRole(name, call));
+      const prefixes = [...role[permission], prefix];
+      return writeAccess({ op: 'set-role', ...role, [permission]: prefixes, ...guard }, call);
+    }),
 
-  const RoleGet: UnaryMethod<RoleRequest, RoleGetResponse> = async ({ role }, call) => {
-    const { rev, roles } = await node.send({ op: 'whoami' }, call);
-    // Users may see their own roles. Listing roles needs an administrator, so this uses the node's own identity.
-    const isOwnRole = (roles as readonly string[]).includes(role);
-    const caller = isOwnRole ? asNode(call) : call;
-    return { header: node.header(rev), perm: permissionsOf(await requireRole(role, caller)) };
-  };
-
-  const RoleList: UnaryMethod<Empty, RolesResponse> = async (_request, call) => {
-    const { header, items } = await listAll<Role>('roles', call);
-    return { header, roles: items.map(({ role }) => role) };
-  };
-
-  const RoleDelete = serialized<RoleRequest>(async ({ role }, call) => {
-    await requireRole(role, call);
-    if (service.isAccessControlOn && role === ROOT_NAME) throw authError('lockOut');
-    return writeAccess({ op: 'remove-role', role }, call);
-  });
-
-  const RoleGrantPermission = serialized<RoleGrantPermissionRequest>(async ({ name, perm }, call, guard) => {
-    if (perm === null) throw authError('noPermission');
-    const prefix = prefixOf(perm);
-    if (perm.permType === PERMISSION.WRITE)
-      throw unimplemented('write-only permissions', 'write access implies read access; grant readwrite');
-    const permission = perm.permType === PERMISSION.READ ? 'read' : 'write';
-    const role = withoutPrefix(prefix, await requireRole(name, call));
-    const prefixes = [...role[permission], prefix];
-    return writeAccess({ op: 'set-role', ...role, [permission]: prefixes, ...guard }, call);
-  });
-
-  const RoleRevokePermission = serialized<RoleRevokePermissionRequest>(async (request, call, guard) => {
-    const prefix = prefixOf(request);
-    const role = await requireRole(request.role, call);
-    if (![...role.read, ...role.write].includes(prefix)) throw authError('permissionNotGranted');
-    return writeAccess({ op: 'set-role', ...withoutPrefix(prefix, role), ...guard }, call);
-  });
-
-  return {
-    ...{ AuthEnable, AuthDisable, AuthStatus, Authenticate },
-    ...{ UserAdd, UserGet, UserList, UserDelete, UserChangePassword, UserGrantRole, UserRevokeRole },
-    ...{ RoleAdd, RoleGet, RoleList, RoleDelete, RoleGrantPermission, RoleRevokePermission },
+    RoleRevokePermission: serialized(async (request, call, guard) => {
+      const prefix = prefixOf(request);
+      const role = await requireRole(request.role, call);
+      if (![...role.read, ...role.write].includes(prefix)) throw authError('permissionNotGranted');
+      return writeAccess({ op: 'set-role', ...withoutPrefix(prefix, role), ...guard }, call);
+    }),
   };
 }
 

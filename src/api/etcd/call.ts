@@ -20,7 +20,7 @@ export interface Call {
   readonly connection: ClientConnection;
   /** The size of a unary call's request as protobuf. It is computed on each access. */
   readonly requestBytes?: number;
-  /** Set by `asFollowUp`. */
+  /** Exempts the requests of this call from the user's rate limit (see `asFollowUp`). */
   readonly isFollowUp?: boolean;
   /**
    * Registers a listener for when the client cancels the call or disconnects. Returns a function that removes it, so
@@ -88,9 +88,9 @@ export interface StreamCall<Request, Reply> extends Call {
 export type UnaryMethod<Request, Reply> = (request: Request, call: UnaryCall) => Promise<Reply>;
 export type StreamingMethod<Request, Reply> = (call: StreamCall<Request, Reply>) => void;
 
-/** The methods of a service by their names, such as `Range`. */
+/** The methods of one of etcd's gRPC services, by their names, such as `Range`. */
 // biome-ignore lint/suspicious/noExplicitAny: each method has messages of its own.
-export type Service = Readonly<Record<string, UnaryMethod<any, any> | StreamingMethod<any, any>>>;
+export type EtcdService = Readonly<Record<string, UnaryMethod<any, any> | StreamingMethod<any, any>>>;
 
 /** The interface through which the etcd services use this node. */
 export interface EtcdNode {
@@ -105,14 +105,14 @@ export interface EtcdNode {
   /** The node's status, read without authentication. It must not be exposed to anonymous clients. */
   readonly status: Status;
   /**
-   * The next revision, or undefined if the leader must be consulted. It is known locally if this node has applied every
-   * revision that the etcd port has reported.
+   * The revision after the last one that this node has applied. Undefined if a client has already seen a later revision
+   * in a reply of this node, which happens when the leader's reply to a write arrives before its log entry is applied.
    */
   readonly nextRevision: number | undefined;
   header(revision: number): ResponseHeader;
 }
 
-/** Resolves once this node has applied everything committed so far. */
+/** Resolves once this node has applied everything committed so far, or rejects with an `EtcdError`. */
 export async function catchUp({ server }: EtcdNode): Promise<void> {
   const failure = await server.service.catchUp();
   if (failure !== undefined) throw errorFromFailure(failure);
@@ -120,25 +120,19 @@ export async function catchUp({ server }: EtcdNode): Promise<void> {
 
 /** A copy of the call that ignores cancellation, for requests that must complete. */
 export function withoutCancellation({ identity, connection }: Call, { isFollowUp = false } = {}): Call {
-  return {
-    identity,
-    connection,
-    deadline: Number.POSITIVE_INFINITY,
-    isFollowUp,
-    onCancelled: () => () => {},
-  };
+  return { identity, connection, deadline: Number.POSITIVE_INFINITY, isFollowUp, onCancelled: () => () => {} };
 }
 
 /**
- * A copy of a call that needs several requests, for all but the first. These ignore cancellation and the user's rate
- * limit, so that an admitted call can finish or undo its work.
+ * A Lock or Campaign call sends several requests. It sends those after the first with this copy of the call, which
+ * ignores cancellation and the user's rate limit, so that it can always finish or undo its work.
  */
 export function asFollowUp(call: Call): Call {
   return withoutCancellation(call, { isFollowUp: true });
 }
 
 /** A copy of the call with all permissions, for reading what etcd shows to more users than raftline does. */
-export function asNode(call: Call): Call {
+export function withNodeIdentity(call: Call): Call {
   return { ...withoutCancellation(call), identity: { node: '' } };
 }
 

@@ -1,32 +1,43 @@
 import { encodeBinaryValue } from '../../wire/binary-value.ts';
-import { type Call, type EtcdNode, type StreamCall, withoutCancellation } from './call.ts';
+import {
+  type Call,
+  type EtcdNode,
+  type StreamCall,
+  type StreamingMethod,
+  type UnaryMethod,
+  withoutCancellation,
+} from './call.ts';
 import { decodeKey, keyValueOf } from './entries.ts';
 import { EtcdError, errorFromThrown } from './errors.ts';
 import { KeyEvents } from './key-events.ts';
 import { WaitQueue } from './queue.ts';
-import type {
-  CampaignRequest,
-  CampaignResponse,
-  HeaderOnly,
-  LeaderKey,
-  LeaderRequest,
-  LeaderResponse,
-  ProclaimRequest,
-  ResignRequest,
-} from './schema.ts';
+import type { Bytes, Int64, KeyValue, WithHeader } from './schema.ts';
 
 const NOT_LEADER = 'election: not leader';
 const NO_LEADER = 'election: no leader';
 
-/** etcd's Election service. The leader is first in the election's queue, and its key holds the proclaimed value. */
-export function createElectionService(node: EtcdNode) {
-  const queueOf = (name: Buffer) => new WaitQueue(node, decodeKey(name), NOT_LEADER);
+/** Identifies a won campaign. `rev` is the create revision of `key`. */
+interface LeaderKey<Key extends Bytes = Bytes> {
+  readonly name: Key;
+  readonly key: Key;
+  readonly rev: Int64;
+  readonly lease: Int64;
+}
 
-  const Campaign = async ({ name, lease, value }: CampaignRequest, call: Call): Promise<CampaignResponse> => {
-    const queueEntry = await queueOf(name).enter(lease, encodeBinaryValue(value), call);
-    const leader = { name, key: queueEntry.key, rev: queueEntry.create, lease: queueEntry.lease };
-    return { header: node.header(queueEntry.rev), leader };
-  };
+type LeaderRequest = { name: Buffer };
+type LeaderResponse = WithHeader<{ kv: KeyValue }>;
+
+type ElectionService = {
+  Campaign: UnaryMethod<{ name: Buffer; lease: Int64; value: Buffer }, WithHeader<{ leader: LeaderKey }>>;
+  Proclaim: UnaryMethod<{ leader: LeaderKey<Buffer> | null; value: Buffer }, WithHeader>;
+  Resign: UnaryMethod<{ leader: LeaderKey<Buffer> | null }, WithHeader>;
+  Leader: UnaryMethod<LeaderRequest, LeaderResponse>;
+  Observe: StreamingMethod<LeaderRequest, LeaderResponse>;
+};
+
+/** etcd's Election service. The leader is first in the election's queue, and its key holds the proclaimed value. */
+export function createElectionService(node: EtcdNode): ElectionService {
+  const queueOf = (name: Buffer) => new WaitQueue(node, decodeKey(name), NOT_LEADER);
 
   /** Sets or removes the leader's key, provided that it still has the create revision from its campaign. */
   async function writeLeaderKey(
@@ -48,30 +59,6 @@ export function createElectionService(node: EtcdNode) {
     );
     return { header: node.header(rev), isLeader: succeeded };
   }
-
-  const Proclaim = async ({ leader, value }: ProclaimRequest, call: Call): Promise<HeaderOnly> => {
-    const { header, isLeader } = await writeLeaderKey(leader, 'set', encodeBinaryValue(value), call);
-    if (!isLeader) throw new EtcdError('UNKNOWN', NOT_LEADER);
-    return { header };
-  };
-
-  const Resign = async ({ leader }: ResignRequest, call: Call): Promise<HeaderOnly> => {
-    const { header } = await writeLeaderKey(leader, 'remove', '', call);
-    return { header };
-  };
-
-  const Leader = async ({ name }: LeaderRequest, call: Call): Promise<LeaderResponse> => {
-    const { rev, entry } = await queueOf(name).first(call);
-    if (entry === undefined) throw new EtcdError('UNKNOWN', NO_LEADER);
-    return { header: node.header(rev), kv: keyValueOf(entry) };
-  };
-
-  /** Streams the current leader and every later one, until the client ends the call. */
-  const Observe = (call: StreamCall<LeaderRequest, LeaderResponse>): void => {
-    call.onMessage(({ name }) => {
-      observe(name, call).catch(error => call.end(errorFromThrown(error)));
-    });
-  };
 
   async function observe(name: Buffer, call: StreamCall<LeaderRequest, LeaderResponse>): Promise<void> {
     const queue = queueOf(name);
@@ -96,5 +83,35 @@ export function createElectionService(node: EtcdNode) {
     }
   }
 
-  return { Campaign, Proclaim, Leader, Observe, Resign };
+  return {
+    Campaign: async ({ name, lease, value }, call) => {
+      const queueEntry = await queueOf(name).enter(lease, encodeBinaryValue(value), call);
+      const leader = { name, key: queueEntry.key, rev: queueEntry.create, lease: queueEntry.lease };
+      return { header: node.header(queueEntry.rev), leader };
+    },
+
+    Proclaim: async ({ leader, value }, call) => {
+      const { header, isLeader } = await writeLeaderKey(leader, 'set', encodeBinaryValue(value), call);
+      if (!isLeader) throw new EtcdError('UNKNOWN', NOT_LEADER);
+      return { header };
+    },
+
+    Resign: async ({ leader }, call) => {
+      const { header } = await writeLeaderKey(leader, 'remove', '', call);
+      return { header };
+    },
+
+    Leader: async ({ name }, call) => {
+      const { rev, entry } = await queueOf(name).first(call);
+      if (entry === undefined) throw new EtcdError('UNKNOWN', NO_LEADER);
+      return { header: node.header(rev), kv: keyValueOf(entry) };
+    },
+
+    /** Streams the current leader and every later one, until the client ends the call. */
+    Observe: call => {
+      call.onMessage(({ name }) => {
+        observe(name, call).catch(error => call.end(errorFromThrown(error)));
+      });
+    },
+  };
 }

@@ -1,8 +1,8 @@
-import type { Service } from './call.ts';
+import type { EtcdService } from './call.ts';
 import { type Method, methodsOf } from './codec.ts';
 
 export interface Endpoint extends Method {
-  readonly run: Service[string];
+  readonly run: EtcdService[string];
 }
 
 /** The JSON gateway's paths below `/v3/`. Some methods have two. */
@@ -75,7 +75,9 @@ const JSON_PATHS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
  * Maps both gRPC paths (`/etcdserverpb.KV/Range`) and JSON paths (`/v3/kv/range`) to endpoints. `services` is keyed
  * by fully qualified name.
  */
-export function buildEndpoints(services: Readonly<Record<string, Service>>): ReadonlyMap<string, Endpoint> {
+export function buildEndpoints(
+  services: Readonly<Record<string, EtcdService>>,
+): ReadonlyMap<string, Endpoint> {
   const endpoints = new Map<string, Endpoint>();
   for (const [service, handlers] of Object.entries(services)) {
     const methods = methodsOf(service);

@@ -35,6 +35,10 @@ export function unimplementedMethod(method: string, hint: string): () => Promise
   };
 }
 
+export function cancelledError(): EtcdError {
+  return new EtcdError('CANCELLED', 'etcdserver: request canceled');
+}
+
 export function invalidToken(failure?: Failure): EtcdError {
   return new EtcdError('UNAUTHENTICATED', 'etcdserver: invalid auth token', failure);
 }

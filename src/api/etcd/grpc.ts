@@ -34,7 +34,7 @@ function parseGrpcTimeout(text: string | undefined): number {
 
 export class GrpcCall extends ServerCall {
   readonly encoding = 'protobuf';
-  protected readonly expansion = 1;
+  protected readonly encodedSizeRatio = 1;
   readonly #stream: Stream;
   /** The algorithm of the messages that have the compression flag. Replies are never compressed. */
   readonly #compression: string | undefined;
@@ -99,7 +99,9 @@ export class GrpcCall extends ServerCall {
   protected reply(endpoint: Endpoint, message: object): void {
     if (message instanceof SplitReply) this.#replyInParts(endpoint, message.head, [message.tail]);
     else if (isLargeReply(message))
-      void this.encode(endpoint.encodeInSteps(message), parts => this.#replyInParts(endpoint, {}, parts));
+      void this.encodeThenSend(endpoint.encodeInSteps(message), parts =>
+        this.#replyInParts(endpoint, {}, parts),
+      );
     else {
       this.write(endpoint, message);
       this.end();

@@ -33,7 +33,7 @@ export class IncomingBytes {
   keepRemainder(bytes: Buffer, consumed: number): void {
     const size = bytes.length - consumed;
     if (size === 0) this.#buffer = EMPTY_BUFFER;
-    // A long remainder is not copied, so that reading it a few messages at a time takes linear time.
+    // Keep the buffer while the remainder fills a quarter of it. Copying after every message would take quadratic time.
     else if (this.#size > 0 && (consumed === 0 || 4 * size >= bytes.buffer.byteLength))
       this.#buffer = this.#buffer.subarray(consumed);
     else this.#buffer = Buffer.from(bytes.subarray(consumed));

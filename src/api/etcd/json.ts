@@ -98,9 +98,10 @@ function sendError(exchange: Exchange, error: EtcdError): void {
 class JsonCall extends ServerCall {
   readonly encoding = 'json';
   /** Keys and values are sent as base64, which is a third longer. */
-  protected readonly expansion = 4 / 3;
+  protected readonly encodedSizeRatio = 4 / 3;
   readonly #exchange: Exchange;
-  #output: 'nothing' | 'complete' | 'in a line' = 'nothing';
+  /** How far the response has been written. */
+  #output: 'not started' | 'between messages' | 'inside a message' = 'not started';
   /** The state of the search for the end of the current object. */
   #scannedBytes = 0;
   #depth = 0;
@@ -156,7 +157,7 @@ class JsonCall extends ServerCall {
       for (const part of parts) this.#exchange.write(part);
       this.end();
     };
-    if (isLargeReply(message)) void this.encode(stringifyInSteps(type, message), send);
+    if (isLargeReply(message)) void this.encodeThenSend(stringifyInSteps(type, message), send);
     else send([JSON.stringify(messageToJson(type, message))]);
   }
 
@@ -179,7 +180,7 @@ class JsonCall extends ServerCall {
     const text = JSON.stringify({ result: { ...messageToJson(reply, message), [name]: [] } });
     const end = text.lastIndexOf(']');
     this.#writeText(text.slice(0, end));
-    this.#output = 'in a line';
+    this.#output = 'inside a message';
     let isFirst = true;
     for (const chunk of chunks) {
       if (chunk.length > 0) {
@@ -190,14 +191,14 @@ class JsonCall extends ServerCall {
       yield;
       if (this.isFinished) return;
     }
-    this.#output = 'complete';
+    this.#output = 'between messages';
     this.#writeText(`${text.slice(end)}\n`);
   }
 
   /** Sends the HTTP status and headers, unless they were already sent. */
   #begin(status: number, size?: number): void {
-    if (this.#output !== 'nothing') return;
-    this.#output = 'complete';
+    if (this.#output !== 'not started') return;
+    this.#output = 'between messages';
     this.#exchange.writeHead(
       status,
       size === undefined ? JSON_HEADERS : { ...JSON_HEADERS, 'content-length': size },
@@ -211,7 +212,7 @@ class JsonCall extends ServerCall {
 
   protected finish(error: EtcdError | undefined): void {
     // An error cannot follow half a line, so the client sees a broken connection instead.
-    if (this.#output === 'in a line') this.#exchange.reset('INTERNAL');
+    if (this.#output === 'inside a message') this.#exchange.reset('INTERNAL');
     else if (error !== undefined && !this.endpoint?.isStreaming) sendError(this.#exchange, error);
     else {
       if (error === undefined) this.#begin(200);

@@ -19,10 +19,9 @@ import { isCompacted, pastRangesOf, requireRevision, writeWithPastRanges } from 
 import { clampToStoreRange } from './ranges.ts';
 import { readTxn, sendQuery } from './reads.ts';
 import type {
-  CompactionRequest,
   DeleteRangeRequest,
   DeleteRangeResponse,
-  HeaderOnly,
+  Int64,
   PutRequest,
   PutResponse,
   RangeRequest,
@@ -30,6 +29,7 @@ import type {
   ResponseHeader,
   TxnRequest,
   TxnResponse,
+  WithHeader,
 } from './schema.ts';
 import { sendWithTextFallback } from './text-fallback.ts';
 import { isReadOnly, isSerializable, type ResultOfRange, toTxnOp, txnResponse } from './transactions.ts';
@@ -120,7 +120,7 @@ export function createKvService(node: EtcdNode) {
      * In etcd, the given revision stays readable and watchable, so only earlier ones are discarded. The node also
      * compacts automatically, and etcd clients expect an error for a revision that is already compacted.
      */
-    async Compact({ revision }: CompactionRequest, call: Call): Promise<HeaderOnly> {
+    async Compact({ revision }: { revision: Int64 }, call: Call): Promise<WithHeader> {
       const history = await node.send({ op: 'changes', limit: 1 }, call);
       if (clampToStoreRange(revision) > history.rev) throw etcdErrorOf('FUTURE_REV');
       const rev = Math.max(0, clampToStoreRange(revision) - 1);

@@ -1,4 +1,7 @@
-/* A watch response with many events or long values is encoded and written in chunks, each of which fits in a fragment. */
+/*
+ * A watch response with many events or long values is encoded and written in chunks. Each chunk is small enough to be a
+ * message of its own, for clients that set etcd's `fragment` option.
+ */
 import type { NotifiedRevision } from '../../ports/requests.ts';
 import { runToCompletion, type Work } from '../../state/work.ts';
 import { encodeOnce } from '../encoded-revisions.ts';

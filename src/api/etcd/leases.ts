@@ -1,24 +1,40 @@
 import type { Identity } from '../../ports/requests.ts';
 import { hasForbiddenKeys } from '../../state/lease-permissions.ts';
 import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
-import { LIMITS, MAX_LEASE_TTL_SECONDS, MIN_ETCD_TTL_SECONDS } from '../../wire/limits.ts';
+import {
+  LIMITS,
+  MAX_LEASE_TTL_SECONDS,
+  MAX_LEASES_PER_RENEW,
+  MIN_ETCD_TTL_SECONDS,
+} from '../../wire/limits.ts';
 import type { ReplyOf } from '../../wire/replies.ts';
-import { asNode, type Call, catchUp, type EtcdNode, type StreamCall, withoutCancellation } from './call.ts';
+import {
+  type Call,
+  catchUp,
+  type EtcdNode,
+  type StreamingMethod,
+  type UnaryMethod,
+  withNodeIdentity,
+  withoutCancellation,
+} from './call.ts';
 import { EtcdError, errorFromThrown, etcdErrorOf, failureCodeOf } from './errors.ts';
-import type {
-  Empty,
-  HeaderOnly,
-  Int64,
-  LeaseGrantRequest,
-  LeaseGrantResponse,
-  LeaseKeepAliveResponse,
-  LeaseLeasesResponse,
-  LeaseRequest,
-  LeaseTimeToLiveRequest,
-  LeaseTimeToLiveResponse,
-} from './schema.ts';
+import type { Bytes, Empty, Int64, WithHeader } from './schema.ts';
 
-export function createLeaseService(node: EtcdNode) {
+type LeaseTtl = WithHeader<{ ID: Int64; TTL: number }>;
+
+type LeaseService = {
+  /** With an `ID` of 0, the server chooses the id. */
+  LeaseGrant: UnaryMethod<{ ID: Int64; TTL: Int64 }, LeaseTtl>;
+  LeaseRevoke: UnaryMethod<{ ID: Int64 }, WithHeader>;
+  LeaseTimeToLive: UnaryMethod<
+    { ID: Int64; keys: boolean },
+    LeaseTtl & { grantedTTL?: number; keys?: readonly Bytes[] }
+  >;
+  LeaseLeases: UnaryMethod<Empty, WithHeader<{ leases: readonly { ID: Int64 }[] }>>;
+  LeaseKeepAlive: StreamingMethod<{ ID: Int64 }, LeaseTtl>;
+};
+
+export function createLeaseService(node: EtcdNode): LeaseService {
   const renewals = new RenewalBatcher(node);
   const { service } = node.server;
 
@@ -50,82 +66,79 @@ export function createLeaseService(node: EtcdNode) {
     return renewal;
   }
 
-  const LeaseGrant = async ({ TTL, ID }: LeaseGrantRequest, call: Call): Promise<LeaseGrantResponse> => {
-    if (Number(TTL) > MAX_LEASE_TTL_SECONDS)
-      throw new EtcdError('OUT_OF_RANGE', 'etcdserver: too large lease TTL');
-    const ttl = Math.max(MIN_ETCD_TTL_SECONDS, Number(TTL));
-    const { rev, lease } = await (ID === 0
-      ? node.leaseIds.grant(ttl, request => node.send(request, call))
-      : node.send({ op: 'grant', ttl, lease: ID }, call));
-    return { header: node.header(rev), ID: lease, TTL: ttl };
-  };
+  return {
+    LeaseGrant: async ({ TTL, ID }, call) => {
+      if (Number(TTL) > MAX_LEASE_TTL_SECONDS)
+        throw new EtcdError('OUT_OF_RANGE', 'etcdserver: too large lease TTL');
+      const ttl = Math.max(MIN_ETCD_TTL_SECONDS, Number(TTL));
+      const { rev, lease } = await (ID === 0
+        ? node.leaseIds.grant(ttl, request => node.send(request, call))
+        : node.send({ op: 'grant', ttl, lease: ID }, call));
+      return { header: node.header(rev), ID: lease, TTL: ttl };
+    },
 
-  const LeaseRevoke = async ({ ID }: LeaseRequest, call: Call): Promise<HeaderOnly> => {
-    if (ID === 0) throw etcdErrorOf('LEASE_NOT_FOUND');
-    if (service.isAccessControlOn && !call.connection.isAnonymous) await requireWritableKeys(ID, call);
-    const { rev } = await node.send({ op: 'revoke', lease: ID }, call);
-    return { header: node.header(rev) };
-  };
+    LeaseRevoke: async ({ ID }, call) => {
+      if (ID === 0) throw etcdErrorOf('LEASE_NOT_FOUND');
+      if (service.isAccessControlOn && !call.connection.isAnonymous) await requireWritableKeys(ID, call);
+      const { rev } = await node.send({ op: 'revoke', lease: ID }, call);
+      return { header: node.header(rev) };
+    },
 
-  /** As in etcd, every user may see the TTL of any lease, but its keys only with read permission for all of them. */
-  const LeaseTimeToLive = async (
-    request: LeaseTimeToLiveRequest,
-    call: Call,
-  ): Promise<LeaseTimeToLiveResponse> => {
-    const { ID } = request;
-    if (ID === 0) return { header: node.header((await node.send({ op: 'ping' }, call)).rev), ID, TTL: -1 };
-    const query = { op: 'leases', lease: ID } as const;
-    // The first request authenticates the caller, but hides the leases of other users and those with forbidden keys.
-    const visible = await node.send(query, call).catch(error => {
-      if (failureCodeOf(error) === 'DENIED') return undefined;
-      throw error;
-    });
-    const mayBeHidden = visible === undefined || (service.isAccessControlOn && visible.leases.length === 0);
-    const { rev, leases, keys = [] } = mayBeHidden ? await node.send(query, asNode(call)) : visible;
-    // Check the keys of the reply, since the lease may have others by now.
-    if (mayBeHidden && request.keys && !keys.every(key => mayRead(key, call))) throw etcdErrorOf('DENIED');
-    const [lease] = leases;
-    const header = node.header(rev);
-    if (lease === undefined) return { header, ID, TTL: -1 };
-    const reply = { header, ID, TTL: lease.left, grantedTTL: lease.ttl };
-    return request.keys ? { ...reply, keys } : reply;
-  };
-
-  const LeaseLeases = async (_request: Empty, call: Call): Promise<LeaseLeasesResponse> => {
-    const leases: { ID: Int64 }[] = [];
-    for (let from: Int64 | null = null; ; ) {
-      const page: ReplyOf<'leases'> = await node.send(
-        { op: 'leases', ...(from !== null && { from }), limit: LIMITS.list },
-        call,
-      );
-      for (const { lease } of page.leases) leases.push({ ID: lease });
-      from = page.next;
-      if (from === null) return { header: node.header(page.rev), leases };
-    }
-  };
-
-  /** Responds in request order. An expired lease gets a TTL of 0. */
-  const LeaseKeepAlive = (call: StreamCall<LeaseRequest, LeaseKeepAliveResponse>): void => {
-    let lastReply: Promise<void> = Promise.resolve();
-    call.onMessage(({ ID }) => {
-      // An error waits for the earlier replies, so that a forbidden lease does not cost the client its other leases.
-      lastReply = Promise.allSettled([renew(ID, call), lastReply]).then(([result]) => {
-        if (result.status === 'rejected') call.end(errorFromThrown(result.reason));
-        else call.send({ header: node.header(result.value.rev), ID, TTL: result.value.ttl });
+    /** As in etcd, every user may see the TTL of any lease, but its keys only with read permission for all of them. */
+    LeaseTimeToLive: async (request, call) => {
+      const { ID } = request;
+      if (ID === 0) return { header: node.header((await node.send({ op: 'ping' }, call)).rev), ID, TTL: -1 };
+      const query = { op: 'leases', lease: ID } as const;
+      // Ask as the caller first, which checks its login. raftline hides a lease that belongs to another user or has keys
+      // that the caller may not read. In that case, ask again with all permissions.
+      const visible = await node.send(query, call).catch(error => {
+        if (failureCodeOf(error) === 'DENIED') return undefined;
+        throw error;
       });
-      return lastReply;
-    });
-    call.onEnd(() => void lastReply.then(() => call.end()));
-  };
+      const mayBeHidden = visible === undefined || (service.isAccessControlOn && visible.leases.length === 0);
+      const found = mayBeHidden ? await node.send(query, withNodeIdentity(call)) : visible;
+      const { rev, leases, keys = [] } = found;
+      // Check the keys in this reply, not those in the store, which may have changed since.
+      if (mayBeHidden && request.keys && !keys.every(key => mayRead(key, call))) throw etcdErrorOf('DENIED');
+      const [lease] = leases;
+      const header = node.header(rev);
+      if (lease === undefined) return { header, ID, TTL: -1 };
+      const reply = { header, ID, TTL: lease.left, grantedTTL: lease.ttl };
+      return request.keys ? { ...reply, keys } : reply;
+    },
 
-  return { LeaseGrant, LeaseRevoke, LeaseTimeToLive, LeaseLeases, LeaseKeepAlive };
+    LeaseLeases: async (_request, call) => {
+      const leases: { ID: Int64 }[] = [];
+      for (let from: Int64 | null = null; ; ) {
+        const page: ReplyOf<'leases'> = await node.send(
+          { op: 'leases', ...(from !== null && { from }), limit: LIMITS.list },
+          call,
+        );
+        for (const { lease } of page.leases) leases.push({ ID: lease });
+        from = page.next;
+        if (from === null) return { header: node.header(page.rev), leases };
+      }
+    },
+
+    /** Responds in request order. An expired lease gets a TTL of 0. */
+    LeaseKeepAlive: call => {
+      let lastReply: Promise<void> = Promise.resolve();
+      call.onMessage(({ ID }) => {
+        // An error waits for the earlier replies, so that a forbidden lease does not cost the client its other leases.
+        lastReply = Promise.allSettled([renew(ID, call), lastReply]).then(([result]) => {
+          if (result.status === 'rejected') call.end(errorFromThrown(result.reason));
+          else call.send({ header: node.header(result.value.rev), ID, TTL: result.value.ttl });
+        });
+        return lastReply;
+      });
+      call.onEnd(() => void lastReply.then(() => call.end()));
+    },
+  };
 }
 
 const RENEWAL_BATCH_WINDOW_MS = 20;
 /** A batch that reaches this size is sent without waiting for `RENEWAL_BATCH_WINDOW_MS`. */
 const EARLY_BATCH_RENEWALS = 16;
-/** The maximum number of leases in one `renew` request. */
-const MAX_RENEWALS_PER_BATCH = 1_000;
 
 interface Renewal {
   readonly rev: number;
@@ -135,6 +148,7 @@ interface Renewal {
 
 /** The leases that one user renews together. */
 interface RenewalBatch {
+  /** The position of each lease in the request, and so of its TTL in the reply. */
   readonly leases: Map<Int64, number>;
   readonly outcome: Promise<ReplyOf<'renew'>>;
   readonly endWindow: () => void;
@@ -161,7 +175,7 @@ class RenewalBatcher {
     if (call.connection.isAnonymous) await this.#node.send({ op: 'renew', leases: [lease] }, call);
     const batchKey = batchKeyOf(call.identity);
     let batch = this.#batches.get(batchKey);
-    if (batch === undefined || batch.leases.size === MAX_RENEWALS_PER_BATCH) {
+    if (batch === undefined || batch.leases.size === MAX_LEASES_PER_RENEW) {
       batch = this.#startBatch(batchKey, call);
       this.#batches.set(batchKey, batch);
     }
@@ -174,6 +188,7 @@ class RenewalBatcher {
     return { rev, ttl: ttls?.[index] ?? 0 };
   }
 
+  /** For an id below 1. No lease has id 0, and negative ids need `FEATURE_LEVEL.etcdLeaseRanges`. */
   async #mayExist(lease: Int64): Promise<boolean> {
     const allowsNegativeIds = () => (this.#node.status.level ?? 1) >= FEATURE_LEVEL.etcdLeaseRanges;
     if (lease === 0) return false;

@@ -2,11 +2,22 @@ import type { MemberStatus } from '../../wire/status.ts';
 import { catchUp, type EtcdNode, type UnaryMethod } from './call.ts';
 import { failureCodeOf, unimplementedMethod } from './errors.ts';
 import { numericIdOf } from './requests.ts';
-import type { Member, MemberListRequest, MemberListResponse } from './schema.ts';
+import type { Int64, WithHeader } from './schema.ts';
+
+interface Member {
+  readonly ID: Int64;
+  readonly name: string;
+  readonly peerURLs: readonly string[];
+  readonly clientURLs: readonly string[];
+  readonly isLearner: boolean;
+}
 
 /** etcd's Cluster service. It only lists the members; raftline's own commands change them. */
 export function createClusterService(node: EtcdNode) {
-  const MemberList: UnaryMethod<MemberListRequest, MemberListResponse> = async ({ linearizable }, call) => {
+  const MemberList: UnaryMethod<{ linearizable: boolean }, WithHeader<{ members: Member[] }>> = async (
+    { linearizable },
+    call,
+  ) => {
     if (linearizable) await catchUp(node);
     try {
       const { rev, members } = await node.send({ op: 'members' }, call);

@@ -81,8 +81,8 @@ export async function writeWithPastRanges(
   for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
     const { results } = await readTxn(node, reads, call);
     const outcomes = new Map(ranges.map((range, index) => [range, results[index] as Outcome]));
-    // A rollback does not say which branches were taken, so the read evaluates the conditions again. The first attempt
-    // skips this check, because a missing permission takes precedence over an unavailable revision.
+    // After a rollback, find the range that caused it, and throw its error. The last result of the read shows which
+    // branches are taken. The first attempt always sends the write, so that a missing permission is reported first.
     const takenRanges = attempt === 0 ? [] : pastRangesOf(request, results.at(-1) as ReplyOf<'txn'>);
     for (const range of takenRanges) requireRevision(node, range, outcomes.get(range) as Outcome);
     const txn = toTxnOp(request, range => {

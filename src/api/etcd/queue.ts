@@ -2,7 +2,7 @@ import { type Clock, sleep } from '../../ports/clock.ts';
 import { GRPC_STATUS } from '../../wire/grpc-status.ts';
 import type { Request } from '../../wire/ops.ts';
 import type { ReplyOf } from '../../wire/replies.ts';
-import { asFollowUp, asNode, type Call, type EtcdNode, withoutCancellation } from './call.ts';
+import { asFollowUp, type Call, type EtcdNode, withNodeIdentity, withoutCancellation } from './call.ts';
 import type { Entry } from './entries.ts';
 import { EtcdError, failureCodeOf } from './errors.ts';
 import { KeyEvents } from './key-events.ts';
@@ -99,9 +99,9 @@ export class WaitQueue {
       return { ...queueEntry, rev: acquiredRev };
     } catch (error) {
       if (leaveRequest !== undefined) void this.#leave(leaveRequest, call);
-      // etcd uses the same message as the KV service here, but with the code UNKNOWN.
-      const isUnknownLease = error instanceof EtcdError && error.failure?.code === 'LEASE_NOT_FOUND';
-      throw isUnknownLease ? new EtcdError('UNKNOWN', error.message) : error;
+      // For a missing lease, etcd's Lock and Election services send the usual message with the status UNKNOWN.
+      if (failureCodeOf(error) !== 'LEASE_NOT_FOUND') throw error;
+      throw new EtcdError('UNKNOWN', (error as Error).message);
     } finally {
       events.close();
     }
@@ -115,7 +115,7 @@ export class WaitQueue {
     return leaveWithRetries(this.#node.clock, () =>
       this.#node.send(request, asFollowUp(call)).catch(error => {
         if (failureCodeOf(error) !== 'UNAUTHENTICATED') throw error;
-        return this.#node.send(request, asNode(call));
+        return this.#node.send(request, withNodeIdentity(call));
       }),
     );
   }

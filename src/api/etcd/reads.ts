@@ -28,7 +28,7 @@ export function readTxn(
 ): Promise<ReplyOf<'txn'>> {
   const query: ReadTxn = Object.assign(txn, { isReadOnly: true } as const);
   return sendQuery(node, query, call, mayBeStale).catch(error => {
-    // An oversized key also fails with TOO_LARGE, but that error names a `field`.
+    // TOO_LARGE with a `field` is about the request, such as an oversized key. Without one, it is about the reply.
     const isReplyTooLarge = failureCodeOf(error) === 'TOO_LARGE' && error.failure.field === undefined;
     throw isReplyTooLarge ? new EtcdError('RESOURCE_EXHAUSTED', TXN_TOO_LARGE_MESSAGE) : error;
   });

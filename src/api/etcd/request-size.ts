@@ -11,8 +11,8 @@ import { etcdErrorOf } from './errors.ts';
 const MAX_ORDINARY_TXN_DEPTH = Math.floor((LIMITS.nesting - 3) / 2);
 
 /**
- * Validates a request, with etcd's size limit. It sets `large` only on a write that exceeds the ordinary limits, so
- * that other writes still work at a feature level without `large`.
+ * Validates a request. etcd allows larger writes than raftline's ordinary limits, so such a write gets the field
+ * `large`, which raises them. Other writes do not get it, because low feature levels reject that field.
  */
 export function checkEtcdRequest(request: Request, call: Call, stage: number): void {
   const fields: Record<string, unknown> = request;

@@ -12,7 +12,7 @@ import type { Status } from '../../wire/status.ts';
 import { PendingRequest } from '../pending-request.ts';
 import { localStatus } from '../readiness.ts';
 import { type Call, type EtcdNode, withoutCancellation } from './call.ts';
-import { EtcdError, errorFromFailure, etcdErrorOf, loginError } from './errors.ts';
+import { cancelledError, type EtcdError, errorFromFailure, etcdErrorOf, loginError } from './errors.ts';
 import { LeaseIds } from './lease-ids.ts';
 import { admitLockRelease } from './lock-releases.ts';
 import { checkEtcdRequest } from './request-size.ts';
@@ -24,7 +24,7 @@ export function numericIdOf(name: string): number {
 }
 
 /** This key is created and deleted to advance the store to revision 1. Users may see it in the history. */
-const BOOTSTRAP_KEY = 'the first revision, for the clients of etcd';
+const FIRST_REVISION_KEY = 'the first revision, for the clients of etcd';
 
 /** Executes the requests of the etcd services on this node. */
 export class RequestBridge implements EtcdNode {
@@ -37,7 +37,7 @@ export class RequestBridge implements EtcdNode {
   #highestRepliedRev = 0;
   /** True until the store is past revision 0. Always false in the stages without a log, which stay at revision 0. */
   #needsFirstRevision: boolean;
-  #bootstrapping: Promise<void> | undefined;
+  #creatingFirstRevision: Promise<void> | undefined;
 
   constructor(server: Frontend, id: string) {
     this.server = server;
@@ -51,12 +51,12 @@ export class RequestBridge implements EtcdNode {
     this.#needsFirstRevision &&= this.server.service.store.rev === 0;
     if (!this.#needsFirstRevision) return this.#send(request, call, client);
     const isAboutNode = OPS[request.op].kind === 'node';
-    // Bootstrapping needs a leader, but status requests matter most when there is none.
+    // Creating revision 1 needs a leader. Status requests skip it while there is none, since they matter most then.
     if (isAboutNode && this.status.leader === null) return this.#send(request, call, client);
-    this.#bootstrapping ??= this.#createFirstRevision(withoutCancellation(call));
-    return this.#bootstrapping.then(async () => {
+    this.#creatingFirstRevision ??= this.#createFirstRevision(withoutCancellation(call));
+    return this.#creatingFirstRevision.then(async () => {
       const reply = await this.#send(request, call, client);
-      // A stale read succeeds even if the bootstrap has failed.
+      // If revision 1 could not be created, a stale read would still succeed, and report revision 0.
       if (reply.rev === 0 && !isAboutNode) throw etcdErrorOf('NO_LEADER');
       return reply;
     });
@@ -68,19 +68,19 @@ export class RequestBridge implements EtcdNode {
    */
   async #createFirstRevision(call: Call): Promise<void> {
     const { service } = this.server;
-    // This node may merely be lagging.
+    // The cluster may be past revision 0 already, with this node lagging behind.
     if ((await service.catchUp()) === undefined && service.store.rev === 0) {
       const then = [
-        { op: 'set', key: BOOTSTRAP_KEY, value: '' } as const,
+        { op: 'set', key: FIRST_REVISION_KEY, value: '' } as const,
         // Fails, and rolls back the `set`, if another node or a client has created revision 1 meanwhile.
-        { op: 'remove', key: BOOTSTRAP_KEY, if: [{ mod: 1 }] } as const,
+        { op: 'remove', key: FIRST_REVISION_KEY, if: [{ mod: 1 }] } as const,
       ];
-      // After any other failure, the caller's request fails too, and the next request repeats the bootstrap.
+      // After any other failure, the caller's request fails too, and the next request tries again.
       await this.#send({ op: 'txn', then }, call).catch(() => {});
       // The leader's reply can arrive before this node has applied the revision.
       await service.catchUp();
     }
-    this.#bootstrapping = undefined;
+    this.#creatingFirstRevision = undefined;
   }
 
   #send<Sent extends Request>(request: Sent, call: Call, client?: Client): Promise<ReplyOf<Sent['op']>> {
@@ -100,7 +100,7 @@ export class RequestBridge implements EtcdNode {
       });
       const removeCancelListener = call.onCancelled(() => {
         pending.abandon();
-        reject(new EtcdError('CANCELLED', 'etcdserver: request canceled'));
+        reject(cancelledError());
       });
       pending.execute();
     });
@@ -148,9 +148,10 @@ class EtcdRequest extends PendingRequest {
     onOutcome: Responder['reply'],
   ) {
     super(server, request, call.identity, onOutcome, client);
-    // With a small heap, the node would disconnect a client whose unread reply has `MAX_REPLY_BYTES`.
-    const canBeTruncated = request.op === 'range' || isReadTxn(request);
-    this.maxReplyBytes = canBeTruncated
+    // With a small heap, the budget for unread replies is below `MAX_REPLY_BYTES`, and a client that exceeds it is
+    // disconnected. So a read stops at that budget.
+    const isRangeRead = request.op === 'range' || isReadTxn(request);
+    this.maxReplyBytes = isRangeRead
       ? Math.min(MAX_REPLY_BYTES, server.ledger.accounts.replies.maxBytes)
       : MAX_REPLY_BYTES;
     this.deadline = Math.min(this.deadline, call.deadline);
@@ -175,6 +176,7 @@ class EtcdRequest extends PendingRequest {
     if (this.isPending) this.deadline = this.#call.deadline;
   }
 
+  /** Exempts the later requests of a Lock or Campaign call, and a delete that releases a lock. */
   waiveRateLimit(isExceeded: boolean): boolean {
     if (!isExceeded) return this.#call.isFollowUp === true;
     return admitLockRelease(this.server.service.store, this.login, this.request);

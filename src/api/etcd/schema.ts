@@ -1,6 +1,7 @@
 /**
- * TypeScript types for the messages in `proto/etcd`. A decoded request has every field: an absent scalar has its
- * default value, and an absent message is null. Replies may omit such fields.
+ * TypeScript types for the KV and Watch messages in `proto/etcd`. The other services declare theirs with their methods.
+ * A decoded request has every field: an absent scalar has its default value, and an absent message is null. Replies may
+ * omit such fields.
  */
 
 /** Beyond 2^53, a 64-bit integer is a decimal string, as in the line protocol. */
@@ -16,9 +17,8 @@ export interface ResponseHeader {
   readonly raftTerm: number;
 }
 
-export interface HeaderOnly {
-  readonly header: ResponseHeader;
-}
+/** A reply that has a header, and `Fields` if there are any. */
+export type WithHeader<Fields = object> = { readonly header: ResponseHeader } & Fields;
 
 export type Empty = Readonly<Record<string, never>>;
 
@@ -89,8 +89,6 @@ export interface Compare {
   readonly target: number;
   readonly key: Buffer;
   readonly rangeEnd: Buffer;
-  /** Names the operand field that the client has set. */
-  readonly targetUnion?: 'version' | 'createRevision' | 'modRevision' | 'value' | 'lease';
   readonly version: Int64;
   readonly createRevision: Int64;
   readonly modRevision: Int64;
@@ -124,10 +122,6 @@ export interface TxnResponse {
   readonly header?: ResponseHeader;
   readonly succeeded?: boolean;
   readonly responses?: readonly ResponseOp[];
-}
-
-export interface CompactionRequest {
-  readonly revision: Int64;
 }
 
 // ---- Watches ----
@@ -168,233 +162,4 @@ export interface WatchResponse {
   readonly cancelReason?: string;
   readonly fragment?: boolean;
   readonly events?: readonly Event[];
-}
-
-// ---- Leases ----
-
-export interface LeaseGrantRequest {
-  readonly TTL: Int64;
-  /** 0: the server chooses. */
-  readonly ID: Int64;
-}
-
-export interface LeaseGrantResponse extends HeaderOnly {
-  readonly ID: Int64;
-  readonly TTL: number;
-}
-
-/** The request of LeaseRevoke and LeaseKeepAlive. */
-export interface LeaseRequest {
-  readonly ID: Int64;
-}
-
-export interface LeaseKeepAliveResponse extends HeaderOnly {
-  readonly ID: Int64;
-  readonly TTL?: number;
-}
-
-export interface LeaseTimeToLiveRequest {
-  readonly ID: Int64;
-  readonly keys: boolean;
-}
-
-export interface LeaseTimeToLiveResponse extends HeaderOnly {
-  readonly ID: Int64;
-  readonly TTL: number;
-  readonly grantedTTL?: number;
-  readonly keys?: readonly Bytes[];
-}
-
-export interface LeaseLeasesResponse extends HeaderOnly {
-  readonly leases: readonly { readonly ID: Int64 }[];
-}
-
-// ---- Locks and elections ----
-
-export interface LockRequest {
-  readonly name: Buffer;
-  readonly lease: Int64;
-}
-
-export interface LockResponse extends HeaderOnly {
-  readonly key: Bytes;
-}
-
-export interface UnlockRequest {
-  readonly key: Buffer;
-}
-
-export interface LeaderKey<Text extends Bytes = Bytes> {
-  readonly name: Text;
-  readonly key: Text;
-  readonly rev: Int64;
-  readonly lease: Int64;
-}
-
-export interface CampaignRequest {
-  readonly name: Buffer;
-  readonly lease: Int64;
-  readonly value: Buffer;
-}
-
-export interface CampaignResponse extends HeaderOnly {
-  readonly leader: LeaderKey;
-}
-
-export interface ProclaimRequest {
-  readonly leader: LeaderKey<Buffer> | null;
-  readonly value: Buffer;
-}
-
-export interface LeaderRequest {
-  readonly name: Buffer;
-}
-
-export interface LeaderResponse extends HeaderOnly {
-  readonly kv: KeyValue;
-}
-
-export interface ResignRequest {
-  readonly leader: LeaderKey<Buffer> | null;
-}
-
-// ---- The cluster and its nodes ----
-
-export interface Member {
-  readonly ID: Int64;
-  readonly name: string;
-  readonly peerURLs: readonly string[];
-  readonly clientURLs: readonly string[];
-  readonly isLearner?: boolean;
-}
-
-export interface MemberListRequest {
-  readonly linearizable: boolean;
-}
-
-export interface MemberListResponse extends HeaderOnly {
-  readonly members: readonly Member[];
-}
-
-export interface StatusResponse extends HeaderOnly {
-  readonly version: string;
-  readonly dbSize: number;
-  readonly leader: Int64;
-  readonly raftIndex: number;
-  readonly raftTerm: number;
-  readonly raftAppliedIndex: number;
-  readonly errors?: readonly string[];
-  readonly dbSizeInUse: number;
-  readonly isLearner?: boolean;
-  readonly storageVersion: string;
-}
-
-export const ALARM_ACTION = { GET: 0, ACTIVATE: 1, DEACTIVATE: 2 } as const;
-export const ALARM = { NONE: 0, NOSPACE: 1, CORRUPT: 2 } as const;
-
-export interface AlarmRequest {
-  readonly action: number;
-}
-
-export interface AlarmResponse extends HeaderOnly {
-  readonly alarms: readonly { readonly memberID: Int64; readonly alarm: number }[];
-}
-
-export interface HashResponse extends HeaderOnly {
-  readonly hash: number;
-}
-
-export interface MoveLeaderRequest {
-  readonly targetID: Int64;
-}
-
-// ---- Health ----
-
-export const SERVING_STATUS = { SERVING: 1, SERVICE_UNKNOWN: 3 } as const;
-
-export interface HealthCheckRequest {
-  readonly service: string;
-}
-
-export interface HealthCheckResponse {
-  readonly status: number;
-}
-
-// ---- Users and roles ----
-
-export interface AuthStatusResponse extends HeaderOnly {
-  readonly enabled: boolean;
-  readonly authRevision: number;
-}
-
-export interface AuthenticateRequest {
-  readonly name: string;
-  readonly password: string;
-}
-
-export interface AuthenticateResponse extends HeaderOnly {
-  readonly token: string;
-}
-
-export interface UserAddRequest {
-  readonly name: string;
-  readonly password: string;
-  readonly options: { readonly noPassword: boolean } | null;
-}
-
-/** The request of UserGet, UserDelete and RoleAdd. */
-export interface NameRequest {
-  readonly name: string;
-}
-
-export interface UserChangePasswordRequest {
-  readonly name: string;
-  readonly password: string;
-}
-
-export interface UserGrantRoleRequest {
-  readonly user: string;
-  readonly role: string;
-}
-
-export interface UserRevokeRoleRequest {
-  readonly name: string;
-  readonly role: string;
-}
-
-/** The reply of UserGet and RoleList. */
-export interface RolesResponse extends HeaderOnly {
-  readonly roles: readonly string[];
-}
-
-export interface UserListResponse extends HeaderOnly {
-  readonly users: readonly string[];
-}
-
-export const PERMISSION = { READ: 0, WRITE: 1, READWRITE: 2 } as const;
-
-export interface Permission<Text extends Bytes = Bytes> {
-  readonly permType: number;
-  readonly key: Text;
-  readonly rangeEnd: Text;
-}
-
-/** The request of RoleGet and RoleDelete. */
-export interface RoleRequest {
-  readonly role: string;
-}
-
-export interface RoleGetResponse extends HeaderOnly {
-  readonly perm: readonly Permission[];
-}
-
-export interface RoleGrantPermissionRequest {
-  readonly name: string;
-  readonly perm: Permission<Buffer> | null;
-}
-
-export interface RoleRevokePermissionRequest {
-  readonly role: string;
-  readonly key: Buffer;
-  readonly rangeEnd: Buffer;
 }

@@ -22,7 +22,10 @@ import { EMPTY_BUFFER, IncomingBytes } from './incoming-bytes.ts';
 import { PacedOutput } from './paced-output.ts';
 import { MAX_REPLY_BYTES } from './requests.ts';
 
-/** The bytes charged to an anonymous client per stream message. The charge is high because rejections cost time. */
+/**
+ * Charged to an anonymous client for each stream message, until its call ends. This far exceeds the message's size, so
+ * that the memory limit of anonymous clients also bounds the CPU time spent on rejecting their messages.
+ */
 const ANONYMOUS_MESSAGE_COST_BYTES = 65_536;
 
 /**
@@ -71,7 +74,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
   protected abstract write(endpoint: Endpoint, message: object, shared?: object): void;
   abstract readonly encoding: string;
   /** The size of a reply in this encoding, relative to its keys and values. */
-  protected abstract readonly expansion: number;
+  protected abstract readonly encodedSizeRatio: number;
   abstract encodeItems(list: string, items: readonly object[]): Buffer;
   abstract sendWithItems(message: object, list: string, chunks: Iterable<Buffer>, bytes: number): Work<void>;
   /** Sends the final status. */
@@ -125,7 +128,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
   }
 
   /** Backpressure: further messages stay encoded while many are being handled, or their replies are queued. */
-  get #takesMessages(): boolean {
+  get #acceptsMessages(): boolean {
     if (this.#state !== 'receiving' || this.connection.socket.destroyed) return false;
     const pending = this.#pendingMessages + (this.#paced?.size ?? 0);
     return pending === 0 || (pending < MAX_PENDING_REQUESTS && !this.connection.flow.lacksCallMemory);
@@ -138,17 +141,17 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     const bytes = this.incoming.append(received);
     let start = 0;
     try {
-      while (endpoint !== undefined && start < bytes.length && this.#takesMessages) {
+      while (endpoint !== undefined && start < bytes.length && this.#acceptsMessages) {
         const end = this.endOfMessage(bytes, start);
         if (end === undefined) break;
-        const otherBytes = exchange.requestBytes - (end - start);
+        const bytesOfOtherMessages = exchange.requestBytes - (end - start);
         const message = this.decode(endpoint, bytes, start, end);
         start = end;
         // The message's reserved size is computed after decoding, since decompression increases it.
-        this.#deliver(endpoint, message, exchange.requestBytes - otherBytes);
+        this.#deliver(endpoint, message, exchange.requestBytes - bytesOfOtherMessages);
       }
       this.incoming.keepRemainder(bytes, start);
-      if (endpoint === undefined || !exchange.hasEnded || !this.#takesMessages) return;
+      if (endpoint === undefined || !exchange.hasEnded || !this.#acceptsMessages) return;
       const last = this.decodeRest(endpoint, this.incoming.append(EMPTY_BUFFER));
       this.#state = 'received';
       if (last !== undefined) this.#deliver(endpoint, last, 0);
@@ -185,13 +188,14 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
   }
 
   sweep(now: number): void {
-    // A partly written message keeps its source data in memory, which the memory ledger does not count.
+    // Give up on a client that stops reading a paced message. The rest of the message stays in memory until it is
+    // written, and the memory ledger does not count it.
     if (this.#paced !== undefined && this.#exchange.msWithoutProgress > STALLED_CLIENT_TIMEOUT_MS) {
       const message = `the client has not read a large message for ${STALLED_CLIENT_TIMEOUT_MS} ms`;
       this.abort(new EtcdError('UNAVAILABLE', message));
     }
     this.#awaitingSince =
-      this.isAwaitingInput && this.#takesMessages ? (this.#awaitingSince ?? now) : undefined;
+      this.isAwaitingInput && this.#acceptsMessages ? (this.#awaitingSince ?? now) : undefined;
     if (now - (this.#awaitingSince ?? now) > PARTIAL_REQUEST_TIMEOUT_MS)
       this.abort(new EtcdError('DEADLINE_EXCEEDED', 'timed out while receiving the request'));
   }
@@ -209,11 +213,11 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
   reserveReply(request: Request): Promise<void> | undefined {
     const bytes = this.connection.bytesToReserve(request, MAX_REPLY_BYTES);
     if (bytes === 0 || this.isFinished) return undefined;
-    return new Promise(start => this.#exchange.reserveReply(Math.ceil(bytes * this.expansion), start));
+    return new Promise(start => this.#exchange.reserveReply(Math.ceil(bytes * this.encodedSizeRatio), start));
   }
 
   /** Encodes a large reply incrementally, and passes the parts to `send` unless the call has ended. */
-  protected async encode<Part>(
+  protected async encodeThenSend<Part>(
     steps: Work<readonly Part[]>,
     send: (parts: readonly Part[]) => void,
   ): Promise<void> {

@@ -1,8 +1,10 @@
 /**
  * Below `FEATURE_LEVEL.binaryKeys`, the log can hold neither range bounds that are not UTF-8 nor comparisons of bytes.
- * etcd clients need both even for text, since the end of a prefix can fall inside a character. A write that is rejected
- * for them, or for a comparison with a negative lease id, is repeated in a form that has the same effect at such a
- * level. If it has a binary key or operand, it is rejected again.
+ * etcd clients need both even for text, since the end of a prefix can fall inside a character. Such a level also
+ * rejects comparisons with a negative lease id.
+ *
+ * A write that is rejected for one of these reasons is sent again, in a form that has the same effect on text. A write
+ * whose key or operand really is binary has no such form, and is rejected again.
  */
 import { isDataUrl } from '../../wire/binary-value.ts';
 import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';

@@ -14,7 +14,10 @@ type NodeEvent = KeyEvent & { readonly prev?: Omit<Entry, 'key'> | null };
 /** Drops the events and fields that a watch must not receive. */
 export type EventFilter = (events: readonly Event[]) => readonly Event[];
 
-/** etcd has no previous values for the events of its compaction revision, and Kubernetes' tests rely on that. */
+/**
+ * `filters` are the event types that the client excludes, and `includes` selects the keys. Events at `compactionRev` lose
+ * their `prevKv`: etcd has discarded those values, and Kubernetes' tests rely on that. Undefined if nothing is filtered.
+ */
 export function createEventFilter(
   filters: readonly number[],
   includes: ((key: string) => boolean) | undefined,
