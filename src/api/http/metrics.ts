@@ -14,10 +14,31 @@ const LATENCY_BUCKETS_SECONDS = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05
 /** A hung disk must not block the scrape that would report the hang. */
 const STATFS_TIMEOUT_MS = 1_000;
 
-type GaugeTable<Read> = Readonly<Record<string, readonly [help: string, read: Read]>>;
+/** What the gauges are read from, once per scrape. */
+interface Scrape extends Status {
+  readonly server: Frontend;
+  /** Undefined while this node belongs to no cluster. */
+  readonly health: HealthMetrics | undefined;
+  /** Undefined for a stage without a data directory, or for an unresponsive disk. */
+  readonly disk: StatsFs | undefined;
+}
 
-/** Gauges that are read from `status` and the frontend at each scrape. */
-const GAUGES: GaugeTable<(status: Status, server: Frontend) => number> = {
+/** One time series of a gauge: the values of its labels, in their order, and its own value. */
+type Series = readonly [labels: readonly string[], value: number];
+
+/** A gauge with labels reads a list of series. Any other reads one value; undefined is exported as NaN. */
+type GaugeRow = readonly [
+  help: string,
+  read: (scrape: Scrape) => number | undefined | readonly Series[],
+  labelNames?: readonly string[],
+];
+
+/** Only the leader knows the progress of the members. */
+function membersOfLeader({ role, members }: Scrape): Status['members'] {
+  return role === 'leader' ? members : [];
+}
+
+const GAUGES: Readonly<Record<string, GaugeRow>> = {
   raftline_leader: ['1 if this node is the leader', ({ role }) => Number(role === 'leader')],
   raftline_has_leader: ['1 if this node knows a leader', ({ leader }) => Number(leader !== null)],
   raftline_needs_attention: [
@@ -49,35 +70,80 @@ const GAUGES: GaugeTable<(status: Status, server: Frontend) => number> = {
   raftline_keys: ['Keys in the store', ({ keys }) => keys],
   raftline_watches: ['Active watches', ({ watches }) => watches],
   raftline_connections: ['Connected clients', ({ connections }) => connections],
-  raftline_pending_requests: ['Client requests awaiting a reply', (_, server) => server.pending],
+  raftline_pending_requests: ['Client requests awaiting a reply', ({ server }) => server.pending],
   raftline_received_bytes: [
     'Bytes of partially received and pending requests',
-    (_, server) => server.ledger.accounts.requests.bytes,
+    ({ server }) => server.ledger.accounts.requests.bytes,
   ],
   raftline_unread_characters: [
     'Bytes of replies that clients have not read yet',
-    (_, server) => server.ledger.accounts.replies.bytes,
+    ({ server }) => server.ledger.accounts.replies.bytes,
   ],
-};
-
-/** Early-warning gauges (see examples/alerts.yaml). An unknown value is NaN. */
-const HEALTH_GAUGES: GaugeTable<(metrics: HealthMetrics) => number> = {
   raftline_heap_used_bytes: [
     'Bytes of the heap in use, without garbage and requests in flight',
-    ({ heap }) => heap.used,
+    ({ health }) => health?.heap.used,
   ],
   raftline_memory_free_bytes: [
     'Bytes of data that can be added before the memory is full; negative beyond that',
-    ({ heap }) => heap.free,
+    ({ health }) => health?.heap.free,
   ],
-  raftline_heap_limit_bytes: ['The V8 heap limit in bytes', ({ heap }) => heap.most],
+  raftline_heap_limit_bytes: ['The V8 heap limit in bytes', ({ health }) => health?.heap.most],
   raftline_last_backup_timestamp_seconds: [
     'When the last backup of the cluster was complete; 0 before the first',
-    ({ backedUp = Number.NaN }) => backedUp / 1_000,
+    ({ health }) => (health?.backedUp ?? Number.NaN) / 1_000,
+  ],
+  raftline_info: [
+    'Name, version, cluster and stage of this node; always 1',
+    ({ node, version, cluster, stage }) => [[[node, version, cluster ?? '', String(stage)], 1]],
+    ['node', 'version', 'cluster', 'stage'],
+  ],
+  raftline_memory_bytes: [
+    'Bytes in an account of the memory ledger',
+    ({ memory = {} }) => Object.entries(memory).map(([account, bytes]) => [[account], bytes]),
+    ['account'],
+  ],
+  raftline_member_lag_entries: [
+    'On the leader: entries that a member does not have yet',
+    scrape => membersOfLeader(scrape).flatMap(({ id, lag }) => (lag === undefined ? [] : [[[id], lag]])),
+    ['member'],
+  ],
+  raftline_member_active: [
+    'On the leader: 1 if the member responds',
+    scrape => membersOfLeader(scrape).map(({ id, active }) => [[id], Number(active !== false)]),
+    ['member'],
+  ],
+  raftline_member_stuck: [
+    'On the leader: 1 if the member responds, but stores none of the entries that it lacks',
+    scrape => membersOfLeader(scrape).map(({ id, stuck = false }) => [[id], Number(stuck)]),
+    ['member'],
+  ],
+  raftline_stalled: [
+    '1 if this has made no progress for several seconds: disk, apply, replication or commit',
+    ({ stalled = [] }) => STALLS.map(kind => [[kind], Number(stalled.includes(kind))]),
+    ['kind'],
+  ],
+  raftline_member_connected: [
+    '1 if this node has a connection to the member',
+    ({ health }) => (health?.connected ?? []).map(([id, isConnected]) => [[id], Number(isConnected)]),
+    ['member'],
+  ],
+  raftline_certificate_expiry_timestamp_seconds: [
+    'When the TLS certificate of this node, or of a certificate authority, expires',
+    ({ server }) =>
+      (server.security.tls?.expiries ?? []).map(({ of, subject, at }) => [[of, subject], at / 1_000]),
+    ['certificate', 'subject'],
+  ],
+  raftline_disk_free_bytes: [
+    'Free bytes of the disk with the data directory',
+    ({ disk }) => disk && disk.bavail * disk.bsize,
+  ],
+  raftline_disk_size_bytes: [
+    'Total bytes of the disk with the data directory',
+    ({ disk }) => disk && disk.blocks * disk.bsize,
   ],
 };
 
-export interface MetricDefinition {
+interface MetricDefinition {
   readonly name: string;
   readonly type: 'counter' | 'gauge' | 'histogram' | 'summary';
   readonly help: string;
@@ -87,17 +153,7 @@ export interface MetricDefinition {
 /** A node's Prometheus metrics. Gauges are updated only when scraped. */
 export class Metrics implements MetricsRecorder {
   readonly #registry = new Registry();
-  readonly #gauges: ReadonlyMap<string, Gauge>;
-  readonly #info: Gauge;
-  readonly #memory: Gauge;
-  readonly #memberLag: Gauge;
-  readonly #memberActive: Gauge;
-  readonly #memberStuck: Gauge;
-  readonly #stalled: Gauge;
-  readonly #memberConnected: Gauge;
-  readonly #certificateExpiry: Gauge;
-  readonly #diskFree: Gauge;
-  readonly #diskSize: Gauge;
+  readonly #gauges: readonly { readonly gauge: Gauge; readonly read: GaugeRow[1] }[];
   readonly #clock: Clock;
   readonly #dataDir: string | undefined;
   /** The pending `statfs` call. Scrapes share it, so that a hung disk blocks only one thread of the pool. */
@@ -114,48 +170,9 @@ export class Metrics implements MetricsRecorder {
     this.#dataDir = dataDir;
     const registers = [this.#registry];
     collectDefaultMetrics({ register: this.#registry });
-    const gauge = (name: string, help: string, labelNames: string[] = []) =>
-      new Gauge({ name, help, labelNames, registers });
-    this.#gauges = new Map(
-      Object.entries({ ...GAUGES, ...HEALTH_GAUGES }).map(([name, [help]]) => [name, gauge(name, help)]),
-    );
-    this.#info = gauge('raftline_info', 'Name, version, cluster and stage of this node; always 1', [
-      'node',
-      'version',
-      'cluster',
-      'stage',
-    ]);
-    this.#memory = gauge('raftline_memory_bytes', 'Bytes in an account of the memory ledger', ['account']);
-    this.#memberLag = gauge(
-      'raftline_member_lag_entries',
-      'On the leader: entries that a member does not have yet',
-      ['member'],
-    );
-    this.#memberActive = gauge('raftline_member_active', 'On the leader: 1 if the member responds', [
-      'member',
-    ]);
-    this.#memberStuck = gauge(
-      'raftline_member_stuck',
-      'On the leader: 1 if the member responds, but stores none of the entries that it lacks',
-      ['member'],
-    );
-    this.#stalled = gauge(
-      'raftline_stalled',
-      '1 if this has made no progress for several seconds: disk, apply, replication or commit',
-      ['kind'],
-    );
-    this.#memberConnected = gauge(
-      'raftline_member_connected',
-      '1 if this node has a connection to the member',
-      ['member'],
-    );
-    this.#certificateExpiry = gauge(
-      'raftline_certificate_expiry_timestamp_seconds',
-      'When the TLS certificate of this node, or of a certificate authority, expires',
-      ['certificate', 'subject'],
-    );
-    this.#diskFree = gauge('raftline_disk_free_bytes', 'Free bytes of the disk with the data directory');
-    this.#diskSize = gauge('raftline_disk_size_bytes', 'Total bytes of the disk with the data directory');
+    this.#gauges = Object.entries(GAUGES).map(([name, [help, read, labelNames = []]]) => {
+      return { gauge: new Gauge({ name, help, labelNames, registers }), read };
+    });
     this.#requests = new Counter({
       name: 'raftline_requests_total',
       help: 'Completed requests, by operation and by error code, or OK',
@@ -200,43 +217,21 @@ export class Metrics implements MetricsRecorder {
 
   /** All metrics in the text format of Prometheus. */
   async render(status: Status, server: Frontend): Promise<string> {
-    for (const [name, [, read]] of Object.entries(GAUGES)) this.#gauges.get(name)?.set(read(status, server));
+    const health = server.service.healthMetrics;
+    const disk = this.#dataDir === undefined ? undefined : await this.#readDiskStats(this.#dataDir);
+    const scrape = { ...status, server, health, disk };
+    for (const { gauge, read } of this.#gauges) {
+      const series = read(scrape) ?? Number.NaN;
+      gauge.reset();
+      if (typeof series === 'number') gauge.set(series);
+      else for (const [labels, value] of series) gauge.labels(...labels).set(value);
+    }
     for (const [name, count] of this.#replyCounts) {
       const [op = '', code = 'OK'] = name.split(' ');
       this.#requests.inc({ op, code }, count);
     }
     this.#replyCounts.clear();
-    const { node, version, cluster, stage, role, members, stalled = [], memory = {} } = status;
-    for (const metric of [this.#info, this.#memberLag, this.#memberActive, this.#memberStuck]) metric.reset();
-    this.#info.set({ node, version, cluster: cluster ?? '', stage }, 1);
-    for (const [account, bytes] of Object.entries(memory)) this.#memory.set({ account }, bytes);
-    for (const kind of STALLS) this.#stalled.set({ kind }, Number(stalled.includes(kind)));
-    for (const { id: member, lag, active, stuck = false } of role === 'leader' ? members : []) {
-      if (lag !== undefined) this.#memberLag.set({ member }, lag);
-      this.#memberActive.set({ member }, Number(active !== false));
-      this.#memberStuck.set({ member }, Number(stuck));
-    }
-    this.#updateHealthGauges(server);
-    await this.#updateDiskGauges();
     return this.#registry.metrics();
-  }
-
-  #updateHealthGauges({ service: { healthMetrics }, security }: Frontend): void {
-    for (const [name, [, read]] of Object.entries(HEALTH_GAUGES))
-      this.#gauges.get(name)?.set(healthMetrics === undefined ? Number.NaN : read(healthMetrics));
-    for (const metric of [this.#memberConnected, this.#certificateExpiry]) metric.reset();
-    for (const [member, isConnected] of healthMetrics?.connected ?? [])
-      this.#memberConnected.set({ member }, Number(isConnected));
-    for (const { of: certificate, subject, at: expiresAt } of security.tls?.expiries ?? [])
-      this.#certificateExpiry.set({ certificate, subject }, expiresAt / 1_000);
-  }
-
-  async #updateDiskGauges(): Promise<void> {
-    // NaN for a stage without a data directory, or for an unresponsive disk.
-    const disk = this.#dataDir === undefined ? undefined : await this.#readDiskStats(this.#dataDir);
-    const bytesOf = (blocks = Number.NaN) => blocks * (disk?.bsize ?? 1);
-    this.#diskFree.set(bytesOf(disk?.bavail));
-    this.#diskSize.set(bytesOf(disk?.blocks));
   }
 
   #readDiskStats(path: string): Promise<StatsFs | undefined> {
