@@ -5,6 +5,15 @@ import {
   type Notification,
 } from '../ports/requests.ts';
 import type { Work } from '../state/work.ts';
+import { type Failure, failure } from '../wire/errors.ts';
+
+/** Why the node has closed a watch; undefined if the notification carries events or reports progress. */
+export function closeReasonOf(notification: Notification): Failure | undefined {
+  // The `fields` of a revision are built on demand, and can be large.
+  if (notification.revision !== undefined) return undefined;
+  const closed = notification.fields.closed as Pick<Failure, 'code' | 'message'> | undefined;
+  return closed && failure(closed.code, closed.message, closed);
+}
 
 /**
  * A connection or call that receives watch notifications or backup chunks. It tells their sender when its output has

@@ -1,9 +1,8 @@
-import { Receiver } from '../../net/receiver.ts';
+import { closeReasonOf, Receiver } from '../../net/receiver.ts';
 import type { Notification } from '../../ports/requests.ts';
-import type { Failure } from '../../wire/errors.ts';
 import { asFollowUp, type Call, type EtcdNode } from './call.ts';
 import type { Entry } from './entries.ts';
-import { EtcdError, errorFromFailure, loginError } from './errors.ts';
+import { cancelledError, type EtcdError, errorFromFailure, loginError } from './errors.ts';
 
 /** An event of a watch. A `remove` event has no value or metadata, only the key. */
 export interface KeyEvent extends Entry {
@@ -29,7 +28,7 @@ export class KeyEvents extends Receiver {
     this.#node = node;
     this.#call = asFollowUp(call);
     this.#removeCancelListener = call.onCancelled(() => {
-      this.#fail(new EtcdError('CANCELLED', 'etcdserver: request canceled'));
+      this.#fail(cancelledError());
       this.close();
     });
   }
@@ -59,8 +58,9 @@ export class KeyEvents extends Receiver {
   }
 
   push(notifications: readonly Notification[]): void {
-    for (const { fields } of notifications) {
-      const { events = [], closed } = fields as { events?: readonly KeyEvent[]; closed?: Failure };
+    for (const notification of notifications) {
+      const { events = [] } = notification.fields as { events?: readonly KeyEvent[] };
+      const closed = closeReasonOf(notification);
       for (const event of events) this.#events.push(event); // `push(...events)` could overflow the stack
       if (closed === undefined) this.#wakeReader?.();
       else if (closed.code === 'UNAUTHENTICATED') this.#fail(loginError(closed, this.#call.identity));

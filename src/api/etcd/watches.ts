@@ -1,4 +1,4 @@
-import { Receiver } from '../../net/receiver.ts';
+import { closeReasonOf, Receiver } from '../../net/receiver.ts';
 import { sleep } from '../../ports/clock.ts';
 import type { Notification, WatchTerms } from '../../ports/requests.ts';
 import type { Work } from '../../state/work.ts';
@@ -43,12 +43,6 @@ interface Watch {
   readonly wantsFragments: boolean;
   /** Undefined if the client gets all events unchanged. */
   readonly filter: EventFilter | undefined;
-}
-
-/** A notification without events: progress, or the end of a watch. */
-interface WatchNotification {
-  readonly rev?: number;
-  readonly closed?: Pick<Failure, 'code' | 'message' | 'compacted'>;
 }
 
 /**
@@ -179,8 +173,8 @@ class WatchStream extends Receiver {
       const reason = { canceled: true, cancelReason: error.message };
       this.#call.send({ header, watchId: NO_WATCH_ID, created: true, ...reason });
     }
-    // An unauthenticated stream can never create a watch, so end it. After a rejection, the npm client etcd3 requests
-    // its other watches only on a new stream.
+    // An unauthenticated stream can never create a watch, so end it. Otherwise the npm client etcd3 would hang: after
+    // one watch is rejected, it waits for a new stream before it requests its other watches.
     if (code === 'UNAUTHENTICATED') this.#end(new EtcdError('UNAVAILABLE', error.message));
   }
 
@@ -228,7 +222,8 @@ class WatchStream extends Receiver {
     const first = notifications[0];
     if (watch === undefined || first === undefined) return undefined;
     if (first.revision === undefined) {
-      const { closed, rev = 0 } = first.fields as WatchNotification;
+      const closed = closeReasonOf(first);
+      const rev = Number(first.fields.rev ?? 0);
       if (closed !== undefined) this.#onWatchClosed(watch, closed);
       // Send progress only to watches that asked for it, since other clients expect an event in every message.
       else if (watch.wantsProgress && rev >= watch.from)
@@ -268,18 +263,19 @@ class WatchStream extends Receiver {
     }
   }
 
-  #onWatchClosed(watch: Watch, { code, message, compacted }: NonNullable<WatchNotification['closed']>): void {
+  #onWatchClosed(watch: Watch, closed: Failure): void {
+    const { code, message, compacted } = closed;
     this.#removeWatch(watch);
     if (ERRORS[code].retry || code === 'UNAUTHENTICATED') {
-      // Clients recreate all watches of the stream, each after its last received revision. clientv3 also logs in again,
-      // and reports an error if it cannot, whereas it closes a cancelled watch silently.
+      // End the whole stream: clients then resume each of its watches after the last revision received, and clientv3
+      // logs in again first. If only this watch were cancelled, clientv3 would close it without reporting an error.
       this.#end(new EtcdError('UNAVAILABLE', message));
       return;
     }
     const reason =
       code === 'COMPACTED'
         ? { compactRevision: Number(compacted) + 1 }
-        : { cancelReason: errorFromFailure({ code, message, ...ERRORS[code] }).message };
+        : { cancelReason: errorFromFailure(closed).message };
     const send = (header: ResponseHeader) =>
       this.#call.send({ header, watchId: watch.id, canceled: true, ...reason });
     this.#fetchHeader().then(send, error => this.#end(errorFromThrown(error)));

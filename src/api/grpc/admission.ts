@@ -41,8 +41,8 @@ export class GrpcAdmission implements ConnectionHandler {
   readonly #server: Frontend;
   /** The start time of each call that is still waiting for its request, oldest first. */
   readonly #receivingSince = new Map<TransportCall, number>();
-  /** The part of the socket's `bytesRead` that is known not to be buffered. */
-  #settledBytes = 0;
+  /** The part of the socket's `bytesRead` that grpc-js is known to hold no longer. */
+  #deliveredBytes = 0;
   #reservedBytes = 0;
 
   constructor(server: Frontend, connection: ClientConnection) {
@@ -71,7 +71,7 @@ export class GrpcAdmission implements ConnectionHandler {
           },
           onReceiveMessage: (message, receive) => {
             this.#receivingSince.delete(call);
-            this.#settledBytes += message.size ?? 0;
+            this.#deliveredBytes += message.size ?? 0;
             if (this.#reservedBytes > 0) this.#reservePartialRequests(true);
             if (connection.isAnonymous) flow.addState(ANONYMOUS_MESSAGE_COST_BYTES);
             receive(message);
@@ -98,16 +98,17 @@ export class GrpcAdmission implements ConnectionHandler {
   }
 
   /**
-   * Reserves memory for partially received requests, and returns false if they do not fit. Those of an authenticated
-   * client count only if one is slow, since the others are about to be delivered.
+   * Reserves memory for partially received requests, and returns false if they do not fit. For a client that has logged
+   * in, it reserves only if `isSlow` says that a request is overdue. Other requests are about to be delivered anyway.
    */
   #reservePartialRequests(isSlow: boolean): boolean {
     const { socket, flow, isAnonymous } = this.connection;
-    // A stream can buffer more after its first message, so all calls of an anonymous client count.
+    // A client can keep sending after a call's first message, and grpc-js buffers that too. So for an anonymous client,
+    // count every open call, not only those that still wait for their request.
     const calls = isAnonymous ? flow.calls.bytes / CALL_BYTES : this.#receivingSince.size;
-    if (calls === 0) this.#settledBytes = socket.bytesRead;
-    const hiddenBytes = Math.min(socket.bytesRead - this.#settledBytes, calls * MAX_MESSAGE_BYTES);
-    const bytes = isSlow || isAnonymous ? Math.max(0, hiddenBytes) : 0;
+    if (calls === 0) this.#deliveredBytes = socket.bytesRead;
+    const bufferedBytes = Math.min(socket.bytesRead - this.#deliveredBytes, calls * MAX_MESSAGE_BYTES);
+    const bytes = isSlow || isAnonymous ? Math.max(0, bufferedBytes) : 0;
     if (bytes < this.#reservedBytes) flow.requests.release(this.#reservedBytes - bytes);
     if (bytes > this.#reservedBytes && !flow.requests.reserve(bytes - this.#reservedBytes)) return false;
     this.#reservedBytes = bytes;

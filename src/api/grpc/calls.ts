@@ -9,7 +9,7 @@ import type { CallFlow } from '../../memory/call-flow.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import { TOO_MANY_REQUESTS } from '../../net/client-limits.ts';
 import type { Frontend } from '../../net/frontend.ts';
-import { Receiver } from '../../net/receiver.ts';
+import { closeReasonOf, Receiver } from '../../net/receiver.ts';
 import type { Clock } from '../../ports/clock.ts';
 import {
   type Client,
@@ -20,7 +20,7 @@ import {
   timeoutOf,
 } from '../../ports/requests.ts';
 import type { Work } from '../../state/work.ts';
-import { type ErrorCode, type Failure, failure, RaftlineError } from '../../wire/errors.ts';
+import { type Failure, failure, RaftlineError } from '../../wire/errors.ts';
 import {
   BinaryKeyError,
   type Fields,
@@ -163,7 +163,7 @@ const DEFAULT_CLIENT_MAX_MESSAGE_BYTES = 4_194_304;
 const encodedNotifications = new WeakMap<Notification, { replyType: MessageType; bytes: Buffer }>();
 
 /** A server-streaming call: the events of a watch, or the chunks of a backup. */
-export class StreamCall extends Receiver {
+export class ServerStreamingCall extends Receiver {
   readonly #method: Method;
   readonly #flow: CallFlow;
   readonly #call: ServerWritableStream<IncomingRequest, Buffer>;
@@ -182,7 +182,7 @@ export class StreamCall extends Receiver {
   readonly #onOutcome: Responder['reply'] = (outcome, onSent) => {
     if (this.isClosed) return;
     if (!outcome.ok) {
-      this.#endWithError(outcome.error.code, outcome.error.message, outcome.error);
+      this.#endWithError(outcome.error);
       return;
     }
     const { ok, ...reply } = outcome as Outcome & Fields;
@@ -227,10 +227,9 @@ export class StreamCall extends Receiver {
   #send(notification: Notification): void {
     if (this.isClosed) return;
     const rev = notification.revision?.rev ?? 0;
-    const closed = rev === 0 ? notification.fields.closed : undefined;
+    const closed = closeReasonOf(notification);
     if (closed !== undefined) {
-      const { code, message, ...details } = closed as { code: ErrorCode; message: string };
-      this.#endWithError(code, message, details);
+      this.#endWithError(closed);
       return;
     }
     const replyType = this.#method.reply;
@@ -241,13 +240,12 @@ export class StreamCall extends Receiver {
         encodedNotifications.set(notification, cached);
       }
       if (cached.bytes.length > DEFAULT_CLIENT_MAX_MESSAGE_BYTES && rev > 0 && rev <= this.#replayEndRev) {
-        // End the watch as compacted, or a client that cannot accept this message would retry it forever.
+        // A client that fails on this message resumes its watch at the same revision, and would fail forever. So if a
+        // replay starts with it, report COMPACTED, which makes the client list the keys again.
         const reason = `revision ${rev} is ${cached.bytes.length} bytes long, more than most gRPC clients accept`;
         const hint = 'list again, then watch from its rev + 1';
-        this.#endWithError('COMPACTED', `${reason}; ${hint}`, {
-          compacted: rev,
-          limit: DEFAULT_CLIENT_MAX_MESSAGE_BYTES,
-        });
+        const details = { compacted: rev, limit: DEFAULT_CLIENT_MAX_MESSAGE_BYTES };
+        this.#endWithError(failure('COMPACTED', `${reason}; ${hint}`, details));
         return;
       }
       if (rev > 0) this.#replayEndRev = 0;
@@ -255,7 +253,7 @@ export class StreamCall extends Receiver {
     } catch (error) {
       // Fail this call, not the node.
       const code = error instanceof BinaryKeyError ? error.failure.code : 'INTERNAL';
-      this.#endWithError(code, `this event cannot be sent: ${(error as Error).message}`, {});
+      this.#endWithError(failure(code, `this event cannot be sent: ${(error as Error).message}`));
     }
   }
 
@@ -278,9 +276,9 @@ export class StreamCall extends Receiver {
   }
 
   /** Ends the call with an error, which follows all messages that were pushed before. */
-  #endWithError(code: ErrorCode, message: string, details: Record<string, unknown>): void {
+  #endWithError(reason: Failure): void {
     this.close();
-    this.#call.emit('error', serviceErrorOf(failure(code, message, details)));
+    this.#call.emit('error', serviceErrorOf(reason));
   }
 }
 

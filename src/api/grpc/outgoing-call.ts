@@ -26,20 +26,20 @@ import { failureFromTrailers, type Message } from '../../wire/grpc.ts';
 import {
   CONVERSE_METHOD,
   decodeFrame,
+  decodeHandshake,
   encodeBatch,
   encodeFrame,
   MAX_MESSAGE_BYTES,
   type PeerMessages,
-  withIntegers,
 } from './peer-stream.ts';
 
-const KEEP_ALIVE_INTERVAL_MS = 2_000;
-const KEEP_ALIVE_TIMEOUT_MS = 2_000;
+const PEER_PING_INTERVAL_MS = 2_000;
+const PEER_PING_TIMEOUT_MS = 2_000;
 
 // `Link` reports connection errors itself.
 setLogVerbosity(logVerbosity.NONE);
 
-/** The reply to a keep-alive ping waits behind up to this much data, and must be in time on a slow link. */
+/** Kept small, because a ping's ack queues behind up to this much data, and must not time out on a slow link. */
 const FLOW_CONTROL_WINDOW_BYTES = 262_144;
 
 /** The `grpc` transport, optionally through an HTTP proxy. */
@@ -145,8 +145,8 @@ class OutgoingCall implements OutgoingConnection {
       'grpc.service_config_disable_resolution': 1,
       'grpc.max_send_message_length': MAX_MESSAGE_BYTES,
       'grpc.max_receive_message_length': MAX_MESSAGE_BYTES,
-      'grpc.keepalive_time_ms': KEEP_ALIVE_INTERVAL_MS,
-      'grpc.keepalive_timeout_ms': KEEP_ALIVE_TIMEOUT_MS,
+      'grpc.keepalive_time_ms': PEER_PING_INTERVAL_MS,
+      'grpc.keepalive_timeout_ms': PEER_PING_TIMEOUT_MS,
       'grpc-node.flow_control_window': FLOW_CONTROL_WINDOW_BYTES,
     };
     if (this.#proxy === undefined) return options;
@@ -159,7 +159,7 @@ class OutgoingCall implements OutgoingConnection {
 
   #receive(message: Message): void {
     if (message.welcome !== undefined) {
-      if (!this.#isAccepted) this.#events.onHandshakeReply(withIntegers(message.welcome as Message));
+      if (!this.#isAccepted) this.#events.onHandshakeReply(decodeHandshake(message.welcome as Message));
       return;
     }
     if (!this.#isAccepted) {

@@ -27,8 +27,9 @@ import type { Outcome } from '../../wire/reply.ts';
 import { serviceErrorOf } from './calls.ts';
 
 /**
- * Exceeds the request limit, so that an oversized request gets raftline's own error rather than gRPC's. It applies to
- * anonymous clients too, so a peer sends anything larger in parts.
+ * The largest gRPC message that a node receives. It exceeds the request limit, so that an oversized request gets
+ * raftline's own error rather than gRPC's. gRPC has one limit for peers and anonymous clients alike, so it must stay
+ * small, and a peer sends larger batches in parts.
  */
 export const MAX_MESSAGE_BYTES = LARGE_LIMITS.entry + 1_048_576;
 const PART_BYTES = 4_194_304;
@@ -49,7 +50,7 @@ export const CONVERSE_METHOD = converseMethod;
 const PEER_MESSAGE = messageTypeOf('PeerMessage');
 const FORWARD_VARIANT = PEER_MESSAGE.variants.get('forward');
 /** Marks a forwarded request whose encoding is invalid. */
-const DECODE_ERROR = Symbol('fault');
+const DECODE_ERROR = Symbol('decode error');
 const FAILURE = messageTypeOf('Failure');
 const ANY_REPLY = messageTypeOf('AnyReply');
 
@@ -113,6 +114,7 @@ export function encodeFrame(frame: Frame): Message {
   } catch (error) {
     const { type, number } = frame.header;
     if (!(error instanceof BinaryKeyError) || (type !== 'forward' && type !== 'forwarded')) throw error;
+    // A protobuf string cannot hold a key that is not UTF-8, so such a message travels as JSON.
     return { [type]: { number, json: JSON.stringify(frame.header) } };
   }
 }
@@ -129,6 +131,7 @@ export function decodeFrame(message: Message): Frame {
   if (header.type === 'forwarded')
     return { header: decodeForwarded(message.forwarded as Message), lines: [] };
   const decodeError = (message as { readonly [DECODE_ERROR]?: string })[DECODE_ERROR];
+  // The error becomes the name of a field, so that validation rejects the request for an unknown field and quotes it.
   if (decodeError !== undefined) header.request = { ...(header.request as Fields), [decodeError]: true };
   return { header, lines: (lines as string[] | undefined) ?? [] };
 }
@@ -158,7 +161,7 @@ function decodeForwarded({ number = 0, reply, error }: Message): Fields {
 }
 
 /** Converts a handshake message to JSON fields. Unset fields are omitted. */
-export function withIntegers(message: Message = {}): Fields {
+export function decodeHandshake(message: Message = {}): Fields {
   return Object.fromEntries(Object.entries(message).map(([name, content]) => [name, decodeInt64(content)]));
 }
 
@@ -167,7 +170,7 @@ const log = logger('grpc');
 type Stream = ServerDuplexStream<PeerMessages, PeerMessages>;
 
 /** An inbound call from a peer: the handshake, then Raft messages. Replies are sent on the same stream. */
-export class RaftCall implements PeerConnection {
+export class IncomingCall implements PeerConnection {
   readonly #stream: Stream;
   readonly #acceptor: PeerAcceptor;
   readonly #connection: ClientConnection;
@@ -245,7 +248,7 @@ export class RaftCall implements PeerConnection {
   }
 
   #handleHandshake({ greeting }: Message): void {
-    const handshake = { ...withIntegers(greeting as Message | undefined), op: 'peer' };
+    const handshake = { ...decodeHandshake(greeting as Message | undefined), op: 'peer' };
     const { outcome, session, isUnfinished } = this.#acceptor.accept(handshake, this);
     if (outcome.ok && isUnfinished) {
       this.#stream.write({ messages: [{ welcome: { challenge: outcome.challenge } }] });

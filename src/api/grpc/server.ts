@@ -32,8 +32,14 @@ import {
 } from '../../wire/limits.ts';
 import { localStatus, unreadyReason } from '../readiness.ts';
 import { admittedCalls, GrpcAdmission, rejectCall } from './admission.ts';
-import { type AdmittedCall, type IncomingRequest, readRequest, StreamCall, serveUnary } from './calls.ts';
-import { MAX_MESSAGE_BYTES, type PeerMessages, RaftCall, readMessages } from './peer-stream.ts';
+import {
+  type AdmittedCall,
+  type IncomingRequest,
+  readRequest,
+  ServerStreamingCall,
+  serveUnary,
+} from './calls.ts';
+import { IncomingCall, MAX_MESSAGE_BYTES, type PeerMessages, readMessages } from './peer-stream.ts';
 
 /** The methods that are rejected when the connection limit is exceeded. */
 const CONNECTION_LIMITED_PATHS: ReadonlySet<string> = new Set(
@@ -51,6 +57,7 @@ export class GrpcServer implements ProtocolListener {
   readonly #admissions = new Map<string, GrpcAdmission>();
   #healthCheckedAt = 0;
   #isShuttingDown = false;
+  /** Whether the last sweep of a shutdown found no calls. */
   #isIdle = false;
 
   /** `hasPeers`: whether to serve the main port, and the peer transport on it. */
@@ -84,7 +91,7 @@ export class GrpcServer implements ProtocolListener {
     const { path, responseStream } = method.definition;
     const handle: UntypedHandleCall = responseStream
       ? (call: ServerWritableStream<IncomingRequest, Buffer>) =>
-          void new StreamCall(method, admissionOf(call), call)
+          void new ServerStreamingCall(method, admissionOf(call), call)
       : (call: ServerUnaryCall<IncomingRequest, Buffer>, done: sendUnaryData<Buffer>) =>
           serveUnary(method, admissionOf(call), call, done);
     const read = (bytes: Buffer) => readRequest(method, bytes);
@@ -105,7 +112,7 @@ export class GrpcServer implements ProtocolListener {
   #acceptPeerCall(call: ServerDuplexStream<PeerMessages, PeerMessages>): void {
     const { peers, clock, ledger } = this.#server;
     if (peers === undefined) call.destroy();
-    else new RaftCall(call, peers, admissionOf(call).connection, clock, ledger.accounts.peers);
+    else new IncomingCall(call, peers, admissionOf(call).connection, clock, ledger.accounts.peers);
   }
 
   /** Opens a port for clients. Resolves with the bound port. */
@@ -140,8 +147,9 @@ export class GrpcServer implements ProtocolListener {
   }
 
   /**
-   * During shutdown, closes connections whose clients have read everything, which a health watch would otherwise keep
-   * open. A call's status is sent shortly after it ends, so this waits for two consecutive sweeps without calls.
+   * During shutdown, closes the connections whose clients have read everything. gRPC would keep a connection open for as
+   * long as its client watches the health service. A call's final status is sent shortly after the call ends, so this
+   * waits for two consecutive sweeps without calls.
    */
   #closeIdleConnections(): void {
     const wasIdle = this.#isIdle;

@@ -2,7 +2,7 @@ import type { ClientConnection } from '../../net/client-connection.ts';
 import { type ResponseHeaders, TEXT_HEADERS } from '../../net/exchange.ts';
 import type { Frontend } from '../../net/frontend.ts';
 import type { Http1Exchange } from '../../net/http1-exchange.ts';
-import { Receiver } from '../../net/receiver.ts';
+import { closeReasonOf, Receiver } from '../../net/receiver.ts';
 import type { Client, Identity, Notification } from '../../ports/requests.ts';
 import { decodeBinaryValue } from '../../wire/binary-value.ts';
 import { type ErrorCode, type Failure, failure, rejectRequest } from '../../wire/errors.ts';
@@ -18,12 +18,11 @@ export type KeyPath = '/keys' | '/changes';
 /** `path` is the undecoded part of the URL after `basePath`. */
 type KeyUrl = { readonly basePath: KeyPath; readonly path: string; readonly query: string };
 
-/** A URL translated into request fields. With `wait`, it first long-polls for a change after that revision. */
+/** A URL translated into request fields. */
 interface KeyQuery {
   readonly fields: Record<string, unknown>;
-  readonly wait: number | undefined;
-  /** In milliseconds. */
-  readonly waitTimeout: number;
+  /** Set if the request must first wait for a change after this revision. */
+  readonly wait?: { readonly afterRev: number; readonly timeoutMs: number };
   /** Whether to respond with the decoded bytes of a binary value. */
   readonly wantsBytes?: boolean;
 }
@@ -49,8 +48,7 @@ function parseKeyUrl({ basePath, path, query }: KeyUrl): KeyQuery {
     rejectRequest('BAD_REQUEST', 'name the key in the path or in the query, not in both');
   const selector = hasKeyInQuery ? {} : selectorFromPath(path);
   // Pass `wait` through, so that the node rejects it as an unknown field of `changes`.
-  if (basePath === '/changes')
-    return { fields: { ...selector, ...queryParameters, op: 'changes' }, wait: undefined, waitTimeout: 0 };
+  if (basePath === '/changes') return { fields: { ...selector, ...queryParameters, op: 'changes' } };
   const isList = 'prefix' in queryParameters || 'prefix' in selector;
   const values = isList && { values: true };
   const fields = { ...selector, ...values, ...otherParameters, op: isList ? 'list' : 'get' };
@@ -59,21 +57,15 @@ function parseKeyUrl({ basePath, path, query }: KeyUrl): KeyQuery {
       field: 'bytes',
     });
   const wantsBytes = bytes === true;
-  if (wait === undefined) {
-    const fieldsWithTimeout = { ...fields, ...(timeout !== undefined && { timeout }) };
-    return { fields: fieldsWithTimeout, wait, waitTimeout: 0, wantsBytes };
-  }
+  if (wait === undefined)
+    return { fields: { ...fields, ...(timeout !== undefined && { timeout }) }, wantsBytes };
   if (!Number.isSafeInteger(wait))
     rejectRequest('BAD_REQUEST', 'wait must be a revision, as in ?wait=42', { field: 'wait' });
   const waitTimeout = timeout ?? DEFAULT_HTTP_WAIT_MS;
   if (!Number.isSafeInteger(waitTimeout))
     rejectRequest('BAD_REQUEST', 'timeout must be a number of milliseconds', { field: 'timeout' });
-  return {
-    fields,
-    wait: Number(wait),
-    waitTimeout: Math.min(Number(waitTimeout), MAX_HTTP_WAIT_MS),
-    wantsBytes,
-  };
+  const timeoutMs = Math.min(Number(waitTimeout), MAX_HTTP_WAIT_MS);
+  return { fields, wait: { afterRev: Number(wait), timeoutMs }, wantsBytes };
 }
 
 function selectorFromPath(path: string): { readonly key: string } | { readonly prefix: string } {
@@ -101,7 +93,7 @@ function parseParameter(name: string, text: string): unknown {
   return text;
 }
 
-/** Throws if the result is not UTF-8. */
+/** Throws if the text is far longer than a percent-encoded key can be, or if the result is not UTF-8. */
 function percentDecode(text: string): string {
   if (text.length > LIMITS.key * 9)
     rejectRequest('TOO_LARGE', `the key exceeds ${LIMITS.key} bytes`, { limit: LIMITS.key });
@@ -144,7 +136,7 @@ export class KeyRoutes {
 
   async #handle(url: KeyUrl, exchange: Http1Exchange, connection: ClientConnection): Promise<Outcome> {
     if (connection.overflow !== undefined) return failed(connection.overflow.rejection);
-    const { fields, wait, waitTimeout, wantsBytes } = parseKeyUrl(url);
+    const { fields, wait, wantsBytes } = parseKeyUrl(url);
     const caller = await connection.authenticate(exchange.get('authorization') || undefined);
     if ('code' in caller) return failed(caller);
     connection.caller = caller;
@@ -152,8 +144,8 @@ export class KeyRoutes {
     if (credential === undefined && this.#server.service.isAccessControlOn) return LOGIN_REQUIRED;
     if (wait !== undefined) {
       const { key, prefix } = fields;
-      const watched = { ...(key !== undefined ? { key } : { prefix }), from: wait + 1 };
-      const watchFailure = await this.#waitForChange(watched, waitTimeout, caller, exchange, connection);
+      const watched = { ...(key !== undefined ? { key } : { prefix }), from: wait.afterRev + 1 };
+      const watchFailure = await this.#waitForChange(watched, wait.timeoutMs, caller, exchange, connection);
       if (watchFailure !== undefined) return failed(watchFailure);
     }
     const request = checkRequest(fields, this.#server.service.stage);
@@ -177,14 +169,14 @@ export class KeyRoutes {
   /** Resolves when a watched key changes or the wait times out, or with the failure of the watch. */
   async #waitForChange(
     watched: Record<string, unknown>,
-    waitTimeout: number,
+    timeoutMs: number,
     identity: Identity,
     { response }: Http1Exchange,
     connection: ClientConnection,
   ): Promise<Failure | undefined> {
     const longPoll = new LongPoll(connection);
     response.once('close', () => longPoll.end());
-    const timer = this.#server.clock.after(waitTimeout, () => longPoll.end());
+    const timer = this.#server.clock.after(timeoutMs, () => longPoll.end());
     try {
       const request = checkRequest({ op: 'watch', ...watched }, this.#server.service.stage);
       const outcome = await this.#execute(request, identity, longPoll);
@@ -212,12 +204,10 @@ class LongPoll extends Receiver {
   });
 
   push([notification]: readonly Notification[]): void {
-    const revision = notification?.revision;
-    const closed = revision === undefined ? notification?.fields.closed : undefined;
-    if (revision === undefined && closed === undefined) return; // a progress notification
-    const { code, message, ...details } = (closed ?? {}) as { code?: ErrorCode; message?: string };
-    const isChange = code === undefined || isOutsideHistory(code);
-    this.end(isChange ? undefined : failure(code, message ?? '', details));
+    if (notification === undefined) return;
+    const closed = closeReasonOf(notification);
+    if (closed !== undefined) this.end(isOutsideHistory(closed.code) ? undefined : closed);
+    else if (notification.revision !== undefined) this.end();
   }
 
   end(reason?: Failure): void {
