@@ -12,7 +12,8 @@ const encodedRevisions = new WeakMap<NotifiedRevision, Map<string, EncodedRevisi
 
 /**
  * Encodes a revision, one chunk in each step. The result is cached per `encoding`, for other watches. A watch with its
- * own filter passes no `encoding`, and so bypasses the cache.
+ * own filter passes no `encoding`, and so bypasses the cache. `keep` says what the result holds: only the total size,
+ * all chunks, or all chunks joined into one.
  */
 export function* encodeOnce(
   revision: NotifiedRevision,

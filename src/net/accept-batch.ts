@@ -5,8 +5,9 @@ import type { Clock } from '../ports/clock.ts';
 const MAX_WAIT_MS = 10;
 
 /**
- * Collects new connections for as long as each event-loop iteration brings another. libuv accepts only one per
- * iteration, so in a fleet that connects at once, each client would otherwise get its own Ready cycle and read index.
+ * Holds new connections back while more keep arriving, and then starts reading them together. libuv accepts one
+ * connection per event-loop iteration. When thousands of clients connect at once, their first reads would otherwise
+ * arrive one by one, and each would need a ReadIndex round of its own.
  */
 export class AcceptBatch {
   readonly #clock: Clock;

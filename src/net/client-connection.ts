@@ -106,7 +106,7 @@ export class ClientConnection {
     if (this.#host.service.recognizes(this.identity)) this.logIn();
   }
 
-  /** Access control can be switched at any time, and the user of a certificate can be created later. */
+  /** Rechecks whether the client is anonymous: access control or the certificate's user may have been added since. */
   sweep(now: number): void {
     if (this.isAnonymous) this.#checkCertificate();
     this.flow.isAnonymous = this.isAnonymous;
@@ -130,13 +130,17 @@ export class ClientConnection {
     return this.identify(`Bearer ${token}`, token);
   }
 
-  /** Verifies an `authorization`. Without access control, invalid credentials are ignored. */
+  /**
+   * Verifies an `authorization`, and remembers it under `credentials` if it is valid. Without access control, an invalid
+   * one is ignored.
+   */
   async identify(authorization: string, credentials = authorization): Promise<Identity | Failure> {
     const { service } = this.#host;
     if (authorization.length > MAX_AUTHORIZATION_LENGTH)
       return service.isAccessControlOn ? OVERSIZED_CREDENTIALS : this.identity;
     const isRepeat = credentials === this.#accepted?.credentials;
-    // A proxy may send guesses over a legitimate client's connection, so new credentials are always throttled.
+    // Only a repeat of the last accepted credentials skips throttling. Behind a proxy, one connection can carry both a
+    // legitimate client's calls and an attacker's guesses.
     if (!isRepeat) this.#accepted = undefined;
     const result = await service.authenticate(authorization, this.identity.address ?? '', isRepeat);
     if ('code' in result) return result;

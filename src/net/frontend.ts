@@ -30,7 +30,7 @@ import type { Alpn } from './tls.ts';
 export type Acceptor = (connection: ClientConnection) => ConnectionHandler;
 
 /** What a port serves. `http2` gets the connections that negotiate HTTP/2 or start with its preface. */
-export interface PortProtocols {
+interface PortProtocols {
   readonly alpn: Alpn;
   readonly main: Acceptor;
   readonly http2?: Acceptor | undefined;
@@ -56,6 +56,7 @@ export interface ServerOptions {
   readonly maxConnections?: number;
 }
 
+const DEFAULT_MAX_CLIENTS = 16_384;
 const SWEEP_INTERVAL_MS = 50;
 /** Reserved for peers, so that clients cannot partition a cluster by using up its connections. */
 const RESERVED_PEER_CONNECTIONS = 32;
@@ -113,12 +114,12 @@ export abstract class Frontend {
     this.service = service;
     this.security = options.security ?? NO_SECURITY;
     this.partialLineTimeoutMs = options.partialLineTimeoutMs ?? PARTIAL_REQUEST_TIMEOUT_MS;
-    this.#maxClients = options.maxConnections ?? 16_384;
+    this.#maxClients = options.maxConnections ?? DEFAULT_MAX_CLIENTS;
   }
 
   protected abstract acceptLines(connection: ClientConnection): ConnectionHandler;
 
-  /** In seconds. The monotonic clock starts with the process. */
+  /** Seconds since the process started, which is when the monotonic clock was at 0. */
   get uptime(): number {
     return Math.floor(this.now() / 1_000);
   }

@@ -15,7 +15,7 @@ const PIECES_PER_YIELD = 256;
 /** The estimated memory of this stream and its `node:http` parser. */
 const PARSER_BYTES = 16_384;
 /** One second more than `node:http` announces, so that a client does not reuse a connection that is being closed. */
-const KEEP_ALIVE_TIMEOUT_MS = 6_000;
+const IDLE_TIMEOUT_MS = 6_000;
 /** A client that has closed its side may be gone, so its pipelined requests wait only this long for a response. */
 const HALF_CLOSED_TIMEOUT_MS = 1_000;
 const LINE_FEED = 0x0a;
@@ -85,11 +85,11 @@ export class Http1Stream extends Duplex implements ConnectionHandler {
     if (this.isIdle) this.destroy();
   }
 
-  /** A late request is reported like a malformed one, through the `clientError` event of the server. */
+  /** A request that times out is reported as a socket error, which `rejectOtherProtocols` turns into a 408 response. */
   sweep(now: number): void {
     const waitedMs = now - this.#changedAt;
     this.exchange?.handler?.sweep(now);
-    if (this.isIdle && (this.#isShuttingDown || waitedMs >= KEEP_ALIVE_TIMEOUT_MS)) this.destroy();
+    if (this.isIdle && (this.#isShuttingDown || waitedMs >= IDLE_TIMEOUT_MS)) this.destroy();
     else if (this.exchange === undefined && waitedMs >= PARTIAL_REQUEST_TIMEOUT_MS && this.writable)
       this.emit('error', Object.assign(new Error('request timeout'), { code: 'ERR_HTTP_REQUEST_TIMEOUT' }));
     else if (this.#socket.readableEnded && waitedMs >= HALF_CLOSED_TIMEOUT_MS) this.end();
@@ -112,7 +112,7 @@ export class Http1Stream extends Duplex implements ConnectionHandler {
       const piece = this.#input.subarray(0, this.#lengthOfNextPiece());
       this.#input = piece.length === this.#input.length ? NO_INPUT : this.#input.subarray(piece.length);
       this.#isIdle = false;
-      // `push` may buffer the piece, but its effect must be known before the next one.
+      // `emit` runs the parser at once, whereas `push` may buffer. `#mayParse` must see whether the request is complete.
       this.emit('data', piece);
       if (pieces === PIECES_PER_YIELD) this.#feedSoon();
     }

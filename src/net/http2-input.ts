@@ -15,8 +15,8 @@ const PRIORITY_BYTES = 5;
 
 /** Receives the frames that are well-formed. It checks them against the state of their streams. */
 export interface FrameHandler {
-  /** If false, parsing stops in front of the next HEADERS frame. */
-  readonly takesStreams: boolean;
+  /** If false, parsing stops before the next HEADERS frame. */
+  readonly acceptsNewStreams: boolean;
   /** `headers` is undefined if the fields are malformed. */
   onHeaders(id: number, headers: Headers | undefined, isLast: boolean): void;
   /** `frameBytes` includes the padding, which counts for flow control. */
@@ -44,7 +44,7 @@ export class Http2Input {
     return (this.#headerBlock?.parts.length ?? 0) * MAX_FRAME_BYTES + (this.#partialFrame?.length ?? 0);
   }
 
-  /** Returns the rest of the input if it stopped in front of a stream. Throws a `ConnectionError` if it is invalid. */
+  /** Returns the unparsed input if the handler accepts no new streams. Throws a `ConnectionError` for invalid input. */
   parse(chunk: Buffer, socket: { readonly destroyed: boolean }): Buffer | undefined {
     const bytes = this.#partialFrame === undefined ? chunk : Buffer.concat([this.#partialFrame, chunk]);
     this.#partialFrame = undefined;
@@ -57,7 +57,7 @@ export class Http2Input {
     }
     while (this.#hasPreface && bytes.length - offset >= FRAME_HEADER_BYTES && !socket.destroyed) {
       const type = bytes[offset + 3] as number;
-      if (type === FRAME.HEADERS && !this.#handler.takesStreams) return bytes.subarray(offset);
+      if (type === FRAME.HEADERS && !this.#handler.acceptsNewStreams) return bytes.subarray(offset);
       const size = bytes.readUInt32BE(offset) >>> 8;
       if (size > MAX_FRAME_BYTES) throw new ConnectionError('FRAME_SIZE', `frame too large: ${size} bytes`);
       const end = offset + FRAME_HEADER_BYTES + size;

@@ -38,7 +38,7 @@ export class Http2Output {
   readonly flow: ConnectionFlow;
   readonly encoder = new ReplyHeaderEncoder();
   readonly bdpPings: BdpPings;
-  /** Frames on streams up to this id may have been in flight when this side reset them. */
+  /** The highest stream id that this side has reset. Late frames up to this id are ignored (RFC 9113 §5.1). */
   maxResetId = 0;
   readonly #socket: Socket;
   readonly #onWritten: () => void;

@@ -46,7 +46,8 @@ export class Stream extends Exchange {
   }
 
   /**
-   * If a stream is full but has no blocked data of its own, it waits for the connection, whose progress then counts.
+   * A stream that is full without blocked data of its own is held up by other streams. It then reports the progress of
+   * the whole connection.
    */
   override get msWithoutProgress(): number {
     return this.isBlocked || !this.isFull ? super.msWithoutProgress : this.#output.flow.msWithoutProgress;

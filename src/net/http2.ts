@@ -27,8 +27,8 @@ const RECEIVE_WINDOW_BYTES = 16_777_216;
  * that they depend on.
  */
 const MAX_STREAMS = 16_384;
-/** The announced limit is a multiple of this, so that it rarely changes. */
-const MIN_STREAMS = LIGHT_CONNECTION_BYTES / STREAM_BYTES;
+/** The MAX_CONCURRENT_STREAMS that is announced is a multiple of this, so that it rarely changes. */
+const STREAM_LIMIT_STEP = LIGHT_CONNECTION_BYTES / STREAM_BYTES;
 const STREAM_SWEEP_INTERVAL_MS = 5_000;
 /** Mitigates the Rapid Reset attack: the requests of a reset stream still consume resources. */
 const MAX_RESETS_PER_SECOND = 10_000;
@@ -90,7 +90,10 @@ export class Http2Session implements FrameHandler, ConnectionHandler {
    */
   #announceSettings(): void {
     const affordable = this.#streams.size + this.flow.spareCallBytes / STREAM_BYTES;
-    const streams = Math.min(MAX_STREAMS, Math.max(1, Math.floor(affordable / MIN_STREAMS)) * MIN_STREAMS);
+    const streams = Math.min(
+      MAX_STREAMS,
+      Math.max(1, Math.floor(affordable / STREAM_LIMIT_STEP)) * STREAM_LIMIT_STEP,
+    );
     if (streams === this.#announcedStreams) return;
     this.#announcedStreams = streams;
     const settings = Buffer.alloc(12);
@@ -111,7 +114,7 @@ export class Http2Session implements FrameHandler, ConnectionHandler {
     if (now - this.#streamsSweptAt < STREAM_SWEEP_INTERVAL_MS) return;
     this.#streamsSweptAt = now;
     for (const stream of this.#streams.values()) stream.sweep(now);
-    // While a socket is not read, only a write reveals that its client has gone.
+    // Also ping while parsing is suspended: the socket is not read then, so only a write reveals that its client has gone.
     if (silentMs > KEEP_ALIVE_INTERVAL_MS || this.#isSuspended)
       this.#output.sendFrame(FRAME.PING, 0, 0, Buffer.alloc(8));
     this.#announceSettings();
@@ -164,7 +167,7 @@ export class Http2Session implements FrameHandler, ConnectionHandler {
     }
   }
 
-  get takesStreams(): boolean {
+  get acceptsNewStreams(): boolean {
     return this.#streamsSinceYield < STREAMS_PER_YIELD && !this.flow.lacksCallMemory;
   }
 
@@ -183,7 +186,8 @@ export class Http2Session implements FrameHandler, ConnectionHandler {
   }
 
   /**
-   * Output that is blocked by flow control must not keep the socket paused, or its WINDOW_UPDATE would never be read.
+   * Only output in the socket's own buffer keeps it paused. Data that waits for a send window does not, or the client's
+   * WINDOW_UPDATE would never be read.
    */
   #resumeReading(): void {
     const socket = this.#socket;
@@ -255,7 +259,7 @@ export class Http2Session implements FrameHandler, ConnectionHandler {
     stream.cancel();
   }
 
-  /** Resets a stream whose client violated the protocol. That is as cheap to provoke as a reset, so it counts as one. */
+  /** Resets a stream whose client violated the protocol. This counts towards `MAX_RESETS_PER_SECOND` too. */
   #failStream(stream: Stream, error: ErrorName): void {
     this.#countReset();
     stream.reset(error);

@@ -52,7 +52,7 @@ const BUSY = failure('BUSY', 'too many pending password checks; try again later'
  *
  * Addresses are served round-robin, with backoff per user and address after a wrong password. Correct passwords are
  * cached as HMACs under a per-process key, so a thousand clients of one user can connect at once. During a guessing
- * attack, `PasswordCache` sends correct passwords through the queue as well.
+ * attack the cache is bypassed (see `PasswordCache`), so correct passwords wait in the queue as well.
  */
 export class PasswordVerifier {
   readonly #access: () => Access | undefined;
@@ -109,8 +109,8 @@ export class PasswordVerifier {
     const existing = this.#checks.get(id);
     if (existing === false) return this.#delayIfRejected(false);
     const attempts = this.#attemptsByAddress.get(address) ?? [];
-    // A full queue also rejects a password that is already being checked. Otherwise, not getting BUSY would confirm a
-    // guess.
+    // A full queue gives BUSY even if this very password is already being checked. Otherwise an attacker could fill the
+    // queue, and learn from the missing BUSY that a guess equals the password that another client has just sent.
     if (attempts.length >= MAX_WAITING_PER_ADDRESS) return this.#delayIfRejected(undefined);
     if (this.#waitingCount >= MAX_WAITING_ATTEMPTS && !this.#evictFromLongestQueue(attempts.length))
       return this.#delayIfRejected(undefined);

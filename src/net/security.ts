@@ -17,7 +17,7 @@ export interface SecurityOptions {
   readonly tls?: TlsOptions;
   /** The cluster secret, which authenticates peers on plaintext connections. */
   readonly secretFile?: string;
-  /** Disables the authentication requirement for both clients and peers. */
+  /** `--insecure`: serves remote clients while access control is off, and peers that lack the cluster secret. */
   readonly isInsecure?: boolean;
 }
 
@@ -266,7 +266,8 @@ export class PeerAuthenticator implements PeerAcceptor {
     if (handshake.op !== 'peer' || challenge === undefined || handshake.challenge !== challenge)
       return unauthenticated(`${caller} has not signed this handshake with ${id}`);
     const { nonce: callerNonce, from, to } = handshake;
-    // Check the addressee. Otherwise an attacker could relay a handshake it received here, and impersonate the signer.
+    // The acceptor checks `to`, but never sees a handshake with `asks`. Without this check, an attacker whom the signer
+    // has dialled could relay that handshake to this node, and send requests as the signer.
     if (handshake.asks === true && to !== undefined && to !== id)
       return unauthenticated(`this is ${id}, and ${caller} has signed a request for another node`);
     const reply = this.#admit(handshake, connection);
@@ -277,6 +278,7 @@ export class PeerAuthenticator implements PeerAcceptor {
     return { outcome: failed({ ...outcome.error, ...sign('removed') }) };
   }
 
+  /** A handshake with `asks` opens no Raft connection: its node only wants to send requests such as `status`. */
   #admit(handshake: RawFields, connection: PeerConnection, isAuthenticated = true): HandshakeResult {
     if (handshake.asks !== true) return this.#acceptor.accept(handshake, connection);
     const outcome = { ok: true, rev: 0 } as const;

@@ -54,7 +54,7 @@ export class SignedTokens {
   /** Returns the login of a valid token, and extends the token. */
   use(state: TokenState, token: string, now: number): number | undefined {
     const known = this.#activeTokens.get(token);
-    const active = known ?? verify(state, token) ?? this.#carryOver(state, token);
+    const active = known ?? verify(state, token) ?? this.#adoptLegacyToken(state, token);
     if (active === undefined || (this.#enforcesExpiry && active.expiresAt <= now)) return undefined;
     if (state.access.nameOf(active.login) === undefined) return undefined;
     active.expiresAt = Math.max(active.expiresAt, now + this.#ttlMs);
@@ -62,8 +62,11 @@ export class SignedTokens {
     return active.login;
   }
 
-  /** A legacy token counts as issued when the key was created. The keys of 0.5.0 have no date. */
-  #carryOver({ access, tokenKey = '' }: TokenState, token: string): ActiveToken | undefined {
+  /**
+   * A legacy token has no expiry of its own, so it counts as issued when the signing key was created. A key from 0.5.0
+   * has no creation date, so under it such a token has already expired.
+   */
+  #adoptLegacyToken({ access, tokenKey = '' }: TokenState, token: string): ActiveToken | undefined {
     if (decodeLegacyToken(access, token) === undefined) return undefined;
     const [, createdAt = 0] = /^(\d+)\./.exec(tokenKey) ?? [];
     return { login: Number.parseInt(token, 10), expiresAt: Number(createdAt) + this.#ttlMs };

@@ -44,7 +44,7 @@ export interface BootstrapOptions {
   readonly instance: string;
   /** The `--nodes` list, which includes this node. Undefined for a node that waits for `init` or to be added. */
   readonly nodes: readonly NodeAddress[] | undefined;
-  /** The data directory says that this node has lost its data. */
+  /** Whether an earlier run found that this node has lost its data, and recorded that with `saveDataLoss`. */
   readonly isLost: boolean;
   /** Whether members verify each other's data-directory ids, which they do from stage 8. */
   readonly comparesDirectories: boolean;
@@ -234,7 +234,8 @@ export class Bootstrap {
         : this.#memberObservationOf(id)?.cluster === this.cluster;
     if (this.#peers.filter(({ id }) => isWitness(id)).length * 2 > nodes.length) return true;
     return this.#peers.every(({ id }) => {
-      // A member that has never met another node cannot have committed anything.
+      // A member without client data has nothing that this node could overwrite. If it has never met this node, it also
+      // holds no vote that this node may have forgotten.
       const isEmptyMember =
         this.#firstContactMembers.has(id) && this.#memberObservationOf(id)?.hasData === false;
       return this.#observations.get(id)?.is === 'ready' || isEmptyMember;
@@ -342,7 +343,10 @@ export class Bootstrap {
   }
 }
 
-/** Whether a member holds client writes. After a restart, it may not know yet which of its entries are committed. */
+/**
+ * Whether the member with this status may hold client writes. Entries beyond its commit index count too, because after a
+ * restart it may not know yet that they are committed.
+ */
 export function hasClientData({ rev, log, commit }: Readonly<Record<string, unknown>>): boolean {
   return rev !== 0 || Number((log as Status['log'] | undefined)?.last) > Number(commit);
 }

@@ -103,7 +103,8 @@ export class EventDetector {
     }
     for (const [problem, { code, lastSeenAt }] of this.#problems) {
       if (current.some(({ message }) => message === problem)) continue;
-      // Only a leader sees other members' problems. Drop them silently; the next leader reports any that persist.
+      // Only a leader sees other members' problems. If one vanished together with this node's leadership, it is not
+      // solved, so drop it without an event. The next leader reports it if it persists.
       if (hasLostLeadership && lastSeenAt === this.#lastCheck?.at) this.#problems.delete(problem);
       else if (now - lastSeenAt >= PROBLEM_SOLVED_AFTER_MS) {
         this.#problems.delete(problem);

@@ -58,9 +58,13 @@ export interface ListenAddresses {
 }
 
 /**
- * Whether a node belongs to a cluster. `waiting`: not yet. `lost`: it was a member, but has lost its data directory.
- * `released`: it was `lost` and has since been removed, so it may join again. `removed`: it was removed from its
- * cluster. `fenced`: it lost its data directory, became part of a second cluster, and has stopped serving clients.
+ * Whether a node belongs to a cluster.
+ *
+ * - `waiting`: it has not joined one yet.
+ * - `lost`: it was a member, but has lost its data directory.
+ * - `released`: it was `lost`, and the cluster has since removed it, so it may join again as a new member.
+ * - `removed`: it was removed from its cluster.
+ * - `fenced`: it lost its data directory, became part of a second cluster, and has stopped serving clients.
  */
 export type MemberState = 'waiting' | 'lost' | 'released' | 'member' | 'removed' | 'fenced';
 

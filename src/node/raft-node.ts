@@ -177,11 +177,13 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     if (this.#phase.is === 'fenced') this.#logFence(this.#phase.by);
     else if (recovered.entries.length > 0 || recovered.snapshot !== undefined) {
       this.#joinCluster(recovered, cluster);
+      // The replica owns the entries now. A reference here would keep them in memory after compaction.
       journal.recovered = { ...recovered, entries: [] };
       if (this.#options.holdsLevel === true) this.#holdLevelAtStartup();
-      // A node that has voted has already bootstrapped, although the first entry may not have reached its disk.
-    } else if (nodes !== undefined && recovered.vote.term > 0 && !this.#stored.lost) this.startCluster(nodes);
-    else this.#startBootstrap(nodes);
+    } else if (nodes !== undefined && recovered.vote.term > 0 && !this.#stored.lost) {
+      // A stored term shows that this node has bootstrapped, and crashed before the first entry reached its disk.
+      this.startCluster(nodes);
+    } else this.#startBootstrap(nodes);
   }
 
   /** Waits until this empty node may bootstrap the cluster of `nodes`, or is added to another. */
@@ -199,12 +201,12 @@ export class RaftNode implements ServedNode, PeerAcceptor {
       delayMs: supportsMembershipChanges(stage) ? Math.min(bootstrapDelayMs, leaderTimeoutOf(timing) / 2) : 0,
       queryStatus,
       clock,
-      startCluster: peers => this.#startCluster(nodes ?? [], { peers, soleFounder }),
+      startCluster: peers => this.#tryStartCluster(nodes ?? [], { peers, soleFounder }),
       saveDataLoss: () => this.#metadata.tryUpdate({ lost: true }),
       onChange: () => {
         if (!this.mayJoinSoon) this.#earlyRequests.release();
         this.#reportMemberState();
-        // Data loss is reported through the member state instead.
+        // Log why this node still waits. A data loss is left out, since the `onMemberState` listener reports it.
         if (this.#bootstrap?.isOverdue === true && !this.#bootstrap.isLost) this.#emitEvents();
       },
     });
@@ -228,7 +230,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
   }
 
   /** Bootstraps the cluster of `--nodes`. If the disk is full, `Bootstrap` tries again. */
-  #startCluster(nodes: readonly NodeAddress[], founding: Founding): void {
+  #tryStartCluster(nodes: readonly NodeAddress[], founding: Founding): void {
     try {
       this.#metadata.tryWrite(() => this.startCluster(nodes, founding));
     } catch (error) {
@@ -342,6 +344,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     const { recovered, instance, cluster: storedCluster } = journal;
     const { cluster, from, to, expects, founder } = handshake;
     if (typeof cluster !== 'string' || typeof from !== 'string' || to !== id) return;
+    // Both fields hold the data-directory id that the caller has stored for this node. Stages before 8 send `founder`.
     const expectedInstance = expects ?? founder;
     if (cluster !== storedCluster || expectedInstance !== undefined)
       bootstrap.onHandshake({

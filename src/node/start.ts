@@ -27,9 +27,9 @@ import { createDialer, listen } from './transports.ts';
 import { resetUser } from './user-reset.ts';
 
 /** How long a shutdown waits for pending requests. */
-const SHUTDOWN_TIMEOUT_MS = 1_500;
+const DRAIN_TIMEOUT_MS = 1_500;
 
-/** A leader that is shutting down waits for a successor until both of these limits have passed. */
+/** A leader that is shutting down waits for a successor at most for the longer of these two times. */
 const MIN_TRANSFER_WAIT_MS = 1_500;
 const TRANSFER_WAIT_ELECTION_TIMEOUTS = 3;
 
@@ -126,7 +126,7 @@ async function runNode(
       await resign(node, clock, options.timing);
       await drainForwardedRequests(node, clock);
       // The replica keeps running while requests drain, and fails those that it cannot finish in time.
-      const abortTimer = clock.after(SHUTDOWN_TIMEOUT_MS, () => node.replica?.abortPendingRequests());
+      const abortTimer = clock.after(DRAIN_TIMEOUT_MS, () => node.replica?.abortPendingRequests());
       await disconnect();
       abortTimer.stop();
     },
@@ -154,7 +154,7 @@ async function resign(
 
 /** Waits for the replies to forwarded requests, which would be lost if the connections were closed first. */
 async function drainForwardedRequests(node: RaftNode, clock: Clock): Promise<void> {
-  const deadline = clock.now() + SHUTDOWN_TIMEOUT_MS;
+  const deadline = clock.now() + DRAIN_TIMEOUT_MS;
   for (let hasPendingReplies = true; hasPendingReplies && clock.now() < deadline; ) {
     hasPendingReplies = node.replica?.hasPendingReplies === true;
     // One more wait after the last reply, which may not have been flushed yet.

@@ -6,7 +6,7 @@ import {
 } from '../net/legacy-token.ts';
 import type { Tokens } from '../net/raft-service.ts';
 import { SignedTokens } from '../net/signed-tokens.ts';
-import type { Clock } from '../ports/clock.ts';
+import { type Clock, sleep } from '../ports/clock.ts';
 import type { Store } from '../state/store.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
@@ -38,13 +38,13 @@ export class TokenLogins implements Tokens {
 
   async issue(login: number, password: string): Promise<string | Failure | undefined> {
     const { clock } = this.#host;
-    // The leader proposes the key just after access control is enabled.
+    // Wait for the signing key, which the leader proposes just after access control is enabled.
     for (const deadline = clock.now() + DEFAULT_REQUEST_TIMEOUT_MS; clock.now() < deadline; ) {
       const store = this.#host.store();
       if (store === undefined) return undefined;
       if (store.level < FEATURE_LEVEL.signedTokens) return createLegacyToken(store.access, login, password);
       if (store.tokenKey !== undefined) return this.#signedTokens.issue(store, login, clock.date());
-      await new Promise<void>(resolve => clock.after(KEY_POLL_INTERVAL_MS, resolve));
+      await sleep(clock, KEY_POLL_INTERVAL_MS);
     }
     return failure('NO_LEADER', 'no leader has created the key that signs tokens yet; try again');
   }
@@ -59,7 +59,7 @@ export class TokenLogins implements Tokens {
 
   extend(token: string): boolean {
     const store = this.#host.store();
-    // Tokens begin to expire when the cluster has a key.
+    // Until the cluster has a signing key, all tokens are legacy tokens, and they do not expire.
     if (store?.tokenKey === undefined) return store !== undefined;
     return this.#signedTokens.use(store, token, this.#host.clock.date()) !== undefined;
   }
@@ -70,6 +70,7 @@ export class TokenLogins implements Tokens {
     if (result !== undefined) return result;
     const store = this.#host.store();
     const lacksKey = store?.tokenKey === undefined && !isLegacyToken(token);
+    // Both kinds of token start with their login id.
     const login = Number.parseInt(token, 10);
     const mayLag = login > (store?.access.lastId ?? 0) || (login > 0 && lacksKey);
     return (mayLag ? await this.#host.catchUp() : undefined) ?? this.use(token) ?? INVALID_TOKEN;

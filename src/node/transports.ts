@@ -21,47 +21,30 @@ export async function createDialer(options: NodeOptions): Promise<Dial> {
  * clients get a separate one.
  */
 export async function listen(server: LineServer, options: NodeOptions): Promise<ListenAddresses> {
+  const { id, transport, grpcListen, http, etcd, data } = options;
+  const addresses: Record<string, string> = {};
+  const open = async (name: keyof ListenAddresses, listener: PortListener, address: Address) => {
+    addresses[name] = formatAddress({ host: address.host, port: await listener.listen(address) });
+    server.listeners.push(listener);
+  };
   try {
-    const grpcAddress = await openGrpc(server, options);
-    const httpAddress = await openHttp(server, options);
-    const etcdAddress = await openEtcd(server, options);
+    if (transport === 'grpc' || grpcListen !== undefined) {
+      const { GrpcServer } = await import('../api/grpc/server.ts');
+      if (transport === 'grpc') server.listeners.push(new GrpcServer(server, true));
+      if (grpcListen !== undefined) await open('grpcAddress', new GrpcServer(server, false), grpcListen);
+    }
+    if (http !== undefined) {
+      const { HttpListener } = await import('../api/http/server.ts');
+      await open('httpAddress', new HttpListener(server, id, data), http);
+    }
+    if (etcd !== undefined) {
+      const { EtcdListener } = await import('../api/etcd/server.ts');
+      await open('etcdAddress', new EtcdListener(server, id), etcd);
+    }
     const port = await server.listen(options.listen);
-    const address = formatAddress({ host: options.listen.host, port });
-    return {
-      address,
-      ...(grpcAddress && { grpcAddress }),
-      ...(httpAddress && { httpAddress }),
-      ...(etcdAddress && { etcdAddress }),
-    };
+    return { address: formatAddress({ host: options.listen.host, port }), ...addresses };
   } catch (error) {
     await server.close();
     throw error;
   }
-}
-
-/** Opens a listener's own port, and returns its address. */
-async function addListener(server: LineServer, listener: PortListener, address: Address): Promise<string> {
-  const port = await listener.listen(address);
-  server.listeners.push(listener);
-  return formatAddress({ host: address.host, port });
-}
-
-async function openGrpc(server: LineServer, options: NodeOptions): Promise<string | undefined> {
-  const { transport, grpcListen } = options;
-  if (transport !== 'grpc' && grpcListen === undefined) return undefined;
-  const { GrpcServer } = await import('../api/grpc/server.ts');
-  if (transport === 'grpc') server.listeners.push(new GrpcServer(server, true));
-  return grpcListen && addListener(server, new GrpcServer(server, false), grpcListen);
-}
-
-async function openHttp(server: LineServer, { id, http, data }: NodeOptions): Promise<string | undefined> {
-  if (http === undefined) return undefined;
-  const { HttpListener } = await import('../api/http/server.ts');
-  return addListener(server, new HttpListener(server, id, data), http);
-}
-
-async function openEtcd(server: LineServer, { id, etcd }: NodeOptions): Promise<string | undefined> {
-  if (etcd === undefined) return undefined;
-  const { EtcdListener } = await import('../api/etcd/server.ts');
-  return addListener(server, new EtcdListener(server, id), etcd);
 }

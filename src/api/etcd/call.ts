@@ -120,7 +120,13 @@ export async function catchUp({ server }: EtcdNode): Promise<void> {
 
 /** A copy of the call that ignores cancellation, for requests that must complete. */
 export function withoutCancellation({ identity, connection }: Call, { isFollowUp = false } = {}): Call {
-  return { identity, connection, deadline: Number.POSITIVE_INFINITY, isFollowUp, onCancelled: () => () => {} };
+  return {
+    identity,
+    connection,
+    deadline: Number.POSITIVE_INFINITY,
+    isFollowUp,
+    onCancelled: () => () => {},
+  };
 }
 
 /**
