@@ -8,7 +8,12 @@ import { logger } from '../ports/events.ts';
 import type { Platform } from '../ports/platform.ts';
 import type { MetricsRecorder, Responder } from '../ports/requests.ts';
 import type { Address } from '../wire/address.ts';
-import { KEEP_ALIVE_INTERVAL_MS, PARTIAL_REQUEST_TIMEOUT_MS, SHUTDOWN_TIMEOUT_MS } from '../wire/limits.ts';
+import {
+  KEEP_ALIVE_INTERVAL_MS,
+  MAX_CLIENT_CONNECTIONS,
+  PARTIAL_REQUEST_TIMEOUT_MS,
+  SHUTDOWN_TIMEOUT_MS,
+} from '../wire/limits.ts';
 import type { Notice } from '../wire/notice.ts';
 import type { Request } from '../wire/ops.ts';
 import { AcceptBatch } from './accept-batch.ts';
@@ -56,7 +61,6 @@ export interface ServerOptions {
   readonly maxConnections?: number;
 }
 
-const DEFAULT_MAX_CLIENTS = 16_384;
 const SWEEP_INTERVAL_MS = 50;
 /** Reserved for peers, so that clients cannot partition a cluster by using up its connections. */
 const RESERVED_PEER_CONNECTIONS = 32;
@@ -114,7 +118,7 @@ export abstract class Frontend {
     this.service = service;
     this.security = options.security ?? NO_SECURITY;
     this.partialLineTimeoutMs = options.partialLineTimeoutMs ?? PARTIAL_REQUEST_TIMEOUT_MS;
-    this.#maxClients = options.maxConnections ?? DEFAULT_MAX_CLIENTS;
+    this.#maxClients = options.maxConnections ?? MAX_CLIENT_CONNECTIONS;
   }
 
   protected abstract acceptLines(connection: ClientConnection): ConnectionHandler;

@@ -124,8 +124,10 @@ export const MAX_CHARACTERS_PER_SESSION = 8_388_608;
 export const MAX_EVICTABLE_CHARACTERS = 2 ** 29;
 
 // ## Connections
-// The number of connections is limited by the open file limit (`ulimit -n`) and by [memory](../design/memory.md).
+// The open file limit (`ulimit -n`) and [memory](../design/memory.md) may lower the number of connections.
 
+/** Client connections of a node, on all its ports together. */
+export const MAX_CLIENT_CONNECTIONS = 16_384;
 /** Pending requests on a connection or a stream, at which the node stops reading from it. */
 export const MAX_PENDING_REQUESTS = 1_024;
 /** The total size of a line connection's pending requests, at which the node stops reading from it. */
