@@ -16,9 +16,9 @@ interface OpTraits {
   /** Whether the operation can be repeated without harm: it is a read, or it opens a session. */
   readonly isSafe: boolean;
   /** Whether it can carry a session sequence number, so that the cluster deduplicates it. */
-  readonly isNumberable: boolean;
+  readonly takesSeq: boolean;
   /** Whether it may refer to revisions or leases, which are valid only in the cluster that issued them. */
-  readonly isBound: boolean;
+  readonly isClusterBound: boolean;
 }
 
 const OP_TRAITS: ReadonlyMap<string, OpTraits> = new Map(
@@ -27,16 +27,16 @@ const OP_TRAITS: ReadonlyMap<string, OpTraits> = new Map(
     const isSafe = op === 'session' || !isMutating(op);
     const isWrite = op !== 'session' && Object.hasOwn(OPS[op].optional, 'seq');
     // Repeating a renewal does no harm, and without a session it may need no log entry.
-    const isNumberable = isWrite && op !== 'renew';
-    const isBound = (isWrite && op !== 'grant') || op === 'watch';
-    return [op, { quotedName: JSON.stringify(op), isSafe, isNumberable, isBound }];
+    const takesSeq = isWrite && op !== 'renew';
+    const isClusterBound = (isWrite && op !== 'grant') || op === 'watch';
+    return [op, { quotedName: JSON.stringify(op), isSafe, takesSeq, isClusterBound }];
   }),
 );
 
 /** An operation that this version does not know counts as a write. */
 function traitsOf(op: string): OpTraits {
   return (
-    OP_TRAITS.get(op) ?? { quotedName: JSON.stringify(op), isSafe: false, isNumberable: false, isBound: true }
+    OP_TRAITS.get(op) ?? { quotedName: JSON.stringify(op), isSafe: false, takesSeq: false, isClusterBound: true }
   );
 }
 
@@ -82,14 +82,14 @@ export interface CallRequest {
   readonly sentTimeout?: number | undefined;
   /** The caller wants the reply line unchanged, not its parsed fields. */
   readonly wantsLine?: boolean;
-  /** An internal request of the client, such as opening its session. */
-  readonly isOwn?: boolean;
+  /** The client makes this request for itself, as when it opens its session. */
+  readonly isInternal?: boolean;
 }
 
 /** A pending request, across all its attempts. */
 export class Call {
   readonly op: string;
-  readonly isOwn: boolean;
+  readonly isInternal: boolean;
   readonly #traits: OpTraits;
   readonly needsSessionStamp: boolean;
   /** The caller manages its own session, and has set `session` and `seq`. */
@@ -115,15 +115,15 @@ export class Call {
   sessionStamp: SessionStamp | undefined;
   /** The last node that was sent the request and did not reply. If set, a write may have been applied. */
   unansweredBy: string | undefined;
-  /** Set for a renewal that may be retried although it has no sequence number. */
-  isRetriedRenewal = false;
+  /** Whether a second attempt does no harm even without a `sessionStamp`. */
+  isIdempotent: boolean;
   #isSettled = false;
   #onSettled: (() => void) | undefined;
 
   /** Throws BAD_REQUEST or LINE_TOO_LONG for a request that no node would accept. */
   constructor(
     clock: Clock,
-    { op, fields, timeout, sentTimeout, wantsLine = false, isOwn = false }: CallRequest,
+    { op, fields, timeout, sentTimeout, wantsLine = false, isInternal = false }: CallRequest,
     resolve: (value: Success | string) => void = () => {},
     reject: (error: ClientError) => void = () => {},
   ) {
@@ -131,11 +131,12 @@ export class Call {
       throw localError('BAD_REQUEST', '"timeout" must be a positive integer (milliseconds)', { op });
     }
     this.op = op;
-    this.isOwn = isOwn;
+    this.isInternal = isInternal;
     this.#traits = traitsOf(op);
     const isNumbered = fields.session !== undefined || fields.seq !== undefined;
-    this.needsSessionStamp = !isNumbered && this.#traits.isNumberable;
+    this.needsSessionStamp = !isNumbered && this.#traits.takesSeq;
     this.#hasCallerSession = fields.session !== undefined && fields.seq !== undefined;
+    this.isIdempotent = this.#traits.isSafe || this.#hasCallerSession;
     this.timeout = timeout;
     this.deadline = clock.now() + timeout;
     this.#sentTimeout = sentTimeout;
@@ -156,7 +157,7 @@ export class Call {
 
   /** Whether the call can be retried even if an earlier attempt may have been applied. */
   get isRepeatable(): boolean {
-    return this.isSafe || this.isRetriedRenewal || this.sessionStamp !== undefined || this.#hasCallerSession;
+    return this.isIdempotent || this.sessionStamp !== undefined;
   }
 
   /**
@@ -164,7 +165,7 @@ export class Call {
    * them, so the request must not be sent to another cluster.
    */
   get isClusterBound(): boolean {
-    return this.#traits.isBound || this.sessionStamp !== undefined || this.#hasCallerSession;
+    return this.#traits.isClusterBound || this.sessionStamp !== undefined || this.#hasCallerSession;
   }
 
   resetSession(): void {

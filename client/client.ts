@@ -5,7 +5,7 @@ import type { OpName, ReadRequest, WriteRequest } from '../src/wire/ops.ts';
 import type { Violation } from '../src/wire/policy-ops.ts';
 import type { Success } from '../src/wire/reply.ts';
 import type { Fields, ReplyTo } from './call.ts';
-import { ClientError } from './errors.ts';
+import { ClientError, hasCode } from './errors.ts';
 import type { ClientEvents } from './monitor.ts';
 import { Namespace } from './namespace.ts';
 import {
@@ -238,7 +238,7 @@ export class Client implements StoreMethods {
       await this.set(key, value, { ...options, if: { absent: true } });
       return true;
     } catch (error) {
-      if (error instanceof ClientError && error.code === 'CONFLICT') return false;
+      if (hasCode(error, 'CONFLICT')) return false;
       throw error;
     }
   }
@@ -506,7 +506,7 @@ export class Client implements StoreMethods {
     try {
       yield* updates;
     } catch (error) {
-      const isClosed = error instanceof ClientError && error.code === 'SHUTTING_DOWN';
+      const isClosed = hasCode(error, 'SHUTTING_DOWN');
       if (!isClosed || !wasOpen || !this.#root.closing.aborted) throw error;
     }
   }

@@ -7,7 +7,7 @@ import {
   describeClusters,
   SURVEY_TIMEOUT_MS,
   sightingOf,
-  unvouchedAddresses,
+  unconfirmedAddresses,
   verdictOn,
 } from './cluster-survey.ts';
 import type { Dial, Link, Reply } from './link.ts';
@@ -84,7 +84,7 @@ export class ClusterCheck {
   }
 
   #addressesToSurvey(link: Link, status: Reply, own: ClusterId, known: ClusterId | undefined) {
-    if (known === undefined) return unvouchedAddresses(this.#addresses, link.name, status);
+    if (known === undefined) return unconfirmedAddresses(this.#addresses, link.name, status);
     return isSameCluster(known, own) ? [] : this.#addresses.except([link.name]);
   }
 

@@ -5,7 +5,7 @@ import type { ClientError } from './errors.ts';
 import type { Reply } from './link.ts';
 
 /** From this stage on, every cluster has an `origin`, so a node that reports none has not learned it yet. */
-export const FIRST_STAGE_WITH_ORIGIN = 8;
+const FIRST_STAGE_WITH_ORIGIN = 8;
 
 /** The cluster that a node belongs to, from its reply to `status`. */
 export interface ClusterId {

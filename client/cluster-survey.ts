@@ -22,11 +22,11 @@ export function sightingOf(address: string, status: Reply): Sighting | undefined
 }
 
 /**
- * The addresses that may lead to another cluster, given one node's status. A leader reports which members are active,
- * and those are excluded. A follower does not report activity, so all its members are excluded, unless its status has a
- * `notice` (for example because a member rejects it). A client of a healthy cluster thus opens no extra connection.
+ * The addresses that one node's status does not confirm as members of its cluster, and which must therefore be asked.
+ * A leader confirms its active members. A follower cannot tell which are active, so it confirms all of them, or none
+ * if it reports a problem. A client of a healthy cluster thus opens no extra connection.
  */
-export function unvouchedAddresses(
+export function unconfirmedAddresses(
   addresses: AddressList,
   ownAddress: string,
   status: Reply,
@@ -101,7 +101,7 @@ export class ClusterSurvey implements LinkOwner {
   }
 
   onOpen(link: Link): void {
-    const call = new Call(this.#clock, { op: 'status', fields: {}, timeout: this.#timeoutMs, isOwn: true });
+    const call = new Call(this.#clock, { op: 'status', fields: {}, timeout: this.#timeoutMs, isInternal: true });
     link.inFlight.set(-1, call);
     link.write(call.encodeAttempt(-1, this.#clock.now()));
   }

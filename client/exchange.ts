@@ -168,8 +168,8 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
 
   /** Dispatches a call. A write that needs a sequence number goes through the session first. */
   #enqueue(call: Call): void {
-    // Like any other write, a renewal is retried only if sessions are available.
-    if (call.op === 'renew') call.isRetriedRenewal ||= this.#session?.isUnavailable === false;
+    // Repeating a renewal does no harm, but a client without a session promises to retry no write.
+    if (call.op === 'renew' && this.#session?.isUnavailable === false) call.isIdempotent = true;
     if (this.#session !== undefined && call.needsSessionStamp && call.sessionStamp === undefined)
       this.#session.enqueue(call);
     else this.dispatch(call);
@@ -378,7 +378,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
     const delayMs = retriesAtOnce ? 0 : Math.max(retryAfterMs, backoffMs(call.attempts, this.#random));
     const mayRetry = isSessionRenewed || (error.retry && (error.definite || call.isRepeatable));
     // Do not retry an internal request if a quota is exhausted: the caller's requests can proceed without it.
-    const shouldGiveUp = !mayRetry || (call.isOwn && isQuotaExceeded(error)) || this.needsOperator(error);
+    const shouldGiveUp = !mayRetry || (call.isInternal && isQuotaExceeded(error)) || this.needsOperator(error);
     if (shouldGiveUp || now + delayMs >= call.deadline) {
       call.fail(call.unansweredBy === undefined ? error : withUncertainOutcome(call, error));
       return;
@@ -513,13 +513,13 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
         // The node may be hung, or the connection half-open. Try the next address, which may be the same one. A late
         // reply on this connection is still accepted.
         const reason = `did not respond within ${isOverdue ? call.timeout : silenceTimeoutMs} ms`;
-        // The node may only be paused, so the client's own short probes do not count as failures.
-        if (isOverdue && !call.isOwn) this.#addresses.recordFailure(link.name, reason);
+        // Internal probes have short timeouts, which a mere pause can exceed, so they do not fail the address.
+        if (isOverdue && !call.isInternal) this.#addresses.recordFailure(link.name, reason);
         else this.#addresses.recordSilence(link.name, reason);
         this.#abandonLink(link, reason);
       }
-      // Ignore late replies to overdue and internal calls, and to a watch, which would start on the old connection.
-      if (isOverdue || call.isOwn || call.op === 'watch') link.inFlight.delete(id);
+      // Nobody needs a late reply to an overdue or internal call. One to a watch would open it on the old connection.
+      if (isOverdue || call.isInternal || call.op === 'watch') link.inFlight.delete(id);
       else link.inFlight.markResent(id, call);
       if (!call.isSafe) call.unansweredBy = link.name;
       this.#verifier.handleUnanswered(call);

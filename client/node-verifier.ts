@@ -77,10 +77,11 @@ export class NodeVerifier {
   }
 
   /**
-   * Sends a probe if necessary, and returns whether the queued requests may be sent to this node now. Each new
-   * connection is probed for its cluster id. An idle connection may be dead, so it is probed before a non-retryable
-   * write, and that write waits for the probe's reply. Requests that refer to revisions, leases or a session also wait,
-   * because the cluster may have been replaced. All other requests are pipelined with the probe.
+   * Returns whether the queued requests may be sent now, and probes the node if the connection is new or was idle.
+   * Requests are pipelined with the probe, except that these wait for its reply:
+   * - a write that cannot be retried, since the connection may be dead;
+   * - a request with revisions, leases or a session, since the cluster may have been replaced;
+   * - any write, while another address may still lead to a second cluster.
    */
   admitQueuedCalls(link: Link): boolean {
     if (this.isSurveying) return false;
@@ -108,7 +109,7 @@ export class NodeVerifier {
     // Use the waiting requests' timeouts for the probe, so that it does not delay their failover from a silent node.
     const waiting = this.#clusterCheck.isPending ? this.#outbox.calls : [];
     const timeout = waiting.reduce((min, call) => Math.min(min, call.timeout), PROBE_TIMEOUT_MS);
-    const probe = new Call(this.#clock, { op: 'status', fields: {}, timeout, isOwn: true });
+    const probe = new Call(this.#clock, { op: 'status', fields: {}, timeout, isInternal: true });
     this.#state = { is, probe };
     this.#outbox.sendImmediately(probe, link, this.#clock.now());
   }

@@ -83,7 +83,7 @@ export class Outbox {
   }
 
   #startAttempt(call: Call, link: Link, now: number): string {
-    const id = call.isOwn ? this.nextInternalId() : this.#nextId++;
+    const id = call.isInternal ? this.nextInternalId() : this.#nextId++;
     const line = call.encodeAttempt(id, now);
     link.inFlight.set(id, call);
     return line;

@@ -147,7 +147,7 @@ export class Session {
     };
     const request = new Call(
       this.#clock,
-      { op: 'session', fields: { ttl: this.#ttl }, timeout, isOwn: true },
+      { op: 'session', fields: { ttl: this.#ttl }, timeout, isInternal: true },
       reply => finishOpen(() => this.#handleOpened(reply as Success, sentAt)),
       error => finishOpen(() => this.#handleOpenError(error)),
     );

@@ -75,7 +75,7 @@ export class Streams {
     };
     const call = new Call(
       this.#clock,
-      { op: 'progress', fields: {}, timeout, isOwn: true },
+      { op: 'progress', fields: {}, timeout, isInternal: true },
       () => {},
       onFailure,
     );
@@ -152,7 +152,7 @@ export class Streams {
     };
     const call = new Call(
       this.#clock,
-      { op: 'hello', fields: {}, timeout: LEADER_CHECK_INTERVAL_MS, isOwn: true },
+      { op: 'hello', fields: {}, timeout: LEADER_CHECK_INTERVAL_MS, isInternal: true },
       reply => onHelloReply(reply as Success),
       // If the node does not respond, the exchange fails over by itself.
       () => {},

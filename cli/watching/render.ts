@@ -140,12 +140,12 @@ async function renderOnChanges(
 }
 
 /** Writes the result to the file or to standard output, and resolves with the exit status. */
-async function writeOutput({ content, markGood }: Rendering, invocation: Invocation): Promise<number> {
+async function writeOutput({ content, saveCache }: Rendering, invocation: Invocation): Promise<number> {
   const { out, check, then, watch } = invocation.flags;
   // A device such as /dev/stdout is written to directly. Replacing it would turn it into a regular file.
   const isFile = out !== undefined && (statSync(String(out), { throwIfNoEntry: false })?.isFile() ?? true);
   if (!isFile) {
-    markGood();
+    saveCache();
     if (out === undefined) await write(content);
     else writeFileSync(String(out), content);
     return 0;
@@ -153,7 +153,7 @@ async function writeOutput({ content, markGood }: Rendering, invocation: Invocat
   const name = quoteIfNeeded(String(out));
   const atomicFile = stageIfChanged(String(out), content, { mayOverwrite: true });
   if (atomicFile === undefined) {
-    markGood();
+    saveCache();
     if (!watch) await printConfirmation(invocation, `${name} is unchanged`);
     return 0;
   }
@@ -164,7 +164,7 @@ async function writeOutput({ content, markGood }: Rendering, invocation: Invocat
     return checkStatus;
   }
   atomicFile.commit();
-  markGood();
+  saveCache();
   await printConfirmation(invocation, `${name} is written`);
   const status = then === undefined ? 0 : await runShell(then);
   if (status !== 0)
@@ -220,7 +220,7 @@ class MissingKeyError extends Error {}
 interface Rendering {
   readonly content: string | Buffer;
   /** Saves the keys that it was made from to the cache file. */
-  readonly markGood: () => void;
+  readonly saveCache: () => void;
 }
 
 interface RendererOptions {
@@ -279,7 +279,7 @@ class TemplateRenderer {
   /** Renders the template from the keys of one revision. After a success, the view has only the keys that it has read. */
   async render(): Promise<Rendering> {
     const template = this.#parse();
-    const { result, markGood } = await this.#view.load(entriesOf => {
+    const { result, saveCache } = await this.#view.load(entriesOf => {
       const pass = this.#renderPass(template, entriesOf);
       const isComplete = 'text' in pass && this.#targets.length > 0;
       if (!isComplete) for (const target of this.#keptTargets) entriesOf(target);
@@ -288,9 +288,9 @@ class TemplateRenderer {
     if (result.isComplete || !this.hasTargets) this.#keptTargets = this.#targets;
     if ('error' in result) throw result.error;
     const { text } = result;
-    if (this.#options.decodesBinary) return { content: replaceWithBytes(text, this.#binaryValues), markGood };
+    if (this.#options.decodesBinary) return { content: replaceWithBytes(text, this.#binaryValues), saveCache };
     this.#warnOfDataUrls(text);
-    return { content: text, markGood };
+    return { content: text, saveCache };
   }
 
   /**

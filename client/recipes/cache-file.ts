@@ -50,7 +50,7 @@ interface Owner {
 }
 
 /** The state of the file. A `foreign` one is neither read nor replaced. `problem` follows its name in a warning. */
-type Finding =
+type FileState =
   | { readonly is: 'valid'; readonly view: SavedView }
   | { readonly is: 'missing' | 'invalid' | 'foreign'; readonly problem: string };
 
@@ -86,9 +86,9 @@ export class CacheFile {
 
   /** Warns and returns undefined if the file cannot be used. */
   load(): SavedView | undefined {
-    const finding = this.#inspect();
-    if (finding.is === 'valid') return finding.view;
-    this.#warn(finding.is === 'missing' ? 'does not exist yet' : `is ignored, because it ${finding.problem}`);
+    const state = this.#inspect();
+    if (state.is === 'valid') return state.view;
+    this.#warn(state.is === 'missing' ? 'does not exist yet' : `is ignored, because it ${state.problem}`);
     return undefined;
   }
 
@@ -128,12 +128,12 @@ export class CacheFile {
   }
 
   #mayReplaceWith(view: SavedView): boolean {
-    const finding = this.#inspect();
-    if (finding.is !== 'valid') {
-      if (finding.is !== 'missing') this.#warn(`is ignored, because it ${finding.problem}`);
-      return finding.is !== 'foreign';
+    const state = this.#inspect();
+    if (state.is !== 'valid') {
+      if (state.is !== 'missing') this.#warn(`is ignored, because it ${state.problem}`);
+      return state.is !== 'foreign';
     }
-    const saved = finding.view;
+    const saved = state.view;
     const targets = view.sections.map(({ target }) => target);
     const hasSameTargets = hasTargets(saved, targets);
     // Warn only before the first write: later, the file may just hold this view's earlier targets.
@@ -179,7 +179,7 @@ export class CacheFile {
     }
   }
 
-  #inspect(): Finding {
+  #inspect(): FileState {
     let fd: number | undefined;
     try {
       // Without O_NONBLOCK, opening a named pipe would wait for a writer.
@@ -218,8 +218,8 @@ export function hasTargets({ sections }: SavedView, targets: readonly WatchTarge
 }
 
 /** The checksum covers the parsed content, so a file may be reformatted, but not edited. */
-function parseCacheFile(bytes: Uint8Array, expected: Owner): Finding {
-  const invalid = (problem: string): Finding => ({ is: 'invalid', problem });
+function parseCacheFile(bytes: Uint8Array, expected: Owner): FileState {
+  const invalid = (problem: string): FileState => ({ is: 'invalid', problem });
   try {
     const { format, sha256, content } = JSON.parse(decodeTextFile(bytes, ''));
     if (format !== FORMAT) return invalid('is not a cache file of this version of raftline');

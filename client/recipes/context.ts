@@ -25,7 +25,7 @@ export interface ClientIdentity {
 
 /** The parts of a client that the recipes use. */
 export interface ClientContext {
-  /** These three come from `Platform`, which is not used here because applications would then need Node.js's types. */
+  /** Three members of `Platform`. Importing that type would make applications need the types of Node.js. */
   readonly clock: Clock;
   readonly random: () => number;
   readonly processName: () => string;

@@ -3,7 +3,7 @@ import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import { isInitialRevision } from '../../src/wire/limits.ts';
 import { explainRenumbering, wasWrittenBy } from '../../src/wire/renumbered-revision.ts';
-import { ClientError, localError } from '../errors.ts';
+import { localError, hasCode } from '../errors.ts';
 import type { CallOptions, ChangesOptions, HistoryOptions } from '../options.ts';
 import type { Change, ChangesReply, Entry, HistoryEvent, KeyHistory } from '../results.ts';
 import type { ClientContext } from './context.ts';
@@ -12,7 +12,7 @@ import { entryOf, streamWatch, type WatchTarget } from './watch.ts';
 /** The largest page size that a node accepts. */
 const PAGE_SIZE = 10_000;
 
-export async function* changePages(
+async function* changePages(
   context: ClientContext,
   target: WatchTarget,
   { since, from, ...options }: ChangesOptions = {},
@@ -54,7 +54,7 @@ export async function history(
     }
     return { from: Math.max(from, compactedRev + 1), events };
   } catch (error) {
-    if (error instanceof ClientError && error.code === 'UNKNOWN_OP')
+    if (hasCode(error, 'UNKNOWN_OP'))
       return historyViaWatch(context, key, options);
     throw error;
   }
@@ -79,7 +79,7 @@ async function historyViaWatch(
         if (push.rev >= rev) return { from: firstRev, events };
       }
     } catch (error) {
-      if (!(error instanceof ClientError) || error.code !== 'COMPACTED') throw error;
+      if (!hasCode(error, 'COMPACTED')) throw error;
       firstRev = Number(error.failure.compacted) + 1;
       events = [];
     }

@@ -48,7 +48,7 @@ export async function resolveScopes<const Selections extends readonly KeySelecti
     const message = `${names.find(endsWithName)} is a key, but the other side is a prefix; end both with a slash, or neither`;
     throw localError('BAD_REQUEST', message, { op: 'range' });
   }
-  // Callers build keys as name + path, so a name gets a trailing slash only if the other side is a prefix.
+  // A key is `base` + path, so both bases must end alike: `/a` with `/b`, but `/a/` with `/b/`.
   const keepsNames = names.every(endsWithName);
   return resolved.map((keys, index) => ({ keys, base: keepsNames ? names[index] : baseOf(keys) })) as never;
 }

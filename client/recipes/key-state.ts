@@ -2,7 +2,7 @@
 import { formatIsoTime } from '../../src/text/time.ts';
 import { isBinaryKey } from '../../src/wire/binary-key.ts';
 import { ceilingText } from '../../src/wire/key-order.ts';
-import { ClientError, localError } from '../errors.ts';
+import { ClientError, localError, hasCode } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
 import type { Entry } from '../results.ts';
 import type { ClientContext } from './context.ts';
@@ -88,12 +88,13 @@ export async function readPastState(
     try {
       return Math.min(present.rev, await revisionAt(context, target, when, options));
     } catch (error) {
-      if (!isCompacted(error)) throw error;
+      if (!hasCode(error, 'COMPACTED')) throw error;
       firstError ??= error;
       return undefined;
     }
   };
-  // One compacted key can fail the lookup for the whole prefix. Then use the first key; the reads find the culprit.
+  // One compacted key makes the lookup fail for the whole prefix. Then start from the revision that the first key
+  // gives. The reads below name any key that is compacted at that revision.
   reader.rev =
     (await revisionOf(typeof keys === 'string' || keys.recursive ? { prefix: baseOf(keys) } : keys)) ??
     (await revisionOf({ key: (reader.unread[0] as KeyRange).key }));
@@ -103,7 +104,7 @@ export async function readPastState(
       if (lostPatterns.length === 0) return { ...state, skippedPaths };
       break;
     } catch (error) {
-      if (!isCompacted(error)) throw error;
+      if (!hasCode(error, 'COMPACTED')) throw error;
       firstError ??= error;
       const lost = lostRangeOf(context, base, error);
       if (lost === undefined) break;
@@ -113,7 +114,8 @@ export async function readPastState(
         isOneKey && (exclusion.covers(path) || present.entries.get(path)?.lease !== undefined);
       const unneeded =
         excludedRanges.find(range => isInRange(lost.key, range)) ?? (isUnneeded ? lost : undefined);
-      // The revision may be too early, if this key's last change before `when` was compacted. Resolve it for this key.
+      // This key may have changed between `reader.rev` and `when`. Then a later revision also matches `when`, and
+      // may still be retained.
       const rev: number = (unneeded === undefined ? await revisionOf({ key: lost.key }) : undefined) ?? 0;
       if (rev > reader.rev) reader.rev = rev;
       else {
@@ -125,10 +127,6 @@ export async function readPastState(
   }
   const error = firstError as ClientError;
   throw lostPatterns.length === 0 ? error : lostVersionsError(error, base, lostPatterns, when);
-}
-
-function isCompacted(error: unknown): error is ClientError {
-  return error instanceof ClientError && error.code === 'COMPACTED';
 }
 
 /** The keys that a COMPACTED error names, converted from absolute keys to those of the namespace. */

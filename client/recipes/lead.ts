@@ -1,5 +1,5 @@
 import type { Condition } from '../../src/wire/key-ops.ts';
-import { ClientError, isQuotaExceeded } from '../errors.ts';
+import { ClientError, isQuotaExceeded, hasCode } from '../errors.ts';
 import type { KeepOptions } from '../options.ts';
 import { linkSignals, withAnySignal } from '../signals.ts';
 import { type ClientContext, retryUntilAborted } from './context.ts';
@@ -57,7 +57,7 @@ export function runWhileHolding<T>(
     ) {
       const { lost, fence, guard } = handle;
       try {
-        // The signal stays linked, since tasks that `work` started may outlive it. Its sources are short-lived.
+        // Never unlinked, since a task that `work` started may outlive `work`. Both sources are short-lived, so nothing leaks.
         const result = await work({ signal: linkSignals([lost, stopSignal]).signal, fence, guard });
         if (!lost.aborted || stopSignal.aborted) return result;
       } catch (error) {
@@ -76,7 +76,7 @@ async function isGuardFailure(
   guard: Turn['guard'],
   error: unknown,
 ): Promise<boolean> {
-  if (!(error instanceof ClientError && error.code === 'CONFLICT')) return false;
+  if (!hasCode(error, 'CONFLICT')) return false;
   const reply = await context.request('get', { key: guard.key }).catch(() => undefined);
   return reply !== undefined && reply.create !== guard.create;
 }

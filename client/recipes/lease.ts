@@ -2,7 +2,7 @@ import type { Clock, Timer } from '../../src/ports/clock.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { backoffMs } from '../backoff.ts';
 import type { Fields } from '../call.ts';
-import { ClientError, closedError, localError } from '../errors.ts';
+import { ClientError, closedError, localError, hasCode } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
 import type { LeaseReply, SetReply } from '../results.ts';
 import { backOff, type ClientContext, ignoreUnhandled } from './context.ts';
@@ -111,7 +111,7 @@ export class Lease {
       try {
         await this.#context.request('revoke', { lease: this.id }, options);
       } catch (error) {
-        const isNotFound = error instanceof ClientError && error.code === 'LEASE_NOT_FOUND';
+        const isNotFound = hasCode(error, 'LEASE_NOT_FOUND');
         if (!isNotFound && !this.#clusterReplaced.aborted) throw error;
       }
     }
@@ -182,7 +182,7 @@ export class Lease {
       else {
         this.#renewalFailures += 1;
         // The node may be cut off from the others.
-        if (error instanceof ClientError && error.code === 'TIMEOUT') {
+        if (hasCode(error, 'TIMEOUT')) {
           this.#context.switchNode(`did not renew lease ${this.id} in time`);
         }
         this.#renewAt = this.#context.clock.now() + backoffMs(this.#renewalFailures, this.#context.random);

@@ -2,7 +2,7 @@ import type { Clock } from '../../src/ports/clock.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import type { Condition } from '../../src/wire/key-ops.ts';
 import { excerpt } from '../../src/wire/text.ts';
-import { ClientError, closedError, localError } from '../errors.ts';
+import { closedError, localError, hasCode } from '../errors.ts';
 import { anchor } from '../guards.ts';
 import type { CallOptions, KeepOptions, LockOptions } from '../options.ts';
 import type { Entry } from '../results.ts';
@@ -253,7 +253,7 @@ export class LockQueue {
       revokeInBackground(lease);
       if (signal?.aborted) throw interruptedError('lock', signal);
       // After a pause, the node can report the expiry before the timer of the lease does.
-      const hasExpired = error instanceof ClientError && error.code === 'LEASE_NOT_FOUND';
+      const hasExpired = hasCode(error, 'LEASE_NOT_FOUND');
       if (!lease.lost.aborted && !hasExpired) throw error;
       return undefined;
     }

@@ -1,5 +1,5 @@
 import { excerpt } from '../../src/wire/text.ts';
-import { ClientError, closedError, localError } from '../errors.ts';
+import { ClientError, closedError, localError, hasCode } from '../errors.ts';
 import type { OnceOptions } from '../options.ts';
 import { type ClientContext, retryUntilAborted, startWithRetry } from './context.ts';
 import { runWhileHolding, type Turn } from './lead.ts';
@@ -109,10 +109,10 @@ class WorkRecord {
       else await setWithTtl(this.#context, fields, this.#keepSeconds);
     } catch (error) {
       // `close` has released the lock, so the guard fails. To the caller, CONFLICT would mean that no attempts are left.
-      const isConflict = error instanceof ClientError && error.code === 'CONFLICT';
+      const isConflict = hasCode(error, 'CONFLICT');
       throw isConflict && this.#context.closing.aborted ? closedError('once') : error;
     }
-    // Read the new lease's id so that the next write reuses it: at older feature levels, each lease counts towards a quota.
+    // Learn the id of the new lease, so that the next write reuses it. Older clusters charge each lease to a quota.
     if (lease === undefined) await this.read();
   }
 
@@ -122,7 +122,7 @@ class WorkRecord {
     try {
       return (await this.#context.request('renew', { lease: this.#lease })).lease;
     } catch (error) {
-      if (error instanceof ClientError && error.code === 'LEASE_NOT_FOUND') return undefined;
+      if (hasCode(error, 'LEASE_NOT_FOUND')) return undefined;
       throw error;
     }
   }

@@ -1,5 +1,5 @@
 import { excerpt } from '../../src/wire/text.ts';
-import { ClientError, closedError, isQuotaExceeded, localError } from '../errors.ts';
+import { ClientError, closedError, isQuotaExceeded, localError, hasCode } from '../errors.ts';
 import type { CallOptions, KeepOptions } from '../options.ts';
 import type { Entry, WatchUpdate } from '../results.ts';
 import { withAnySignal } from '../signals.ts';
@@ -101,7 +101,7 @@ export async function countInstances(
   return counts;
 }
 
-export function instanceKey(service: string, id: string): string {
+function instanceKey(service: string, id: string): string {
   if (id !== '' && !id.includes('/')) return `${servicePrefix(service)}${id}`;
   throw localError('BAD_REQUEST', 'the id of an instance must not be empty or contain a /', { op: 'set' });
 }
@@ -154,7 +154,7 @@ export class Registration {
   #keyState: KeyState | undefined;
   #rev = 0;
   #lastNotifiedState = '';
-  /** True during the first write too, since two writers would each grant a lease, and only one would be revoked. */
+  /** Starts as true to keep `#reconcile` from racing the first write: both would grant a lease, and one would leak. */
   #isReconciling = true;
   #failure: Error | undefined;
 
@@ -260,7 +260,7 @@ export class Registration {
       try {
         return await this.#writeKey({}, signal);
       } catch (error) {
-        if (!(error instanceof ClientError && error.code === 'LEASE_NOT_FOUND')) throw error;
+        if (!hasCode(error, 'LEASE_NOT_FOUND')) throw error;
         void this.#lease?.revoke();
       }
     }

@@ -27,7 +27,7 @@ export interface FeedOwner {
   /** The store is at an earlier revision than the feed had reached. */
   onRewind(): void;
   /** An attempt has failed. The feed retries until it is stopped. */
-  onSetback(error: ClientError): void;
+  onRetry(error: ClientError): void;
   onFailure(error: Error): void;
 }
 
@@ -48,7 +48,7 @@ export class Feed {
   dueRev = 0;
   /** Whether the watch is connected and caught up. */
   isCurrent = false;
-  /** Why the node has refused the watch. Until it accepts one, the feed advances only by being read again. */
+  /** Why the node has refused the watch, such as a quota. Until it accepts one, the view polls this feed. */
   refusal: ClientError | undefined;
   readonly #context: ClientContext;
   readonly #owner: FeedOwner;
@@ -114,11 +114,11 @@ export class Feed {
         this.#requestProgress = requestProgress;
         this.#owner.onUpdate();
       },
-      onSetback: error => {
+      onRetry: error => {
         if (signal.aborted) return;
         // A connection that has too many watches gets BUSY.
         const isRefusal = this.isRead && (isQuotaExceeded(error) || error.code === 'BUSY');
-        if (!isRefusal) return this.#owner.onSetback(error);
+        if (!isRefusal) return this.#owner.onRetry(error);
         this.refusal = error;
         this.#owner.onUpdate();
       },

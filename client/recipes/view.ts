@@ -80,7 +80,7 @@ export class View {
   /** When a node last confirmed the published entries, and for which cluster and revision. */
   #confirmation: { readonly cluster: string; readonly rev: number; readonly confirmedAt: number } | undefined;
   #isFromFile = false;
-  /** A new object after each change of the entries. `sections` is set once they are saved to the cache file. */
+  /** Memoises what was saved to the cache file, so that unchanged entries are not copied again. Each change resets it. */
   #content: { sections?: readonly SavedSection[] } = {};
 
   constructor(context: ClientContext, options: ViewOptions) {
@@ -121,7 +121,7 @@ export class View {
    */
   async load<Result>(
     reader: (entriesOf: EntryLookup) => Result,
-  ): Promise<{ result: Result; markGood: () => void }> {
+  ): Promise<{ result: Result; saveCache: () => void }> {
     this.#reader = reader;
     for (;;) {
       const { result, targets } = traceLookups(reader, id => {
@@ -132,7 +132,7 @@ export class View {
       if (!isClosed) this.#select(targets);
       if ([...targets.keys()].every(id => this.#feeds.get(id)?.isLoaded)) {
         this.#slowStartWarning = undefined;
-        return { result, markGood: this.checkpoint() };
+        return { result, saveCache: this.checkpoint() };
       }
       if (isClosed)
         throw this.failure ?? localError('SHUTTING_DOWN', 'this cache is closed', { op: 'watch' });
@@ -213,7 +213,7 @@ export class View {
   readonly #feedOwner: FeedOwner = {
     onUpdate: () => this.#scheduleAdvance(),
     onRewind: () => this.#restart(),
-    onSetback: error => this.#handleSetback(error),
+    onRetry: error => this.#handleRetry(error),
     onFailure: error => this.#fail(error),
   };
 
@@ -269,7 +269,7 @@ export class View {
     this.#rereads += 1;
     const delayMs = backoffMs(this.#rereads, this.#context.random);
     for (const feed of unwatched) feed.start(delayMs);
-    if (this.#rereads > MAX_REREADS_AT_START) this.#handleSetback(refusal);
+    if (this.#rereads > MAX_REREADS_AT_START) this.#handleRetry(refusal);
   }
 
   /** Runs after pending socket input, which often brings the other feeds to the same revision without a request. */
@@ -293,10 +293,10 @@ export class View {
 
   // ---- Starting without the cluster ----
 
-  #handleSetback(error: ClientError): void {
+  #handleRetry(error: ClientError): void {
     const warning = this.#slowStartWarning;
     if (warning === undefined) return;
-    // A quota or rate limit error is not an outage, so it does not trigger the cache file.
+    // The cache file is for outages, and an exceeded quota or rate limit is not one.
     if (error.code !== 'LIMIT_REACHED' && this.#startFromFile(error)) return;
     if (this.#context.failFast || this.#options.timesOut?.()) this.#fail(error);
     else warning.recordFailure(error);

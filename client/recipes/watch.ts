@@ -38,7 +38,7 @@ export interface WatchHooks {
   /** Called before a reset is yielded, with the revision of its last page. */
   readonly onRead?: (lastPageRev: number) => void;
   /** Called before retrying a watch that no node accepted. With this hook, retryable errors never end the watch. */
-  readonly onSetback?: (error: ClientError) => void;
+  readonly onRetry?: (error: ClientError) => void;
   /** Whether to throw, instead of retrying, when no node has accepted the watch within the timeout of the client. */
   readonly timesOut?: () => boolean;
 }
@@ -210,7 +210,7 @@ class WatchRetries {
   readonly #context: ClientContext;
   readonly #hooks: WatchHooks;
   readonly #slowStartWarning: SlowStartWarning;
-  /** Whether a node has ever accepted the watch. Always true with `onSetback`, which handles a failed start. */
+  /** Whether a node has ever accepted the watch. Always true with `onRetry`, which handles a failed start. */
   #hasStarted: boolean;
   /** When a node accepted the current stream. Undefined once the stream has failed. */
   #streamStartedAt: number | undefined;
@@ -221,7 +221,7 @@ class WatchRetries {
   constructor(context: ClientContext, subject: string, hooks: WatchHooks) {
     this.#context = context;
     this.#hooks = hooks;
-    this.#hasStarted = hooks.onSetback !== undefined;
+    this.#hasStarted = hooks.onRetry !== undefined;
     this.#slowStartWarning = new SlowStartWarning(context, `the watch of ${subject}`);
   }
 
@@ -246,7 +246,7 @@ class WatchRetries {
     } else if (error.name === 'AbortError' || !this.#mayRetry(error)) {
       throw withCurrentStack(error);
     } else if (!this.#hasStarted) this.#slowStartWarning.recordFailure(error);
-    else if (this.#streamStartedAt === undefined) this.#hooks.onSetback?.(error);
+    else if (this.#streamStartedAt === undefined) this.#hooks.onRetry?.(error);
     this.#failures = now - (this.#streamStartedAt ?? now) > STABLE_STREAM_MS ? 1 : this.#failures + 1;
     this.#streamStartedAt = undefined;
     // Resume at once after the first failure, and back off after later ones.

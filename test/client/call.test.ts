@@ -19,7 +19,7 @@ describe('a call', () => {
     for (const name of ['id', 'op', 'timeout'])
       expect(() => callOf('get', { [name]: 1 })).to.throw(`"${name}" is a reserved field`);
     for (const timeout of [0, 1.5]) expect(() => callOf('get', {}, { timeout })).to.throw('positive integer');
-    expect(callOf('get', {}, { timeout: 1 })).to.include({ deadline: 1_001, isOwn: false });
+    expect(callOf('get', {}, { timeout: 1 })).to.include({ deadline: 1_001, isInternal: false });
   });
 
   it('its line leaves room for the envelope, and only a large write may be longer', () => {
@@ -114,7 +114,7 @@ describe('the outbox', () => {
       writeCapacity: 0,
       write: (text: string) => texts.push(text),
     };
-    const own = () => callOf('get', {}, { isOwn: true });
+    const own = () => callOf('get', {}, { isInternal: true });
     const outbox = outboxWith(settled('set'), callOf('get'), own(), own(), callOf('get'));
     for (link.writeCapacity of [0, '{"id":1,"op":"get","timeout":100}\n'.length, 1_000])
       outbox.sendTo(link as unknown as Link, 1_000);

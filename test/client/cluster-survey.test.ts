@@ -4,7 +4,7 @@ import {
   describeClusters,
   type Sighting,
   sightingOf,
-  unvouchedAddresses,
+  unconfirmedAddresses,
   verdictOn,
 } from '../../client/cluster-survey.ts';
 
@@ -39,11 +39,11 @@ describe('comparing the clusters behind several addresses', () => {
       { address: 'd:1' },
       null,
     ];
-    const unvouched = (status: object) =>
-      unvouchedAddresses(addresses, 'a:1', { ok: true, rev: 1, ...status })
+    const unconfirmed = (status: object) =>
+      unconfirmedAddresses(addresses, 'a:1', { ok: true, rev: 1, ...status })
         .map(({ host }) => host)
         .join('');
-    expect([{ members }, { members, notice: 'n' }, {}, { members, ok: false }].map(unvouched)).to.deep.equal([
+    expect([{ members }, { members, notice: 'n' }, {}, { members, ok: false }].map(unconfirmed)).to.deep.equal([
       'b',
       'bd',
       'bcd',

@@ -336,12 +336,12 @@ long.describe(
     });
 
     it('a silent connection is closed at once if only a watch or an internal request waited on it', async () => {
-      for (const [op, isOwn] of [
+      for (const [op, isInternal] of [
         ['watch', false],
         ['hello', true],
       ] as const) {
         const link = await connected([A, B]);
-        await send(op, { isOwn });
+        await send(op, { isInternal });
         await advance(2_050);
         expect(link.closeReason).to.equal('was left');
         await exchange.close();
@@ -472,8 +472,8 @@ long.describe(
       const link = await connected([A]);
       const calls = [
         await send('get'),
-        await send('hello', { isOwn: true }),
-        await send('ping', { isOwn: true }),
+        await send('hello', { isInternal: true }),
+        await send('ping', { isInternal: true }),
       ];
       await link.refuse('get', 'BUSY', { limit: 1 });
       await link.refuse('hello', 'BUSY', { limit: 1 });
