@@ -83,8 +83,10 @@ export class PageServer {
       return sendError(response, 421, 'invalid Host header');
     if (origin !== undefined && origin !== `http://${host}`)
       return sendError(response, 403, 'cross-origin requests are not allowed');
-    response.setHeader('cache-control', 'no-cache');
     const url = new URL(request.url ?? '/', `http://${host}`);
+    // Modules omit this header to keep the first page load small. They have neither an expiry nor Last-Modified, so
+    // browsers do not reuse them either.
+    if (extname(url.pathname) !== '.js') response.setHeader('cache-control', 'no-cache');
     if (url.pathname === '/live' || url.pathname === '/command')
       return this.#serveLab(url, request, response);
     if (request.method !== 'GET' && request.method !== 'HEAD')
@@ -105,10 +107,8 @@ export class PageServer {
     const encoding = /\bbr\b/.test(String(request.headers['accept-encoding'])) ? 'br' : 'gzip';
     if (name === 'index.html') response.setHeader('content-security-policy', "frame-ancestors 'none'");
     const compressed = await this.#compress(`${encoding} ${name}`, content, encoding);
-    // The first page load fetches about two hundred small modules, so the headers are kept minimal. Browsers do not reuse
-    // a response that has neither an expiry nor Last-Modified.
+    // The first page load fetches about two hundred small modules, so the headers are kept minimal.
     response.sendDate = false;
-    if (extname(name) === '.js') response.removeHeader('cache-control');
     response.removeHeader('connection');
     response.writeHead(200, {
       'content-type': type,
