@@ -36,7 +36,12 @@ const OP_TRAITS: ReadonlyMap<string, OpTraits> = new Map(
 /** An operation that this version does not know counts as a write. */
 function traitsOf(op: string): OpTraits {
   return (
-    OP_TRAITS.get(op) ?? { quotedName: JSON.stringify(op), isSafe: false, takesSeq: false, isClusterBound: true }
+    OP_TRAITS.get(op) ?? {
+      quotedName: JSON.stringify(op),
+      isSafe: false,
+      takesSeq: false,
+      isClusterBound: true,
+    }
   );
 }
 

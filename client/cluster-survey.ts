@@ -101,7 +101,12 @@ export class ClusterSurvey implements LinkOwner {
   }
 
   onOpen(link: Link): void {
-    const call = new Call(this.#clock, { op: 'status', fields: {}, timeout: this.#timeoutMs, isInternal: true });
+    const call = new Call(this.#clock, {
+      op: 'status',
+      fields: {},
+      timeout: this.#timeoutMs,
+      isInternal: true,
+    });
     link.inFlight.set(-1, call);
     link.write(call.encodeAttempt(-1, this.#clock.now()));
   }

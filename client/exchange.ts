@@ -378,7 +378,8 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
     const delayMs = retriesAtOnce ? 0 : Math.max(retryAfterMs, backoffMs(call.attempts, this.#random));
     const mayRetry = isSessionRenewed || (error.retry && (error.definite || call.isRepeatable));
     // Do not retry an internal request if a quota is exhausted: the caller's requests can proceed without it.
-    const shouldGiveUp = !mayRetry || (call.isInternal && isQuotaExceeded(error)) || this.needsOperator(error);
+    const shouldGiveUp =
+      !mayRetry || (call.isInternal && isQuotaExceeded(error)) || this.needsOperator(error);
     if (shouldGiveUp || now + delayMs >= call.deadline) {
       call.fail(call.unansweredBy === undefined ? error : withUncertainOutcome(call, error));
       return;

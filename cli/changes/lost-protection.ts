@@ -15,7 +15,7 @@ interface Copied {
   readonly value?: string | null;
 }
 
-/** Maps the warning for the loss of each policy setting to a test of whether that setting applies to a key. */
+/** One row for each policy setting: the warning if a key loses it, and whether it applies to a key. */
 const PROTECTIONS = new Map<
   string,
   (policies: readonly Policy[], key: string, value?: string | null) => boolean

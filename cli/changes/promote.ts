@@ -42,7 +42,7 @@ ${PLAN_HELP}
   },
 });
 
-/** Warns only about masking: environments may differ in schemas and kept versions on purpose, but not in secrets. */
+/** Warns if a sensitive value is copied to a key that is not masked. Other policy settings may differ on purpose. */
 async function warnOfLostMasks(
   all: readonly ClusterPolicy[],
   plan: ReviewablePlan,

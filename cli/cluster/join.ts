@@ -144,14 +144,14 @@ function hasNodeCredentials({ security }: JoinOptions): boolean {
 
 function createUserSender(client: Client, { signal }: JoinOptions): SendRequest {
   return async (op, fields = {}, timeout = REQUEST_TIMEOUT_MS) => {
-    const outcome = replyTo(op, await client.request(op, fields, { timeout, signal }));
+    const outcome = requireMember(op, await client.request(op, fields, { timeout, signal }));
     if (outcome.ok) return outcome;
     throw new RaftlineError(outcome.error);
   };
 }
 
-/** Fails the `status` reply of a seed that is still joining, because it does not list the real members yet. */
-function replyTo<Op extends OpName>(op: Op, outcome: Outcome): Outcome<ReplyTo<Op>> {
+/** Turns the `status` of a seed that is itself still joining into an error, since its member list is incomplete. */
+function requireMember<Op extends OpName>(op: Op, outcome: Outcome): Outcome<ReplyTo<Op>> {
   if (op === 'status' && outcome.ok) {
     const { node, cluster, members } = outcome as StatusReply;
     if (cluster === null || members.length === 0)
@@ -178,7 +178,7 @@ function createNodeSender(options: JoinOptions): SendRequest {
     let lastError: unknown;
     for (const address of addresses) {
       const reply = await query(address, { op, ...fields, timeout }, timeout + REPLY_GRACE_MS, options);
-      const outcome = replyTo(op, reply);
+      const outcome = requireMember(op, reply);
       if (outcome.ok) return outcome;
       lastError = new RaftlineError(outcome.error);
       // This seed may itself be uninitialised, so try the next one.

@@ -23,7 +23,7 @@ export const TTL_FLAG: Flag = {
 };
 
 const DEFAULT_TTL_SECONDS = 10;
-/** The child's grace period after the lock is lost. Another client can acquire it a tenth of the TTL later. */
+/** The time from SIGTERM to SIGKILL after a loss. A lock counts as lost a tenth of its TTL before it can expire. */
 const LOST_GRACE_MS_PER_TTL_SECOND = 100;
 /** The child's grace period if this process is killed. The period ends before the lock expires. */
 const ORPHAN_GRACE_MS_PER_TTL_SECOND = 300;

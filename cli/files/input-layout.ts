@@ -71,7 +71,7 @@ export async function detectLayout(
   // A file that is named like a configuration file may hold an export, as after `raftline export > prod.env`.
   const formats = format === undefined ? settingFormatsOf(from) : [];
   const firstObject = head.startsWith('{') ? await readFirstObject(text()) : undefined;
-  // Content takes precedence over the file name: the properties parser would accept JSON in `app.properties.out`.
+  // Content takes precedence over the file name: JSON in `app.properties.out` would also parse as properties, wrongly.
   const isJson = JSON_LIST.test(head) || (formats.at(-1) === 'json' && JSON_OBJECT.test(head));
   if (formats.length > 0 && !isJson && !isExport(firstObject, formats)) return { kind: 'settings', formats };
   if (head === '') return { kind: 'lines' };

@@ -169,7 +169,7 @@ async function readSettings(
         `import: ${name} exceeds the limit of ${MAX_SETTINGS_CHARS} characters for a configuration file; split it, or convert it to JSON lines`,
       );
   }
-  // Try .env first even for a name such as `.env.toml`, because the TOML parser would change `a.b` or `[1, 2]`.
+  // A file named `.env.toml` may be valid in both formats. Try .env first: TOML would nest `a.b` and parse `[1, 2]`.
   const prefersEnv = formats.includes('env') && !NESTED_YAML.test(text);
   let primaryError: UsageError | undefined;
   for (const format of prefersEnv ? new Set(['env', ...formats] as const) : formats) {

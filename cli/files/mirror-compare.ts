@@ -32,9 +32,9 @@ interface Comparison {
 }
 
 /**
- * Compares the target prefix with the entries of the source. A target key with no copied source key is `extra`, with
- * two exceptions: the target key has a lease, or its source key has a lease and the mirror did not write the target
- * key.
+ * Compares the target prefix with the entries of the source. A key that only the target should have is not `extra`:
+ * - one with a lease;
+ * - one that another client wrote there, while the source has a leased key of that name.
  */
 export async function compareWithEntries(
   entries: Iterable<SourceEntry>,

@@ -19,8 +19,8 @@ import {
 import { MIRRORS_PREFIX, PrefixMapping, statePrefixOf } from './prefix-mapping.ts';
 
 /**
- * Throws if another mirror's target prefix overlaps this one's, unless both map the same source keys to the same
- * target keys. Resolves with false if the user cannot read the checkpoints of all mirrors that might overlap.
+ * Throws if another mirror writes different source keys into this mirror's target prefix. Resolves with whether the
+ * check was complete: the user may lack the permission to read some checkpoints.
  */
 export async function checkOverlap(
   target: Client,

@@ -258,7 +258,8 @@ export async function manageMembership(
   let previousState = 'member' as MemberState;
   const logJoining = (text: string) => log.announce('joining', `${id} ${text}`);
   node.onMemberState?.(state => {
-    // Bootstrapping, rejoining and `--nodes` log these states themselves, unless the node had been removed.
+    // A node that bootstraps or joins passes through `waiting` and `member`, and that code logs its own progress.
+    // Nothing else reports that a removed node is a member again.
     const isJoinStep =
       (bootstrap ?? options.nodes) !== undefined && (state === 'waiting' || state === 'member');
     if (state !== previousState && (!isJoinStep || previousState === 'removed'))

@@ -191,7 +191,7 @@ export function commandGroup(command: Omit<CommandSpec, 'perform'>, subcommands:
       const [subcommand = ''] = invocation.args;
       const perform = getOwn(subcommands, subcommand);
       if (perform !== undefined) return perform(invocation, context);
-      // `get` is one letter from `set`, but whoever types it does not want to write.
+      // Never suggest `set` for `get`: the spelling is close, but that user wants to read.
       const suggestion =
         subcommand === 'get' ? undefined : closestMatch(subcommand, Object.keys(subcommands));
       const hint = suggestion === undefined ? `usage: ${command.usage}` : `did you mean ${suggestion}?`;

@@ -45,8 +45,8 @@ export function settlePolicyOf(
 }
 
 /**
- * Waits only after a revision that may be part of a bulk write. Any removal may be, because a batch that moves a wider
- * prefix can contain just a few of the watched keys.
+ * Waits only after a revision that may be part of a bulk write: a large one, or any with a removal. A `move` of a wider
+ * prefix takes several revisions, each of which may remove just a few of the watched keys.
  */
 export function waitForBulkWrites(changes: readonly CacheChange[]): number {
   const mayBePartial = isBatch(changes) || changes.some(({ entry }) => entry === undefined);

@@ -144,8 +144,8 @@ async function runWithRestarts(
   initial: Variables,
   invocation: Invocation,
 ): Promise<number> {
-  // A restart halfway through a move would leave the command with only some of its variables, because it is not
-  // restarted when the last keys are removed.
+  // Wait for the end of a `move`. A restart halfway would leave the command with half of its variables for good,
+  // since an empty prefix causes no further restart.
   const changeTracker = new ChangeTracker(settlePolicyOf(invocation, waitForBulkWrites));
   changeTracker.track(keys.view);
   warnWhenStale(keys.view, keys.name);

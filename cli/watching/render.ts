@@ -288,7 +288,8 @@ class TemplateRenderer {
     if (result.isComplete || !this.hasTargets) this.#keptTargets = this.#targets;
     if ('error' in result) throw result.error;
     const { text } = result;
-    if (this.#options.decodesBinary) return { content: replaceWithBytes(text, this.#binaryValues), saveCache };
+    if (this.#options.decodesBinary)
+      return { content: replaceWithBytes(text, this.#binaryValues), saveCache };
     this.#warnOfDataUrls(text);
     return { content: text, saveCache };
   }

@@ -3,7 +3,7 @@ import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import { isInitialRevision } from '../../src/wire/limits.ts';
 import { explainRenumbering, wasWrittenBy } from '../../src/wire/renumbered-revision.ts';
-import { localError, hasCode } from '../errors.ts';
+import { hasCode, localError } from '../errors.ts';
 import type { CallOptions, ChangesOptions, HistoryOptions } from '../options.ts';
 import type { Change, ChangesReply, Entry, HistoryEvent, KeyHistory } from '../results.ts';
 import type { ClientContext } from './context.ts';
@@ -54,8 +54,7 @@ export async function history(
     }
     return { from: Math.max(from, compactedRev + 1), events };
   } catch (error) {
-    if (hasCode(error, 'UNKNOWN_OP'))
-      return historyViaWatch(context, key, options);
+    if (hasCode(error, 'UNKNOWN_OP')) return historyViaWatch(context, key, options);
     throw error;
   }
 }

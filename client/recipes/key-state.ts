@@ -2,7 +2,7 @@
 import { formatIsoTime } from '../../src/text/time.ts';
 import { isBinaryKey } from '../../src/wire/binary-key.ts';
 import { ceilingText } from '../../src/wire/key-order.ts';
-import { ClientError, localError, hasCode } from '../errors.ts';
+import { ClientError, hasCode, localError } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
 import type { Entry } from '../results.ts';
 import type { ClientContext } from './context.ts';

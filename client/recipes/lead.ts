@@ -1,5 +1,5 @@
 import type { Condition } from '../../src/wire/key-ops.ts';
-import { ClientError, isQuotaExceeded, hasCode } from '../errors.ts';
+import { ClientError, hasCode, isQuotaExceeded } from '../errors.ts';
 import type { KeepOptions } from '../options.ts';
 import { linkSignals, withAnySignal } from '../signals.ts';
 import { type ClientContext, retryUntilAborted } from './context.ts';

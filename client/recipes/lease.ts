@@ -2,7 +2,7 @@ import type { Clock, Timer } from '../../src/ports/clock.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { backoffMs } from '../backoff.ts';
 import type { Fields } from '../call.ts';
-import { ClientError, closedError, localError, hasCode } from '../errors.ts';
+import { ClientError, closedError, hasCode, localError } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
 import type { LeaseReply, SetReply } from '../results.ts';
 import { backOff, type ClientContext, ignoreUnhandled } from './context.ts';

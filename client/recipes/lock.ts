@@ -2,7 +2,7 @@ import type { Clock } from '../../src/ports/clock.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import type { Condition } from '../../src/wire/key-ops.ts';
 import { excerpt } from '../../src/wire/text.ts';
-import { closedError, localError, hasCode } from '../errors.ts';
+import { closedError, hasCode, localError } from '../errors.ts';
 import { anchor } from '../guards.ts';
 import type { CallOptions, KeepOptions, LockOptions } from '../options.ts';
 import type { Entry } from '../results.ts';

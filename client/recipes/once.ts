@@ -1,5 +1,5 @@
 import { excerpt } from '../../src/wire/text.ts';
-import { ClientError, closedError, localError, hasCode } from '../errors.ts';
+import { type ClientError, closedError, hasCode, localError } from '../errors.ts';
 import type { OnceOptions } from '../options.ts';
 import { type ClientContext, retryUntilAborted, startWithRetry } from './context.ts';
 import { runWhileHolding, type Turn } from './lead.ts';

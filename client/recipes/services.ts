@@ -1,5 +1,5 @@
 import { excerpt } from '../../src/wire/text.ts';
-import { ClientError, closedError, isQuotaExceeded, localError, hasCode } from '../errors.ts';
+import { ClientError, closedError, hasCode, isQuotaExceeded, localError } from '../errors.ts';
 import type { CallOptions, KeepOptions } from '../options.ts';
 import type { Entry, WatchUpdate } from '../results.ts';
 import { withAnySignal } from '../signals.ts';

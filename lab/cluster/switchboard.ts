@@ -441,7 +441,7 @@ class Flow {
       hasEnded = true;
       this.#enqueue('end');
     });
-    // A sender that never reads learns of a closed peer only when its writes fail, so pass on more than the FIN.
+    // Close the target fully, not just half: a program that never reads notices only when its writes fail.
     source.on('close', () => this.#enqueue(hasEnded ? 'close' : 'reset'));
     target.on('drain', () => this.flush());
     target.on('close', () => clearTimeout(this.#timer));

@@ -28,7 +28,7 @@ export class Clients {
   readonly #monitor: RoleMonitor;
   /** The padded length of each value that was written. The history has the values without padding. */
   readonly #lengths = new Map<string, number>();
-  /** The values that stale reads have returned. Only the first sighting is evidence. */
+  /** The values that stale reads have returned. The first read of each proves its commit, so only that is recorded. */
   readonly #appliedValues = new Set<string>();
   readonly #keys = new Set<string>();
   /** The node that acknowledged the last write, which saves asking for the leader each time. */
@@ -182,7 +182,7 @@ export class Clients {
 
   /** Checks that no write is lost, and that these nodes, which are up and connected, reach the same state. */
   async verify(ids: readonly string[]): Promise<void> {
-    // A write would hide a leader that needs one before it serves reads, or before it serves current ones.
+    // Read before writing: a write would hide the bug of a new leader whose reads block, or are stale, until one commits.
     if (this.hasLinearizableReads) for (const key of this.#keys) await this.read(ids, key);
     await this.commit(ids);
     for (const key of this.#keys) await this.read(ids, key);

@@ -56,7 +56,10 @@ export function watchForStalls(): () => void {
 
 const runningTimeMs = (): number => performance.now() - stalledMs();
 
-/** A timeout that is specified for an idle machine, and scaled up on a busy one. It pauses while the judge is stalled. */
+/**
+ * A timeout that is specified for an idle machine. It is scaled by the load, which slows the judged program. It also
+ * pauses while the judge is stalled: that cuts the nodes' network, and need not show in the load.
+ */
 export class Deadline {
   readonly #startedAt = runningTimeMs();
   readonly #idleTimeoutMs: number;

@@ -54,7 +54,7 @@ export interface Diagnosis {
 
 /** Roles are polled, so a change is recorded up to this much later. */
 const ROLE_LAG_MS = 150;
-/** Most of a liveness timeout on an idle machine, and nothing from before it. */
+/** How far a diagnosis looks back. It is shorter than the liveness timeout, so it sees only the wait that failed. */
 const RECENT_MS = 8_000;
 /** With this many elections within one timeout, no leader lasts long enough to be the problem. */
 const UNSTABLE_ELECTIONS = 4;

@@ -28,8 +28,8 @@ const RAFTLINE_COMPACTION_FLAGS = Object.entries({
 }).flatMap(([name, value]) => [`--${name}`, String(value)]);
 
 /**
- * The same for raftline itself. It replicates the members' addresses, so they must be equal on all nodes, and it uses
- * the switchboard as an HTTP proxy instead.
+ * Replaces `contractFlags` for raftline itself. It replicates the members' addresses, so nodes cannot each have their
+ * own routes. They use the switchboard as an HTTP proxy instead.
  */
 export function raftlineFlags(id: string, { nodes, voters, switchboard }: ClusterLayout): string[] {
   const founders = nodes.filter(node => voters?.includes(node.id) ?? true);

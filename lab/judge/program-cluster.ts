@@ -117,7 +117,7 @@ export class ProgramCluster {
     }
   }
 
-  /** Like `waitFor`, for a step that only makes a scenario sharper. Its time is not extended. */
+  /** Like `waitFor`, for something that a correct program need not do. So a busy machine gets no extra time. */
   watchFor<T>(
     probe: () => Promise<T | false | undefined> | T | false | undefined,
     durationMs: number,

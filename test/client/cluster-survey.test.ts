@@ -43,12 +43,9 @@ describe('comparing the clusters behind several addresses', () => {
       unconfirmedAddresses(addresses, 'a:1', { ok: true, rev: 1, ...status })
         .map(({ host }) => host)
         .join('');
-    expect([{ members }, { members, notice: 'n' }, {}, { members, ok: false }].map(unconfirmed)).to.deep.equal([
-      'b',
-      'bd',
-      'bcd',
-      'bcd',
-    ]);
+    expect(
+      [{ members }, { members, notice: 'n' }, {}, { members, ok: false }].map(unconfirmed),
+    ).to.deep.equal(['b', 'bd', 'bcd', 'bcd']);
   });
 
   it('the client returns to its known cluster, rejects two with leaders, and only warns of a leaderless one', () => {

@@ -31,7 +31,10 @@ export interface Check {
   readonly needsNoLog?: true;
   /** Set if it runs only on request. */
   readonly isOptional?: true;
-  /** A cluster of its own, whose voters have applied a write unless it `needsNoLog`. Checks without faults omit this, and share a cluster. */
+  /**
+   * Gives the check a cluster of its own. Checks without faults omit this, and share one. Unless the check `needsNoLog`,
+   * all voters have applied a write before it starts.
+   */
   readonly shape?: ClusterShape;
   run(context: CheckContext): Promise<void>;
 }

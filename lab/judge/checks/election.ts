@@ -196,8 +196,8 @@ async function collectVotes(context: CheckContext, { leader, a, b }: Roles): Pro
 }
 
 /**
- * The same if a campaign takes two pre-votes. One of the two nodes is cut off before the real request reaches it. Returns
- * whether both cuts came in time.
+ * Like `collectVotes`, for a program with PreVote. The candidate needs pre-votes from two nodes, so one of them is cut off
+ * between its pre-vote and the real request. Returns whether that succeeded in both terms.
  */
 async function collectVotesWithPreVote(context: CheckContext, candidate: string): Promise<boolean> {
   const { cluster, monitor } = context;

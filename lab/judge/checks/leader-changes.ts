@@ -100,7 +100,7 @@ async function readWithHeldReplies(context: CheckContext): Promise<void> {
   await read;
 }
 
-/** The same for a leader with CheckQuorum, which would step down if the replies stopped. They only get ever slower. */
+/** Like `readWithHeldReplies`, but the replies slow down gradually: with CheckQuorum, a gap would depose the leader. */
 async function readWithSlowReplies(context: CheckContext): Promise<void> {
   const { cluster, clients } = context;
   const { leader, a, b } = await findRoles(context);
@@ -297,7 +297,7 @@ export const LEADER_CHANGE_CHECKS: readonly Check[] = [
     shape: { nodes: 3 },
     async run(context) {
       const { cluster, clients } = context;
-      // A leader that backs up by a whole term then sends a message with nothing but entries that match.
+      // With this many common entries, a leader that rewinds nextIndex by a whole term first sends only matching ones.
       await clients.commitMany(cluster.ids, '/common', MORE_THAN_A_BATCH);
       const { leader, a, b } = await findRoles(context);
       cluster.partition([leader]);
@@ -308,7 +308,7 @@ export const LEADER_CHANGE_CHECKS: readonly Check[] = [
       await cluster.restart(...cluster.ids);
       const { node: third } = await clients.commit([a, b]);
       cluster.heal();
-      // The message that overwrites them must not follow before the node has applied what it takes for committed.
+      // Hold back the entries that overwrite them, so that a node that wrongly commits them has time to apply them.
       cluster.cutAfter(third, leader, LONG_TAIL.deliveredBytes);
       await cluster.watchFor(() => cluster.isCut(third, leader), ELECTION_WAIT_MS);
       await cluster.sleep(ROUND_TRIP_MS);

@@ -16,7 +16,7 @@ import {
 } from './moves.ts';
 
 const SHAPE = { nodes: 5, voters: 3 };
-/** How it shows that a node waits for the wrong nodes. */
+/** The symptoms of a node that computes its majority from the wrong configuration. */
 const WRONG_QUORUM: readonly Symptom[] = ['no-candidate', 'no-winner', 'no-commit', 'no-read', 'lagging'];
 
 async function changeMembers(context: CheckContext, members: readonly string[]): Promise<string[]> {
@@ -185,7 +185,7 @@ export const MEMBERSHIP_CHECKS: readonly Check[] = [
       const { leader, a, b } = await findRoles(context);
       cluster.partition([leader]);
       // Two removals in a row would leave the isolated leader as a majority of its own.
-      // With joint consensus, it takes a third request to leave both halves of the configuration so.
+      // With joint consensus, it takes a third request until the leader is alone in both the old and the new voters.
       const situation = `it was cut off from ${a} and ${b}`;
       const requestInTurn = async (members: readonly string[], turn: number) => {
         await cluster.sleep(turn * MESSAGE_DELAY_MS);
@@ -221,7 +221,7 @@ export const MEMBERSHIP_CHECKS: readonly Check[] = [
       const [allyOfFirst = ''] = without(members, first, second, removed);
       const [allyOfSecond = ''] = without(members, first, second, allyOfFirst);
       cluster.partition([second, allyOfSecond]);
-      // The acknowledgement is no proof yet: the first entry of the new term may have been faster than the partition.
+      // An acknowledgement alone is no violation: the new leader may have committed its no-op before the partition.
       const isAcknowledged = await tryChange(context, second, without(members, first));
       await firstChange;
       if (!isAcknowledged) return;

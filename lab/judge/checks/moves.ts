@@ -19,7 +19,7 @@ export const ELECTION_WAIT_MS = 1_300;
 /** A scenario that needs luck with timers starts no further attempt after this time. */
 const ATTEMPTS_BUDGET_MS = 12_000;
 const MAX_MISSED_ATTEMPTS = 4;
-/** A node without timeouts may depend on an intercepted connection, so it must resume well within the liveness timeout. */
+/** A program without request timeouts blocks on an intercepted connection, so the judge releases it after this time. */
 const MAX_INTERCEPTION_MS = LIVENESS_TIMEOUT_MS / 2;
 const REQUEST_TIMEOUT_MS = 5_000;
 const RETRY_INTERVAL_MS = 100;
@@ -179,7 +179,7 @@ export async function offerStaleCandidate(
     cluster.partitionWithoutLoss([stale, voter]);
     return isBehind;
   };
-  // A pre-vote for a term that has begun is denied whatever the logs. The reply tells the node that term.
+  // If the candidate's term is behind, it is denied before the logs are compared. It learns the term, so try again.
   if (await offer()) {
     await cluster.sleep(ROUND_TRIP_MS);
     await offer();

@@ -7,7 +7,7 @@ import { expectNoCommit, findRoles, OPTIONAL_REPLY_TIMEOUT_MS, ROUND_TRIP_MS, wi
 
 /** How long an isolated leader may go on serving reads, which allows for a lease. */
 const MAX_LEASE_MS = 3_000;
-/** Longer than the records that a node may append around it, so that the middle of them all lies in this one. */
+/** The judge cuts the appended bytes in half. This value is long enough for the cut to fall inside its record. */
 const TORN_VALUE_LENGTH = 3_000;
 
 /** Waits until these nodes have applied a write. Only an election is reason to write again. */
@@ -171,7 +171,7 @@ export const REPLICATION_CHECKS: readonly Check[] = [
       const { cluster, clients } = context;
       const { leader, a, b } = await findRoles(context);
       await clients.commit(cluster.ids, '/before');
-      // A commit index may still be on its way to a file of its own.
+      // Let pending writes of the commit index finish, since the record is torn only if no other file changes.
       await cluster.sleep(ROUND_TRIP_MS);
       await tearLastRecord(context, leader);
       cluster.partition([b]);
