@@ -188,7 +188,7 @@ export const SERVE_FLAGS: Readonly<Record<string, Flag>> = {
     type: 'string',
     value: 'ADDRESS',
     about:
-      'with --join or --discovery: the address at which other nodes reach this one (default: --listen, or with 0.0.0.0 the local address of its connection to the cluster)',
+      'with --join or --discovery: the address at which other nodes reach this one (default: --listen; if that is 0.0.0.0, the IP address from which this node reaches the cluster)',
   },
   discovery: {
     type: 'string',
@@ -244,7 +244,7 @@ export const SERVE_FLAGS: Readonly<Record<string, Flag>> = {
   'hold-level': {
     type: 'boolean',
     about:
-      'hold the feature level when starting on data from an older version, like raftline hold-level; older versions reject this option but ignore RAFTLINE_HOLD_LEVEL',
+      'keep the feature level of data from an older version, so that the upgrade can be rolled back; prefer RAFTLINE_HOLD_LEVEL, since an older version would reject this option',
   },
   'stop-with-stdin': {
     type: 'boolean',
