@@ -1,7 +1,14 @@
 import { isAscii } from 'node:buffer';
 import { crc32 } from 'node:zlib';
 import { type Entry, isNonNegativeInteger, type Position, type Proposal } from '../raft/log.ts';
-import { hasLongValue, isObject, LONG_STRING_LENGTH, parseJson, stringifyLong } from '../wire/json.ts';
+import {
+  appendFields,
+  hasLongValue,
+  isObject,
+  LONG_STRING_LENGTH,
+  parseJson,
+  stringifyLong,
+} from '../wire/json.ts';
 import { endOfRecord, formatChecksum, isValidRecord, PREFIX_LENGTH, parseChecksum } from './checksum.ts';
 import { throwCorruption } from './disk-errors.ts';
 import type { FileSystem } from './file-system.ts';
@@ -94,8 +101,13 @@ export function encodeProposal(index: number, term: number, command: object): Pr
     const bytes = encodeLongRecord({ index, term, command });
     return { command, size: bytes.length - 1, line: undefined, bytes };
   }
+  // `set` is the most frequent command. Most others have nested fields, for which `JSON.stringify` is as fast.
+  const { op } = command as { readonly op?: string };
+  const json =
+    op === 'set'
+      ? `${appendFields(`[${index},${term},{"op":"set"`, command, 'op')}}]`
+      : JSON.stringify([index, term, command]);
   // Measuring the whole line would first copy its parts into one string.
-  const json = JSON.stringify([index, term, command]);
   return {
     command,
     size: PREFIX_LENGTH + Buffer.byteLength(json),

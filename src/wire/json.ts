@@ -12,6 +12,33 @@ export function quoteJson(text: string): string {
   return isPlain ? `"${text}"` : JSON.stringify(text);
 }
 
+/**
+ * Appends the fields of a plain object, except `writtenName`, to the JSON of an object that is still open and already
+ * has a field. For a small object this is faster than `JSON.stringify`, since most fields are integers or plain strings.
+ */
+export function appendFields(json: string, fields: object, writtenName: string): string {
+  for (const name in fields) {
+    const value: unknown = fields[name as keyof typeof fields];
+    if (name === writtenName || value === undefined) continue;
+    json += fieldPrefix(name);
+    if (typeof value === 'string') json += quoteJson(value);
+    else json += Number.isSafeInteger(value) ? value : JSON.stringify(value);
+  }
+  return json;
+}
+
+/** Caches the `,"name":` prefix of each field. It stays small, since replies and commands have few distinct names. */
+const fieldPrefixes = new Map<string, string>();
+
+function fieldPrefix(name: string): string {
+  let prefix = fieldPrefixes.get(name);
+  if (prefix === undefined) {
+    prefix = `,${JSON.stringify(name)}:`;
+    fieldPrefixes.set(name, prefix);
+  }
+  return prefix;
+}
+
 /** Long strings are encoded in chunks of this many characters. */
 const ENCODE_CHUNK_LENGTH = 8_192;
 const encoder = new TextEncoder();
