@@ -10,6 +10,7 @@ const EMPTY_BUFFER = Buffer.alloc(0);
 const UNBUDGETED_BYTES = 16_384;
 
 type Reservable = Pick<Account, 'reserve' | 'release'>;
+type LinesListener = (lines: Buffer, isAsciiOnly: boolean) => void;
 
 /** Why a connection's input is no longer accepted. */
 export type InputFault = 'LINE_TOO_LONG' | 'BAD_ENCODING' | 'BUSY';
@@ -22,7 +23,7 @@ export type InputFault = 'LINE_TOO_LONG' | 'BAD_ENCODING' | 'BUSY';
  * line and everything after it are dropped.
  */
 export class LineBuffer {
-  readonly #onLines: (lines: Buffer) => void;
+  readonly #onLines: LinesListener;
   #maxLineBytes: number;
   /** The limit for a line that exceeds `#maxLineBytes`, given its start. */
   maxBytesOfLongLine: ((start: Buffer) => number) | undefined;
@@ -33,7 +34,7 @@ export class LineBuffer {
   fault: InputFault | undefined;
 
   /** `maxLineBytes` excludes the newline. `budget` is shared by the partial lines of all connections. */
-  constructor(onLines: (lines: Buffer) => void, maxLineBytes: number, budget?: Reservable) {
+  constructor(onLines: LinesListener, maxLineBytes: number, budget?: Reservable) {
     this.#onLines = onLines;
     this.#maxLineBytes = maxLineBytes;
     this.#budget = budget;
@@ -54,6 +55,11 @@ export class LineBuffer {
 
   receive(chunk: Buffer): void {
     if (this.fault !== undefined) return;
+    // Most packets consist of whole lines.
+    if (this.partialBytes === 0 && chunk[chunk.length - 1] === NEWLINE) {
+      this.#validateAndEmit(chunk);
+      return;
+    }
     const firstLineEnd = chunk.indexOf(NEWLINE) + 1;
     if (firstLineEnd === 0) {
       this.#appendPartial(chunk);
@@ -111,7 +117,9 @@ export class LineBuffer {
   }
 
   #validateAndEmit(lines: Buffer): void {
-    if (lines.length <= this.#maxLineBytes && isUtf8(lines)) this.#onLines(lines);
+    const isAsciiOnly = isAscii(lines);
+    if (lines.length <= this.#maxLineBytes && (isAsciiOnly || isUtf8(lines)))
+      this.#onLines(lines, isAsciiOnly);
     else this.#emitValidLines(lines);
   }
 
@@ -125,7 +133,8 @@ export class LineBuffer {
         this.#fail(isTooLong ? 'LINE_TOO_LONG' : 'BAD_ENCODING');
         return;
       }
-      this.#onLines(lines.subarray(start, end + 1));
+      const line = lines.subarray(start, end + 1);
+      this.#onLines(line, isAscii(line));
       start = end + 1;
     }
   }
@@ -248,10 +257,9 @@ export class LineInput {
   }
 
   /** Lines are handled before more are added, so `#text` never holds more than the rest of one packet. */
-  readonly #onLines = (lines: Buffer): void => {
+  readonly #onLines = (lines: Buffer, isAsciiOnly: boolean): void => {
     if (this.#isEnded) return;
     // Most lines are ASCII, and Node decodes that faster as latin1 than as UTF-8.
-    const isAsciiOnly = isAscii(lines);
     const text = lines.toString(isAsciiOnly ? 'latin1' : 'utf8');
     const rest = this.#text.slice(this.#offset);
     this.#text = rest + text;

@@ -26,6 +26,18 @@ const INVALID_UTF8 = Buffer.concat([
 const OVERLONG_LINES = Buffer.from('1234567890\n12345678901\nnever\n');
 
 describe('splitting received bytes into lines', () => {
+  it('lines are reported as ASCII only if every byte is, also before a fault', () => {
+    const seen: [string, boolean][] = [];
+    const lines = new LineBuffer((chunk, isAsciiOnly) => seen.push([chunk.toString(), isAsciiOnly]), 100);
+    for (const packet of [Buffer.from('a\nb\n'), Buffer.from('a\né\n'), INVALID_UTF8]) lines.receive(packet);
+    expect(seen).to.deep.equal([
+      ['a\nb\n', true],
+      ['a\né\n', false],
+      ['ok\n', true],
+      ['é\n', false],
+    ]);
+  });
+
   it('lines are the same wherever packets are split, and no chunk ends inside a character', () => {
     for (let a = 0; a <= VALID_INPUT.length; a += 1) {
       for (let b = a; b <= VALID_INPUT.length; b += 1) {
