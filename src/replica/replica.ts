@@ -418,6 +418,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
       this.#sendDurable();
     }
     if (ready.committed.length > 0) this.#entriesToApply = ready.committed;
+    const isChangingStore = this.#entriesToApply.length > 0 || this.#loading !== undefined;
     if (this.#loading === undefined) this.#applyCommitted();
     else this.#loadSnapshot(this.#loading);
     if (this.#time.hasExpiryBacklog) this.#leaderEntries.propose();
@@ -425,13 +426,19 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     for (const chunk of ready.snapshotChunks) this.#incomingSnapshot.receive(chunk);
     this.#reads.serveUpTo(this.#state.lastApplied);
     this.#watches.afterReadyCycle();
-    this.#storeMemory.update(this.#loading !== undefined || this.#writes.isInLongCommand);
+    // A small heap can fill between two sweeps, but not through reads.
+    const hasOnlyReads = ready.reads.length > 0 && entries.length === 0 && !isChangingStore;
+    if (!hasOnlyReads) this.#updateMemory();
     const changes = this.#cluster.takeChanges();
     this.#incomingSnapshot.afterReadyCycle();
     this.#compaction.afterReadyCycle(ready.committed.length + ready.reads.length > 0);
     if (changes.length === 0) return;
     this.#watches.onClusterChange(changes);
     this.#onClusterChange();
+  }
+
+  #updateMemory(): void {
+    this.#storeMemory.update(this.#loading !== undefined || this.#writes.isInLongCommand);
   }
 
   /** Sends the votes and acknowledgements whose batches are durable. */
@@ -580,6 +587,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
 
   /** Fails requests that have waited too long, and does the other periodic work. */
   #sweep(): void {
+    this.#updateMemory();
     this.#writes.sweep();
     this.#reads.sweep();
     this.#watches.sweep();

@@ -20,7 +20,7 @@ export class StoreMemory {
     this.#context = context;
   }
 
-  /** Called in each Ready cycle, since a small heap can fill between two sweeps. */
+  /** Called in each sweep, and in each Ready cycle that does more than serve reads. */
   update(isBuildingStore = false): void {
     const { store, state, clock, memory, ledger } = this.#context;
     const { accounts } = ledger;

@@ -368,6 +368,17 @@ describe('the Ready cycle of a replica', () => {
     expect(node.replica.healthMetrics.isFull).to.equal(true);
   });
 
+  it('full memory is noticed by the next sweep while every cycle only serves reads', () => {
+    node.cycle(node.commit(SET));
+    node.heap.fill(0.7);
+    const onlyReads = { reads: [{ number: 0, index: 0 }] };
+    node.cycle(onlyReads);
+    expect(node.replica.healthMetrics.isFull).to.equal(false);
+    node.readies.push(...Array(100).fill(onlyReads));
+    node.clock.advance(100);
+    expect(node.replica.healthMetrics.isFull).to.equal(true);
+  });
+
   it('the metrics show the links, a full disk, and the last backup once the feature level records it', () => {
     node.disconnected.add('n3');
     node.storage.isFull = true;
