@@ -58,6 +58,7 @@ export function checkMemory(
   context: Context,
   isFull: boolean,
   unappliedBytes: number,
+  freeBytes = context.memory.freeBytes,
 ): Failure | 'wait' | undefined {
   const { store, memory } = context;
   const scratchBytes = scratchBytesOf(request, store);
@@ -69,7 +70,7 @@ export function checkMemory(
     const message = 'the memory of the nodes is full, so only writes that remove keys are accepted';
     return failure('NO_SPACE', `${message}; ${describeMemoryUse(memory.usage)}`);
   }
-  const mayFill = unappliedBytes > 0 && MAX_GROWTH_RATIO * (unappliedBytes + reserveBytes) > memory.freeBytes;
+  const mayFill = unappliedBytes > 0 && MAX_GROWTH_RATIO * (unappliedBytes + reserveBytes) > freeBytes;
   if (mayFill || memory.isMeasuring) return 'wait';
   if (reserveBytes === 0 || reserveBytes <= memory.reservableBytes) return undefined;
   return lacksMemory('keeping the versions of these keys', reserveBytes, 'choose a prefix with fewer keys');

@@ -58,6 +58,7 @@ interface Batch {
   readonly clusterTime: number;
   readonly firstIndex: number;
   readonly isMemoryFull: boolean;
+  readonly freeBytes: number;
   readonly proposals: Proposal[];
   readonly accepted: ProposedWrite[];
   readonly rejected: [Responder, Failure][];
@@ -352,6 +353,7 @@ export class Writes {
       clusterTime: this.#time.now(),
       firstIndex,
       isMemoryFull: isMemoryFull(this.#state),
+      freeBytes: this.#context.memory.freeBytes,
       proposals: [],
       accepted: [],
       rejected: [],
@@ -374,7 +376,13 @@ export class Writes {
   #checkAndAdd(batch: Batch, pending: PendingWrite): Proposed {
     const { request, responder } = pending;
     const rejection = this.#featureLevel.allows(request)
-      ? checkMemory(request, this.#context, batch.isMemoryFull, this.#toPropose.uncommittedBytes)
+      ? checkMemory(
+          request,
+          this.#context,
+          batch.isMemoryFull,
+          this.#toPropose.uncommittedBytes,
+          batch.freeBytes,
+        )
       : this.#featureLevel.rejectionFor(request);
     if (rejection === 'wait') return 'wait';
     if (rejection !== undefined) {
@@ -478,7 +486,7 @@ export class Writes {
   /** Builds the log command: drops the request's routing fields, and adds the login, author and time as needed. */
   #commandOf(request: WriteRequest, responder: Responder, clusterTime: number): object {
     const { login, who, ticket = '' } = responder;
-    const { id, timeout, forward, ...command } = request;
+    const command = withoutRoutingFields(request);
     const { store } = this.#context;
     // Once users exist, the feature level guarantees that every member supports the login field.
     if (login !== undefined && store.access.lastId > 0)
@@ -563,6 +571,15 @@ export class Writes {
     for (const { responder } of pending) responder.reply(failed(shuttingDown()));
     for (const [index] of this.#proposed) this.#replyOutcomeUnknown(index, 'this node shut down');
   }
+}
+
+/** A loop is faster than a rest pattern, which calls into V8's runtime. */
+function withoutRoutingFields(request: WriteRequest): object {
+  const fields: Record<string, unknown> = {};
+  for (const name in request)
+    if (name !== 'id' && name !== 'timeout' && name !== 'forward')
+      fields[name] = request[name as keyof WriteRequest];
+  return fields;
 }
 
 function entryTooLarge({ op }: WriteRequest): Failure {

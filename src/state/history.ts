@@ -405,12 +405,15 @@ export class History {
   #compact(): void {
     for (let reason = this.#reasonToCompact; reason !== undefined; reason = this.#reasonToCompact) {
       if (reason === 'memory' && this.#isOldestRecent) this.#earlyCompactions += 1;
-      this.#compactedAttribution = this.attributionOf(this.#compactedRev + 1);
       this.#compactedRev += 1;
-      this.#removedCharacters = this.#offsetOf(this.#compactedRev, 'offsets');
-      const bytes = this.#offsetOf(this.#compactedRev, 'byteOffsets') - this.#removedBytes;
+      // The oldest revision is always in the first chunk.
+      const { attributions, offsets, byteOffsets } = this.#chunks[0] as HistoryChunk;
+      const index = this.#compactedRev - this.#firstRev;
+      this.#compactedAttribution = attributions[index] as Attribution;
+      this.#removedCharacters = offsets[index] as number;
+      const bytes = (byteOffsets[index] as number) - this.#removedBytes;
       this.#removedBytes += bytes;
-      if (this.#compactedRev - this.#firstRev + 1 < REVISIONS_PER_CHUNK) {
+      if (index + 1 < REVISIONS_PER_CHUNK) {
         if (bytes > LARGE_REVISION_BYTES) this.#clearRevision(this.#compactedRev);
         continue;
       }

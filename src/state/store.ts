@@ -37,6 +37,11 @@ interface HashedEntry extends Hash {
 const MAX_SKIPPED_KEYS = 32;
 
 export const TIMESTAMP_RESOLUTION_MS = 100;
+
+function roundTimestamp(date: number): number {
+  return Math.trunc(date / TIMESTAMP_RESOLUTION_MS) * TIMESTAMP_RESOLUTION_MS;
+}
+
 /** Directives for `editRange`. */
 const DELETE = { delete: true };
 const STOP = { break: true };
@@ -205,8 +210,7 @@ export class Store {
    * rounded as in the log (see `ClusterTime`), so many revisions share one attribution object.
    */
   setAttribution(login: number | undefined, certificateName: string | undefined, message?: string): void {
-    const exactDate = this.epoch === undefined ? undefined : this.epoch + this.time;
-    const date = exactDate === undefined ? undefined : exactDate - (exactDate % TIMESTAMP_RESOLUTION_MS);
+    const date = this.epoch === undefined ? undefined : roundTimestamp(this.epoch + this.time);
     const user = this.access.nameOf(login) ?? certificateName;
     const last = this.attribution;
     if (message) this.attribution = { date, user, message };
