@@ -1,6 +1,7 @@
 import { readSmallFile } from '../src/files/small-file.ts';
+import { describeSystemError } from '../src/files/system-errors.ts';
 import { decodeTextFile } from '../src/files/text-file.ts';
-import { describeSystemError, RaftlineError, rejectRequest } from '../src/wire/errors.ts';
+import { RaftlineError, rejectRequest } from '../src/wire/errors.ts';
 
 export interface Login {
   readonly user: string;

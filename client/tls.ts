@@ -1,10 +1,11 @@
 import { isIP, type Socket } from 'node:net';
 import type { ConnectionOptions, PeerCertificate } from 'node:tls';
+import { certificateNodeIds, nodeDnsName } from '../src/files/certificate-names.ts';
 import { type NamedFile, parseCertificates, parseKeyPair, secureContext, toPem } from '../src/files/pem.ts';
 import { readSmallFile } from '../src/files/small-file.ts';
+import { describeSystemError } from '../src/files/system-errors.ts';
 import type { Network } from '../src/ports/platform.ts';
-import { certificateNodeIds, nodeDnsName } from '../src/wire/address.ts';
-import { describeSystemError, rejectRequest } from '../src/wire/errors.ts';
+import { rejectRequest } from '../src/wire/errors.ts';
 import type { DialledAddress } from './link.ts';
 import type { TlsOptions } from './options.ts';
 import { currentPlatform } from './platform.ts';

@@ -18,14 +18,16 @@ import {
   X509CertificateGenerator,
 } from '@peculiar/x509';
 import { makeDirectory } from '../../src/disk/file-system.ts';
+import { nodeDnsName } from '../../src/files/certificate-names.ts';
 import {
   describeInvalidPeriod,
   type NamedFile,
   parseCertificates,
   parsePrivateKey,
 } from '../../src/files/pem.ts';
-import { type NodeAddress, nodeDnsName, parseAddress } from '../../src/wire/address.ts';
-import { isSystemError, RaftlineError } from '../../src/wire/errors.ts';
+import { isSystemError } from '../../src/files/system-errors.ts';
+import { type NodeAddress, parseAddress } from '../../src/wire/address.ts';
+import { RaftlineError } from '../../src/wire/errors.ts';
 import { replaceFile } from '../files/atomic-file.ts';
 import { UsageError } from '../program/command-spec.ts';
 import { quoteIfNeeded } from '../program/output.ts';

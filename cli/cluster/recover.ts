@@ -12,13 +12,13 @@ import { DataDirectoryError } from '../../src/disk/disk-errors.ts';
 import { REAL_FILE_SYSTEM } from '../../src/disk/file-system.ts';
 import { seedDirectory } from '../../src/disk/restore.ts';
 import { type LogLoss, removeObsoleteSegments, type SalvageResult, salvage } from '../../src/disk/salvage.ts';
+import { describeSystemError, isSystemError } from '../../src/files/system-errors.ts';
 import { type Configuration, configurationOf } from '../../src/raft/configuration.ts';
 import { isCommand } from '../../src/state/command-levels.ts';
 import { apply } from '../../src/state/commands.ts';
 import { DEFAULT_HISTORY } from '../../src/state/history.ts';
 import { rebaseForNewCluster } from '../../src/state/new-cluster.ts';
 import { Store } from '../../src/state/store.ts';
-import { describeSystemError, isSystemError } from '../../src/wire/errors.ts';
 import { type Command, type Invocation, UsageError } from '../program/command-spec.ts';
 import { exitOnOutputError, formatCount, print, printError } from '../program/output.ts';
 

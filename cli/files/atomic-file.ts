@@ -25,7 +25,7 @@ import {
   retryBlocking,
   syncDirectory,
 } from '../../src/disk/file-system.ts';
-import { describeSystemError, isSystemError } from '../../src/wire/errors.ts';
+import { describeSystemError, isSystemError } from '../../src/files/system-errors.ts';
 import { UsageError } from '../program/command-spec.ts';
 import { quoteIfNeeded } from '../program/output.ts';
 

@@ -9,8 +9,8 @@ import { loadBackup } from '../../src/disk/backup-file.ts';
 import { errorCodeOf } from '../../src/disk/disk-errors.ts';
 import { FILE_MODE } from '../../src/disk/file-system.ts';
 import { NULL_STATE_BUILDER, SnapshotReader } from '../../src/disk/snapshot-format.ts';
+import { describeSystemError, isSystemError } from '../../src/files/system-errors.ts';
 import { type Address, formatAddress } from '../../src/wire/address.ts';
-import { describeSystemError, isSystemError } from '../../src/wire/errors.ts';
 import { OPS } from '../../src/wire/ops.ts';
 import { clientFor, targetsOf } from '../program/command-context.ts';
 import {

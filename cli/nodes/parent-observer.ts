@@ -1,6 +1,6 @@
 import type { NodeInspector } from '../../src/node/options.ts';
+import type { ListeningReport, NodeReport, ReportRequest } from '../../src/node/parent-messages.ts';
 import { messageViewOf } from '../../src/replica/view.ts';
-import type { ListeningReport, NodeReport, ReportRequest } from '../../src/wire/status.ts';
 
 /** Messages beyond this limit are counted, but not included in a report. */
 const MAX_REPORTED_MESSAGES = 100;

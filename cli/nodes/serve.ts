@@ -3,6 +3,7 @@ import { rmSync } from 'node:fs';
 import { isatty } from 'node:tty';
 import { format } from 'node:util';
 import { DataDirectoryError } from '../../src/disk/disk-errors.ts';
+import { describeSystemError, isSystemError } from '../../src/files/system-errors.ts';
 import { disablePretenuring } from '../../src/memory/heap.ts';
 import type { MemberState, NodeOptions, RunningNode } from '../../src/node/options.ts';
 import { lostDataMessage } from '../../src/peers/handshake.ts';
@@ -15,7 +16,7 @@ import {
 } from '../../src/raft/safety-errors.ts';
 import { OutdatedVersionError } from '../../src/state/command-levels.ts';
 import { formatAddress, isLoopback } from '../../src/wire/address.ts';
-import { describeSystemError, isSystemError, RaftlineError } from '../../src/wire/errors.ts';
+import { RaftlineError } from '../../src/wire/errors.ts';
 import { OPS } from '../../src/wire/ops.ts';
 import { FIRST_STAGE_WITH_DATA, type Stage } from '../../stages/stages.ts';
 import type { Command } from '../program/command-spec.ts';

@@ -1,6 +1,7 @@
 import minimist from 'minimist';
+import { describeSystemError, isSystemError } from '../../src/files/system-errors.ts';
 import { closestMatch } from '../../src/text/suggestions.ts';
-import { describeSystemError, isSystemError, RaftlineError } from '../../src/wire/errors.ts';
+import { RaftlineError } from '../../src/wire/errors.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 import { currentDate } from './clock.ts';
 import { type Command, type Flag, type Invocation, UsageError } from './command-spec.ts';

@@ -1,6 +1,7 @@
 import { once } from 'node:events';
 import { ClientError } from '../../client/errors.ts';
-import { describeSystemError, type ErrorCode, isSystemError, RaftlineError } from '../../src/wire/errors.ts';
+import { describeSystemError, isSystemError } from '../../src/files/system-errors.ts';
+import { type ErrorCode, RaftlineError } from '../../src/wire/errors.ts';
 import { escapeControls, escapeInvisible, truncateText } from '../../src/wire/text.ts';
 import { monotonicNow } from './clock.ts';
 import { type Command, type Invocation, UsageError } from './command-spec.ts';

@@ -1,6 +1,7 @@
 import { join } from 'node:path';
 import { connect } from '../../client/client.ts';
 import { ClientError } from '../../client/errors.ts';
+import type { ReportRequest } from '../../src/node/parent-messages.ts';
 import { closestNodeId } from '../../src/text/suggestions.ts';
 import {
   formatAddress,
@@ -10,7 +11,7 @@ import {
   parseAddress,
 } from '../../src/wire/address.ts';
 import { OPS } from '../../src/wire/ops.ts';
-import type { ReportRequest, Status } from '../../src/wire/status.ts';
+import type { Status } from '../../src/wire/status.ts';
 import { STAGES, type Stage } from '../../stages/stages.ts';
 import type { LabCluster } from './commands.ts';
 import { LoadGenerator } from './load.ts';

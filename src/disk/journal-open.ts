@@ -1,11 +1,11 @@
 import { accessSync, constants, existsSync } from 'node:fs';
+import { describeSystemError } from '../files/system-errors.ts';
 import type { Clock } from '../ports/clock.ts';
 import { emitEvent } from '../ports/events.ts';
 import type { RecoveredState } from '../ports/storage.ts';
 import { BrokenInvariantError } from '../raft/invariant-error.ts';
 import type { Position } from '../raft/log.ts';
 import { Store } from '../state/store.ts';
-import { describeSystemError } from '../wire/errors.ts';
 import { DataDirectory, type DirectoryLock, lockDirectory, RESTORE_STAGING_DIR } from './data-directory.ts';
 import { DataDirectoryError, errorCodeOf, isNoSpace, throwCorruption } from './disk-errors.ts';
 import {

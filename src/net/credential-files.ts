@@ -2,8 +2,9 @@ import { statSync } from 'node:fs';
 import { readFile, stat } from 'node:fs/promises';
 import type { NamedFile } from '../files/pem.ts';
 import { checkFileSize, readSmallFile } from '../files/small-file.ts';
+import { describeSystemError, isSystemError } from '../files/system-errors.ts';
 import { emitEvent } from '../ports/events.ts';
-import { describeSystemError, isSystemError, rejectRequest } from '../wire/errors.ts';
+import { rejectRequest } from '../wire/errors.ts';
 import { CREDENTIAL_POLL_INTERVAL_MS } from '../wire/limits.ts';
 import { type Notice, notice } from '../wire/notice.ts';
 

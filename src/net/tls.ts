@@ -1,6 +1,7 @@
 import { constants, type X509Certificate } from 'node:crypto';
 import type { Socket } from 'node:net';
 import type { PeerCertificate, SecureContext, SecureContextOptions, Server, TLSSocket } from 'node:tls';
+import { certificateNodeIds, certificateUser, nodeDnsName } from '../files/certificate-names.ts';
 import {
   certificateExpiry,
   describeInvalidPeriod,
@@ -16,7 +17,6 @@ import {
   validationTime,
 } from '../files/pem.ts';
 import { logger } from '../ports/events.ts';
-import { certificateNodeIds, certificateUser, nodeDnsName } from '../wire/address.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { CERTIFICATE_WARNING_DAYS } from '../wire/limits.ts';
 import { type Notice, notice } from '../wire/notice.ts';

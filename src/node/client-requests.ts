@@ -1,5 +1,6 @@
 import type { LineServer } from '../api/lines/server.ts';
 import { handleNodeRequest, type NodeStatus, pong } from '../api/lines/status.ts';
+import { nodeDnsName } from '../files/certificate-names.ts';
 import { Account, type Ledger } from '../memory/ledger.ts';
 import { listClients } from '../net/client-list.ts';
 import type { Credentials } from '../net/legacy-token.ts';
@@ -14,7 +15,6 @@ import type { Replica } from '../replica/replica.ts';
 import type { RequestRouter } from '../replica/request-router.ts';
 import { estimateReplyBytes } from '../state/reply-size.ts';
 import { Store } from '../state/store.ts';
-import { nodeDnsName } from '../wire/address.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import { LIMITS } from '../wire/limits.ts';

@@ -1,10 +1,10 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { REAL_FILE_SYSTEM, removeIfExists } from '../disk/file-system.ts';
+import { nodeDnsName } from '../files/certificate-names.ts';
 import type { Clock, Timer } from '../ports/clock.ts';
 import { emitEvent } from '../ports/events.ts';
 import { OWNER_LOGIN } from '../state/access.ts';
-import { nodeDnsName } from '../wire/address.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import { type Outcome, outcomeOfError } from '../wire/reply.ts';
 import { checkRequest } from '../wire/request.ts';

@@ -10,6 +10,7 @@ import {
   setLogVerbosity,
   status,
 } from '@grpc/grpc-js';
+import { nodeDnsName } from '../../files/certificate-names.ts';
 import type { BreakCode } from '../../peers/dialling.ts';
 import {
   type Connector,
@@ -21,7 +22,7 @@ import {
 } from '../../peers/link.ts';
 import type { Dial } from '../../peers/peers.ts';
 import type { Frame } from '../../ports/transport.ts';
-import { formatAddress, nodeDnsName, parseAddress } from '../../wire/address.ts';
+import { formatAddress, parseAddress } from '../../wire/address.ts';
 import { failureFromTrailers, type Message } from '../../wire/grpc.ts';
 import {
   CONVERSE_METHOD,

@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import { currentPlatform } from '../../../client/platform.ts';
 import type { LineServer } from '../../../src/api/lines/server.ts';
+import { nodeDnsName } from '../../../src/files/certificate-names.ts';
 import { generateTokenKey } from '../../../src/net/signed-tokens.ts';
 import { ClientRequests, type ServedNode } from '../../../src/node/client-requests.ts';
 import { EarlyRequests } from '../../../src/node/early-requests.ts';
@@ -9,7 +10,6 @@ import type { Identity, Responder } from '../../../src/ports/requests.ts';
 import { OWNER_LOGIN } from '../../../src/state/access.ts';
 import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { Store } from '../../../src/state/store.ts';
-import { nodeDnsName } from '../../../src/wire/address.ts';
 import { type Failure, failure, rejectRequest } from '../../../src/wire/errors.ts';
 import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
 import { LIMITS } from '../../../src/wire/limits.ts';

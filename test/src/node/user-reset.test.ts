@@ -1,11 +1,11 @@
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { expect } from 'chai';
+import { nodeDnsName } from '../../../src/files/certificate-names.ts';
 import type { RaftNode } from '../../../src/node/raft-node.ts';
 import { resetFilePath, resetUser } from '../../../src/node/user-reset.ts';
 import { addEventsListener } from '../../../src/ports/events.ts';
 import type { Responder } from '../../../src/ports/requests.ts';
 import { OWNER_LOGIN } from '../../../src/state/access.ts';
-import { nodeDnsName } from '../../../src/wire/address.ts';
 import { failure } from '../../../src/wire/errors.ts';
 import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
 import { failed, type Outcome } from '../../../src/wire/reply.ts';
