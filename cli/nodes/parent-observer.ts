@@ -1,5 +1,5 @@
 import type { NodeInspector } from '../../src/node/options.ts';
-import type { ListeningReport, NodeReport, ReportRequest } from '../../src/node/parent-messages.ts';
+import type { ListeningReport, NodeReport, ReportRequest } from '../../src/ports/parent-messages.ts';
 import { messageViewOf } from '../../src/replica/view.ts';
 
 /** Messages beyond this limit are counted, but not included in a report. */

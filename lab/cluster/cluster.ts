@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import { connect } from '../../client/client.ts';
 import { ClientError } from '../../client/errors.ts';
-import type { ReportRequest } from '../../src/node/parent-messages.ts';
+import type { ReportRequest } from '../../src/ports/parent-messages.ts';
 import { closestNodeId } from '../../src/text/suggestions.ts';
 import {
   formatAddress,

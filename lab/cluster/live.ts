@@ -1,4 +1,4 @@
-import type { NodeReport } from '../../src/node/parent-messages.ts';
+import type { NodeReport } from '../../src/ports/parent-messages.ts';
 import { truncateText } from '../../src/wire/text.ts';
 import type { Cluster } from './cluster.ts';
 import type { NodeProcess } from './node-process.ts';
