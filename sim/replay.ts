@@ -42,7 +42,7 @@ export class Replay implements SceneSource, TimeControl {
   readonly description: string;
   readonly #frames: Frame[] = [];
   readonly #messages: SentMessage[] = [];
-  readonly #reports: { readonly at: number; readonly text: string }[] = [];
+  readonly #reports: { readonly at: number; readonly text: string; readonly isViolation: boolean }[] = [];
   scene = new Scene(8, TICK_MS);
   /** How many frames, messages and reports have been played into the scene. */
   #cursor = { frames: 0, messages: 0, reports: 0 };
@@ -75,7 +75,7 @@ export class Replay implements SceneSource, TimeControl {
       const isLost = world.path(from, to).isCut;
       this.#messages.push({ ...messageViewOf(message), from, to, at: now(), isLost });
     };
-    world.onReport = text => this.#reports.push({ at: now(), text });
+    world.onReport = (text, isViolation) => this.#reports.push({ at: now(), text, isViolation });
     const captureFrame = () => {
       const nodes = world.nodes.flatMap(node => {
         const fingerprint = fingerprintOf(node);
@@ -133,7 +133,7 @@ export class Replay implements SceneSource, TimeControl {
       if (next === undefined || next.at > to) break;
       scene.now = next.at;
       if (isReportNext) {
-        scene.addEvent(report.text.startsWith('VIOLATED') ? 'alarm' : 'fault', report.text);
+        scene.addEvent(report.isViolation ? 'alarm' : 'fault', report.text);
         cursor.reports += 1;
       } else if (frame !== undefined) {
         scene.cuts = frame.cuts;

@@ -69,7 +69,7 @@ export class World {
     );
   };
   /** Receives the faults and other events of the world. */
-  onReport: (text: string) => void = () => {};
+  onReport: (text: string, isViolation: boolean) => void = () => {};
   /** Called for every message when it leaves. */
   onSent: (from: string, to: string, message: NodeMessage) => void = () => {};
   beforeStart: (node: SimNode) => void = () => {};
@@ -331,9 +331,9 @@ export class World {
     });
   }
 
-  report(text: string): void {
+  report(text: string, isViolation = false): void {
     this.trace(() => text);
-    this.onReport(text);
+    this.onReport(text, isViolation);
   }
 
   trace(text: () => string): void {
@@ -343,7 +343,7 @@ export class World {
   fail(violation: Violation): void {
     if (this.#violation !== undefined) return;
     this.#violation = violation;
-    this.report(`VIOLATED: ${violation.message}`);
+    this.report(`VIOLATED: ${violation.message}`, true);
   }
 
   #guard(checks: () => void): void {
