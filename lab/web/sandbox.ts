@@ -251,7 +251,7 @@ export class Sandbox implements SceneSource, LabCluster, TimeControl {
     const { stage } = OPS['add-learner'];
     if (this.stage >= stage) return;
     const message = `membership changes require stage ${stage}; this cluster runs stage ${this.stage}`;
-    this.scene.addEvent('members', `refused: ${message}`);
+    this.scene.addEvent('members', `refused: ${message}`, { isRefused: true });
     throw new Error(message);
   }
 }

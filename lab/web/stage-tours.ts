@@ -38,7 +38,7 @@ export const TOURS: readonly Tour[] = [
         tables: ['keys', 'replies'],
         commands: () => ['kill n3', 'kill n4', 'kill n5', '@n1 set /app/db oracle'],
         until: (scene, since) =>
-          countReplies(scene, since, /set \/app\/db: NO_QUORUM/) > 0 &&
+          countReplies(scene, since, { op: 'set', key: '/app/db', code: 'NO_QUORUM' }) > 0 &&
           new Set(runningNodes(scene).map(node => valueAt(node, '/app/db'))).size === 2,
         untilAtNextStage: (scene, { at }) =>
           scene.now >= at + VISIBLE_WAIT_MS &&
@@ -98,8 +98,8 @@ export const TOURS: readonly Tour[] = [
         },
         tables: ['keys', 'replies'],
         commands: () => ['set /count a --if-mod 1', 'set /count b --if-mod 1'],
-        until: (scene, since) => countReplies(scene, since, /set \/count: done/) === 2,
-        untilAtNextStage: (scene, since) => countReplies(scene, since, /set \/count/) === 2,
+        until: (scene, since) => countReplies(scene, since, { op: 'set', key: '/count', ok: true }) === 2,
+        untilAtNextStage: (scene, since) => countReplies(scene, since, { op: 'set', key: '/count' }) === 2,
         outcome: 'Both clients get a success, and one update is lost.',
       },
     ],
@@ -108,8 +108,8 @@ export const TOURS: readonly Tour[] = [
       stage: 4,
       tables: ['keys', 'replies'],
       until: (scene, since) =>
-        countReplies(scene, since, /set \/count: CONFLICT/) === 1 &&
-        countReplies(scene, since, /set \/count: done/) === 2,
+        countReplies(scene, since, { op: 'set', key: '/count', code: 'CONFLICT' }) === 1 &&
+        countReplies(scene, since, { op: 'set', key: '/count', ok: true }) === 2,
       outcome: 'The same at stage 4: one client succeeds, and the other gets the error CONFLICT.',
     },
   },
@@ -153,8 +153,9 @@ export const TOURS: readonly Tour[] = [
         },
         tables: ['keys', 'replies'],
         commands: () => ['@n5 get /app/db'],
-        until: (scene, since) => countReplies(scene, since, /n5 answers get \/app\/db: pg/) > 0,
-        untilAtNextStage: (scene, since) => countReplies(scene, since, /n5 answers get/) > 0,
+        until: (scene, since) =>
+          countReplies(scene, since, { node: 'n5', op: 'get', key: '/app/db', value: 'pg' }) > 0,
+        untilAtNextStage: (scene, since) => countReplies(scene, since, { node: 'n5', op: 'get' }) > 0,
         outcome: 'n5 answers with the old value, as if nothing had happened.',
       },
     ],
@@ -162,7 +163,8 @@ export const TOURS: readonly Tour[] = [
     next: {
       stage: 5,
       tables: ['keys', 'replies'],
-      until: (scene, since) => countReplies(scene, since, /n5 answers get \/app\/db: TIMEOUT/) > 0,
+      until: (scene, since) =>
+        countReplies(scene, since, { node: 'n5', op: 'get', key: '/app/db', code: 'TIMEOUT' }) > 0,
       outcome:
         'The same at stage 5: n5 does not guess. It waits for the leader to confirm the read, so the client gets the error TIMEOUT instead of the old value.',
     },
@@ -192,8 +194,9 @@ export const TOURS: readonly Tour[] = [
         tables: ['truth', 'replies'],
         commands: ({ leader, followers: [other = leader] }) => ['speed 1/2', `@${other} set /app/db pg`],
         until: (scene, since) =>
-          countReplies(scene, since, /set \/app\/db: (?!done)/) > 0 && scene.leaders.length === 0,
-        untilAtNextStage: (scene, since) => countReplies(scene, since, /set \/app\/db/) > 0,
+          countReplies(scene, since, { op: 'set', key: '/app/db', ok: false }) > 0 &&
+          scene.leaders.length === 0,
+        untilAtNextStage: (scene, since) => countReplies(scene, since, { op: 'set', key: '/app/db' }) > 0,
         outcome: 'No node can accept the change. Four healthy nodes wait for a dead one.',
       },
     ],
@@ -290,7 +293,8 @@ export const TOURS: readonly Tour[] = [
           `@${leader} set /app/cache redis`,
         ],
         until: (scene, since) =>
-          runningNodes(scene).length === 3 && countReplies(scene, since, /set \/app\/cache: done/) > 0,
+          runningNodes(scene).length === 3 &&
+          countReplies(scene, since, { op: 'set', key: '/app/cache', ok: true }) > 0,
         outcome:
           'Three of five nodes are left. That is a majority, so the cluster still works. But it must not lose another one.',
       },
@@ -299,10 +303,7 @@ export const TOURS: readonly Tour[] = [
         question: { text: 'Can new machines take their places?', answers: ['Yes', 'No'], correctIndex: 1 },
         tables: ['truth', 'replies'],
         commands: ({ dead }) => [...dead.map(id => `remove ${id}`), ...dead.map(() => 'add')],
-        until: (scene, { at: since }) =>
-          scene.events.some(
-            ({ kind, at, text }) => kind === 'members' && at >= since && /refused/.test(text),
-          ),
+        until: (scene, since) => scene.events.some(({ at, isRefused }) => isRefused && at >= since.at),
         untilAtNextStage: scene => hasVoters(scene, 5),
         outcome:
           'It is refused: the members cannot change. Three of five are needed, and there are just three.',
@@ -312,8 +313,8 @@ export const TOURS: readonly Tour[] = [
         question: { text: 'Is the change done?', answers: ['Yes, two nodes have it', 'No'], correctIndex: 1 },
         tables: ['truth', 'replies'],
         commands: ({ leader, followers }) => [`kill ${followers.at(-1)}`, `@${leader} set /app/db pg`],
-        until: (scene, since) => countReplies(scene, since, /set \/app\/db: (?!done)/) > 0,
-        untilAtNextStage: (scene, since) => countReplies(scene, since, /set \/app\/db/) > 0,
+        until: (scene, since) => countReplies(scene, since, { op: 'set', key: '/app/db', ok: false }) > 0,
+        untilAtNextStage: (scene, since) => countReplies(scene, since, { op: 'set', key: '/app/db' }) > 0,
         outcome: 'The cluster stands still. Two nodes work, and cannot decide anything.',
       },
     ],
@@ -322,7 +323,8 @@ export const TOURS: readonly Tour[] = [
       stage: 8,
       tables: ['truth', 'replies'],
       until: (scene, since) =>
-        runningNodes(scene).length === 4 && countReplies(scene, since, /set \/app\/db: done/) > 0,
+        runningNodes(scene).length === 4 &&
+        countReplies(scene, since, { op: 'set', key: '/app/db', ok: true }) > 0,
       outcome:
         'The same at stage 8: two new machines took the places of the destroyed ones. Each got all data, and then a vote. So when one more failed, four of five were left, and the change was done.',
     },

@@ -1,4 +1,4 @@
-import type { Scene, SceneNode } from '../../sim/core/scene.ts';
+import type { Scene, SceneNode, SceneReply } from '../../sim/core/scene.ts';
 
 /** The roles of the nodes at the start of a step, from which the step builds its commands. */
 export interface NodeRoles {
@@ -104,9 +104,18 @@ export const allHave = (scene: Scene, key: string, value: string) =>
   runningNodes(scene).length === scene.nodes.size &&
   runningNodes(scene).every(node => valueAt(node, key) === value);
 
-/** Counts the client replies since the baseline that match `pattern`. */
-export const countReplies = (scene: Scene, { at: since }: Baseline, pattern: RegExp) =>
-  scene.events.filter(({ kind, text, at }) => kind === 'request' && at >= since && pattern.test(text)).length;
+/** Counts the client replies since the baseline that have all the `expected` fields. */
+export function countReplies(
+  scene: Scene,
+  since: Baseline,
+  expected: Partial<SceneReply & { readonly node: string }>,
+): number {
+  return scene.events.filter(({ at, node, reply }) => {
+    if (reply === undefined || at < since.at) return false;
+    const actual: Readonly<Record<string, unknown>> = { ...reply, node };
+    return Object.entries(expected).every(([field, value]) => actual[field] === value);
+  }).length;
+}
 
 export const hasNewLeader: Condition = (scene, { term }) => (leaderOf(scene)?.term ?? 0) > term;
 

@@ -1,4 +1,5 @@
 import type { LogView, MessageView, NodeView } from '../../src/replica/view.ts';
+import type { ErrorCode } from '../../src/wire/errors.ts';
 
 /** The process states that the lab's `status` command prints. */
 export type ProcessState = 'starting' | 'running' | 'paused' | 'stopping' | 'stopped' | 'killed' | 'ended';
@@ -44,6 +45,18 @@ export type EventKind =
   | 'told'
   | 'alarm';
 
+/** How a client's request ended. */
+export interface SceneReply {
+  readonly op: 'set' | 'remove' | 'get';
+  /** The key, or the prefix of a `remove`. */
+  readonly key: string;
+  /** False if the node replied with an error, or did not reply. */
+  readonly ok: boolean;
+  readonly code: ErrorCode | undefined;
+  /** The value that a `get` returned. */
+  readonly value: unknown;
+}
+
 export interface SceneEvent {
   readonly at: number;
   readonly kind: EventKind;
@@ -52,6 +65,9 @@ export interface SceneEvent {
   readonly rule?: DecisionStack | undefined;
   /** The term of the election that this event belongs to. */
   readonly election?: number | undefined;
+  readonly reply?: SceneReply;
+  /** Set on a membership change that this stage does not support. */
+  readonly isRefused?: boolean;
 }
 
 /** The events of an election, in causal order. */
@@ -138,7 +154,7 @@ export class Scene {
     this.nodes.set(id, { id, process, view, storedLog, seenAt });
     if (before?.view !== undefined && view !== undefined) {
       for (const { kind, text, election } of diffViews(id, before.view, view))
-        this.addEvent(kind, text, id, rule, election);
+        this.addEvent(kind, text, { node: id, rule, election });
     }
     this.version += 1;
   }
@@ -183,11 +199,12 @@ export class Scene {
     this.version += 1;
   }
 
-  addEvent(kind: EventKind, text: string, node?: string, rule?: DecisionStack, election?: number): void {
+  addEvent(kind: EventKind, text: string, details: Omit<SceneEvent, 'at' | 'kind' | 'text'> = {}): void {
+    const { election } = details;
     const laterIndex = election === undefined ? -1 : this.#findLaterElectionEvent(kind, election);
     const insertAt = laterIndex === -1 ? this.events.length : laterIndex;
     const at = this.events[laterIndex]?.at ?? this.now;
-    this.events.splice(insertAt, 0, { at, kind, text, node, rule, election });
+    this.events.splice(insertAt, 0, { at, kind, text, ...details });
     if (this.events.length > MAX_EVENTS) this.events.shift();
     this.version += 1;
   }

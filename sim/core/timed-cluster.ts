@@ -11,7 +11,7 @@ import { NaiveNodes } from './naive-nodes.ts';
 import type { AnyMessage, Nodes } from './nodes.ts';
 import { RaftNodes } from './raft-nodes.ts';
 import { Rng } from './rng.ts';
-import { type ProcessState, Scene } from './scene.ts';
+import { type ProcessState, Scene, type SceneReply } from './scene.ts';
 import { webStage } from './stages.ts';
 import { Timeline } from './timeline.ts';
 
@@ -165,7 +165,8 @@ export class TimedCluster {
       after: (id: string, milliseconds: number, run: () => void) => this.#after(id, milliseconds, run),
       clockOf: (id: string) => (this.#slots.get(id) as NodeSlot).loop.clock,
       onWatchEvent: (id: string, line: string) => {
-        if (!this.#isReplaying) this.scene.addEvent('told', `${id} tells ${truncateText(line, 120)}`, id);
+        if (!this.#isReplaying)
+          this.scene.addEvent('told', `${id} tells ${truncateText(line, 120)}`, { node: id });
       },
       onNodeRemoved: (id: string) => {
         this.#slots.get(id)?.loop.end();
@@ -200,7 +201,7 @@ export class TimedCluster {
     const onThrow = (error: unknown) => {
       if (!this.#nodes.isRunning(id)) throw error;
       this.#stopNode(id, 'ended');
-      this.scene.addEvent('alarm', error instanceof Error ? error.message : String(error), id);
+      this.scene.addEvent('alarm', error instanceof Error ? error.message : String(error), { node: id });
     };
     const loop = new EventLoop({ timeline: this.#timeline, rng: this.#rng, rate: 1, onThrow });
     this.#slots.set(id, { process: 'starting', loop });
@@ -390,13 +391,16 @@ export class TimedCluster {
       if (!isPending) return;
       isPending = false;
       if (request.op === 'set' || request.op === 'remove' || request.op === 'get') {
-        const operation = `${request.op} ${'prefix' in request ? request.prefix : request.key}`;
+        const result: SceneReply = {
+          op: request.op,
+          key: String('prefix' in request ? request.prefix : request.key),
+          ok: outcome?.ok === true,
+          code: outcome?.ok === false ? outcome.error.code : undefined,
+          value: outcome?.ok ? outcome.value : undefined,
+        };
         const after = `after ${Math.round(this.now - startedAt)} ms`;
-        this.scene.addEvent(
-          'request',
-          `${id} answers ${operation}: ${describeResult(request.op, outcome)}, ${after}`,
-          id,
-        );
+        const text = `${id} answers ${result.op} ${result.key}: ${describeResult(result)}, ${after}`;
+        this.scene.addEvent('request', text, { node: id, reply: result });
       }
       reply(outcome && encodeReply(parsed.id, outcome));
     };
@@ -433,8 +437,7 @@ export class TimedCluster {
   }
 }
 
-function describeResult(op: string, outcome: Outcome | undefined): string {
-  if (outcome === undefined) return 'nothing';
-  if (!outcome.ok) return outcome.error.code;
-  return op === 'get' ? truncateText(String(outcome.value ?? 'no such key')) : 'done';
+function describeResult({ op, ok, code, value }: SceneReply): string {
+  if (!ok) return code ?? 'nothing';
+  return op === 'get' ? truncateText(String(value ?? 'no such key')) : 'done';
 }
