@@ -21,7 +21,13 @@ const PRICE_KEY = '/tea/price';
 /** The last entry of a node's log, if a majority does not have it yet. */
 const uncommittedEntry = (scene: Scene, id: string) => {
   const log = logAt(scene, id);
-  return log !== undefined && log.last > log.commit ? log.entries.at(-1)?.[1] : undefined;
+  return log !== undefined && log.last > log.commit ? log.entries.at(-1) : undefined;
+};
+
+/** The price in a node's last entry, if a majority does not have that entry yet. */
+const uncommittedPrice = (scene: Scene, id: string) => {
+  const [, , set] = uncommittedEntry(scene, id) ?? [];
+  return set?.key === PRICE_KEY ? set.value : undefined;
 };
 
 /** Whether every running node has committed its whole log. */
@@ -143,7 +149,7 @@ export const FIRST_TOUR: readonly Tour[] = [
         until: scene =>
           runningNodes(scene).length === 5 &&
           minorityNodes(scene).length === 2 &&
-          minorityNodes(scene).every(({ id }) => uncommittedEntry(scene, id)?.endsWith(`${PRICE_KEY} 12`)),
+          minorityNodes(scene).every(({ id }) => uncommittedPrice(scene, id) === '12'),
         outcome:
           'Two of five are only a minority. So the change is not committed: its box is dashed, not filled. And the leader does not tell the program that it is done.',
       },

@@ -8,6 +8,13 @@ const MAX_VIEW_ENTRIES = 40;
 const MAX_VIEW_KEYS = 12;
 const MAX_VIEW_CHARACTERS = 40;
 
+/** A log entry: its term, a short description, and for a `set` the truncated key and value. */
+type EntryView = readonly [
+  term: number,
+  text: string,
+  set?: { readonly key: string; readonly value: string },
+];
+
 /** The tail of a log. */
 export interface LogView {
   /** The index just before the first log entry. */
@@ -16,8 +23,8 @@ export interface LogView {
   readonly snapshot: number;
   readonly commit: number;
   readonly last: number;
-  /** The latest entries, up to `last`, each with its term and a short description. */
-  readonly entries: readonly (readonly [term: number, text: string])[];
+  /** The latest entries, up to `last`. */
+  readonly entries: readonly EntryView[];
 }
 
 /** What the lab's web page shows of a node. Its size is bounded. */
@@ -82,11 +89,23 @@ function logView({ log, commitIndex, snapshot }: State): LogView {
   const last = log.last.index;
   const firstIndex = Math.max(log.base.index + 1, last - MAX_VIEW_ENTRIES + 1);
   const cached = log.range(Math.max(firstIndex, log.firstCachedIndex), last);
-  const entries = Array.from({ length: last + 1 - firstIndex }, (_, offset): [number, string] => {
+  const entries = Array.from({ length: last + 1 - firstIndex }, (_, offset): EntryView => {
     const entry = cached[firstIndex + offset - (cached[0]?.index ?? 0)];
-    return [log.termAt(firstIndex + offset) ?? 0, entry === undefined ? '' : describeCommand(entry.command)];
+    const term = log.termAt(firstIndex + offset) ?? 0;
+    return entry === undefined ? [term, ''] : entryView(term, entry.command);
   });
   return { base: log.base.index, snapshot: snapshot.index, commit: commitIndex, last, entries };
+}
+
+function entryView(term: number, command: unknown): EntryView {
+  const text = describeCommand(command);
+  const { op, key, value } = (command ?? {}) as Readonly<Record<string, unknown>>;
+  if (op !== 'set' || typeof key !== 'string' || typeof value !== 'string') return [term, text];
+  const set = {
+    key: truncateText(key, MAX_VIEW_CHARACTERS),
+    value: truncateText(value, MAX_VIEW_CHARACTERS),
+  };
+  return [term, text, set];
 }
 
 function describeCommand(command: unknown): string {

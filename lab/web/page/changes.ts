@@ -2,8 +2,6 @@ import type { Scene } from '../../../sim/core/scene.ts';
 import type { NodeView } from '../../../src/replica/view.ts';
 import { elementById, html } from './dom.ts';
 
-const SET_COMMAND_PATTERN = /^set \S+ (.*)$/;
-
 interface Change {
   readonly value: string;
   readonly isCommitted: boolean;
@@ -52,10 +50,9 @@ function changesIn(view: NodeView): ReadonlyMap<number, Change> {
   const { log, keys } = view;
   if (log === undefined)
     return new Map(keys.map(([, value], position) => [position, { value, isCommitted: true }]));
-  for (const [position, [, text]] of log.entries.entries()) {
+  for (const [position, [, , set]] of log.entries.entries()) {
     const index = log.last - log.entries.length + 1 + position;
-    const value = SET_COMMAND_PATTERN.exec(text)?.[1];
-    if (value !== undefined) changes.set(index, { value, isCommitted: index <= log.commit });
+    if (set !== undefined) changes.set(index, { value: set.value, isCommitted: index <= log.commit });
   }
   return changes;
 }

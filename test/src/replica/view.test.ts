@@ -56,7 +56,19 @@ describe('the view of a node in the lab', () => {
       { op: 'remove', prefix: '/p' },
     ];
     const texts = ['no-op', 'voters n1,n2', 'voters n3 and n1,n2', '7', 'set /a v', 'remove /p'];
-    expect(view(stateWith(commands)).log?.entries).to.deep.equal(texts.map(text => [2, text]));
+    expect(view(stateWith(commands)).log?.entries.map(([, text]) => text)).to.deep.equal(texts);
+  });
+
+  it('only the entry of a set has its key and value as fields, which are truncated', () => {
+    const commands = [
+      { op: 'set', key: '/a b', value: 'v'.repeat(41) },
+      { op: 'remove', key: '/a' },
+    ];
+    const value = `${'v'.repeat(40)}…`;
+    expect(view(stateWith(commands)).log?.entries).to.deep.equal([
+      [2, `set /a b ${value}`, { key: '/a b', value }],
+      [2, 'remove /a'],
+    ]);
   });
 
   it('the last 40 entries are shown, without a description if they are no longer in memory', () => {
