@@ -2,9 +2,11 @@ import { once } from 'node:events';
 import { Transform } from 'node:stream';
 import ndjson from 'ndjson';
 import { hasCode } from '../../client/errors.ts';
+import { describeMissingHistory, type MissingHistory } from '../../client/recipes/history.ts';
 import { loadBackup } from '../../src/disk/backup-file.ts';
 import { isBinaryKey, keyToBytes } from '../../src/wire/binary-key.ts';
 import { decodeBinaryValue, isDataUrl } from '../../src/wire/binary-value.ts';
+import type { Failure } from '../../src/wire/errors.ts';
 import { escapeControls, escapeInvisible } from '../../src/wire/text.ts';
 import { resolvePast } from '../changes/past.ts';
 import { type ClusterPolicy, policiesOf } from '../changes/policies.ts';
@@ -104,8 +106,10 @@ memory. If the history does not reach back to that point, nothing is exported an
       return await exportAll(invocation, prefix => client.listAt(prefix, when, options), readPolicies);
     } catch (error) {
       if (!hasCode(error, 'COMPACTED')) throw error;
+      const isFromNode = error.line !== undefined;
+      const missing = error.failure as Failure & MissingHistory;
       // The user typed local time, so report local time.
-      const message = error.message.replace(/\d{4}-\d\d-\d\dT[\d:.]+Z/g, formatLocalTime);
+      const message = isFromNode ? error.message : describeMissingHistory(when, missing, formatLocalTime);
       printError(`export: ${message}`);
       return 1;
     }

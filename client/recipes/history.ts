@@ -140,7 +140,8 @@ export async function* listAt(
     for (const item of items) {
       if (item.type === 'access' || revertedKeys.has(item.key)) continue;
       // A change without a timestamp may predate the requested time.
-      if (typeof when !== 'number' && item.time === undefined) throw untimedError(when, item.rev);
+      if (typeof when !== 'number' && item.time === undefined)
+        throw missingHistoryError(when, { compacted: item.rev, untimed: true });
       const { key, prev } = item;
       revertedKeys.add(key);
       if (prev) entries.set(key, { key, ...prev });
@@ -179,18 +180,37 @@ export async function revisionAt(
   return before.rev;
 }
 
-function untimedError(when: Date, rev: number): Error {
-  const reason = `revision ${rev} has no timestamp, because it was written below feature level ${FEATURE_LEVEL.auditLog}`;
-  const message = `cannot determine the keys at ${formatIsoTime(when.getTime())}: ${reason}; give a revision instead of a time`;
-  return localError('COMPACTED', message, { op: 'list' }, { compacted: rev });
+/** Why `listAt` cannot read the keys. These are the details of its COMPACTED error. */
+export interface MissingHistory {
+  /** The oldest available revision, or with `untimed` the revision that has no timestamp. */
+  readonly compacted: number;
+  /** The time of that revision, in ISO 8601. */
+  readonly time?: string | undefined;
+  readonly untimed?: true;
 }
 
 function compactedError(when: number | Date, { rev, time }: ChangesReply['oldest']): Error {
-  const pointInTime = typeof when === 'number' ? `revision ${when}` : formatIsoTime(when.getTime());
-  const oldest = `the oldest available revision is ${rev}, ${time === undefined ? 'which has no timestamp' : `of ${time}`}`;
+  return missingHistoryError(when, { compacted: rev, time });
+}
+
+function missingHistoryError(when: number | Date, missing: MissingHistory): Error {
+  return localError('COMPACTED', describeMissingHistory(when, missing), { op: 'list' }, { ...missing });
+}
+
+export function describeMissingHistory(
+  when: number | Date,
+  { compacted: rev, time, untimed }: MissingHistory,
+  formatTime = (isoTime: string): string => isoTime,
+): string {
+  const pointInTime =
+    typeof when === 'number' ? `revision ${when}` : formatTime(formatIsoTime(when.getTime()));
+  if (untimed) {
+    const reason = `revision ${rev} has no timestamp, because it was written below feature level ${FEATURE_LEVEL.auditLog}`;
+    return `cannot determine the keys at ${pointInTime}: ${reason}; give a revision instead of a time`;
+  }
+  const oldest = `the oldest available revision is ${rev}, ${time === undefined ? 'which has no timestamp' : `of ${formatTime(time)}`}`;
   const hint =
     'to retain more, start the nodes with a longer --history-time, or use raftline policy set --keep-versions';
   const renumbering = typeof when === 'number' ? explainRenumbering(when, rev) : undefined;
-  const message = renumbering ?? `the history at ${pointInTime} has been compacted: ${oldest}; ${hint}`;
-  return localError('COMPACTED', message, { op: 'list' }, { compacted: rev, time });
+  return renumbering ?? `the history at ${pointInTime} has been compacted: ${oldest}; ${hint}`;
 }

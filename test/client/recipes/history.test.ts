@@ -1,5 +1,13 @@
 import { expect } from 'chai';
-import { changes, getAt, history, listAt, revisionAt } from '../../../client/recipes/history.ts';
+import {
+  changes,
+  describeMissingHistory,
+  getAt,
+  history,
+  listAt,
+  type MissingHistory,
+  revisionAt,
+} from '../../../client/recipes/history.ts';
 import { NEW_CLUSTER_OFFSET } from '../../../src/wire/limits.ts';
 import { long } from '../../shared/long.ts';
 import { collect } from '../../shared/scripted-server.ts';
@@ -154,6 +162,16 @@ long.describe(
       expect((await listWith(page([], 6))).error?.message).to.include(
         `at ${NOON.toISOString()} has been compacted: the oldest available revision is 6, which has no timestamp`,
       );
+    });
+
+    it('the error about missing history can be described with another format for its times', () => {
+      const describe = (missing: MissingHistory) =>
+        describeMissingHistory(NOON, missing, time => `<${time}>`);
+      const noon = `<${NOON.toISOString()}>`;
+      expect(describe({ compacted: 6, time: 'then' })).to.include(
+        `at ${noon} has been compacted: the oldest available revision is 6, of <then>;`,
+      );
+      expect(describe({ compacted: 6, untimed: true })).to.include(`at ${noon}: revision 6 has no timestamp`);
     });
 
     it('a point in time must be retained, and must not be in the future', async () => {
