@@ -6,12 +6,13 @@ import { MAX_TIMER_MS } from '../src/wire/limits.ts';
 import type { ReplyOf } from '../src/wire/replies.ts';
 import type { Targets } from './addresses.ts';
 import {
-  describeGrpcFailure,
-  describeProtocolMismatch,
-  describeSocketError,
+  describeCloseReason,
+  grpcFailureReason,
   isTruncatedLine,
   localError,
+  protocolMismatchReason,
   replyError,
+  socketErrorReason,
 } from './errors.ts';
 import type { Login } from './login.ts';
 import { currentPlatform } from './platform.ts';
@@ -77,7 +78,11 @@ export async function* streamBackup(
       } catch {
         const isCutOff = lines.readableLength === 0 && isTruncatedLine(line, socket);
         if (!isCutOff)
-          throw localError('NODE_UNREACHABLE', `${name} ${describeProtocolMismatch(line)}`, errorContext);
+          throw localError(
+            'NODE_UNREACHABLE',
+            `${name} ${describeCloseReason(protocolMismatchReason(line))}`,
+            errorContext,
+          );
       }
       hasStarted = true;
       if (message === undefined) break;
@@ -144,10 +149,10 @@ async function* streamBackupOverGrpc(
   } catch (error) {
     if (!(error instanceof Error) || error.name === 'ClientError') throw error;
     if (!hasStarted) {
-      const message = `${name} cannot be reached: it ${describeGrpcFailure(error)}`;
+      const message = `${name} cannot be reached: it ${describeCloseReason(grpcFailureReason(error))}`;
       throw localError('NODE_UNREACHABLE', message, errorContext);
     }
-    const errorMessage = `${name} interrupted the backup: it ${describeSocketError(error)}; try again`;
+    const errorMessage = `${name} interrupted the backup: it ${describeCloseReason(socketErrorReason(error))}; try again`;
     throw localError('LEADER_LOST', errorMessage, errorContext, { definite: true });
   } finally {
     calls.close();

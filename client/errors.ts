@@ -253,49 +253,71 @@ export function isTruncatedLine(
   return line.startsWith('{') && (socket.readableEnded || socket.destroyed);
 }
 
-/** The `describe…` functions return the phrase that follows the node's address in an error message. */
-export function describeProtocolMismatch(line: string): string {
+/** Why a connection ended or was abandoned. */
+export interface CloseReason {
+  /** The phrase that follows the node's address, such as "refused the connection". It is safe to log. */
+  readonly summary: string;
+  /** Advice, or a quotation of what the server sent. It is never logged. */
+  readonly detail?: string;
+  /** The code of a system error, such as ECONNREFUSED. */
+  readonly code?: string | undefined;
+}
+
+/** The text that follows the node's address in an error message. */
+export function describeCloseReason({ summary, detail }: CloseReason): string {
+  return detail === undefined ? summary : `${summary}: ${detail}`;
+}
+
+export function protocolMismatchReason(line: string): CloseReason {
   if (HTTP2_SETTINGS_FRAME.test(line))
-    return 'speaks gRPC, not the line protocol: put grpc:// before its address';
-  return `does not speak this protocol: it sent ${excerpt(line, 40)}`;
+    return { summary: 'speaks gRPC, not the line protocol', detail: 'put grpc:// before its address' };
+  return { summary: 'does not speak this protocol', detail: `it sent ${excerpt(line, 40)}` };
 }
 
 /** Why a gRPC connection failed before the first reply. */
-export function describeGrpcFailure(error: Error): string {
-  const reason = describeSocketError(error);
-  const { code } = error as NodeJS.ErrnoException;
+export function grpcFailureReason(error: Error): CloseReason {
+  const reason = socketErrorReason(error);
   // The node accepted the connection but closed it without giving a reason, so list the likely causes.
-  const isDropped = code === 'EPIPE' || code === 'ECONNRESET';
+  const isDropped = reason.code === 'EPIPE' || reason.code === 'ECONNRESET';
   const hints =
     'if it serves only the line protocol, omit grpc://; if it uses TLS, use grpcs://, and --tls-cert if it requires a client certificate';
-  return isDropped ? `${reason}: ${hints}` : reason;
+  return isDropped ? { ...reason, detail: hints } : reason;
 }
 
-const UNTRUSTED_CA_MESSAGE =
-  "presented a certificate from an untrusted CA: pass the cluster's ca.crt with --tls-ca";
+type SocketErrorText = readonly [summary: string, advice?: string];
 
-export function describeSocketError(error: Error): string {
-  const code = (error as NodeJS.ErrnoException).code ?? '';
-  const descriptions: Readonly<Record<string, string>> = {
-    ECONNREFUSED: 'refused the connection',
-    ECONNRESET: 'reset the connection',
-    EPIPE: 'closed the connection',
-    ENOTFOUND: 'is not a known host',
-    EAI_AGAIN: 'could not be resolved',
-    ETIMEDOUT: 'did not respond',
-    EHOSTUNREACH: 'cannot be reached',
-    ENETUNREACH: 'is on a network that cannot be reached',
-    ERR_SSL_WRONG_VERSION_NUMBER: 'does not speak TLS: use raftline:// or grpc://, without --tls-ca',
-    SELF_SIGNED_CERT_IN_CHAIN: UNTRUSTED_CA_MESSAGE,
-    DEPTH_ZERO_SELF_SIGNED_CERT: UNTRUSTED_CA_MESSAGE,
-    UNABLE_TO_VERIFY_LEAF_SIGNATURE: UNTRUSTED_CA_MESSAGE,
-    UNABLE_TO_GET_ISSUER_CERT_LOCALLY: UNTRUSTED_CA_MESSAGE,
-    CERT_NOT_YET_VALID: 'presented a certificate that is not valid yet: check the clocks of both machines',
-    CERT_HAS_EXPIRED:
-      'presented a certificate that has expired, or whose CA has: renew it with raftline certs, or rotate the CA (docs/guides/security.md)',
-  };
-  const description = descriptions[code];
-  return description === undefined ? `failed: ${error.message}` : `${description} (${code})`;
+const UNTRUSTED_CA: SocketErrorText = [
+  'presented a certificate from an untrusted CA',
+  "pass the cluster's ca.crt with --tls-ca",
+];
+
+const SOCKET_ERRORS: Readonly<Record<string, SocketErrorText>> = {
+  ECONNREFUSED: ['refused the connection'],
+  ECONNRESET: ['reset the connection'],
+  EPIPE: ['closed the connection'],
+  ENOTFOUND: ['is not a known host'],
+  EAI_AGAIN: ['could not be resolved'],
+  ETIMEDOUT: ['did not respond'],
+  EHOSTUNREACH: ['cannot be reached'],
+  ENETUNREACH: ['is on a network that cannot be reached'],
+  ERR_SSL_WRONG_VERSION_NUMBER: ['does not speak TLS', 'use raftline:// or grpc://, without --tls-ca'],
+  SELF_SIGNED_CERT_IN_CHAIN: UNTRUSTED_CA,
+  DEPTH_ZERO_SELF_SIGNED_CERT: UNTRUSTED_CA,
+  UNABLE_TO_VERIFY_LEAF_SIGNATURE: UNTRUSTED_CA,
+  UNABLE_TO_GET_ISSUER_CERT_LOCALLY: UNTRUSTED_CA,
+  CERT_NOT_YET_VALID: ['presented a certificate that is not valid yet', 'check the clocks of both machines'],
+  CERT_HAS_EXPIRED: [
+    'presented a certificate that has expired, or whose CA has',
+    'renew it with raftline certs, or rotate the CA (docs/guides/security.md)',
+  ],
+};
+
+export function socketErrorReason(error: Error): CloseReason {
+  const { code } = error as NodeJS.ErrnoException;
+  const [summary, advice] = SOCKET_ERRORS[code ?? ''] ?? [];
+  if (summary === undefined) return { summary: 'failed', detail: error.message, code };
+  if (advice === undefined) return { summary: `${summary} (${code})`, code };
+  return { summary, detail: `${advice} (${code})`, code };
 }
 
 export function hasCode(error: unknown, ...codes: readonly ErrorCode[]): error is ClientError {

@@ -9,8 +9,10 @@ import { type ClusterId, ClusterIdentity, type ClusterVerdict } from './cluster-
 import {
   abortError,
   type ClientError,
+  type CloseReason,
   clientClosedError,
   clusterReplacedError,
+  describeCloseReason,
   errorForCall,
   isConnectionLimit,
   isQuotaExceeded,
@@ -410,7 +412,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
 
   /** Fails over. Replies may still arrive on this connection, but its streams resume elsewhere. */
   #abandonLink(link: Link, reason: string, dialDelayMs = 0): void {
-    this.#monitor.reportDisconnected(link.name, reason);
+    this.#monitor.reportDisconnected(link.name, { summary: reason });
     this.#detachCurrentLink(dialDelayMs);
     this.#streams.endStreamsOn(link, reason);
   }
@@ -439,19 +441,21 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
     if (link !== this.#link && link.inFlight.isIdle) link.destroy('was left');
   }
 
-  onClose(link: Link, reason: string, code?: string): void {
+  onClose(link: Link, closeReason: CloseReason): void {
     this.#links.delete(link);
     if (this.#lifecycle.is === 'closed') {
       if (this.#links.size === 0) this.#lifecycle.onAllLinksClosed();
       return;
     }
+    const reason = describeCloseReason(closeReason);
     const unanswered = [...link.inFlight.values()];
     link.inFlight.clear();
     if (link === this.#link) {
       // Losing an established connection with no requests in flight does not count as a failure of the address.
-      if (unanswered.length > 0 || !link.wasOpen) this.#addresses.recordFailure(link.name, reason, code);
+      if (unanswered.length > 0 || !link.wasOpen)
+        this.#addresses.recordFailure(link.name, reason, closeReason.code);
       this.#detachCurrentLink(this.#addresses.dialDelayMs());
-      this.#monitor.reportDisconnected(link.name, reason, this.#addresses.isExhausted);
+      this.#monitor.reportDisconnected(link.name, closeReason, this.#addresses.isExhausted);
     }
     if (unanswered.length > 0)
       this.#monitor.reportRetry('all retryable requests', `${link.name} has not replied`);

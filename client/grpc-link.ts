@@ -3,7 +3,7 @@ import { formatAddress } from '../src/wire/address.ts';
 import type { Failure } from '../src/wire/errors.ts';
 import type { Fields } from '../src/wire/grpc.ts';
 import { encodeReply, type Outcome } from '../src/wire/reply.ts';
-import { describeGrpcFailure, describeSocketError } from './errors.ts';
+import { type CloseReason, grpcFailureReason, socketErrorReason } from './errors.ts';
 import type { GrpcCalls, Request } from './grpc-calls.ts';
 import { type DialledAddress, InFlightCalls, type Link, type LinkOwner, type LinkStream } from './link.ts';
 import type { Login } from './login.ts';
@@ -13,13 +13,16 @@ const WRITE_CAPACITY_BYTES = 1_048_576;
 /** With this many calls in flight, the link reports no write capacity until a reply arrives. */
 const MAX_IN_FLIGHT_CALLS = 1_024;
 
-/** Why gRPC could not be loaded, as text that follows the address. */
-function describeLoadFailure({ code, message }: NodeJS.ErrnoException): string {
+/** Why gRPC could not be loaded. */
+function loadFailureReason({ code, message }: NodeJS.ErrnoException): CloseReason {
   // The client-only package does not depend on gRPC.
   if (code?.endsWith('MODULE_NOT_FOUND') && message.includes('@grpc/'))
-    return 'cannot be contacted, because gRPC is not installed: run npm install @grpc/grpc-js @grpc/proto-loader';
+    return {
+      summary: 'cannot be contacted, because gRPC is not installed',
+      detail: 'run npm install @grpc/grpc-js @grpc/proto-loader',
+    };
   const hint = 'if a bundler has built this program, make raftline an external package there';
-  return `cannot be contacted, because gRPC could not be loaded (${message}): ${hint}`;
+  return { summary: `cannot be contacted, because gRPC could not be loaded (${message})`, detail: hint };
 }
 
 type RequestLine = Request & { readonly id: number; readonly watch?: number };
@@ -50,7 +53,9 @@ export class GrpcLink implements Link {
     this.name = formatAddress(address);
     this.#clock = clock;
     this.#owner = owner;
-    this.#dial(address, login, tls).catch(error => this.destroy(`failed: ${error}`));
+    this.#dial(address, login, tls).catch(error =>
+      this.#destroy({ summary: 'failed', detail: String(error) }),
+    );
   }
 
   /** When gRPC finished loading. Loading is slow, and must not count towards the connect timeout. */
@@ -75,18 +80,22 @@ export class GrpcLink implements Link {
     for (const line of text.trimEnd().split('\n')) this.#sendRequest(JSON.parse(line) as RequestLine);
   }
 
-  destroy(reason: string, code?: string): void {
+  destroy(summary: string): void {
+    this.#destroy({ summary });
+  }
+
+  #destroy(reason: CloseReason): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#calls?.close();
     // Called later, like the `close` event of a socket, so that the caller of `destroy` can finish first.
-    this.#clock.soon(() => this.#owner.onClose(this, reason, code));
+    this.#clock.soon(() => this.#owner.onClose(this, reason));
   }
 
   /** Loads gRPC only when it is used. */
   async #dial(address: DialledAddress, login: Login | undefined, tls: ClientTls | undefined): Promise<void> {
     const grpcModule = await import('./grpc-calls.ts').catch(error =>
-      this.destroy(describeLoadFailure(error)),
+      this.#destroy(loadFailureReason(error)),
     );
     if (!grpcModule || this.#isClosed) return;
     this.#dialledAt = this.#clock.now();
@@ -97,10 +106,7 @@ export class GrpcLink implements Link {
         this.#owner.onOpen(this);
       },
       lost: (error: NodeJS.ErrnoException) =>
-        this.destroy(
-          this.lastReceivedAt === 0 ? describeGrpcFailure(error) : describeSocketError(error),
-          error.code,
-        ),
+        this.#destroy(this.lastReceivedAt === 0 ? grpcFailureReason(error) : socketErrorReason(error)),
     };
     this.#calls = new grpcModule.GrpcCalls(address, owner, login, tls);
   }

@@ -4,7 +4,7 @@ import type { Platform } from '../src/ports/platform.ts';
 import { formatAddress } from '../src/wire/address.ts';
 import type { Failure } from '../src/wire/errors.ts';
 import { truncateText } from '../src/wire/text.ts';
-import { describeProtocolMismatch, describeSocketError } from './errors.ts';
+import { type CloseReason, protocolMismatchReason, socketErrorReason } from './errors.ts';
 import {
   type DialledAddress,
   InFlightCalls,
@@ -58,8 +58,7 @@ export class LineLink implements Link {
   #isClosed = false;
   /** The client has closed the connection. Further lines are ignored. */
   #isDestroyed = false;
-  #closeReason: string | undefined;
-  #errorCode: string | undefined;
+  #closeReason: CloseReason | undefined;
 
   /** With a `login`, the link logs in before it sends anything else. */
   constructor(
@@ -93,8 +92,7 @@ export class LineLink implements Link {
     });
     socket.on('drain', () => owner.onDrain(this));
     socket.on('error', (error: NodeJS.ErrnoException) => {
-      if (this.#closeReason === undefined) this.#errorCode = error.code;
-      this.#closeReason ??= describeSocketError(error);
+      this.#closeReason ??= socketErrorReason(error);
     });
     socket.on('close', () => {
       // Data without a final newline means that the server is not a node, or closed the connection mid-reply.
@@ -120,7 +118,11 @@ export class LineLink implements Link {
     this.#socket.write(text);
   }
 
-  destroy(reason: string): void {
+  destroy(summary: string): void {
+    this.#destroy({ summary });
+  }
+
+  #destroy(reason: CloseReason): void {
     this.#closeReason ??= reason;
     this.#isDestroyed = true;
     this.#socket.destroy();
@@ -135,8 +137,8 @@ export class LineLink implements Link {
       if (typeof reply !== 'object' || reply === null) throw new SyntaxError('not an object');
     } catch {
       const isTruncated = this.#socket.destroyed && line.startsWith('{');
-      if (isTruncated) this.#closeReason ??= 'closed the connection in the middle of a reply';
-      else this.destroy(describeProtocolMismatch(line));
+      if (isTruncated) this.#closeReason ??= { summary: 'closed the connection in the middle of a reply' };
+      else this.#destroy(protocolMismatchReason(line));
       return;
     }
     const { id, ok } = reply;
@@ -152,7 +154,7 @@ export class LineLink implements Link {
       const { code, message } = (reply.error ?? {}) as { code?: unknown; message?: unknown };
       // The node has too many connections, and will close this one. It still replies to the pending requests.
       if (code === 'BUSY') {
-        this.#closeReason ??= `closed the connection: ${message}`;
+        this.#closeReason ??= { summary: 'closed the connection', detail: String(message) };
         return;
       }
       // The node has rejected the whole connection without reading any request.
@@ -162,11 +164,11 @@ export class LineLink implements Link {
           this.#owner.onReply(this, call, reply, line);
         }
       }
-      this.destroy(`could not parse a request: ${message}`);
+      this.#destroy({ summary: 'could not parse a request', detail: String(message) });
       return;
     }
     if (typeof ok !== 'boolean' && this.inFlight.get(id as number) !== undefined) {
-      this.destroy(`sent a reply without "ok": ${truncateText(line, 40)}`);
+      this.#destroy({ summary: 'sent a reply without "ok"', detail: truncateText(line, 40) });
       return;
     }
     const call = this.inFlight.takeForReply(id as number, ok);
@@ -227,7 +229,7 @@ export class LineLink implements Link {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#loginRetryTimer?.stop();
-    this.#owner.onClose(this, this.#closeReason ?? 'closed the connection', this.#errorCode);
+    this.#owner.onClose(this, this.#closeReason ?? { summary: 'closed the connection' });
   }
 }
 

@@ -3,7 +3,7 @@ import type { Address } from '../src/wire/address.ts';
 import { ERRORS, type ErrorCode } from '../src/wire/errors.ts';
 import type { Success } from '../src/wire/reply.ts';
 import type { Call } from './call.ts';
-import { type ClientError, replyError } from './errors.ts';
+import { type ClientError, type CloseReason, replyError } from './errors.ts';
 
 /** A parsed reply line: a success, or an error whose shape has not been validated yet. */
 export type Reply = Success | { readonly ok: false; readonly error: unknown };
@@ -24,16 +24,16 @@ export interface Link {
   readonly writeCapacity: number;
   readonly lastReceivedAt: number;
   write(text: string): void;
-  /** Closes the connection. `reason` is the phrase that follows the node's address in error messages. */
-  destroy(reason: string): void;
+  /** Closes the connection. `summary` becomes that of the `CloseReason`. */
+  destroy(summary: string): void;
 }
 
 export interface LinkOwner {
   onOpen(link: Link): void;
   onDrain(link: Link): void;
   onReply(link: Link, call: Call, reply: Reply, line: string): void;
-  /** Called exactly once, as the last event of the connection. `code`: that of a system error, such as ECONNREFUSED. */
-  onClose(link: Link, reason: string, code?: string): void;
+  /** Called exactly once, as the last event of the connection. */
+  onClose(link: Link, reason: CloseReason): void;
 }
 
 /** An address to connect to, and the host name that was resolved to it, if any. */

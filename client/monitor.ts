@@ -1,4 +1,5 @@
 import type { Clock } from '../src/ports/clock.ts';
+import { type CloseReason, describeCloseReason } from './errors.ts';
 import { notifyListeners } from './recipes/context.ts';
 import type { ClusterEvent } from './results.ts';
 
@@ -52,12 +53,11 @@ export class ConnectionMonitor {
   }
 
   /** `isLast`: no other address is left to try in this round. */
-  reportDisconnected(address: string, reason: string, isLast = true): void {
-    // Log only the text before the colon, because the rest may quote data from the server.
-    this.#log?.(`disconnected from ${address}: it ${reason.replace(/: .*/s, '')}`);
+  reportDisconnected(address: string, reason: CloseReason, isLast = true): void {
+    this.#log?.(`disconnected from ${address}: it ${reason.summary}`);
     if (this.#address === null || (this.#address === undefined && !isLast)) return;
     this.#address = null;
-    notifyListeners(this.#listeners.disconnected, { address, reason });
+    notifyListeners(this.#listeners.disconnected, { address, reason: describeCloseReason(reason) });
   }
 
   /** `reason` starts with the node's address. */

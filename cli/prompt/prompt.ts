@@ -2,7 +2,7 @@ import type { Socket } from 'node:net';
 import split2 from 'split2';
 import { parseTargets } from '../../client/addresses.ts';
 import type { Client } from '../../client/client.ts';
-import { describeSocketError, isTruncatedLine, localError } from '../../client/errors.ts';
+import { describeCloseReason, isTruncatedLine, localError, socketErrorReason } from '../../client/errors.ts';
 import { resolveLogin } from '../../client/login.ts';
 import { currentPlatform } from '../../client/platform.ts';
 import { openSocket } from '../../client/tls.ts';
@@ -159,7 +159,7 @@ export class RawLineConnection {
       this.#rejectPending('LEADER_LOST', `${this.#closeReason ?? 'closed the connection'} before replying`);
     });
     this.#socket.on('error', error => {
-      this.#closeReason = describeSocketError(error);
+      this.#closeReason = describeCloseReason(socketErrorReason(error));
     });
     this.#socket.on('close', () => lines.end());
     this.#socket.pipe(lines);

@@ -2,12 +2,13 @@ import { expect } from 'chai';
 import {
   abortError,
   clusterReplacedError,
-  describeSocketError,
+  describeCloseReason,
   errorForCall,
   isConnectionLimit,
   isQuotaExceeded,
   isTruncatedLine,
   replyError,
+  socketErrorReason,
   timeoutError,
   withTotalTimeout,
   withUncertainOutcome,
@@ -99,6 +100,14 @@ describe('the errors of a client', () => {
   });
 
   it('a socket error without a known code is described by its message', () => {
-    expect(describeSocketError(new Error('odd'))).to.equal('failed: odd');
+    expect(describeCloseReason(socketErrorReason(new Error('odd')))).to.equal('failed: odd');
+  });
+
+  it('the advice for a socket error is not part of its summary', () => {
+    const reason = socketErrorReason(Object.assign(new Error(), { code: 'ERR_SSL_WRONG_VERSION_NUMBER' }));
+    expect([reason.summary, describeCloseReason(reason)]).to.deep.equal([
+      'does not speak TLS',
+      'does not speak TLS: use raftline:// or grpc://, without --tls-ca (ERR_SSL_WRONG_VERSION_NUMBER)',
+    ]);
   });
 });

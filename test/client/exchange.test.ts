@@ -49,7 +49,7 @@ long.describe(
         if (this.closeReason !== undefined) return;
         this.closeReason = reason;
         this.isOpen = false;
-        currentPlatform().clock.soon(() => this.owner.onClose(this, reason));
+        currentPlatform().clock.soon(() => this.owner.onClose(this, { summary: reason }));
       }
 
       async open(): Promise<this> {
@@ -728,7 +728,7 @@ long.describe(
       const closed = outcomeOf(exchange.close());
       await advance(100);
       expect(closed.state).to.equal('pending');
-      exchange.onClose(link, '');
+      exchange.onClose(link, { summary: '' });
       await flush();
       expect([closed.state, events]).to.deep.equal(['resolved', [A, `${A} is slow`]]);
     });

@@ -1,6 +1,7 @@
 import { status } from '@grpc/grpc-js';
 import { expect } from 'chai';
 import { Call } from '../../client/call.ts';
+import { type CloseReason, describeCloseReason } from '../../client/errors.ts';
 import { GrpcLink } from '../../client/grpc-link.ts';
 import { LinkStream, type Reply } from '../../client/link.ts';
 import type { Login } from '../../client/login.ts';
@@ -25,7 +26,7 @@ long.describe(
         onOpen: () => log.push('open'),
         onDrain: () => log.push('drain'),
         onReply: (_link: unknown, _call: unknown, reply: Reply) => replies.push(reply),
-        onClose: (_link: unknown, reason: string) => log.push(reason),
+        onClose: (_link: unknown, reason: CloseReason) => log.push(describeCloseReason(reason)),
       };
       link = new GrpcLink(currentPlatform().clock, { host: '127.0.0.1', port: 1 }, owner, login);
     }

@@ -1,6 +1,7 @@
 import type { Socket } from 'node:net';
 import { expect } from 'chai';
 import { Call } from '../../client/call.ts';
+import { type CloseReason, describeCloseReason } from '../../client/errors.ts';
 import { LineLink } from '../../client/line-link.ts';
 import { LinkStream, type Reply } from '../../client/link.ts';
 import { currentPlatform } from '../../client/platform.ts';
@@ -30,7 +31,7 @@ long.describe(
         onOpen: () => {},
         onDrain: () => {},
         onReply: (_link: unknown, _call: unknown, reply: Reply) => replies.push(reply),
-        onClose: (_link: unknown, reason: string) => closeReasons.push(reason),
+        onClose: (_link: unknown, reason: CloseReason) => closeReasons.push(describeCloseReason(reason)),
       };
       const login = {
         user: 'ann',

@@ -29,7 +29,7 @@ describe('the debug log of the connection monitor', () => {
       monitor.reportConnected('a');
       monitor.reportRetry('get', 'why', 1.5);
       monitor.reportRetry('get', 'why');
-      monitor.reportDisconnected('a', 'sent: secret');
+      monitor.reportDisconnected('a', { summary: 'sent', detail: 'secret' });
     } finally {
       process.stderr.write = write;
     }
