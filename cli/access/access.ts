@@ -221,8 +221,8 @@ export const users = clientCommand({
   name: 'users',
   about: 'lists the users and their roles',
   usage: 'users [--usage]',
-  details: `With --usage, also shows each user's quota usage: the keys that the user wrote last, their size in bytes, and the user's leases
-and sessions.`,
+  details: `With --usage, also shows each user's quota usage: the number of keys whose last writer is that user, their size in
+bytes, and the user's leases and sessions.`,
   flags: { usage: { type: 'boolean', about: 'also show the keys, bytes, leases and sessions of each user' } },
   async perform(invocation, context) {
     const fields = invocation.flags.usage ? { usage: true } : {};

@@ -2,7 +2,7 @@ import { findJsonFault, lineAt } from '../../src/text/json-fault.ts';
 import { LARGE_LIMITS } from '../../src/wire/limits.ts';
 import { UsageError } from '../program/command-spec.ts';
 
-/** The maximum length of one key's JSON object. Whitespace and escapes may double its size. */
+/** The maximum length of one key's JSON object in the input, with room for whitespace and escapes. */
 const MAX_OBJECT_CHARS = LARGE_LIMITS.line;
 
 /** A parsed JSON object. */

@@ -91,7 +91,7 @@ const COMPACTION_FLAGS: Readonly<Record<string, Flag>> = {
   'compact-bytes': {
     type: 'integer',
     value: 'BYTES',
-    about: `compact the log after this many bytes or after --compact-entries, whichever comes first (default: 16 times the size of the last snapshot, ${MIN_SNAPSHOT_INTERVAL_BYTES} to ${MAX_SNAPSHOT_INTERVAL_BYTES}; more for a snapshot above 16 MiB, and less with a small heap)`,
+    about: `compact the log after this many bytes or after --compact-entries, whichever comes first (default: 16 times the size of the last snapshot, but at least ${MIN_SNAPSHOT_INTERVAL_BYTES} and at most ${MAX_SNAPSHOT_INTERVAL_BYTES}; a snapshot above 16 MiB raises that maximum; with a heap below 512 MiB, the default is an eighth of the heap)`,
     min: 1,
   },
   'catch-up-bytes': {
@@ -170,7 +170,7 @@ export const SERVE_FLAGS: Readonly<Record<string, Flag>> = {
   config: {
     type: 'string',
     value: 'FILE',
-    about: 'a config file with one option per line, such as data = /var/lib/raftline',
+    about: 'a config file with one "option = value" per line, such as "data = /var/lib/raftline"',
   },
   id: { type: 'string', value: 'ID', about: 'the id of this node in --nodes; n1 for a single node' },
   listen: {

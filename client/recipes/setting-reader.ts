@@ -97,7 +97,7 @@ export class SettingReader {
     const candidates: { place: Place; value: unknown; sources: Sources }[] = [];
     for (const [index, { prefix }] of this.#layers.entries()) {
       const below = candidates.at(-1) ?? { value: this.#defaultValue, sources: [] };
-      const place = { index, key: this.#keyOf(index, prefix, this.#name), path: this.#name };
+      const place = { index, key: this.#resolveKey(index, prefix, this.#name), path: this.#name };
       const sources: Sources = new Map(below.sources);
       for (const value of this.#overlay(place, this.#defaultValue, below.value, sources))
         candidates.push({ place, value, sources });
@@ -121,8 +121,8 @@ export class SettingReader {
     return this.#layers[index] as Layer;
   }
 
-  /** `import` drops the slashes at the ends of a name, but a program may have written them. */
-  #keyOf(index: number, parent: string, name: string): string {
+  /** `parent + name` if the layer has data there. Otherwise the name loses its outer slashes, as in `raftline import`. */
+  #resolveKey(index: number, parent: string, name: string): string {
     const key = parent + name;
     return trimName(name) === name || !isEmpty(this.#nodeAt(index, key)) ? key : parent + trimName(name);
   }
@@ -158,7 +158,7 @@ export class SettingReader {
     }
     const members = membersOf(kindOf(below) === 'object' ? below : defaultValue);
     const stored = declared.flatMap(([name, fallback]) => {
-      const member = { index, key: this.#keyOf(index, `${key}/`, name), path: `${path}/${name}` };
+      const member = { index, key: this.#resolveKey(index, `${key}/`, name), path: `${path}/${name}` };
       return this.#overlay(member, fallback, members.get(name), sources).map(value => [name, value] as const);
     });
     return stored.length === 0 ? undefined : { value: Object.fromEntries([...members, ...stored]) };

@@ -426,7 +426,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     for (const chunk of ready.snapshotChunks) this.#incomingSnapshot.receive(chunk);
     this.#reads.serveUpTo(this.#state.lastApplied);
     this.#watches.afterReadyCycle();
-    // A small heap can fill between two sweeps, but not through reads.
+    // A small heap can fill between two sweeps. Reads add no data, so a cycle of only reads leaves this to the sweep.
     const hasOnlyReads = ready.reads.length > 0 && entries.length === 0 && !isChangingStore;
     if (!hasOnlyReads) this.#updateMemory();
     const changes = this.#cluster.takeChanges();

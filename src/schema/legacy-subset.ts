@@ -117,7 +117,7 @@ export function expand(root: unknown): Schema {
   const visit = (schema: unknown, depth: number): Schema => {
     count += 1;
     if (count > MAX_SUBSCHEMAS || depth > MAX_DEPTH)
-      throw new Error('recursion, or the number of subschemas');
+      throw new Error('recursion, or too many or too deeply nested subschemas');
     if (typeof schema === 'boolean') return schema;
     if (!isObject(schema)) throw new Error('this form of "items" or "$ref"');
     const rules = Object.fromEntries(Object.entries(schema).filter(([name]) => !IGNORED.includes(name)));

@@ -41,7 +41,8 @@ export class SchemaShape implements Shape {
   readonly #context: Context;
   readonly #sources: Sources;
   #object: ObjectRules | undefined;
-  #members: Map<string | symbol, SchemaShape> | undefined;
+  /** By member name. Without patterns, the names that the schema does not mention share the key `OTHER_NAMES`. */
+  #cachedMemberShapes: Map<string | symbol, SchemaShape> | undefined;
 
   static of(root: Subschema, meter: Meter): SchemaShape {
     const context = { meter, freeCacheSlots: MAX_CACHED_SHAPES };
@@ -77,7 +78,7 @@ export class SchemaShape implements Shape {
     const isNamed = testedNames.has(name) || names.has(name.includes('/') ? trimName(name) : name);
     // Without patterns, all names that the schema does not mention have the same shape.
     const cacheKey = isNamed || hasPatterns ? name : OTHER_NAMES;
-    const cached = this.#members?.get(cacheKey);
+    const cached = this.#cachedMemberShapes?.get(cacheKey);
     if (cached !== undefined) return cached;
     const schemasIn = (parents: readonly Subschema[]) => {
       context.meter.charge(WORK_PER_SUBSCHEMA * parents.length);
@@ -96,8 +97,8 @@ export class SchemaShape implements Shape {
     });
     if (context.freeCacheSlots > 0 && (isNamed || !hasPatterns)) {
       context.freeCacheSlots -= 1;
-      this.#members ??= new Map();
-      this.#members.set(cacheKey, member);
+      this.#cachedMemberShapes ??= new Map();
+      this.#cachedMemberShapes.set(cacheKey, member);
     }
     return member;
   }
