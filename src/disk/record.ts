@@ -101,7 +101,7 @@ export function encodeProposal(index: number, term: number, command: object): Pr
     const bytes = encodeLongRecord({ index, term, command });
     return { command, size: bytes.length - 1, line: undefined, bytes };
   }
-  // `set` is the most frequent command. Most others have nested fields, for which `JSON.stringify` is as fast.
+  // `set` is the most frequent command, and its fields are mostly strings, which `appendFields` writes faster.
   const { op } = command as { readonly op?: string };
   const json =
     op === 'set'

@@ -58,7 +58,7 @@ export function checkMemory(
   context: Context,
   isFull: boolean,
   unappliedBytes: number,
-  freeBytes = context.memory.freeBytes,
+  freeBytes: number,
 ): Failure | 'wait' | undefined {
   const { store, memory } = context;
   const scratchBytes = scratchBytesOf(request, store);

@@ -29,7 +29,14 @@ function nodeWith(spareBytes: number, ratio: number, ...commands: object[]): Fak
 
 /** `ok`, `wait`, or the message of the rejection. */
 function check(node: FakeNode, request: object, { isFull = false, unappliedBytes = 0 } = {}): string {
-  const verdict = checkMemory(request as WriteRequest, node.context, isFull, unappliedBytes) ?? 'ok';
+  const verdict =
+    checkMemory(
+      request as WriteRequest,
+      node.context,
+      isFull,
+      unappliedBytes,
+      node.context.memory.freeBytes,
+    ) ?? 'ok';
   return typeof verdict === 'string' ? verdict : verdict.message;
 }
 
