@@ -15,7 +15,7 @@ import {
   DEFAULT_COMPACTION_LIMITS,
   MAX_SNAPSHOT_INTERVAL_BYTES,
   MIN_SNAPSHOT_INTERVAL_BYTES,
-} from '../../src/replica/compaction.ts';
+} from '../../src/replica/snapshots/compaction.ts';
 import { DEFAULT_HISTORY, type HistoryBounds } from '../../src/state/history.ts';
 import { closestNodeId } from '../../src/text/suggestions.ts';
 import {

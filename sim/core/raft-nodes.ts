@@ -11,10 +11,10 @@ import {
 } from '../../src/ports/requests.ts';
 import type { Transport } from '../../src/ports/transport.ts';
 import { NO_CONFIGURATION } from '../../src/raft/configuration.ts';
-import { type CompactionLimits, NO_COMPACTION } from '../../src/replica/compaction.ts';
-import { roleOf } from '../../src/replica/leadership.ts';
-import type { StatusQuery } from '../../src/replica/membership.ts';
+import { roleOf } from '../../src/replica/cluster/leadership.ts';
+import type { StatusQuery } from '../../src/replica/cluster/membership.ts';
 import { type RaftStage, Replica } from '../../src/replica/replica.ts';
+import { type CompactionLimits, NO_COMPACTION } from '../../src/replica/snapshots/compaction.ts';
 import { durableLogView, type LogView, type NodeView, viewOf } from '../../src/replica/view.ts';
 import { OWNER_LOGIN } from '../../src/state/access.ts';
 import { failure } from '../../src/wire/errors.ts';

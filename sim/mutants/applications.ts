@@ -1,6 +1,6 @@
 import type { Mutant } from './mutant.ts';
 
-const CLUSTER_TIME_FILE = 'src/replica/cluster-time.js';
+const CLUSTER_TIME_FILE = 'src/replica/leases/cluster-time.js';
 
 /** Bugs in the order of requests, transactions, sessions, leases and watches. */
 export const APPLICATION_MUTANTS: readonly Mutant[] = [
@@ -56,7 +56,7 @@ export const APPLICATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a watch that resumes at another node misses what happened meanwhile',
-    file: 'src/replica/watch-registry.js',
+    file: 'src/replica/watches/watch-registry.js',
     find: 'Math.max(1, from ?? rev + 1)',
     replace: 'Math.max(1, from ?? 0, rev + 1)',
     caughtBy: 'a watch resumes at another node without a gap',

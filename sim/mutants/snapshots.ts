@@ -1,6 +1,6 @@
 import type { Mutant } from './mutant.ts';
 
-const COMPACTION_FILE = 'src/replica/compaction.js';
+const COMPACTION_FILE = 'src/replica/snapshots/compaction.js';
 
 export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
   {

@@ -11,14 +11,14 @@ export const STORE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a lease is closed at its last logged renewal',
-    file: 'src/replica/renewals.js',
+    file: 'src/replica/leases/renewals.js',
     find: 'due.push([id, isInherited ? now : renewedAt])',
     replace: 'due.push([id, store.time])',
     caughtBy: 'a lease that is renewed in memory expires on time',
   },
   {
     name: 'a leader replies to a renewal without confirming that it still leads',
-    file: 'src/replica/renewals.js',
+    file: 'src/replica/leases/renewals.js',
     find: 'this.#replyIfStillLeader(responder, {',
     replace: 'responder.reply({',
     caughtBy: 'a deposed leader confirms no renewal',
@@ -35,7 +35,7 @@ export const STORE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the size of an entry does not count its conditions',
-    file: 'src/replica/writes.js',
+    file: 'src/replica/writes/writes.js',
     find: 'proposals.push(proposal);',
     replace: 'proposals.push({ ...proposal, size: JSON.stringify({ ...command, if: [] }).length });',
     caughtBy: 'a follower catches up on entries with large conditions',

@@ -1,7 +1,7 @@
 import { deriveClusterId } from '../disk/data-directory.ts';
 import { lostDataMessage } from '../peers/handshake.ts';
 import type { Clock, Timer } from '../ports/clock.ts';
-import type { StatusQuery } from '../replica/membership.ts';
+import type { StatusQuery } from '../replica/cluster/membership.ts';
 import type { NodeAddress } from '../wire/address.ts';
 import { NEW_CLUSTER_OFFSET } from '../wire/limits.ts';
 import { type Notice, notice } from '../wire/notice.ts';

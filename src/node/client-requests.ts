@@ -10,7 +10,7 @@ import { RateLimiter } from '../net/request-rates.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Platform } from '../ports/platform.ts';
 import type { Client, HealthMetrics, Identity, Responder } from '../ports/requests.ts';
-import { noLeader, shuttingDown } from '../replica/leadership.ts';
+import { noLeader, shuttingDown } from '../replica/cluster/leadership.ts';
 import type { Replica } from '../replica/replica.ts';
 import type { RequestRouter } from '../replica/request-router.ts';
 import { estimateReplyBytes } from '../state/reply-size.ts';

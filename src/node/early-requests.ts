@@ -1,5 +1,5 @@
 import type { Clock, Timer } from '../ports/clock.ts';
-import { leaderWaitDeadline } from '../replica/leadership.ts';
+import { leaderWaitDeadline } from '../replica/cluster/leadership.ts';
 
 /**
  * Holds requests that reach a node before it has joined a cluster. They wait as long as they would for a leader, so

@@ -1,7 +1,7 @@
 import type { openJournal } from '../disk/journal-open.ts';
 import type { ServerOptions } from '../net/frontend.ts';
 import type { Timing } from '../raft/core.ts';
-import type { CompactionLimits } from '../replica/compaction.ts';
+import type { CompactionLimits } from '../replica/snapshots/compaction.ts';
 import type { NodeView } from '../replica/view.ts';
 import type { HistoryBounds } from '../state/history.ts';
 import type { Address, NodeAddress } from '../wire/address.ts';

@@ -11,8 +11,8 @@ import { emitEvent, hasListeners } from '../ports/events.ts';
 import type { RecoveredState } from '../ports/storage.ts';
 import type { Codec } from '../ports/transport.ts';
 import { DEFAULT_TIMING } from '../raft/core.ts';
-import { leaderTimeoutOf } from '../replica/leadership.ts';
-import type { StatusQuery } from '../replica/membership.ts';
+import { leaderTimeoutOf } from '../replica/cluster/leadership.ts';
+import type { StatusQuery } from '../replica/cluster/membership.ts';
 import { type RaftStage, Replica, type ReplicaOptions } from '../replica/replica.ts';
 import { MAX_FEATURE_LEVEL } from '../state/command-levels.ts';
 import {

@@ -1,7 +1,7 @@
 import { isNewerInstance } from '../disk/instance-id.ts';
 import { dialableCaller } from '../peers/handshake.ts';
 import type { Clock } from '../ports/clock.ts';
-import type { StatusQuery } from '../replica/membership.ts';
+import type { StatusQuery } from '../replica/cluster/membership.ts';
 import type { NodeAddress } from '../wire/address.ts';
 import { type Notice, notice } from '../wire/notice.ts';
 import type { Outcome } from '../wire/reply.ts';

@@ -4,18 +4,18 @@ import { isQuery, readLocally } from '../state/queries.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { type ClusterRequest, isOfKind, OPS, type Request } from '../wire/ops.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
-import { streamBackup } from './backup.ts';
-import type { ClusterFeatureLevel } from './cluster-level.ts';
-import type { Compaction } from './compaction.ts';
+import type { ClusterFeatureLevel } from './cluster/cluster-level.ts';
+import { leaderOf, noLeader, notLeader } from './cluster/leadership.ts';
+import type { LeadershipTransfers } from './cluster/leadership-transfers.ts';
+import type { MembershipChanges } from './cluster/membership.ts';
 import type { ReplicaContext } from './context.ts';
-import { leaderOf, noLeader, notLeader } from './leadership.ts';
-import type { LeadershipTransfers } from './leadership-transfers.ts';
-import type { MembershipChanges } from './membership.ts';
-import type { Reads } from './reads.ts';
-import type { Renewals } from './renewals.ts';
-import { withViolations } from './schema-violations.ts';
-import type { Watches } from './watches.ts';
-import type { Writes } from './writes.ts';
+import type { Renewals } from './leases/renewals.ts';
+import type { Reads } from './reads/reads.ts';
+import { streamBackup } from './snapshots/backup.ts';
+import type { Compaction } from './snapshots/compaction.ts';
+import type { Watches } from './watches/watches.ts';
+import { withViolations } from './writes/schema-violations.ts';
+import type { Writes } from './writes/writes.ts';
 
 type Context = Pick<
   ReplicaContext,

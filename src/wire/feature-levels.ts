@@ -59,6 +59,6 @@ export const FEATURE_LEVEL = {
   overtakingRenewals: 9,
   /** A `txn` with `dryRun` is checked like any other, and then rolled back. */
   dryRuns: 9,
-  /** One logged renewal of a lease can cover later ones (see `replica/renewals.ts`). */
+  /** One logged renewal of a lease can cover later ones (see `replica/leases/renewals.ts`). */
   unloggedRenewals: 9,
 } as const;

@@ -9,7 +9,7 @@ import { type Dial, Peers } from '../../src/peers/peers.ts';
 import type { Timer } from '../../src/ports/clock.ts';
 import type { Responder, Service } from '../../src/ports/requests.ts';
 import type { Codec, TransportListener } from '../../src/ports/transport.ts';
-import { notLeader } from '../../src/replica/leadership.ts';
+import { notLeader } from '../../src/replica/cluster/leadership.ts';
 import { keysView } from '../../src/replica/view.ts';
 import { NO_HISTORY } from '../../src/state/history.ts';
 import { isQuery, readLocally } from '../../src/state/queries.ts';

@@ -3,7 +3,7 @@ import { promisify } from 'node:util';
 import { expect } from 'chai';
 import type { Client } from '../../../client/client.ts';
 import type { Clock } from '../../../src/ports/clock.ts';
-import { FailedLoginReports } from '../../../src/replica/failed-logins.ts';
+import { FailedLoginReports } from '../../../src/replica/writes/failed-logins.ts';
 import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { Store } from '../../../src/state/store.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';

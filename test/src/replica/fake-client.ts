@@ -6,7 +6,7 @@ import {
   type Notification,
   type Responder,
 } from '../../../src/ports/requests.ts';
-import { Watches } from '../../../src/replica/watches.ts';
+import { Watches } from '../../../src/replica/watches/watches.ts';
 import type { WatchRequest } from '../../../src/wire/ops.ts';
 import { Call, FakeNode, type Fields } from './fake-node.ts';
 

@@ -4,7 +4,7 @@ import { configurationWithVoters, type DurableState, diskWith } from '../../../s
 import { DEFAULT_TIMING } from '../../../src/raft/core.ts';
 import type { Message, RequestVote, RequestVoteResponse } from '../../../src/raft/messages.ts';
 import { TwoLeadersError } from '../../../src/raft/safety-errors.ts';
-import { ClusterStatus } from '../../../src/replica/cluster-status.ts';
+import { ClusterStatus } from '../../../src/replica/cluster/cluster-status.ts';
 import { Raft } from '../../../stages/6-election/raft.ts';
 import { Random } from '../../../tools/shared/random.ts';
 

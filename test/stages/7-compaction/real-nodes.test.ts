@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import type { Client } from '../../../client/client.ts';
 import { addEventsListener } from '../../../src/ports/events.ts';
-import { DEFAULT_COMPACTION_LIMITS } from '../../../src/replica/compaction.ts';
+import { DEFAULT_COMPACTION_LIMITS } from '../../../src/replica/snapshots/compaction.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { IS_MUTATION_RUN, long, RUNS_LONG_TESTS } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';

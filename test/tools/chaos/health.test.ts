@@ -19,7 +19,7 @@ const stage = STAGES.at(-1)?.number ?? 0;
 
 /** A node that never notices a stall. */
 const NO_STALL_DETECTION: Patch = {
-  file: 'src/replica/health.js',
+  file: 'src/replica/cluster/health.js',
   find: 'Math.max(NODE_STALLED_AFTER_MS, ',
   replace: 'Math.max(Infinity, ',
 };

@@ -1,0 +1,310 @@
+import type { ExtendedHeartbeat } from '../../peers/heartbeat-extensions.ts';
+import type { Responder } from '../../ports/requests.ts';
+import type { Position } from '../../raft/log.ts';
+import type { Command, LastRenewal } from '../../state/command-levels.ts';
+import { apply } from '../../state/commands.ts';
+import { checkLeaseUse } from '../../state/lease-permissions.ts';
+import type { Lease } from '../../state/leases.ts';
+import { failure } from '../../wire/errors.ts';
+import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
+import type { LeaseId } from '../../wire/fields.ts';
+import { parseJson } from '../../wire/json.ts';
+import type { RequestOf } from '../../wire/ops.ts';
+import type { ReplyOf } from '../../wire/replies.ts';
+import { failed, type Outcome } from '../../wire/reply.ts';
+import { leaderOf } from '../cluster/leadership.ts';
+import type { ReplicaContext } from '../context.ts';
+import type { Reads } from '../reads/reads.ts';
+import type { ClusterTime } from './cluster-time.ts';
+
+/** For this long after a logged renewal, the leader may serve further renewals of that lease from memory. */
+const RENEWAL_WINDOW_MS = 20_000;
+/** The extra TTL of a logged renewal. It is twice the window, because the next leader's clock may run faster. */
+const AHEAD_MS = 2 * RENEWAL_WINDOW_MS;
+/** When a lease's next renewal is this late, the leader logs its true deadline ("closes" it, see `Renewals`). */
+const MISSED_RENEWAL_MS = 1_000;
+/** The most leases that are renewed in memory, which bounds heartbeats and `time` entries. Others use the log. */
+const MAX_OPEN_LEASES = 1_024;
+
+interface OpenLease {
+  /** The lease's `loggedRenewalOf`. If that changes, the lease was closed, or it ended and another one has its id. */
+  readonly loggedRenewal: number;
+  /** The term whose leader may renew it in memory, and until when on its own clock. */
+  readonly term: number;
+  windowEndsAt: number;
+  /** The cluster time of the last renewal. At a follower, of the last one that it has heard of. */
+  renewedAt: number;
+  /** When the next renewal counts as missed, in cluster time. */
+  closesAt: number;
+  /** The last log entry that may change the deadline. In-memory renewals and closing wait until it is applied. */
+  awaited: Position;
+}
+
+type Context = Pick<ReplicaContext, 'store' | 'state' | 'clock'>;
+
+const NOWHERE: Position = { index: 0, term: 0 };
+
+/**
+ * Keeps most lease renewals out of the log, where each would cost every node an fsync.
+ *
+ * The leader *opens* a lease by logging a renewal with `ahead`, which puts the deadline far enough into the future to
+ * cover the renewals of a whole window. It serves those like linearizable reads, and notes their time in memory. When a
+ * renewal is missed, it *closes* the lease: it logs the time of the last one, which brings the deadline back.
+ *
+ * The deadline in the log is thus never too early, whatever the nodes forget. A new leader does not know the last
+ * renewals, but they all came before its election, so it closes the open leases as if they were renewed then. That
+ * extends a lease by the time without a leader, and by at most one interval between renewals and `MISSED_RENEWAL_MS`.
+ */
+export class Renewals {
+  readonly #context: Context;
+  readonly #time: ClusterTime;
+  readonly #reads: Pick<Reads, 'confirm'>;
+  readonly #open = new Map<LeaseId, OpenLease>();
+  /** Leader only: the latest run of consecutive renewals in the log. */
+  #run = { term: 0, from: 0, to: 0 };
+  /** Leader only: how many leases the entries up to `until` are about to open. */
+  #opening = { count: 0, until: NOWHERE };
+  /** Leader only: the leases that were renewed in memory, and that no heartbeat has reported yet. */
+  readonly #unannounced = new Set<LeaseId>();
+  /** Leader only: the renewed leases that the current round of heartbeats reports to the followers. */
+  #announcement: { readonly round: number; readonly renewed?: string } = { round: 0 };
+
+  constructor(context: Context, time: ClusterTime, reads: Pick<Reads, 'confirm'>) {
+    this.#context = context;
+    this.#time = time;
+    this.#reads = reads;
+    this.reset();
+  }
+
+  /** Rebuilds the set of open leases after a snapshot is loaded. An open lease's deadline is more than its TTL away. */
+  reset(): void {
+    const { leases, time } = this.#context.store;
+    this.#open.clear();
+    for (const lease of leases.entries())
+      if (loggedRenewalOf(lease) > time)
+        this.#open.set(lease.id, {
+          loggedRenewal: loggedRenewalOf(lease),
+          term: 0,
+          windowEndsAt: 0,
+          renewedAt: time,
+          closesAt: 0,
+          awaited: NOWHERE,
+        });
+  }
+
+  get openCount(): number {
+    return this.#open.size;
+  }
+
+  #findOpen(lease: Lease | undefined): OpenLease | undefined {
+    if (lease === undefined) return undefined;
+    const open = this.#open.get(lease.id);
+    return open?.loggedRenewal === loggedRenewalOf(lease) ? open : undefined;
+  }
+
+  // ---- The leader ----
+
+  /** Serves a renewal without the log, in place of the entry `index`. Returns false if it has to be logged. */
+  renewInMemory(request: RequestOf<'renew'>, responder: Responder, index: number, now: number): boolean {
+    const { store, state, clock } = this.#context;
+    if (this.#open.size === 0 || !this.#maySkipLog(request, index)) return false;
+    if (store.access.checkPermission(responder.login, request) !== undefined) return false;
+    const clockTime = clock.now();
+    const renewed: [Lease, OpenLease][] = [];
+    for (const id of leasesOf(request)) {
+      const lease = store.leases.get(id);
+      const open = this.#findOpen(lease);
+      if (lease === undefined || open?.term !== state.term || clockTime > open.windowEndsAt) return false;
+      if (this.#isPending(open.awaited) || checkLeaseUse(store, responder.login, id)) return false;
+      renewed.push([lease, open]);
+    }
+    for (const [lease, open] of renewed) {
+      open.closesAt = closingTimeOf(lease, open.renewedAt, now);
+      open.renewedAt = now;
+      this.#unannounced.add(lease.id);
+    }
+    const ttls = renewed.map(([{ ttl }]) => ttl);
+    const fields = request.lease === undefined ? { ttls } : { lease: request.lease, ttl: ttls[0] };
+    this.#replyIfStillLeader(responder, { ok: true, rev: store.rev, ...fields });
+    return true;
+  }
+
+  /**
+   * Whether a renewal may be answered without a log entry. One in a client session may not, since the session caches
+   * its reply in the replicated state. Nor may a renewal overtake an unapplied entry of any other kind.
+   */
+  #maySkipLog({ session }: RequestOf<'renew'>, index: number): boolean {
+    const { store, state } = this.#context;
+    if (session !== undefined || store.level < FEATURE_LEVEL.unloggedRenewals) return false;
+    const { term, from, to } = this.#run;
+    const firstUnapplied = state.lastApplied + 1;
+    return index === firstUnapplied || (term === state.term && from <= firstUnapplied && to === index - 1);
+  }
+
+  /** A deposed leader must not reply: its successor may have closed the lease before the renewal arrived. */
+  #replyIfStillLeader(responder: Responder, outcome: Outcome): void {
+    const { state } = this.#context;
+    const { term } = state;
+    const fail = (): void => {
+      const message = 'this node lost leadership before it could confirm the renewal; renew again';
+      responder.reply(failed(failure('LEADER_LOST', message, { definite: false, leader: leaderOf(state) })));
+    };
+    this.#reads.confirm({ deadline: responder.deadline, reply: fail }, () =>
+      state.term === term ? responder.reply(outcome) : fail(),
+    );
+  }
+
+  /** The `ahead` field for a logged renewal, which lets later ones skip the log; undefined if renewals are rare. */
+  aheadField(request: RequestOf<'renew'>, index: number, now: number): { ahead: number } | undefined {
+    if (!this.#maySkipLog(request, index)) return undefined;
+    if (!this.#isPending(this.#opening.until)) this.#opening.count = 0;
+    const ids = leasesOf(request);
+    if (this.#open.size + this.#opening.count + ids.length > MAX_OPEN_LEASES) return undefined;
+    const isFrequent = (id: LeaseId) => now - this.#lastRenewalOf(id) <= RENEWAL_WINDOW_MS;
+    return ids.some(isFrequent) ? { ahead: AHEAD_MS } : undefined;
+  }
+
+  /** The open leases that are due to be closed, each with its last renewal. Requires `ClusterTime.canPropose`. */
+  dueRenewals(): LastRenewal[] {
+    const { store, state } = this.#context;
+    const now = this.#time.now();
+    const due: LastRenewal[] = [];
+    for (const [id, { term, renewedAt, closesAt, awaited }] of this.#open) {
+      const isInherited = term !== state.term;
+      const isDue = (isInherited || now >= closesAt) && !this.#isPending(awaited);
+      if (isDue && this.#findOpen(store.leases.get(id)) !== undefined)
+        due.push([id, isInherited ? now : renewedAt]);
+    }
+    return due;
+  }
+
+  /** A reconnected peer may have missed in-memory renewals. Closing all open leases writes them to the log. */
+  onPeerConnected(): void {
+    for (const open of this.#open.values()) {
+      open.windowEndsAt = 0;
+      open.closesAt = 0;
+    }
+  }
+
+  /** Called for each command that this node logs. */
+  onProposed(command: Command, index: number): void {
+    const { op } = command;
+    if (op !== 'renew' && op !== 'grant' && op !== 'revoke' && op !== 'time') return;
+    const { term } = this.#context.state;
+    const ids = leasesOf(command);
+    for (const id of ids) {
+      const open = this.#open.get(id);
+      if (open !== undefined) open.awaited = { index, term };
+    }
+    if (command.op !== 'renew') return;
+    if (this.#run.term === term && this.#run.to === index - 1) this.#run.to = index;
+    else this.#run = { term, from: index, to: index };
+    if (command.ahead !== undefined)
+      this.#opening = { count: this.#opening.count + ids.length, until: { index, term } };
+  }
+
+  #isPending({ index, term }: Position): boolean {
+    const { state } = this.#context;
+    return term === state.term && index > state.lastApplied;
+  }
+
+  /** Tells the followers of the latest renewals. They need them only to report the time that a lease has left. */
+  annotate(heartbeat: ExtendedHeartbeat): ExtendedHeartbeat {
+    const { round } = heartbeat;
+    // Take new renewals only at the start of a heartbeat round, since other heartbeats go to a single follower.
+    if (this.#announcement.round !== round) {
+      const ids = [...this.#unannounced];
+      this.#announcement = ids.length === 0 ? { round } : { round, renewed: JSON.stringify(ids) };
+      this.#unannounced.clear();
+    }
+    const { renewed } = this.#announcement;
+    return renewed === undefined ? heartbeat : { ...heartbeat, renewed };
+  }
+
+  // ---- Every node ----
+
+  onHeartbeat({ term, renewed }: ExtendedHeartbeat): void {
+    const ids = renewed === undefined ? undefined : parseJson(renewed);
+    if (!Array.isArray(ids) || term !== this.#context.state.term) return;
+    const now = this.#time.now();
+    for (const id of ids) {
+      const open = this.#open.get(id);
+      if (open !== undefined) open.renewedAt = now;
+    }
+  }
+
+  /** Applies a logged renewal, and records which leases may now be renewed in memory. */
+  apply(term: number, command: Extract<Command, { op: 'renew' }>): Outcome {
+    const { store, state, clock } = this.#context;
+    const { ahead } = command;
+    if (ahead === undefined) return apply(store, command);
+    const before = leasesOf(command).map(id => [id, this.#lastRenewalOf(id)] as const);
+    const outcome = apply(store, command);
+    const { time } = store;
+    const loggedRenewal = time + ahead;
+    const windowEndsAt = clock.now() - (this.#time.now() - time) + ahead / 2;
+    const awaited = { index: state.log.last.index, term: state.term };
+    for (const [id, lastRenewal] of before) {
+      const lease = store.leases.get(id);
+      if (lease === undefined || loggedRenewalOf(lease) !== loggedRenewal) continue; // the command was rejected
+      const closesAt = closingTimeOf(lease, lastRenewal, time);
+      this.#open.set(id, { loggedRenewal, term, windowEndsAt, renewedAt: time, closesAt, awaited });
+    }
+    return outcome;
+  }
+
+  /** Called when a `time` command is applied. */
+  onClosed(renewals: readonly LastRenewal[] = []): void {
+    for (const [id] of renewals) this.#open.delete(id);
+  }
+
+  /** Forgets the leases that are no longer open. */
+  sweep(): void {
+    const { leases } = this.#context.store;
+    for (const id of this.#open.keys())
+      if (this.#findOpen(leases.get(id)) === undefined) this.#open.delete(id);
+    // A leader without peers sends no heartbeats.
+    for (const id of this.#unannounced) if (!this.#open.has(id)) this.#unannounced.delete(id);
+  }
+
+  /** When a lease was last renewed, as far as this node knows; minus infinity if there is no such lease. */
+  #lastRenewalOf(id: LeaseId): number {
+    const lease = this.#context.store.leases.get(id);
+    if (lease === undefined) return Number.NEGATIVE_INFINITY;
+    return this.#findOpen(lease)?.renewedAt ?? loggedRenewalOf(lease);
+  }
+
+  /** Corrects `left` in the reply to `leases`, since the store knows neither the time nor the latest renewals. */
+  withTimeLeft(responder: Responder): Responder {
+    const { deadline, pipeline, login, maxReplyBytes } = responder;
+    const reply: Responder['reply'] = (outcome, onSent) => {
+      if (!outcome.ok) return responder.reply(outcome, onSent);
+      const now = this.#time.now();
+      const leases = (outcome as ReplyOf<'leases'>).leases.map(status => {
+        const elapsedSeconds = Math.max(0, Math.floor((now - this.#lastRenewalOf(status.lease)) / 1_000));
+        return { ...status, left: Math.max(0, status.ttl - elapsedSeconds) };
+      });
+      responder.reply({ ...outcome, leases }, onSent);
+    };
+    return { deadline, pipeline, login, maxReplyBytes, reply };
+  }
+}
+
+/** The time from which the TTL counts according to the log. For an open lease, it is in the future. */
+function loggedRenewalOf({ deadline, ttl }: Lease): number {
+  return deadline - ttl * 1_000;
+}
+
+/** When a lease's next renewal counts as missed. It is expected after the same interval as between the last two. */
+function closingTimeOf({ ttl }: Lease, previous: number, latest: number): number {
+  return latest + Math.min(latest - previous + MISSED_RENEWAL_MS, ttl * 1_000);
+}
+
+/** The leases that a command names. */
+function leasesOf(
+  command: Extract<Command, { op: 'renew' | 'grant' | 'revoke' | 'time' }>,
+): readonly LeaseId[] {
+  if (command.op === 'time') return command.renewed?.map(([id]) => id) ?? [];
+  if (command.lease !== undefined) return [command.lease];
+  return command.op === 'renew' ? (command.leases ?? []) : [];
+}

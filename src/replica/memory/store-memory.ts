@@ -1,0 +1,56 @@
+import { DECODED_TO_ENCODED_RATIO } from '../../memory/sizes.ts';
+import { pinnedBytes } from '../../state/frozen-store.ts';
+import { type Notice, notice } from '../../wire/notice.ts';
+import type { ReplicaContext } from '../context.ts';
+import { MORE_MEMORY_HINT } from './full-memory.ts';
+
+type Context = Pick<ReplicaContext, 'store' | 'state' | 'clock' | 'memory' | 'ledger'>;
+
+/** The applied entries that a leader caches for lagging followers take at most this fraction of the log's account. */
+const LOG_CACHE_RATIO = 1 / 8;
+
+/** Records the store and the log in the ledger, and fits the history and the log cache to the memory that is left. */
+export class StoreMemory {
+  readonly #context: Context;
+  #earlyCompactions = 0;
+  /** Until this time, the history may reach back less than its retention time. */
+  #shortUntil = Number.NEGATIVE_INFINITY;
+
+  constructor(context: Context) {
+    this.#context = context;
+  }
+
+  /** Called in each sweep, and in each Ready cycle that does more than serve reads. */
+  update(isBuildingStore = false): void {
+    const { store, state, clock, memory, ledger } = this.#context;
+    const { accounts } = ledger;
+    const { history, memory: sizes } = store;
+    const now = clock.now();
+    state.log.shrinkCache(state.lastApplied, LOG_CACHE_RATIO * accounts.log.maxBytes);
+    accounts.log.set(DECODED_TO_ENCODED_RATIO * state.log.cachedBytes);
+    accounts.keys.set(sizes.keys);
+    accounts.versions.set(sizes.versions);
+    accounts.leases.set(sizes.leases);
+    accounts.sessions.set(sizes.sessions);
+    accounts.removals.set(store.removalBytes());
+    accounts.snapshots.set(pinnedBytes(store));
+    accounts.watches.set(history.awaitedBytes);
+    // History beyond the configured limits may use at most half the free memory, so it shrinks before memory is full.
+    const spareBytes = Math.min(accounts.history.maxBytes, memory.freeBytes / 2);
+    history.fitMemory(memory.maxHistoryBytes, history.bounds.extendedTime === undefined ? 0 : spareBytes);
+    accounts.history.set(history.bytes - history.awaitedBytes);
+    if (history.earlyCompactions > this.#earlyCompactions) this.#shortUntil = now + history.retentionMs;
+    this.#earlyCompactions = history.earlyCompactions;
+    memory.update(now, isBuildingStore);
+    state.isFull = memory.isFull;
+  }
+
+  /** Reports a history that is shorter than its retention time for lack of memory. */
+  get notices(): readonly Notice[] {
+    const { store, state, clock } = this.#context;
+    if (clock.now() >= this.#shortUntil) return [];
+    const seconds = store.history.retentionMs / 1_000;
+    const problem = `${state.id} lacks the memory for ${seconds} seconds of history, so paged lists and resumed watches may fail as compacted`;
+    return [notice('short-history', `${problem}: shorten --history-time, or ${MORE_MEMORY_HINT}`)];
+  }
+}

@@ -1,0 +1,106 @@
+import { TIME_SLICE_MS } from '../../ports/clock.ts';
+import type { Client, Responder } from '../../ports/requests.ts';
+import { readRangeInSteps, type ScanQuery } from '../../state/queries.ts';
+import { Store } from '../../state/store.ts';
+import type { Work } from '../../state/work.ts';
+import { failure } from '../../wire/errors.ts';
+import { MAX_QUEUED_READS } from '../../wire/limits.ts';
+import { failed, type Outcome } from '../../wire/reply.ts';
+import { shuttingDown } from '../cluster/leadership.ts';
+import type { ReplicaContext } from '../context.ts';
+
+type Context = Pick<ReplicaContext, 'store' | 'clock'>;
+
+/** A read that has run for this long lets the other clients go first, and then continues. */
+const MAX_TURN_MS = 500;
+
+interface LongRead {
+  readonly store: Store;
+  readonly work: Work<Outcome>;
+  readonly responder: Responder;
+}
+
+/**
+ * Serves ranges, read-only transactions and `validate`. A request that filters, sorts or reads a past revision can take
+ * seconds, which would delay heartbeats and cause an election. So such a request runs in time slices on a copy of the
+ * store, while writes and other reads continue. These long reads run one at a time, round-robin across clients.
+ */
+export class RangeReads {
+  readonly #context: Context;
+  #queue: LongRead[] = [];
+  #isScheduled = false;
+  /** When the first read of the queue began its turn. */
+  #turnStartedAt: number | undefined;
+
+  constructor(context: Context) {
+    this.#context = context;
+  }
+
+  /** Reads the keys as of this call. Returns undefined if that takes long, and then replies later. */
+  execute(request: ScanQuery, responder: Responder): Outcome | undefined {
+    const readFrom = (store: Store) =>
+      readRangeInSteps(store, request, responder.login, responder.maxReplyBytes);
+    const liveStore = this.#context.store;
+    // Most ranges finish in one step on the live store. Longer ones restart on a copy.
+    const { done, value } = readFrom(liveStore).next();
+    if (done === true) return value;
+    if (this.#queue.length >= MAX_QUEUED_READS) {
+      const message = `${MAX_QUEUED_READS} long range reads are already queued at this node; retry later`;
+      return failed(failure('BUSY', message));
+    }
+    const latestCopy = this.#queue.at(-1)?.store;
+    const isCurrent = latestCopy?.rev === liveStore.rev && latestCopy.access === liveStore.access;
+    const store = isCurrent ? latestCopy : new Store(liveStore);
+    responder.onLongRead?.();
+    this.#queue.push({ store, work: readFrom(store), responder });
+    this.#schedule();
+    return undefined;
+  }
+
+  #schedule(): void {
+    if (this.#isScheduled || this.#queue.length === 0) return;
+    this.#isScheduled = true;
+    this.#context.clock.soon(() => {
+      this.#isScheduled = false;
+      this.#runSlice();
+      this.#schedule();
+    });
+  }
+
+  #runSlice(): void {
+    const { clock } = this.#context;
+    let now = clock.now();
+    const deadline = now + TIME_SLICE_MS;
+    for (let read = this.#queue[0]; read !== undefined && now < deadline; read = this.#queue[0]) {
+      this.#turnStartedAt ??= now;
+      const step = isAwaited(read, now) ? read.work.next() : undefined;
+      now = clock.now();
+      if (step?.done === true) this.#queue.shift();
+      if (step?.done !== false || now - this.#turnStartedAt >= MAX_TURN_MS)
+        this.#endTurn(clientOf(read), now);
+      if (step?.done === true) read.responder.reply(step.value);
+    }
+  }
+
+  /** Removes all abandoned reads, and moves those of this client to the back. */
+  #endTurn(client: ReturnType<typeof clientOf>, now: number): void {
+    this.#turnStartedAt = undefined;
+    const rest = this.#queue.filter(read => isAwaited(read, now));
+    const others = rest.filter(read => clientOf(read) !== client);
+    this.#queue = others.concat(rest.filter(read => clientOf(read) === client));
+  }
+
+  shutDown(): void {
+    for (const { responder } of this.#queue.splice(0)) responder.reply(failed(shuttingDown()));
+  }
+}
+
+/** Whether the client is still waiting for this read. After the deadline, the client has received a timeout error. */
+function isAwaited({ responder }: LongRead, now: number): boolean {
+  return responder.deadline > now && responder.client?.isClosed !== true;
+}
+
+/** Identifies a read's client. Requests of the etcd and HTTP APIs have no `client`, so their address is used. */
+function clientOf({ responder }: LongRead): Client | string | undefined {
+  return responder.client ?? responder.identity?.address;
+}

@@ -1,0 +1,158 @@
+import { snapshotLimitsOf } from '../../memory/headroom.ts';
+import { type Clock, TIME_SLICE_MS } from '../../ports/clock.ts';
+import { logger } from '../../ports/events.ts';
+import type { SnapshotReceiver, SnapshotStorage } from '../../ports/storage.ts';
+import type { SnapshotCore } from '../../raft/core.ts';
+import type { Position } from '../../raft/log.ts';
+import type { InstallSnapshot } from '../../raft/messages.ts';
+import type { State } from '../../raft/state.ts';
+import { FutureFormatError, OutdatedVersionError } from '../../state/command-levels.ts';
+import type { Store } from '../../state/store.ts';
+import { SNAPSHOT_TIMEOUT_MS } from '../../wire/limits.ts';
+import type { ReplicaContext } from '../context.ts';
+import type { Compaction } from './compaction.ts';
+
+const log = logger('snapshots');
+
+/** Limits the buffered chunks. The limit exceeds a leader's in-flight window, so normally no chunk is dropped. */
+const MAX_BUFFERED_BYTES = 8_388_608;
+
+type Context = Pick<ReplicaContext, 'core' | 'state' | 'storage' | 'clock' | 'ledger' | 'scheduleReadyCycle'>;
+
+/** Receives a snapshot from the leader in chunks. It has no effect until it is complete and durable. */
+export class IncomingSnapshot {
+  readonly #scheduleReadyCycle: () => void;
+  readonly #core: SnapshotCore;
+  readonly #state: State;
+  readonly #snapshots: SnapshotStorage<Store>;
+  readonly #clock: Clock;
+  readonly #compaction: Pick<Compaction, 'install'>;
+  readonly #maxStateBytes: number;
+  #incoming: SnapshotReceiver | undefined;
+  #lastChunkAt = 0;
+  readonly #chunks = new Map<number, readonly string[]>();
+  #bufferedBytes = 0;
+
+  constructor(
+    { core, state, storage, clock, ledger, scheduleReadyCycle }: Context,
+    compaction: Pick<Compaction, 'install'>,
+  ) {
+    this.#scheduleReadyCycle = scheduleReadyCycle;
+    this.#core = core.snapshots;
+    this.#state = state;
+    this.#snapshots = storage.snapshots;
+    this.#clock = clock;
+    this.#compaction = compaction;
+    this.#maxStateBytes = snapshotLimitsOf(ledger).stateBytes;
+  }
+
+  /** Whether the snapshot would not fit in the heap. The transfer then stalls, and this node keeps its old state. */
+  get isTooLarge(): boolean {
+    return (this.#incoming?.stateBytes ?? 0) > this.#maxStateBytes;
+  }
+
+  /** Buffers a chunk, since many may arrive at once and out of order. */
+  receive({ lastIndex: index, lastTerm: term, offset, piece: chunk, hash }: InstallSnapshot): void {
+    const position = { index, term };
+    const incoming = this.#receiverFor(position, hash);
+    if (incoming === undefined) return; // the leader sends it again
+    this.#lastChunkAt = this.#clock.now();
+    const isNew = chunk.length > 0 && offset >= incoming.size && !this.#chunks.has(offset);
+    if (isNew && !incoming.isSaving && this.#bufferedBytes < MAX_BUFFERED_BYTES) {
+      this.#chunks.set(offset, chunk);
+      this.#bufferedBytes += sizeOf(chunk);
+    }
+    // If the next chunk is missing, the leader has to know where to continue.
+    if (!this.#chunks.has(incoming.size)) this.#core.acknowledgeChunks(position, incoming.size);
+    this.#scheduleReadyCycle();
+  }
+
+  /** The receiver for a chunk's snapshot; undefined if another snapshot is being saved, or the disk is full. */
+  #receiverFor(position: Position, hash: string): SnapshotReceiver | undefined {
+    const { index, term } = position;
+    const current = this.#incoming;
+    if (current?.hash === hash && current.position.index === index && current.position.term === term)
+      return current;
+    if (current?.isSaving === true) return undefined;
+    this.#clearChunks();
+    this.#incoming = this.#snapshots.receive(position, hash);
+    return this.#incoming;
+  }
+
+  /** Appends buffered chunks for one time slice, and saves the snapshot once it is complete. */
+  afterReadyCycle(): void {
+    this.#discardStale();
+    this.#appendBufferedChunks();
+    if (!this.isTooLarge) this.#save();
+  }
+
+  /** Discards the snapshot if the transfer has timed out or the log has overtaken it. */
+  #discardStale(): void {
+    const incoming = this.#incoming;
+    if (incoming === undefined || incoming.isSaving) return;
+    const isStale = this.#clock.now() - this.#lastChunkAt > SNAPSHOT_TIMEOUT_MS;
+    if (isStale || !this.#core.needsSnapshot(incoming.position)) this.#discard();
+  }
+
+  #appendBufferedChunks(): void {
+    const incoming = this.#incoming;
+    if (incoming === undefined) return;
+    const deadline = this.#clock.now() + TIME_SLICE_MS;
+    for (;;) {
+      const chunk = this.#chunks.get(incoming.size);
+      if (chunk === undefined || this.isTooLarge) return;
+      this.#scheduleReadyCycle();
+      if (this.#clock.now() > deadline || !this.#appendChunk(incoming, chunk)) return;
+      for (const [offset, consumed] of this.#chunks) {
+        if (offset >= incoming.size) continue;
+        this.#chunks.delete(offset);
+        this.#bufferedBytes -= sizeOf(consumed);
+      }
+      this.#core.acknowledgeChunks(incoming.position, incoming.size);
+    }
+  }
+
+  /** Appends a chunk. If it is invalid or the disk is full, discards the whole snapshot and returns false. */
+  #appendChunk(incoming: SnapshotReceiver, chunk: readonly string[]): boolean {
+    try {
+      if (incoming.append(chunk)) return true;
+    } catch (error) {
+      if (error instanceof FutureFormatError)
+        throw new OutdatedVersionError(
+          this.#state.id,
+          `the leader sends it a snapshot, and ${error.message}`,
+        );
+      log('rejected the snapshot at index %d: %s', incoming.position.index, error);
+      this.#core.acknowledgeChunks(incoming.position, 0);
+    }
+    this.#discard();
+    return false;
+  }
+
+  #save(): void {
+    const incoming = this.#incoming;
+    const header = incoming?.header;
+    if (incoming === undefined || header === undefined || incoming.isSaving || !this.#state.isVoteDurable)
+      return;
+    this.#snapshots.save(incoming, snapshotInfo => {
+      this.#incoming = undefined;
+      this.#clearChunks();
+      this.#compaction.install(snapshotInfo, header);
+    });
+  }
+
+  #discard(): void {
+    this.#incoming = undefined;
+    this.#clearChunks();
+    this.#snapshots.discard();
+  }
+
+  #clearChunks(): void {
+    this.#chunks.clear();
+    this.#bufferedBytes = 0;
+  }
+}
+
+function sizeOf(lines: readonly string[]): number {
+  return lines.reduce((sum, line) => sum + Buffer.byteLength(line), 0);
+}

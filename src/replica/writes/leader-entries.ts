@@ -1,0 +1,94 @@
+import type { Position } from '../../raft/log.ts';
+import type { FailedLoginsCommand, TimeCommand, TokenKeyCommand } from '../../state/command-levels.ts';
+import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
+import type { ClusterFeatureLevel } from '../cluster/cluster-level.ts';
+import type { ReplicaContext } from '../context.ts';
+import type { ClusterTime } from '../leases/cluster-time.ts';
+import type { Renewals } from '../leases/renewals.ts';
+import type { FailedLoginReports } from './failed-logins.ts';
+
+/** How many leases and keys one entry may expire. Such an entry takes about 6 ms to apply; writes run in between. */
+const MAX_EXPIRIES_PER_ENTRY = 512;
+
+type Context = Pick<ReplicaContext, 'core' | 'state' | 'store' | 'storage' | 'scheduleReadyCycle'>;
+
+/** Proposes the entries that no client asked for: cluster time, feature-level upgrades, failed logins and the token key. */
+export class LeaderEntries {
+  readonly #context: Context;
+  readonly #time: ClusterTime;
+  readonly #featureLevel: ClusterFeatureLevel;
+  readonly #failedLogins: FailedLoginReports;
+  readonly #renewals: Renewals;
+  readonly #newTokenKey: (() => string) | undefined;
+  /** The last entry proposed here. Within a term, no further entry is proposed until this one is applied. */
+  #lastProposed: Position = { index: 0, term: 0 };
+
+  constructor(
+    context: Context,
+    time: ClusterTime,
+    featureLevel: ClusterFeatureLevel,
+    failedLogins: FailedLoginReports,
+    renewals: Renewals,
+    newTokenKey?: () => string,
+  ) {
+    this.#newTokenKey = newTokenKey;
+    this.#context = context;
+    this.#time = time;
+    this.#featureLevel = featureLevel;
+    this.#failedLogins = failedLogins;
+    this.#renewals = renewals;
+  }
+
+  /** Leader only: proposes the entry that is due, if any. */
+  propose(): void {
+    const { core, state, storage, scheduleReadyCycle } = this.#context;
+    const clusterTime = this.#time.dueTime(this.#renewals.openCount);
+    const { index, term } = this.#lastProposed;
+    const isInFlight = term === state.term && state.lastApplied < index;
+    if (!this.#time.canPropose || isInFlight || storage.isFull) return;
+    const command =
+      this.#featureLevel.proposeUpgrade() ??
+      this.#tokenKeyCommand() ??
+      this.#timeCommand(clusterTime) ??
+      this.#failedLoginsCommand();
+    if (command === undefined) return;
+    const proposedIndex = core.propose([storage.encode(state.log.last.index + 1, state.term, command)]);
+    this.#lastProposed = { index: proposedIndex, term: state.term };
+    this.#renewals.onProposed(command, proposedIndex);
+    scheduleReadyCycle();
+  }
+
+  #tokenKeyCommand(): TokenKeyCommand | undefined {
+    const { access, level, tokenKey } = this.#context.store;
+    const isMissing = access.isOn && tokenKey === undefined && level >= FEATURE_LEVEL.signedTokens;
+    if (!isMissing || this.#newTokenKey === undefined) return undefined;
+    const clusterTime = this.#time.now();
+    return {
+      op: 'token-key',
+      key: this.#newTokenKey(),
+      at: clusterTime,
+      ...this.#time.timeOfDay(clusterTime),
+    };
+  }
+
+  #failedLoginsCommand(): FailedLoginsCommand | undefined {
+    const report = this.#context.state.hasQuorum ? this.#failedLogins.dueCommand : undefined;
+    const clusterTime = this.#time.now();
+    return report && { ...report, at: clusterTime, ...this.#time.timeOfDay(clusterTime) };
+  }
+
+  #timeCommand(dueTime: number | undefined): TimeCommand | undefined {
+    const renewed = this.#renewals.dueRenewals();
+    if (dueTime === undefined && renewed.length === 0) return undefined;
+    const clusterTime = dueTime ?? this.#time.now();
+    const expiryLimit =
+      this.#context.store.level < FEATURE_LEVEL.batchedExpiry ? {} : { most: MAX_EXPIRIES_PER_ENTRY };
+    return {
+      op: 'time',
+      at: clusterTime,
+      ...this.#time.timeOfDay(clusterTime),
+      ...expiryLimit,
+      ...(renewed.length > 0 && { renewed }),
+    };
+  }
+}

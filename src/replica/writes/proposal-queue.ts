@@ -1,0 +1,172 @@
+import type { Pipeline, Responder } from '../../ports/requests.ts';
+import type { RequestOf, WriteRequest } from '../../wire/ops.ts';
+import type { PendingRequest } from '../cluster/leadership.ts';
+
+export type PendingWrite = PendingRequest<WriteRequest>;
+
+/** `done`: the write was logged or rejected. `defer`: it stays queued. `wait`: it and all later writes stay queued. */
+export type Proposed = 'done' | 'defer' | 'wait';
+
+interface QueuedWrite {
+  readonly pending: PendingWrite;
+  readonly size: number;
+}
+
+/** The minimum limit on uncommitted bytes. A 5 Mbit/s link carries this much within the default election timeout. */
+const MIN_WINDOW_BYTES = 262_144;
+
+/**
+ * The writes that the leader has accepted, but not yet logged. They wait here while they are validated, and while the
+ * uncommitted entries fill the flow-control window. An urgent write cannot overtake entries in the log, so the window
+ * is limited to about what the cluster can commit in `targetMs`.
+ *
+ * Lease renewals skip the queue, since a lease could otherwise expire while its renewal waits.
+ */
+export class ProposalQueue {
+  readonly #targetMs: number;
+  readonly #maxWindowBytes: number;
+  #writes: QueuedWrite[] = [];
+  /** How many writes at the front of the queue were already left there by the last `drain`. */
+  #waitingCount = 0;
+  #queuedBytes = 0;
+  #uncommittedBytes = 0;
+  /** The bytes of writes that committed within `targetMs`. The sum decays, so it covers about the last `targetMs`. */
+  #recentBytes = 0;
+  /** The time of the last sweep, which is precise enough to time a commit. */
+  sweptAt = 0;
+
+  constructor(targetMs: number, maxWindowBytes: number) {
+    this.#targetMs = targetMs;
+    this.#maxWindowBytes = maxWindowBytes;
+  }
+
+  get isEmpty(): boolean {
+    return this.#writes.length === 0;
+  }
+
+  get uncommittedBytes(): number {
+    return this.#uncommittedBytes;
+  }
+
+  /** The size of all writes that are queued or uncommitted. */
+  get bytes(): number {
+    return this.#queuedBytes + this.#uncommittedBytes;
+  }
+
+  add(pending: PendingWrite, size: number): void {
+    this.#writes.push({ pending, size });
+    this.#queuedBytes += size;
+  }
+
+  takeAll(): PendingWrite[] {
+    const writes = this.#writes.map(({ pending }) => pending);
+    this.#retain([]);
+    return writes;
+  }
+
+  /**
+   * Passes writes to `propose` until the window is full or one must wait. Lease renewals further back are passed
+   * anyway. A deferred write blocks only later writes of the same pipeline or session.
+   */
+  drain(propose: (pending: PendingWrite) => Proposed): void {
+    const windowBytes = Math.min(MIN_WINDOW_BYTES + this.#recentBytes, this.#maxWindowBytes);
+    const deferred: QueuedWrite[] = [];
+    let held: HeldSequences | undefined;
+    let count = 0;
+    for (const write of this.#writes) {
+      if (this.#uncommittedBytes >= windowBytes) break;
+      const { pending } = write;
+      const proposed = held?.has(pending) ? 'defer' : propose(pending);
+      if (proposed === 'wait') break;
+      if (proposed === 'done') this.#queuedBytes -= write.size;
+      else {
+        deferred.push(write);
+        held ??= new HeldSequences();
+        held.add(pending);
+        const { request, responder, until } = pending;
+        if (request.op === 'renew' && count >= this.#waitingCount)
+          propose({ ...advanceRenewal(request, responder), until });
+      }
+      count += 1;
+    }
+    const arrivals = this.#writes.splice(Math.max(count, this.#waitingCount));
+    this.#writes.splice(0, count);
+    if (deferred.length > 0) this.#writes = deferred.concat(this.#writes);
+    for (const write of arrivals) {
+      const { request, responder, until } = write.pending;
+      if (request.op === 'renew' && this.#mayOvertake(responder)) {
+        this.#queuedBytes -= write.size;
+        propose(write.pending);
+        continue;
+      }
+      if (request.op === 'renew') propose({ ...advanceRenewal(request, responder), until });
+      this.#writes.push(write);
+    }
+    this.#waitingCount = this.#writes.length;
+  }
+
+  #mayOvertake({ pipeline, isOrdered = false }: Responder): boolean {
+    if (pipeline === undefined) return !isOrdered;
+    return this.#writes.findLast(({ pending }) => pending.responder.pipeline === pipeline) === undefined;
+  }
+
+  onLogged(size: number): void {
+    this.#uncommittedBytes += size;
+  }
+
+  /** Called when a logged write is applied or abandoned, with `sweptAt` as it was when the write was logged. */
+  onSettled(size: number, loggedAt: number): void {
+    this.#uncommittedBytes -= size;
+    if (this.sweptAt - loggedAt < this.#targetMs) this.#recentBytes += size;
+  }
+
+  /** Drops the writes whose clients have timed out. */
+  sweep(now: number): void {
+    this.#recentBytes *= Math.exp((this.sweptAt - now) / this.#targetMs);
+    this.sweptAt = now;
+    const isLive = ({ pending }: QueuedWrite): boolean => pending.responder.deadline > now;
+    this.#retain(
+      this.#writes.filter(isLive),
+      this.#writes.slice(0, this.#waitingCount).filter(isLive).length,
+    );
+  }
+
+  #retain(writes: QueuedWrite[], waitingCount = 0): void {
+    this.#writes = writes;
+    this.#waitingCount = waitingCount;
+    this.#queuedBytes = writes.reduce((sum, { size }) => sum + size, 0);
+  }
+}
+
+/**
+ * The pipelines and sessions that have a deferred write. Their later writes must wait too: a pipeline is ordered, and a
+ * session rejects a write that too many later ones have overtaken.
+ */
+class HeldSequences {
+  readonly #pipelines = new Set<Pipeline | number | undefined>();
+  readonly #sessions = new Set<number | undefined>();
+
+  add({ request: { session }, responder }: PendingWrite): void {
+    const pipeline = responder.pipeline ?? responder.forwardedPipeline;
+    if (pipeline) this.#pipelines.add(pipeline);
+    if (session !== undefined) this.#sessions.add(session);
+  }
+
+  has({ request, responder }: PendingWrite): boolean {
+    return (
+      this.#pipelines.has(responder.pipeline ?? responder.forwardedPipeline) ||
+      this.#sessions.has(request.session)
+    );
+  }
+}
+
+/**
+ * Copies a lease renewal that has to stay queued behind earlier writes. The copy skips the queue and keeps the leases
+ * alive meanwhile. Its reply is discarded.
+ */
+export function advanceRenewal(
+  { session, seq, answered, ...request }: RequestOf<'renew'>,
+  { deadline, login, who }: Responder,
+): Omit<PendingWrite, 'until'> {
+  return { request, responder: { deadline, login, who, reply: () => {} } };
+}

@@ -1,0 +1,254 @@
+import { TIME_SLICE_MS } from '../../ports/clock.ts';
+import type { Responder } from '../../ports/requests.ts';
+import type { Proposal } from '../../raft/log.ts';
+import { addedViolations, isInDocument } from '../../schema/document-validation.ts';
+import { maySpanKeys } from '../../schema/policy-schemas.ts';
+import { checkSchema, findViolations } from '../../schema/write-validation.ts';
+import type { AccessRequest } from '../../state/access.ts';
+import type { Command } from '../../state/command-levels.ts';
+import type { Revision } from '../../state/history.ts';
+import type { Policies, Policy, PolicyRequest } from '../../state/policies.ts';
+import { keyViewOf } from '../../state/validate.ts';
+import { type Findings, schemasAffectedBy } from '../../state/violations.ts';
+import { type Failure, failure } from '../../wire/errors.ts';
+import type { OpName, WriteRequest } from '../../wire/ops.ts';
+import type { Violation } from '../../wire/policy-ops.ts';
+import type { ReplicaContext } from '../context.ts';
+import { type DryRun, Lookahead } from './lookahead.ts';
+
+type Context = Pick<ReplicaContext, 'store' | 'state' | 'clock' | 'scheduleReadyCycle'>;
+
+/** `defer`: the write must stay queued until a later Ready cycle. `wait`: so must all writes after it. */
+export type Verdict =
+  | { readonly type: 'defer' | 'wait' }
+  | { readonly type: 'checked'; readonly findings?: Findings | undefined }
+  | { readonly type: 'rejected'; readonly failure: Failure };
+
+/** A validation in steps. If the time slice ends, a yielded `'wait'` blocks all writes, a number only this one. */
+type Steps<Result> = Generator<number | 'wait', Result, void>;
+
+const VALID: Verdict = { type: 'checked' };
+const DEFER: Verdict = { type: 'defer' };
+const WAIT: Verdict = { type: 'wait' };
+/** For a write that will be denied. The state machine checks permissions first, so no client sees this placeholder. */
+const NOT_VALIDATED: Verdict = {
+  type: 'checked',
+  findings: { violations: [{ key: '', prefix: '', rule: 'limit', reason: 'was not validated' }] },
+};
+/** A permission can depend on which keys exist when the write is applied. Assuming none is the most permissive. */
+const NO_KEYS = { isEmpty: () => true };
+
+/** Validation gets up to this many time slices per Ready cycle, so that one slow schema does not starve the others. */
+const SLICES_PER_CYCLE = 4;
+const SLICE_MS = TIME_SLICE_MS / SLICES_PER_CYCLE;
+
+/** The writes that change how later writes are validated. */
+const RULE_CHANGES: Readonly<Partial<Record<OpName, 'access' | 'policy'>>> = {
+  'set-user': 'access',
+  'remove-user': 'access',
+  'set-role': 'access',
+  'remove-role': 'access',
+  access: 'access',
+  'set-policy': 'policy',
+  'remove-policy': 'policy',
+} satisfies Record<AccessRequest['op'], 'access'> & Record<PolicyRequest['op'], 'policy'>;
+
+interface LogPosition {
+  readonly term: number;
+  readonly index: number;
+}
+
+/** A validation that takes several cycles. It starts over if any of the other fields has changed. */
+interface Unfinished {
+  readonly steps: Steps<Verdict>;
+  readonly policies: Policies;
+  readonly term: number;
+  readonly verdictCount: number;
+}
+
+/**
+ * Validates the leader's writes against the schemas before they enter the log. Writes under the same schema are
+ * validated one at a time, and unrelated writes may overtake them.
+ *
+ * A write must meet the schemas that are in force at its own index, so after a policy change the leader proposes nothing
+ * until it has applied that change. A request that is going to be denied delays nothing.
+ */
+export class ProposalValidator {
+  readonly #context: Context;
+  readonly #commandOf: (request: WriteRequest, responder: Responder) => object;
+  readonly #lookahead: Lookahead;
+  #policyChange: LogPosition = { term: 0, index: 0 };
+  #accessChange: LogPosition = { term: 0, index: 0 };
+  readonly #unfinished = new WeakMap<WriteRequest, Unfinished>();
+  readonly #schemasByTransaction = new WeakMap<
+    WriteRequest,
+    { policies: Policies; schemas: readonly Policy[] }
+  >();
+  /** How many writes under each schema have been checked. Each of them may have changed its document. */
+  readonly #verdictCounts = new WeakMap<Policy, number>();
+  /** The schemas under which a write was deferred in this cycle. */
+  readonly #busySchemas = new Set<Policy>();
+  #slicesLeft = SLICES_PER_CYCLE;
+  /** The end of the current time slice. Undefined until a write needs validation. */
+  #deadline: number | undefined;
+
+  /** `commandOf` builds the log command of a write. */
+  constructor(context: Context, commandOf: (request: WriteRequest, responder: Responder) => object) {
+    this.#context = context;
+    this.#commandOf = commandOf;
+    this.#lookahead = new Lookahead(context);
+  }
+
+  /** The caller adds each write that it accepts to `batch`, before it checks the next. */
+  startBatch(batch: readonly Proposal[]): void {
+    this.#lookahead.startBatch(batch);
+    if (this.#busySchemas.size > 0) this.#busySchemas.clear();
+    this.#slicesLeft = SLICES_PER_CYCLE;
+    this.#deadline = undefined;
+  }
+
+  check(request: WriteRequest, responder: Responder): Verdict {
+    if (this.#isPending(this.#policyChange)) return WAIT;
+    const schemas = this.#schemasOf(request);
+    if (schemas.length === 0 && (request.op !== 'set-policy' || request.schema === undefined)) return VALID;
+    const mustWait = this.#slicesLeft === 0 || schemas.some(schema => this.#busySchemas.has(schema));
+    const verdict = mustWait ? DEFER : this.#resume(request, responder, schemas);
+    for (const schema of schemas) {
+      if (verdict === DEFER) this.#busySchemas.add(schema);
+      else if (verdict !== WAIT) this.#verdictCounts.set(schema, (this.#verdictCounts.get(schema) ?? 0) + 1);
+    }
+    return verdict;
+  }
+
+  /** The schemas that a write affects. Cached for transactions, which can be large and are rechecked while deferred. */
+  #schemasOf(request: WriteRequest): readonly Policy[] {
+    const { policies } = this.#context.store;
+    if (request.op !== 'txn' || policies.size === 0) return schemasAffectedBy(request, policies);
+    const known = this.#schemasByTransaction.get(request);
+    if (known?.policies === policies) return known.schemas;
+    const schemas = schemasAffectedBy(request, policies);
+    if (schemas.length > 0) this.#schemasByTransaction.set(request, { policies, schemas });
+    return schemas;
+  }
+
+  /** Runs the validation of a write for the rest of the time slice. */
+  #resume(request: WriteRequest, responder: Responder, schemas: readonly Policy[]): Verdict {
+    const { store, state, clock, scheduleReadyCycle } = this.#context;
+    const { policies } = store;
+    const { term } = state;
+    const verdictCount = schemas.reduce((sum, schema) => sum + (this.#verdictCounts.get(schema) ?? 0), 0);
+    const known = this.#unfinished.get(request);
+    const isCurrent =
+      known?.policies === policies && known.term === term && known.verdictCount === verdictCount;
+    const steps = isCurrent ? known.steps : this.#validate(request, responder, schemas);
+    this.#deadline ??= clock.now() + SLICE_MS;
+    for (;;) {
+      const { done, value } = steps.next();
+      if (done) {
+        if (known !== undefined) this.#unfinished.delete(request);
+        return value;
+      }
+      if (clock.now() < this.#deadline) continue;
+      this.#unfinished.set(request, { steps, policies, term, verdictCount });
+      this.#slicesLeft -= 1;
+      this.#deadline = undefined;
+      scheduleReadyCycle();
+      return value === 'wait' ? WAIT : DEFER;
+    }
+  }
+
+  onProposed(request: WriteRequest, login: number | undefined, index: number): void {
+    const { op } = request;
+    if (op !== 'renew') this.#lookahead.onProposed();
+    if (op === 'set') return;
+    const change = RULE_CHANGES[op];
+    if (change === undefined || this.#willBeDenied(request, login)) return;
+    const position = { term: this.#context.state.term, index };
+    if (change === 'policy') this.#policyChange = position;
+    else this.#accessChange = position;
+  }
+
+  onApplied(index: number): void {
+    this.#lookahead.onApplied(index);
+    if (index === this.#policyChange.index) this.#context.scheduleReadyCycle();
+  }
+
+  #isPending({ term, index }: LogPosition): boolean {
+    const { state } = this.#context;
+    return index > state.lastApplied && term === state.term;
+  }
+
+  /** Whether a write is certain to fail its permission check. False while a permission change is not applied yet. */
+  #willBeDenied(request: WriteRequest, login: number | undefined): boolean {
+    if (this.#isPending(this.#accessChange)) return false;
+    return this.#context.store.access.checkPermission(login, request, NO_KEYS) !== undefined;
+  }
+
+  *#validate(request: WriteRequest, responder: Responder, schemas: readonly Policy[]): Steps<Verdict> {
+    const { access, policies, level } = this.#context.store;
+    if (request.op === 'set-policy') {
+      // Checking a schema is expensive, so check the user's permission first.
+      const denial = access.checkPermission(responder.login, request);
+      if (denial !== undefined) return { type: 'rejected', failure: denial };
+      const problem = yield* checkSchema(request.schema ?? '{}', level);
+      if (problem === undefined) return VALID;
+      const message = `the schema cannot be enforced: ${problem}`;
+      return { type: 'rejected', failure: failure('BAD_REQUEST', message, { field: 'schema' }) };
+    }
+    // The entry is still logged, since it may be the retry of a write whose result a session retains.
+    if (this.#willBeDenied(request, responder.login)) return request.op === 'remove' ? VALID : NOT_VALIDATED;
+    const violations = yield* findViolations(key => policies.schemasOf(key), request);
+    const findings = violations.length === 0 ? undefined : { violations };
+    const documents = schemas.filter(maySpanKeys);
+    if (documents.length === 0) return findings === undefined ? VALID : { type: 'checked', findings };
+    // Drop `dryRun`, so that such a transaction is validated against the changes that it would make.
+    const { dryRun: _, ...fields } = this.#commandOf(request, responder) as Command & {
+      readonly dryRun?: boolean;
+    };
+    const command = Object.assign(fields as Command, findings);
+    const documentViolation = yield* this.#checkDocuments(command, documents);
+    return { type: 'checked', findings: documentViolation === undefined ? findings : { documentViolation } };
+  }
+
+  /** The first rule spanning several keys that a command would newly break, if it were the next entry in the log. */
+  *#checkDocuments(command: Command, policies: readonly Policy[]): Steps<Violation | undefined> {
+    let checked: { readonly events: Revision; readonly violation: Violation | undefined } | undefined;
+    for (;;) {
+      const run = yield* this.#dryRun(command);
+      const { lastIndex } = this.#lookahead;
+      const events = run.events.filter(({ key }) => policies.some(policy => isInDocument(policy, key)));
+      if (events.length === 0) return undefined;
+      // Writes that overtook this one did not touch its documents, so if its effect is unchanged, so is the result.
+      if (checked !== undefined && haveSameEffect(events, checked.events)) return checked.violation;
+      const change = {
+        before: keyViewOf(run.before),
+        after: keyViewOf(run.after),
+        keys: events.map(({ key }) => key),
+      };
+      let violation: Violation | undefined;
+      for (const policy of policies) violation ??= (yield* addedViolations(policy, change))[0];
+      if (lastIndex === this.#lookahead.lastIndex) return violation;
+      checked = { events, violation };
+    }
+  }
+
+  /** Blocks all later writes during the dry run, which might otherwise never catch up with the log. */
+  *#dryRun(command: Command): Steps<DryRun> {
+    const work = this.#lookahead.dryRun(command);
+    for (let step = work.next(); ; step = work.next()) {
+      if (step.done) return step.value;
+      yield 'wait';
+    }
+  }
+}
+
+function haveSameEffect(first: Revision, second: Revision): boolean {
+  return (
+    first.length === second.length &&
+    first.every(({ key, entry }, index) => {
+      const other = second[index];
+      const isLeasedAlike = (entry?.lease === undefined) === (other?.entry?.lease === undefined);
+      return key === other?.key && entry?.value === other.entry?.value && isLeasedAlike;
+    })
+  );
+}

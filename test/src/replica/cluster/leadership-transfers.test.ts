@@ -1,0 +1,81 @@
+import { expect } from 'chai';
+import { LeadershipTransfers } from '../../../../src/replica/cluster/leadership-transfers.ts';
+import { Call, FakeNode } from '../fake-node.ts';
+
+describe('leadership transfers of a replica', () => {
+  let node: FakeNode;
+  let transfers: LeadershipTransfers;
+
+  beforeEach(() => {
+    node = new FakeNode();
+    transfers = new LeadershipTransfers(node.context);
+  });
+
+  function transfer(to?: string): Call {
+    const call = new Call();
+    transfers.startTransfer({ op: 'transfer-leader', ...(to && { to }) }, call);
+    return call;
+  }
+
+  it('a transfer goes to the voter with the longest log, and succeeds once that node leads', () => {
+    node.setProgress('n2', { matchIndex: 9 });
+    const call = transfer();
+    expect([node.transfers, node.takeCycle()]).to.deep.equal([['n3'], true]);
+    expect(transfer('n2').result).to.equal('CHANGE_IN_PROGRESS');
+    transfers.sweep();
+    node.follow(null);
+    transfers.sweep();
+    expect(call.result).to.equal('pending');
+    node.follow('n3');
+    transfers.sweep();
+    transfers.sweep();
+    expect(call.outcomes).to.deep.equal([{ ok: true, rev: 0, leader: { id: 'n3', address: 'n3:1' } }]);
+  });
+
+  it('a transfer that the leader has given up times out', () => {
+    const call = transfer('n2');
+    node.state.transfer = undefined;
+    transfers.sweep();
+    expect(call.result).to.equal('TIMEOUT');
+  });
+
+  it('only a voter can be the target, and a transfer to the leader succeeds at once', () => {
+    node.configure({ voters: ['n1'] });
+    expect(transfer().fields.message).to.include('no other voter');
+    expect(transfer('n2').fields.message).to.include('n2 is not one of the voters');
+    expect(transfer('n1').result).to.equal('ok');
+    expect(node.transfers).to.deep.equal([]);
+  });
+
+  it('only a leader resigns, and only in favour of a connected voter', () => {
+    node.disconnected.add('n2');
+    expect([transfers.resign(), node.takeCycle()]).to.deep.equal([true, true]);
+    node.disconnected.add('n3');
+    expect(transfers.resign()).to.equal(false);
+    node.disconnected.clear();
+    node.follow('n2');
+    expect([transfers.resign(), node.transfers]).to.deep.equal([false, ['n3']]);
+  });
+
+  for (const [resource, owner] of [
+    ['memory', 'state'],
+    ['disk', 'storage'],
+  ] as const)
+    it(`a leader whose ${resource} is full resigns every five seconds for a node with space and the whole log`, () => {
+      const sweepAt = (time: number) => {
+        node.clock.time = time;
+        transfers.sweep();
+        return node.transfers.length;
+      };
+      expect(sweepAt(0)).to.equal(0);
+      node[owner].isFull = true;
+      node.setProgress('n2', { isFull: true });
+      node.setProgress('n3', { matchIndex: 9 });
+      expect(sweepAt(0)).to.equal(0);
+      node.setProgress('n3', { matchIndex: 10 });
+      expect(sweepAt(100)).to.equal(1);
+      node.state.transfer = undefined;
+      expect([sweepAt(5_099), sweepAt(5_100), sweepAt(20_000)]).to.deep.equal([1, 2, 2]);
+      expect(node.transfers).to.deep.equal(['n3', 'n3']);
+    });
+});

@@ -1,0 +1,227 @@
+import { expect } from 'chai';
+import type { State } from '../../../../src/raft/state.ts';
+import { ClusterTime } from '../../../../src/replica/leases/cluster-time.ts';
+import { MAX_FEATURE_LEVEL } from '../../../../src/state/command-levels.ts';
+import { Store, TIMESTAMP_RESOLUTION_MS } from '../../../../src/state/store.ts';
+import { FakeNode } from '../fake-node.ts';
+
+const NOON = Date.UTC(2026, 11, 22, 12);
+
+/** A node with a manual clock that has applied its whole log. */
+class TestLeaderClock {
+  clock = 0;
+  readonly state = { role: 'follower', term: 1, termStartIndex: 1, lastApplied: 1, hasQuorum: true };
+  readonly time: ClusterTime;
+
+  constructor(store = new Store()) {
+    const state = this.state as unknown as State;
+    const clock = { now: () => this.clock, date: () => NOON + this.clock } as never;
+    this.time = new ClusterTime({ store, state, clock });
+  }
+
+  lead(): void {
+    this.state.role = 'leader';
+    this.state.term += 1;
+  }
+}
+
+describe('cluster time', () => {
+  it('a follower’s fast clock does not advance cluster time when that follower becomes leader', () => {
+    const follower = new TestLeaderClock();
+    for (let second = 1; second <= 1_000; second += 1) {
+      follower.clock = second * 1_010;
+      follower.time.onTimeApplied(1, second * 1_000);
+    }
+    follower.lead();
+    expect(follower.time.now()).to.equal(1_000_000);
+    follower.clock += 500;
+    expect(follower.time.now()).to.equal(1_000_500);
+  });
+
+  it('a new leader continues cluster time from the previous leader’s last message', () => {
+    const follower = new TestLeaderClock();
+    follower.clock = 5_000;
+    follower.time.onTimeApplied(1, 90_000);
+    follower.clock = 8_000;
+    follower.lead();
+    expect(follower.time.now()).to.equal(93_000);
+  });
+
+  it('a leader writes the time to the log only while the history has revisions that can expire', () => {
+    const store = new Store(undefined, { revisions: 10, characters: 1_000, time: 60_000 });
+    const leader = new TestLeaderClock(store);
+    leader.lead();
+    const timeEntries = () => {
+      const times: number[] = [];
+      for (const end = leader.clock + 5_000; leader.clock < end; leader.clock += 100) {
+        const dueTime = leader.time.dueTime();
+        if (dueTime === undefined) continue;
+        times.push(dueTime);
+        store.advanceTime(dueTime);
+      }
+      return times.length;
+    };
+    expect(timeEntries()).to.equal(0);
+    store.put('/a', '1');
+    store.commit();
+    expect(timeEntries()).to.equal(1);
+    expect(timeEntries()).to.equal(0);
+  });
+
+  it('only a time entry can leave an expiry backlog, not a write that advances cluster time past a lease’s TTL', () => {
+    const store = new Store();
+    store.leases.grant(1, 0);
+    const leader = new TestLeaderClock(store);
+    leader.lead();
+    store.advanceTime(5_000);
+    leader.time.onTimeApplied(2, 5_000);
+    expect(leader.time.hasExpiryBacklog, 'after a change').to.equal(false);
+    leader.time.onTimeApplied(2, 5_000, true);
+    expect(leader.time.hasExpiryBacklog, 'after an entry that has left this lease').to.equal(true);
+  });
+
+  it('a lease’s TTL does not run down while its leader is paused', () => {
+    const store = new Store();
+    store.leases.grant(10, 0);
+    const leader = new TestLeaderClock(store);
+    leader.lead();
+    const run = (until: number) => {
+      for (; leader.clock < until; leader.clock += 100) store.advanceTime(leader.time.dueTime() ?? 0);
+    };
+    run(9_000);
+    leader.clock += 60_000;
+    run(69_400);
+    expect(store.time, 'before 10 s without the pause').to.be.within(9_000, 9_999);
+    run(71_000);
+    expect(store.time).to.be.at.least(10_000);
+  });
+
+  it('the wall-clock time of a write stays correct after a short pause of the leader', () => {
+    const store = new Store();
+    store.raiseFeatureLevel(MAX_FEATURE_LEVEL);
+    const leader = new TestLeaderClock(store);
+    leader.lead();
+    for (const pause of [100, 550, 700, 740, 2_000]) {
+      for (let heartbeats = 0; heartbeats < 10; heartbeats += 1, leader.clock += 100) leader.time.dueTime();
+      leader.clock += pause;
+      leader.time.dueTime();
+      const now = leader.time.now();
+      store.epoch = leader.time.timeOfDay(now)?.epoch ?? store.epoch;
+      const error = (store.epoch ?? 0) + now - (NOON + leader.clock);
+      expect(Math.abs(error), `after ${pause} ms`).to.be.at.most(50);
+    }
+  });
+
+  it('a lease expires even if the leader is constantly slow', () => {
+    const store = new Store();
+    store.leases.grant(10, 0);
+    const leader = new TestLeaderClock(store);
+    leader.lead();
+    for (; leader.clock < 30_000; leader.clock += 700) store.advanceTime(leader.time.dueTime() ?? 0);
+    expect(store.time).to.be.at.least(10_000);
+  });
+
+  it('applying an old time entry does not set the clock of the leader back', () => {
+    const leader = new TestLeaderClock();
+    leader.time.onTimeApplied(1, 1_000);
+    leader.lead();
+    expect(leader.time.now()).to.equal(1_000);
+    leader.clock = 400;
+    leader.time.onTimeApplied(2, 1_000);
+    expect(leader.time.now()).to.equal(1_400);
+  });
+});
+
+describe('the times that a leader logs', () => {
+  it('a write gets a timestamp once the last one is too old, and an epoch once that has drifted by over 25 ms', () => {
+    const node = new FakeNode();
+    const time = new ClusterTime(node.context);
+    const stampAt = (clusterTime: number, drift = 0) => {
+      node.clock.time = clusterTime + drift;
+      return time.timeOfDay(clusterTime);
+    };
+    const next = 500 + TIMESTAMP_RESOLUTION_MS;
+    expect(stampAt(500)).to.deep.equal({ at: 500, epoch: 1_000_000 });
+    expect([stampAt(next - 1, 25), stampAt(next), stampAt(next)]).to.deep.equal([
+      undefined,
+      { at: next },
+      undefined,
+    ]);
+    expect(stampAt(next, 26)).to.deep.equal({ at: next, epoch: 1_000_026 });
+    node.store.epoch = 1_000_000;
+    node.lead();
+    expect(stampAt(next), 'in a new term').to.deep.equal({ at: next });
+  });
+
+  for (const [what, command, times] of [
+    [
+      'every second while a lease expires soon, and when it does',
+      { op: 'grant', ttl: 2, at: 500 },
+      [1_500, 2_500],
+    ],
+    [
+      'every 15 seconds until a lease has 20 seconds left',
+      { op: 'grant', ttl: 60, at: 500 },
+      [15_500, 30_500, ...Array.from({ length: 20 }, (_, second) => 40_800 + second * 1_000)],
+    ],
+    ['every 30 seconds while only sessions exist', { op: 'session', ttl: 40, at: 500 }, [30_500]],
+  ] as const)
+    it(`the time is logged ${what}`, () => {
+      const node = new FakeNode();
+      const time = new ClusterTime(node.context);
+      node.apply(command);
+      time.onTimeApplied(node.state.term, command.at);
+      const expiry = node.store.leases.nextExpiry ?? node.store.sessions.nextExpiry ?? 0;
+      const logged: number[] = [];
+      for (; node.clock.time < 80_000; node.clock.time += 50) {
+        const at = time.dueTime();
+        if (at === undefined) continue;
+        logged.push(at);
+        node.apply({ op: 'time', at });
+      }
+      expect(logged).to.deep.equal([...times, expiry]);
+    });
+
+  it('after a start or a new connection, the time is logged within a second', () => {
+    const node = new FakeNode();
+    node.apply({ op: 'grant', ttl: 60, at: 0 });
+    const time = new ClusterTime(node.context);
+    const logged: number[] = [];
+    for (; node.clock.time < 10_000; node.clock.time += 100) {
+      if (node.clock.time === 4_000) node.follow(null);
+      if (node.clock.time === 5_000) time.onPeerConnected();
+      if (node.clock.time === 6_000) node.lead();
+      const at = time.dueTime();
+      if (at === undefined) continue;
+      logged.push(at);
+      node.apply({ op: 'time', at });
+      time.onTimeApplied(node.state.term, at, true);
+    }
+    expect(logged).to.deep.equal([1_000, 6_000]);
+  });
+
+  it('only a leader with a quorum logs the time, after its no-op and outside a transfer', () => {
+    const dueTimeWith = (state: object) => {
+      const node = new FakeNode();
+      node.apply({ op: 'grant', ttl: 1, at: 0 });
+      const time = new ClusterTime(node.context);
+      node.clock.time = 1_000.5;
+      Object.assign(node.state, state);
+      return time.dueTime();
+    };
+    expect(dueTimeWith({ lastApplied: 5 })).to.equal(1_000);
+    for (const state of [{ role: 'follower' }, { hasQuorum: false }, { lastApplied: 4 }, { transfer: {} }])
+      expect(dueTimeWith(state)).to.equal(undefined);
+  });
+
+  it('cluster time resumes from the time of the store, and from entries of earlier leaders', () => {
+    const node = new FakeNode();
+    node.store.advanceTime(700);
+    node.clock.time = 100;
+    const time = new ClusterTime(node.context);
+    node.clock.time = 150;
+    expect(time.now()).to.equal(750);
+    time.onTimeApplied(1, 900);
+    expect(time.now()).to.equal(900);
+  });
+});

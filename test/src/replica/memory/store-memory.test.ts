@@ -1,0 +1,104 @@
+import { expect } from 'chai';
+import { StoreMemory } from '../../../../src/replica/memory/store-memory.ts';
+import { apply } from '../../../../src/state/commands.ts';
+import type { HistoryBounds } from '../../../../src/state/history.ts';
+import { ImageReader, serializeStore } from '../../../../src/state/image.ts';
+import { Store } from '../../../../src/state/store.ts';
+import { IS_MUTATION_RUN, long } from '../../../shared/long.ts';
+import { FakeNode } from '../fake-node.ts';
+
+const BOUNDS: HistoryBounds = { revisions: 100, characters: 200_000, extendedTime: 300_000 };
+const VALUE = 'v'.repeat(1_000);
+
+/** A store that gets ten writes per second, in a heap that has so many bytes free. */
+function startStore(freeBytes: number, bounds = BOUNDS) {
+  const node = new FakeNode();
+  const { store, clock } = node;
+  store.history.setBounds(bounds);
+  const memory = { freeBytes, maxHistoryBytes: freeBytes, update: () => {} };
+  const retention = new StoreMemory({ ...node.context, memory } as never);
+  const write = (seconds: number, value = VALUE) => {
+    for (let count = 0; count < seconds * 10; count += 1) {
+      clock.time = store.time;
+      retention.update();
+      apply(store, { op: 'set', key: `k${count % 7}`, value, at: store.time + 100 });
+    }
+  };
+  return { store, memory, retention, write, seconds: () => (store.rev - store.history.compacted) / 10 };
+}
+
+describe('the extended history of a node with an etcd port', () => {
+  it('spare memory holds five minutes of history, and no more', () => {
+    const { write, seconds, retention } = startStore(100_000_000);
+    write(400);
+    expect(seconds()).to.be.within(300, 305);
+    expect(retention.notices).to.deep.equal([]);
+  });
+
+  long.unless(IS_MUTATION_RUN)(
+    'a notice reports a history that is short for lack of memory, until it is long enough again',
+    () => {
+      const { write, seconds, retention } = startStore(4_000_000);
+      write(300);
+      expect(seconds()).to.be.within(100, 200);
+      expect(retention.notices[0]?.message).to.include('n1 lacks the memory for 300 seconds of history');
+      write(700, '');
+      expect(seconds()).to.be.at.least(300);
+      expect(retention.notices).to.deep.equal([]);
+    },
+  );
+
+  it('the history gives way to other uses of memory, down to its configured size', () => {
+    const { store, memory, write } = startStore(100_000_000);
+    write(100);
+    memory.freeBytes = 100_000;
+    write(1);
+    expect(store.history.characters).to.be.within(BOUNDS.characters - 2_000, BOUNDS.characters);
+  });
+
+  it('a lagging watcher does not make the history outgrow the spare memory', () => {
+    const { store, write } = startStore(4_000_000);
+    store.history.setWatchProgress(Number.POSITIVE_INFINITY, 0);
+    write(290);
+    expect(store.history.characters).to.be.above(2 * BOUNDS.characters);
+    expect(store.history.bytes).to.be.below(2_010_000);
+  });
+
+  it('a history that its flags ask for yields too, and a notice says so', () => {
+    const { store, write, retention } = startStore(100_000, {
+      revisions: 100,
+      characters: 1e9,
+      time: 300_000,
+    });
+    write(20);
+    expect(store.history.bytes).to.be.within(98_000, 100_000);
+    expect(retention.notices[0]?.message).to.include('n1 lacks the memory for 300 seconds of history');
+  });
+
+  it('a compaction on request causes no notice', () => {
+    const { store, write, retention } = startStore(100_000_000);
+    write(50);
+    apply(store, { op: 'compact', rev: store.rev });
+    write(1);
+    expect(retention.notices).to.deep.equal([]);
+  });
+
+  it('a snapshot has only the history that a node without an etcd port would keep', () => {
+    for (const [bounds, revisions] of [
+      [BOUNDS, 100],
+      [{ ...BOUNDS, time: 300_000 }, 187],
+    ] as const) {
+      const { store, write } = startStore(100_000_000, bounds);
+      write(100);
+      const copy = new Store(store);
+      copy.history.dropExtension();
+      expect(copy.history.characters).to.be.at.most(BOUNDS.characters);
+      expect(store.history.compacted).to.equal(0);
+      const reader = new ImageReader();
+      for (const record of serializeStore(copy)) reader.addRecord(record);
+      const { history, rev } = reader.finish();
+      expect(rev - history.compacted).to.equal(revisions);
+      expect(history.at(history.compacted + 1)).to.deep.equal(store.history.at(history.compacted + 1));
+    }
+  });
+});

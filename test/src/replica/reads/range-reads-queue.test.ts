@@ -1,0 +1,84 @@
+import { expect } from 'chai';
+import type { Responder } from '../../../../src/ports/requests.ts';
+import { RangeReads } from '../../../../src/replica/reads/range-reads.ts';
+import { Store } from '../../../../src/state/store.ts';
+import { IS_MUTATION_RUN, long } from '../../../shared/long.ts';
+import { FakeClient } from '../fake-client.ts';
+import { ANN, Call, FakeNode } from '../fake-node.ts';
+
+describe('the queue of long range reads', () => {
+  let source: FakeNode;
+  let node: FakeNode;
+  let ranges: RangeReads;
+
+  before(() => {
+    source = new FakeNode();
+    for (let n = 0; n < 1_100; n += 1) source.store.put(`/k${n}`, '');
+    source.store.commit();
+  });
+
+  beforeEach(() => {
+    node = new FakeNode();
+    node.store.replaceWith(new Store(source.store));
+    ranges = new RangeReads(node.context);
+  });
+
+  function read(responder: Partial<Responder> = {}, to = '/l'): Call {
+    const call = new Call(responder);
+    const outcome = ranges.execute({ op: 'range', key: '/k', to, by: 'mod', desc: true, limit: 1 }, call);
+    if (outcome !== undefined) call.reply(outcome);
+    return call;
+  }
+
+  long.unless(IS_MUTATION_RUN)(
+    'a short range is read at once, and long ones share one scheduled slice',
+    () => {
+      const calls = [read({}, '/k1'), read(), read()];
+      expect([calls.map(({ result }) => result), node.clock.due.length]).to.deep.equal([
+        ['ok', 'pending', 'pending'],
+        1,
+      ]);
+      expect([node.clock.run(), calls.map(({ result }) => result)]).to.deep.equal([1, ['ok', 'ok', 'ok']]);
+    },
+  );
+
+  long.unless(IS_MUTATION_RUN)('only a long read is told so, and can extend its deadline', () => {
+    const extending = {
+      deadline: 100,
+      onLongRead() {
+        this.deadline = 200;
+      },
+    };
+    const calls = [read(extending, '/k1'), read(extending)];
+    node.clock.time = 100;
+    node.clock.run();
+    expect(calls.map(({ deadline, result }) => `${deadline} ${result}`)).to.deep.equal(['100 ok', '200 ok']);
+  });
+
+  long.unless(IS_MUTATION_RUN)('each read sees the keys and the permissions of its arrival', () => {
+    const calls = [read()];
+    node.apply({ op: 'set', key: '/k0', value: '' });
+    calls.push(read());
+    node.turnAccessControlOn();
+    node.apply({ op: 'set-user', user: 'ann', all: true, by: 2 });
+    calls.push(read({ login: ANN }));
+    node.clock.run();
+    expect(calls.map(({ fields }) => fields.rev)).to.deep.equal([1, 2, node.store.rev]);
+  });
+
+  long.unless(IS_MUTATION_RUN)('a read whose client has left or timed out gets no reply', () => {
+    const client = new FakeClient();
+    const calls = [read({ deadline: 100 }), read({ client }), read()];
+    client.isClosed = true;
+    node.clock.time = 100;
+    node.clock.run();
+    expect(calls.map(({ result }) => result)).to.deep.equal(['pending', 'pending', 'ok']);
+  });
+
+  long.unless(IS_MUTATION_RUN)('clients without a connection take turns by their address', () => {
+    const order: string[] = [];
+    for (const address of 'aaab') read({ identity: { address }, reply: () => order.push(address) });
+    node.clock.run();
+    expect(order.join('')).to.equal('abaa');
+  });
+});

@@ -1,0 +1,78 @@
+import { expect } from 'chai';
+import { sendBackup, streamBackup } from '../../../../src/replica/snapshots/backup.ts';
+import { FakeClient } from '../fake-client.ts';
+import { Call, FakeNode, ManualClock } from '../fake-node.ts';
+
+/** Sends a backup of lines of this size. Its chunks consist of one character for each line. */
+function send(lines: number, lineBytes: number, call: Call, clock: ManualClock): void {
+  let remaining = lines;
+  const text = {
+    hash: undefined as string | undefined,
+    read(isEnough: (bytes: number) => boolean) {
+      let count = 1;
+      while (count < remaining && !isEnough(count * lineBytes)) count += 1;
+      remaining -= count;
+      if (remaining === 0) this.hash = 'file';
+      return 'x'.repeat(count);
+    },
+  };
+  sendBackup({ text, rev: 1, applied: 2, hash: 'store' }, call, clock);
+}
+
+describe('streaming a backup', () => {
+  let clock: ManualClock;
+  let client: FakeClient;
+  const chunkSizes = () => client.pushed.map(({ chunk }) => chunk.length);
+
+  beforeEach(() => {
+    clock = new ManualClock();
+    client = new FakeClient();
+  });
+
+  it('a backup is sent in chunks of 64 KB, and a full client is polled every 10 ms', () => {
+    const call = new Call({ client });
+    client.capacity = 1;
+    send(150, 1_024, call, clock);
+    client.read();
+    clock.advance(9);
+    expect([chunkSizes(), call.result]).to.deep.equal([[64], 'pending']);
+    clock.advance(1);
+    expect([chunkSizes(), call.outcomes]).to.deep.equal([
+      [64, 64, 22],
+      [{ ok: true, rev: 1, applied: 2, hash: 'store' }],
+    ]);
+  });
+
+  it('a backup is sent in time slices, with a look at the clock every 32 records', () => {
+    clock.cost = 1;
+    send(200, 1, new Call({ client }), clock);
+    expect([chunkSizes(), clock.due.length]).to.deep.equal([[96], 1]);
+  });
+
+  it('a backup stops when its client has disconnected or is about to time out', () => {
+    send(9, 1, new Call({ client, deadline: 3 }), clock);
+    client.isClosed = true;
+    send(9, 1, new Call({ client }), clock);
+    expect([client.pushed, clock.due]).to.deep.equal([[], []]);
+  });
+
+  it('a forwarded backup is rejected', () => {
+    const call = new Call();
+    send(9, 1, call, clock);
+    expect(call.result).to.equal('BAD_REQUEST');
+  });
+
+  it('a backup has the lowest feature level that its content allows, and the hash of the live store', () => {
+    const node = new FakeNode();
+    let json = '';
+    const openStream = (_: unknown, records: Iterable<unknown>) => {
+      json = JSON.stringify([...records]);
+      return { read: () => '', hash: 'file' };
+    };
+    Object.assign(node.storage, { snapshots: { openStream } });
+    const call = new Call({ client });
+    streamBackup(node.context, call);
+    expect(call.fields).to.include({ applied: 10, hash: node.store.hash });
+    expect(json).to.not.include(`"level":${node.store.level}`);
+  });
+});

@@ -1,0 +1,81 @@
+import { expect } from 'chai';
+import { bytesOfEvents, EventSerializer } from '../../../../src/replica/watches/event-serializer.ts';
+import type { KeyEvent } from '../../../../src/state/history.ts';
+import { runToCompletion } from '../../../../src/state/work.ts';
+import { IS_MUTATION_RUN, long } from '../../../shared/long.ts';
+
+describe('the serialisation of watch events', () => {
+  let serializer: EventSerializer;
+  let serialized: number;
+
+  beforeEach(() => {
+    serializer = new EventSerializer();
+    serialized = 0;
+  });
+
+  const eventOf = (value: unknown, prev?: unknown) =>
+    ({ key: '/a', entry: { value }, prev: prev && { value: prev } }) as KeyEvent;
+  const countedEvent = () => eventOf({ toJSON: () => serialized++ });
+  const serialize = (events: readonly KeyEvent[], withPrev = false) =>
+    runToCompletion(serializer.notificationOf(7, events, withPrev));
+
+  it('the JSON of a notification equals its fields, with or without previous values and author', () => {
+    const events = [eventOf('new', 'old'), eventOf('next')];
+    const attributed = runToCompletion(serializer.notificationOf(7, events, false, { date: 0, user: 'ann' }));
+    for (const { parts, fields } of [serialize(events), serialize(events, true), attributed])
+      expect(`{${parts.join('')}}`).to.equal(JSON.stringify(fields));
+    expect(attributed.fields).to.include({ rev: 7, user: 'ann' });
+  });
+
+  it('a long notification is split into parts, and serialised in steps of one part or 64 events', () => {
+    const events = Array(3).fill(eventOf('x'.repeat(40_000)));
+    const { parts, revision } = serialize(events);
+    expect([parts.length, revision?.isLarge]).to.deep.equal([2, false]);
+    expect(revision?.characters).to.be.closeTo(parts.join('').length, 1);
+    const pausesFor = (all: KeyEvent[]) => [...serializer.notificationOf(7, all, false)].length;
+    expect(
+      [events, ...[63, 64, 128].map(count => Array(count).fill(eventOf('')))].map(pausesFor),
+    ).to.deep.equal([1, 0, 1, 2]);
+  });
+
+  it('events count in bytes, with their previous values only on request, and are large above 8 MiB', () => {
+    const events = [eventOf('x'.repeat(80), 'я'.repeat(80))];
+    expect([false, true].map(withPrev => bytesOfEvents(events, withPrev))).to.deep.equal([120, 296]);
+    const isLarge = (length: number) => serialize([eventOf({ length })]).revision?.isLarge;
+    expect([8_380_000, 8_390_000].map(isLarge)).to.deep.equal([false, true]);
+  });
+
+  it('a chunk ends after 1,024 events or 1 MB of the values that it carries', () => {
+    const sizesOf = (events: readonly KeyEvent[], withPrev: boolean) =>
+      [...(serialize(events, withPrev).revision?.chunks() ?? [])].map(
+        chunk => (chunk.events as unknown[]).length,
+      );
+    expect(sizesOf(Array(1_030).fill(eventOf('')), false)).to.deep.equal([1_024, 6]);
+    const events = Array(5).fill(eventOf({ length: 262_144 }, { length: 262_144 }));
+    expect([sizesOf(events, false), sizesOf(events, true)]).to.deep.equal([
+      [4, 1],
+      [2, 2, 1],
+    ]);
+  });
+
+  it('the events of a revision are cached unless there are more than 1,024', () => {
+    serialize(Array(1_024).fill(countedEvent()));
+    expect(serialized).to.equal(1);
+    serialize(Array(1_025).fill(countedEvent()));
+    expect(serialized).to.equal(1_026);
+  });
+
+  for (const [limit, count, value] of [
+    ['8,192 events', 8_192, ''],
+    ['8 MB', 8, 'x'.repeat(1_048_576)],
+  ] as const)
+    long.unless(IS_MUTATION_RUN)(`the cache is emptied after ${limit}`, () => {
+      const event = countedEvent();
+      const timesSerializedAfter = (others: number) => {
+        for (let n = 0; n < others; n += 1) serialize([eventOf(value)]);
+        serialize([event]);
+        return serialized;
+      };
+      expect([0, count - 1, 2].map(timesSerializedAfter)).to.deep.equal([1, 1, 2]);
+    });
+});

@@ -1,0 +1,231 @@
+/** biome-ignore-all lint/suspicious/noThenProperty: a field of the protocol */
+import { expect } from 'chai';
+import type { Proposal } from '../../../../src/raft/log.ts';
+import { ProposalValidator } from '../../../../src/replica/writes/proposal-validator.ts';
+import type { Command } from '../../../../src/state/command-levels.ts';
+import { apply } from '../../../../src/state/commands.ts';
+import { Store } from '../../../../src/state/store.ts';
+import type { WriteRequest } from '../../../../src/wire/ops.ts';
+import { long } from '../../../shared/long.ts';
+import { Call, FakeNode } from '../fake-node.ts';
+
+const [ANN, ROOT] = [1, 2];
+const WRITE: WriteRequest = { op: 'set', key: '/p/a', value: 'x' };
+const REMOVE_POLICY: WriteRequest = { op: 'remove-policy', prefix: '/p/' };
+const GRANT: WriteRequest = { op: 'set-user', user: 'ann', all: true };
+
+describe('the validation of proposals under access control', () => {
+  let store: Store;
+  let validator: ProposalValidator;
+
+  beforeEach(() => {
+    store = new Store();
+    store.raiseFeatureLevel(8);
+    for (const command of [
+      { op: 'set-user', user: 'ann' },
+      { op: 'set-user', user: 'root', hash: 'h', all: true },
+      { op: 'set-policy', prefix: '/p/', schema: '{"additionalProperties":false}' },
+      { op: 'access', on: true, by: 0 },
+    ])
+      expect(apply(store, command as Command).ok).to.equal(true);
+    const context = { store, state: { term: 1, lastApplied: 10 }, clock: { now: () => 0 } };
+    validator = new ProposalValidator(context as never, request => request);
+  });
+
+  function violationsOf(login: number) {
+    const verdict = validator.check(WRITE, new Call({ login }));
+    return (
+      (verdict.type === 'checked' && verdict.findings?.violations) ||
+      expect.fail(`the verdict is ${verdict.type}`)
+    );
+  }
+
+  it('a write without permission is not validated, and is denied when it is applied', () => {
+    const violations = violationsOf(ANN);
+    expect(violations[0]).to.include({ reason: 'was not validated' });
+    const outcome = apply(store, { ...WRITE, by: ANN, violations } as Command);
+    expect(!outcome.ok && outcome.error.code).to.equal('DENIED');
+  });
+
+  it('a policy change delays later writes only if its user may make it', () => {
+    validator.onProposed(GRANT, ANN, 11);
+    validator.onProposed(REMOVE_POLICY, ANN, 12);
+    expect(violationsOf(ROOT)[0]).to.include({ rule: 'additionalProperties' });
+    validator.onProposed(REMOVE_POLICY, ROOT, 13);
+    expect(validator.check(WRITE, new Call({ login: ROOT })).type).to.equal('wait');
+  });
+
+  it('no denial is assumed while a change of permissions is in the log', () => {
+    validator.onProposed(GRANT, ROOT, 11);
+    expect(violationsOf(ANN)[0]).to.include({ rule: 'additionalProperties' });
+    validator.onProposed(REMOVE_POLICY, ANN, 12);
+    expect(validator.check(WRITE, new Call({ login: ROOT })).type).to.equal('wait');
+  });
+});
+
+describe('the time that the validation of proposals takes', () => {
+  const SCHEMA = '{"type":"object","properties":{"a":{"type":"array","items":{"type":"number"}}}}';
+  let node: FakeNode;
+  let validator: ProposalValidator;
+
+  beforeEach(() => {
+    node = new FakeNode();
+    node.apply({ op: 'set-policy', prefix: '/p/', schema: SCHEMA });
+    validator = new ProposalValidator(node.context, request => ({ ...request }));
+  });
+
+  function verdictOf(request: object): string {
+    const verdict = validator.check(request as WriteRequest, new Call());
+    return verdict.type === 'checked' ? (Object.keys(verdict.findings ?? {})[0] ?? 'valid') : verdict.type;
+  }
+  const longWrite = (last: unknown) => ({
+    ...WRITE,
+    value: JSON.stringify([...Array(5_000).fill(1), last]),
+  });
+
+  it('a long validation continues in later cycles, and restarts for another write or schema', () => {
+    node.clock.cost = 4;
+    const finish = (request: object) => {
+      for (;;) {
+        validator.startBatch([]);
+        const verdict = verdictOf(request);
+        if (verdict !== 'defer') return verdict;
+        expect(node.takeCycle()).to.equal(true);
+      }
+    };
+    const [valid, invalid] = [longWrite(1), longWrite('x')];
+    expect([verdictOf(valid), finish(invalid), finish(invalid), verdictOf(invalid)]).to.deep.equal([
+      'defer',
+      'violations',
+      'violations',
+      'defer',
+    ]);
+    node.apply({ op: 'set-policy', prefix: '/p/', schema: '{"type":"object"}' });
+    expect(finish(invalid)).to.equal('valid');
+  });
+
+  it('only the writes under the same schema wait for a long validation', () => {
+    node.apply({ op: 'set-policy', prefix: '/q/', schema: '{}' });
+    expect([verdictOf({ ...WRITE, key: '/q/a' }), verdictOf({ ...WRITE, value: '[]' })]).to.deep.equal([
+      'valid',
+      'valid',
+    ]);
+    node.clock.cost = 0.2;
+    validator.startBatch([]);
+    const others = ['/p/b', '/q/a', '/r/a'].map(key => ({ ...WRITE, key }));
+    expect([longWrite(1), ...others].map(verdictOf)).to.deep.equal(['defer', 'defer', 'valid', 'valid']);
+  });
+
+  it('writes wait for a policy change until it is applied, or its term is over', () => {
+    validator.onProposed({ op: 'remove', key: '/a' }, undefined, 11);
+    expect(verdictOf(REMOVE_POLICY)).to.equal('valid');
+    validator.onProposed(REMOVE_POLICY, undefined, 11);
+    validator.onApplied(10);
+    expect([verdictOf(REMOVE_POLICY), node.takeCycle()]).to.deep.equal(['wait', false]);
+    node.lead();
+    expect(verdictOf({ op: 'set-policy', prefix: '/q/' })).to.equal('valid');
+  });
+
+  it('the schema of a user without permission is not compiled', () => {
+    node.turnAccessControlOn();
+    const verdict = validator.check(
+      { op: 'set-policy', prefix: '/q/', schema: 'invalid' },
+      new Call({ login: ANN }),
+    );
+    expect(verdict).to.have.nested.property('failure.code', 'DENIED');
+  });
+});
+
+describe('the validation of a document at the end of the log', () => {
+  const set = (key: string, value = '') => ({ op: 'set', key, value });
+  const remove = (key: string) => ({ op: 'remove', key });
+  const txn = (condition: object, then: object[], otherwise: object[] = []) => ({
+    op: 'txn',
+    if: [condition],
+    then,
+    else: otherwise,
+  });
+  let node: FakeNode;
+  let validator: ProposalValidator;
+  /** The entries after the applied ones. */
+  let batch: Proposal[];
+
+  beforeEach(() => {
+    node = new FakeNode();
+    const schema = JSON.stringify({
+      anyOf: [{ required: ['a'] }, { required: ['b'] }],
+      additionalProperties: true,
+    });
+    const keys = Array.from({ length: 100 }, (_, index) => set(`/p/${index}`));
+    node.apply(set('/p/a'), set('/p/b'), ...keys, { op: 'set-policy', prefix: '/p/', schema });
+    validator = new ProposalValidator(node.context, request => ({ ...request }));
+    batch = [];
+  });
+
+  function append(command: object): void {
+    batch.push({ command, size: 1 });
+    if (!('most' in command)) validator.onProposed(command as WriteRequest, undefined, 10 + batch.length);
+  }
+
+  /** The broken rule, or `valid`. `onPause` runs between the cycles. */
+  function ruleOf(request: object, onPause: (type: string, count: number) => void = () => {}): string {
+    for (let count = 0; ; count += 1) {
+      validator.startBatch(batch);
+      const verdict = validator.check(request as WriteRequest, new Call());
+      if (verdict.type === 'checked') return verdict.findings?.documentViolation?.rule ?? 'valid';
+      onPause(verdict.type, count);
+    }
+  }
+
+  it('a write sees the entries that are not yet committed, and changes nothing itself', () => {
+    const { hash } = node.store;
+    expect(ruleOf(remove('/p/b'))).to.equal('valid');
+    append(remove('/p/a'));
+    expect([ruleOf(remove('/p/b')), ruleOf({ op: 'remove', prefix: '/p/' }), node.store.hash]).to.deep.equal([
+      'anyOf',
+      'valid',
+      hash,
+    ]);
+  });
+
+  it('the entries of an earlier term count for nothing once they are gone', () => {
+    append(remove('/p/a'));
+    expect(ruleOf(remove('/p/b'))).to.equal('anyOf');
+    node.lead();
+    batch = [];
+    append(set('/other'));
+    expect(ruleOf(remove('/p/b'))).to.equal('valid');
+  });
+
+  const interruptions: [what: string, entry: object][] = [
+    ['a write', remove('/lock')],
+    ['an expiry', { op: 'time', at: 60_000, most: 1 }],
+  ];
+  for (const [what, entry] of interruptions)
+    long.it(`${what} that changes the branch of a transaction is noticed, whenever it comes`, () => {
+      const write = () =>
+        txn({ key: '/lock', exists: true }, [remove('/p/a')], [remove('/p/a'), remove('/p/b')]);
+      node.apply({ ...set('/lock'), ttl: 1, at: 0 });
+      expect(ruleOf(write())).to.equal('valid');
+      node.clock.cost = 4;
+      let pauses = 0;
+      ruleOf(write(), () => (pauses += 1));
+      expect(pauses).to.be.above(3);
+      for (let moment = 0; moment < pauses; moment += 1) {
+        batch = [];
+        node.lead();
+        const rule = ruleOf(write(), (_, count) => count === moment && append(entry));
+        expect(rule, `after step ${moment}`).to.equal('anyOf');
+      }
+    });
+
+  it('a steady stream of other entries does not starve a write', () => {
+    node.clock.cost = 0.3;
+    const write = { op: 'txn', then: Array(3).fill({ op: 'txn', then: Array(100).fill(set('/p/c')) }) };
+    const rule = ruleOf(write, (type, count) => {
+      expect(count).to.be.below(1_000);
+      append(type === 'defer' ? set('/other') : { op: 'time', at: count, most: 1 });
+    });
+    expect(rule).to.equal('valid');
+  });
+});
