@@ -61,4 +61,6 @@ export const FEATURE_LEVEL = {
   dryRuns: 9,
   /** One logged renewal of a lease can cover later ones (see `replica/leases/renewals.ts`). */
   unloggedRenewals: 9,
+  /** A policy can declare its prefix a partial document. */
+  partialDocuments: 10,
 } as const;
