@@ -1,12 +1,12 @@
 import { parseArgs } from 'node:util';
 import { simulateApplications } from './applications/simulate.ts';
-import { MUTANTS } from './mutants.ts';
-import { testMutants } from './mutation-testing.ts';
-import { CORES, runSeeds } from './pool.ts';
-import { playScenario, SCENARIOS } from './scenarios.ts';
-import { simulate } from './simulate.ts';
-import { describeFinding, replayUrl, Summary, taskName } from './summary.ts';
-import type { Violation } from './violation.ts';
+import type { Violation } from './checks/violation.ts';
+import { MUTANTS } from './mutants/mutants.ts';
+import { testMutants } from './mutants/mutation-testing.ts';
+import { CORES, runSeeds } from './runner/pool.ts';
+import { describeFinding, replayUrl, Summary, taskName } from './runner/summary.ts';
+import { playScenario, SCENARIOS } from './scenarios/scenarios.ts';
+import { simulate } from './world/simulate.ts';
 
 const USAGE = `usage: npm run sim -- [FLAGS]
 

@@ -3,8 +3,8 @@ import { dirname, join, posix } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { wrap } from '../../cli/program/layout.ts';
 import type { Mutant } from '../../sim/mutants/mutant.ts';
-import { MUTANTS } from '../../sim/mutants.ts';
-import { applyPatch } from '../../sim/variants.ts';
+import { MUTANTS } from '../../sim/mutants/mutants.ts';
+import { applyPatch } from '../../sim/mutants/variants.ts';
 
 export const PROJECT_ROOT = fileURLToPath(new URL('../../..', import.meta.url));
 

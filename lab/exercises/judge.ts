@@ -3,7 +3,7 @@ import { rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { Worker } from 'node:worker_threads';
 import { type TransformFailure, transform } from 'esbuild';
-import { makeVariant } from '../../sim/variants.ts';
+import { makeVariant } from '../../sim/mutants/variants.ts';
 import { directoryOf, type Exercise, fileOf, PROJECT_ROOT, rebaseImports, testsOf } from './exercise.ts';
 import type { TestResult, WorkerJob, WorkerReport } from './test-worker.ts';
 

@@ -3,7 +3,7 @@ import { constants } from 'node:os';
 import { createInterface } from 'node:readline';
 import { alignColumns, wrap } from '../../cli/program/layout.ts';
 import { colourise } from '../../cli/program/output.ts';
-import { messageOf } from '../../sim/violation.ts';
+import { messageOf } from '../../sim/checks/violation.ts';
 import { EXERCISES } from './catalog.ts';
 import { type Exercise, fileOf, scenarioOf } from './exercise.ts';
 import { BUILD_COPIES_DIR, isPassed, judge, type Verdict } from './judge.ts';

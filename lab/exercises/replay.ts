@@ -1,8 +1,8 @@
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { replayUrl } from '../../sim/summary.ts';
-import type { Violation } from '../../sim/violation.ts';
+import type { Violation } from '../../sim/checks/violation.ts';
+import { replayUrl } from '../../sim/runner/summary.ts';
 import { truncateText } from '../../src/wire/text.ts';
 import { PageServer } from '../cluster/page-server.ts';
 import { type Exercise, fileOf, PROJECT_ROOT, scenarioOf } from './exercise.ts';
@@ -18,7 +18,7 @@ export interface ReplayServer {
   close(): Promise<void>;
 }
 
-type ReplayModule = typeof import('../../sim/replay.ts');
+type ReplayModule = typeof import('../web/replay.ts');
 
 /**
  * Plays the scenario of an exercise with the learner's code, and serves the page with that code in its simulator. Undefined
@@ -28,7 +28,9 @@ export function serveReplay(exercise: Exercise, attempt: Attempt): Promise<Repla
   const scenario = scenarioOf(exercise);
   if (scenario === undefined) return Promise.resolve(undefined);
   return withAttempt(exercise, attempt, async tree => {
-    const { Replay } = (await import(pathToFileURL(join(tree, 'sim', 'replay.js')).href)) as ReplayModule;
+    const { Replay } = (await import(
+      pathToFileURL(join(tree, 'lab', 'web', 'replay.js')).href
+    )) as ReplayModule;
     const { violation, end } = new Replay(scenario);
     if (violation === undefined) return undefined;
     const site = mkdtempSync(join(BUILD_COPIES_DIR, 'replay-'));
@@ -69,7 +71,7 @@ function copyLearnerModule(site: string, tree: string, path: string): void {
 async function buildReplaySite(site: string, tree: string, about: string): Promise<string> {
   const entry = join(tree, 'learners-replay.js');
   const replaySource = `export class Replay extends Base { description = ${JSON.stringify(about)}; }`;
-  writeFileSync(entry, `import { Replay as Base } from './sim/replay.js';\n${replaySource}\n`);
+  writeFileSync(entry, `import { Replay as Base } from './lab/web/replay.js';\n${replaySource}\n`);
   const { buildSite } = await import(pathToFileURL(join(PROJECT_ROOT, 'tools', 'build', 'site.mjs')).href);
   return buildSite(PROJECT_ROOT, site, { dist: tree, replay: entry });
 }

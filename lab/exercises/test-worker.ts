@@ -2,7 +2,7 @@ import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { parentPort, workerData } from 'node:worker_threads';
 import Mocha from 'mocha';
-import type { Violation } from '../../sim/violation.ts';
+import type { Violation } from '../../sim/checks/violation.ts';
 import type { TestSelection } from './exercise.ts';
 
 /** The compiled program with the learner's file in it, and the tests to run there. */
@@ -38,14 +38,14 @@ export interface TestResult {
 /** The worker's messages: a test has started, a test has finished, or all have. */
 export type WorkerReport = { readonly starting: string } | TestResult | 'done';
 
-type SimulatorScenarios = typeof import('../../sim/scenarios.ts');
+type SimulatorScenarios = typeof import('../../sim/scenarios/scenarios.ts');
 
 const MAX_VALUE_CHARS = 300;
 
 const report = (event: WorkerReport) => parentPort?.postMessage(event);
 
 async function playScenario(tree: string, name: string): Promise<void> {
-  const module = await import(pathToFileURL(join(tree, 'sim', 'scenarios.js')).href);
+  const module = await import(pathToFileURL(join(tree, 'sim', 'scenarios', 'scenarios.js')).href);
   const { playScenario: play } = module as SimulatorScenarios;
   report({ starting: name });
   const violation = play(name);

@@ -1,5 +1,5 @@
-import { checkLinearizable } from '../../sim/linearizability.ts';
-import type { Operation } from '../../sim/register.ts';
+import { checkLinearizable } from '../../sim/checks/linearizability.ts';
+import type { Operation } from '../../sim/checks/register.ts';
 
 /** A `set` or `get`, as the judge saw it. Times are milliseconds since the cluster was started. */
 export interface ClientOperation {

@@ -1,5 +1,5 @@
-import type { Scene } from '../../sim/core/scene.ts';
 import type { Election } from './address.ts';
+import type { Scene } from './sandbox/scene.ts';
 import {
   allHave,
   type Baseline,

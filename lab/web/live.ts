@@ -1,5 +1,5 @@
-import { type ProcessState, Scene, type SceneSource } from '../../sim/core/scene.ts';
 import type { MessageView, NodeView } from '../../src/replica/view.ts';
+import { type ProcessState, Scene, type SceneSource } from './sandbox/scene.ts';
 
 const TICK_MS = 50;
 

@@ -1,11 +1,11 @@
 import type { CoreCluster } from '../../sim/core/core-cluster.ts';
-import { DecisionTracer } from '../../sim/core/decision-tracer.ts';
 import { Scenario } from '../../sim/core/scenario.ts';
-import { type InFlightMessage, Scene, type SceneSource, type TimeControl } from '../../sim/core/scene.ts';
-import { webStage } from '../../sim/core/stages.ts';
 import type { Message } from '../../src/raft/messages.ts';
 import { type LogView, messageViewOf, viewOf } from '../../src/replica/view.ts';
 import { Store } from '../../src/state/store.ts';
+import { DecisionTracer } from './sandbox/decision-tracer.ts';
+import { type InFlightMessage, Scene, type SceneSource, type TimeControl } from './sandbox/scene.ts';
+import { webStage } from './sandbox/stages.ts';
 
 /** The duration of a step, and the fraction of that duration during which messages move. */
 const STEP_MS = 1_000;

@@ -1,4 +1,4 @@
-import type { Scene, SceneNode, SceneReply } from '../../sim/core/scene.ts';
+import type { Scene, SceneNode, SceneReply } from './sandbox/scene.ts';
 
 /** The roles of the nodes at the start of a step, from which the step builds its commands. */
 export interface NodeRoles {

@@ -1,4 +1,4 @@
-import type { EventKind } from '../../sim/core/scene.ts';
+import type { EventKind } from './sandbox/scene.ts';
 
 /**
  * The source line behind each kind of event, identified by a snippet. Used for real nodes, which report events without a stack

@@ -1,5 +1,5 @@
-import { Scene, type SceneSource } from '../../sim/core/scene.ts';
 import type { NodeView } from '../../src/replica/view.ts';
+import { Scene, type SceneSource } from './sandbox/scene.ts';
 
 const VOTERS = ['n1', 'n2', 'n3', 'n4', 'n5'];
 const CANDIDATES = ['n1', 'n2'] as const;

@@ -1,5 +1,5 @@
-import type { Scene, SceneSource } from '../../sim/core/scene.ts';
-import { Sandbox } from './sandbox.ts';
+import { Sandbox } from './sandbox/sandbox.ts';
+import type { Scene, SceneSource } from './sandbox/scene.ts';
 import { type Baseline, captureBaseline, rolesOf, type Table, type Tour } from './tour.ts';
 
 const CLUSTER_SIZE = 5;

@@ -1,7 +1,7 @@
 import { request } from 'node:http';
 import { json } from 'node:stream/consumers';
 import { localError } from '../../client/errors.ts';
-import type { Action, Result } from '../register.ts';
+import type { Action, Result } from '../checks/register.ts';
 import type { Application, Workload } from './application.ts';
 import { Holders } from './holders.ts';
 import { useRegister } from './keys.ts';

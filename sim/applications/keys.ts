@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import { type ChangePlan, type Client, ClientError } from '../../client/client.ts';
-import type { Action, Result } from '../register.ts';
+import type { Action, Result } from '../checks/register.ts';
 import type { Application, Workload } from './application.ts';
 
 const REGISTER_KEY = '/register';

@@ -1,5 +1,5 @@
 import { STAGES, type Stage } from '../../stages/stages.ts';
-import { SimDisk } from '../sim-disk.ts';
+import { SimDisk } from '../disk/sim-disk.ts';
 import { type HostedNode, type HostedNodeOptions, startHostedNode } from '../system/node.ts';
 import type { Run } from './run.ts';
 

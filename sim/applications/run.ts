@@ -1,8 +1,8 @@
+import type { Operation } from '../checks/register.ts';
+import { Violation, violationFromError } from '../checks/violation.ts';
 import type { Rng } from '../core/rng.ts';
-import { MS } from '../event-loop.ts';
-import type { Operation } from '../register.ts';
 import { Simulation } from '../system/simulation.ts';
-import { Violation, violationFromError } from '../violation.ts';
+import { MS } from '../world/event-loop.ts';
 
 /** Every clock is at most this much fast or slow. Two of them then differ by less than the margin of a lease. */
 export const MAX_DRIFT = 0.04;

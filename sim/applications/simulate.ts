@@ -5,8 +5,8 @@
  */
 import { type Client, connect } from '../../client/client.ts';
 import { addEventsListener } from '../../src/ports/events.ts';
-import { checkLinearizable } from '../linearizability.ts';
-import type { Violation } from '../violation.ts';
+import { checkLinearizable } from '../checks/linearizability.ts';
+import type { Violation } from '../checks/violation.ts';
 import {
   Application,
   CLIENT_FAULTS,

@@ -3,7 +3,7 @@ import { type Chapters, DEFAULT_TIMING, type LogCore, type Timing } from '../../
 import type { Entry } from '../../src/raft/log.ts';
 import type { Envelope, InstallSnapshot, Message, ReadGrant } from '../../src/raft/messages.ts';
 import type { InitialState } from '../../src/raft/state.ts';
-import { violated } from '../violation.ts';
+import { violated } from '../checks/violation.ts';
 import { CoreInvariants, entriesOf } from './core-invariants.ts';
 import {
   configurationWithVoters,

@@ -1,7 +1,7 @@
 import type { Entry, Position } from '../../src/raft/log.ts';
 import type { Envelope, Message } from '../../src/raft/messages.ts';
 import type { State } from '../../src/raft/state.ts';
-import { violated } from '../violation.ts';
+import { violated } from '../checks/violation.ts';
 import { type DurableState, hasEntry, lastIndexOf } from './model-disk.ts';
 
 interface LastChecked {

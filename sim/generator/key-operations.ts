@@ -5,7 +5,7 @@ import type { Condition, KeyOp, SingleWrite } from '../../src/wire/key-ops.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import type { Rng } from '../core/rng.ts';
 import { DATA_URL_HEADER } from '../model/keys.ts';
-import type { Model } from '../model.ts';
+import type { Model } from '../model/model.ts';
 
 type OpOf<Name extends KeyOp['op']> = Extract<KeyOp, { op: Name }>;
 

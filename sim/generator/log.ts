@@ -12,7 +12,7 @@ import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import type { WriteRequest } from '../../src/wire/ops.ts';
 import type { Rng } from '../core/rng.ts';
 import type { Login } from '../model/accounts.ts';
-import type { Model } from '../model.ts';
+import type { Model } from '../model/model.ts';
 import { listOf, sometimes, weighted } from './key-operations.ts';
 import { type GeneratorOptions, RequestGenerator } from './requests.ts';
 

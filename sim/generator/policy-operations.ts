@@ -1,8 +1,8 @@
 import { MAX_WRITE_MESSAGE_BYTES } from '../../src/wire/limits.ts';
 import type { RequestOf, WriteRequest } from '../../src/wire/ops.ts';
 import type { Rng } from '../core/rng.ts';
+import type { Model } from '../model/model.ts';
 import type { ModelSchema } from '../model/schemas.ts';
-import type { Model } from '../model.ts';
 import { type KeyOperations, listOf, sometimes, weighted } from './key-operations.ts';
 
 const MESSAGES = ['', 'raise the page size', 'zwölf\n"😀"', '\u0001'.repeat(MAX_WRITE_MESSAGE_BYTES)];

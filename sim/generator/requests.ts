@@ -3,8 +3,8 @@ import { LIMITS, MAX_LEASE_TTL_SECONDS } from '../../src/wire/limits.ts';
 import type { RequestOf, WriteRequest } from '../../src/wire/ops.ts';
 import type { Rng } from '../core/rng.ts';
 import type { Login } from '../model/accounts.ts';
+import type { Model, ModelRead } from '../model/model.ts';
 import type { KeyRead } from '../model/reads.ts';
-import type { Model, ModelRead } from '../model.ts';
 import { KeyOperations, listOf, sometimes, weighted } from './key-operations.ts';
 import { PolicyOperations } from './policy-operations.ts';
 

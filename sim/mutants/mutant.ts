@@ -1,5 +1,5 @@
-import type { UnitTest } from '../unit-test.ts';
-import type { Patch } from '../variants.ts';
+import type { UnitTest } from './unit-test.ts';
+import type { Patch } from './variants.ts';
 
 /**
  * A bug that is put into the compiled production code on purpose. It belongs here only if `npm run mutate` cannot

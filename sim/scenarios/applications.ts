@@ -1,13 +1,13 @@
 import type { KeyOp } from '../../src/wire/key-ops.ts';
-import { PASSWORD_HASH } from '../revoked-user-client.ts';
+import { PASSWORD_HASH } from '../clients/revoked-user-client.ts';
+import type { SimNode } from '../world/sim-node.ts';
+import { hasEntriesAfter, isAppend, lastIndexOf, sentBy, sentTo } from './entries.ts';
 import {
   type RequestHandle,
   type Scenario,
   type ScenarioDriver,
   scenarioDeclarer,
-} from '../scenario-driver.ts';
-import type { SimNode } from '../sim-node.ts';
-import { hasEntriesAfter, isAppend, lastIndexOf, sentBy, sentTo } from './entries.ts';
+} from './scenario-driver.ts';
 
 /** The lease TTL, and how late the lease may expire. */
 const LEASE_TTL_SECONDS = 5;

@@ -1,6 +1,6 @@
 import { DEFAULT_TIMING, type Timing } from '../../src/raft/core.ts';
-import { type Scenario, scenarioDeclarer } from '../scenario-driver.ts';
 import { lastIndexOf, sentBy, sentTo } from './entries.ts';
+import { type Scenario, scenarioDeclarer } from './scenario-driver.ts';
 
 /** The timing that is recommended for high-latency links. */
 const HIGH_LATENCY_TIMING: Timing = { ...DEFAULT_TIMING, electionTicks: 2_000 / DEFAULT_TIMING.tick };

@@ -1,7 +1,7 @@
 import type { NodeMessage } from '../../src/peers/codec.ts';
-import { type Scenario, scenarioDeclarer } from '../scenario-driver.ts';
-import type { SimNode } from '../sim-node.ts';
+import type { SimNode } from '../world/sim-node.ts';
 import { hasEntriesAfter, isAppend, lastIndexOf, sentBy } from './entries.ts';
+import { type Scenario, scenarioDeclarer } from './scenario-driver.ts';
 
 /** This value alone fills a probe message, so that the next entry is sent separately. */
 const LARGE_VALUE = 'x'.repeat(5_000);

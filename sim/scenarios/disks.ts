@@ -1,6 +1,6 @@
 import type { Failure } from '../../src/wire/errors.ts';
-import { isEstablished, type Scenario, scenarioDeclarer } from '../scenario-driver.ts';
 import { commitIndexOf, hasEntriesAfter, isLogFile, lastIndexOf, sentBy } from './entries.ts';
+import { isEstablished, type Scenario, scenarioDeclarer } from './scenario-driver.ts';
 
 export const DISK_SCENARIOS: Scenario[] = [];
 const scenario = scenarioDeclarer(DISK_SCENARIOS);

@@ -1,6 +1,6 @@
 import type { NodeMessage } from '../../src/peers/codec.ts';
-import type { SimNode } from '../sim-node.ts';
-import type { MessageFilter } from '../world.ts';
+import type { SimNode } from '../world/sim-node.ts';
+import type { MessageFilter } from '../world/world.ts';
 
 export function lastIndexOf({ raft }: SimNode): number {
   return raft?.state.log.last.index ?? 0;

@@ -1,6 +1,6 @@
-import { isEstablished, type Scenario, scenarioDeclarer } from '../scenario-driver.ts';
-import type { SimNode } from '../sim-node.ts';
+import type { SimNode } from '../world/sim-node.ts';
 import { commitIndexOf, hasEntriesAfter, isAppend, lastIndexOf, sentBy, sentTo } from './entries.ts';
+import { isEstablished, type Scenario, scenarioDeclarer } from './scenario-driver.ts';
 
 /** Long enough for a leader to commit what it can, and to notify a removed node. */
 const COMMIT_WAIT_MS = 500;

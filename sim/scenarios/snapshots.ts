@@ -1,8 +1,8 @@
 import type { NodeMessage } from '../../src/peers/codec.ts';
-import { type Scenario, type ScenarioDriver, scenarioDeclarer } from '../scenario-driver.ts';
-import { LARGE_VALUE_CHARS } from '../sim-client.ts';
-import type { SimNode } from '../sim-node.ts';
+import { LARGE_VALUE_CHARS } from '../clients/sim-client.ts';
+import type { SimNode } from '../world/sim-node.ts';
 import { commitIndexOf, isVoteFile, lastIndexOf, sentBy, sentTo, snapshotIndexOf } from './entries.ts';
+import { type Scenario, type ScenarioDriver, scenarioDeclarer } from './scenario-driver.ts';
 
 /** Logs are compacted only on request, and then as far as possible. */
 const MANUAL_COMPACTION = { entries: 100_000, bytes: 67_108_864, tail: 0 } as const;

@@ -1,7 +1,7 @@
-import { PASSWORD_HASH } from '../revoked-user-client.ts';
-import { type Scenario, type ScenarioDriver, scenarioDeclarer } from '../scenario-driver.ts';
-import type { SimNode } from '../sim-node.ts';
+import { PASSWORD_HASH } from '../clients/revoked-user-client.ts';
+import type { SimNode } from '../world/sim-node.ts';
 import { snapshotIndexOf } from './entries.ts';
+import { type Scenario, type ScenarioDriver, scenarioDeclarer } from './scenario-driver.ts';
 
 /** Starts a cluster that accepts every operation, and returns its leader. */
 function startAtLatestLevel(driver: ScenarioDriver): SimNode {

@@ -1,15 +1,15 @@
 import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
 import type { Request } from '../../src/wire/ops.ts';
-import { type Build, CURRENT_BUILD, nextBuild } from '../builds.ts';
-import { markCondition } from '../ledger.ts';
+import { markCondition } from '../checks/ledger.ts';
+import { type Build, CURRENT_BUILD, nextBuild } from '../world/builds.ts';
+import type { SimNode } from '../world/sim-node.ts';
+import { hasEntriesAfter, lastIndexOf } from './entries.ts';
 import {
   type RequestHandle,
   type Scenario,
   type ScenarioDriver,
   scenarioDeclarer,
-} from '../scenario-driver.ts';
-import type { SimNode } from '../sim-node.ts';
-import { hasEntriesAfter, lastIndexOf } from './entries.ts';
+} from './scenario-driver.ts';
 
 function restartWith(driver: ScenarioDriver, node: SimNode, build: Build): void {
   driver.world.kill(node);

@@ -4,7 +4,7 @@ import { replacePlatform } from '../../client/platform.ts';
 import { type Clock, sleep } from '../../src/ports/clock.ts';
 import type { Network, Platform } from '../../src/ports/platform.ts';
 import type { Rng } from '../core/rng.ts';
-import type { EventLoop } from '../event-loop.ts';
+import type { EventLoop } from '../world/event-loop.ts';
 import { type Endpoint, SimListener, type SimNetwork } from './network.ts';
 import { SimSocket, socketError } from './socket.ts';
 

@@ -3,8 +3,8 @@ import { type AddressInfo, isIP, type ServerOpts } from 'node:net';
 import { formatAddress } from '../../src/wire/address.ts';
 import type { Rng } from '../core/rng.ts';
 import type { Timeline } from '../core/timeline.ts';
-import type { EventLoop } from '../event-loop.ts';
-import { HEALTHY_NETWORK, NetworkPath } from '../network-path.ts';
+import { HEALTHY_NETWORK, NetworkPath } from '../network/network-path.ts';
+import type { EventLoop } from '../world/event-loop.ts';
 import { SimSocket, socketError } from './socket.ts';
 
 const FIRST_EPHEMERAL_PORT = 32_768;

@@ -5,7 +5,7 @@ import { Ledger } from '../../src/memory/ledger.ts';
 import type { NodeOptions, RunningNode } from '../../src/node/options.ts';
 import { UNLIMITED_HEAP } from '../../src/ports/memory.ts';
 import type { Stage } from '../../stages/stages.ts';
-import type { SimDisk } from '../sim-disk.ts';
+import type { SimDisk } from '../disk/sim-disk.ts';
 import type { SimHost } from './host.ts';
 import type { HostOptions, Simulation } from './simulation.ts';
 

@@ -11,7 +11,7 @@ import { replacePlatform } from '../../client/platform.ts';
 import type { Platform } from '../../src/ports/platform.ts';
 import { Rng } from '../core/rng.ts';
 import { Timeline } from '../core/timeline.ts';
-import { EventLoop } from '../event-loop.ts';
+import { EventLoop } from '../world/event-loop.ts';
 import { SimHost } from './host.ts';
 import { SimNetwork } from './network.ts';
 

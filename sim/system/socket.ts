@@ -1,8 +1,8 @@
 import type { AddressInfo } from 'node:net';
 import { Duplex } from 'node:stream';
 import type { Timer } from '../../src/ports/clock.ts';
-import type { EventLoop } from '../event-loop.ts';
-import type { NetworkPath } from '../network-path.ts';
+import type { NetworkPath } from '../network/network-path.ts';
+import type { EventLoop } from '../world/event-loop.ts';
 
 /** The bytes that the kernels of both ends hold together. A writer waits once its peer leaves this much unread. */
 const WINDOW_BYTES = 1_048_576;

@@ -1,5 +1,5 @@
+import { violated } from '../../sim/checks/violation.ts';
 import { CoreCluster, type CoreClusterOptions } from '../../sim/core/core-cluster.ts';
-import { violated } from '../../sim/violation.ts';
 import { DEFAULT_TIMING } from '../../src/raft/core.ts';
 import { Random } from '../../tools/shared/random.ts';
 import { RUNS_LONG_TESTS } from './long.ts';

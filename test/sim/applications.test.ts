@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { expect } from 'chai';
 import { simulateApplications } from '../../sim/applications/simulate.ts';
-import { DIST_DIR, makeVariant } from '../../sim/variants.ts';
+import { DIST_DIR, makeVariant } from '../../sim/mutants/variants.ts';
 import { long } from '../shared/long.ts';
 
 const SIMULATE = new URL('../../sim/applications/simulate.js', import.meta.url).href;

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { type RequestHandle, runScenario, ScenarioDriver } from '../../sim/scenario-driver.ts';
+import { type RequestHandle, runScenario, ScenarioDriver } from '../../sim/scenarios/scenario-driver.ts';
 import type { Failure } from '../../src/wire/errors.ts';
 import { long } from '../shared/long.ts';
 

@@ -1,9 +1,9 @@
 import { execFileSync } from 'node:child_process';
 import { expect } from 'chai';
-import { simulate } from '../../sim/simulate.ts';
+import { simulate } from '../../sim/world/simulate.ts';
 import { long } from '../shared/long.ts';
 
-const SIMULATE = new URL('../../sim/simulate.js', import.meta.url).href;
+const SIMULATE = new URL('../../sim/world/simulate.js', import.meta.url).href;
 
 /** Milliseconds of fault injection. */
 const duration = 1_000;

@@ -1,6 +1,6 @@
 import { Rng } from '../../sim/core/rng.ts';
 import { LogGenerator, type LogOptions } from '../../sim/generator/log.ts';
-import { Model } from '../../sim/model.ts';
+import { Model } from '../../sim/model/model.ts';
 import { type Command, MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
 import { apply, startLongCommand } from '../../src/state/commands.ts';
 import type { Store } from '../../src/state/store.ts';

@@ -11,7 +11,7 @@ import { generateLog, LEVELS, startLog } from './generated-log.ts';
 
 type Content = Readonly<Record<string, unknown>>;
 
-/** Not generated: a password is hashed before it is logged, and configurations come from sim/operator.ts. */
+/** Not generated: a password is hashed before it is logged, and configurations come from sim/world/operator.ts. */
 const NON_STORE_FIELDS = /^(set-user password$|configure )/;
 const LAST_STAGE = 8;
 const MAX_LOGS = 20;

@@ -1,7 +1,11 @@
 import { expect } from 'chai';
-import { MS } from '../../sim/event-loop.ts';
-import { runScenario, ScenarioDriver, type ScenarioDriverOptions } from '../../sim/scenario-driver.ts';
-import type { SimNode } from '../../sim/sim-node.ts';
+import {
+  runScenario,
+  ScenarioDriver,
+  type ScenarioDriverOptions,
+} from '../../sim/scenarios/scenario-driver.ts';
+import { MS } from '../../sim/world/event-loop.ts';
+import type { SimNode } from '../../sim/world/sim-node.ts';
 import type { NodeStatus } from '../../src/api/lines/status.ts';
 import { addEventsListener } from '../../src/ports/events.ts';
 import { long } from '../shared/long.ts';

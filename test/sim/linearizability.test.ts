@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { checkLinearizable } from '../../sim/linearizability.ts';
+import { checkLinearizable } from '../../sim/checks/linearizability.ts';
 import {
   type Action,
   applyOperation,
@@ -7,7 +7,7 @@ import {
   type Operation,
   type Register,
   type Result,
-} from '../../sim/register.ts';
+} from '../../sim/checks/register.ts';
 import { Random } from '../../tools/shared/random.ts';
 import { long } from '../shared/long.ts';
 

@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import { expect } from 'chai';
-import { checkState } from '../../sim/check-state.ts';
+import { checkState } from '../../sim/checks/check-state.ts';
 import { compareStrings } from '../../sim/model/keys.ts';
 import { abbreviate, type ExpectedReply, matches } from '../../sim/model/replies.ts';
 import { UNBOUNDED_HISTORY } from '../../src/state/history.ts';

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
-import { MUTANTS } from '../../sim/mutants.ts';
-import { testMutants } from '../../sim/mutation-testing.ts';
-import { applyPatch, patchedFile } from '../../sim/variants.ts';
+import { MUTANTS } from '../../sim/mutants/mutants.ts';
+import { testMutants } from '../../sim/mutants/mutation-testing.ts';
+import { applyPatch, patchedFile } from '../../sim/mutants/variants.ts';
 import { long } from '../shared/long.ts';
 
 long.describe('mutants', () => {

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { Rng } from '../../sim/core/rng.ts';
-import { Operator } from '../../sim/operator.ts';
-import { World } from '../../sim/world.ts';
+import { Operator } from '../../sim/world/operator.ts';
+import { World } from '../../sim/world/world.ts';
 import { long } from '../shared/long.ts';
 
 describe('the simulated operator', () => {

@@ -1,7 +1,7 @@
 import { channel } from 'node:diagnostics_channel';
 import { expect } from 'chai';
-import { playScenario, SCENARIOS } from '../../sim/scenarios.ts';
-import type { World } from '../../sim/world.ts';
+import { playScenario, SCENARIOS } from '../../sim/scenarios/scenarios.ts';
+import type { World } from '../../sim/world/world.ts';
 import { IS_MUTATION_RUN, long } from '../shared/long.ts';
 
 /** Some scenarios take ten seconds of CPU time, so only those whose name matches run without `--all`. */

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
-import { runSeeds } from '../../sim/pool.ts';
-import { describeFinding, Summary } from '../../sim/summary.ts';
-import type { TaskResult } from '../../sim/worker.ts';
+import { runSeeds } from '../../sim/runner/pool.ts';
+import { describeFinding, Summary } from '../../sim/runner/summary.ts';
+import type { TaskResult } from '../../sim/runner/worker.ts';
 import { long } from '../shared/long.ts';
 
 /** The number of seeds, and the simulated seconds of fault injection per seed. Neither scales with machine speed. */

@@ -1,9 +1,9 @@
 import { expect } from 'chai';
 import { Rng } from '../../sim/core/rng.ts';
 import { Timeline } from '../../sim/core/timeline.ts';
-import { MS } from '../../sim/event-loop.ts';
-import { NetworkPath } from '../../sim/network-path.ts';
-import { type LinkEnd, SimLink } from '../../sim/sim-link.ts';
+import { NetworkPath } from '../../sim/network/network-path.ts';
+import { type LinkEnd, SimLink } from '../../sim/network/sim-link.ts';
+import { MS } from '../../sim/world/event-loop.ts';
 import type { Handshake } from '../../src/peers/handshake.ts';
 import { MAX_BACKOFF_MS } from '../../src/peers/link.ts';
 import { failure } from '../../src/wire/errors.ts';

@@ -1,8 +1,8 @@
 import { expect } from 'chai';
 import { Rng } from '../../sim/core/rng.ts';
 import { Timeline } from '../../sim/core/timeline.ts';
-import { EventLoop, MS } from '../../sim/event-loop.ts';
-import { SimDisk } from '../../sim/sim-disk.ts';
+import { SimDisk } from '../../sim/disk/sim-disk.ts';
+import { EventLoop, MS } from '../../sim/world/event-loop.ts';
 import type { FileSystem } from '../../src/disk/file-system.ts';
 import { long } from '../shared/long.ts';
 

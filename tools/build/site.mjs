@@ -15,7 +15,7 @@ import { build } from 'esbuild';
 export async function buildSite(
   root,
   site = join(root, 'site'),
-  { dist = join(root, 'dist'), replay = join(dist, 'sim', 'replay.js') } = {},
+  { dist = join(root, 'dist'), replay = join(dist, 'lab', 'web', 'replay.js') } = {},
 ) {
   rmSync(site, { recursive: true, force: true });
   cpSync(join(root, 'dist', 'page'), site, { recursive: true });
@@ -35,8 +35,8 @@ export async function buildSite(
  * @param {string} temporary
  */
 async function bundleSimulator(root, { dist, replay, outfile }, temporary) {
-  /** @type {typeof import('../../sim/variants.ts')} */
-  const variants = await import(pathToFileURL(join(dist, 'sim', 'variants.js')).href);
+  /** @type {typeof import('../../sim/mutants/variants.ts')} */
+  const variants = await import(pathToFileURL(join(dist, 'sim', 'mutants', 'variants.js')).href);
   const next = variants.makeVariant(temporary, ['src', 'stages'], variants.NEXT_VERSION_PATCHES);
   /** @param {string} tree @param {string} name */
   const importBuild = (tree, name) => `
@@ -66,7 +66,7 @@ async function bundleSimulator(root, { dist, replay, outfile }, temporary) {
       {
         name: 'node in a browser',
         setup({ onResolve, onLoad }) {
-          onResolve({ filter: /sim\/builds\.js$|^\.\/builds\.js$/ }, () => ({
+          onResolve({ filter: /world\/builds\.js$|^\.\/builds\.js$/ }, () => ({
             path: 'builds',
             namespace: 'generated',
           }));

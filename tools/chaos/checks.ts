@@ -1,4 +1,4 @@
-import { checkLinearizable, groupByKey } from '../../sim/linearizability.ts';
+import { checkLinearizable, groupByKey } from '../../sim/checks/linearizability.ts';
 import type { Reply } from '../shared/line-client.ts';
 import { INSERTED_PREFIX } from './clients.ts';
 import type { History, RevisionObservation } from './history.ts';

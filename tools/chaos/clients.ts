@@ -1,6 +1,6 @@
 import { setTimeout as pause } from 'node:timers/promises';
+import type { Action, Condition } from '../../sim/checks/register.ts';
 import type { Rng } from '../../sim/core/rng.ts';
-import type { Action, Condition } from '../../sim/register.ts';
 import type { AvailabilityMonitor } from './availability.ts';
 import { FailoverConnection, runInLoop, type WorkloadClient } from './failover-connection.ts';
 import { type History, isOutcomeKnown, resultOf } from './history.ts';

@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { Action, Operation, Result } from '../../sim/register.ts';
-import { resultOf as resultOfOutcome } from '../../sim/sim-client.ts';
+import type { Action, Operation, Result } from '../../sim/checks/register.ts';
+import { resultOf as resultOfOutcome } from '../../sim/clients/sim-client.ts';
 import type { Outcome } from '../../src/wire/reply.ts';
 import type { RequestOutcome } from './node-connection.ts';
 

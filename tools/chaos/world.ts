@@ -4,7 +4,7 @@ import { Cluster } from '../../lab/cluster/cluster.ts';
 import { describeExit } from '../../lab/cluster/commands.ts';
 import { type NodeProcess, requestOnce, StartFailure } from '../../lab/cluster/node-process.ts';
 import { poll } from '../../lab/cluster/poll.ts';
-import { DIST_DIR, makeVariant, NEXT_VERSION_PATCHES } from '../../sim/variants.ts';
+import { DIST_DIR, makeVariant, NEXT_VERSION_PATCHES } from '../../sim/mutants/variants.ts';
 import type { Reply } from '../shared/line-client.ts';
 import { Disks } from './disks.ts';
 import { type DirectedLink, type FaultPlan, LEADER, type Target } from './faults/plan.ts';

@@ -1,7 +1,7 @@
 /** Classic mistakes, as patches of the independent Raft that the judge is measured with. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { applyPatch } from '../../sim/variants.ts';
+import { applyPatch } from '../../sim/mutants/variants.ts';
 import { PACKAGE } from '../../src/wire/version.ts';
 
 export const PYTHON_RAFT = join(PACKAGE.directory, 'test/lab/judge/raft.py');

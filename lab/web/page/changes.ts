@@ -1,5 +1,5 @@
-import type { Scene } from '../../../sim/core/scene.ts';
 import type { NodeView } from '../../../src/replica/view.ts';
+import type { Scene } from '../sandbox/scene.ts';
 import { elementById, html } from './dom.ts';
 
 interface Change {

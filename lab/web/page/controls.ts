@@ -1,4 +1,4 @@
-import type { Scene, SceneSource } from '../../../sim/core/scene.ts';
+import type { Scene, SceneSource } from '../sandbox/scene.ts';
 import { button, elementById, html, setAttributes, setText, svg } from './dom.ts';
 
 /** The possible speeds: how many times slower than real time, the slowest first. */

@@ -1,9 +1,9 @@
 import './node-globals.ts';
-import type { SceneSource } from '../../../sim/core/scene.ts';
-import { WEB_STAGES } from '../../../sim/core/stages.ts';
 import { parseRoute, type Route } from '../address.ts';
 import type { LiveLab } from '../live.ts';
-import { Sandbox } from '../sandbox.ts';
+import { Sandbox } from '../sandbox/sandbox.ts';
+import type { SceneSource } from '../sandbox/scene.ts';
+import { WEB_STAGES } from '../sandbox/stages.ts';
 import { button, elementById, html } from './dom.ts';
 import { showNotFound, showNotice, showWelcome } from './guide.ts';
 import { Picture } from './picture.ts';

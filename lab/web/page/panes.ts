@@ -1,5 +1,5 @@
-import { type Scene, type SceneEvent, type SceneNode, termAt } from '../../../sim/core/scene.ts';
 import type { LogView } from '../../../src/replica/view.ts';
+import { type Scene, type SceneEvent, type SceneNode, termAt } from '../sandbox/scene.ts';
 import { button, elementById, html, setAttributes, setText, termClass } from './dom.ts';
 
 /** The width of an entry and of a node's name in the logs, in pixels. */

@@ -1,10 +1,5 @@
-import {
-  describeLeadership,
-  type Scene,
-  type SceneEvent,
-  type SceneSource,
-} from '../../../sim/core/scene.ts';
 import { truncateText } from '../../../src/wire/text.ts';
+import { describeLeadership, type Scene, type SceneEvent, type SceneSource } from '../sandbox/scene.ts';
 import type { Table } from '../tour.ts';
 import { DEFAULT_RULE_LOCATIONS } from '../usual-rules.ts';
 import { ActionBar, SET_KEY_COMMAND, TimeBar } from './controls.ts';

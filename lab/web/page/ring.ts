@@ -1,4 +1,4 @@
-import type { InFlightMessage, Scene, SceneNode } from '../../../sim/core/scene.ts';
+import type { InFlightMessage, Scene, SceneNode } from '../sandbox/scene.ts';
 import { elementById, html, setAttributes, setText, svg, termClass } from './dom.ts';
 
 /** The area for the centres of the nodes. The rest of the drawing is for their labels. */

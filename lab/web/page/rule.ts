@@ -1,4 +1,4 @@
-import type { DecisionStack, EventKind, SceneEvent } from '../../../sim/core/scene.ts';
+import type { DecisionStack, EventKind, SceneEvent } from '../sandbox/scene.ts';
 import { DEFAULT_RULE_LOCATIONS } from '../usual-rules.ts';
 import { elementById, html } from './dom.ts';
 

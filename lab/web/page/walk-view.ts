@@ -1,6 +1,6 @@
-import type { Scene, SceneSource } from '../../../sim/core/scene.ts';
 import type { Election } from '../address.ts';
 import { ELECTION_TOURS, FIRST_TOUR } from '../first-tour.ts';
+import type { Scene, SceneSource } from '../sandbox/scene.ts';
 import { TOURS } from '../stage-tours.ts';
 import type { Question, Tour, TourStep } from '../tour.ts';
 import { clusterFor, TourProgress } from '../walk.ts';

@@ -29,8 +29,8 @@ import { serveReplay } from '../../../lab/exercises/replay.ts';
 import { ruleOf } from '../../../lab/exercises/rules.ts';
 import { tsconfigFor } from '../../../lab/exercises/workspace.ts';
 import { parseRoute } from '../../../lab/web/address.ts';
-import type { Scene } from '../../../sim/core/scene.ts';
-import { SCENARIOS } from '../../../sim/scenarios.ts';
+import type { Scene } from '../../../lab/web/sandbox/scene.ts';
+import { SCENARIOS } from '../../../sim/scenarios/scenarios.ts';
 import { long } from '../../shared/long.ts';
 
 /** Judges a text as if it were the learner's file. */
@@ -185,7 +185,7 @@ describe('the exercises', () => {
     const text = brokenSourceOf(exercise);
     const attempt = { text, directory: directoryOf(exercise), path: fileOf(exercise) };
     const { leaders, events } = await withAttempt(exercise, attempt, async tree => {
-      const { Replay } = await import(pathToFileURL(join(tree, 'sim', 'replay.js')).href);
+      const { Replay } = await import(pathToFileURL(join(tree, 'lab', 'web', 'replay.js')).href);
       const replay = new Replay(scenarioOf(exercise));
       replay.goTo(replay.end);
       return replay.scene as Scene;

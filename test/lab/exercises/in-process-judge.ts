@@ -4,7 +4,7 @@ import { pathToFileURL } from 'node:url';
 import { directoryOf, type Exercise, fileOf, reactionTestsOf } from '../../../lab/exercises/exercise.ts';
 import { BUILD_COPIES_DIR, compileAttempt } from '../../../lab/exercises/judge.ts';
 import type { TestResult } from '../../../lab/exercises/test-worker.ts';
-import { DIST_DIR } from '../../../sim/variants.ts';
+import { DIST_DIR } from '../../../sim/mutants/variants.ts';
 
 const RELATIVE_IMPORT = /(\b(?:from|import) ?)["'](\.[^"'\n]+\.js)["']/g;
 

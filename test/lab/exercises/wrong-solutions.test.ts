@@ -5,7 +5,7 @@ import { EXERCISES } from '../../../lab/exercises/catalog.ts';
 import { brokenSourceOf, type Exercise, fileOf, sourceOf } from '../../../lab/exercises/exercise.ts';
 import { BUILD_COPIES_DIR } from '../../../lab/exercises/judge.ts';
 import { describeFailures } from '../../../lab/exercises/report.ts';
-import { applyPatch } from '../../../sim/variants.ts';
+import { applyPatch } from '../../../sim/mutants/variants.ts';
 import { long } from '../../shared/long.ts';
 import { failedReactions } from './in-process-judge.ts';
 import { WRONG_SOLUTIONS, type WrongSolution } from './wrong-solutions.ts';

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { LiveLab } from '../../../lab/web/live.ts';
-import { describeLeadership } from '../../../sim/core/scene.ts';
+import { describeLeadership } from '../../../lab/web/sandbox/scene.ts';
 import type { NodeView } from '../../../src/replica/view.ts';
 
 const LEADER_VIEW: NodeView = {

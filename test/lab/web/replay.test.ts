@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { expect } from 'chai';
 import { stop as stopEsbuild } from 'esbuild';
-import { Replay } from '../../../sim/replay.ts';
+import { Replay } from '../../../lab/web/replay.ts';
 import { long } from '../../shared/long.ts';
 
 const root = fileURLToPath(new URL('../../../../', import.meta.url));

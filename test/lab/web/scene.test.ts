@@ -2,9 +2,9 @@ import { existsSync, readFileSync } from 'node:fs';
 import { setImmediate } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import { Sandbox } from '../../../lab/web/sandbox.ts';
+import { Sandbox } from '../../../lab/web/sandbox/sandbox.ts';
+import { describeLeadership } from '../../../lab/web/sandbox/scene.ts';
 import { DEFAULT_RULE_LOCATIONS } from '../../../lab/web/usual-rules.ts';
-import { describeLeadership } from '../../../sim/core/scene.ts';
 import { type Clock, PacedClock } from '../../../src/ports/clock.ts';
 import { long } from '../../shared/long.ts';
 

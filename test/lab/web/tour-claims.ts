@@ -1,4 +1,5 @@
-import type { Sandbox } from '../../../lab/web/sandbox.ts';
+import type { Sandbox } from '../../../lab/web/sandbox/sandbox.ts';
+import type { InFlightMessage, Scene, SceneNode } from '../../../lab/web/sandbox/scene.ts';
 import {
   allHave,
   type Baseline,
@@ -9,7 +10,6 @@ import {
   valueAt,
   votersOf,
 } from '../../../lab/web/tour.ts';
-import type { InFlightMessage, Scene, SceneNode } from '../../../sim/core/scene.ts';
 
 /** What the picture shows at one moment. */
 export interface Frame {

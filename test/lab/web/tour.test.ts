@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { ELECTION_TOURS, FIRST_TOUR } from '../../../lab/web/first-tour.ts';
-import type { Sandbox } from '../../../lab/web/sandbox.ts';
+import type { Sandbox } from '../../../lab/web/sandbox/sandbox.ts';
 import { TOURS } from '../../../lab/web/stage-tours.ts';
 import { captureBaseline, type Tour } from '../../../lab/web/tour.ts';
 import { clusterFor, TourProgress } from '../../../lab/web/walk.ts';

@@ -1,7 +1,7 @@
 import { readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { currentPlatform } from '../../../client/platform.ts';
-import { withWindowsRules } from '../../../sim/windows-rules.ts';
+import { withWindowsRules } from '../../../sim/disk/windows-rules.ts';
 import { REAL_FILE_SYSTEM } from '../../../src/disk/file-system.ts';
 import {
   type JournalOptions,

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { SimHeap } from '../../../sim/sim-heap.ts';
+import { SimHeap } from '../../../sim/world/sim-heap.ts';
 import { Headroom } from '../../../src/memory/headroom.ts';
 import { type AccountName, Ledger } from '../../../src/memory/ledger.ts';
 

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
-import { DIST_DIR, makeVariant, NEXT_VERSION_PATCHES } from '../../../sim/variants.ts';
+import { DIST_DIR, makeVariant, NEXT_VERSION_PATCHES } from '../../../sim/mutants/variants.ts';
 import { ClusterFeatureLevel } from '../../../src/replica/cluster/cluster-level.ts';
 import { type LevelHold, MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';

@@ -1,6 +1,6 @@
 import { rmSync } from 'node:fs';
 import { expect } from 'chai';
-import { systemError } from '../../../sim/sim-disk.ts';
+import { systemError } from '../../../sim/disk/sim-disk.ts';
 import { DataDirectory, type DirectoryIdentity } from '../../../src/disk/data-directory.ts';
 import { type FileSystem, REAL_FILE_SYSTEM } from '../../../src/disk/file-system.ts';
 import { NodeMetadata, resourceShortageOf } from '../../../src/node/node-metadata.ts';

@@ -1,7 +1,7 @@
 import { mkdirSync, rmdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { systemError } from '../../../sim/sim-disk.ts';
+import { systemError } from '../../../sim/disk/sim-disk.ts';
 import { DataDirectory } from '../../../src/disk/data-directory.ts';
 import { REAL_FILE_SYSTEM } from '../../../src/disk/file-system.ts';
 import type { MemberState } from '../../../src/node/options.ts';

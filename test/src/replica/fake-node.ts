@@ -1,6 +1,6 @@
 /** A `ReplicaContext` whose Raft state, clock and ports a test sets by hand, to test one component of a replica. */
 
-import { SimHeap } from '../../../sim/sim-heap.ts';
+import { SimHeap } from '../../../sim/world/sim-heap.ts';
 import { encodeProposal } from '../../../src/disk/record.ts';
 import { Headroom } from '../../../src/memory/headroom.ts';
 import { Ledger } from '../../../src/memory/ledger.ts';

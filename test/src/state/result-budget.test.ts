@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { Model } from '../../../sim/model.ts';
+import { Model } from '../../../sim/model/model.ts';
 import type { Command } from '../../../src/state/command-levels.ts';
 import { apply } from '../../../src/state/commands.ts';
 import { Store } from '../../../src/state/store.ts';

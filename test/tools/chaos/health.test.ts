@@ -5,7 +5,7 @@ import { Client, credentials } from '@grpc/grpc-js';
 import { expect } from 'chai';
 import { service as healthService } from 'grpc-health-check';
 import { poll } from '../../../lab/cluster/poll.ts';
-import { DIST_DIR, makeVariant, type Patch } from '../../../sim/variants.ts';
+import { DIST_DIR, makeVariant, type Patch } from '../../../sim/mutants/variants.ts';
 import { STAGES } from '../../../stages/stages.ts';
 import { AvailabilityMonitor } from '../../../tools/chaos/availability.ts';
 import { lastingFaults } from '../../../tools/chaos/faults/lasting.ts';

@@ -1,0 +1,149 @@
+import { handleNodeRequest, STATUS_WITHOUT_LOG } from '../../../src/api/lines/status.ts';
+import { keysView, type NodeView } from '../../../src/replica/view.ts';
+import { readLocally } from '../../../src/state/queries.ts';
+import { Store } from '../../../src/state/store.ts';
+import { failure } from '../../../src/wire/errors.ts';
+import { isKeyWrite, isOfKind, type KeyWrite, type Request } from '../../../src/wire/ops.ts';
+import { failed, type Outcome } from '../../../src/wire/reply.ts';
+import {
+  type NaiveMessage,
+  NaiveReplication,
+} from '../../../stages/2-naive-replication/naive-replication.ts';
+import type { AnyMessage, NodeEnvironment, Nodes, ReplyCallback } from './nodes.ts';
+
+const REPLICATION_TIMEOUT_MS = 2_000;
+
+/** A write that is forwarded to the leader, and its outcome. */
+type Message =
+  | NaiveMessage
+  | { readonly type: 'forward'; readonly number: number; readonly request: KeyWrite }
+  | { readonly type: 'forwarded'; readonly number: number; readonly outcome: Outcome };
+
+interface Node {
+  readonly store: Store;
+  readonly replication: NaiveReplication;
+  /** Forwarded writes that await the leader's reply. */
+  readonly forwarded: Map<number, ReplyCallback>;
+}
+
+/** The simulated nodes of stage 2, where the first node always leads. Stage 3 only replaces the transport with gRPC. */
+export class NaiveNodes implements Nodes {
+  readonly ids: readonly string[];
+  readonly #world: NodeEnvironment;
+  readonly #nodes = new Map<string, Node>();
+  #lastForwardId = 0;
+
+  constructor(ids: readonly string[], world: NodeEnvironment) {
+    this.ids = ids;
+    this.#world = world;
+  }
+
+  get #leader(): string {
+    return this.ids[0] ?? '';
+  }
+
+  #node(id: string): Node {
+    const node = this.#nodes.get(id);
+    if (node === undefined) throw new Error(`${id} is down`);
+    return node;
+  }
+
+  start(id: string): void {
+    const store = new Store();
+    const followers = id === this.#leader ? this.ids.filter(other => other !== id) : [];
+    const send = (to: string, message: NaiveMessage) => this.#world.send(id, to, message);
+    const replication = new NaiveReplication({ store, followers, send });
+    this.#nodes.set(id, { store, replication, forwarded: new Map() });
+    this.#world.onNodeChanged(id);
+  }
+
+  crash(id: string): void {
+    const node = this.#nodes.get(id);
+    this.#nodes.delete(id);
+    for (const reply of node?.forwarded.values() ?? []) reply(undefined);
+  }
+
+  isRunning(id: string): boolean {
+    return this.#nodes.has(id);
+  }
+
+  receive(from: string, to: string, message: AnyMessage): void {
+    const node = this.#node(to);
+    const typedMessage = message as Message;
+    if (typedMessage.type === 'forward') {
+      this.sendRequest(to, typedMessage.request, outcome => {
+        if (outcome !== undefined)
+          this.#world.send(to, from, { ...typedMessage, type: 'forwarded', outcome } as Message);
+      });
+    } else if (typedMessage.type === 'forwarded') {
+      node.forwarded.get(typedMessage.number)?.(typedMessage.outcome);
+      node.forwarded.delete(typedMessage.number);
+    } else node.replication.step(from, typedMessage);
+    this.#world.onNodeChanged(to);
+  }
+
+  /** Does nothing: naive replication never resends the writes that a node missed while it was down. */
+  linkUp(_id: string, _peer: string): void {}
+
+  linkDown(id: string, peer: string): void {
+    const { replication, forwarded } = this.#node(id);
+    replication.onFollowerDown(peer);
+    if (peer !== this.#leader) return;
+    const reason = `${peer} stopped before it replied; the write may or may not have been applied`;
+    for (const reply of forwarded.values()) reply(failed(failure('LEADER_LOST', reason)));
+    forwarded.clear();
+  }
+
+  viewOf(id: string): NodeView {
+    const role = id === this.#leader ? 'leader' : 'follower';
+    return { role, term: 0, votedFor: null, leader: this.#leader, ...keysView(this.#node(id).store) };
+  }
+
+  handleNodeRequest(id: string, request: Request): Outcome {
+    const { store } = this.#node(id);
+    const isLeader = id === this.#leader;
+    const members = this.ids.map(member => ({
+      id: member,
+      address: `${member}:7001`,
+      role: 'voter' as const,
+    }));
+    const status = {
+      rev: store.rev,
+      node: id,
+      address: `${id}:7001`,
+      cluster: null,
+      stage: 2,
+      role: isLeader ? ('leader' as const) : ('follower' as const),
+      leader: { id: this.#leader, address: `${this.#leader}:7001` },
+      ...STATUS_WITHOUT_LOG,
+      keys: store.size,
+      bytes: store.bytes,
+      members,
+    };
+    return handleNodeRequest(request, status, { connections: 1, uptime: 0 });
+  }
+
+  sendRequest(id: string, request: Request, reply: ReplyCallback): void {
+    const { store, replication, forwarded } = this.#node(id);
+    if (isOfKind(request, 'read')) reply(readLocally(store, request));
+    else if (!isKeyWrite(request)) {
+      reply(failed(failure('WRONG_STAGE', `${request.op} requires a later stage`)));
+    } else if (id === this.#leader) {
+      const { id: _, timeout, forward, ...command } = request;
+      const number = replication.propose(command, outcome => {
+        reply(outcome);
+        this.#world.onNodeChanged(id);
+      });
+      if (number !== undefined)
+        this.#world.after(id, REPLICATION_TIMEOUT_MS, () => replication.onTimeout(number));
+    } else {
+      this.#lastForwardId += 1;
+      const number = this.#lastForwardId;
+      forwarded.set(number, reply);
+      if (this.#world.send(id, this.#leader, { type: 'forward', number, request } as Message)) return;
+      forwarded.delete(number);
+      const reason = `${this.#leader} cannot be reached, and no other node can lead at this stage; restart it`;
+      reply(failed(failure('NO_LEADER', reason)));
+    }
+  }
+}

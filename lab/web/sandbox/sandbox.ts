@@ -1,0 +1,252 @@
+import { OPS } from '../../../src/wire/ops.ts';
+import { type LabCluster, type LabNode, NoReplyError } from '../../cluster/commands.ts';
+import { Session } from '../../cluster/session.ts';
+import type { Scene, SceneSource, TimeControl } from './scene.ts';
+import { type ClusterAction, type RecordedAction, TimedCluster, type TimedOptions } from './timed-cluster.ts';
+
+/** Caps the time that passes in one frame, so that a page that was in the background does not catch up. */
+const MAX_FRAME_MS = 100;
+const MAX_STEP_MS = 2_000;
+/** The limit on the checkpoints that are kept for stepping back. */
+const MAX_CHECKPOINTS = 5_000;
+
+/**
+ * A simulated cluster in this browser, with the lab's commands. A seed and the list of actions determine its history, so it
+ * can be rewound, and then replays identically until the user takes a new action.
+ */
+export class Sandbox implements SceneSource, LabCluster, TimeControl {
+  pace = 0.1;
+  readonly stage: number;
+  readonly #options: TimedOptions;
+  readonly #session = new Session(this);
+  #cluster: TimedCluster;
+  #pastActions: RecordedAction[] = [];
+  /** The recorded actions that lie ahead after a rewind. */
+  #futureActions: RecordedAction[] = [];
+  #checkpoints: number[] = [];
+  /** The commands that reply when their membership change is complete. */
+  readonly #pendingChanges = new Set<{ isComplete(): boolean; resolve(): void }>();
+  end = 0;
+
+  constructor(options: TimedOptions) {
+    this.#options = options;
+    this.stage = options.stage;
+    this.#cluster = new TimedCluster(options);
+  }
+
+  get scene(): Scene {
+    return this.#cluster.scene;
+  }
+
+  get history(): TimeControl {
+    return this;
+  }
+
+  async execute(line: string): Promise<string> {
+    if (/^\s*(quit|exit)\s*$/.test(line)) return 'this cluster runs in the page, and ends when you close it';
+    return this.#session.execute(line);
+  }
+
+  // Time.
+
+  advance(milliseconds: number): void {
+    this.#advanceTo(this.#cluster.now + Math.min(milliseconds, MAX_FRAME_MS) * this.pace);
+  }
+
+  /** Advances to a time, replaying the recorded actions on the way. */
+  #advanceTo(timeMs: number): void {
+    for (;;) {
+      const [next] = this.#futureActions;
+      if (next === undefined || next.at > timeMs) break;
+      this.#futureActions.shift();
+      this.#cluster.advance(next.at);
+      this.#pastActions.push(next);
+      this.#cluster.perform(next.action, next.reply);
+    }
+    const { version } = this.scene;
+    this.#cluster.advance(timeMs);
+    if (this.scene.version !== version) this.#recordCheckpoint();
+    for (const change of this.#pendingChanges) {
+      if (!change.isComplete()) continue;
+      this.#pendingChanges.delete(change);
+      change.resolve();
+    }
+  }
+
+  #waitForChange(isComplete: () => boolean): Promise<void> {
+    return new Promise(resolve => this.#pendingChanges.add({ isComplete, resolve }));
+  }
+
+  #recordCheckpoint(): void {
+    const { now } = this.#cluster;
+    if ((this.#checkpoints.at(-1) ?? -1) < now) this.#checkpoints.push(now);
+    if (this.#checkpoints.length > MAX_CHECKPOINTS) this.#checkpoints.shift();
+    this.end = Math.max(this.end, now);
+  }
+
+  goTo(timeMs: number): void {
+    const { now } = this.#cluster;
+    if (timeMs >= now) {
+      this.#advanceTo(timeMs);
+      return;
+    }
+    const previousScene = this.scene;
+    const actions = [...this.#pastActions, ...this.#futureActions];
+    this.#pastActions = actions.filter(recorded => recorded.at <= timeMs);
+    this.#futureActions = actions.filter(recorded => recorded.at > timeMs);
+    this.#checkpoints = this.#checkpoints.filter(checkpoint => checkpoint <= timeMs);
+    this.#cluster = new TimedCluster(this.#options);
+    this.#cluster.replay(Math.max(0, timeMs), this.#pastActions, previousScene);
+  }
+
+  stepForward(): void {
+    const next = this.#futureActions[0];
+    const maxMs = Math.min(MAX_STEP_MS, next === undefined ? MAX_STEP_MS : next.at - this.#cluster.now);
+    this.#cluster.step(Math.max(0, maxMs));
+    this.#advanceTo(this.#cluster.now);
+    this.#recordCheckpoint();
+  }
+
+  stepBack(): void {
+    const { now } = this.#cluster;
+    const before = this.#checkpoints.findLast(checkpoint => checkpoint < now);
+    this.goTo(before ?? Math.max(0, now - MAX_FRAME_MS));
+  }
+
+  // The interface that the lab's commands use.
+
+  #perform(action: ClusterAction, reply?: (line: string | undefined) => void): void {
+    this.#futureActions = [];
+    this.end = this.#cluster.now;
+    this.#pastActions.push({ at: this.#cluster.now, action, reply });
+    this.#cluster.perform(action, reply);
+    this.#recordCheckpoint();
+  }
+
+  get ids(): readonly string[] {
+    return this.#cluster.ids;
+  }
+
+  get nodes(): readonly LabNode[] {
+    return this.ids.map(id => this.node(id));
+  }
+
+  get cuts(): LabCluster['cuts'] {
+    return this.#cluster.cuts;
+  }
+
+  get delays(): LabCluster['delays'] {
+    return this.#cluster.delays;
+  }
+
+  get load(): number {
+    return this.#cluster.load;
+  }
+
+  set load(rate: number) {
+    this.#perform({ do: 'load', rate });
+  }
+
+  node(id: string): LabNode {
+    if (!this.ids.includes(id))
+      throw new Error(`unknown node ${JSON.stringify(id)}: the nodes are ${this.ids.join(', ')}`);
+    const state = () => this.#cluster.processOf(id) ?? 'ended';
+    const isAlive = () => state() === 'running' || state() === 'paused';
+    const requireState = (holds: boolean) => {
+      if (!holds) throw new Error(`${id} is ${state()}`);
+    };
+    return {
+      id,
+      address: `${id}:7001`,
+      pid: undefined,
+      exit: undefined,
+      state: state(),
+      kill: async () => {
+        requireState(isAlive());
+        this.#perform({ do: 'kill', node: id });
+      },
+      stop: async () => this.#perform({ do: 'stop', node: id }),
+      restart: async () => this.#perform({ do: 'start', node: id }),
+      pause: () => {
+        requireState(state() === 'running');
+        this.#perform({ do: 'pause', node: id });
+      },
+      resume: () => {
+        requireState(state() === 'paused');
+        this.#perform({ do: 'resume', node: id });
+      },
+      request: (line, _timeout) => this.#request(id, line),
+    };
+  }
+
+  /** No real timer is needed, because the request times out in simulated time. */
+  #request(id: string, line: string): Promise<string> {
+    if (this.#cluster.processOf(id) !== 'running' && this.#cluster.processOf(id) !== 'paused')
+      return Promise.reject(new NoReplyError('connection refused', true));
+    return new Promise((resolve, reject) => {
+      this.#perform({ do: 'ask', node: id, line }, reply => {
+        if (reply === undefined) reject(new NoReplyError('no reply: the node is down or paused', false));
+        else resolve(reply);
+      });
+    });
+  }
+
+  partition(groups: readonly (readonly string[])[]): void {
+    for (const id of groups.flat()) this.node(id);
+    this.#perform({ do: 'partition', groups });
+  }
+
+  cut(from: string, to: string): void {
+    this.#perform({ do: 'cut', from: this.node(from).id, to: this.node(to).id });
+  }
+
+  mend(from: string, to: string): void {
+    this.#perform({ do: 'mend', from: this.node(from).id, to: this.node(to).id });
+  }
+
+  reset(from: string, to: string): void {
+    this.#perform({ do: 'reset', from: this.node(from).id, to: this.node(to).id });
+  }
+
+  heal(): void {
+    this.#perform({ do: 'heal' });
+  }
+
+  delay(id: string, milliseconds: number): void {
+    this.#perform({ do: 'delay', node: this.node(id).id, milliseconds });
+  }
+
+  async add(requestedId?: string): Promise<LabNode> {
+    this.#requireMembership();
+    const numbers = this.ids.map(id => Number(/^n(\d+)$/.exec(id)?.[1] ?? 0));
+    const removed = this.#pastActions.map(({ action }) =>
+      action.do === 'remove' ? Number(action.node.slice(1)) : 0,
+    );
+    const id = requestedId ?? `n${Math.max(...numbers, ...removed) + 1}`;
+    if (this.ids.includes(id)) throw new Error(`${id} already exists: choose another id, or omit it`);
+    this.#perform({ do: 'add', node: id });
+    await this.#waitForChange(() => this.#isVoter(id));
+    return this.node(id);
+  }
+
+  async remove(id: string): Promise<void> {
+    this.#requireMembership();
+    this.#perform({ do: 'remove', node: this.node(id).id });
+    await this.#waitForChange(() => !this.ids.includes(id));
+  }
+
+  /** Whether a leader has completed the change that gives a node its vote. */
+  #isVoter(id: string): boolean {
+    return [...this.scene.nodes.values()].some(
+      ({ view }) => view?.role === 'leader' && view.old === undefined && view.voters?.includes(id),
+    );
+  }
+
+  #requireMembership(): void {
+    const { stage } = OPS['add-learner'];
+    if (this.stage >= stage) return;
+    const message = `membership changes require stage ${stage}; this cluster runs stage ${this.stage}`;
+    this.scene.addEvent('members', `refused: ${message}`, { isRefused: true });
+    throw new Error(message);
+  }
+}

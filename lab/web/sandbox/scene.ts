@@ -1,0 +1,299 @@
+import type { LogView, MessageView, NodeView } from '../../../src/replica/view.ts';
+import type { ErrorCode } from '../../../src/wire/errors.ts';
+
+/** The process states that the lab's `status` command prints. */
+export type ProcessState = 'starting' | 'running' | 'paused' | 'stopping' | 'stopped' | 'killed' | 'ended';
+
+export interface SceneNode {
+  readonly id: string;
+  readonly process: ProcessState;
+  /** The node's last reported state; undefined before its first report. */
+  readonly view: NodeView | undefined;
+  /** The log on the disk of a node that is down. If the source cannot read that disk, it is the last reported log. */
+  readonly storedLog?: LogView | undefined;
+  /** When the node last reported its election timer. The timer animation extrapolates from this time. */
+  readonly seenAt: number;
+}
+
+export interface InFlightMessage extends MessageView {
+  readonly from: string;
+  readonly to: string;
+  readonly sent: number;
+  readonly arrives: number;
+  /** The link is cut, so the message is drawn only as far as the cut. */
+  readonly isLost?: boolean;
+  /** The source line that sent the message. Known only if the core runs in this browser. */
+  readonly rule?: DecisionStack | undefined;
+}
+
+/** A stack trace that locates the source line of a Raft decision. `stack` is read only when it is displayed. */
+export interface DecisionStack {
+  readonly stack: string | undefined;
+}
+
+/** The page has an icon for each kind. */
+export type EventKind =
+  | 'leader'
+  | 'stands'
+  | 'vote'
+  | 'log'
+  | 'snapshot'
+  | 'members'
+  | 'fault'
+  | 'repair'
+  | 'request'
+  | 'told'
+  | 'alarm';
+
+/** How a client's request ended. */
+export interface SceneReply {
+  readonly op: 'set' | 'remove' | 'get';
+  /** The key, or the prefix of a `remove`. */
+  readonly key: string;
+  /** False if the node replied with an error, or did not reply. */
+  readonly ok: boolean;
+  readonly code: ErrorCode | undefined;
+  /** The value that a `get` returned. */
+  readonly value: unknown;
+}
+
+export interface SceneEvent {
+  readonly at: number;
+  readonly kind: EventKind;
+  readonly text: string;
+  readonly node?: string | undefined;
+  readonly rule?: DecisionStack | undefined;
+  /** The term of the election that this event belongs to. */
+  readonly election?: number | undefined;
+  readonly reply?: SceneReply;
+  /** Set on a membership change that this stage does not support. */
+  readonly isRefused?: boolean;
+}
+
+/** The events of an election, in causal order. */
+const ELECTION_EVENT_ORDER: readonly EventKind[] = ['stands', 'vote', 'leader'];
+
+/** The data source that the page displays: a simulation, a scenario, or a live lab. */
+export interface SceneSource {
+  /** The current scene. Rewinding replaces the object. */
+  readonly scene: Scene;
+  /** The speed of the cluster's time: 1 is real time, 0.1 a tenth of it. */
+  pace: number;
+  /** Called in each frame with the real milliseconds since the last one. */
+  advance(milliseconds: number): void;
+  /** Runs a command of the lab, and resolves with the text to print. Never rejects. */
+  execute?(line: string): Promise<string>;
+  /** Present if the source can be paused and rewound. */
+  readonly history?: TimeControl;
+  /** True for a scenario, whose messages are drawn individually at any playback speed. */
+  readonly isScenario?: boolean;
+}
+
+/** A timeline that can be played forwards and backwards. */
+export interface TimeControl {
+  /** The latest time that was shown. */
+  readonly end: number;
+  goTo(time: number): void;
+  /** Steps to the next or the previous event. */
+  stepForward(): void;
+  stepBack(): void;
+}
+
+const FIRST_ELECTION_STAGE = 6;
+const MAX_EVENTS = 400;
+/** Above this, link rates are shown instead of individual messages. */
+const MAX_IN_FLIGHT_MESSAGES = 400;
+const RATE_WINDOW_MS = 1_000;
+
+/**
+ * The display model for every kind of source: cores in this browser, a scenario, a simulated seed, or the real nodes of a
+ * lab. A source reports node states, and the scene derives events by diffing them. Times are milliseconds of cluster time
+ * since the start.
+ */
+export class Scene {
+  readonly stage: number;
+  /** The duration of a tick in milliseconds. */
+  tick: number;
+  now = 0;
+  readonly nodes = new Map<string, SceneNode>();
+  /** Directed links that are cut, as `from to`. */
+  cuts: ReadonlySet<string> = new Set();
+  /** The extra network delay of each node in milliseconds. */
+  delays: ReadonlyMap<string, number> = new Map();
+  inFlight: InFlightMessage[] = [];
+  /** The load in writes per second. */
+  load = 0;
+  /** Why no node states are available; undefined while the nodes report. */
+  noReportsReason: string | undefined;
+  /** Labels, by node id, that are displayed instead of the node's role. */
+  remarks: ReadonlyMap<string, string> = new Map();
+  maxReportLagMs = 0;
+  readonly events: SceneEvent[] = [];
+  /** Incremented on every visible change, so that unchanged frames are not redrawn. */
+  version = 0;
+  /** Message counts per link, from which the rates are computed. */
+  readonly #linkRates = new Map<string, { from: number; count: number; before: number }>();
+
+  constructor(stage: number, tick: number) {
+    this.stage = stage;
+    this.tick = tick;
+  }
+
+  /** Updates the state of a node, and adds an event for each change. A node's first report adds no events. */
+  updateNode(
+    id: string,
+    process: ProcessState,
+    view: NodeView | undefined,
+    rule?: DecisionStack,
+    diskLog?: LogView,
+  ): void {
+    const before = this.nodes.get(id);
+    const isSameTimer = before?.view?.timer?.elapsed === view?.timer?.elapsed;
+    const seenAt = before !== undefined && isSameTimer ? before.seenAt : this.now;
+    const storedLog = view === undefined ? (diskLog ?? before?.view?.log ?? before?.storedLog) : undefined;
+    this.nodes.set(id, { id, process, view, storedLog, seenAt });
+    if (before?.view !== undefined && view !== undefined) {
+      for (const { kind, text, election } of diffViews(id, before.view, view))
+        this.addEvent(kind, text, { node: id, rule, election });
+    }
+    this.version += 1;
+  }
+
+  removeNode(id: string): void {
+    this.nodes.delete(id);
+    this.dropMessages(({ from, to }) => from === id || to === id);
+  }
+
+  addMessage(flight: InFlightMessage): void {
+    if (this.inFlight.length < MAX_IN_FLIGHT_MESSAGES) this.inFlight.push(flight);
+    this.version += 1;
+  }
+
+  /** Counts messages that are not reported one by one. */
+  countMessages(from: string, to: string, messages: number): void {
+    const link = `${from} ${to}`;
+    const rate = this.#linkRates.get(link);
+    const age = this.now - (rate?.from ?? 0);
+    if (rate === undefined || age >= 2 * RATE_WINDOW_MS)
+      this.#linkRates.set(link, { from: this.now, count: messages, before: 0 });
+    else if (age >= RATE_WINDOW_MS)
+      this.#linkRates.set(link, { from: rate.from + RATE_WINDOW_MS, count: messages, before: rate.count });
+    else rate.count += messages;
+  }
+
+  /** The messages per second on a link. */
+  rateOf(from: string, to: string): number {
+    const rate = this.#linkRates.get(`${from} ${to}`);
+    if (rate === undefined || this.now - rate.from > 2 * RATE_WINDOW_MS) return 0;
+    const share = Math.min(1, (this.now - rate.from) / RATE_WINDOW_MS);
+    return rate.before * (1 - share) + rate.count;
+  }
+
+  removeArrived(): void {
+    if (this.inFlight.some(({ arrives }) => arrives <= this.now))
+      this.inFlight = this.inFlight.filter(({ arrives }) => arrives > this.now);
+  }
+
+  dropMessages(isLost: (flight: InFlightMessage) => boolean): void {
+    this.inFlight = this.inFlight.filter(flight => !isLost(flight));
+    this.version += 1;
+  }
+
+  addEvent(kind: EventKind, text: string, details: Omit<SceneEvent, 'at' | 'kind' | 'text'> = {}): void {
+    const { election } = details;
+    const laterIndex = election === undefined ? -1 : this.#findLaterElectionEvent(kind, election);
+    const insertAt = laterIndex === -1 ? this.events.length : laterIndex;
+    const at = this.events[laterIndex]?.at ?? this.now;
+    this.events.splice(insertAt, 0, { at, kind, text, ...details });
+    if (this.events.length > MAX_EVENTS) this.events.shift();
+    this.version += 1;
+  }
+
+  /**
+   * Nodes report independently, so a vote may be reported before its RequestVote. Returns the index of the first recent event
+   * that must follow an event of this kind, or -1.
+   */
+  #findLaterElectionEvent(kind: EventKind, election: number): number {
+    const order = ELECTION_EVENT_ORDER.indexOf(kind);
+    return this.events.findIndex(
+      event =>
+        event.election === election &&
+        this.now - event.at <= this.maxReportLagMs &&
+        ELECTION_EVENT_ORDER.indexOf(event.kind) > order,
+    );
+  }
+
+  /** The leaders with their terms. There is at most one in each term. */
+  get leaders(): readonly { readonly id: string; readonly term: number }[] {
+    return [...this.nodes.values()].flatMap(({ id, process, view }) =>
+      view?.role === 'leader' && (process === 'running' || process === 'paused')
+        ? [{ id, term: view.term }]
+        : [],
+    );
+  }
+}
+
+/** Describes which node leads. Two nodes may both consider themselves leader, but never in the same term. */
+export function describeLeadership({ noReportsReason, stage, leaders }: Scene): string {
+  if (noReportsReason !== undefined) return noReportsReason;
+  const [first, ...others] = [...leaders].sort((a, b) => b.term - a.term);
+  if (stage < 2) return 'There is only one node. If it fails, nothing replaces it.';
+  if (first === undefined) return 'There is no leader, so nothing can be changed.';
+  if (stage < FIRST_ELECTION_STAGE) return `${first.id} always leads.`;
+  const staleLeaders = others.map(({ id, term }) => `${id} still believes that it leads term ${term}`);
+  return `${first.id} leads term ${first.term}${staleLeaders.length > 0 ? `; ${staleLeaders.join(', ')}` : ''}.`;
+}
+
+type StateChange = Pick<SceneEvent, 'kind' | 'text' | 'election'>;
+
+/** The events between two states of a node. */
+function* diffViews(id: string, before: NodeView, after: NodeView): Generator<StateChange> {
+  const { term } = after;
+  if (after.votedFor !== null && (term !== before.term || after.votedFor !== before.votedFor)) {
+    if (after.votedFor === id)
+      yield { kind: 'stands', text: `${id} asks for votes in term ${term}`, election: term };
+    else yield { kind: 'vote', text: `${id} votes for ${after.votedFor} in term ${term}`, election: term };
+  }
+  if (after.role === 'pre-candidate' && before.role !== 'pre-candidate')
+    yield { kind: 'stands', text: `${id} asks whether it would get votes` };
+  if (after.role === 'leader' && (before.role !== 'leader' || term !== before.term))
+    yield { kind: 'leader', text: `${id} leads term ${term}`, election: term };
+  if (before.role === 'leader' && after.role !== 'leader')
+    yield { kind: 'leader', text: `${id} no longer leads` };
+  if (before.log !== undefined && after.log !== undefined)
+    yield* diffLogs(id, before.log, after.log, after.role === 'leader');
+  const [votersBefore, votersAfter] = [before, after].map(votersOf);
+  if (votersBefore !== votersAfter && after.role === 'leader')
+    yield { kind: 'members', text: `${id} needs a majority of ${votersAfter}` };
+}
+
+function votersOf({ voters = [], old }: NodeView): string {
+  return old === undefined ? voters.join(', ') : `${old.join(', ')}, and of ${voters.join(', ')}`;
+}
+
+function* diffLogs(id: string, before: LogView, after: LogView, isLeader: boolean): Generator<StateChange> {
+  const replaced = firstReplacedIndex(before, after);
+  if (replaced !== undefined) {
+    const range = replaced === before.last ? `entry ${replaced}` : `entries ${replaced} to ${before.last}`;
+    yield { kind: 'log', text: `${id} removes ${range}, which its leader does not have` };
+  }
+  if (after.snapshot <= before.snapshot) return;
+  const isInstalled = after.snapshot > before.commit && after.base === after.snapshot;
+  if (isInstalled) yield { kind: 'snapshot', text: `${id} is sent a snapshot up to entry ${after.snapshot}` };
+  // All nodes take snapshots about equally often, so only the leader's are shown.
+  else if (isLeader) yield { kind: 'snapshot', text: `${id} makes a snapshot up to entry ${after.snapshot}` };
+}
+
+/** The term of an entry, if the view still has it. */
+export function termAt({ last, entries }: LogView, index: number): number | undefined {
+  return entries[index - (last - entries.length + 1)]?.[0];
+}
+
+/** The first entry that was removed from the log, or replaced by one of another term. */
+function firstReplacedIndex(before: LogView, after: LogView): number | undefined {
+  for (let index = Math.max(before.commit, after.base) + 1; index <= before.last; index += 1) {
+    const term = termAt(before, index);
+    if (term !== undefined && (index > after.last || termAt(after, index) !== term)) return index;
+  }
+  return undefined;
+}

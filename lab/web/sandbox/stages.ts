@@ -1,0 +1,18 @@
+import type { RaftStage } from '../../../src/replica/replica.ts';
+import { RAFT_STAGES } from '../../../stages/raft-stages.ts';
+
+interface WebStage {
+  readonly number: number;
+  readonly title: string;
+  /** Undefined at stage 2, which has no core. */
+  readonly make?: (leader: string) => RaftStage['makeCore'];
+}
+
+export const WEB_STAGES: readonly WebStage[] = [{ number: 2, title: 'naive replication' }, ...RAFT_STAGES];
+
+export function webStage(number: number): WebStage {
+  // Stage 3 replaces the transport of stage 2, and no transport is simulated here.
+  const stage = WEB_STAGES.find(candidate => candidate.number === (number === 3 ? 2 : number));
+  if (stage === undefined) throw new Error(`stage ${number} does not run in a browser`);
+  return stage;
+}

@@ -1,0 +1,17 @@
+import { APPLICATION_MUTANTS } from './applications.ts';
+import { CORE_MUTANTS } from './core.ts';
+import { DISK_MUTANTS } from './disks.ts';
+import { MEMBERSHIP_MUTANTS } from './members.ts';
+import type { Mutant } from './mutant.ts';
+import { SNAPSHOT_MUTANTS } from './snapshots.ts';
+import { STORE_MUTANTS } from './store.ts';
+
+/** Bugs that real projects had, or nearly had. They test the simulator, which must catch all of them. */
+export const MUTANTS: readonly Mutant[] = [
+  ...CORE_MUTANTS,
+  ...DISK_MUTANTS,
+  ...SNAPSHOT_MUTANTS,
+  ...MEMBERSHIP_MUTANTS,
+  ...APPLICATION_MUTANTS,
+  ...STORE_MUTANTS,
+];

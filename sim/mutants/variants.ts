@@ -1,0 +1,76 @@
+import { linkSync, mkdirSync, readdirSync, readFileSync, unlinkSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
+
+export const DIST_DIR = fileURLToPath(new URL('../..', import.meta.url));
+
+/** A replacement of some text in a compiled file. */
+export interface Patch {
+  /** A compiled file, relative to dist. */
+  readonly file: string;
+  /** Must occur exactly once. */
+  readonly find: string;
+  readonly replace: string;
+}
+
+/** Throws unless the patch matches exactly once. */
+export function applyPatch(text: string, { file, find, replace }: Patch): string {
+  const parts = text.split(find);
+  if (parts.length !== 2) throw new Error(`expected 1 match in ${file}, found ${parts.length - 1}: ${find}`);
+  return parts.join(replace);
+}
+
+export function patchedFile(patch: Patch): string {
+  return applyPatch(readFileSync(join(DIST_DIR, patch.file), 'utf8'), patch);
+}
+
+/** Creates a patched copy of these directories of the compiled code, and returns its dist directory. */
+export function makeVariant(root: string, directories: readonly string[], patches: readonly Patch[]): string {
+  const tree = join(root, 'dist/');
+  for (const directory of directories) {
+    for (const entry of readdirSync(join(DIST_DIR, directory), { recursive: true, withFileTypes: true })) {
+      if (!entry.isFile() || !entry.name.endsWith('.js')) continue;
+      const from = join(entry.parentPath, entry.name);
+      const to = join(tree, from.slice(DIST_DIR.length));
+      mkdirSync(dirname(to), { recursive: true });
+      linkSync(from, to);
+    }
+  }
+  mkdirSync(join(root, 'proto'));
+  for (const file of ['package.json', 'proto/raftline.proto'])
+    linkSync(join(DIST_DIR, '..', file), join(root, file));
+  for (const patch of patches) {
+    const file = join(tree, patch.file);
+    const text = applyPatch(readFileSync(file, 'utf8'), patch);
+    unlinkSync(file); // the file is a hard link to the original
+    writeFileSync(file, text);
+  }
+  return tree;
+}
+
+/** Turns this version into a "next" one, with a new operation `put` that needs a new feature level. */
+export const NEXT_VERSION_PATCHES: readonly Patch[] = [
+  {
+    file: 'src/wire/ops.js',
+    find: 'export const OPS = {',
+    replace: `export const OPS = {
+    put: {
+        kind: 'change',
+        stage: 0,
+        about: 'put key value: sets a key',
+        example: '{"op":"put","key":"/app/db","value":"pg"}',
+        level: ${MAX_FEATURE_LEVEL + 1},
+        addsData: true,
+        needsTime: false,
+        required: SINGLE_OPS.set.required,
+        optional: { ...SINGLE_OPS.set.optional, ...SESSION_FIELDS },
+    },`,
+  },
+  {
+    file: 'src/state/commands.js',
+    find: 'function applyWrite(store, command) {',
+    replace: `function applyWrite(store, command) {
+    if (command.op === 'put') return applyWrite(store, { ...command, op: 'set' });`,
+  },
+];

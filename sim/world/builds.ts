@@ -1,0 +1,43 @@
+import { rmSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { join } from 'node:path';
+import { threadId } from 'node:worker_threads';
+import { openLocked } from '../../src/disk/journal-open.ts';
+import { RaftNode } from '../../src/node/raft-node.ts';
+import { isMutating, OPS } from '../../src/wire/ops.ts';
+import { Raft } from '../../stages/8-membership/raft.ts';
+import { DIST_DIR, makeVariant, NEXT_VERSION_PATCHES } from '../mutants/variants.ts';
+
+/** One version of the production code, as a simulated node runs it. */
+export interface Build {
+  readonly openLocked: typeof openLocked;
+  readonly RaftNode: typeof RaftNode;
+  readonly Raft: typeof Raft;
+  readonly OPS: typeof OPS;
+  readonly isMutating: typeof isMutating;
+}
+
+export const CURRENT_BUILD: Build = { openLocked, RaftNode, Raft, OPS, isMutating };
+
+let cachedNextBuild: Build | undefined;
+
+/** Loads the next version: a copy of the compiled code with one more operation. */
+export function nextBuild(): Build {
+  cachedNextBuild ??= loadNextBuild(join(DIST_DIR, 'next', `${process.pid}-${threadId}`));
+  return cachedNextBuild;
+}
+
+function loadNextBuild(root: string): Build {
+  try {
+    const tree = makeVariant(root, ['src', 'stages'], NEXT_VERSION_PATCHES);
+    const requireFromTree = createRequire(join(tree, 'src'));
+    return {
+      ...requireFromTree('./src/disk/journal-open.js'),
+      ...requireFromTree('./src/node/raft-node.js'),
+      ...requireFromTree('./src/wire/ops.js'),
+      ...requireFromTree('./stages/8-membership/raft.js'),
+    } as Build;
+  } finally {
+    rmSync(root, { recursive: true, force: true });
+  }
+}
