@@ -379,8 +379,9 @@ export class State {
     }
     const applyingIndex = this.isApplying ? this.#applyingIndex : this.#commitIndex;
     const committed = this.log.range(this.#applyingIndex + 1, applyingIndex);
-    this.log.evictThrough(Math.min(this.#applyingIndex, this.#minMatchIndex));
-    this.log.shrinkCache(this.#applyingIndex, MAX_CACHE_BYTES);
+    // An entry stays in memory until it is applied, so the host can always read those after `lastApplied`.
+    this.log.evictThrough(Math.min(this.lastApplied, this.#minMatchIndex));
+    this.log.shrinkCache(this.lastApplied, MAX_CACHE_BYTES);
     const ready = {
       mark: this.#mark,
       committed,
