@@ -5,6 +5,7 @@ import type { Clock } from '../ports/clock.ts';
 import { type Responder, timeoutOutcome } from '../ports/requests.ts';
 import type { Transport } from '../ports/transport.ts';
 import { isLargerThan } from '../state/result-budget.ts';
+import { THRESHOLDS } from '../tuning/thresholds.ts';
 import type { NodeAddress } from '../wire/address.ts';
 import { failure, UNKNOWN_OUTCOME } from '../wire/errors.ts';
 import { isObject } from '../wire/json.ts';
@@ -66,13 +67,6 @@ function ticketOf(node: string, number: number): string {
 }
 
 const DEPOSED_LEADER_TIMEOUT_MS = 1_000;
-/**
- * Flow control: requests queue while the unanswered ones and their estimated replies exceed this size. It protects the
- * leader, which can neither stop reading nor hold back a reply.
- */
-const MAX_INFLIGHT_BYTES = 4_194_304;
-/** The leader does not send a larger result to a node that can take it from its own log. */
-const MAX_SENT_RESULT_CHARACTERS = 262_144;
 
 /** Executes the requests that other nodes forward, and estimates the replies to those that this node forwards. */
 export type ForwardedService = Pick<RaftService, 'stage' | 'execute' | 'estimateReply'>;
@@ -129,7 +123,7 @@ export class RequestForwarder {
     this.#lastRequestNumber += 1;
     const forwarded = { to, request, responder, overtakes, deposedAt: undefined, bytes: 0 };
     this.#pending.set(this.#lastRequestNumber, forwarded);
-    if (!overtakes && (this.#unsent.size > 0 || this.#inFlightBytes >= MAX_INFLIGHT_BYTES))
+    if (!overtakes && (this.#unsent.size > 0 || this.#inFlightBytes >= THRESHOLDS.forwardWindowBytes))
       this.#unsent.set(this.#lastRequestNumber, term);
     else if (!this.#send(this.#lastRequestNumber, forwarded, term))
       this.#removePending(this.#lastRequestNumber)?.responder.reply(leaderUnreachable(to));
@@ -158,12 +152,12 @@ export class RequestForwarder {
     return this.#transport.send(to.id, message);
   }
 
-  /** Sends queued requests while they fit within `MAX_INFLIGHT_BYTES`. */
+  /** Sends queued requests while they fit within `THRESHOLDS.forwardWindowBytes`. */
   #sendWaiting(): void {
     if (this.#unsent.size === 0) return;
     for (const [number, term] of this.#unsent) {
       const forwarded = this.#pending.get(number);
-      if (forwarded === undefined || this.#inFlightBytes >= MAX_INFLIGHT_BYTES) return;
+      if (forwarded === undefined || this.#inFlightBytes >= THRESHOLDS.forwardWindowBytes) return;
       if (!this.#send(number, forwarded, term)) break;
       this.#unsent.delete(number);
     }
@@ -203,7 +197,8 @@ export class RequestForwarder {
     const ticket = message.largeResult === true ? ticketOf(from, number) : undefined;
     const reply = (outcome: Outcome) => {
       this.#inboundRequests.delete(inboundId);
-      if (ticket !== undefined && outcome.ok && isLargerThan(outcome, MAX_SENT_RESULT_CHARACTERS)) return;
+      if (ticket !== undefined && outcome.ok && isLargerThan(outcome, THRESHOLDS.sentResultCharacters))
+        return;
       this.#transport.send(from, { type: 'forwarded', number, op: request.op, outcome });
     };
     // `term` is 0 before stage 4, for requests other than writes, and if the sender runs an earlier version.

@@ -1,3 +1,4 @@
+import { THRESHOLDS } from '../tuning/thresholds.ts';
 import { BrokenInvariantError } from './invariant-error.ts';
 
 /** An entry of the replicated log (§5.3): a command for the state machine, and the term in which the leader received it. */
@@ -43,9 +44,6 @@ interface TermRun {
   readonly firstIndex: number;
   readonly term: number;
 }
-
-/** Eviction copies the remaining entries, which is not worthwhile for a cache smaller than this. */
-const MIN_CACHE_BYTES_TO_EVICT = 262_144;
 
 /**
  * The in-memory view of the log: the term of every entry after the base, run-length encoded, and a cache of the most
@@ -173,7 +171,7 @@ export class Log {
   /** Evicts the entries up to an index, but only if they are at least half of the cache, since the rest is copied. */
   evictThrough(throughIndex: number): void {
     const count = Math.min(throughIndex, this.#last.index) + 1 - this.firstCachedIndex;
-    if (this.#cacheBytes < MIN_CACHE_BYTES_TO_EVICT || count < this.#cache.length - count) return;
+    if (this.#cacheBytes < THRESHOLDS.minEvictionBytes || count < this.#cache.length - count) return;
     for (let offset = 0; offset < count; offset += 1) this.#cacheBytes -= this.#cache[offset]?.size ?? 0;
     this.#cache = this.#cache.slice(count);
   }

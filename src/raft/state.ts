@@ -1,3 +1,4 @@
+import { THRESHOLDS } from '../tuning/thresholds.ts';
 import { type Configuration, isConfiguration, Quorum, quorumOf } from './configuration.ts';
 import { BrokenInvariantError } from './invariant-error.ts';
 import { type Entry, Log, type Position, type Vote } from './log.ts';
@@ -38,9 +39,6 @@ export interface LeadershipTransfer {
   ticks: number;
   isTimeoutNowSent: boolean;
 }
-
-/** How much of the applied log stays in memory for lagging followers. */
-const MAX_CACHE_BYTES = 8 * 1_048_576;
 
 /**
  * The state of Figure 2, shared by all chapters, and the output that they accumulate for the next `Ready`. It makes
@@ -381,7 +379,7 @@ export class State {
     const committed = this.log.range(this.#applyingIndex + 1, applyingIndex);
     // An entry stays in memory until it is applied, so the host can always read those after `lastApplied`.
     this.log.evictThrough(Math.min(this.lastApplied, this.#minMatchIndex));
-    this.log.shrinkCache(this.lastApplied, MAX_CACHE_BYTES);
+    this.log.shrinkCache(this.lastApplied, THRESHOLDS.logCacheBytes);
     const ready = {
       mark: this.#mark,
       committed,

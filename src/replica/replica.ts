@@ -19,6 +19,7 @@ import { DEFAULT_HISTORY, type HistoryBounds } from '../state/history.ts';
 import { estimateReplyBytes } from '../state/reply-size.ts';
 import { Store } from '../state/store.ts';
 import type { Work } from '../state/work.ts';
+import { THRESHOLDS } from '../tuning/thresholds.ts';
 import type { Notice } from '../wire/notice.ts';
 import { OPS } from '../wire/ops.ts';
 import { type AllFields, EMPTY_LOG, type LogStatus, type MemberStatus, type Status } from '../wire/status.ts';
@@ -100,9 +101,6 @@ interface SnapshotLoad {
   readonly index: number;
   readonly steps: Work<Store | undefined>;
 }
-
-/** Bytes of entries read from disk for one message. Each follower gets one such message per Ready cycle. */
-const MAX_DISK_READ_BYTES = 1_048_576;
 
 /**
  * A cluster member: the Raft core, the state machine, and the client requests in progress. It reaches sockets, files
@@ -478,7 +476,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     { stored: _, ...header }: AppendEntries,
     { from, to: lastIndex }: StoredEntryRange,
   ): void {
-    const entries = this.#storage.read(from, lastIndex, MAX_DISK_READ_BYTES);
+    const entries = this.#storage.read(from, lastIndex, THRESHOLDS.diskReadBytes);
     const lastEntry = entries.at(-1);
     if (lastEntry === undefined) throw new BrokenInvariantError(`entry ${from} is not on disk`);
     const size = entries.reduce((sum, entry) => sum + entry.size, 0);

@@ -2,8 +2,10 @@
  * No schema or value may stall a node, so a validation is a generator that yields the work it has done. The caller
  * runs it in time slices, and ends it when a budget is used up. One unit of work takes up to 100 ns.
  */
+
 import { createRequire } from 'node:module';
 import type { Context, Script } from 'node:vm';
+import { THRESHOLDS } from '../tuning/thresholds.ts';
 
 export type Validation<Result> = Generator<number, Result, void>;
 
@@ -18,7 +20,6 @@ export const MAX_WORK_PER_REQUEST = 20_000_000;
 export const MAX_WORK_PER_OPERATION = 1_000_000;
 /** Scanning this many characters is one unit of work. */
 export const CHARACTERS_PER_UNIT = 16;
-const WORK_PER_STEP = 2_000;
 const MAX_WORK_PER_STEP = 2 * MAX_WORK_PER_OPERATION;
 const UNITS_PER_MS = 10_000;
 
@@ -44,7 +45,7 @@ export class Meter {
 
   /** Whether this step has done enough work, so that the validation should yield. */
   get isDue(): boolean {
-    return this.#work >= WORK_PER_STEP;
+    return this.#work >= THRESHOLDS.validationWorkPerStep;
   }
 
   /** Counts work that is about to be done. Throws a `TooExpensiveError` if the step would take too long. */

@@ -1,4 +1,5 @@
 import { type KeyRange, rangeOf } from '../kv/key-range.ts';
+import { THRESHOLDS } from '../tuning/thresholds.ts';
 import { ERRORS, type Failure, failure } from '../wire/errors.ts';
 import { LONG_STRING_LENGTH } from '../wire/json.ts';
 import { operationsOf, type SingleWrite, type TxnBranches } from '../wire/key-ops.ts';
@@ -48,9 +49,6 @@ const NON_PAYLOAD_BY_LOGIN_FIELD = {
   by: new Set([...NON_PAYLOAD_FIELDS, 'by']),
   login: new Set([...NON_PAYLOAD_FIELDS, 'login']),
 } as const;
-const LEASES_PER_STEP = 256;
-/** A command that touches this many keys, leases or sessions runs in steps, so as not to block other requests. */
-const LONG_COMMAND_ITEMS = 2_048;
 
 /** Whether the leader must timestamp a write, because it starts or extends a lease or a session. */
 export function needsTime(write: WriteRequest): boolean {
@@ -139,22 +137,23 @@ function mayBeLong(command: Command): command is LongCommand {
 }
 
 function isLong(store: Store, command: LongCommand): boolean {
+  const { longCommandItems } = THRESHOLDS;
   const { leases, sessions } = store;
   switch (command.op) {
     case 'remove':
-      return store.countUpTo(rangeOf(command), LONG_COMMAND_ITEMS) === LONG_COMMAND_ITEMS;
+      return store.countUpTo(rangeOf(command), longCommandItems) === longCommandItems;
     case 'txn':
       return processesValues(command) || touchesManyKeys(store, command);
     case 'revoke':
-      return (leases.get(command.lease)?.keys ?? 0) >= LONG_COMMAND_ITEMS;
+      return (leases.get(command.lease)?.keys ?? 0) >= longCommandItems;
     case 'set-policy':
     case 'remove-policy':
     case 'purge':
-      return visitsManyVersions(store, command, LONG_COMMAND_ITEMS);
+      return visitsManyVersions(store, command, longCommandItems);
     case 'time': {
-      const due = leases.due(command.at, Math.min(LONG_COMMAND_ITEMS, command.most ?? LONG_COMMAND_ITEMS));
+      const due = leases.due(command.at, Math.min(longCommandItems, command.most ?? longCommandItems));
       const keys = due.reduce((sum: number, id) => sum + 1 + (leases.get(id)?.keys ?? 0), 0);
-      return keys >= LONG_COMMAND_ITEMS || sessions.hasManyDue(command.at, LONG_COMMAND_ITEMS);
+      return keys >= longCommandItems || sessions.hasManyDue(command.at, longCommandItems);
     }
   }
 }
@@ -163,7 +162,7 @@ function isLong(store: Store, command: LongCommand): boolean {
 function touchesManyKeys(store: Store, txn: TxnBranches): boolean {
   // Assume that many operations touch many keys: a range may cover keys that the transaction has yet to create.
   if (operationsOf(txn).length > 2 * LIMITS.operations) return true;
-  let keysLeft = LONG_COMMAND_ITEMS;
+  let keysLeft = THRESHOLDS.longCommandItems;
   for (const range of [...rangesIn(txn), ...removalsIn(txn)]) {
     keysLeft -= store.countUpTo(range, keysLeft);
     if (keysLeft === 0) return true;
@@ -364,7 +363,7 @@ function* applyLongWrite(store: Store, command: Exclude<LongCommand, TimeCommand
   const outcome = yield* command.op === 'txn' ? transact(store, command) : removeAll(store, command);
   // A transaction has already committed or rolled back, so this commits only other writes.
   if (store.hasChanged) store.commit();
-  while (!store.leases.deleteVacated(LEASES_PER_STEP)) yield;
+  while (!store.leases.deleteVacated(THRESHOLDS.removalsPerStep)) yield;
   return outcome;
 }
 
@@ -389,13 +388,13 @@ function openSession(
  */
 function* expireLeasesAndSessions(store: Store, maxExpiries = Number.POSITIVE_INFINITY): Work<Outcome> {
   for (let expiriesLeft = maxExpiries; ; ) {
-    const due = store.leases.due(store.time, LEASES_PER_STEP);
+    const due = store.leases.due(store.time, THRESHOLDS.removalsPerStep);
     for (const id of due) {
       if (expiriesLeft <= 0) return { ok: true, rev: store.rev };
       expiriesLeft -= 1 + (store.leases.get(id)?.keys ?? 0);
       yield* deleteLease(store, id);
     }
-    if (due.length < LEASES_PER_STEP) break;
+    if (due.length < THRESHOLDS.removalsPerStep) break;
     yield;
   }
   yield* store.sessions.expire(store.time);

@@ -2,6 +2,7 @@ import { partitionPoint } from '../collections/partition-point.ts';
 import type { Entry } from '../kv/keyspace.ts';
 import { entryBytes, OBJECT_BYTES, stringBytes } from '../memory/sizes.ts';
 import { BrokenInvariantError } from '../raft/invariant-error.ts';
+import { THRESHOLDS } from '../tuning/thresholds.ts';
 import type { Work } from './work.ts';
 
 /** The change of one key in a revision. */
@@ -445,8 +446,6 @@ function isRevision(stored: Revision | KeyEvent): stored is Revision {
   return Array.isArray(stored);
 }
 
-const EVENTS_PER_STEP = 1_024;
-
 /**
  * Merges the events of a write into one per key, since a watch reports only a key's final state in each revision. A key
  * that was created and deleted in the same revision still gets an event.
@@ -457,7 +456,7 @@ export function* mergeEventsByKey(steps: readonly KeyEvent[]): Work<Revision> {
   for (const { key, entry } of steps) if (entry !== undefined) positionBySetKey.set(key, undefined);
   const events: KeyEvent[] = [];
   for (const [index, event] of steps.entries()) {
-    if (index % EVENTS_PER_STEP === EVENTS_PER_STEP - 1) yield;
+    if (index % THRESHOLDS.visitsPerStep === THRESHOLDS.visitsPerStep - 1) yield;
     const { key, entry } = event;
     const position = positionBySetKey.get(key);
     const first = position === undefined ? undefined : events[position];

@@ -1,6 +1,7 @@
 import { checkConditions } from '../kv/conditions.ts';
 import { rangeOf } from '../kv/key-range.ts';
 import { removeReply, setReply } from '../kv/replies.ts';
+import { THRESHOLDS } from '../tuning/thresholds.ts';
 import type { SingleOp, SingleWrite } from '../wire/key-ops.ts';
 import { LIMITS } from '../wire/limits.ts';
 import type { LoggedViolation } from '../wire/policy-ops.ts';
@@ -15,8 +16,6 @@ import { checkViolations } from './violations.ts';
 import type { Work } from './work.ts';
 
 type OpOf<Name extends SingleOp['op']> = Extract<SingleOp, { readonly op: Name }>;
-
-const KEYS_PER_STEP = 256;
 
 /** Whether a `remove` can delete more than one key. */
 export function isRangeRemoval({ key, to }: Omit<OpOf<'remove'>, 'op'>): boolean {
@@ -126,8 +125,9 @@ export function* removeAll(
   if (previous === undefined)
     return rejection('TOO_LARGE', 'removedKeysTooLarge', { limit: maxBytes }, { limit: maxBytes });
   let count = 0;
-  for (let deletedInStep = KEYS_PER_STEP; deletedInStep === KEYS_PER_STEP; count += deletedInStep) {
-    deletedInStep = store.deleteFirst(range, KEYS_PER_STEP);
+  const { removalsPerStep } = THRESHOLDS;
+  for (let deletedInStep = removalsPerStep; deletedInStep === removalsPerStep; count += deletedInStep) {
+    deletedInStep = store.deleteFirst(range, removalsPerStep);
     yield;
   }
   return removeReply(store, count, previous);

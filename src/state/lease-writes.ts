@@ -1,3 +1,4 @@
+import { THRESHOLDS } from '../tuning/thresholds.ts';
 import type { Failure } from '../wire/errors.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { LeaseId } from '../wire/fields.ts';
@@ -10,8 +11,6 @@ import type { LastRenewal } from './command-levels.ts';
 import { checkLeaseUse } from './lease-permissions.ts';
 import type { Store } from './store.ts';
 import type { Work } from './work.ts';
-
-const KEYS_PER_STEP = 256;
 
 /** `by` is the login of the requesting user, if any. */
 export interface WithLogin {
@@ -90,7 +89,7 @@ export function* revoke(
 
 /** Deletes a lease and all its keys in one revision. */
 export function* deleteLease(store: Store, id: LeaseId): Work<void> {
-  while (store.deleteFirstOfLease(id, KEYS_PER_STEP) === KEYS_PER_STEP) yield;
+  while (store.deleteFirstOfLease(id, THRESHOLDS.removalsPerStep) === THRESHOLDS.removalsPerStep) yield;
   if (store.hasChanged) store.commit();
   store.leases.delete(id);
 }

@@ -1,6 +1,7 @@
 import { type KeyRange, rangeOf } from '../kv/key-range.ts';
 import { listByKey, MAX_PAGE_BYTES } from '../kv/list.ts';
 import { get } from '../kv/replies.ts';
+import { THRESHOLDS } from '../tuning/thresholds.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import {
   type Condition,
@@ -21,8 +22,6 @@ import type { Store } from './store.ts';
 import { evaluateConditions } from './transaction-conditions.ts';
 import { violationsByOperation } from './violations.ts';
 import { type Work, WorkMeter } from './work.ts';
-
-const ROLLBACK_KEYS_PER_STEP = 256;
 
 /** An operation takes about as long as visiting this many keys. */
 const KEY_VISITS_PER_OPERATION = 8;
@@ -115,7 +114,7 @@ function checkRangeKeyLimit(store: Store, txn: TxnBranches): Rejection | undefin
 
 /** `lastId` is the last lease id from before the transaction. */
 function* rollBack(store: Store, lastId: number): Work<void> {
-  while (store.rollback(ROLLBACK_KEYS_PER_STEP) > 0) yield;
+  while (store.rollback(THRESHOLDS.removalsPerStep) > 0) yield;
   store.leases.rollBackTo(lastId);
 }
 

@@ -1,3 +1,4 @@
+import { THRESHOLDS } from '../tuning/thresholds.ts';
 import { MAX_SCANNED_KEYS } from '../wire/limits.ts';
 import { type Rejection, rejection } from '../wire/rejection.ts';
 
@@ -18,8 +19,6 @@ export const MAX_VALUE_CHARACTERS = 2 ** 32;
 /** Decoding a value to its bytes costs about this many times as much as comparing it. */
 export const DECODE_TO_COMPARE_COST_RATIO = 8;
 
-/** A step visits this many keys, or does other work that takes as long. */
-const KEYS_PER_STEP = 1_024;
 /** Comparing this many characters takes about as long as visiting a key. */
 const CHARACTERS_PER_KEY_VISIT = 2_048;
 
@@ -57,7 +56,7 @@ export class WorkMeter {
   /** Records work that was done. True when it completes a step, and the caller should yield. */
   endsStep(keys: number, characters = 0): boolean {
     this.#keyVisitsInStep += keys + characters / CHARACTERS_PER_KEY_VISIT;
-    if (this.#keyVisitsInStep < KEYS_PER_STEP) return false;
+    if (this.#keyVisitsInStep < THRESHOLDS.visitsPerStep) return false;
     this.#keyVisitsInStep = 0;
     return true;
   }

@@ -8,9 +8,8 @@ import type {
 } from '../../src/raft/messages.ts';
 import { Progress } from '../../src/raft/progress.ts';
 import type { State } from '../../src/raft/state.ts';
+import { THRESHOLDS } from '../../src/tuning/thresholds.ts';
 
-/** The limit for the entries of one AppendEntries. */
-const MAX_BATCH_BYTES = 262_144;
 /** Flow control: the limits for unacknowledged messages to one follower. */
 const MAX_INFLIGHT_MESSAGES = 128;
 const MAX_INFLIGHT_BYTES = 4 * 1_048_576;
@@ -195,7 +194,7 @@ export class Replication {
     const entries = log.cachedEntries(
       nextIndex,
       this.#lastSendableIndex,
-      isProbe ? MAX_PROBE_BYTES : MAX_BATCH_BYTES,
+      isProbe ? MAX_PROBE_BYTES : THRESHOLDS.appendBatchBytes,
     );
     const lastEntry = entries.at(-1);
     if (lastEntry !== undefined && !isProbe) {

@@ -6,7 +6,7 @@ const SOURCE_DIRECTORIES = ['src', 'stages', 'sim', 'client', 'cli', 'lab', 'bin
 
 /** The layers of `src`, lowest first. A module imports only from itself and from lower layers. */
 const LAYERS: readonly (readonly string[])[] = [
-  ['collections', 'text'],
+  ['collections', 'text', 'tuning'],
   ['wire', 'raft'],
   ['document', 'files', 'ports'],
   ['kv', 'memory', 'schema'],

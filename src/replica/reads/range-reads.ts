@@ -3,6 +3,7 @@ import type { Client, Responder } from '../../ports/requests.ts';
 import { readRangeInSteps, type ScanQuery } from '../../state/queries.ts';
 import { Store } from '../../state/store.ts';
 import type { Work } from '../../state/work.ts';
+import { THRESHOLDS } from '../../tuning/thresholds.ts';
 import { failure } from '../../wire/errors.ts';
 import { MAX_QUEUED_READS } from '../../wire/limits.ts';
 import { failed, type Outcome } from '../../wire/reply.ts';
@@ -10,9 +11,6 @@ import { shuttingDown } from '../cluster/leadership.ts';
 import type { ReplicaContext } from '../context.ts';
 
 type Context = Pick<ReplicaContext, 'store' | 'clock'>;
-
-/** A read that has run for this long lets the other clients go first, and then continues. */
-const MAX_TURN_MS = 500;
 
 interface LongRead {
   readonly store: Store;
@@ -76,7 +74,7 @@ export class RangeReads {
       const step = isAwaited(read, now) ? read.work.next() : undefined;
       now = clock.now();
       if (step?.done === true) this.#queue.shift();
-      if (step?.done !== false || now - this.#turnStartedAt >= MAX_TURN_MS)
+      if (step?.done !== false || now - this.#turnStartedAt >= THRESHOLDS.readTurnMs)
         this.#endTurn(clientOf(read), now);
       if (step?.done === true) read.responder.reply(step.value);
     }

@@ -1,11 +1,11 @@
 import { isBeforeEnd, type KeyRange, rangeOf } from '../../kv/key-range.ts';
 import type { Account } from '../../memory/ledger.ts';
-import { LARGE_REPLY_BYTES } from '../../memory/reply-reservations.ts';
 import { SharedReply } from '../../memory/shared-reply.ts';
 import { OBJECT_BYTES, stringBytes, valueBytes } from '../../memory/sizes.ts';
 import type { Responder } from '../../ports/requests.ts';
 import { estimatePageBytes, type PageItem } from '../../state/reply-size.ts';
 import type { Store } from '../../state/store.ts';
+import { THRESHOLDS } from '../../tuning/thresholds.ts';
 import { byCodePoint } from '../../wire/key-order.ts';
 import { LIMITS } from '../../wire/limits.ts';
 import type { Request, RequestOf } from '../../wire/ops.ts';
@@ -78,8 +78,8 @@ export class SharedReads {
     if (!isPageQuery(request) || !outcome.ok) return;
     const items = (outcome.entries ?? outcome.keys) as readonly PageItem[];
     const replyBytes = estimatePageBytes(items);
-    // A small reply is cheap to build, and one above `LIMITS.line` has to be encoded in steps.
-    if (replyBytes < LARGE_REPLY_BYTES || replyBytes > LIMITS.line) return;
+    // A reply above `LIMITS.line` has to be encoded in steps.
+    if (replyBytes < THRESHOLDS.sharedReplyBytes || replyBytes > LIMITS.line) return;
     const range = rangeOf(request);
     const keyCount = items.length;
     if (!this.#isUnchangedSince(this.#revisionOf(request), { range, keyCount })) return;

@@ -2,11 +2,11 @@ import { type Clock, TIME_SLICE_MS } from '../../ports/clock.ts';
 import { Notification, type Responder } from '../../ports/requests.ts';
 import type { SnapshotStream } from '../../ports/storage.ts';
 import { FrozenStore } from '../../state/frozen-store.ts';
+import { THRESHOLDS } from '../../tuning/thresholds.ts';
 import { failure } from '../../wire/errors.ts';
 import { failed, type Outcome } from '../../wire/reply.ts';
 import type { ReplicaContext } from '../context.ts';
 
-const CHUNK_BYTES = 65_536;
 const BACKPRESSURE_POLL_MS = 10;
 const RECORDS_PER_DEADLINE_CHECK = 32;
 
@@ -59,7 +59,8 @@ export function sendBackup(
       const chunk = text.read(bytes => {
         records += 1;
         return (
-          bytes >= CHUNK_BYTES || (records % RECORDS_PER_DEADLINE_CHECK === 0 && clock.now() >= sliceDeadline)
+          bytes >= THRESHOLDS.backupChunkBytes ||
+          (records % RECORDS_PER_DEADLINE_CHECK === 0 && clock.now() >= sliceDeadline)
         );
       });
       client.push([new Notification({ chunk })]);

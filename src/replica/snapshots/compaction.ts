@@ -10,6 +10,7 @@ import type { InstallSnapshot } from '../../raft/messages.ts';
 import type { State } from '../../raft/state.ts';
 import { FrozenStore } from '../../state/frozen-store.ts';
 import type { Store } from '../../state/store.ts';
+import { THRESHOLDS } from '../../tuning/thresholds.ts';
 import { failure } from '../../wire/errors.ts';
 import { failed } from '../../wire/reply.ts';
 import { shuttingDown } from '../cluster/leadership.ts';
@@ -75,8 +76,6 @@ export function limitsForHeap(ledger: Ledger): CompactionLimits {
   const entries = Math.min(DEFAULT_COMPACTION_LIMITS.entries, Math.floor(bytes / REPLAYED_ENTRY_BYTES));
   return { entries, ...(bytes < MAX_SNAPSHOT_INTERVAL_BYTES && { bytes }) };
 }
-
-const MAX_CHUNKS_PER_CYCLE = 8;
 
 /** After this long without a request, a snapshot is written at full speed. */
 const IDLE_THRESHOLD_MS = 50;
@@ -280,7 +279,7 @@ export class Compaction {
       const { lines: chunk, end, bytes, hash } = result;
       chunks.push({ ...message, offset: nextOffset, piece: chunk, bytes, hash });
       nextOffset = end;
-      if (end < bytes && chunks.length < MAX_CHUNKS_PER_CYCLE) continue;
+      if (end < bytes && chunks.length < THRESHOLDS.snapshotChunksPerCycle) continue;
       this.#core.onChunksSent(to, index, end < bytes ? end : undefined);
       return chunks;
     }

@@ -2,6 +2,7 @@ import { TIME_SLICE_MS } from '../../ports/clock.ts';
 import { type Client, Notification, type Responder } from '../../ports/requests.ts';
 import type { Revision } from '../../state/history.ts';
 import type { Work } from '../../state/work.ts';
+import { THRESHOLDS } from '../../tuning/thresholds.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
 import { MAX_WATCH_BACKLOG_BYTES, WATCH_PROGRESS_INTERVAL_MS } from '../../wire/limits.ts';
 import type { WatchRequest } from '../../wire/ops.ts';
@@ -15,11 +16,7 @@ import { WatchPacing } from './watch-pacing.ts';
 import { compactedFailure, slowConsumerFailure, WatchRegistry } from './watch-registry.ts';
 import type { WatchBatch, Watcher, WatchGroup } from './watcher.ts';
 
-/** Applying entries pauses while more than this much history (in `History.characters`) is waiting for dispatch. */
-const MAX_UNDISPATCHED_CHARACTERS = 262_144;
 const PROGRESS_CHECK_INTERVAL_MS = 500;
-/** From this many watchers on, a group gets several revisions per message, since one message each would be too slow. */
-const MIN_READ_AHEAD_WATCHERS = 64;
 
 type Context = Pick<ReplicaContext, 'store' | 'core' | 'clock' | 'hasHeartbeats' | 'scheduleReadyCycle'>;
 
@@ -113,7 +110,7 @@ export class Watches {
       this.#skipToLatest();
       return true;
     }
-    if (store.history.isFarBehind(this.#dispatchedRev, MAX_UNDISPATCHED_CHARACTERS)) {
+    if (store.history.isFarBehind(this.#dispatchedRev, THRESHOLDS.undispatchedCharacters)) {
       this.#dispatching = this.#run(this.#dispatching ?? this.#dispatch());
       this.#schedule();
       if (this.#dispatching !== undefined) {
@@ -196,7 +193,7 @@ export class Watches {
 
   *#fanOut(group: WatchGroup, rev: number, events: Revision): Work<void> {
     const { watchers, selection, matchedBytes } = group;
-    const lastRev = watchers.size < MIN_READ_AHEAD_WATCHERS ? rev : this.#context.store.rev;
+    const lastRev = watchers.size < THRESHOLDS.readAheadWatchers ? rev : this.#context.store.rev;
     // Capped, so that one revision alone never exceeds the backlog limit.
     group.matchedBytes += Math.min(
       bytesOfEvents(events, selection.prev === true),

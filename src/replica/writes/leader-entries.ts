@@ -1,14 +1,12 @@
 import type { Position } from '../../raft/log.ts';
 import type { FailedLoginsCommand, TimeCommand, TokenKeyCommand } from '../../state/command-levels.ts';
+import { THRESHOLDS } from '../../tuning/thresholds.ts';
 import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
 import type { ClusterFeatureLevel } from '../cluster/cluster-level.ts';
 import type { ReplicaContext } from '../context.ts';
 import type { ClusterTime } from '../leases/cluster-time.ts';
 import type { Renewals } from '../leases/renewals.ts';
 import type { FailedLoginReports } from './failed-logins.ts';
-
-/** How many leases and keys one entry may expire. Such an entry takes about 6 ms to apply; writes run in between. */
-const MAX_EXPIRIES_PER_ENTRY = 512;
 
 type Context = Pick<ReplicaContext, 'core' | 'state' | 'store' | 'storage' | 'scheduleReadyCycle'>;
 
@@ -82,7 +80,7 @@ export class LeaderEntries {
     if (dueTime === undefined && renewed.length === 0) return undefined;
     const clusterTime = dueTime ?? this.#time.now();
     const expiryLimit =
-      this.#context.store.level < FEATURE_LEVEL.batchedExpiry ? {} : { most: MAX_EXPIRIES_PER_ENTRY };
+      this.#context.store.level < FEATURE_LEVEL.batchedExpiry ? {} : { most: THRESHOLDS.expiriesPerEntry };
     return {
       op: 'time',
       at: clusterTime,

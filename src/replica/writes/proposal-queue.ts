@@ -1,4 +1,5 @@
 import type { Pipeline, Responder } from '../../ports/requests.ts';
+import { THRESHOLDS } from '../../tuning/thresholds.ts';
 import type { RequestOf, WriteRequest } from '../../wire/ops.ts';
 import type { PendingRequest } from '../cluster/leadership.ts';
 
@@ -11,9 +12,6 @@ interface QueuedWrite {
   readonly pending: PendingWrite;
   readonly size: number;
 }
-
-/** The minimum limit on uncommitted bytes. A 5 Mbit/s link carries this much within the default election timeout. */
-const MIN_WINDOW_BYTES = 262_144;
 
 /**
  * The writes that the leader has accepted, but not yet logged. They wait here while they are validated, and while the
@@ -69,7 +67,7 @@ export class ProposalQueue {
    * anyway. A deferred write blocks only later writes of the same pipeline or session.
    */
   drain(propose: (pending: PendingWrite) => Proposed): void {
-    const windowBytes = Math.min(MIN_WINDOW_BYTES + this.#recentBytes, this.#maxWindowBytes);
+    const windowBytes = Math.min(THRESHOLDS.minProposalWindowBytes + this.#recentBytes, this.#maxWindowBytes);
     const deferred: QueuedWrite[] = [];
     let held: HeldSequences | undefined;
     let count = 0;

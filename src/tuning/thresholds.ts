@@ -1,0 +1,75 @@
+/*
+ * The sizes at which a node changes how it does something: when it evicts from a cache, splits a batch, or divides work
+ * into steps. No threshold changes a result or the replicated state, so any positive integer is correct for each, and the
+ * defaults are chosen for speed alone. Limits that a client or an operator can observe are in `wire/limits.ts`.
+ *
+ * With the defaults, a small simulated cluster would never fill a cache or interrupt a command. So each seed of the
+ * simulator chooses its own values, often tiny ones, as FoundationDB does with its knobs.
+ */
+
+const KIB = 1_024;
+const MIB = 1_024 * KIB;
+
+export const DEFAULT_THRESHOLDS = {
+  // ---- The log ----
+
+  /** How much of the applied log stays in memory for lagging followers. */
+  logCacheBytes: 8 * MIB,
+  /** Eviction copies the remaining entries, which is not worthwhile for a log cache smaller than this. */
+  minEvictionBytes: 256 * KIB,
+  /** The limit for the entries of one AppendEntries. */
+  appendBatchBytes: 256 * KIB,
+  /** The entries read from disk for one message. Each follower gets one such message per Ready cycle. */
+  diskReadBytes: MIB,
+
+  // ---- Writes ----
+
+  /** The minimum limit on uncommitted bytes. A 5 Mbit/s link carries this much within the default election timeout. */
+  minProposalWindowBytes: 256 * KIB,
+  /**
+   * Forwarded requests queue while the unanswered ones and their estimated replies exceed this size. It protects the
+   * leader, which can neither stop reading nor hold back a reply.
+   */
+  forwardWindowBytes: 4 * MIB,
+  /** The leader does not send a larger result to a node that can take it from its own log. */
+  sentResultCharacters: 256 * KIB,
+  /** How many leases and keys one entry may expire. Such an entry takes about 6 ms to apply; writes run in between. */
+  expiriesPerEntry: 512,
+
+  // ---- Long work. A step takes about a millisecond. ----
+
+  /** A command that touches this many keys, leases or sessions runs in steps, so as not to block other requests. */
+  longCommandItems: 2_048,
+  /** How many keys or leases a step removes or rolls back. */
+  removalsPerStep: 256,
+  /** How many keys or events a step visits. */
+  visitsPerStep: 1_024,
+  /** How many units of work a step of a validation does. */
+  validationWorkPerStep: 2_000,
+  /** A long read that has run for this long lets the other clients go first, and then continues. */
+  readTurnMs: 500,
+
+  // ---- Reads and watches ----
+
+  /** A smaller reply is cheap to build, so it is not cached for identical reads. */
+  sharedReplyBytes: 4 * KIB,
+  /** Applying entries pauses while more than this much history (in `History.characters`) is waiting for dispatch. */
+  undispatchedCharacters: 256 * KIB,
+  /** From this many watchers on, a group gets several revisions per message, since one message each would be too slow. */
+  readAheadWatchers: 64,
+
+  // ---- Snapshots ----
+
+  snapshotChunksPerCycle: 8,
+  backupChunkBytes: 64 * KIB,
+};
+
+export type Thresholds = Readonly<typeof DEFAULT_THRESHOLDS>;
+
+/** The thresholds of all nodes in this thread. Read one where it is used, and do not copy it into a constant. */
+export const THRESHOLDS: Thresholds = { ...DEFAULT_THRESHOLDS };
+
+/** For simulations and tests, while no node runs. The thresholds that are not given return to their defaults. */
+export function setThresholds(thresholds: Partial<Thresholds> = {}): void {
+  Object.assign(THRESHOLDS, DEFAULT_THRESHOLDS, thresholds);
+}
