@@ -61,7 +61,7 @@ export const NEXT_VERSION_PATCHES: readonly Patch[] = [
         about: 'put key value: sets a key',
         example: '{"op":"put","key":"/app/db","value":"pg"}',
         level: ${MAX_FEATURE_LEVEL + 1},
-        addsData: true,
+        retains: 'data',
         needsTime: false,
         required: SINGLE_OPS.set.required,
         optional: { ...SINGLE_OPS.set.optional, ...SESSION_FIELDS },

@@ -139,6 +139,7 @@ export const SINGLE_OPS = {
     kind: 'read',
     stage: 0,
     right: 'read',
+    retains: 'nothing',
     isNamespaced: true,
     level: 1,
     about:
@@ -154,7 +155,7 @@ export const SINGLE_OPS = {
     right: 'write',
     isNamespaced: true,
     level: 1,
-    addsData: true,
+    retains: 'data',
     writesValue: true,
     needsTime: false,
     about:
@@ -176,7 +177,7 @@ export const SINGLE_OPS = {
     right: 'write',
     isNamespaced: true,
     level: 4,
-    addsData: true,
+    retains: 'data',
     writesValue: true,
     needsTime: false,
     about:
@@ -197,7 +198,7 @@ export const SINGLE_OPS = {
     right: 'write',
     isNamespaced: true,
     level: 1,
-    addsData: false,
+    retains: 'nothing',
     writesValue: false,
     needsTime: false,
     about:
@@ -217,6 +218,7 @@ export const SINGLE_OPS = {
     kind: 'read',
     stage: 0,
     right: 'read',
+    retains: 'nothing',
     isNamespaced: true,
     level: 1,
     about:
@@ -236,6 +238,7 @@ export const SINGLE_OPS = {
     kind: 'read',
     stage: 4,
     right: 'read',
+    retains: 'nothing',
     isNamespaced: true,
     level: 5,
     about:

@@ -26,10 +26,21 @@ export type OpKind = 'node' | 'read' | 'change' | 'watch' | 'backup' | 'cluster'
  */
 export type Permission = 'none' | 'login' | 'read' | 'write' | 'parts' | 'cluster' | 'backup' | 'all';
 
+/**
+ * What an operation can leave in memory after its reply (see docs/design/memory.md):
+ * - `data`: keys or leases. It is rejected while memory is full.
+ * - `metadata`: users, roles, policies, sessions or watches. It is accepted for as long as it fits in the heap.
+ * - `nothing`: only what has a limit or a reserve of its own, such as the history or a cache.
+ *
+ * The result that a session retains of any write counts as metadata.
+ */
+export type Retention = 'data' | 'metadata' | 'nothing';
+
 interface CommonTraits {
   /** The first stage that supports the operation. */
   readonly stage: number;
   readonly right: Permission;
+  readonly retains: Retention;
   /** A one-line description for `help`. */
   readonly about: string;
   /** An example request line for `help`. */
@@ -61,8 +72,6 @@ export interface LoggedOp {
 
 interface WriteTraits extends StoreTraits {
   readonly kind: 'change';
-  /** While memory is full, only writes that add no data are accepted. */
-  readonly addsData: boolean;
   /** Whether it may store a value, which the leader must then validate against the schemas. */
   readonly writesValue: boolean;
   /** Whether the leader must always timestamp its log entry. A `ttl`, a `window` or a session also causes that. */

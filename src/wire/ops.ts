@@ -61,6 +61,7 @@ export const OPS = {
     kind: 'node',
     stage: 0,
     right: 'none',
+    retains: 'nothing',
     about: 'help: lists the operations that this node supports, with an example of each',
     example: '{"op":"help"}',
     required: {},
@@ -70,6 +71,7 @@ export const OPS = {
     kind: 'node',
     stage: 0,
     right: 'none',
+    retains: 'nothing',
     about: 'hello: returns the identity, version, limits and supported operations of this node',
     example: '{"op":"hello"}',
     required: {},
@@ -79,6 +81,7 @@ export const OPS = {
     kind: 'node',
     stage: 0,
     right: 'none',
+    retains: 'nothing',
     about: 'ping: checks that the node responds',
     example: '{"op":"ping"}',
     required: {},
@@ -88,6 +91,7 @@ export const OPS = {
     kind: 'node',
     stage: 0,
     right: 'login',
+    retains: 'nothing',
     about: 'status: returns the role, term, leader, log indexes, members and statistics of this node',
     example: '{"op":"status"}',
     required: {},
@@ -97,6 +101,7 @@ export const OPS = {
     kind: 'node',
     stage: 4,
     right: 'login',
+    retains: 'nothing',
     about: 'members: lists the members of the cluster, according to this node',
     example: '{"op":"members"}',
     required: {},
@@ -107,6 +112,7 @@ export const OPS = {
     stage: 4,
     // The hashes before and after a write would let a user verify a guess at a value.
     right: 'read',
+    retains: 'nothing',
     about:
       'hash: returns a checksum of the state machine, which is equal on all nodes at the same applied index',
     example: '{"op":"hash"}',
@@ -117,6 +123,7 @@ export const OPS = {
     kind: 'node',
     stage: 0,
     right: 'none',
+    retains: 'nothing',
     about: 'quit: closes the connection once all pending replies have been sent',
     example: '{"op":"quit"}',
     required: {},
@@ -129,7 +136,7 @@ export const OPS = {
     right: 'parts',
     isNamespaced: true,
     level: 1,
-    addsData: true,
+    retains: 'data',
     writesValue: true,
     needsTime: false,
     about:
@@ -151,6 +158,7 @@ export const OPS = {
     kind: 'watch',
     stage: 4,
     right: 'read',
+    retains: 'metadata',
     isNamespaced: true,
     about:
       'watch key or prefix [from, prev, who], or cluster: streams the changes to a key or prefix, or with "cluster" the changes of leader and membership; "who" adds the time and user of each change',
@@ -162,6 +170,7 @@ export const OPS = {
     kind: 'read',
     stage: 4,
     right: 'read',
+    retains: 'nothing',
     isNamespaced: true,
     about:
       'changes [key or prefix, since, from, limit, after, read]: lists past changes to keys, each with its time and user; for the next page, pass the "next" of the reply as "after"',
@@ -183,7 +192,7 @@ export const OPS = {
     right: 'all',
     isNamespaced: false,
     level: 5,
-    addsData: false,
+    retains: 'nothing',
     writesValue: false,
     needsTime: false,
     about: 'compact rev: discards the history up to a revision',
@@ -195,6 +204,7 @@ export const OPS = {
     kind: 'watch',
     stage: 4,
     right: 'none',
+    retains: 'nothing',
     isNamespaced: false,
     about: 'unwatch watch: cancels a watch on this connection',
     example: '{"op":"unwatch","watch":1}',
@@ -205,6 +215,7 @@ export const OPS = {
     kind: 'watch',
     stage: 4,
     right: 'none',
+    retains: 'nothing',
     isNamespaced: false,
     about: 'progress: returns a revision up to which all watches on this connection have sent their events',
     example: '{"op":"progress"}',
@@ -217,7 +228,7 @@ export const OPS = {
     right: 'login',
     isNamespaced: false,
     level: 1,
-    addsData: true,
+    retains: 'data',
     writesValue: false,
     needsTime: true,
     about:
@@ -232,7 +243,7 @@ export const OPS = {
     right: 'login',
     isNamespaced: false,
     level: 1,
-    addsData: false,
+    retains: 'nothing',
     writesValue: false,
     needsTime: true,
     about: 'renew lease or leases: resets the TTL of one or more leases',
@@ -246,7 +257,7 @@ export const OPS = {
     right: 'login',
     isNamespaced: false,
     level: 1,
-    addsData: false,
+    retains: 'nothing',
     writesValue: false,
     needsTime: false,
     about: 'revoke lease: revokes a lease and deletes its keys',
@@ -258,6 +269,7 @@ export const OPS = {
     kind: 'read',
     stage: 6,
     right: 'read',
+    retains: 'nothing',
     isNamespaced: false,
     about:
       'leases [from, limit, lease, read]: lists the leases with their remaining TTL, or one lease with its keys; for the next page, pass the "next" of the reply as "from"',
@@ -271,8 +283,8 @@ export const OPS = {
     right: 'login',
     isNamespaced: false,
     level: 1,
-    // A session does use memory, but clients need one before they can remove keys from a full store.
-    addsData: false,
+    // Clients need a session before they can remove keys from a full store.
+    retains: 'metadata',
     writesValue: false,
     needsTime: true,
     about:
@@ -285,6 +297,7 @@ export const OPS = {
     kind: 'node',
     stage: 5,
     right: 'none',
+    retains: 'nothing',
     about: 'auth user password: authenticates this connection as a user',
     example: '{"op":"auth","user":"app","password":"…"}',
     required: { user: accountName, password },
@@ -294,6 +307,7 @@ export const OPS = {
     kind: 'node',
     stage: 5,
     right: 'none',
+    retains: 'nothing',
     about: 'whoami: returns the authenticated user, their permissions, and whether access control is enabled',
     example: '{"op":"whoami"}',
     required: {},
@@ -305,8 +319,8 @@ export const OPS = {
     right: 'all',
     isNamespaced: false,
     level: 3,
-    // This uses a little memory, but an operator must be able to change permissions while the store is full.
-    addsData: false,
+    // An operator must be able to change permissions while the store is full.
+    retains: 'metadata',
     writesValue: false,
     needsTime: false,
     about:
@@ -329,7 +343,7 @@ export const OPS = {
     right: 'all',
     isNamespaced: false,
     level: 3,
-    addsData: false,
+    retains: 'nothing',
     writesValue: false,
     needsTime: false,
     about: 'remove-user user: deletes a user, and invalidates their logins on every node',
@@ -343,7 +357,7 @@ export const OPS = {
     right: 'all',
     isNamespaced: false,
     level: 3,
-    addsData: false,
+    retains: 'metadata',
     writesValue: false,
     needsTime: false,
     about:
@@ -367,7 +381,7 @@ export const OPS = {
     right: 'all',
     isNamespaced: false,
     level: 3,
-    addsData: false,
+    retains: 'nothing',
     writesValue: false,
     needsTime: false,
     about: 'remove-role role: deletes a role, and revokes it from all users',
@@ -381,7 +395,7 @@ export const OPS = {
     right: 'all',
     isNamespaced: false,
     level: 3,
-    addsData: false,
+    retains: 'nothing',
     writesValue: false,
     needsTime: false,
     about: 'access on: enables or disables access control; enabling it requires an administrator account',
@@ -393,6 +407,7 @@ export const OPS = {
     kind: 'read',
     stage: 5,
     right: 'all',
+    retains: 'nothing',
     isNamespaced: false,
     about:
       'users [after, limit, read, usage]: lists the users and their roles, and with "usage" how much of their quotas they use; for the next page, pass the "next" of the reply as "after"',
@@ -404,6 +419,7 @@ export const OPS = {
     kind: 'read',
     stage: 5,
     right: 'all',
+    retains: 'nothing',
     isNamespaced: false,
     about:
       'roles [after, limit, read]: lists the roles with their permissions and quotas; for the next page, pass the "next" of the reply as "after"',
@@ -416,6 +432,7 @@ export const OPS = {
     kind: 'node',
     stage: 5,
     right: 'cluster',
+    retains: 'nothing',
     about:
       'clients [from, limit]: lists the client connections of this node, with their request rates and watch counts; for the next page, pass the "next" of the reply as "from"',
     example: '{"op":"clients"}',
@@ -426,6 +443,7 @@ export const OPS = {
     kind: 'cluster',
     stage: 6,
     right: 'cluster',
+    retains: 'nothing',
     about: 'init nodes [force]: bootstraps a cluster from uninitialised nodes; send it to one of them',
     example: '{"op":"init","nodes":{"n1":"127.0.0.1:7001","n2":"127.0.0.1:7002"}}',
     required: { nodes: nodeAddresses },
@@ -435,6 +453,7 @@ export const OPS = {
     kind: 'cluster',
     stage: 6,
     right: 'cluster',
+    retains: 'nothing',
     about:
       'transfer-leader [to]: transfers leadership to the given node, or by default to the most up-to-date voter',
     example: '{"op":"transfer-leader","to":"n2"}',
@@ -445,6 +464,7 @@ export const OPS = {
     kind: 'cluster',
     stage: 8,
     right: 'cluster',
+    retains: 'nothing',
     about:
       'hold-level on: pins the feature level during a rolling upgrade, so that nodes can still be downgraded; "on":false unpins it',
     example: '{"op":"hold-level","on":true}',
@@ -455,6 +475,7 @@ export const OPS = {
     kind: 'backup',
     stage: 7,
     right: 'backup',
+    retains: 'nothing',
     about:
       'backup: streams a consistent backup in chunks, and then replies with its hash; a large store needs a longer timeout',
     example: '{"op":"backup","timeout":600000}',
@@ -467,7 +488,7 @@ export const OPS = {
     right: 'backup',
     isNamespaced: false,
     level: 4,
-    addsData: false,
+    retains: 'nothing',
     writesValue: false,
     needsTime: true,
     about: 'note-backup: records that a backup has completed, so that metrics can report its age',
@@ -479,6 +500,7 @@ export const OPS = {
     kind: 'cluster',
     stage: 7,
     right: 'cluster',
+    retains: 'nothing',
     about:
       'snapshot: takes a snapshot on this node and compacts its log; returns the last index and term in the snapshot',
     example: '{"op":"snapshot"}',
@@ -489,6 +511,7 @@ export const OPS = {
     kind: 'cluster',
     stage: 8,
     right: 'cluster',
+    retains: 'nothing',
     about:
       'add-learner node: adds an uninitialised node as a learner (a non-voting member), or updates the address of a member',
     example: '{"op":"add-learner","node":{"id":"n4","address":"127.0.0.1:7004"}}',
@@ -499,6 +522,7 @@ export const OPS = {
     kind: 'cluster',
     stage: 8,
     right: 'cluster',
+    retains: 'nothing',
     about:
       'change-membership members [expect, force]: replaces the set of voters with the given members, and removes the other voters from the cluster; with "expect", it fails unless those are the current voters',
     example: '{"op":"change-membership","members":["n1","n2","n4"]}',
@@ -509,6 +533,7 @@ export const OPS = {
     kind: 'cluster',
     stage: 8,
     right: 'cluster',
+    retains: 'nothing',
     about: 'remove-node node [force]: removes a voter or learner from the cluster',
     example: '{"op":"remove-node","node":"n3"}',
     required: { node: nodeId },
@@ -577,16 +602,12 @@ export function isKeyWrite(request: Request): request is KeyWrite {
 
 /** Whether a write may add data. A transaction does if any of its operations does. */
 export function addsData(request: WriteRequest): boolean {
-  if (request.op !== 'txn') return OPS[request.op].addsData;
-  return operationsOf(request).some(op => hasTrait(op, 'addsData'));
-}
-
-export function writesValue(op: WriteRequest | KeyOp): op is ValueWrite {
-  return hasTrait(op, 'writesValue');
+  if (request.op !== 'txn') return OPS[request.op].retains === 'data';
+  return operationsOf(request).some(({ op }) => op !== 'txn' && OPS[op].retains === 'data');
 }
 
 /** False for a transaction, whose operations decide. */
-function hasTrait({ op }: WriteRequest | KeyOp, trait: 'addsData' | 'writesValue'): boolean {
-  const row = OPS[op];
-  return row.kind === 'change' && op !== 'txn' && row[trait];
+export function writesValue(write: WriteRequest | KeyOp): write is ValueWrite {
+  const row = OPS[write.op];
+  return row.kind === 'change' && write.op !== 'txn' && row.writesValue;
 }

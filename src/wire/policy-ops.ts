@@ -101,7 +101,7 @@ export const POLICY_OPS = {
     isNamespaced: false,
     level: 8,
     // An operator must be able to lower `keepVersions` while the store is full.
-    addsData: false,
+    retains: 'metadata',
     writesValue: false,
     needsTime: false,
     about:
@@ -122,7 +122,7 @@ export const POLICY_OPS = {
     right: 'all',
     isNamespaced: false,
     level: 8,
-    addsData: false,
+    retains: 'nothing',
     writesValue: false,
     needsTime: false,
     about:
@@ -138,7 +138,7 @@ export const POLICY_OPS = {
     right: 'all',
     isNamespaced: true,
     level: 8,
-    addsData: false,
+    retains: 'nothing',
     writesValue: false,
     needsTime: false,
     about:
@@ -151,6 +151,7 @@ export const POLICY_OPS = {
     kind: 'read',
     stage: 5,
     right: 'login',
+    retains: 'nothing',
     isNamespaced: false,
     about:
       'policies [prefix, after, limit, read]: lists the policies that apply to readable keys with a prefix; for the next page, pass the "next" of the reply as "after"',
@@ -162,6 +163,7 @@ export const POLICY_OPS = {
     kind: 'read',
     stage: 5,
     right: 'read',
+    retains: 'nothing',
     isNamespaced: false,
     about:
       'validate key value, or prefix [after, read]: checks a value without writing it, or the stored keys with a prefix, against their schemas; for the next page, pass the "next" of the reply as "after"',

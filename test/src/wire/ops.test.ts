@@ -44,7 +44,7 @@ describe('the operation table', () => {
     for (const { op, row, fields } of ROWS) {
       if (row.kind !== 'change') continue;
       if (fields.some(([, { check }]) => check === value.check)) expect(row.writesValue, op).to.equal(true);
-      if (row.writesValue) expect(row.addsData, op).to.equal(true);
+      if (row.writesValue) expect(row.retains, op).to.equal('data');
     }
   });
 
