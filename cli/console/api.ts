@@ -83,6 +83,7 @@ export interface PolicyView {
   readonly keepVersions: number | undefined;
   readonly sensitive: readonly string[];
   readonly schema: string | undefined;
+  readonly partial: true | undefined;
   readonly hasLegacySchema: boolean;
   /** Changes whenever the settings do, so that a concurrent edit is detected. */
   readonly etag: string;

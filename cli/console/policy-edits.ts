@@ -6,7 +6,6 @@ import { runToCompletion } from '../../src/state/work.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import { MAX_KEPT_VERSIONS } from '../../src/wire/limits.ts';
-import { POLICY_SETTINGS } from '../../src/wire/policy-ops.ts';
 import { describeDiscarded } from '../changes/lost-protection.ts';
 import { policiesOf } from '../changes/policies.ts';
 import type { PolicyEdit, PolicyReview, PolicyView } from './api.ts';
@@ -14,9 +13,20 @@ import { diffOf } from './diffs.ts';
 import { policyTextsOf } from './policy-texts.ts';
 import { parsePatternField } from './request-fields.ts';
 
+/** The form shows `partial`, and leaves it as it is. */
+const EDITED_SETTINGS = ['keepVersions', 'sensitive', 'schema'] as const;
+
 export function viewOf(policy: Policy): PolicyView {
-  const { prefix, keepVersions, sensitive = [], schema, legacySchema = false } = policy;
-  return { prefix, keepVersions, sensitive, schema, hasLegacySchema: legacySchema, etag: etagOf(policy) };
+  const { prefix, keepVersions, sensitive = [], schema, legacySchema = false, partial } = policy;
+  return {
+    prefix,
+    keepVersions,
+    sensitive,
+    schema,
+    partial,
+    hasLegacySchema: legacySchema,
+    etag: etagOf(policy),
+  };
 }
 
 export async function reviewPolicy(client: Client, edit: PolicyEdit): Promise<PolicyReview> {
@@ -47,7 +57,7 @@ export async function reviewPolicy(client: Client, edit: PolicyEdit): Promise<Po
 export async function savePolicy(client: Client, edit: PolicyEdit): Promise<{ rev: number }> {
   const { edited, changed, problems } = await readEdit(client, edit);
   if (problems.length > 0) rejectRequest('BAD_REQUEST', problems.join('; '));
-  if (POLICY_SETTINGS.every(setting => edited[setting] === undefined))
+  if (EDITED_SETTINGS.every(setting => edited[setting] === undefined))
     return { rev: (await client.removePolicy(edit.prefix)).rev };
   const change: PolicyChange = Object.fromEntries(changed.map(setting => [setting, edited[setting] ?? null]));
   return { rev: (await client.setPolicy(edit.prefix, change)).rev };
@@ -88,7 +98,7 @@ async function readEdit(client: Client, edit: PolicyEdit) {
     ...(hasSchema && problems.length === 0 && { schema: JSON.stringify(JSON.parse(edit.schema)) }),
   };
   const after = policyTextsOf(edited);
-  const changed = POLICY_SETTINGS.filter(setting => before[setting] !== after[setting]);
+  const changed = EDITED_SETTINGS.filter(setting => before[setting] !== after[setting]);
   return { policies, stored, edited, changed, problems, ignored: report.ignored };
 }
 

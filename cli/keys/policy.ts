@@ -35,6 +35,11 @@ const SETTING_FLAGS: Readonly<Record<string, Flag>> = {
     value: 'FILE',
     about: 'reject values that violate this JSON Schema; the word none removes the schema',
   },
+  partial: {
+    type: 'boolean',
+    about: 'PREFIX is a layer: its schema does not require the keys that it lacks',
+  },
+  complete: { type: 'boolean', about: 'undo --partial' },
   sensitive: {
     type: 'string',
     value: 'GLOB[,GLOB…]',
@@ -52,7 +57,7 @@ export const policy = commandGroup(
     name: 'policy',
     about: 'sets, removes or lists the policies of prefixes',
     usage:
-      'policy set PREFIX [--keep-versions N] [--schema FILE] [--sensitive GLOB[,GLOB…]] | policy remove PREFIX | policy list [PREFIX] | policy purge KEY|PREFIX',
+      'policy set PREFIX [--keep-versions N] [--schema FILE] [--partial | --complete] [--sensitive GLOB[,GLOB…]] | policy remove PREFIX | policy list [PREFIX] | policy purge KEY|PREFIX',
     details: `A policy applies to all keys under PREFIX; /app means /app/. "policy set" changes only the settings that it is given, and "none"
 removes one. If policies are nested, a key gets --keep-versions from the longest prefix that sets it, and is sensitive if any of them
 says so. With access control, "set", "remove" and "purge" require all permissions, and appear in the audit log.
@@ -63,12 +68,15 @@ None of this erases a value from the recent history, or from backups.
 
 The schema is a JSON Schema of draft 4 to 2020-12 for the document that the keys below PREFIX form. A write must meet the schemas of
 all policies above its key. Stored keys that violate a new schema are reported and left unchanged, and the exit status is still 0.
+A layer that holds only a few overrides needs --partial. The schema of its policy then checks the keys that it has, and does not
+ask for others. A JSON object in one key must still be complete, because it replaces that of earlier layers.
 
 --sensitive replaces the list of globs. It only masks values on display, and is not encryption. Globs also match the members
 of a JSON object, and then mask the whole value: */password masks the key db while it holds {"password":"x"}.
 
   raftline policy set /production/ --keep-versions 50
   raftline policy set /production/ --schema schema.json
+  raftline policy set /canary/ --schema schema.json --partial
   raftline policy set /production/ --sensitive 'db/password,tls/*'
   raftline policy list
   raftline policy purge /production/old/`,
@@ -82,6 +90,11 @@ of a JSON object, and then mask the whole value: */password masks the key db whi
       const reply = await notingLosses(invocation, client, prefix, () => client.setPolicy(prefix, change));
       if (invocation.flags.json) await print(JSON.stringify(reply));
       await printConfirmation(invocation, `the policy of ${quoteIfNeeded(prefix)} is set`);
+      if (change.partial && !(await client.policies()).some(own => own.prefix === prefix && own.schema))
+        printNote(
+          invocation,
+          'policy set: --partial has no effect until this policy has a --schema of its own',
+        );
       const { violations = [] } = reply;
       if (violations.length === 0 || invocation.flags.json) return 0;
       printViolations('policy set', violations);
@@ -119,11 +132,11 @@ of a JSON object, and then mask the whole value: */password masks the key db whi
       rejectSettings(invocation);
       const [, prefix] = invocation.args;
       for await (const { policies } of pagesOf(context, 'policies', 'after', { prefix })) {
-        const rows = policies.map(({ prefix, keepVersions, sensitive, schema }) => [
+        const rows = policies.map(({ prefix, keepVersions, sensitive, schema, partial }) => [
           quoteIfNeeded(prefix),
           String(keepVersions ?? ''),
           sensitive?.map(glob => quoteIfNeeded(glob)).join(',') ?? '',
-          schema === undefined ? '' : 'yes',
+          schema === undefined ? '' : partial ? 'partial' : 'yes',
         ]);
         if (!invocation.flags.json)
           await printTable(['PREFIX', 'KEEP VERSIONS', 'SENSITIVE', 'SCHEMA'], rows);
@@ -160,8 +173,10 @@ function parseSettings(invocation: Invocation): PolicyChange {
   const names = Object.keys(SETTING_FLAGS);
   if (names.every(name => flags[name] === undefined))
     throw new UsageError(`policy set: give at least one of ${names.map(name => `--${name}`).join(', ')}`);
-  const { 'keep-versions': count, sensitive, schema } = flags;
+  const { 'keep-versions': count, sensitive, schema, partial, complete } = flags;
+  if (partial && complete) throw new UsageError('policy set: give either --partial or --complete');
   return {
+    ...((partial || complete) && { partial: partial === true }),
     ...(schema !== undefined && {
       schema: schema === 'none' ? null : readSchema(invocation, String(schema)),
     }),

@@ -12,10 +12,15 @@ export interface PolicyChange {
   readonly sensitive?: readonly string[] | null;
   /** A JSON Schema, or its text, for the document that the keys below the prefix form. */
   readonly schema?: object | string | null;
+  /**
+   * Whether the prefix is a layer that others complete. The schema of this policy then does not ask for keys that the
+   * prefix lacks. Needs feature level 10.
+   */
+  readonly partial?: boolean | null;
 }
 
 export interface SetPolicyReply extends Success {
-  /** If a schema was set: the stored keys that violate a schema. They are not changed. */
+  /** If a schema was set, or `partial` was removed: the stored keys that violate a schema. They are not changed. */
   readonly violations?: readonly Violation[];
 }
 
@@ -46,7 +51,11 @@ export async function setPolicy(
     unset.length === 0 ? fields : { ...fields, unset },
     options,
   );
-  if (fields.schema === undefined) return reply;
+  if (fields.schema === undefined) {
+    // A prefix that is no longer partial may lack required keys.
+    const isNowComplete = change.partial === false || change.partial === null;
+    return isNowComplete ? { ...reply, violations: await validate(context, prefix, options) } : reply;
+  }
   const { violations: _, next, ...rest } = reply;
   return { ...rest, violations: await collectViolations(context, prefix, reply, options) };
 }

@@ -154,6 +154,6 @@ export class LogGenerator {
   #timestamp(): { readonly at: number; readonly epoch?: number } {
     const rng = this.#rng;
     const stamp = Math.max(0, this.#model.time + rng.pick([0, 0, -20, rng.below(60)]));
-    return { at: stamp, ...sometimes(rng, 0.1, () => ({ epoch: EPOCH_MS + rng.below(5_000) })) };
+    return { at: stamp, ...sometimes(rng, 0.3, () => ({ epoch: EPOCH_MS + rng.below(5_000) })) };
   }
 }

@@ -8,6 +8,7 @@ interface ModelPolicy {
   keepVersions?: number;
   sensitive?: readonly string[];
   schema?: string;
+  partial?: true;
   /** The schema was set at level 9 or later. */
   isStandard?: boolean;
 }
@@ -30,6 +31,8 @@ export class Policies {
     if (request.sensitive !== undefined) policy.sensitive = request.sensitive;
     if (request.schema !== undefined)
       Object.assign(policy, { schema: request.schema, isStandard: this.hasStandardSchemas });
+    if (request.partial) policy.partial = true;
+    else if (request.partial === false) delete policy.partial;
     for (const name of request.unset ?? []) delete policy[name];
     this.byPrefix.set(prefix, policy);
   }

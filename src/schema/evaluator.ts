@@ -46,6 +46,11 @@ export interface EvaluationOptions {
    * subschemas, as the document's `Shape` expects. `rule`: as each subschema expects.
    */
   readonly reading: 'shape' | 'rule';
+  /**
+   * The document is a layer. Other layers may add members to an object that is stored as keys, so such an object breaks
+   * only the rules that no further member could repair. A stored value replaces that of other layers, and is complete.
+   */
+  readonly isPartial?: boolean;
 }
 
 /** A value in the document, and its location. */
@@ -172,7 +177,8 @@ export class Evaluation {
       const subject =
         isStoredAsKeys && objectConstantsOf(assertions).length > 0 ? this.#wholeValueOf(node) : value;
       for (const error of this.#assertions.check(assertions, subject))
-        if (!hasStopped(sink)) this.#report(sink, place, describeError(error, schema, place));
+        if (!(this.#isIncomplete(place) && REPAIRABLE_ASSERTIONS.has(error.keyword)))
+          this.#report(sink, place, describeError(error, schema, place));
     }
     if (
       pattern !== undefined &&
@@ -191,17 +197,20 @@ export class Evaluation {
     evaluated: Evaluated,
   ): Validation<void> {
     if (hasStopped(sink)) return;
+    // The members that an incomplete object lacks may yet rule out all branches but one.
+    const isExclusive = rule === 'oneOf' && !this.#isIncomplete(place);
     let matches = 0;
     for (const branch of schema[rule] ?? []) {
       if (yield* this.#holds(branch, place, evaluated)) matches += 1;
-      if (rule === 'oneOf' ? matches > 1 : matches > 0 && evaluated === undefined) break;
+      if (isExclusive ? matches > 1 : matches > 0 && evaluated === undefined) break;
     }
-    if (rule === 'oneOf' ? matches === 1 : matches > 0) return;
+    if (isExclusive ? matches === 1 : matches > 0) return;
     const reason = `must match ${rule === 'oneOf' ? 'exactly one' : 'a'} schema in ${rule}`;
     this.#report(sink, place, { rule, reason });
   }
 
   *#applyConditions(schema: Subschema, place: Place, sink: Sink, evaluated: Evaluated): Validation<void> {
+    if (this.#isIncomplete(place)) return yield* this.#applyOpenConditions(schema, place, sink, evaluated);
     const { not, condition, dependentSchemas = [] } = schema;
     if (not !== undefined && !hasStopped(sink) && (yield* this.#holds(not, place)))
       this.#report(sink, place, { rule: 'not', reason: 'must NOT be valid' });
@@ -215,6 +224,27 @@ export class Evaluation {
     this.#meter.charge(dependentSchemas.length);
     for (const [name, dependent] of dependentSchemas)
       if (Object.hasOwn(place.value, name)) yield* this.#apply(dependent, place, sink, evaluated);
+  }
+
+  /** On an incomplete object, a subschema that holds may still fail later. So `not` and `then` cannot be decided. */
+  *#applyOpenConditions(schema: Subschema, place: Place, sink: Sink, evaluated: Evaluated): Validation<void> {
+    const { condition, dependentSchemas = [] } = schema;
+    const undecided: (Subschema | undefined)[] = [];
+    if (condition !== undefined) {
+      const { test, ifTrue, ifFalse } = condition;
+      if (yield* this.#holds(test, place, evaluated)) undecided.push(ifTrue, ifFalse);
+      else if (ifFalse !== undefined) yield* this.#apply(ifFalse, place, sink, evaluated);
+    }
+    this.#meter.charge(dependentSchemas.length);
+    for (const [name, dependent] of dependentSchemas)
+      if (Object.hasOwn(place.value as object, name)) yield* this.#apply(dependent, place, sink, evaluated);
+      else undecided.push(dependent);
+    // `unevaluatedProperties` must allow the members that these declare.
+    for (const branch of undecided) if (branch && evaluated) yield* this.#holds(branch, place, evaluated);
+  }
+
+  #isIncomplete({ isStoredAsKeys }: Place): boolean {
+    return isStoredAsKeys && this.#options.isPartial === true;
   }
 
   *#applyToMembers(
@@ -333,6 +363,9 @@ export class Evaluation {
     sink.findings.push({ rule: broken.rule, reason, missingName: broken.missingName, node: place.node });
   }
 }
+
+/** The assertions that an object may come to meet by gaining members. */
+const REPAIRABLE_ASSERTIONS: ReadonlySet<string> = new Set(['required', 'minProperties', 'enum', 'const']);
 
 const UNIONS = ['anyOf', 'oneOf'] as const;
 type Union = (typeof UNIONS)[number];

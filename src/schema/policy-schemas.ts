@@ -9,6 +9,7 @@ export interface SchemaPolicy {
   readonly schema?: string | undefined;
   /** The schema was set at `FEATURE_LEVEL.standardSchemas` or later. */
   readonly isStandard?: boolean;
+  readonly partial?: boolean;
 }
 
 const TOO_EXPENSIVE: BrokenRule = {
@@ -29,6 +30,7 @@ export function* loadSchema(policy: SchemaPolicy): Validation<KeyRules> {
   const loading = (policy.isStandard ? StandardSchema : LegacySchema).load(
     policy.prefix,
     JSON.parse(policy.schema ?? '{}'),
+    policy.partial,
   );
   for (let step = loading.next(); ; step = loading.next()) {
     if (step.done) {

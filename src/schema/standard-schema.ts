@@ -37,14 +37,16 @@ export class StandardSchema implements KeyRules {
   readonly meter = new Meter();
   readonly #assertions = new Assertions(this.meter);
   readonly #root: Subschema;
+  readonly #isPartial: boolean;
 
-  static *load(prefix: string, source: unknown): Validation<StandardSchema> {
-    const schema = new StandardSchema(prefix, (yield* readSchema(source)).root);
+  static *load(prefix: string, source: unknown, isPartial = false): Validation<StandardSchema> {
+    const schema = new StandardSchema(prefix, (yield* readSchema(source)).root, isPartial);
     yield* schema.#assertions.load();
     return schema;
   }
 
-  private constructor(prefix: string, root: Subschema) {
+  private constructor(prefix: string, root: Subschema, isPartial: boolean) {
+    this.#isPartial = isPartial;
     this.prefix = prefix;
     // A prefix is an object, unless its schema says otherwise.
     const asObject = { types: typesNamed(['object']), assertions: { type: 'object' }, allOf: [root] };
@@ -78,13 +80,12 @@ export class StandardSchema implements KeyRules {
 
   /** The number 50 and the string "50" are stored as the same text, so a document is valid if either reading is. */
   *#evaluate(root: DocumentNode, subject: EvaluationOptions['subject']): Validation<Finding[]> {
-    const first = new Evaluation(this.#assertions, this.meter, { subject, reading: 'shape' });
+    const evaluationOf = (reading: EvaluationOptions['reading']) =>
+      new Evaluation(this.#assertions, this.meter, { subject, reading, isPartial: this.#isPartial });
+    const first = evaluationOf('shape');
     const findings = yield* first.run(this.#root, root);
     if (findings.length === 0 || !first.hasAmbiguousText) return findings;
-    const others = yield* new Evaluation(this.#assertions, this.meter, { subject, reading: 'rule' }).run(
-      this.#root,
-      root,
-    );
+    const others = yield* evaluationOf('rule').run(this.#root, root);
     return others.length < findings.length ? others : findings;
   }
 }

@@ -1,5 +1,6 @@
 import {
   type Field,
+  flag,
   fromLevel,
   integer,
   key,
@@ -26,6 +27,8 @@ export interface PolicySettings {
   readonly sensitive?: readonly string[];
   /** The text of a JSON Schema for the document that the keys below the prefix form. */
   readonly schema?: string;
+  /** The prefix is a layer that others complete, so the schema of this policy does not ask for keys that it lacks. */
+  readonly partial?: true;
 }
 
 /** A policy in the reply to `policies`. */
@@ -73,6 +76,7 @@ export const POLICY_SETTINGS = [
   'keepVersions',
   'sensitive',
   'schema',
+  'partial',
 ] as const satisfies (keyof PolicySettings)[];
 
 /** gRPC cannot distinguish an empty list from a missing one, so an empty list cannot mean "remove the setting". */
@@ -105,13 +109,14 @@ export const POLICY_OPS = {
     writesValue: false,
     needsTime: false,
     about:
-      'set-policy prefix [keepVersions, schema, sensitive, unset]: creates or updates the policy of a prefix; omitted settings stay unchanged',
+      'set-policy prefix [keepVersions, schema, partial, sensitive, unset]: creates or updates the policy of a prefix; omitted settings stay unchanged',
     example: '{"op":"set-policy","prefix":"/app/","keepVersions":50}',
     required: { prefix: fromLevel(8, textPrefix) },
     optional: {
       keepVersions: fromLevel(8, versionCount),
       sensitive: fromLevel(8, globs),
       schema: fromLevel(8, schemaText),
+      partial: fromLevel(10, flag),
       unset: fromLevel(8, settingNames),
       ...SESSION_FIELDS,
     },

@@ -94,11 +94,14 @@ function PolicyForm({ prefix, policy }: { prefix: string; policy: PolicyView | u
   const review = () => canSave && setReviewed(edit);
   return (
     <>
-      {(isReadOnly || policy === undefined || policy.hasLegacySchema) && (
+      {(isReadOnly || policy === undefined || policy.hasLegacySchema || policy.partial) && (
         <ul class="facts">
           {policy === undefined && <li>This prefix has no policy of its own yet.</li>}
           {policy?.hasLegacySchema && (
             <li>The schema keeps the meaning that it had in version 0.5.0 until you change it.</li>
+          )}
+          {policy?.partial && (
+            <li>This prefix is a partial document, so it need not have the required keys.</li>
           )}
           {isReadOnly && <li class="tag">Read-only</li>}
         </ul>
