@@ -116,9 +116,18 @@ function* addedFindings(
   // For a leased key, an empty prefix counts as already lacking its required keys, so that a lock can be taken in it.
   const tolerated = yield* includesLeased ? schema.checkDocument(previous) : findingsIn(schema, previous);
   const idOf = ({ node, missingName, reason }: Finding) => JSON.stringify([node.key, missingName, reason]);
-  const toleratedIds = new Set(tolerated.map(idOf));
+  const toleratedById = new Map(tolerated.map(finding => [idOf(finding), finding]));
   const isWritten = ({ node }: Finding) => node.visibleText !== undefined && keys.has(node.key);
-  return findings.filter(finding => isWritten(finding) || !toleratedIds.has(idOf(finding)));
+  return findings.filter(finding => {
+    const earlier = toleratedById.get(idOf(finding));
+    return earlier === undefined || isWritten(finding) || (includesLeased && hasGrown(earlier, finding));
+  });
+}
+
+/** Whether an object that had too many members has even more. A key without a lease can overfill a registry. */
+function hasGrown(before: Finding, after: Finding): boolean {
+  const sizeOf = ({ node }: Finding) => node.members?.size ?? 0;
+  return after.rule === 'maxProperties' && sizeOf(after) > sizeOf(before);
 }
 
 /** A prefix without keys has no document, and so no violations. */

@@ -45,6 +45,15 @@ describe('the rules that span keys', function () {
     expect(addedBy(policy, one, { ...one, 'workers/b': ['x'] })).to.deep.equal(['/p/workers maxProperties']);
   });
 
+  it('a registry that is over its limit takes no further leased key, but its members may be rewritten', () => {
+    const overfull = { ...valid, 'workers/a': ['x'] as [string], 'workers/static': 'x' };
+    expect(addedBy(policy, overfull, { ...overfull, 'workers/b': ['x'] })).to.deep.equal([
+      '/p/workers maxProperties',
+    ]);
+    expect(addedBy(policy, overfull, { ...overfull, 'workers/a': ['y'] })).to.deep.equal([]);
+    expect(addedBy(policy, overfull, { ...overfull, lock: ['x'] })).to.deep.equal([]);
+  });
+
   it('removing a value exposes the keys that it has hidden', () => {
     const nested = policyWith(property({ required: ['host'] }));
     expect(addedBy(nested, { a: '{"host":"x"}' }, { a: '{"host":"x"}', 'a/port': '1' })).to.deep.equal([]);
