@@ -12,13 +12,19 @@
 import { isObject } from '../wire/json.ts';
 import { flatten } from './flatten.ts';
 import { pathOf, rootKeyOf, splitPath } from './paths.ts';
-import { ANY_SHAPE, readValue, type Shape } from './shape.ts';
+import { ANY_SHAPE, allowsType, jsonTypeOf, readValue, type Shape } from './shape.ts';
 import { type ConfigMap, type ConfigNode, DocumentError, treeOf, unquotedValue } from './tree.ts';
 
 type ListParser = (json: string) => ConfigNode;
 
 function hidesKeysBelow(text: string | undefined): boolean {
   return text !== 'null' && text !== '{}';
+}
+
+/** Whether the text of `/app` is meant as the document of `/app/`. Otherwise it is an unrelated value, such as a title. */
+function canBeDocument(text: string, { types }: Shape): boolean {
+  if (/^\s*[[{]/.test(text) || !allowsType(types, 'object')) return true;
+  return allowsType(types, jsonTypeOf(readValue(text, types)));
 }
 
 /** One path in a document. It has a stored text, keys below it, or both. Only the root can have neither. */
@@ -60,6 +66,7 @@ export class Document {
   /** Adds a key that has the prefix, or is its `rootKeyOf`. */
   add(key: string, text: string): DocumentNode {
     let node = this.root;
+    if (key === node.key && !key.startsWith(this.#prefix) && !canBeDocument(text, node.shape)) return node;
     if (key !== node.key) {
       const path = pathOf(this.#prefix, key);
       for (const { name, shape, end } of splitPath(path, node.shape)) {

@@ -54,6 +54,22 @@ describe('the rules that span keys', function () {
     expect(addedBy(policy, overfull, { ...overfull, lock: ['x'] })).to.deep.equal([]);
   });
 
+  it('plain text at the key that the prefix names neither breaks a rule nor hides the document', () => {
+    const viewWith = (keys: Record<string, string>): KeyView => ({
+      get: key => (key in keys ? { value: keys[key] as string } : undefined),
+      entriesWithPrefix: prefix =>
+        Object.entries(keys).flatMap(([key, value]) =>
+          key.startsWith(prefix) ? [[key, { value }] as const] : [],
+        ),
+    });
+    const added = (before: Record<string, string>, key: string) => {
+      const change = { before: viewWith(before), after: viewWith({ ...before, [key]: 'x' }), keys: [key] };
+      return runToCompletion(addedViolations(policy, change)).map(({ key, rule }) => `${key} ${rule}`);
+    };
+    expect(added({}, '/p')).to.deep.equal([]);
+    expect(added({ '/p': 'the shop' }, '/p/other')).to.deep.equal(['/p/name required']);
+  });
+
   it('removing a value exposes the keys that it has hidden', () => {
     const nested = policyWith(property({ required: ['host'] }));
     expect(addedBy(nested, { a: '{"host":"x"}' }, { a: '{"host":"x"}', 'a/port': '1' })).to.deep.equal([]);

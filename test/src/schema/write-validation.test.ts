@@ -115,7 +115,7 @@ describe('the validation of one key', function () {
         expect(ruleOf(policyWith(property(rule), isStandard), 'a', value)).to.equal(expected);
     });
 
-  it('the key that the prefix names holds the whole document, but a legacy schema leaves plain text there alone', () => {
+  it('the key that the prefix names holds the whole document, unless it is plain text outside the prefix', () => {
     for (const prefix of ['/p', '/p/']) {
       const rulesFor = (isStandard: boolean) =>
         ['{"a":1}', '{"a":"x"}', '{"a":', 'v2'].map(
@@ -124,7 +124,7 @@ describe('the validation of one key', function () {
               checkValue(policyWith(property({ type: 'integer' }), isStandard, prefix), '/p', value),
             )[0]?.rule,
         );
-      expect(rulesFor(true)).to.deep.equal([undefined, 'type', 'type', 'type']);
+      expect(rulesFor(true)).to.deep.equal([undefined, 'type', 'type', prefix === '/p' ? 'type' : undefined]);
       expect(rulesFor(false)).to.deep.equal([undefined, 'type', 'type', undefined]);
     }
   });
