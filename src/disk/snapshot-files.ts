@@ -1,9 +1,10 @@
 import { join } from 'node:path';
-import { type Clock, TIME_SLICE_MS } from '../ports/clock.ts';
+import type { Clock, TimeSlice } from '../ports/clock.ts';
 import type {
   SnapshotChunk,
   SnapshotHeader,
   SnapshotInfo,
+  SnapshotPacing,
   SnapshotStorage,
   SnapshotStream,
 } from '../ports/storage.ts';
@@ -88,7 +89,7 @@ export class SnapshotFiles implements SnapshotStorage<Store> {
     header: SnapshotHeader,
     records: Iterator<unknown>,
     done: (result: SnapshotInfo | undefined) => void,
-    isServing: () => boolean = () => false,
+    pacing: SnapshotPacing = UNPACED,
   ): void {
     const { files, clock, warn } = this.#options;
     const file = this.#createFile(`${this.#path(header)}.tmp`);
@@ -100,7 +101,7 @@ export class SnapshotFiles implements SnapshotStorage<Store> {
     }
     const source = new SnapshotSource(header, records);
     this.#pendingOperations += 1;
-    this.#writer = new SnapshotWriter(file, source, { clock, isServing }, (error, result) => {
+    this.#writer = new SnapshotWriter(file, source, { clock, pacing }, (error, result) => {
       this.#writer = undefined;
       this.#options.spare.close(file.fd);
       this.#onOperationDone();
@@ -281,12 +282,7 @@ export class SnapshotFiles implements SnapshotStorage<Store> {
   }
 }
 
-/**
- * While requests are being served, each slice of writing is followed by a pause twice as long. The snapshot thus takes
- * at most a third of the time, which slows requests by about 50% at most.
- */
-const SLICE_UNDER_LOAD_MS = 1;
-const PAUSE_TO_SLICE_RATIO = 2;
+const UNPACED: SnapshotPacing = { startSlice: () => ({ isOver: () => false }), pauseAfter: () => 0 };
 const WRITE_BLOCK_BYTES = 65_536;
 const LINES_PER_DEADLINE_CHECK = 16;
 /** Sync after this many bytes, so that a log fsync never waits behind a large amount of unsynced snapshot data. */
@@ -300,20 +296,20 @@ class SnapshotWriter {
   readonly #file: AppendFile;
   readonly #source: SnapshotSource;
   readonly #clock: Clock;
-  readonly #isServing: () => boolean;
+  readonly #pacing: SnapshotPacing;
   readonly #done: (error: Error | null, result: WriteStatus) => void;
   #isCancelled = false;
 
   constructor(
     file: AppendFile,
     source: SnapshotSource,
-    { clock, isServing }: { readonly clock: Clock; readonly isServing: () => boolean },
+    { clock, pacing }: { readonly clock: Clock; readonly pacing: SnapshotPacing },
     done: (error: Error | null, result: WriteStatus) => void,
   ) {
     this.#file = file;
     this.#source = source;
     this.#clock = clock;
-    this.#isServing = isServing;
+    this.#pacing = pacing;
     this.#done = done;
     clock.soon(() => this.#runSlice());
   }
@@ -329,36 +325,32 @@ class SnapshotWriter {
       return;
     }
     const startedAt = this.#clock.now();
-    const isServing = this.#isServing();
     try {
-      const status = this.#writeSlice(startedAt + (isServing ? SLICE_UNDER_LOAD_MS : TIME_SLICE_MS));
+      const status = this.#writeSlice(this.#pacing.startSlice());
       if (status === 'disk-full') this.#done(null, status);
       else if (status === 'complete') this.#sync(() => this.#done(null, status));
       else if (this.#file.size - this.#file.durableBytes >= SYNC_INTERVAL_BYTES)
         this.#sync(() => this.#runSlice());
       // Continue from a timer, so that pending I/O and this event-loop iteration's replies are handled first.
-      else
-        this.#clock.after(isServing ? PAUSE_TO_SLICE_RATIO * (this.#clock.now() - startedAt) : 0, () =>
-          this.#runSlice(),
-        );
+      else this.#clock.after(this.#pacing.pauseAfter(this.#clock.now() - startedAt), () => this.#runSlice());
     } catch (error) {
       this.#done(error as Error, 'cancelled');
     }
   }
 
-  #writeSlice(deadline: number): 'complete' | 'unfinished' | 'disk-full' {
+  #writeSlice(slice: TimeSlice): 'complete' | 'unfinished' | 'disk-full' {
     for (;;) {
       let lines = 0;
       let isTimeUp = false;
       const block = this.#source.readBytes(bytes => {
         lines += 1;
-        if (lines % LINES_PER_DEADLINE_CHECK === 0) isTimeUp = this.#clock.now() >= deadline;
+        if (lines % LINES_PER_DEADLINE_CHECK === 0) isTimeUp = slice.isOver();
         return isTimeUp || bytes >= WRITE_BLOCK_BYTES;
       });
       if (!this.#file.append(block)) return 'disk-full';
       if (this.#source.hash !== undefined) return 'complete';
       // Check the clock here too, since a block of large values is slow despite having few lines.
-      if (isTimeUp || this.#clock.now() >= deadline) return 'unfinished';
+      if (isTimeUp || slice.isOver()) return 'unfinished';
     }
   }
 

@@ -1,8 +1,7 @@
-/**
- * How long one kind of background work may run in an event-loop iteration. Several kinds and a garbage collection can
- * share an iteration, so a request may wait for a multiple of this.
- */
-export const TIME_SLICE_MS = 4;
+/** The time that long work may take before it has to yield to the event loop (see `replica/scheduler.ts`). */
+export interface TimeSlice {
+  isOver(): boolean;
+}
 
 export interface Timer {
   stop(): void;
@@ -25,6 +24,8 @@ export interface Clock {
   after(milliseconds: number, callback: () => void): Timer;
   /** Like `setInterval`. */
   every(milliseconds: number, callback: () => void): Timer;
+  /** Whether the current time slice ends here. Work takes no time on a simulated clock, so its seed decides that. */
+  readonly preempts?: (() => boolean) | undefined;
 }
 
 /** Resolves after this many milliseconds, or at once when the signal is aborted. */
@@ -55,6 +56,7 @@ export class PacedClock implements Clock {
   readonly now: Clock['now'];
   readonly soon: Clock['soon'];
   readonly sendSoon: Clock['sendSoon'];
+  readonly preempts: Clock['preempts'];
   readonly #clock: Clock;
   readonly #intervalRestarts = new Set<() => void>();
   #pace = 1;
@@ -65,6 +67,7 @@ export class PacedClock implements Clock {
     this.now = clock.now.bind(clock);
     this.soon = clock.soon.bind(clock);
     this.sendSoon = clock.sendSoon.bind(clock);
+    this.preempts = clock.preempts?.bind(clock);
   }
 
   /** Sets the timer speed: 1 is real time, and 0.1 is ten times slower. */

@@ -120,7 +120,7 @@ export interface Client {
    * large revision is passed on its own (see `NotifiedRevision.isLarge`). If the protocol has to encode it, this
    * returns a generator that encodes it in steps and sends it in the last one. The caller may abandon the generator.
    */
-  push(notifications: readonly Notification[], watch?: number): Generator<void, void, void> | void;
+  push(notifications: readonly Notification[], watch?: number): Generator<unknown, void, void> | void;
   /** Backpressure: true while so much output is unread that nothing more should be sent. */
   readonly isFull: boolean;
   /** Whether the client has stopped reading, as `Backlog` defines it. */

@@ -1,5 +1,6 @@
 import type { Configuration } from '../raft/configuration.ts';
 import type { Entry, Position, Proposal, Vote } from '../raft/log.ts';
+import type { TimeSlice } from './clock.ts';
 
 /** What one Ready cycle has to make durable: first the vote, then the entries. */
 export interface Batch {
@@ -117,6 +118,13 @@ export interface SnapshotStream {
   readonly hash: string | undefined;
 }
 
+/** Decides how much of the event loop's time the writing of a snapshot gets. */
+export interface SnapshotPacing {
+  startSlice(): TimeSlice;
+  /** How long to pause after a slice that took this long. */
+  pauseAfter(sliceMs: number): number;
+}
+
 /** The snapshots of one node. Any failure except a full disk stops the node, as with the log. */
 export interface SnapshotStorage<State = unknown> {
   readonly latest: SnapshotInfo | undefined;
@@ -124,14 +132,13 @@ export interface SnapshotStorage<State = unknown> {
   readonly logRetentionIndex: number;
   /**
    * Writes a snapshot in time slices and calls `done` when it is durable, or with undefined if the disk filled up or
-   * the write was cancelled. The snapshot is not used until `promote`. While `isServing` returns true, writing is
-   * throttled in favour of requests.
+   * the write was cancelled. The snapshot is not used until `promote`.
    */
   write(
     header: SnapshotHeader,
     records: Iterator<unknown>,
     done: (written: SnapshotInfo | undefined) => void,
-    isServing?: () => boolean,
+    pacing?: SnapshotPacing,
   ): void;
   /** Serialises a snapshot without writing it to disk, for a backup. */
   openStream(header: SnapshotHeader, records: Iterator<unknown>): SnapshotStream;
@@ -148,7 +155,7 @@ export interface SnapshotStorage<State = unknown> {
   /** Makes a complete snapshot durable under its name. */
   save(incoming: SnapshotReceiver, done: (snapshotInfo: SnapshotInfo) => void): void;
   /** Builds the state of a saved snapshot in short steps. Undefined after a failure, which stops the node. */
-  load(position: Position): Generator<void, State | undefined, void>;
+  load(position: Position): Generator<unknown, State | undefined, void>;
   /** Discards the snapshot that is being received. */
   discard(): void;
 }

@@ -8,6 +8,7 @@ import type { Core } from '../raft/core.ts';
 import type { State } from '../raft/state.ts';
 import type { LevelHold } from '../state/command-levels.ts';
 import type { Store } from '../state/store.ts';
+import type { Scheduler } from './scheduler.ts';
 
 /** Persists an operator's `hold-level`, which keeps the feature level from rising (see `ClusterFeatureLevel`). */
 export interface LevelHoldStore {
@@ -28,6 +29,7 @@ export interface ReplicaContext {
   readonly storage: Storage<Store>;
   readonly transport: Transport<NodeMessage>;
   readonly clock: Clock;
+  readonly scheduler: Scheduler;
   readonly memory: Headroom;
   readonly ledger: Ledger;
   /** Milliseconds that a request waits for a leader, or for a revision that this node has not applied yet. */

@@ -3,7 +3,7 @@ import { Ledger } from '../memory/ledger.ts';
 import type { NodeMessage } from '../peers/codec.ts';
 import { type ForwardedService, RequestForwarder } from '../peers/forwarding.ts';
 import type { ExtendedHeartbeat, ExtendedHeartbeatResponse } from '../peers/heartbeat-extensions.ts';
-import { type Clock, TIME_SLICE_MS } from '../ports/clock.ts';
+import type { Clock } from '../ports/clock.ts';
 import { UNLIMITED_HEAP } from '../ports/memory.ts';
 import type { Client, HealthMetrics } from '../ports/requests.ts';
 import type { RecoveredState, Storage, StorageListener } from '../ports/storage.ts';
@@ -38,6 +38,7 @@ import { describeMemoryUse, isMemoryFull, mayAddData } from './memory/full-memor
 import { StoreMemory } from './memory/store-memory.ts';
 import { Reads } from './reads/reads.ts';
 import { RequestRouter } from './request-router.ts';
+import { Scheduler } from './scheduler.ts';
 import { Compaction, type CompactionLimits } from './snapshots/compaction.ts';
 import { IncomingSnapshot } from './snapshots/incoming-snapshot.ts';
 import { Watches } from './watches/watches.ts';
@@ -122,6 +123,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
   readonly #state: State;
   readonly #storage: Storage<Store>;
   readonly #clock: Clock;
+  readonly #scheduler: Scheduler;
   readonly #memory: Headroom;
   readonly #tickMs: number;
   readonly #forwarding: RequestForwarder;
@@ -194,6 +196,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     this.#transport = transport;
     storage.listener = this;
     this.#clock = clock;
+    this.#scheduler = new Scheduler(clock);
     this.#memory = new Headroom(ledger);
     this.ledger = ledger;
     this.#tickMs = timing.tick;
@@ -212,6 +215,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
       storage,
       transport,
       clock,
+      scheduler: this.#scheduler,
       memory: this.#memory,
       ledger,
       leaderTimeout,
@@ -496,7 +500,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
 
   /** Applies entries for one time slice per cycle, so that heartbeats are not delayed. */
   #applyCommitted(): void {
-    const deadline = this.#clock.now() + TIME_SLICE_MS;
+    const slice = this.#scheduler.startSlice('apply');
     for (let isPastDeadline = false; this.#appliedCount < this.#entriesToApply.length; ) {
       const entry = this.#entriesToApply[this.#appliedCount] as Entry;
       if (!isPastDeadline && !this.#watches.dispatchBeforeApply()) return; // the watches schedule the next cycle
@@ -519,7 +523,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
         }
       }
       // Check after every entry: even a small one can be slow, for example if its session retains a large result.
-      isPastDeadline = this.#clock.now() >= deadline;
+      isPastDeadline = slice.isOver();
     }
     this.#entriesToApply = [];
     this.#appliedCount = 0;
@@ -548,12 +552,10 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
 
   /** Loads the snapshot for one time slice per cycle, so that heartbeats and votes are not delayed. */
   #loadSnapshot({ index, steps }: SnapshotLoad): void {
-    const deadline = this.#clock.now() + TIME_SLICE_MS;
-    let step = steps.next();
-    while (step.done !== true && this.#clock.now() < deadline) step = steps.next();
+    const step = this.#scheduler.startSlice('snapshot').advance(steps);
     if (step.done === true && step.value === undefined) return; // the node is stopping
     this.#scheduleReadyCycle();
-    if (step.value === undefined) return;
+    if (step.done !== true || step.value === undefined) return;
     this.#loading = undefined;
     this.store.replaceWith(step.value);
     this.#state.lastApplied = index;

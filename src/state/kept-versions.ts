@@ -186,7 +186,7 @@ export class KeptVersions {
     range: KeyRange,
     limitOf: (key: string) => number,
     ignoresLeased = false,
-  ): Generator<void, number, void> {
+  ): Generator<unknown, number, void> {
     let dropped = 0;
     let visitsInStep = 0;
     for (const [key, current] of pairsInRange(this.#byKey.clone(), range)) {

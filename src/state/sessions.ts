@@ -381,7 +381,7 @@ export class Sessions {
     return this.#deadlines.due(now, minCount).length === minCount;
   }
 
-  *expire(now: number): Generator<void, void, void> {
+  *expire(now: number): Generator<unknown, void, void> {
     for (;;) {
       const due = this.#deadlines.due(now, EXPIRIES_PER_STEP);
       for (const [checkAt, id] of due) {

@@ -2,11 +2,14 @@ import { THRESHOLDS } from '../tuning/thresholds.ts';
 import { MAX_SCANNED_KEYS } from '../wire/limits.ts';
 import { type Rejection, rejection } from '../wire/rejection.ts';
 
-/** A long operation that yields about once a millisecond, so that the node can handle other requests meanwhile. */
-export type Work<Result> = Generator<void, Result, void>;
+/**
+ * A long operation that yields about once a millisecond, so that the node can handle other requests meanwhile (see
+ * `replica/scheduler.ts`). Whoever runs it ignores the values that it yields.
+ */
+export type Work<Result> = Generator<unknown, Result, void>;
 
 /** Runs all steps synchronously. Use it only for short work, or where blocking the event loop is harmless. */
-export function runToCompletion<Result>(work: Generator<unknown, Result, void>): Result {
+export function runToCompletion<Result>(work: Work<Result>): Result {
   for (;;) {
     const { done, value } = work.next();
     if (done === true) return value;

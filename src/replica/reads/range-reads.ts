@@ -1,4 +1,3 @@
-import { TIME_SLICE_MS } from '../../ports/clock.ts';
 import type { Client, Responder } from '../../ports/requests.ts';
 import { readRangeInSteps, type ScanQuery } from '../../state/queries.ts';
 import { Store } from '../../state/store.ts';
@@ -10,7 +9,7 @@ import { failed, type Outcome } from '../../wire/reply.ts';
 import { shuttingDown } from '../cluster/leadership.ts';
 import type { ReplicaContext } from '../context.ts';
 
-type Context = Pick<ReplicaContext, 'store' | 'clock'>;
+type Context = Pick<ReplicaContext, 'store' | 'clock' | 'scheduler'>;
 
 interface LongRead {
   readonly store: Store;
@@ -26,7 +25,7 @@ interface LongRead {
 export class RangeReads {
   readonly #context: Context;
   #queue: LongRead[] = [];
-  #isScheduled = false;
+  #isServing = false;
   /** When the first read of the queue began its turn. */
   #turnStartedAt: number | undefined;
 
@@ -51,25 +50,15 @@ export class RangeReads {
     const store = isCurrent ? latestCopy : new Store(liveStore);
     responder.onLongRead?.();
     this.#queue.push({ store, work: readFrom(store), responder });
-    this.#schedule();
+    if (!this.#isServing) this.#context.scheduler.runSoon('longReads', this.#serveQueue());
+    this.#isServing = true;
     return undefined;
   }
 
-  #schedule(): void {
-    if (this.#isScheduled || this.#queue.length === 0) return;
-    this.#isScheduled = true;
-    this.#context.clock.soon(() => {
-      this.#isScheduled = false;
-      this.#runSlice();
-      this.#schedule();
-    });
-  }
-
-  #runSlice(): void {
+  *#serveQueue(): Work<void> {
     const { clock } = this.#context;
     let now = clock.now();
-    const deadline = now + TIME_SLICE_MS;
-    for (let read = this.#queue[0]; read !== undefined && now < deadline; read = this.#queue[0]) {
+    for (let read = this.#queue[0]; read !== undefined; read = this.#queue[0]) {
       this.#turnStartedAt ??= now;
       const step = isAwaited(read, now) ? read.work.next() : undefined;
       now = clock.now();
@@ -77,7 +66,9 @@ export class RangeReads {
       if (step?.done !== false || now - this.#turnStartedAt >= THRESHOLDS.readTurnMs)
         this.#endTurn(clientOf(read), now);
       if (step?.done === true) read.responder.reply(step.value);
+      if (this.#queue.length > 0) yield;
     }
+    this.#isServing = false;
   }
 
   /** Removes all abandoned reads, and moves those of this client to the back. */

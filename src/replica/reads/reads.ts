@@ -1,9 +1,9 @@
-import { TIME_SLICE_MS } from '../../ports/clock.ts';
 import type { Responder } from '../../ports/requests.ts';
 import type { Core } from '../../raft/core.ts';
 import type { ReadGrant } from '../../raft/messages.ts';
 import type { State } from '../../raft/state.ts';
 import { isScanQuery, type Query, readStore } from '../../state/queries.ts';
+import type { Work } from '../../state/work.ts';
 import { failed, type Outcome } from '../../wire/reply.ts';
 import {
   isLeaderWaitOver,
@@ -15,6 +15,7 @@ import {
   shuttingDown,
 } from '../cluster/leadership.ts';
 import type { ReplicaContext } from '../context.ts';
+import { MAX_SLICE_MS } from '../scheduler.ts';
 import { RangeReads } from './range-reads.ts';
 import { SharedReads } from './shared-reads.ts';
 
@@ -47,7 +48,15 @@ interface ReadBatch {
 
 type Context = Pick<
   ReplicaContext,
-  'store' | 'core' | 'state' | 'clock' | 'ledger' | 'leaderTimeout' | 'hasHeartbeats' | 'scheduleReadyCycle'
+  | 'store'
+  | 'core'
+  | 'state'
+  | 'clock'
+  | 'scheduler'
+  | 'ledger'
+  | 'leaderTimeout'
+  | 'hasHeartbeats'
+  | 'scheduleReadyCycle'
 >;
 
 /**
@@ -69,7 +78,9 @@ export class Reads {
   #batches: ReadBatch[] = [];
   /** Reads whose read index has been applied. */
   #readyReads: PendingRead[] = [];
-  #isServeScheduled = false;
+  /** The reads that `#serveQueue` has taken from `#readyReads`, last first. */
+  #takenReads: PendingRead[] = [];
+  #isServing = false;
   /** Set while the store is being loaded from a snapshot. Even stale reads wait for that. */
   #isPaused = false;
   /** Time spent on stale reads since the last Ready cycle. */
@@ -114,9 +125,9 @@ export class Reads {
    */
   #readStale(request: Query, responder: Responder): void {
     const { clock } = this.#context;
-    if (this.#isServeScheduled || this.#isPaused || this.#staleReadMs >= TIME_SLICE_MS) {
+    if (this.#isServing || this.#isPaused || this.#staleReadMs >= MAX_SLICE_MS) {
       this.#readyReads.push({ request, responder, until: responder.deadline });
-      this.#scheduleServe();
+      this.#startServing('runSoon');
     } else if (request.op === 'get') this.#serveRead(request, responder);
     else {
       const startedAt = clock.now();
@@ -211,24 +222,29 @@ export class Reads {
     // `flatMap` would copy the reads one by one, which costs a tenth of the time of a pipelined read.
     this.#readyReads = this.#readyReads.concat(...this.#batches.filter(isReady).map(({ reads }) => reads));
     this.#batches = this.#batches.filter(batch => !isReady(batch));
-    this.#serveReadyReads();
+    this.#startServing('run');
   }
 
-  /** Serves reads in time slices, so that expensive ones do not delay heartbeats. */
-  #serveReadyReads(): void {
-    if (this.#isServeScheduled || this.#isPaused) return;
-    const { clock } = this.#context;
-    const deadline = clock.now() + TIME_SLICE_MS;
-    for (let position = 0; position < this.#readyReads.length; position += 1) {
-      const read = this.#readyReads[position];
-      if (read?.request.op === 'confirm') read.request.run();
-      else if (read !== undefined) this.#serveRead(read.request, read.responder);
-      if (clock.now() < deadline) continue;
-      this.#readyReads = this.#readyReads.slice(position + 1);
-      if (this.#readyReads.length > 0) this.#scheduleServe();
-      return;
+  #startServing(how: 'run' | 'runSoon'): void {
+    if (this.#isServing || !this.#canServe) return;
+    this.#isServing = true;
+    this.#context.scheduler[how]('reads', this.#serveQueue());
+  }
+
+  get #canServe(): boolean {
+    return !this.#isPaused && this.#takenReads.length + this.#readyReads.length > 0;
+  }
+
+  /** Each read is a step, so that expensive ones do not delay heartbeats. */
+  *#serveQueue(): Work<void> {
+    while (this.#canServe) {
+      if (this.#takenReads.length === 0) this.#takenReads = this.#readyReads.splice(0).reverse();
+      const { request, responder } = this.#takenReads.pop() as PendingRead;
+      if (request.op === 'confirm') request.run();
+      else this.#serveRead(request, responder);
+      if (this.#canServe) yield;
     }
-    this.#readyReads = [];
+    this.#isServing = false;
   }
 
   get isPaused(): boolean {
@@ -239,16 +255,7 @@ export class Reads {
     this.#isPaused = isPaused;
     // Clear the cached replies, which would keep values of the replaced store in memory.
     this.shared.clear();
-    if (this.#readyReads.length > 0) this.#scheduleServe();
-  }
-
-  #scheduleServe(): void {
-    if (this.#isServeScheduled) return;
-    this.#isServeScheduled = true;
-    this.#context.clock.soon(() => {
-      this.#isServeScheduled = false;
-      this.#serveReadyReads();
-    });
+    this.#startServing('runSoon');
   }
 
   /** Fails reads that have waited too long, and retries an overdue ReadIndex request. */
@@ -272,7 +279,13 @@ export class Reads {
   }
 
   shutDown(): void {
-    const waiting = [...this.#newReads, ...this.#batches.flatMap(({ reads }) => reads), ...this.#readyReads];
+    const batched = this.#batches.flatMap(({ reads }) => reads);
+    const waiting = [
+      ...this.#newReads,
+      ...batched,
+      ...this.#takenReads.splice(0).reverse(),
+      ...this.#readyReads,
+    ];
     this.#newReads = [];
     this.#batches = [];
     this.#readyReads = [];

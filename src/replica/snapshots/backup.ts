@@ -1,14 +1,15 @@
-import { type Clock, TIME_SLICE_MS } from '../../ports/clock.ts';
 import { Notification, type Responder } from '../../ports/requests.ts';
 import type { SnapshotStream } from '../../ports/storage.ts';
 import { FrozenStore } from '../../state/frozen-store.ts';
+import type { Work } from '../../state/work.ts';
 import { THRESHOLDS } from '../../tuning/thresholds.ts';
 import { failure } from '../../wire/errors.ts';
 import { failed, type Outcome } from '../../wire/reply.ts';
 import type { ReplicaContext } from '../context.ts';
 
 const BACKPRESSURE_POLL_MS = 10;
-const RECORDS_PER_DEADLINE_CHECK = 32;
+
+type Context = Pick<ReplicaContext, 'clock' | 'scheduler'>;
 
 /** A serialised backup, and the fields of the final reply. */
 export interface Backup {
@@ -23,9 +24,10 @@ export interface Backup {
  * allows, so that earlier versions can restore it. The hash in the reply is that of the live store.
  */
 export function streamBackup(
-  { state, store, storage, clock }: Pick<ReplicaContext, 'state' | 'store' | 'storage' | 'clock'>,
+  context: Context & Pick<ReplicaContext, 'state' | 'store' | 'storage'>,
   responder: Responder,
 ): void {
+  const { state, store, storage } = context;
   const { log, lastApplied: index } = state;
   const position = { index, term: log.termAt(index) ?? 0 };
   const header = { ...position, configuration: state.configurationAt(index), base: position };
@@ -35,46 +37,39 @@ export function streamBackup(
   const reply = { rev: copy.rev, applied: index, hash: copy.hash };
   copy.downgradeForBackup();
   const text = storage.snapshots.openStream(header, frozen.records(true));
-  sendBackup({ text, ...reply }, responder, clock, frozen);
+  sendBackup({ text, ...reply }, responder, context, frozen);
 }
 
 /** Streams the lines of a snapshot to the client, with backpressure, and then replies. */
 export function sendBackup(
   { text, ...reply }: Backup,
   responder: Responder,
-  clock: Clock,
+  { clock, scheduler }: Context,
   source?: Pick<FrozenStore, 'isReleased' | 'release'>,
 ): void {
   const { client, deadline } = responder;
-  /** Sends chunks for one time slice. Returns undefined if there is more to send. */
-  const sendSlice = (): Outcome | 'abandoned' | undefined => {
-    const sliceDeadline = clock.now() + TIME_SLICE_MS;
+  /** Sends one chunk per step, until the backup ends or the client has to catch up. */
+  function* sendChunks(): Work<Outcome | 'abandoned' | 'backpressure'> {
     if (client === undefined)
       return failed(failure('BAD_REQUEST', 'backup must be sent to a node directly, not forwarded'));
-    if (client.isClosed || sliceDeadline > deadline) return 'abandoned';
-    if (source?.isReleased === true)
-      return failed(failure('BUSY', 'this node fell behind, and is loading a snapshot; back up again'));
-    while (!client.isFull && clock.now() < sliceDeadline) {
-      let records = 0;
-      const chunk = text.read(bytes => {
-        records += 1;
-        return (
-          bytes >= THRESHOLDS.backupChunkBytes ||
-          (records % RECORDS_PER_DEADLINE_CHECK === 0 && clock.now() >= sliceDeadline)
-        );
-      });
-      client.push([new Notification({ chunk })]);
+    for (;;) {
+      if (client.isClosed || clock.now() >= deadline) return 'abandoned';
+      if (source?.isReleased === true)
+        return failed(failure('BUSY', 'this node fell behind, and is loading a snapshot; back up again'));
+      if (client.isFull) return 'backpressure';
+      client.push([new Notification({ chunk: text.read(bytes => bytes >= THRESHOLDS.backupChunkBytes) })]);
       if (text.hash !== undefined) return { ok: true, ...reply };
+      yield;
     }
-    return undefined;
-  };
-  const proceed = (): void => {
-    const outcome = sendSlice();
-    if (outcome !== undefined) {
+  }
+  const proceed = (): void =>
+    scheduler.run('backup', sendChunks(), result => {
+      if (result === 'backpressure') {
+        clock.after(BACKPRESSURE_POLL_MS, proceed);
+        return;
+      }
       source?.release();
-      if (outcome !== 'abandoned') responder.reply(outcome);
-    } else if (client?.isFull === true) clock.after(BACKPRESSURE_POLL_MS, proceed);
-    else clock.soon(proceed);
-  };
+      if (result !== 'abandoned') responder.reply(result);
+    });
   proceed();
 }

@@ -79,11 +79,26 @@ export function limitsForHeap(ledger: Ledger): CompactionLimits {
 
 /** After this long without a request, a snapshot is written at full speed. */
 const IDLE_THRESHOLD_MS = 50;
+/**
+ * While requests are being served, a snapshot gets short slices, each followed by a pause twice as long. It thus takes
+ * at most a third of the time, which slows requests by about 50% at most.
+ */
+const SLICE_FRACTION_UNDER_LOAD = 1 / 4;
+const PAUSE_TO_SLICE_RATIO = 2;
 const DISK_FULL_RETRY_MS = 10_000;
 
 type Context = Pick<
   ReplicaContext,
-  'core' | 'state' | 'storage' | 'store' | 'transport' | 'clock' | 'memory' | 'ledger' | 'scheduleReadyCycle'
+  | 'core'
+  | 'state'
+  | 'storage'
+  | 'store'
+  | 'transport'
+  | 'clock'
+  | 'scheduler'
+  | 'memory'
+  | 'ledger'
+  | 'scheduleReadyCycle'
 >;
 
 /**
@@ -195,12 +210,18 @@ export class Compaction {
       log('entry %d: %o, %d ms', index, snapshotInfo, this.#clock.now() - startedAt);
       this.#onSnapshotWritten(header, snapshotInfo);
     };
-    // Stop throttling the snapshot once the old data that it keeps alive exceeds the free memory.
+    this.#snapshots.write(header, frozen.records(), onWritten, {
+      startSlice: () =>
+        this.#context.scheduler.startSlice('snapshot', this.#isThrottled ? SLICE_FRACTION_UNDER_LOAD : 1),
+      pauseAfter: sliceMs => (this.#isThrottled ? PAUSE_TO_SLICE_RATIO * sliceMs : 0),
+    });
+  }
+
+  /** A snapshot yields to requests, until the old data that it keeps alive exceeds the free memory. */
+  get #isThrottled(): boolean {
     const { memory, ledger } = this.#context;
-    const isServing = () =>
-      this.#clock.now() - this.#lastServedAt < IDLE_THRESHOLD_MS &&
-      ledger.accounts.snapshots.bytes < memory.reservableBytes;
-    this.#snapshots.write(header, frozen.records(), onWritten, isServing);
+    const isServing = this.#clock.now() - this.#lastServedAt < IDLE_THRESHOLD_MS;
+    return isServing && ledger.accounts.snapshots.bytes < memory.reservableBytes;
   }
 
   #positionOf(index: number): Position {

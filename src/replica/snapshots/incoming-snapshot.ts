@@ -1,5 +1,5 @@
 import { snapshotLimitsOf } from '../../memory/headroom.ts';
-import { type Clock, TIME_SLICE_MS } from '../../ports/clock.ts';
+import type { Clock } from '../../ports/clock.ts';
 import { logger } from '../../ports/events.ts';
 import type { SnapshotReceiver, SnapshotStorage } from '../../ports/storage.ts';
 import type { SnapshotCore } from '../../raft/core.ts';
@@ -8,8 +8,10 @@ import type { InstallSnapshot } from '../../raft/messages.ts';
 import type { State } from '../../raft/state.ts';
 import { FutureFormatError, OutdatedVersionError } from '../../state/command-levels.ts';
 import type { Store } from '../../state/store.ts';
+import type { Work } from '../../state/work.ts';
 import { SNAPSHOT_TIMEOUT_MS } from '../../wire/limits.ts';
 import type { ReplicaContext } from '../context.ts';
+import type { Scheduler } from '../scheduler.ts';
 import type { Compaction } from './compaction.ts';
 
 const log = logger('snapshots');
@@ -17,7 +19,10 @@ const log = logger('snapshots');
 /** Limits the buffered chunks. The limit exceeds a leader's in-flight window, so normally no chunk is dropped. */
 const MAX_BUFFERED_BYTES = 8_388_608;
 
-type Context = Pick<ReplicaContext, 'core' | 'state' | 'storage' | 'clock' | 'ledger' | 'scheduleReadyCycle'>;
+type Context = Pick<
+  ReplicaContext,
+  'core' | 'state' | 'storage' | 'clock' | 'scheduler' | 'ledger' | 'scheduleReadyCycle'
+>;
 
 /** Receives a snapshot from the leader in chunks. It has no effect until it is complete and durable. */
 export class IncomingSnapshot {
@@ -26,6 +31,7 @@ export class IncomingSnapshot {
   readonly #state: State;
   readonly #snapshots: SnapshotStorage<Store>;
   readonly #clock: Clock;
+  readonly #scheduler: Scheduler;
   readonly #compaction: Pick<Compaction, 'install'>;
   readonly #maxStateBytes: number;
   #incoming: SnapshotReceiver | undefined;
@@ -34,7 +40,7 @@ export class IncomingSnapshot {
   #bufferedBytes = 0;
 
   constructor(
-    { core, state, storage, clock, ledger, scheduleReadyCycle }: Context,
+    { core, state, storage, clock, scheduler, ledger, scheduleReadyCycle }: Context,
     compaction: Pick<Compaction, 'install'>,
   ) {
     this.#scheduleReadyCycle = scheduleReadyCycle;
@@ -42,6 +48,7 @@ export class IncomingSnapshot {
     this.#state = state;
     this.#snapshots = storage.snapshots;
     this.#clock = clock;
+    this.#scheduler = scheduler;
     this.#compaction = compaction;
     this.#maxStateBytes = snapshotLimitsOf(ledger).stateBytes;
   }
@@ -82,7 +89,8 @@ export class IncomingSnapshot {
   /** Appends buffered chunks for one time slice, and saves the snapshot once it is complete. */
   afterReadyCycle(): void {
     this.#discardStale();
-    this.#appendBufferedChunks();
+    if (this.#incoming !== undefined)
+      this.#scheduler.startSlice('snapshot').advance(this.#appendBufferedChunks(this.#incoming));
     if (!this.isTooLarge) this.#save();
   }
 
@@ -94,21 +102,20 @@ export class IncomingSnapshot {
     if (isStale || !this.#core.needsSnapshot(incoming.position)) this.#discard();
   }
 
-  #appendBufferedChunks(): void {
-    const incoming = this.#incoming;
-    if (incoming === undefined) return;
-    const deadline = this.#clock.now() + TIME_SLICE_MS;
+  /** Each step is complete in itself, so the next Ready cycle starts over with the chunks that are left. */
+  *#appendBufferedChunks(incoming: SnapshotReceiver): Work<void> {
     for (;;) {
       const chunk = this.#chunks.get(incoming.size);
       if (chunk === undefined || this.isTooLarge) return;
       this.#scheduleReadyCycle();
-      if (this.#clock.now() > deadline || !this.#appendChunk(incoming, chunk)) return;
+      if (!this.#appendChunk(incoming, chunk)) return;
       for (const [offset, consumed] of this.#chunks) {
         if (offset >= incoming.size) continue;
         this.#chunks.delete(offset);
         this.#bufferedBytes -= sizeOf(consumed);
       }
       this.#core.acknowledgeChunks(incoming.position, incoming.size);
+      yield;
     }
   }
 

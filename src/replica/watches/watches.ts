@@ -1,4 +1,3 @@
-import { TIME_SLICE_MS } from '../../ports/clock.ts';
 import { type Client, Notification, type Responder } from '../../ports/requests.ts';
 import type { Revision } from '../../state/history.ts';
 import type { Work } from '../../state/work.ts';
@@ -10,6 +9,7 @@ import { failed } from '../../wire/reply.ts';
 import type { ClusterStatus } from '../cluster/cluster-status.ts';
 import type { ReplicaContext } from '../context.ts';
 import type { Reads } from '../reads/reads.ts';
+import type { WorkKind } from '../scheduler.ts';
 import { bytesOfEvents } from './event-serializer.ts';
 import { WatchBatches } from './watch-batches.ts';
 import { WatchPacing } from './watch-pacing.ts';
@@ -18,7 +18,10 @@ import type { WatchBatch, Watcher, WatchGroup } from './watcher.ts';
 
 const PROGRESS_CHECK_INTERVAL_MS = 500;
 
-type Context = Pick<ReplicaContext, 'store' | 'core' | 'clock' | 'hasHeartbeats' | 'scheduleReadyCycle'>;
+type Context = Pick<
+  ReplicaContext,
+  'store' | 'core' | 'clock' | 'scheduler' | 'hasHeartbeats' | 'scheduleReadyCycle'
+>;
 
 /** A `progress` request. It completes when all watches of its client have been sent everything up to `rev`. */
 interface ProgressRequest {
@@ -111,7 +114,7 @@ export class Watches {
       return true;
     }
     if (store.history.isFarBehind(this.#dispatchedRev, THRESHOLDS.undispatchedCharacters)) {
-      this.#dispatching = this.#run(this.#dispatching ?? this.#dispatch());
+      this.#dispatching = this.#run('liveWatches', this.#dispatching ?? this.#dispatch());
       this.#schedule();
       if (this.#dispatching !== undefined) {
         scheduleReadyCycle();
@@ -314,8 +317,8 @@ export class Watches {
     if (this.#isScheduled) return;
     this.#isScheduled = true;
     this.#context.clock.soon(() => {
-      this.#dispatching = this.#run(this.#dispatching ?? this.#dispatch());
-      this.#catchingUp = this.#run(this.#catchingUp ?? this.#catchUp());
+      this.#dispatching = this.#run('liveWatches', this.#dispatching ?? this.#dispatch());
+      this.#catchingUp = this.#run('laggingWatches', this.#catchingUp ?? this.#catchUp());
       this.#isScheduled = false;
       this.#reviewLag();
       this.#replyToProgressRequests();
@@ -324,13 +327,11 @@ export class Watches {
   }
 
   /** Runs a loop for one time slice. Returns it if it is unfinished. */
-  #run(loop: Work<void>): Work<void> | undefined {
-    const { clock } = this.#context;
-    const deadline = clock.now() + TIME_SLICE_MS;
+  #run(kind: WorkKind, loop: Work<void>): Work<void> | undefined {
+    const slice = this.#context.scheduler.startSlice(kind);
     // The permissions cannot change during a slice, so one check here keeps events from users who lost access.
     this.#registry.checkPermissions();
-    while (!loop.next().done) if (clock.now() >= deadline) return loop;
-    return undefined;
+    return slice.advance(loop).done ? undefined : loop;
   }
 
   // ---- Progress ----

@@ -1,4 +1,3 @@
-import { TIME_SLICE_MS } from '../../ports/clock.ts';
 import type { Responder } from '../../ports/requests.ts';
 import type { Proposal } from '../../raft/log.ts';
 import { addedViolations, isInDocument } from '../../schema/document-validation.ts';
@@ -10,22 +9,21 @@ import type { Revision } from '../../state/history.ts';
 import type { Policies, Policy, PolicyRequest } from '../../state/policies.ts';
 import { keyViewOf } from '../../state/validate.ts';
 import { type Findings, schemasAffectedBy } from '../../state/violations.ts';
+import type { Work } from '../../state/work.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
 import type { OpName, WriteRequest } from '../../wire/ops.ts';
 import type { Violation } from '../../wire/policy-ops.ts';
 import type { ReplicaContext } from '../context.ts';
+import type { Slice } from '../scheduler.ts';
 import { type DryRun, Lookahead } from './lookahead.ts';
 
-type Context = Pick<ReplicaContext, 'store' | 'state' | 'clock' | 'scheduleReadyCycle'>;
+type Context = Pick<ReplicaContext, 'store' | 'state' | 'scheduler' | 'scheduleReadyCycle'>;
 
 /** `defer`: the write must stay queued until a later Ready cycle. `wait`: so must all writes after it. */
 export type Verdict =
   | { readonly type: 'defer' | 'wait' }
   | { readonly type: 'checked'; readonly findings?: Findings | undefined }
   | { readonly type: 'rejected'; readonly failure: Failure };
-
-/** A validation in steps. If the time slice ends, a yielded `'wait'` blocks all writes, a number only this one. */
-type Steps<Result> = Generator<number | 'wait', Result, void>;
 
 const VALID: Verdict = { type: 'checked' };
 const DEFER: Verdict = { type: 'defer' };
@@ -38,9 +36,8 @@ const NOT_VALIDATED: Verdict = {
 /** A permission can depend on which keys exist when the write is applied. Assuming none is the most permissive. */
 const NO_KEYS = { isEmpty: () => true };
 
-/** Validation gets up to this many time slices per Ready cycle, so that one slow schema does not starve the others. */
+/** The time slice of a Ready cycle is divided into this many, so that one slow schema does not starve the others. */
 const SLICES_PER_CYCLE = 4;
-const SLICE_MS = TIME_SLICE_MS / SLICES_PER_CYCLE;
 
 /** The writes that change how later writes are validated. */
 const RULE_CHANGES: Readonly<Partial<Record<OpName, 'access' | 'policy'>>> = {
@@ -60,7 +57,7 @@ interface LogPosition {
 
 /** A validation that takes several cycles. It starts over if any of the other fields has changed. */
 interface Unfinished {
-  readonly steps: Steps<Verdict>;
+  readonly steps: Work<Verdict>;
   readonly policies: Policies;
   readonly term: number;
   readonly verdictCount: number;
@@ -89,8 +86,10 @@ export class ProposalValidator {
   /** The schemas under which a write was deferred in this cycle. */
   readonly #busySchemas = new Set<Policy>();
   #slicesLeft = SLICES_PER_CYCLE;
-  /** The end of the current time slice. Undefined until a write needs validation. */
-  #deadline: number | undefined;
+  /** Undefined until a write needs validation. */
+  #slice: Slice | undefined;
+  /** Whether the last step of a validation was part of a dry run. */
+  #isInDryRun = false;
 
   /** `commandOf` builds the log command of a write. */
   constructor(context: Context, commandOf: (request: WriteRequest, responder: Responder) => object) {
@@ -104,7 +103,7 @@ export class ProposalValidator {
     this.#lookahead.startBatch(batch);
     if (this.#busySchemas.size > 0) this.#busySchemas.clear();
     this.#slicesLeft = SLICES_PER_CYCLE;
-    this.#deadline = undefined;
+    this.#slice = undefined;
   }
 
   check(request: WriteRequest, responder: Responder): Verdict {
@@ -133,7 +132,7 @@ export class ProposalValidator {
 
   /** Runs the validation of a write for the rest of the time slice. */
   #resume(request: WriteRequest, responder: Responder, schemas: readonly Policy[]): Verdict {
-    const { store, state, clock, scheduleReadyCycle } = this.#context;
+    const { store, state, scheduler, scheduleReadyCycle } = this.#context;
     const { policies } = store;
     const { term } = state;
     const verdictCount = schemas.reduce((sum, schema) => sum + (this.#verdictCounts.get(schema) ?? 0), 0);
@@ -141,20 +140,18 @@ export class ProposalValidator {
     const isCurrent =
       known?.policies === policies && known.term === term && known.verdictCount === verdictCount;
     const steps = isCurrent ? known.steps : this.#validate(request, responder, schemas);
-    this.#deadline ??= clock.now() + SLICE_MS;
-    for (;;) {
-      const { done, value } = steps.next();
-      if (done) {
-        if (known !== undefined) this.#unfinished.delete(request);
-        return value;
-      }
-      if (clock.now() < this.#deadline) continue;
-      this.#unfinished.set(request, { steps, policies, term, verdictCount });
-      this.#slicesLeft -= 1;
-      this.#deadline = undefined;
-      scheduleReadyCycle();
-      return value === 'wait' ? WAIT : DEFER;
+    this.#slice ??= scheduler.startSlice('validation', 1 / SLICES_PER_CYCLE);
+    this.#isInDryRun = false;
+    const step = this.#slice.advance(steps);
+    if (step.done) {
+      if (known !== undefined) this.#unfinished.delete(request);
+      return step.value;
     }
+    this.#unfinished.set(request, { steps, policies, term, verdictCount });
+    this.#slicesLeft -= 1;
+    this.#slice = undefined;
+    scheduleReadyCycle();
+    return this.#isInDryRun ? WAIT : DEFER;
   }
 
   onProposed(request: WriteRequest, login: number | undefined, index: number): void {
@@ -184,7 +181,7 @@ export class ProposalValidator {
     return this.#context.store.access.checkPermission(login, request, NO_KEYS) !== undefined;
   }
 
-  *#validate(request: WriteRequest, responder: Responder, schemas: readonly Policy[]): Steps<Verdict> {
+  *#validate(request: WriteRequest, responder: Responder, schemas: readonly Policy[]): Work<Verdict> {
     const { access, policies, level } = this.#context.store;
     if (request.op === 'set-policy') {
       // Checking a schema is expensive, so check the user's permission first.
@@ -211,7 +208,7 @@ export class ProposalValidator {
   }
 
   /** The first rule spanning several keys that a command would newly break, if it were the next entry in the log. */
-  *#checkDocuments(command: Command, policies: readonly Policy[]): Steps<Violation | undefined> {
+  *#checkDocuments(command: Command, policies: readonly Policy[]): Work<Violation | undefined> {
     let checked: { readonly events: Revision; readonly violation: Violation | undefined } | undefined;
     for (;;) {
       const run = yield* this.#dryRun(command);
@@ -233,11 +230,12 @@ export class ProposalValidator {
   }
 
   /** Blocks all later writes during the dry run, which might otherwise never catch up with the log. */
-  *#dryRun(command: Command): Steps<DryRun> {
+  *#dryRun(command: Command): Work<DryRun> {
     const work = this.#lookahead.dryRun(command);
     for (let step = work.next(); ; step = work.next()) {
+      this.#isInDryRun = step.done !== true;
       if (step.done) return step.value;
-      yield 'wait';
+      yield;
     }
   }
 }

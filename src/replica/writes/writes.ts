@@ -3,7 +3,7 @@ import { IndexedQueue } from '../../collections/indexed-queue.ts';
 import { diskFull } from '../../disk/disk-errors.ts';
 import { valueBytes } from '../../memory/sizes.ts';
 import type { RequestForwarder } from '../../peers/forwarding.ts';
-import { type Clock, TIME_SLICE_MS } from '../../ports/clock.ts';
+import type { Clock } from '../../ports/clock.ts';
 import type { Pipeline, Responder } from '../../ports/requests.ts';
 import type { Core } from '../../raft/core.ts';
 import type { Entry, Proposal } from '../../raft/log.ts';
@@ -44,7 +44,6 @@ import { ProposalValidator } from './proposal-validator.ts';
 
 /** The largest write, with room for what the leader adds. Every version since 0.5.0 can replicate this much. */
 const MAX_ENTRY_BYTES = LARGE_LIMITS.entry + 32_768;
-const MAX_LONG_COMMAND_STEPS_PER_CYCLE = 16;
 
 /** A write that this node appended to its log as the leader of `term`. */
 interface ProposedWrite extends Omit<PendingWrite, 'request'> {
@@ -86,6 +85,7 @@ type Context = Pick<
   | 'state'
   | 'storage'
   | 'clock'
+  | 'scheduler'
   | 'memory'
   | 'ledger'
   | 'leaderTimeout'
@@ -469,18 +469,10 @@ export class Writes {
       this.#longCommand = startLongCommand(this.#context.store, command);
       if (this.#longCommand === undefined) return apply(this.#context.store, command);
     }
-    const deadline = this.#clock.now() + TIME_SLICE_MS;
-    for (
-      let steps = 0;
-      steps < MAX_LONG_COMMAND_STEPS_PER_CYCLE && this.#clock.now() < deadline;
-      steps += 1
-    ) {
-      const { done, value } = this.#longCommand.next();
-      if (done !== true) continue;
-      this.#longCommand = undefined;
-      return value;
-    }
-    return undefined;
+    const step = this.#context.scheduler.startSlice('apply').advance(this.#longCommand);
+    if (step.done !== true) return undefined;
+    this.#longCommand = undefined;
+    return step.value;
   }
 
   /** Builds the log command: drops the request's routing fields, and adds the login, author and time as needed. */

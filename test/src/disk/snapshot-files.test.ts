@@ -67,6 +67,8 @@ async function expectOpenError(opening: Promise<unknown>): Promise<DataDirectory
   return error as DataDirectoryError;
 }
 
+const SHORTEST_SLICES = { startSlice: () => ({ isOver: () => true }), pauseAfter: (ms: number) => 2 * ms };
+
 describe(
   'snapshot files',
   simulated(() => {
@@ -285,7 +287,7 @@ describe('a snapshot that is written while requests are served', () => {
     store.commit();
     const head = { index: 40, term: 1, configuration: MEMBERS, base: { index: 40, term: 1 } };
     const snapshotInfo = await new Promise(resolve =>
-      journal.storage.snapshots.write(head, serializeStore(store), resolve),
+      journal.storage.snapshots.write(head, serializeStore(store), resolve, SHORTEST_SLICES),
     );
     clearImmediate(immediate);
     expect(snapshotInfo).to.include({ index: 40 });
@@ -297,7 +299,7 @@ describe('a snapshot that is written while requests are served', () => {
     const pauses: number[] = [];
     const clock: Clock = {
       ...systemClock,
-      // Each clock reading takes a millisecond, so every slice is as short as it can be.
+      // Each clock reading takes a millisecond, so every slice takes some time.
       now: () => {
         now += 1;
         return now;
@@ -314,7 +316,7 @@ describe('a snapshot that is written while requests are served', () => {
     store.commit();
     const head = { index: 40, term: 1, configuration: MEMBERS, base: { index: 40, term: 1 } };
     const { snapshots } = journal.storage;
-    await new Promise(resolve => snapshots.write(head, serializeStore(store), resolve, () => true));
+    await new Promise(resolve => snapshots.write(head, serializeStore(store), resolve, SHORTEST_SLICES));
     expect(pauses.length, 'one pause after each value').to.be.at.least(20);
     expect(Math.min(...pauses), 'twice as long as the slice').to.be.at.least(2);
   });

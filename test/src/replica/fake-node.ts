@@ -12,6 +12,7 @@ import type { Entry, Proposal } from '../../../src/raft/log.ts';
 import { Progress } from '../../../src/raft/progress.ts';
 import type { Role } from '../../../src/raft/state.ts';
 import type { ReplicaContext } from '../../../src/replica/context.ts';
+import { Scheduler } from '../../../src/replica/scheduler.ts';
 import { type Command, type LevelHold, MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { apply } from '../../../src/state/commands.ts';
 import { Store } from '../../../src/state/store.ts';
@@ -119,6 +120,7 @@ export class Call implements Responder {
 /** n1, by default the leader of three voters in term 2, with ten entries that are all applied. */
 export class FakeNode {
   readonly clock = new ManualClock();
+  readonly scheduler = new Scheduler(this.clock);
   readonly store = new Store();
   readonly state = {
     id: 'n1',

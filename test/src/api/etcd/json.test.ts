@@ -122,7 +122,7 @@ describe(
   }),
 );
 
-function finish<Part>(work: Generator<void, readonly Part[]>): { parts: readonly Part[]; steps: number } {
+function finish<Part>(work: Generator<unknown, readonly Part[]>): { parts: readonly Part[]; steps: number } {
   for (let steps = 0; ; steps += 1) {
     const { done, value } = work.next();
     if (done === true) return { parts: value, steps };

@@ -5,6 +5,7 @@ import { UNLIMITED_HEAP } from '../../../../src/ports/memory.ts';
 import type { Client } from '../../../../src/ports/requests.ts';
 import { systemClock } from '../../../../src/ports/system-clock.ts';
 import { Reads } from '../../../../src/replica/reads/reads.ts';
+import { Scheduler } from '../../../../src/replica/scheduler.ts';
 import { apply } from '../../../../src/state/commands.ts';
 import { readStore } from '../../../../src/state/queries.ts';
 import { Store } from '../../../../src/state/store.ts';
@@ -30,7 +31,12 @@ class Node {
     };
     const clock: Clock = { ...systemClock, now: tick, soon: run => void this.#pending.push(run) };
     // Stale reads involve no other part of a replica.
-    const context = { store: this.store, clock, ledger: new Ledger(UNLIMITED_HEAP) };
+    const context = {
+      store: this.store,
+      clock,
+      scheduler: new Scheduler(clock),
+      ledger: new Ledger(UNLIMITED_HEAP),
+    };
     this.reads = new Reads(context as ConstructorParameters<typeof Reads>[0], 0);
     for (let index = 0; index < 10_000; index += 1)
       apply(this.store, { op: 'set', key: `/k${index}`, value: String(index % 7) });

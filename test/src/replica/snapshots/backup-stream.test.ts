@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { Scheduler } from '../../../../src/replica/scheduler.ts';
 import { sendBackup, streamBackup } from '../../../../src/replica/snapshots/backup.ts';
 import { FakeClient } from '../fake-client.ts';
 import { Call, FakeNode, ManualClock } from '../fake-node.ts';
@@ -16,7 +17,7 @@ function send(lines: number, lineBytes: number, call: Call, clock: ManualClock):
       return 'x'.repeat(count);
     },
   };
-  sendBackup({ text, rev: 1, applied: 2, hash: 'store' }, call, clock);
+  sendBackup({ text, rev: 1, applied: 2, hash: 'store' }, call, { clock, scheduler: new Scheduler(clock) });
 }
 
 describe('streaming a backup', () => {
@@ -43,14 +44,14 @@ describe('streaming a backup', () => {
     ]);
   });
 
-  it('a backup is sent in time slices, with a look at the clock every 32 records', () => {
+  it('a backup is sent in time slices, with a look at the clock after each chunk', () => {
     clock.cost = 1;
-    send(200, 1, new Call({ client }), clock);
-    expect([chunkSizes(), clock.due.length]).to.deep.equal([[96], 1]);
+    send(200, 1_024, new Call({ client }), clock);
+    expect([chunkSizes(), clock.due.length]).to.deep.equal([[64, 64], 1]);
   });
 
-  it('a backup stops when its client has disconnected or is about to time out', () => {
-    send(9, 1, new Call({ client, deadline: 3 }), clock);
+  it('a backup stops when its client has disconnected or has timed out', () => {
+    send(9, 1, new Call({ client, deadline: 0 }), clock);
     client.isClosed = true;
     send(9, 1, new Call({ client }), clock);
     expect([client.pushed, clock.due]).to.deep.equal([[], []]);

@@ -8,6 +8,7 @@ import { loadSnapshot, SnapshotSource } from '../../../../src/disk/snapshot-form
 import type { Clock } from '../../../../src/ports/clock.ts';
 import { type Client, NATIVE_WATCH_TERMS } from '../../../../src/ports/requests.ts';
 import { NO_CONFIGURATION } from '../../../../src/raft/configuration.ts';
+import { Scheduler } from '../../../../src/replica/scheduler.ts';
 import { sendBackup } from '../../../../src/replica/snapshots/backup.ts';
 import { MAX_FEATURE_LEVEL } from '../../../../src/state/command-levels.ts';
 import { serializeStore } from '../../../../src/state/image.ts';
@@ -52,7 +53,7 @@ describe('a backup whose client does not read', () => {
     sendBackup(
       { text, rev: 0, applied: 1, hash: '' },
       { client, deadline: Number.POSITIVE_INFINITY, reply: () => {} },
-      clock,
+      { clock, scheduler: new Scheduler(clock) },
     );
     for (let iteration = 0; iteration < 3; iteration += 1) {
       expect(due).to.have.length(1);

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import type { SnapshotHeader, SnapshotInfo } from '../../../../src/ports/storage.ts';
+import type { SnapshotHeader, SnapshotInfo, SnapshotPacing } from '../../../../src/ports/storage.ts';
 import type { Entry, Position } from '../../../../src/raft/log.ts';
 import type { InstallSnapshot } from '../../../../src/raft/messages.ts';
 import type { LogRetention } from '../../../../src/raft/progress.ts';
@@ -12,7 +12,7 @@ const infoAt = (index: number, bytes = 100): SnapshotInfo => ({ index, term: 2, 
 /** A node whose snapshot writes the test completes. */
 class CompactingNode extends FakeNode {
   readonly compaction: Compaction;
-  readonly writes: { header: SnapshotHeader; done(info?: SnapshotInfo): void; isServing(): boolean }[] = [];
+  readonly writes: { header: SnapshotHeader; done(info?: SnapshotInfo): void; pacing: SnapshotPacing }[] = [];
   /** What was done to the disk and to the core, in order. */
   readonly actions: string[] = [];
   retention: LogRetention | undefined;
@@ -39,8 +39,8 @@ class CompactingNode extends FakeNode {
       snapshots: {
         latest,
         logRetentionIndex: 3,
-        write: (header: SnapshotHeader, _: unknown, done: () => void, isServing: () => boolean) =>
-          this.writes.push({ header, done, isServing }),
+        write: (header: SnapshotHeader, _: unknown, done: () => void, pacing: SnapshotPacing) =>
+          this.writes.push({ header, done, pacing }),
         promote: record('promote'),
         prune: () => record('prune')(),
         cancelWrite: record('cancel'),
@@ -133,14 +133,14 @@ describe('the snapshots that a replica takes', () => {
     const node = new CompactingNode({ entries: 1 });
     node.clock.time = 100;
     node.cycle(1);
-    const isServingAt = (time: number) => {
+    const pauseAt = (time: number) => {
       node.clock.time = time;
       node.cycle();
-      return node.writes[0]?.isServing();
+      return node.writes[0]?.pacing.pauseAfter(1);
     };
-    expect(isServingAt(100)).to.equal(false);
+    expect(pauseAt(100)).to.equal(0);
     node.cycle(1);
-    expect([isServingAt(149), isServingAt(150)]).to.deep.equal([true, false]);
+    expect([pauseAt(149), pauseAt(150)]).to.deep.equal([2, 0]);
   });
 
   it('the log keeps a tail of cached entries before a snapshot', () => {

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
-import { TIME_SLICE_MS } from '../../../../src/ports/clock.ts';
 import type { Notification } from '../../../../src/ports/requests.ts';
+import { MAX_SLICE_MS } from '../../../../src/replica/scheduler.ts';
 import { FakeClient, WatchingNode } from '../fake-client.ts';
 
 const PROGRESS = { op: 'progress' };
@@ -122,7 +122,7 @@ describe('the delivery of revisions to watches', () => {
     const client = watching(new FakeClient());
     client.push = ([notification]) => {
       client.pushed.push(notification?.fields ?? {});
-      node.clock.time += TIME_SLICE_MS;
+      node.clock.time += MAX_SLICE_MS;
     };
     node.set(2);
     node.clock.step();

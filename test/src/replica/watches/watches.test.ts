@@ -8,6 +8,7 @@ import {
   type Responder,
 } from '../../../../src/ports/requests.ts';
 import type { ReplicaContext } from '../../../../src/replica/context.ts';
+import { Scheduler } from '../../../../src/replica/scheduler.ts';
 import { WatchGroups } from '../../../../src/replica/watches/watch-groups.ts';
 import { MAX_APPLY_DELAY_MS, MAX_PAUSE_MS } from '../../../../src/replica/watches/watch-pacing.ts';
 import type { WatchSelection } from '../../../../src/replica/watches/watcher.ts';
@@ -125,6 +126,7 @@ class StreamReader extends Reader {
 class WatchFixture {
   readonly manualClock = new ManualClock();
   readonly clock = this.manualClock.clock;
+  readonly scheduler = new Scheduler(this.clock);
   readonly store: Store;
   readonly watches: Watches;
   isConfirmed = true;

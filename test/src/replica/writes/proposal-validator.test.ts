@@ -28,7 +28,7 @@ describe('the validation of proposals under access control', () => {
       { op: 'access', on: true, by: 0 },
     ])
       expect(apply(store, command as Command).ok).to.equal(true);
-    const context = { store, state: { term: 1, lastApplied: 10 }, clock: { now: () => 0 } };
+    const context = { store, state: { term: 1, lastApplied: 10 }, scheduler: new FakeNode().scheduler };
     validator = new ProposalValidator(context as never, request => request);
   });
 
