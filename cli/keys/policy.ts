@@ -30,6 +30,11 @@ const SETTING_FLAGS: Readonly<Record<string, Flag>> = {
     value: 'N',
     about: `keep the last N versions of each key (at most ${MAX_KEPT_VERSIONS}); the word none removes the setting`,
   },
+  'keep-leased': {
+    type: 'boolean',
+    about: 'also keep versions of keys with a lease, such as --ttl keys and locks',
+  },
+  'skip-leased': { type: 'boolean', about: 'undo --keep-leased, also that of an enclosing prefix' },
   schema: {
     type: 'string',
     value: 'FILE',
@@ -57,7 +62,7 @@ export const policy = commandGroup(
     name: 'policy',
     about: 'sets, removes or lists the policies of prefixes',
     usage:
-      'policy set PREFIX [--keep-versions N] [--schema FILE] [--partial | --complete] [--sensitive GLOB[,GLOB…]] | policy remove PREFIX | policy list [PREFIX] | policy purge KEY|PREFIX',
+      'policy set PREFIX [--keep-versions N] [--keep-leased | --skip-leased] [--schema FILE] [--partial | --complete] [--sensitive GLOB[,GLOB…]] | policy remove PREFIX | policy list [PREFIX] | policy purge KEY|PREFIX',
     details: `A policy applies to all keys under PREFIX; /app means /app/. "policy set" changes only the settings that it is given, and "none"
 removes one. If policies are nested, a key gets --keep-versions from the longest prefix that sets it, and is sensitive if any of them
 says so. With access control, "set", "remove" and "purge" require all permissions, and appear in the audit log.
@@ -132,9 +137,9 @@ of a JSON object, and then mask the whole value: */password masks the key db whi
       rejectSettings(invocation);
       const [, prefix] = invocation.args;
       for await (const { policies } of pagesOf(context, 'policies', 'after', { prefix })) {
-        const rows = policies.map(({ prefix, keepVersions, sensitive, schema, partial }) => [
+        const rows = policies.map(({ prefix, keepVersions, keepLeased, sensitive, schema, partial }) => [
           quoteIfNeeded(prefix),
-          String(keepVersions ?? ''),
+          [keepVersions, keepLeased && 'leased'].filter(Boolean).join(','),
           sensitive?.map(glob => quoteIfNeeded(glob)).join(',') ?? '',
           schema === undefined ? '' : partial ? 'partial' : 'yes',
         ]);
@@ -173,10 +178,12 @@ function parseSettings(invocation: Invocation): PolicyChange {
   const names = Object.keys(SETTING_FLAGS);
   if (names.every(name => flags[name] === undefined))
     throw new UsageError(`policy set: give at least one of ${names.map(name => `--${name}`).join(', ')}`);
-  const { 'keep-versions': count, sensitive, schema, partial, complete } = flags;
-  if (partial && complete) throw new UsageError('policy set: give either --partial or --complete');
+  const { 'keep-versions': count, sensitive, schema } = flags;
+  const partial = parseSwitch(invocation, 'partial', 'complete');
+  const keepLeased = parseSwitch(invocation, 'keep-leased', 'skip-leased');
   return {
-    ...((partial || complete) && { partial: partial === true }),
+    ...(partial !== undefined && { partial }),
+    ...(keepLeased !== undefined && { keepLeased }),
     ...(schema !== undefined && {
       schema: schema === 'none' ? null : readSchema(invocation, String(schema)),
     }),
@@ -188,6 +195,12 @@ function parseSettings(invocation: Invocation): PolicyChange {
           : parsePatterns('policy set: --sensitive', String(sensitive), args.slice(1)),
     }),
   };
+}
+
+/** The setting that two opposite flags choose; undefined if neither is given. */
+function parseSwitch({ flags }: Invocation, on: string, off: string): boolean | undefined {
+  if (flags[on] && flags[off]) throw new UsageError(`policy set: give either --${on} or --${off}`);
+  return flags[on] || flags[off] ? Boolean(flags[on]) : undefined;
 }
 
 /** The node gets the schema without its white space, so only this command can name the lines of the file. */

@@ -8,6 +8,8 @@ import type { ClientContext } from './context.ts';
 export interface PolicyChange {
   /** How many versions and deletions of each key to keep, from 1 to 1,000. */
   readonly keepVersions?: number | null;
+  /** Whether `keepVersions` also keeps the changes of keys that have a lease. Needs feature level 10. */
+  readonly keepLeased?: boolean | null;
   /** Globs, relative to the prefix, for the keys whose values tools should mask. This is not encryption. */
   readonly sensitive?: readonly string[] | null;
   /** A JSON Schema, or its text, for the document that the keys below the prefix form. */

@@ -56,9 +56,10 @@ export class PolicyOperations {
       })),
       ...sometimes(rng, 0.7, () => ({ keepVersions: rng.pick([1, 2, 3, 5, 1_000]) })),
       ...sometimes(rng, 0.3, () => ({ sensitive: listOf(rng.between(1, 3), () => rng.pick(GLOBS)) })),
+      ...sometimes(rng, 0.2, () => ({ keepLeased: rng.chance(0.7) })),
       ...sometimes(rng, 0.2, () => ({ partial: rng.chance(0.7) })),
     };
-    const unset = (['keepVersions', 'sensitive', 'schema', 'partial'] as const).filter(
+    const unset = (['keepVersions', 'sensitive', 'schema', 'partial', 'keepLeased'] as const).filter(
       name => !(name in settings) && rng.chance(0.3),
     );
     return {

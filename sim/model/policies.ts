@@ -9,6 +9,7 @@ interface ModelPolicy {
   sensitive?: readonly string[];
   schema?: string;
   partial?: true;
+  keepLeased?: boolean;
   /** The schema was set at level 9 or later. */
   isStandard?: boolean;
 }
@@ -31,6 +32,7 @@ export class Policies {
     if (request.sensitive !== undefined) policy.sensitive = request.sensitive;
     if (request.schema !== undefined)
       Object.assign(policy, { schema: request.schema, isStandard: this.hasStandardSchemas });
+    if (request.keepLeased !== undefined) policy.keepLeased = request.keepLeased;
     if (request.partial) policy.partial = true;
     else if (request.partial === false) delete policy.partial;
     for (const name of request.unset ?? []) delete policy[name];

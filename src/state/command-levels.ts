@@ -260,7 +260,7 @@ const NESTED_FIELD_LEVELS = new Map<string, (item: unknown) => number>([
   ['lease', item => levelOfLeaseId(item as LeaseId)],
   ['leases', item => levelOfLeaseId(item as LeaseId)],
   ['ttl', item => (Number(item) > LIMITS.ttl ? FEATURE_LEVEL.etcdLeaseRanges : 1)],
-  ['unset', item => (item === 'partial' ? FEATURE_LEVEL.partialDocuments : 1)],
+  ['unset', item => writeLevels.get('set-policy')?.get(item) ?? UNKNOWN_LEVEL],
   ...['key', 'to', 'prefix', 'after', 'read', 'write'].map(name => [name, levelOfKey] as const),
 ]);
 

@@ -69,7 +69,7 @@ function mergeSettings(
 ): Policy {
   const settings = POLICY_SETTINGS.filter(name => !request.unset?.includes(name))
     .map(name => [name, request[name] ?? existing?.[name]])
-    .filter(([, setting]) => setting !== undefined && setting !== false);
+    .filter(([name, setting]) => (name === 'partial' ? setting : setting !== undefined));
   const policy: Policy = { prefix: request.prefix, ...Object.fromEntries(settings) };
   const isStandard =
     request.schema === undefined ? existing?.isStandard : level >= FEATURE_LEVEL.standardSchemas;

@@ -23,6 +23,8 @@ import { isLongerThan } from './text.ts';
 export interface PolicySettings {
   /** How many versions and deletions of each key are kept, regardless of the limits of the history. */
   readonly keepVersions?: number;
+  /** Whether `keepVersions` also keeps the changes of keys that have a lease. The longest prefix that sets it decides. */
+  readonly keepLeased?: boolean;
   /** Globs, relative to the prefix, for the keys whose values tools should mask. Nodes only store them. */
   readonly sensitive?: readonly string[];
   /** The text of a JSON Schema for the document that the keys below the prefix form. */
@@ -77,6 +79,7 @@ export const POLICY_SETTINGS = [
   'sensitive',
   'schema',
   'partial',
+  'keepLeased',
 ] as const satisfies (keyof PolicySettings)[];
 
 /** gRPC cannot distinguish an empty list from a missing one, so an empty list cannot mean "remove the setting". */
@@ -109,11 +112,12 @@ export const POLICY_OPS = {
     writesValue: false,
     needsTime: false,
     about:
-      'set-policy prefix [keepVersions, schema, partial, sensitive, unset]: creates or updates the policy of a prefix; omitted settings stay unchanged',
+      'set-policy prefix [keepVersions, keepLeased, schema, partial, sensitive, unset]: creates or updates the policy of a prefix; omitted settings stay unchanged',
     example: '{"op":"set-policy","prefix":"/app/","keepVersions":50}',
     required: { prefix: fromLevel(8, textPrefix) },
     optional: {
       keepVersions: fromLevel(8, versionCount),
+      keepLeased: fromLevel(10, flag),
       sensitive: fromLevel(8, globs),
       schema: fromLevel(8, schemaText),
       partial: fromLevel(10, flag),

@@ -30,6 +30,13 @@ describe(
       expect(await run('policy', 'list')).to.equal('');
     });
 
+    it('--keep-leased and --skip-leased are both stored, so that a longer prefix can decide', async () => {
+      await run('policy', 'set', '/app/', '--keep-versions', '5', '--keep-leased');
+      await run('policy', 'set', '/app/locks/', '--skip-leased');
+      expect((await admin.policies()).map(({ keepLeased }) => keepLeased)).to.deep.equal([true, false]);
+      expect(await run('policy', 'list')).to.equal('/app/\t5,leased\t\t\n/app/locks/\t\t\t\n');
+    });
+
     it('a change of policy says on standard error if it discards versions', async () => {
       const noteOf = async (...args: string[]) => (await cluster.run('policy', ...args)).err;
       await admin.setPolicy('/app/', { keepVersions: 5 });
