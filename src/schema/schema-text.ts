@@ -4,7 +4,8 @@ import type { Node } from 'jsonc-parser';
 import { partitionPoint } from '../collections/partition-point.ts';
 import { describeJsonFault } from '../text/json-fault.ts';
 import { isObject, parseJson } from '../wire/json.ts';
-import { escapeInvisible, excerpt, truncateText } from '../wire/text.ts';
+import { MAX_SCHEMA_BYTES } from '../wire/limits.ts';
+import { escapeInvisible, excerpt, isLongerThan, truncateText } from '../wire/text.ts';
 import { KEYWORDS, NAMING_KEYWORDS } from './keywords.ts';
 import { type Remark, readSchema } from './reader.ts';
 import { type Location, namesOf } from './references.ts';
@@ -20,6 +21,12 @@ export interface SchemaReport {
 /** Limits the nesting of a schema, so that the code that recurses over it cannot overflow the stack. */
 const MAX_NESTING_DEPTH = 1_000;
 const WORK_PER_VALUE = 10;
+const PROSE_KEYWORDS: ReadonlySet<string> = new Set([
+  'title',
+  'description',
+  'markdownDescription',
+  '$comment',
+]);
 
 export function* checkSchemaText(text: string): Validation<SchemaReport> {
   const schema = parseJson(text);
@@ -28,6 +35,10 @@ export function* checkSchemaText(text: string): Validation<SchemaReport> {
   if (!isObject(schema)) return refuse('it is not a JSON object');
   if (depthOf(schema) > MAX_NESTING_DEPTH)
     return refuse(`it is nested more than ${MAX_NESTING_DEPTH} levels deep`);
+  if (isLongerThan(text, MAX_SCHEMA_BYTES) && isLongerThan(withoutProse(schema), MAX_SCHEMA_BYTES))
+    return refuse(
+      `it is longer than ${MAX_SCHEMA_BYTES} bytes even without its descriptions; move repeated parts to "$defs"`,
+    );
   const { problems, ignored, sources } = yield* readSchema(schema);
   const source = new SourceText(text);
   const repeats = yield* source.findRepeatedRules(schema, sources);
@@ -47,6 +58,13 @@ export function* checkSchemaText(text: string): Validation<SchemaReport> {
         `${text} (line ${line}${others.length === 0 ? '' : ` and ${others.length} more`})`,
     ),
   };
+}
+
+/** The schema without the texts for people, which cost no work in a validation. A property is never a string. */
+function withoutProse(schema: object): string {
+  return JSON.stringify(schema, (name, value) =>
+    typeof value === 'string' && PROSE_KEYWORDS.has(name) ? undefined : value,
+  );
 }
 
 interface LineRemark {

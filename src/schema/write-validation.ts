@@ -6,9 +6,10 @@
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import { jsonBytesOf } from '../wire/json.ts';
 import { type KeyOp, operationsOf } from '../wire/key-ops.ts';
+import { MAX_SCHEMA_BYTES } from '../wire/limits.ts';
 import { type ValueWrite, type WriteRequest, writesValue } from '../wire/ops.ts';
 import type { LoggedViolation, Violation } from '../wire/policy-ops.ts';
-import { escapeInvisible, truncateText } from '../wire/text.ts';
+import { escapeInvisible, isLongerThan, truncateText } from '../wire/text.ts';
 import { invalidIntegers } from './counters.ts';
 import type { BrokenRule } from './evaluator.ts';
 import { whyNotLegacy } from './legacy-subset.ts';
@@ -112,6 +113,8 @@ export function* checkSchema(text: string, level: number): Validation<string | u
   const omitted = problems.length - MAX_REPORTED_PROBLEMS;
   if (problems.length > 0)
     return problems.slice(0, MAX_REPORTED_PROBLEMS).join('; ') + (omitted > 0 ? `; and ${omitted} more` : '');
+  if (level < FEATURE_LEVEL.describedSchemas && isLongerThan(text, MAX_SCHEMA_BYTES))
+    return `it is longer than ${MAX_SCHEMA_BYTES} bytes with its descriptions, which requires raftline 0.7.0 on every node (feature level ${FEATURE_LEVEL.describedSchemas})`;
   const needed = FEATURE_LEVEL.standardSchemas;
   const feature = level < needed ? yield* whyNotLegacy(JSON.parse(text)) : undefined;
   if (feature === undefined) return undefined;

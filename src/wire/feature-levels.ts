@@ -63,6 +63,8 @@ export const FEATURE_LEVEL = {
   unloggedRenewals: 9,
   /** A policy can declare its prefix a partial document. */
   partialDocuments: 10,
+  /** The descriptions of a schema do not count toward `MAX_SCHEMA_BYTES`. */
+  describedSchemas: 10,
   /** A policy can keep the versions of leased keys again, as below `unkeptLeasedKeys`. */
   keptLeasedKeys: 10,
 } as const;

@@ -100,8 +100,10 @@ export const MAX_ROLES = 1_000;
 export const MAX_POLICIES = 1_000;
 /** Versions that a policy can keep of each key. Each write copies the key's list of versions, so it must stay short. */
 export const MAX_KEPT_VERSIONS = 1_000;
-/** The size of a schema, without its white space. */
+/** The size of a schema, without its white space, titles, descriptions and comments. */
 export const MAX_SCHEMA_BYTES = 262_144;
+/** The whole text of a schema, as a JSON string. Its policy must fit on a line. */
+export const MAX_SCHEMA_TEXT_BYTES = 786_432;
 /** Characters of a pattern in a schema. */
 export const MAX_PATTERN_LENGTH = 8_192;
 /** Segments of a property name with slashes in a schema. */

@@ -3,6 +3,7 @@ import {
   flag,
   fromLevel,
   integer,
+  isTooLongAsJson,
   key,
   listOf,
   oneOf,
@@ -16,8 +17,7 @@ import {
   value,
 } from './fields.ts';
 import { isObject } from './json.ts';
-import { MAX_KEPT_VERSIONS, MAX_SCHEMA_BYTES } from './limits.ts';
-import { isLongerThan } from './text.ts';
+import { MAX_KEPT_VERSIONS, MAX_SCHEMA_TEXT_BYTES } from './limits.ts';
 
 /** What a policy can set for the keys with its prefix. */
 export interface PolicySettings {
@@ -68,8 +68,11 @@ const schemaText: Field<string> = {
   check: (input, name, stage) => {
     const text = isObject(input) ? JSON.stringify(input) : input;
     if (typeof text !== 'string') rejectFieldType(name, schemaText.type, input);
-    if (isLongerThan(text, MAX_SCHEMA_BYTES))
-      rejectField(name, `"${name}" is longer than ${MAX_SCHEMA_BYTES} bytes`);
+    if (isTooLongAsJson(text, MAX_SCHEMA_TEXT_BYTES))
+      rejectField(
+        name,
+        `"${name}" is longer than ${MAX_SCHEMA_TEXT_BYTES} bytes; remove some of its descriptions`,
+      );
     return value.check(text, name, stage);
   },
 };

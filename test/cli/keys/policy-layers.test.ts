@@ -10,7 +10,7 @@ import { TestCluster } from '../../shared/test-cluster.ts';
 const SCHEMA = { required: ['name'], properties: { pageSize: { type: 'integer', maximum: 500 } } };
 
 describe(
-  'the policy of a layer',
+  'partial and large schemas',
   simulated(() => {
     const cluster = TestCluster.forEachTest({ nodes: 1 });
 
@@ -38,10 +38,32 @@ describe(
       expect(await cluster.run('import', file, '--prefix', '/canary/')).to.include({ status: 0 });
     });
 
-    long.it('below feature level 10, partial can be neither set nor unset', async () => {
+    long.it('the descriptions of a schema are kept, and do not count toward its size', async () => {
+      const admin = cluster.client();
+      const textOf = (length: number) => 'x'.repeat(length);
+      const schema = { properties: { pageSize: { type: 'integer', description: textOf(700_000) } } };
+      const file = cluster.write('schema.json', JSON.stringify(schema, null, 2));
+      for (const prefix of ['/a/', '/b/'])
+        expect(await cluster.run('policy', 'set', prefix, '--schema', file)).to.include({ status: 0 });
+      expect((await cluster.run('set', '/b/pageSize', 'x')).err).to.include('must be integer');
+      expect((await admin.policies())[1]?.schema).to.equal(JSON.stringify(schema));
+      for (const [schema, message] of [
+        [{ properties: { description: { const: textOf(270_000) } } }, 'even without its descriptions'],
+        [{ description: textOf(800_000) }, 'remove some of its descriptions'],
+      ] as const)
+        expect((await failureOf<ClientError>(admin.setPolicy('/c/', { schema }))).message).to.include(
+          message,
+        );
+    });
+
+    long.it('below feature level 10, partial and long descriptions are refused', async () => {
       const admin = await startHeldAt(cluster, '0.5.0');
-      for (const partial of [true, null]) {
-        const { message } = await failureOf<ClientError>(admin.setPolicy('/canary/', { partial }));
+      for (const change of [
+        { partial: true },
+        { partial: null },
+        { schema: { title: 'x'.repeat(270_000) } },
+      ]) {
+        const { message } = await failureOf<ClientError>(admin.setPolicy('/canary/', change));
         expect(message).to.include('level');
       }
     });
