@@ -102,6 +102,7 @@ so that several machines do not restart at once. Without --settle, a restart wai
     // JSON output and sources override no shell variables, so no name is reserved.
     const sources = sourcesOf(layers, !hasCommand && (flags.json || flags.sources) ? new Set() : undefined);
     const variables = valuesOf(sources);
+    if (flags.format === 'dotenv') checkDotenvQuoting(variables);
     if (!hasCommand || findSpawnProblem(childArgv, variables) === undefined) view.checkpoint()();
     if (flags.watch) return runWithRestarts({ view, layers, name: `env ${subject}` }, variables, invocation);
     // Close the connection, since the command may run for a long time.
@@ -281,28 +282,32 @@ async function printSources(sources: Sources, { flags }: Invocation): Promise<nu
   return 0;
 }
 
+function namesWhere(variables: Variables, matches: (value: string) => boolean): string {
+  return listNames(Object.entries(variables).flatMap(([name, value]) => (matches(value) ? [name] : [])));
+}
+
+function checkDotenvQuoting(variables: Variables): void {
+  const unquotableNames = namesWhere(variables, value => quoteForDotenv(value) === undefined);
+  if (unquotableNames !== '')
+    throw new UsageError(
+      `env: dotenv parsers share no way to quote the value of ${unquotableNames}; use --json, or pass the variables directly with env PREFIX -- COMMAND`,
+    );
+}
+
 async function printVariables(variables: Variables, { flags }: Invocation): Promise<number> {
   if (flags.json) {
     await print(JSON.stringify(variables));
     return 0;
   }
-  const namesWhere = (matches: (value: string) => boolean) =>
-    listNames(Object.entries(variables).flatMap(([name, value]) => (matches(value) ? [name] : [])));
-  const unquotableNames =
-    flags.format === 'dotenv' ? namesWhere(value => quoteForDotenv(value) === undefined) : '';
-  if (unquotableNames !== '')
-    throw new UsageError(
-      `env: dotenv parsers share no way to quote the value of ${unquotableNames}; use --json, or pass the variables directly with env PREFIX -- COMMAND`,
-    );
   const quote = flags.format === 'dotenv' ? quoteForDotenv : quoteForShell;
   for (const [name, value] of Object.entries(variables)) await print(`${name}=${quote(value)}`);
   if (flags.quiet || flags.format === 'shell') return 0;
-  const misreadNames = namesWhere(value => quote(value) !== quoteForDotenv(value));
+  const misreadNames = namesWhere(variables, value => quote(value) !== quoteForDotenv(value));
   if (misreadNames !== '')
     printError(
       `env: dotenv parsers may misread ${misreadNames}, because the output is quoted for a shell; choose --format dotenv or --format shell`,
     );
-  const interpolatedNames = namesWhere(hasInterpolation);
+  const interpolatedNames = namesWhere(variables, hasInterpolation);
   if (interpolatedNames !== '')
     printError(
       `env: some dotenv parsers, such as python-dotenv, expand the \${…} in ${interpolatedNames} unless interpolation is off`,

@@ -14,7 +14,7 @@ import { basename, dirname, join, resolve } from 'node:path';
 import { describeSystemError, isSystemError } from '../../src/files/system-errors.ts';
 import { decodeTextFile } from '../../src/files/text-file.ts';
 import type { Timer } from '../../src/ports/clock.ts';
-import { escapeInvisible } from '../../src/wire/text.ts';
+import { escapeInvisible, excerpt } from '../../src/wire/text.ts';
 import { localError } from '../errors.ts';
 import type { Entry } from '../results.ts';
 import type { ClientContext } from './context.ts';
@@ -40,6 +40,8 @@ export interface SavedView {
   readonly rev: number;
   readonly confirmedAt: number;
   readonly sections: readonly SavedSection[];
+  /** The keys whose values the reader could not use. Omitted if there are none. */
+  readonly invalidKeys?: readonly string[];
 }
 
 /** Identifies the client that wrote the file. Offline, it cannot know its cluster id, so addresses are compared. */
@@ -99,6 +101,8 @@ export class CacheFile {
   /** Writes the view now or a little later. Pass the same `sections` again if only `rev` and the time are new. */
   save(view: SavedView): void {
     const { clock } = this.#context;
+    // This view may be refused, so it must not displace a better one that is still waiting.
+    if (this.#pending !== undefined && findLoss(this.#pending, view) !== undefined) this.#flush();
     const elapsedMs = clock.now() - (this.#lastWrite?.at ?? Number.NEGATIVE_INFINITY);
     const isRefresh = view.sections === this.#lastWrite?.sections;
     this.#pending = view;
@@ -139,7 +143,13 @@ export class CacheFile {
     // Warn only before the first write: later, the file may just hold this view's earlier targets.
     if (!hasSameTargets && this.#lastWrite === undefined) this.warnOfOtherTargets();
     const isSameCluster = saved.cluster === view.cluster;
-    if (isSameCluster && saved.rev !== view.rev) return saved.rev < view.rev;
+    if (isSameCluster && saved.rev > view.rev) return false;
+    const loss = findLoss(saved, view);
+    if (loss !== undefined) {
+      this.#warn(`keeps revision ${saved.rev}, because ${loss}`);
+      return false;
+    }
+    if (isSameCluster && saved.rev < view.rev) return true;
     const hasClockGoneBack = saved.confirmedAt > this.#context.clock.date();
     if (!hasSameTargets || hasClockGoneBack) return true;
     // The revisions of two clusters are unrelated, so the time decides. Processes that get the same revision at about
@@ -209,6 +219,26 @@ export class CacheFile {
     if (text !== this.#lastWarning) this.#onWarning(`${this.name} ${text}`);
     this.#lastWarning = text;
   }
+}
+
+/** Why a view must not replace the saved one, although it is newer; undefined if it may. */
+function findLoss(saved: SavedView, view: SavedView): string | undefined {
+  const savedIds = new Set(saved.sections.map(({ target }) => idOfTarget(target)));
+  // The saved view is of no use to a reader of other keys. But without any keys, a template reads fewer than usual.
+  const targets = view.sections.map(({ target }) => target);
+  const isSameReader = isEmpty(view)
+    ? targets.some(target => savedIds.has(idOfTarget(target)))
+    : hasTargets(saved, targets);
+  if (!isSameReader) return undefined;
+  // Within one cluster, someone has removed the keys, and an outage must not bring them back.
+  if (saved.cluster !== view.cluster && isEmpty(view) && !isEmpty(saved))
+    return 'the cluster has been replaced, and the new one has none of its keys; restore them, or delete the file';
+  const invalidKey = view.invalidKeys?.find(key => !saved.invalidKeys?.includes(key));
+  return invalidKey === undefined ? undefined : `${excerpt(invalidKey)} is invalid`;
+}
+
+function isEmpty({ sections }: SavedView): boolean {
+  return sections.every(({ entries }) => entries.length === 0);
 }
 
 /** Whether a saved view has exactly these keys and prefixes, in any order. */

@@ -79,6 +79,7 @@ export function settings<Values extends object>(
     for (const path of [name, trimName(name)])
       namesByPath.set(path, [...(namesByPath.get(path) ?? []), name]);
 
+  const allProblems = () => [...readers.values()].flatMap(({ problems }) => problems);
   const applyChanges = (changes: readonly CacheChange[]) => {
     const changedKeys = new Set(changes.map(({ key }) => key));
     const paths = new Set(
@@ -99,9 +100,7 @@ export function settings<Values extends object>(
       changed.push({ name, value, before: current[name] });
       defineSetting(name, value);
     }
-    // Do not save invalid values to the cache file: a process that starts from it would lack the last valid ones.
-    if (cacheFile !== undefined && ![...readers.values()].some(reader => reader.keepsLastValue))
-      view.checkpoint()();
+    if (cacheFile !== undefined) view.checkpoint(allProblems().map(({ key }) => key))();
     if (changed.length > 0)
       notifyListeners(listeners, changed as unknown as readonly SettingChange<Values>[]);
     for (const problem of problems) notifyListeners([onInvalid], problem);
@@ -114,7 +113,7 @@ export function settings<Values extends object>(
     $stale: { get: () => view.stale },
     $failure: { get: () => view.failure },
     $sources: { get: () => Object.fromEntries([...readers.values()].flatMap(({ sources }) => sources)) },
-    $problems: { get: () => [...readers.values()].flatMap(({ problems }) => problems) },
+    $problems: { get: allProblems },
     $onChange: {
       value: (listener: (changes: readonly SettingChange<Values>[]) => void) => {
         listeners.add(listener);

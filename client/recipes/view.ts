@@ -81,7 +81,7 @@ export class View {
   #confirmation: { readonly cluster: string; readonly rev: number; readonly confirmedAt: number } | undefined;
   #isFromFile = false;
   /** Memoises what was saved to the cache file, so that unchanged entries are not copied again. Each change resets it. */
-  #content: { sections?: readonly SavedSection[] } = {};
+  #content: { sections?: readonly SavedSection[]; invalidKeys?: readonly string[] } = {};
 
   constructor(context: ClientContext, options: ViewOptions) {
     const { subject, cacheFile, onWarning = warn } = options;
@@ -163,17 +163,18 @@ export class View {
 
   /**
    * Returns a function that saves the present entries to the cache file, if there is one. Call it once they have
-   * proved usable, so that the file always has the last good revision.
+   * proved usable, so that the file always has the last good revision. With `invalidKeys`, the entries are saved only
+   * if the file has nothing better.
    */
-  checkpoint(): () => void {
+  checkpoint(invalidKeys = this.#content.invalidKeys ?? []): () => void {
     const [file, confirmation, content] = [this.#file, this.#confirmation, this.#content];
     if (file === undefined || confirmation === undefined) return () => {};
     const sections =
       content.sections ??
       [...this.#feeds.values()].map(({ target, entries }) => ({ target, entries: [...entries.values()] }));
     return () => {
-      content.sections = sections;
-      file.save({ ...confirmation, sections });
+      Object.assign(content, { sections, invalidKeys });
+      file.save({ ...confirmation, sections, ...(invalidKeys.length > 0 && { invalidKeys }) });
     };
   }
 
@@ -307,7 +308,7 @@ export class View {
     const file = this.#file;
     const saved = file?.load();
     if (file === undefined || saved === undefined) return false;
-    const { sections, ...confirmation } = saved;
+    const { sections, invalidKeys: _, ...confirmation } = saved;
     const entriesById = new Map(sections.map(({ target, entries }) => [idOfTarget(target), entries]));
     const { targets } = traceLookups(this.#reader, id => {
       const entries = entriesById.get(id);

@@ -68,6 +68,31 @@ describe(
       expect(other.err).to.include('was written for other keys or prefixes');
     });
 
+    it('env does not save a revision that it cannot print', async () => {
+      const env = () => cluster.run('env', '/app/', '--format', 'dotenv', ...cache);
+      await client.set('/app/a', '1');
+      await env();
+      await client.set('/app/a', '\'"`\\ #\n$');
+      expect((await env()).status).to.equal(2);
+      cluster.node('n1').kill();
+      expect(await env()).to.include({ status: 0, out: 'A=1\n' });
+    });
+
+    it('render keeps its cache file, and says so, if the cluster comes back empty', async () => {
+      const template =
+        '{% assign hosts = "/hosts/" | keys %}{% for host in hosts %}{{ host.key | key }}{% endfor %}';
+      const render = () => cluster.run('render', cluster.write('t', template), ...cache);
+      await client.set('/hosts/a', 'pg');
+      await render();
+      await cluster.stop('n1');
+      cluster.node('n1').wipe();
+      await cluster.node('n1').start();
+      await cluster.leader();
+      expect((await render()).err).to.include('the new one has none of its keys');
+      cluster.node('n1').kill();
+      expect(await render()).to.include({ status: 0, out: 'pg' });
+    });
+
     it('a wrong password fails env and render, although they have a cache file', async () => {
       client = await logIn(cluster, { read: ['/app/'] });
       await write({ '/app/a': '1' });

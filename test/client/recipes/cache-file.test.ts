@@ -96,6 +96,60 @@ describe(
       expect(settings.size).to.equal(2);
     });
 
+    async function settingsInOutage() {
+      cluster.node('n1').kill();
+      const settings = settingsOf(impatientClient());
+      await settings.$ready;
+      return { ...settings };
+    }
+
+    it('a restart after a typo keeps the last good revision, even if an earlier layer has a value', async () => {
+      await cluster.client().set('/common/size', '1');
+      const { rev } = await cluster.client().set('/prod/size', '2');
+      await runOnce();
+      await cluster.client().set('/prod/size', '3O');
+      await runOnce();
+      expect(warnings.join()).to.include(`keeps revision ${rev}, because "/prod/size" is invalid`);
+      expect(await settingsInOutage()).to.include({ size: 2 });
+    });
+
+    it('a key that was never valid does not keep the other settings out of the file', async () => {
+      await cluster.client().set('/prod/size', 'many');
+      for (const name of ['first', 'second']) {
+        await cluster.client().set('/prod/name', name);
+        await runOnce();
+      }
+      expect(await settingsInOutage()).to.deep.equal({ size: 0, name: 'second' });
+    });
+
+    it('a cluster that comes back empty empties no file, of a running or a starting reader', async () => {
+      await cluster.client().set('/prod/size', '1');
+      const client = cluster.client();
+      const running = settingsOf(client);
+      const otherFile = { cacheFile: cluster.path('cached.json') };
+      await Promise.all([running.$ready, client.cached('/prod/', otherFile).ready]);
+      await cluster.stop('n1');
+      cluster.node('n1').wipe();
+      await cluster.node('n1').start();
+      await eventually('the settings are those of the new cluster', () => running.size === 0);
+      await advance(2_000);
+      await client.close();
+      await runOnce();
+      expect(warnings.filter(text => text.includes('the new one has none of its keys'))).to.have.length(3);
+      expect(await settingsInOutage()).to.include({ size: 1 });
+      const cached = impatientClient().cached('/prod/', otherFile);
+      await cached.ready;
+      expect(cached.get('/prod/size')).to.equal('1');
+    });
+
+    it('an outage does not bring back keys that were removed', async () => {
+      await cluster.client().set('/prod/size', '1');
+      await runOnce();
+      await cluster.client().remove('/prod/size');
+      await runOnce();
+      expect(await settingsInOutage()).to.include({ size: 0 });
+    });
+
     long.it(
       'the age counts from the last confirmation, not from the last change, even after a crash',
       async () => {
