@@ -29,6 +29,9 @@ export class NetworkPath {
   /** The bandwidth that all connections on this path share. */
   bitsPerSecond = Number.POSITIVE_INFINITY;
   #busyUntil = 0;
+  #maxPacketBytes = Number.POSITIVE_INFINITY;
+  /** Resumes each connection that is stuck at a packet above that size. */
+  readonly #retransmissions: (() => void)[] = [];
   /** Breaks the connection that uses this path, if there is one. */
   breakConnection: () => void = () => {};
 
@@ -49,6 +52,21 @@ export class NetworkPath {
     const callbacks = this.#held ?? [];
     this.#held = undefined;
     for (const resend of callbacks) resend();
+  }
+
+  get maxPacketBytes(): number {
+    return this.#maxPacketBytes;
+  }
+
+  /** Drops all larger packets, as a wrong MTU does. Infinity repairs the path. */
+  limitPacketSize(maxBytes: number): void {
+    this.#maxPacketBytes = maxBytes;
+    for (const retransmit of this.#retransmissions.splice(0)) retransmit();
+  }
+
+  /** Calls `retransmit` when the size limit changes. */
+  awaitLargerPackets(retransmit: () => void): void {
+    this.#retransmissions.push(retransmit);
   }
 
   /** Queues a packet at the bottleneck of this path, and calls `onSent` when its last byte has passed. */

@@ -93,7 +93,16 @@ export class SimNetwork {
     this.path(other, name).bitsPerSecond = bitsPerSecond;
   }
 
-  /** Ends all cuts and refusals. Delays and bandwidth limits remain. */
+  /**
+   * Drops the packets above a size between two machines, in each direction. A connection is stuck from its first larger
+   * write on, while others still work. Infinity repairs the path, and what was stuck is retransmitted.
+   */
+  dropLargePackets(name: string, other: string, maxBytes: number): void {
+    this.path(name, other).limitPacketSize(maxBytes);
+    this.path(other, name).limitPacketSize(maxBytes);
+  }
+
+  /** Ends all cuts and refusals. Delays, and limits on bandwidth and packet size, remain. */
   heal(): void {
     for (const path of this.#paths.values()) path.heal();
   }

@@ -44,7 +44,7 @@ export class SimSocket extends Duplex {
   #blockedWrite: { bytes: Buffer; readonly done: WriteCallback } | undefined;
   #blockedEnd: (() => void) | undefined;
   #unreadByPeer = 0;
-  /** What waits for a throttled path, in order. The first item is at the bottleneck. */
+  /** What waits for a throttled path, or behind a dropped packet, in order. The first item is at the bottleneck. */
   readonly #sendBuffer: { readonly bytes: number; readonly onArrival: Arrival }[] = [];
   #isSilent = false;
   #idleTimer: Timer | undefined;
@@ -208,13 +208,21 @@ export class SimSocket extends Duplex {
 
   /** Sends something after all that this socket has sent before. */
   #send(onArrival: Arrival, bytes = 0): void {
-    if (!this.#isThrottled) this.#transmit(onArrival);
+    if (!this.#isThrottled && !this.#isTooLarge(bytes)) this.#transmit(onArrival);
     else if (this.#sendBuffer.push({ bytes, onArrival }) === 1) this.#drainSendBuffer();
+  }
+
+  #isTooLarge(bytes: number): boolean {
+    return this.#link !== undefined && bytes > this.#link.path.maxPacketBytes;
   }
 
   #drainSendBuffer(): void {
     const [next] = this.#sendBuffer;
     if (next === undefined) return;
+    if (this.#isTooLarge(next.bytes)) {
+      this.#link?.path.awaitLargerPackets(() => this.#drainSendBuffer());
+      return;
+    }
     this.#link?.path.queuePacket(next.bytes, () => {
       this.#sendBuffer.shift();
       this.#transmit(next.onArrival);

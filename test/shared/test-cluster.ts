@@ -331,6 +331,9 @@ export class TestCluster {
     this.heal();
     for (const id of this.ids) this.delay(id, 0);
     this.throttle(Number.POSITIVE_INFINITY);
+    for (const id of this.ids)
+      for (const other of this.ids)
+        simulation().network.dropLargePackets(id, other, Number.POSITIVE_INFINITY);
   }
 
   async #closeClients(): Promise<void> {
