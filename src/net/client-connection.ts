@@ -59,12 +59,14 @@ export class ClientConnection {
   /** Set while this connection exceeds the connection limit. */
   overflow: { readonly since: number; readonly rejection: Failure } | undefined;
   readonly #host: Host;
+  readonly #tcpSocket: Socket;
   #isLoggedIn = false;
   /** The credentials of the latest call, if they were accepted. */
   #accepted: { readonly credentials: string; readonly identity: Identity } | undefined;
 
   constructor(socket: Socket, host: Host) {
     this.socket = socket;
+    this.#tcpSocket = socket;
     this.#host = host;
     this.clock = host.clock;
     this.record = new ClientRecord(host.clock);
@@ -72,6 +74,11 @@ export class ClientConnection {
     this.flow.setBufferedBytes(0);
     this.flow.isAnonymous = this.isAnonymous;
     socket.once('close', () => this.flow.close());
+  }
+
+  /** Counted below TLS, which passes on only whole records. */
+  get bytesReceived(): number {
+    return this.#tcpSocket.bytesRead;
   }
 
   /** Called once the protocol is known, with the socket to use from then on. */

@@ -183,6 +183,8 @@ export interface PeerConnection {
   readonly hasWrongTransport?: boolean;
   /** The socket's certificate, if any, identifies the peer. */
   readonly socket?: Socket | undefined;
+  /** The bytes read from the TCP connection so far. */
+  readonly bytesReceived?: number;
   destroy(): void;
   /** Replies on the same connection. Returns false if the transport or the message type does not allow that. */
   sendReply?(frame: Frame): boolean;

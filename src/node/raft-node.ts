@@ -435,7 +435,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     const fixedMembership = { founderOf: (peer: string) => this.#metadata.directoryIds.get(peer) };
     const membership = supportsMembershipChanges(stage) ? dynamicMembership : fixedMembership;
     const account = replica.ledger.accounts.peers;
-    const peers = new Peers({ id, cluster, dial, account, level, ...membership }, codec, replica);
+    const peers = new Peers({ id, cluster, dial, clock, account, level, ...membership }, codec, replica);
     peers.onSend = this.#onSend;
     const syncPeers = () => {
       const { isRemoved, peerAddresses } = replica.core.membership;

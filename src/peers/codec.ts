@@ -61,8 +61,10 @@ export const raftCodec: Codec<NodeMessage> = {
       const { piece: lines, ...header } = message;
       return { header, lines };
     }
-    if (message.type !== 'append')
-      return { header: { ...message }, lines: [], isControl: isControl(message) };
+    if (message.type !== 'append') {
+      const claimsLeadership = message.type === 'heartbeat' || message.type === 'request-vote';
+      return { header: { ...message }, lines: [], isControl: isControl(message), claimsLeadership };
+    }
     const { entries, ...header } = message;
     // An empty AppendEntries mainly carries the commit index.
     if (entries.length === 0) return { header, lines: [], payloadKind: 'commit' };

@@ -152,9 +152,16 @@ class Link<Encoded> implements PeerLink {
    * during the handshake, since the peer may already have accepted this node and sent requests to it.
    */
   send(frame: Frame): boolean {
-    if (frame.isControl && this.#controlLink?.isUp) return this.#controlLink.send(frame);
+    if (frame.isControl && this.#controlLink?.isUp)
+      return this.#controlLink.send(this.#withFrameCount(frame));
     const canQueue = this.#isUp || this.#queuesWhileConnecting || this.#connection?.isReached === true;
     return canQueue && this.#outbox.send(frame);
+  }
+
+  /** Lets the peer find out whether the main connection has stalled (see `StallDetector`). */
+  #withFrameCount(frame: Frame): Frame {
+    if (frame.claimsLeadership !== true) return frame;
+    return { ...frame, header: { ...frame.header, sent: this.#outbox.frameCount } };
   }
 
   redial(): void {

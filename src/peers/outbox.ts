@@ -32,6 +32,7 @@ export class Outbox<Encoded> {
   #write: WriteBatch<Encoded> | undefined;
   #queue: Encoded[] = [];
   #queuedBytes = 0;
+  #frameCount = 0;
   #batchesBeforeOpen: { readonly messages: Encoded[]; readonly size: number }[] = [];
   /** Bytes that are queued, or written but not yet sent. They are charged to the account. */
   #waitingBytes = 0;
@@ -52,6 +53,11 @@ export class Outbox<Encoded> {
   /** Whether no message is queued, or written but not yet sent. */
   get isEmpty(): boolean {
     return this.#waitingBytes === 0;
+  }
+
+  /** How many frames have been queued for this connection. */
+  get frameCount(): number {
+    return this.#frameCount;
   }
 
   /** Called when the connection is ready. Sends whatever was queued before. */
@@ -134,6 +140,7 @@ export class Outbox<Encoded> {
     const size = frameBytes(frame, message);
     if (this.#queuedBytes > 0 && this.#queuedBytes + size > MAX_BATCH_BYTES) this.#flush();
     this.#queue.push(message);
+    this.#frameCount += 1;
     this.#queuedBytes += size;
     this.#waitingBytes += size;
     this.#account.charge(size);

@@ -1,6 +1,7 @@
 import { getOwn } from '../collections/get-own.ts';
 import { type Account, Ledger } from '../memory/ledger.ts';
 import type { HandshakeResult, PeerConnection, PeerSession, RawFields } from '../net/security.ts';
+import type { Clock } from '../ports/clock.ts';
 import { emitEvent, logger } from '../ports/events.ts';
 import { UNLIMITED_HEAP } from '../ports/memory.ts';
 import type { Codec, Frame, Transport, TransportListener } from '../ports/transport.ts';
@@ -23,6 +24,7 @@ import {
   storeAnnouncedHold,
   targetMismatch,
 } from './handshake.ts';
+import { StallDetector } from './stall-detector.ts';
 
 /** How long connections to a removed node stay open, so that pending requests can complete. */
 const LINGER_MS = 1_000;
@@ -72,6 +74,8 @@ export interface PeersOptions {
   readonly dial: Dial;
   /** The ledger's account for messages that wait to be sent, or have arrived in part. */
   readonly account?: Account;
+  /** From stage 4: times the stalls of main connections. */
+  readonly clock?: Clock;
   /** From stage 4: the cluster's feature level. Peers that do not support it are rejected. */
   readonly level?: () => number;
   /** Before stage 8: the data-directory id that a peer had when it bootstrapped the cluster with this node. */
@@ -88,10 +92,20 @@ interface InboundConnection {
   readonly connection: PeerConnection;
   /** The connection for the peer's control traffic. It ends with the main one. */
   control?: PeerConnection;
+  /** How many frames have arrived on the main connection. */
+  frameCount: number;
   /** The log index of the configuration that made the peer a member, from its handshake; 0 if absent. */
   readonly member: number;
   /** The data-directory id from the peer's handshake. Undefined once the peer is re-added with a different id. */
   readonly instance: () => string | undefined;
+}
+
+interface SessionHooks {
+  /** Whether the peer has been re-added with a new data directory since the connection opened. */
+  readonly isReplaced: () => boolean;
+  /** Called with each frame. Returns false to drop it. */
+  readonly accepts?: (frame: ReceivedFrame) => boolean;
+  readonly onClosed?: () => void;
 }
 
 /**
@@ -109,6 +123,8 @@ export class Peers<Message> implements Transport<Message> {
   readonly #listener: TransportListener<Message>;
   readonly #links = new Map<string, { readonly address: string; readonly link: PeerLink }>();
   readonly #inbound = new Map<string, InboundConnection>();
+  /** They outlast the connections, and so does a stall. */
+  readonly #stallDetectors = new Map<string, StallDetector>();
   /** The nodes to dial, and where each listens. */
   #contacts: Readonly<Record<string, string>> = {};
   /** Why peers reject this node, excluding temporary reasons. */
@@ -178,6 +194,7 @@ export class Peers<Message> implements Transport<Message> {
     if (outbound !== undefined && !mayStayConnected && outbound.address !== address) {
       this.#links.delete(id);
       this.#rejections.delete(id);
+      this.#stallDetectors.delete(id);
       outbound.link.close();
       this.#listener.onLinkDown(id, true);
     }
@@ -224,7 +241,9 @@ export class Peers<Message> implements Transport<Message> {
     };
     const link = dial(peer, handshake, events, this.#account);
     const resettable = { destroy: () => link.reset() };
-    session = this.#createSession(peer.id, resettable, () => this.#isReplaced(peer.id, directoryId));
+    session = this.#createSession(peer.id, resettable, {
+      isReplaced: () => this.#isReplaced(peer.id, directoryId),
+    });
     this.#links.set(peer.id, { address: peer.address, link });
   }
 
@@ -247,9 +266,16 @@ export class Peers<Message> implements Transport<Message> {
     return !this.isUp(to) && this.#links.get(to)?.link.isRejected === true;
   }
 
-  /** Why peers reject this node, for `status`. */
+  /** Why peers reject this node, and whose messages do not arrive, for `status`. */
   get notices(): readonly Notice[] {
-    return [...new Set(this.#rejections.values())].map(message => notice('peer-rejected', message));
+    const { id, clock } = this.#options;
+    const stalled = [...this.#stallDetectors].filter(
+      ([, detector]) => clock && detector.isReported(clock.now()),
+    );
+    return [
+      ...[...new Set(this.#rejections.values())].map(message => notice('peer-rejected', message)),
+      ...stalled.map(([peer]) => notice('link-stalled', describeStall(peer, id))),
+    ];
   }
 
   close(): void {
@@ -275,19 +301,23 @@ export class Peers<Message> implements Transport<Message> {
       if (inbound === undefined) return { outcome: failed(noMainConnection(from)) };
       inbound.control?.destroy();
       inbound.control = connection;
-      return { outcome, session: this.#createSession(from, connection, isReplaced) };
+      const accepts = (frame: ReceivedFrame) => !this.#isAheadOfStall(from, inbound, frame);
+      return { outcome, session: this.#createSession(from, connection, { isReplaced, accepts }) };
     }
     storeAnnouncedHold(handshake, this.#localNode);
     const etcd = etcdUrlOf(handshake);
     if (etcd === undefined) this.#etcdUrls.delete(from);
     else this.#etcdUrls.set(from, etcd);
     disconnect(this.#inbound.get(from));
-    this.#inbound.set(from, {
+    const main: InboundConnection = {
       connection,
+      frameCount: 0,
       member: typeof member === 'number' ? member : 0,
       // A failed machine's connection stays open for a while. Do not send its data-directory id to its replacement.
       instance: () => (typeof instance === 'string' && !isReplaced() ? instance : undefined),
-    });
+    };
+    this.#inbound.set(from, main);
+    this.#stallDetectors.get(from)?.onReconnected();
     if (!this.#links.has(from)) this.#dial({ id: from, address: String(handshake.address) });
     this.#links.get(from)?.link.redial();
     const onClosed = () => {
@@ -300,7 +330,24 @@ export class Peers<Message> implements Transport<Message> {
     // Replies that the peer sent while its connection was down are lost, so the listener must resend.
     this.#listener.onLinkUp(from);
     const welcome = this.#options.level === undefined ? outcome : { ...outcome, control: true };
-    return { outcome: welcome, session: this.#createSession(from, connection, isReplaced, onClosed) };
+    const accepts = () => {
+      main.frameCount += 1;
+      return true;
+    };
+    return {
+      outcome: welcome,
+      session: this.#createSession(from, connection, { isReplaced, accepts, onClosed }),
+    };
+  }
+
+  /** Whether a control message has overtaken frames that are stuck. Versions before 0.7.0 do not send `sent`. */
+  #isAheadOfStall(from: string, main: InboundConnection, { header: { sent } }: ReceivedFrame): boolean {
+    const { clock } = this.#options;
+    const { bytesReceived } = main.connection;
+    if (typeof sent !== 'number' || clock === undefined || bytesReceived === undefined) return false;
+    const detector = this.#stallDetectors.get(from) ?? new StallDetector();
+    this.#stallDetectors.set(from, detector);
+    return detector.check({ isBehind: main.frameCount < sent, bytesReceived }, clock.now());
   }
 
   #checkHandshake(handshake: RawFields): Failure | undefined {
@@ -346,8 +393,7 @@ export class Peers<Message> implements Transport<Message> {
   #createSession(
     from: string,
     connection: PeerConnection,
-    isReplaced: () => boolean,
-    onClosed = () => {},
+    { isReplaced, accepts = () => true, onClosed = () => {} }: SessionHooks,
   ): PeerSession {
     const reader = new FrameReader(this.#account);
     const onInvalid = (error: unknown): void => {
@@ -355,6 +401,7 @@ export class Peers<Message> implements Transport<Message> {
       connection.destroy();
     };
     const receive = (frame: ReceivedFrame): void => {
+      if (!accepts(frame)) return;
       let message: Message;
       try {
         // Checked for each message, not for each line, since an append has thousands of lines.
@@ -391,6 +438,10 @@ export class Peers<Message> implements Transport<Message> {
 function disconnect(inbound: InboundConnection | undefined): void {
   inbound?.connection.destroy();
   inbound?.control?.destroy();
+}
+
+function describeStall(peer: string, id: string): string {
+  return `small messages from ${peer} reach ${id}, but its log entries do not, so ${id} does not accept it as leader: check whether the network from ${peer} drops large packets (MTU)`;
 }
 
 function noMainConnection(from: string): Failure {

@@ -7,6 +7,7 @@ const NOTICE_SEVERITIES = {
   fenced: 'error',
   'other-cluster': 'warn',
   'peer-rejected': 'warn',
+  'link-stalled': 'warn',
   'address-mismatch': 'warn',
   'outdated-members': 'warn',
   'disk-full': 'error',

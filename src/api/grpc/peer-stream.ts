@@ -203,6 +203,10 @@ export class IncomingCall implements PeerConnection {
     return this.#connection.socket;
   }
 
+  get bytesReceived(): number {
+    return this.#connection.bytesReceived;
+  }
+
   sendReply(frame: Frame): boolean {
     return !this.#isClosed && REPLY_TYPES.has(frame.header.type) && this.#outbox.send(frame);
   }

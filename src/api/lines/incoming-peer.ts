@@ -22,6 +22,10 @@ export class IncomingPeer implements PeerConnection {
     this.#input = input;
   }
 
+  get bytesReceived(): number {
+    return this.#connection.bytesReceived;
+  }
+
   /** Passes all further lines to the session. A peer is exempt from the limits and the backpressure of clients. */
   start(session: PeerSession): ConnectionHandler {
     const { socket } = this;

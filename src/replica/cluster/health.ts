@@ -152,7 +152,7 @@ export class Health {
     const { id, peers } = this.#context.state;
     const stalls = (this.stalls ?? []).flatMap(stall => this.#describeStall(stall) ?? []);
     const describeStuck = (member: string) =>
-      `${member} responds to its leader ${id}, but has stored nothing new for over ${this.#timeoutText}: check the log, disk and memory of ${member}`;
+      `${member} responds to its leader ${id}, but has stored nothing new for over ${this.#timeoutText}: check the log, disk and memory of ${member}, and whether the network from ${id} drops large packets`;
     return [
       ...stalls.map(message => notice('stalled', message)),
       ...peers.filter(peer => this.isStuck(peer)).map(peer => notice('member-stuck', describeStuck(peer))),
