@@ -2,6 +2,7 @@ import { isInDocument } from '../../src/schema/document-validation.ts';
 import { findViolations } from '../../src/schema/write-validation.ts';
 import {
   type Command,
+  type LastRenewal,
   loginField,
   MAX_FEATURE_LEVEL,
   requiredFeatureLevel,
@@ -9,6 +10,7 @@ import {
 import { needsTime } from '../../src/state/commands.ts';
 import { runToCompletion } from '../../src/state/work.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
+import type { LeaseId } from '../../src/wire/fields.ts';
 import type { WriteRequest } from '../../src/wire/ops.ts';
 import type { Rng } from '../core/rng.ts';
 import type { Login } from '../model/accounts.ts';
@@ -134,11 +136,18 @@ export class LogGenerator {
       at: isAtDeadline ? rng.pick(deadlines) - rng.below(2) : time + rng.exponential(400),
       ...sometimes(rng, 0.4, () => ({ most: rng.pick([1, 2, 3, 512]) })),
       ...sometimes(rng, 0.2, () => ({
-        renewed: [...leases.keys(), 999]
-          .filter(() => rng.chance(0.5))
-          .map(id => [id, Math.max(0, time - rng.below(2_000))] as const),
+        renewed: [...leases.keys(), 999].filter(() => rng.chance(0.5)).map(id => this.#lastRenewal(id)),
       })),
     };
+  }
+
+  /** Half of the conditions hold. */
+  #lastRenewal(id: LeaseId): LastRenewal {
+    const rng = this.#rng;
+    const { leases, level, time } = this.#model;
+    const at = Math.max(0, time - rng.below(2_000));
+    if (level < FEATURE_LEVEL.conditionalClosing || rng.chance(0.5)) return [id, at];
+    return [id, at, (leases.get(id)?.renewedAt ?? 0) + rng.below(2)];
   }
 
   #rejectedLogins(): Command {

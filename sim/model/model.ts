@@ -96,7 +96,7 @@ export class Model {
     if (command.op === 'upgrade') this.#upgrade(command.level);
     else if (command.op === 'time') {
       this.#expire(command.most);
-      for (const [id, at] of command.renewed ?? []) this.#close(id, at);
+      for (const [id, at, ifRenewedAt] of command.renewed ?? []) this.#close(id, at, ifRenewedAt);
     } else if (command.op === 'token-key') this.tokenKey ??= command.key;
     else if (command.op !== 'refused') {
       const reply = this.#applyOnce(command, command.op === 'add' ? command.login : command.by);
@@ -369,9 +369,10 @@ export class Model {
   }
 
   /** Takes back what a renewal with `ahead` has granted beyond the last renewal. */
-  #close(id: LeaseId, lastRenewedAt: number): void {
+  #close(id: LeaseId, lastRenewedAt: number, ifRenewedAt: number | undefined): void {
     const lease = this.leases.get(id);
-    if (lease !== undefined) lease.renewedAt = Math.min(lease.renewedAt, lastRenewedAt);
+    if (lease === undefined || (ifRenewedAt !== undefined && ifRenewedAt !== lease.renewedAt)) return;
+    lease.renewedAt = Math.min(lease.renewedAt, lastRenewedAt);
   }
 
   /** Removes a lease and its keys. Returns the number of keys. */

@@ -36,6 +36,7 @@ export const MESSAGE_FIELDS: {
       stalled: 'boolean',
       stuck: 'boolean',
       renewed: 'string',
+      time: 'number',
     },
   },
   'heartbeat-answer': {

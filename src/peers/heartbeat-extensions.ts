@@ -23,6 +23,8 @@ export interface ExtendedHeartbeat extends Heartbeat, Partial<StateHashCheck> {
   readonly stuck?: boolean;
   /** The leases that the leader has just renewed in memory, as JSON (see `Renewals`). */
   readonly renewed?: string;
+  /** The leader's cluster time, while there are leases or sessions (see `ClusterTime`). */
+  readonly time?: number;
 }
 
 export interface ExtendedHeartbeatResponse extends HeartbeatResponse, Partial<Omit<StateHashCheck, 'most'>> {

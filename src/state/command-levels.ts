@@ -27,7 +27,8 @@ export interface TimeCommand {
   readonly renewed?: readonly LastRenewal[];
 }
 
-export type LastRenewal = readonly [lease: LeaseId, at: number];
+/** With `ifRenewedAt`, it applies only if the lease's TTL still counts from that time (`conditionalClosing`). */
+export type LastRenewal = readonly [lease: LeaseId, at: number, ifRenewedAt?: number];
 
 /** Raises the cluster's feature level, once every member supports it. */
 export interface UpgradeCommand {

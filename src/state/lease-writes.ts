@@ -9,6 +9,7 @@ import type { ReplyOf } from '../wire/replies.ts';
 import { clusterFull, quotaExceeded } from './access.ts';
 import type { LastRenewal } from './command-levels.ts';
 import { checkLeaseUse } from './lease-permissions.ts';
+import { loggedRenewalOf } from './leases.ts';
 import type { Store } from './store.ts';
 import type { Work } from './work.ts';
 
@@ -71,9 +72,11 @@ export function renew(
  * them (see `Renewals`). This moves each deadline back to the last such renewal plus the TTL, and never extends one.
  */
 export function applyLastRenewals({ leases }: Store, renewals: readonly LastRenewal[]): void {
-  for (const [id, at] of renewals) {
+  for (const [id, at, ifRenewedAt] of renewals) {
     const lease = leases.get(id);
-    if (lease !== undefined && at + lease.ttl * 1_000 < lease.deadline) leases.renew(id, at);
+    if (lease === undefined) continue;
+    const loggedRenewal = loggedRenewalOf(lease);
+    if (at < loggedRenewal && loggedRenewal === (ifRenewedAt ?? loggedRenewal)) leases.renew(id, at);
   }
 }
 

@@ -24,6 +24,11 @@ export interface Lease {
   readonly isImplicit: boolean;
 }
 
+/** The time from which the TTL counts according to the log. For an open lease (see `Renewals`), it is in the future. */
+export function loggedRenewalOf({ deadline, ttl }: Lease): number {
+  return deadline - ttl * 1_000;
+}
+
 /** A lease without its keys. */
 type LeaseTerms = Omit<Lease, 'keys'>;
 

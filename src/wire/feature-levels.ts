@@ -61,6 +61,8 @@ export const FEATURE_LEVEL = {
   dryRuns: 9,
   /** One logged renewal of a lease can cover later ones (see `replica/leases/renewals.ts`). */
   unloggedRenewals: 9,
+  /** The closing of such a lease has no effect if the lease has changed since the leader decided on it. */
+  conditionalClosing: 10,
   /** A policy can declare its prefix a partial document. */
   partialDocuments: 10,
   /** The descriptions of a schema do not count toward `MAX_SCHEMA_BYTES`. */

@@ -27,29 +27,39 @@ interface TimeOfDay {
   readonly epoch?: number;
 }
 
+/** A reading of a leader's cluster time. Within a term, a higher time was read later. */
+interface Timestamp {
+  readonly term: number;
+  readonly time: number;
+}
+
 type Context = Pick<ReplicaContext, 'store' | 'state' | 'clock'>;
 
 /**
  * Cluster time: the clock for leases and sessions, in milliseconds. The leader writes it into the log, and it
  * advances with the leader's monotonic clock, so it never jumps.
  *
- * When a node applies a time entry, it anchors that time to its own clock and counts from there. An entry is applied
- * only after the leader wrote it, so a new leader's cluster time is never ahead of the old leader's, and no lease
- * expires early. The new leader lags only by the entry's replication delay.
+ * A follower anchors the leader's latest timestamp to its own clock and counts from there. A timestamp arrives only
+ * after the leader took it, so a new leader's cluster time is never ahead of the old leader's, and no lease expires
+ * early. An entry may be applied seconds late, after a pause, a restart or a partition. So heartbeats carry the time
+ * too, and a new leader lags only by the delay of the last one.
  *
  * A paused leader is harmless too. Expiring a lease takes a log entry, which commits only if the node is still the
  * leader, in which case no other leader can have renewed the lease. Most of a pause is subtracted from cluster time,
  * because no client could renew during the pause. A small part still counts, or leases would never expire under a
- * leader that is always slow.
+ * leader that is always slow. The pause of a follower is not subtracted, since it has kept nobody from renewing.
  *
  * For the audit log, the leader also logs the wall-clock time of cluster time 0 (`epoch`). It logs a new epoch when an
  * election, a restart or a clock correction has changed the value. Leases do not depend on the epoch.
  */
 export class ClusterTime {
   readonly #context: Context;
-  /** Cluster time minus this node's clock, as of the latest time entry. */
+  /** Cluster time minus this node's clock, as of the latest timestamp. */
   #offsetMs = 0;
-  #checkedAt = Number.NEGATIVE_INFINITY;
+  /** The timestamp of the latest heartbeat, unless an entry or a snapshot has superseded it. */
+  #heard: Timestamp | undefined;
+  /** When `dueTime` was last called, if this node was the leader then. */
+  #checkedAt: number | undefined;
   #lastExpiryTime = Number.NEGATIVE_INFINITY;
   /** The last revision that has a timestamp in the history. */
   #timestampedRev = 0;
@@ -67,20 +77,39 @@ export class ClusterTime {
 
   /** Called when a timestamped entry is applied. `isExpiryEntry` is true for a `time` command, which expires leases. */
   onTimeApplied(term: number, clusterTime: number, isExpiryEntry = false): void {
-    const { state, clock } = this.#context;
+    const { state } = this.#context;
     if (isExpiryEntry) this.#lastExpiryTime = clusterTime;
     if (state.role === 'leader' && term === state.term) {
       this.#mayHaveLostTime = false;
       return; // this node wrote the entry: keep the offset
     }
-    // Always use the latest entry: if the leader's clock runs slower, an older offset would put this node ahead.
+    if (!this.#hasHeardLater(term, clusterTime)) this.#anchor(clusterTime);
+  }
+
+  /** Called with the time in a heartbeat of the current term. */
+  onHeartbeat(term: number, time: number): void {
+    // A heartbeat that the network has delayed may be older than an entry.
+    if (time < this.#context.store.time || this.#hasHeardLater(term, time)) return;
+    this.#anchor(time);
+    this.#heard = { term, time };
+  }
+
+  #hasHeardLater(term: number, time: number): boolean {
+    const heard = this.#heard;
+    return heard !== undefined && (heard.term === term ? heard.time > time : heard.term > term);
+  }
+
+  /** Always uses the latest timestamp: if the leader's clock runs slower, an older offset would put this node ahead. */
+  #anchor(clusterTime: number): void {
+    const { clock } = this.#context;
     this.#offsetMs = clusterTime - clock.now();
+    this.#heard = undefined;
   }
 
   /** Called when a snapshot replaces the state. Cluster time resumes from the snapshot's time. */
   reset(): void {
-    const { store, clock } = this.#context;
-    this.#offsetMs = store.time - clock.now();
+    const { store, state } = this.#context;
+    if (!this.#hasHeardLater(state.term, store.time)) this.#anchor(store.time);
   }
 
   onPeerConnected(): void {
@@ -104,7 +133,24 @@ export class ClusterTime {
   /** The current cluster time. Only an estimate unless `canPropose`. */
   now(): number {
     const { store, clock } = this.#context;
-    return Math.max(store.time, Math.floor(clock.now() + this.#offsetMs));
+    const clockTime = clock.now();
+    return Math.max(store.time, Math.floor(clockTime + this.#offsetMs - this.#pausedMs(clockTime)));
+  }
+
+  /**
+   * The part of a leader's pause that `dueTime` has yet to subtract. `now` leaves it out already, so that the time does
+   * not go back then.
+   */
+  #pausedMs(clockTime: number): number {
+    if (this.#context.state.role !== 'leader' || this.#checkedAt === undefined) return 0;
+    return Math.max(0, clockTime - this.#checkedAt - PAUSE_THRESHOLD_MS);
+  }
+
+  /** Leader only: the time for a heartbeat; undefined if nothing can expire, or earlier entries may still change it. */
+  get heartbeatTime(): number | undefined {
+    const { state, store } = this.#context;
+    const isNeeded = store.leases.size > 0 || store.sessions.size > 0;
+    return isNeeded && state.lastApplied >= state.termStartIndex ? this.now() : undefined;
   }
 
   /** Like `peekTimeOfDay`, but also records the timestamp as logged. The caller must propose the entry. */
@@ -141,11 +187,9 @@ export class ClusterTime {
    */
   dueTime(openLeases = 0): number | undefined {
     const { store, state, clock } = this.#context;
-    const elapsedMs = clock.now() - this.#checkedAt;
-    this.#checkedAt = clock.now();
-    // After a pause, timers run before queued requests, so the offset is corrected before any request is timestamped.
-    if (elapsedMs > PAUSE_THRESHOLD_MS && elapsedMs !== NEVER)
-      this.#offsetMs -= elapsedMs - PAUSE_THRESHOLD_MS;
+    const clockTime = clock.now();
+    this.#offsetMs -= this.#pausedMs(clockTime);
+    this.#checkedAt = state.role === 'leader' ? clockTime : undefined;
     if (!this.canPropose || !state.hasQuorum) return undefined;
     const { leases, sessions, history, rev, time } = store;
     const nextExpiry = Math.min(leases.nextExpiry ?? NEVER, sessions.nextExpiry ?? NEVER);

@@ -4,7 +4,7 @@ import type { Position } from '../../raft/log.ts';
 import type { Command, LastRenewal } from '../../state/command-levels.ts';
 import { apply } from '../../state/commands.ts';
 import { checkLeaseUse } from '../../state/lease-permissions.ts';
-import type { Lease } from '../../state/leases.ts';
+import { type Lease, loggedRenewalOf } from '../../state/leases.ts';
 import { failure } from '../../wire/errors.ts';
 import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
 import type { LeaseId } from '../../wire/fields.ts';
@@ -36,7 +36,7 @@ interface OpenLease {
   renewedAt: number;
   /** When the next renewal counts as missed, in cluster time. */
   closesAt: number;
-  /** The last log entry that may change the deadline. In-memory renewals and closing wait until it is applied. */
+  /** The last log entry that may change the deadline. Renewals are logged until it is applied. */
   awaited: Position;
 }
 
@@ -68,6 +68,8 @@ export class Renewals {
   readonly #unannounced = new Set<LeaseId>();
   /** Leader only: the renewed leases that the current round of heartbeats reports to the followers. */
   #announcement: { readonly round: number; readonly renewed?: string } = { round: 0 };
+  /** Follower only: when heartbeats last reported each renewal. They can overtake the entry that opens the lease. */
+  readonly #announced = new Map<LeaseId, number>();
 
   constructor(context: Context, time: ClusterTime, reads: Pick<Reads, 'confirm'>) {
     this.#context = context;
@@ -169,13 +171,24 @@ export class Renewals {
     const { store, state } = this.#context;
     const now = this.#time.now();
     const due: LastRenewal[] = [];
-    for (const [id, { term, renewedAt, closesAt, awaited }] of this.#open) {
-      const isInherited = term !== state.term;
-      const isDue = (isInherited || now >= closesAt) && !this.#isPending(awaited);
+    for (const [id, open] of this.#open) {
+      const isDue = open.term !== state.term || now >= open.closesAt;
       if (isDue && this.#findOpen(store.leases.get(id)) !== undefined)
-        due.push([id, isInherited ? now : renewedAt]);
+        due.push(this.#closingOf(id, open, now));
     }
     return due;
+  }
+
+  /**
+   * An unapplied entry may renew or replace the lease, and the closing must not undo that. Nor can it wait until there
+   * is no such entry, since requests that will be rejected may never stop. So it is conditional, or at a feature level
+   * without conditions counts those entries as a renewal.
+   */
+  #closingOf(id: LeaseId, { term, renewedAt, loggedRenewal, awaited }: OpenLease, now: number): LastRenewal {
+    const { store, state } = this.#context;
+    if (term !== state.term) return [id, now];
+    if (!this.#isPending(awaited)) return [id, renewedAt];
+    return store.level >= FEATURE_LEVEL.conditionalClosing ? [id, renewedAt, loggedRenewal] : [id, now];
   }
 
   /** A reconnected peer may have missed in-memory renewals. Closing all open leases writes them to the log. */
@@ -208,7 +221,7 @@ export class Renewals {
     return term === state.term && index > state.lastApplied;
   }
 
-  /** Tells the followers of the latest renewals. They need them only to report the time that a lease has left. */
+  /** Adds the cluster time and the latest renewals. Followers need those only to report the time that a lease has left. */
   annotate(heartbeat: ExtendedHeartbeat): ExtendedHeartbeat {
     const { round } = heartbeat;
     // Take new renewals only at the start of a heartbeat round, since other heartbeats go to a single follower.
@@ -218,16 +231,21 @@ export class Renewals {
       this.#unannounced.clear();
     }
     const { renewed } = this.#announcement;
-    return renewed === undefined ? heartbeat : { ...heartbeat, renewed };
+    const time = this.#time.heartbeatTime;
+    if (time === undefined) return heartbeat;
+    return renewed === undefined ? { ...heartbeat, time } : { ...heartbeat, time, renewed };
   }
 
   // ---- Every node ----
 
-  onHeartbeat({ term, renewed }: ExtendedHeartbeat): void {
+  onHeartbeat({ term, time, renewed }: ExtendedHeartbeat): void {
+    if (term !== this.#context.state.term) return;
+    if (time !== undefined) this.#time.onHeartbeat(term, time);
     const ids = renewed === undefined ? undefined : parseJson(renewed);
-    if (!Array.isArray(ids) || term !== this.#context.state.term) return;
+    if (!Array.isArray(ids)) return;
     const now = this.#time.now();
     for (const id of ids) {
+      this.#announced.set(id, now);
       const open = this.#open.get(id);
       if (open !== undefined) open.renewedAt = now;
     }
@@ -248,14 +266,17 @@ export class Renewals {
       const lease = store.leases.get(id);
       if (lease === undefined || loggedRenewalOf(lease) !== loggedRenewal) continue; // the command was rejected
       const closesAt = closingTimeOf(lease, lastRenewal, time);
-      this.#open.set(id, { loggedRenewal, term, windowEndsAt, renewedAt: time, closesAt, awaited });
+      const renewedAt = Math.max(time, this.#announced.get(id) ?? time);
+      this.#open.set(id, { loggedRenewal, term, windowEndsAt, renewedAt, closesAt, awaited });
     }
     return outcome;
   }
 
   /** Called when a `time` command is applied. */
   onClosed(renewals: readonly LastRenewal[] = []): void {
-    for (const [id] of renewals) this.#open.delete(id);
+    for (const [id, , ifRenewedAt] of renewals)
+      if (ifRenewedAt === undefined || ifRenewedAt === this.#open.get(id)?.loggedRenewal)
+        this.#open.delete(id);
   }
 
   /** Forgets the leases that are no longer open. */
@@ -265,6 +286,8 @@ export class Renewals {
       if (this.#findOpen(leases.get(id)) === undefined) this.#open.delete(id);
     // A leader without peers sends no heartbeats.
     for (const id of this.#unannounced) if (!this.#open.has(id)) this.#unannounced.delete(id);
+    const oldest = this.#time.now() - AHEAD_MS;
+    for (const [id, renewedAt] of this.#announced) if (renewedAt < oldest) this.#announced.delete(id);
   }
 
   /** When a lease was last renewed, as far as this node knows; minus infinity if there is no such lease. */
@@ -288,11 +311,6 @@ export class Renewals {
     };
     return { deadline, pipeline, login, maxReplyBytes, reply };
   }
-}
-
-/** The time from which the TTL counts according to the log. For an open lease, it is in the future. */
-function loggedRenewalOf({ deadline, ttl }: Lease): number {
-  return deadline - ttl * 1_000;
 }
 
 /** When a lease's next renewal counts as missed. It is expected after the same interval as between the last two. */

@@ -47,6 +47,41 @@ describe('cluster time', () => {
     expect(follower.time.now()).to.equal(93_000);
   });
 
+  it('the pause of a follower does not set its cluster time back', () => {
+    const follower = new TestLeaderClock();
+    follower.time.dueTime();
+    follower.clock = 3_300;
+    follower.time.dueTime();
+    follower.lead();
+    expect(follower.time.now()).to.equal(3_300);
+  });
+
+  it('a follower counts from the leader’s latest timestamp, whether a heartbeat or an entry has it', () => {
+    const { time } = new TestLeaderClock();
+    time.onHeartbeat(1, 5_000);
+    time.onTimeApplied(1, 2_000);
+    expect(time.now(), 'after an entry that is applied late').to.equal(5_000);
+    time.onHeartbeat(1, 4_000);
+    expect(time.now(), 'after a delayed heartbeat').to.equal(5_000);
+    time.reset();
+    expect(time.now(), 'after an older snapshot').to.equal(5_000);
+    time.onTimeApplied(2, 3_000);
+    expect(time.now(), 'after an entry of the next leader').to.equal(3_000);
+    time.onHeartbeat(3, 3_500);
+    time.onTimeApplied(2, 3_100);
+    expect(time.now(), 'after an entry of an earlier leader').to.equal(3_500);
+  });
+
+  it('the time of a leader never goes back, even if it is read before the pause is noticed', () => {
+    const leader = new TestLeaderClock();
+    leader.lead();
+    leader.time.dueTime();
+    leader.clock = 5_000;
+    const before = leader.time.now();
+    leader.time.dueTime();
+    expect([before, leader.time.now()]).to.deep.equal([500, 500]);
+  });
+
   it('a leader writes the time to the log only while the history has revisions that can expire', () => {
     const store = new Store(undefined, { revisions: 10, characters: 1_000, time: 60_000 });
     const leader = new TestLeaderClock(store);

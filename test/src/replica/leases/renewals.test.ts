@@ -1,0 +1,125 @@
+import { expect } from 'chai';
+import { ClusterTime } from '../../../../src/replica/leases/cluster-time.ts';
+import { Renewals } from '../../../../src/replica/leases/renewals.ts';
+import type { Command } from '../../../../src/state/command-levels.ts';
+import { apply } from '../../../../src/state/commands.ts';
+import { FEATURE_LEVEL } from '../../../../src/wire/feature-levels.ts';
+import { Call, FakeNode } from '../fake-node.ts';
+
+const LEASE = 7;
+const TTL_MS = 3_000;
+
+/** A node whose lease of 3 s was opened at 1 s. Its next renewal counts as missed at 3 s. */
+class NodeWithOpenLease extends FakeNode {
+  readonly time = new ClusterTime(this.context);
+  readonly renewals = new Renewals(this.context, this.time, { confirm: () => {} });
+  readonly #unapplied: Command[] = [];
+
+  constructor(level?: number) {
+    super(level);
+    this.log({ op: 'grant', lease: LEASE, ttl: 3, at: 0 });
+    this.applyAll();
+    this.clock.time = 1_000;
+    this.log({ op: 'renew', lease: LEASE, ahead: 40_000, at: 1_000 });
+    this.applyAll();
+  }
+
+  log(command: Command): void {
+    const { log, term } = this.state;
+    log.last = { index: log.last.index + 1, term };
+    this.#unapplied.push(command);
+    this.renewals.onProposed(command, log.last.index);
+  }
+
+  logClosing(): void {
+    this.log({ op: 'time', at: this.time.now(), renewed: this.renewals.dueRenewals() });
+  }
+
+  applyAll(): void {
+    for (const command of this.#unapplied.splice(0)) {
+      if (command.op === 'time') this.renewals.onClosed(command.renewed);
+      if (command.op === 'renew') this.renewals.apply(this.state.term, command);
+      else apply(this.store, command);
+      this.state.lastApplied += 1;
+    }
+  }
+
+  get deadline(): number | undefined {
+    return this.store.leases.get(LEASE)?.deadline;
+  }
+}
+
+describe('the closing of a lease', () => {
+  const IN_FLIGHT: Record<string, readonly Command[]> = {
+    'a renewal': [{ op: 'renew', lease: LEASE, at: 2_900 }],
+    'a renewal that opens the lease again': [{ op: 'renew', lease: LEASE, ahead: 40_000, at: 2_900 }],
+    'a new lease with the same id': [
+      { op: 'revoke', lease: LEASE },
+      { op: 'grant', lease: LEASE, ttl: 3, at: 2_900 },
+    ],
+  };
+
+  for (const level of [FEATURE_LEVEL.unloggedRenewals, FEATURE_LEVEL.conditionalClosing])
+    for (const [what, commands] of Object.entries(IN_FLIGHT))
+      it(`never overrides ${what} that is in flight, at feature level ${level}`, () => {
+        const node = new NodeWithOpenLease(level);
+        node.clock.time = 2_900;
+        for (const command of commands) node.log(command);
+        node.clock.time = 3_000;
+        node.logClosing();
+        node.applyAll();
+        node.clock.time = 5_900;
+        node.logClosing();
+        node.applyAll();
+        expect(node.deadline).to.be.within(2_900 + TTL_MS, 3_000 + TTL_MS);
+      });
+
+  it('sends a renewal that arrives meanwhile through the log', () => {
+    const node = new NodeWithOpenLease();
+    const renewInMemory = () =>
+      node.renewals.renewInMemory(
+        { op: 'renew', lease: LEASE },
+        new Call(),
+        node.state.lastApplied + 1,
+        1_000,
+      );
+    expect(renewInMemory()).to.equal(true);
+    node.clock.time = 3_000;
+    node.logClosing();
+    expect(renewInMemory()).to.equal(false);
+  });
+
+  for (const [level, deadline] of [
+    [FEATURE_LEVEL.unloggedRenewals, 3_000 + TTL_MS],
+    [FEATURE_LEVEL.conditionalClosing, 1_000 + TTL_MS],
+  ])
+    it(`does not wait for a request that will be rejected, at feature level ${level}`, () => {
+      const node = new NodeWithOpenLease(level);
+      node.clock.time = 3_000;
+      node.log({ op: 'grant', lease: LEASE, ttl: 60, at: 3_000 });
+      node.logClosing();
+      node.applyAll();
+      expect(node.deadline).to.equal(deadline);
+    });
+});
+
+describe('the time that a lease has left at a follower', () => {
+  it('counts from a renewal whose heartbeat overtook the entry that opens the lease', () => {
+    const node = new NodeWithOpenLease();
+    node.follow('n2');
+    const { term } = node.state;
+    node.renewals.onHeartbeat({
+      type: 'heartbeat',
+      term,
+      commit: 0,
+      round: 1,
+      time: 4_500,
+      renewed: `[${LEASE}]`,
+    });
+    node.log({ op: 'renew', lease: LEASE, ahead: 40_000, at: 2_000 });
+    node.applyAll();
+    const call = new Call();
+    node.renewals.withTimeLeft(call).reply({ ok: true, rev: 0, leases: [{ lease: LEASE, ttl: 3 }] });
+    expect(call.fields.leases[0].left).to.equal(3);
+  });
+});
