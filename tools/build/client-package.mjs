@@ -1,11 +1,12 @@
 // `npm run client`: builds `raftline-client`, a package that contains only the client library.
 import { spawnSync } from 'node:child_process';
-import { copyFileSync, cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { copyFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join, relative, resolve } from 'node:path';
 
 const NAME = 'raftline-client';
 const ENTRY = 'dist/client/client';
+const PROTO = 'proto/raftline.proto';
 
 /**
  * Packs the client package, and returns the path of the tarball.
@@ -80,7 +81,9 @@ function writePackage(root, directory) {
       );
     writeFileSync(join(directory, file), text);
   }
-  cpSync(join(root, 'proto'), join(directory, 'proto'), { recursive: true });
+  // The client only loads the definitions. Their comments, which are most of the file, are in the package `raftline`.
+  mkdirSync(dirname(join(directory, PROTO)));
+  writeFileSync(join(directory, PROTO), readFileSync(join(root, PROTO), 'utf8').replace(/^ *\/\/.*\n/gm, ''));
   copyFileSync(join(root, 'LICENSE'), join(directory, 'LICENSE'));
   copyFileSync(join(root, 'client', 'README.md'), join(directory, 'README.md'));
   const manifest = manifestOf(JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')), code);
