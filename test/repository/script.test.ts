@@ -130,6 +130,32 @@ long.describe('tools/build/raftline.mjs', function () {
     await build();
   });
 
+  it('a type error in a test or tool stops the tests, but not the product', async () => {
+    write('test/a.test.ts', 'export const a: string = 1;\n');
+    write('tools/b.ts', 'export const b: string = 1;\n');
+    const start = new Script(project, ['start']);
+    expect(await start.exit, start.output).to.equal(0);
+    expect(await build('--product')).to.equal('');
+    const tests = new Script(project, ['test']);
+    expect(await tests.exit).not.to.equal(0);
+    expect(tests.output).to.contain('test/a.test.ts').and.contain('tools/b.ts');
+  });
+
+  it('builds of the product and of everything can alternate without leaving stale output', async () => {
+    write('test/a.test.ts', 'export {};\n');
+    for (const [value, flags] of [
+      [1, []],
+      [2, ['--product']],
+      [1, []],
+    ] as const) {
+      write('lab/a.ts', `export const a = ${value};\n`);
+      await build(...flags);
+      expect(readFileSync(join(project, 'dist/lab/a.js'), 'utf8')).to.contain(`a = ${value}`);
+      expect(existsSync(join(project, 'dist/test/a.test.js'))).to.equal(true);
+    }
+    expect(await build('--product')).to.equal('');
+  });
+
   it('one of several simultaneous builds compiles, and the others wait', async () => {
     const scripts = Array.from({ length: 3 }, () => new Script(project, ['build']));
     for (const script of scripts) expect(await script.exit, script.output).to.equal(0);

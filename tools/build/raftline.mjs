@@ -40,8 +40,23 @@ if (major < 20 || (major === 20 && minor < 19)) {
 
 const root = resolve(fileURLToPath(new URL('../..', import.meta.url)));
 const at = (/** @type {string[]} */ ...path) => join(root, ...path);
-const sources = ['src', 'stages', 'sim', 'client', 'cli', 'lab', 'bin', 'tools', 'test'];
-const stamp = at('dist', '.built');
+
+/**
+ * What a build compiles. Its stamp is a file that lists the sources of the last complete build.
+ * @typedef {{ project: string, directories: string[], stamp: string }} Scope
+ */
+/** What `npm start` runs and the packages contain. The lab uses parts of the simulator. @type {Scope} */
+const PRODUCT = {
+  project: 'tools/build/tsconfig.product.json',
+  directories: ['src', 'stages', 'sim', 'client', 'cli', 'lab', 'bin'],
+  stamp: at('dist', '.built-product'),
+};
+/** @type {Scope} */
+const EVERYTHING = {
+  project: 'tsconfig.json',
+  directories: [...PRODUCT.directories, 'tools', 'test'],
+  stamp: at('dist', '.built'),
+};
 /**
  * Bundles by entry point. The CLI is split into its entry, the commands that only send requests, and the rest. The library is
  * bundled for a `require` that cannot load ES modules, as in Jest.
@@ -180,19 +195,25 @@ async function install() {
     fail('the packages are not installed. This needs npm and, once, its registry: go online and try again');
 }
 
-const listSourceFiles = () =>
-  sources.flatMap(files).filter(file => file.endsWith('.ts') && !file.startsWith(`${CONSOLE_PAGE}/`));
+const listSourceFiles = (/** @type {Scope} */ { directories }) =>
+  directories
+    .flatMap(files)
+    .filter(file => file.endsWith('.ts') && !file.startsWith(`${CONSOLE_PAGE}/`))
+    .sort();
 /** The handwritten `.d.ts` files, which the compiler does not copy. */
 const declarations = () => files('client').filter(file => file.endsWith('.d.cts'));
 const outputOf = (/** @type {string} */ file) => at('dist', file.replace(/(?<!\.d)\.ts$/, '.js'));
 
-/** Whether the last build is complete, and no source was changed, added or removed since. */
-function isBuilt() {
-  const built = mtime(stamp);
-  const sourceFiles = listSourceFiles();
+/**
+ * Whether the last build is complete, and no source was changed, added or removed since.
+ * @param {Scope} scope
+ */
+function isBuilt(scope) {
+  const built = mtime(scope.stamp);
+  const sourceFiles = listSourceFiles(scope);
   return (
     built > 0 &&
-    readFileSync(stamp, 'utf8') === sourceFiles.sort().join('\n') &&
+    readFileSync(scope.stamp, 'utf8') === sourceFiles.join('\n') &&
     [
       ...sourceFiles,
       ...declarations(),
@@ -207,23 +228,24 @@ function isBuilt() {
   );
 }
 
-/** @param {boolean} isForced */
-async function build(isForced) {
+/** @param {Scope} scope @param {boolean} isForced */
+async function build(scope, isForced) {
   log('building (tsc)');
-  const sourceFiles = listSourceFiles();
-  // Remove the stamp file first, so that an interrupted build counts as unfinished and is repeated.
-  rmSync(stamp, { force: true });
+  const sourceFiles = listSourceFiles(scope);
+  const stamps = [...new Set([PRODUCT, scope])].map(done => ({ ...done, files: listSourceFiles(done) }));
+  // Remove the stamp files first, so that an interrupted build counts as unfinished and is repeated.
+  for (const { stamp } of [PRODUCT, EVERYTHING]) rmSync(stamp, { force: true });
   // With a stale .tsbuildinfo, the compiler would not re-emit files that were deleted from dist.
   if (isForced || !sourceFiles.every(file => existsSync(outputOf(file))))
     for (const buildInfo of ['.tsbuildinfo', '.tsbuildinfo-page'])
       rmSync(at('dist', buildInfo), { force: true });
-  const known = new Set(sourceFiles);
+  const known = new Set(listSourceFiles(EVERYTHING));
   for (const file of files('dist')) {
     const source = pathIn('dist', file).replace(/(\.d)?\.(ts|js)(\.map)?$/, '.ts');
     if (/\.(ts|js)(\.map)?$/.test(file) && !known.has(source)) rmSync(at(file));
   }
   const startedAt = new Date();
-  await tool('typescript/bin/tsc', '-p', '.');
+  await tool('typescript/bin/tsc', '-p', scope.project);
   for (const file of declarations()) copyFileSync(at(file), at('dist', file));
   await bundle();
   if (existsSync(at(CONSOLE_PAGE))) await buildConsole(root);
@@ -232,8 +254,10 @@ async function build(isForced) {
     await tool('typescript/bin/tsc', '-p', 'lab/web/page');
     await buildPage(root);
   }
-  writeFileSync(stamp, sourceFiles.sort().join('\n'));
-  utimesSync(stamp, startedAt, startedAt); // so a source that was saved during the build counts as newer
+  for (const { stamp, files } of stamps) {
+    writeFileSync(stamp, files.join('\n'));
+    utimesSync(stamp, startedAt, startedAt); // so a source that was saved during the build counts as newer
+  }
 }
 
 /**
@@ -292,13 +316,14 @@ async function bundle() {
 
 /**
  * Installs packages and builds, if necessary. If several processes do this at the same time, all but one wait.
+ * @param {Scope} scope
  * @param {boolean} isForced
  */
-async function ensureBuilt(isForced) {
-  if (!isForced && isInstalled() && isBuilt()) return;
+async function ensureBuilt(scope, isForced) {
+  if (!isForced && isInstalled() && isBuilt(scope)) return;
   const release = await takeLock();
   if (!isInstalled()) await install();
-  if (isForced || !isBuilt()) await build(isForced);
+  if (isForced || !isBuilt(scope)) await build(scope, isForced);
   release();
 }
 
@@ -476,6 +501,7 @@ async function client(flags) {
 
 const usage = `usage: node tools/build/raftline.mjs COMMAND
   start [STAGE] [FLAGS]     a cluster of real nodes on this machine, with a prompt (raftline lab)
+  cluster STAGE [FLAGS]     a cluster of a stage's small servers; see cluster --help
   test [STAGE…] [FLAGS]     the tests of these stages, or all tests; flags go to mocha
   test PATH…                a directory or file below test/: test src/state, test 6/failover
   test [STAGE…] --all       also the long tests: more seeds, faults and crash points
@@ -489,7 +515,7 @@ const usage = `usage: node tools/build/raftline.mjs COMMAND
   mutate [TARGET…] [FLAGS]  lists the one-line bugs that no test detects; see mutate --help
   site [--serve]            the page with the sandbox, the tour and the simulator, as static files in site/
   client [--branch NAME]    packs the client library alone; with --branch, also as a branch that npm can install
-  build [--force]           compiles what has changed`;
+  build [--force]           compiles what has changed; with --product, without the tests and tools`;
 
 /**
  * Flags that npm consumes unless `--` precedes them, so that `npm start --secure` would silently start an insecure
@@ -520,6 +546,7 @@ const FLAGS_CONSUMED_BY_NPM = [
   'tests',
   'budget',
   'file',
+  'product',
 ];
 
 /**
@@ -539,10 +566,14 @@ function rejectInstallWithoutProgram() {
   npm install ${isGlobal ? '--global ' : ''}./raftline-${version}.tgz`);
 }
 
+/** The commands that need no test or tool, and so work although one of those does not compile. */
+const PRODUCT_COMMANDS = ['start', 'cluster', 'site', 'client', 'prepare'];
+
 const [command = '', ...rest] = process.argv.slice(2);
 /** @type {Record<string, () => unknown>} */
 const commands = {
   start: () => runInProcess(at('dist/raftline.cjs'), ['lab', ...rest]),
+  cluster: () => runToolInProcess(at('dist/lab/servers/main.js'), rest),
   test: () => {
     // test/shared/long.ts reads this variable, and then runs the long tests.
     if (rest.includes('--all')) process.env.RAFTLINE_TEST = 'all';
@@ -582,5 +613,7 @@ if (command === 'prepare' && !isInstalled()) {
   rejectInstallWithoutProgram();
   process.exit(0);
 }
-await ensureBuilt(command === 'build' && rest.includes('--force'));
+const buildFlags = command === 'build' ? rest : [];
+const needsOnlyProduct = PRODUCT_COMMANDS.includes(command) || buildFlags.includes('--product');
+await ensureBuilt(needsOnlyProduct ? PRODUCT : EVERYTHING, buildFlags.includes('--force'));
 await commands[command]?.();
