@@ -1,22 +1,11 @@
-// Builds the web page (lab/web/page) from the compiled modules, and adds its HTML, the stage READMEs, the scenarios, and an
-// ES module build of sorted-btree.
-import { createHash } from 'node:crypto';
+// Bundles the web page (lab/web/page), and adds its HTML, the stage READMEs and the scenarios.
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { createRequire } from 'node:module';
-import { basename, dirname, join, posix, relative } from 'node:path';
+import { dirname, join, posix, relative } from 'node:path';
 
-const BTREE = 'lab/web/vendor/sorted-btree.js';
-const GLOBALS = './lab/web/page/node-globals.js';
-/** The page's import map. @type {Record<string, string>} */
-const IMPORTS = {
-  'node:fs': GLOBALS,
-  'node:module': GLOBALS,
-  'node:util': GLOBALS,
-  'sorted-btree': `./${BTREE}`,
-};
-/** This module reads the version from package.json, so the page gets a copy with the version inlined. */
-const VERSION = 'src/wire/version.js';
-const ENTRY = 'lab/web/page/page.js';
+const PAGE = 'lab/web/page';
+const OUTPUT = 'dist/page';
+/** The modules of Node.js that node-globals.ts replaces. Importing any other one fails the build. */
+const REPLACED_MODULES = ['node:fs', 'node:module', 'node:util'];
 
 /** @param {string} text */
 const titleOf = text => /^(?:# )?(.*)/.exec(text)?.[1];
@@ -59,17 +48,21 @@ export function pageFiles(root) {
  * @param {string} root
  */
 export async function buildPage(root) {
-  const page = join(root, 'dist', 'page');
+  const page = join(root, OUTPUT);
   rmSync(page, { recursive: true, force: true });
   /** @param {string} path @param {string | Buffer} text */
   const write = (path, text) => {
     mkdirSync(dirname(join(page, path)), { recursive: true });
     writeFileSync(join(page, path), text);
   };
-  const btree = readFileSync(join(root, 'node_modules', 'sorted-btree', 'b+tree.min.js'), 'utf8');
-  write(BTREE, `const exports = {};\n${btree}\nexport default exports;\n`);
   write('lab/web/page/page.css', readFileSync(join(root, 'lab', 'web', 'page', 'page.css')));
-  const modules = copyModules(join(root, 'dist'), page, ENTRY);
+  const { inputs, outputs } = await bundlePage(root);
+  // The page shows the line of a chapter that made a decision.
+  for (const file of Object.keys(inputs).filter(file => file.startsWith('stages/')))
+    write(`${file}.txt`, readFileSync(join(root, file)));
+  const modules = staticImportsOf(outputs, `${OUTPUT}/${PAGE}/page.js`).map(path =>
+    posix.relative(OUTPUT, path),
+  );
   const html = readFileSync(join(root, 'lab', 'web', 'page', 'index.html'), 'utf8');
   write('index.html', html.replace('<!-- head -->', headOf(modules)));
   const index = scenarios(root).map(({ name, stage, file }) => {
@@ -82,15 +75,13 @@ export async function buildPage(root) {
 }
 
 /**
- * The content security policy, the import map, and preload links, without which a browser discovers modules one by one.
+ * The content security policy, and preload links, without which a browser discovers modules one by one.
  * @param {string[]} modules
  */
 function headOf(modules) {
-  const map = JSON.stringify({ imports: IMPORTS });
-  const hash = createHash('sha256').update(map).digest('base64');
   const policy = [
     "default-src 'none'",
-    `script-src 'self' 'sha256-${hash}'`,
+    "script-src 'self'",
     "style-src 'self'",
     "connect-src 'self'",
     "img-src 'self' data:",
@@ -103,76 +94,56 @@ function headOf(modules) {
     `<meta http-equiv="Content-Security-Policy" content="${policy}">`,
     '    <meta name="referrer" content="no-referrer">',
     `    <link rel="icon" href="data:image/svg+xml,${icon.replaceAll('<', '%3C').replaceAll('>', '%3E').replaceAll('"', "'")}">`,
-    `    <script type="importmap">${map}</script>`,
     ...preloads,
   ].join('\n');
 }
 
 /**
- * Copies a module and its imports, minified and with source maps. Returns the modules that the first page load needs: those behind
- * a dynamic `import()` are copied, but not returned.
- * @param {string} dist
- * @param {string} page
+ * Links the page, with a chunk for each view that is loaded on demand. Returns esbuild's list of inputs and outputs.
+ * @param {string} root
+ */
+async function bundlePage(root) {
+  // Loaded lazily, because this file is imported before packages are installed.
+  const { build } = await import('esbuild');
+  const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
+  /** The real module reads the version from package.json. @type {import('esbuild').Plugin} */
+  const inlineVersion = {
+    name: 'inline-version',
+    setup: ({ onLoad }) =>
+      onLoad({ filter: /src[\\/]wire[\\/]version\.ts$/ }, () => ({
+        contents: `export const VERSION = ${JSON.stringify(version)};`,
+      })),
+  };
+  const { metafile } = await build({
+    absWorkingDir: root,
+    entryPoints: [`${PAGE}/page.ts`],
+    outdir: `${OUTPUT}/${PAGE}`,
+    bundle: true,
+    splitting: true,
+    format: 'esm',
+    target: 'es2023',
+    minify: true,
+    sourcemap: true,
+    metafile: true,
+    alias: Object.fromEntries(REPLACED_MODULES.map(name => [name, `./${PAGE}/node-globals.ts`])),
+    inject: [`./${PAGE}/node-globals.ts`],
+    plugins: [inlineVersion],
+    logLevel: 'warning',
+  });
+  return metafile;
+}
+
+/**
+ * An output file and those that it needs before it can run.
+ * @param {import('esbuild').Metafile['outputs']} outputs
  * @param {string} entry
  */
-function copyModules(dist, page, entry) {
-  /** @type {Set<string>} */
-  const found = new Set();
-  /** @type {Set<string>} */
-  const dynamicImports = new Set();
-  /** @param {string} path */
-  const visit = path => {
-    if (found.has(path)) return;
-    found.add(path);
-    if (path === VERSION) {
-      writeVersion(dist, join(page, path));
-      return;
-    }
-    if (path !== BTREE) copyModule(join(dist, path), join(page, path));
-    const text = readFileSync(join(dist, path === BTREE ? `page/${BTREE}` : path), 'utf8');
-    for (const [, specifier = ''] of text.matchAll(
-      /^(?:import|export)\b(?:[^"'`;]*?\bfrom)?\s*['"]([^'"]+)['"]/gm,
-    )) {
-      if (specifier.startsWith('.')) visit(posix.join(posix.dirname(path), specifier));
-      else if (IMPORTS[specifier] !== undefined) visit(posix.normalize(IMPORTS[specifier]));
-      else throw new Error(`${path} imports ${specifier}, which does not exist in a browser`);
-    }
-    for (const [, specifier = ''] of text.matchAll(/\bimport\('(\.[^']+)'\)/g))
-      dynamicImports.add(posix.join(posix.dirname(path), specifier));
-  };
-  visit(entry);
-  const first = [...found];
-  for (const path of dynamicImports) visit(path);
-  return first;
-}
-
-/** @param {string} dist @param {string} to */
-function writeVersion(dist, to) {
-  const { version } = JSON.parse(readFileSync(join(dist, '..', 'package.json'), 'utf8'));
-  mkdirSync(dirname(to), { recursive: true });
-  writeFileSync(to, `export const VERSION = ${JSON.stringify(version)};\n`);
-}
-
-/** @param {string} from @param {string} to */
-function copyModule(from, to) {
-  const map = Buffer.from(readFileSync(`${from}.map`)).toString('base64');
-  const text = readFileSync(from, 'utf8').replace(/\/\/# sourceMappingURL=.*\s*$/, '');
-  // Loaded lazily, because this file is imported before packages are installed.
-  /** @type {typeof import('esbuild')} */
-  const { transformSync } = createRequire(import.meta.url)('esbuild');
-  const { code, map: composed } = transformSync(
-    `${text}\n//# sourceMappingURL=data:application/json;base64,${map}`,
-    {
-      format: 'esm',
-      target: 'es2023',
-      minify: true,
-      sourcemap: 'external',
-      sourcefile: basename(from),
-    },
-  );
-  mkdirSync(dirname(to), { recursive: true });
-  writeFileSync(to, code);
-  writeFileSync(`${to}.map`, composed);
+function staticImportsOf(outputs, entry) {
+  const found = new Set([entry]);
+  for (const file of found)
+    for (const { path, kind } of outputs[file]?.imports ?? [])
+      if (kind === 'import-statement') found.add(path);
+  return [...found];
 }
 
 /** @param {string} root @param {(path: string, text: string) => void} write */

@@ -1,15 +1,13 @@
 import btree from 'sorted-btree';
 
 /**
- * The parts of Node.js that the modules of the page need. The import map of the page replaces `node:fs`, `node:module` and
- * `node:util` with this file.
+ * The parts of Node.js that the modules of the page need. The build replaces `node:fs`, `node:module`, `node:util` and
+ * the globals `Buffer` and `process` with this file.
  */
 const encoder = new TextEncoder();
 
-Object.assign(globalThis, {
-  Buffer: { byteLength: (text: string) => encoder.encode(text).length },
-  process: { env: {} },
-});
+export const Buffer = { byteLength: (text: string) => encoder.encode(text).length };
+export const process = { env: {} };
 
 /** Simulated nodes do not log, because the page displays their events. */
 export function writeSync(): void {}

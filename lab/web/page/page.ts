@@ -1,4 +1,3 @@
-import './node-globals.ts';
 import { parseRoute, type Route } from '../address.ts';
 import type { LiveLab } from '../live.ts';
 import { Sandbox } from '../sandbox/sandbox.ts';

@@ -1,26 +1,22 @@
 import type { DecisionStack, EventKind, SceneEvent } from '../sandbox/scene.ts';
 import { DEFAULT_RULE_LOCATIONS } from '../usual-rules.ts';
 import { elementById, html } from './dom.ts';
+import { type SourceLine, SourceMap } from './source-map.ts';
 
 /** The source lines shown before and after the line of the decision. A tall window shows more. */
 const CONTEXT_LINES = 2;
 const TALL_CONTEXT_LINES = 8;
 const MIN_TALL_WINDOW_PX = 900;
 
-/** The source map of a module, which includes the source. */
-interface SourceMap {
-  readonly sources: readonly string[];
-  readonly sourcesContent: readonly string[];
-  readonly mappings: string;
-}
+/** A stack frame in one of the page's bundles: its URL, line and column. */
+const BUNDLE_FRAME = /(https?:\S*\/lab\/web\/page\/[\w-]+\.js):(\d+):(\d+)/g;
 
-interface SourceLocation {
-  readonly file: string;
-  readonly line: number;
+interface SourceLocation extends SourceLine {
   readonly lines: readonly string[];
 }
 
 const sourceMaps = new Map<string, Promise<SourceMap | undefined>>();
+const sources = new Map<string, Promise<string | undefined>>();
 
 /** Shows the line of code that made the last decision. */
 export class RulePane {
@@ -54,72 +50,37 @@ export class RulePane {
 
 /** The source location of the innermost stack frame under `stages/`; undefined if there is none. */
 async function locationFromStack(rule: DecisionStack | undefined): Promise<SourceLocation | undefined> {
-  const frame = /(\S*\/stages\/[^/]+\/[\w-]+\.js):(\d+):(\d+)/.exec(rule?.stack ?? '');
-  if (frame === null) return undefined;
-  const [, location = '', line = '', column = ''] = frame;
-  const url = location.replace(/^\(/, '');
-  const map = await fetchSourceMap(url);
-  if (map === undefined) return undefined;
-  const lineNumber = originalLine(map.mappings, Number(line), Number(column));
-  const lines = map.sourcesContent[0]?.split('\n') ?? [];
-  const file = url.slice(url.indexOf('/stages/') + 1).replace(/\.js$/, '.ts');
-  return { file, line: lineNumber, lines };
+  for (const [, url = '', line, column] of (rule?.stack ?? '').matchAll(BUNDLE_FRAME)) {
+    if (!sourceMaps.has(url))
+      sourceMaps.set(
+        url,
+        fetchText(`${url}.map`).then(text => (text === undefined ? undefined : new SourceMap(text))),
+      );
+    const source = (await sourceMaps.get(url))?.sourceOf(Number(line), Number(column));
+    if (!source?.file.startsWith('stages/')) continue;
+    const lines = await linesOf(source.file);
+    return lines && { ...source, lines };
+  }
+  return undefined;
 }
 
 /** The default source line for a kind of event, used because real nodes send no stack trace. */
 async function defaultLocationOf(kind: EventKind): Promise<SourceLocation | undefined> {
   const [file, snippet] = DEFAULT_RULE_LOCATIONS[kind] ?? [];
   if (file === undefined || snippet === undefined) return undefined;
-  const map = await fetchSourceMap(new URL(file.replace(/\.ts$/, '.js'), document.baseURI).href);
-  const lines = map?.sourcesContent[0]?.split('\n') ?? [];
+  const lines = (await linesOf(file)) ?? [];
   const line = lines.findIndex(sourceLine => sourceLine.includes(snippet)) + 1;
   return line === 0 ? undefined : { file, line, lines };
 }
 
-function fetchSourceMap(url: string): Promise<SourceMap | undefined> {
-  let map = sourceMaps.get(url);
-  if (map === undefined) {
-    map = fetch(`${url}.map`).then(
-      response => (response.ok ? (response.json() as Promise<SourceMap>) : undefined),
-      () => undefined,
-    );
-    sourceMaps.set(url, map);
-  }
-  return map;
+/** The build copies the sources under `stages/` into the page. */
+async function linesOf(file: string): Promise<string[] | undefined> {
+  if (!sources.has(file)) sources.set(file, fetchText(`${file}.txt`));
+  return (await sources.get(file))?.split('\n');
 }
 
-const BASE64_DIGITS = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/';
-
-/** Finds the source line for a position in the compiled code: the last mapping at or before that position. */
-function originalLine(mappings: string, line: number, column: number): number {
-  let sourceLineIndex = 0;
-  let matchedLine = 1;
-  for (const [index, text] of mappings.split(';').entries()) {
-    if (index >= line) break;
-    let generatedColumn = 0;
-    for (const segment of text.split(',')) {
-      const [columnDelta = 0, , lineDelta = 0] = decodeVlq(segment);
-      generatedColumn += columnDelta;
-      sourceLineIndex += lineDelta;
-      if (segment !== '' && (index < line - 1 || generatedColumn < column)) matchedLine = sourceLineIndex + 1;
-    }
-  }
-  return matchedLine;
-}
-
-/** Decodes a Base64 VLQ segment of a source map: least significant digit first, with the sign in the lowest bit. */
-function decodeVlq(segment: string): number[] {
-  const numbers: number[] = [];
-  let value = 0;
-  let shift = 0;
-  for (const digit of segment) {
-    const bits = BASE64_DIGITS.indexOf(digit);
-    value += (bits & 31) << shift;
-    shift += 5;
-    if (bits & 32) continue;
-    numbers.push(value & 1 ? -(value >> 1) : value >> 1);
-    value = 0;
-    shift = 0;
-  }
-  return numbers;
+function fetchText(url: string): Promise<string | undefined> {
+  return fetch(url)
+    .then(response => (response.ok ? response.text() : undefined))
+    .catch(() => undefined);
 }

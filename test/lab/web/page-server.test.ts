@@ -42,7 +42,7 @@ describe('the HTTP server of the lab page', () => {
 
   it('the server sends the page and its modules', async () => {
     expect(await sendRequest('/')).to.deep.equal({ status: 200, type: 'text/html; charset=utf-8' });
-    expect(await sendRequest('/src/raft/state.js')).to.deep.equal({
+    expect(await sendRequest('/lab/web/page/page.js')).to.deep.equal({
       status: 200,
       type: 'text/javascript',
     });

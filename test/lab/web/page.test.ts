@@ -409,7 +409,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
     for (const [name, file] of [
       ['figure-7', 'figure-7.txt'],
       ['no-such-story', 'scenarios/index.json'],
-      ['tour-6', 'walk-view.js'],
+      ['tour-6', 'walk-view-*.js'],
       ['seed=1', 'simulator.js'],
     ] as const)
       it(`#${name} is not shown if the user navigates away while ${file} loads`, async () => {
@@ -440,7 +440,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
 
     it('a tour that fails to load shows an error', async () => {
       const other = await openExtraPage();
-      await other.route('**/walk-view.js', route => route.abort());
+      await other.route('**/walk-view-*.js', route => route.abort());
       await other.goto(address);
       await other.click('#guide .large');
       await other.locator('#guide:has-text("cannot be loaded")').waitFor();
