@@ -7,7 +7,9 @@ import { isLargeValue } from '../wire/fields.ts';
 import type { Outcome } from '../wire/reply.ts';
 import type { AccessPermissions, User } from './access.ts';
 import { AccessLog } from './access-log.ts';
+import { FutureFormatError, MAX_FEATURE_LEVEL } from './command-levels.ts';
 import { type Attribution, type KeyEvent, UNATTRIBUTED, UNBOUNDED_HISTORY } from './history.ts';
+import type { Gap } from './kept-gaps.ts';
 import { KeptVersionsReader, serializeKeptVersions } from './kept-versions-image.ts';
 import type { Policy } from './policies.ts';
 import { Store } from './store.ts';
@@ -94,6 +96,12 @@ export function* serializeStore(
 function entryToTuple({ value, create, mod, version, lease }: Entry): unknown[] {
   return lease === undefined ? [value, create, mod, version] : [value, create, mod, version, lease];
 }
+
+/**
+ * The last feature level that added a kind of record, or changed one or its hash. Any version that supports it can
+ * verify an image of a later level, although it cannot run a node on it.
+ */
+export const LEVEL_OF_RECORD_FORMAT = FEATURE_LEVEL.policies;
 
 export function featureLevelOfImage(firstRecord: unknown): number {
   return (firstRecord as Partial<ImageHeader> | undefined)?.level ?? 1;
@@ -364,6 +372,11 @@ function parseHeader(record: unknown): ImageHeader {
   const counts = { rev, keys, time, leases, sessions, level };
   if (typeof hash !== 'string' || !Object.values(counts).every(isNonNegativeInteger))
     throw new Error('malformed header record');
+  // The first line of a backup may state a lower level (see `LEVEL_OF_RECORD_FORMAT`).
+  if (Number(level) > MAX_FEATURE_LEVEL)
+    throw new FutureFormatError(
+      `it has feature level ${level}, but this version supports ${MAX_FEATURE_LEVEL}`,
+    );
   return {
     ...(counts as Omit<ImageHeader, 'hash' | 'ancestors'>),
     hash,

@@ -1,6 +1,7 @@
 import { Notification, type Responder } from '../../ports/requests.ts';
 import type { SnapshotStream } from '../../ports/storage.ts';
 import { FrozenStore } from '../../state/frozen-store.ts';
+import { LEVEL_OF_RECORD_FORMAT } from '../../state/image.ts';
 import type { Work } from '../../state/work.ts';
 import { THRESHOLDS } from '../../tuning/thresholds.ts';
 import { failure } from '../../wire/errors.ts';
@@ -36,7 +37,10 @@ export function streamBackup(
   const { copy } = frozen;
   const reply = { rev: copy.rev, applied: index, hash: copy.hash };
   copy.downgradeForBackup();
-  const text = storage.snapshots.openStream(header, frozen.records(true));
+  // `raftline backup` rejects a format above its own level, but needs only to read the records. An earlier version that
+  // restores them keeps the level of the state, and then refuses to start a node on it.
+  const format = Math.min(copy.level, LEVEL_OF_RECORD_FORMAT);
+  const text = storage.snapshots.openStream({ ...header, format }, frozen.records(true));
   sendBackup({ text, ...reply }, responder, context, frozen);
 }
 

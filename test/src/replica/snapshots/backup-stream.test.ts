@@ -1,6 +1,11 @@
 import { expect } from 'chai';
+import { SnapshotSource } from '../../../../src/disk/snapshot-format.ts';
+import type { SnapshotHeader } from '../../../../src/ports/storage.ts';
 import { Scheduler } from '../../../../src/replica/scheduler.ts';
 import { sendBackup, streamBackup } from '../../../../src/replica/snapshots/backup.ts';
+import { FutureFormatError, MAX_FEATURE_LEVEL } from '../../../../src/state/command-levels.ts';
+import { ImageReader, serializeStore } from '../../../../src/state/image.ts';
+import { Store } from '../../../../src/state/store.ts';
 import { FakeClient } from '../fake-client.ts';
 import { Call, FakeNode, ManualClock } from '../fake-node.ts';
 
@@ -75,5 +80,30 @@ describe('streaming a backup', () => {
     streamBackup(node.context, call);
     expect(call.fields).to.include({ applied: 10, hash: node.store.hash });
     expect(json).to.not.include(`"level":${node.store.level}`);
+  });
+
+  it('the first line of a backup states a format that 0.5.0 accepts, and the second the level of its content', () => {
+    const node = new FakeNode();
+    node.store.policies = node.store.policies.with('/app/', {
+      prefix: '/app/',
+      schema: '{}',
+      isStandard: true,
+    });
+    let text = '';
+    const openStream = (header: SnapshotHeader, records: Iterator<unknown>) => {
+      text = new SnapshotSource(header, records).read(() => false);
+      return { read: () => '', hash: 'file' };
+    };
+    Object.assign(node.storage, { snapshots: { openStream } });
+    streamBackup(node.context, new Call({ client }));
+    const [first, second] = text.split('\n');
+    expect(first).to.include('"format":8');
+    expect(second).to.include('"level":9');
+  });
+
+  it('an image of a later feature level is rejected, whatever the first line states', () => {
+    const [header] = serializeStore(new Store());
+    const later = { ...(header as object), level: MAX_FEATURE_LEVEL + 1 };
+    expect(() => new ImageReader().addRecord(later)).to.throw(FutureFormatError);
   });
 });
