@@ -39,7 +39,7 @@ import {
 } from './recipes/change-plan.ts';
 import { type ClientContext, contextsByClient } from './recipes/context.ts';
 import { type Diff, diff } from './recipes/diff.ts';
-import { changes, getAt, history, listAt } from './recipes/history.ts';
+import { changes, getAt, history, listAt, warnIfIncomplete } from './recipes/history.ts';
 import type { KeySelection } from './recipes/key-selection.ts';
 import { lead, type Turn } from './recipes/lead.ts';
 import { Lease, setWithTtl } from './recipes/lease.ts';
@@ -279,7 +279,12 @@ export class Client implements StoreMethods {
   range(key: string, options: RangeOptions = {}): Promise<RangeReply> {
     const { timeout, signal, ...fields } = options;
     const rest: CallOptions = { ...(timeout !== undefined && { timeout }), ...(signal && { signal }) };
-    return this.#send('range', { key, ...fields }, rest);
+    const reply = this.#send('range', { key, ...fields }, rest);
+    if (fields.rev === undefined) return reply;
+    return reply.then(result => {
+      warnIfIncomplete(this.#context, result);
+      return result;
+    });
   }
 
   /**

@@ -107,6 +107,8 @@ export interface KeyHistory {
   readonly from: number;
   /** The changes since `from`, oldest first. */
   readonly events: readonly HistoryEvent[];
+  /** Compacted changes may be missing, since the key had a lease and its policy does not have `keepLeased`. */
+  readonly omitsLeased?: true;
 }
 
 /** A new leader, or a change of the members. While no leader is known, `id` and `address` are null. */

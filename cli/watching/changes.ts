@@ -1,3 +1,4 @@
+import { LEASED_OMISSION_WARNING } from '../../client/recipes/history.ts';
 import type { Change, ChangesReply } from '../../client/results.ts';
 import { isInitialRevision } from '../../src/wire/limits.ts';
 import { truncateText } from '../../src/wire/text.ts';
@@ -47,6 +48,8 @@ no changes.
       const after: string | undefined = page?.next ?? undefined;
       page = (await client.request('changes', { ...fields, after }, signal && { signal })) as ChangesReply;
       if (after === undefined && !quiet) warnIfCompacted(page, time, from);
+      if (after === undefined && !quiet && page.omitsLeased)
+        printError(`changes: ${LEASED_OMISSION_WARNING}`);
       changeCount += page.changes.length;
       untimedCount += page.changes.filter(change => change.time === undefined).length;
       const shown = page.changes.map(change =>

@@ -134,7 +134,7 @@ printed if earlier changes may be missing. Exits with 1 if there are no changes.
       const hint = key.endsWith('/') ? `; for a prefix, use raftline changes ${quoteIfNeeded(key)}` : '';
       return reportNoResult(
         invocation,
-        `${errorPrefix}: no changes since revision ${keyHistory.from}${hint}`,
+        `${errorPrefix}: no ${keyHistory.omitsLeased ? 'kept ' : ''}changes since revision ${keyHistory.from}${hint}`,
       );
     }
     const isComplete = keyHistory.from <= Number(from) || keyHistory.events[0]?.prev === null;

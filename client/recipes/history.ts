@@ -6,11 +6,26 @@ import { explainRenumbering, wasWrittenBy } from '../../src/wire/renumbered-revi
 import { hasCode, localError } from '../errors.ts';
 import type { CallOptions, ChangesOptions, HistoryOptions } from '../options.ts';
 import type { Change, ChangesReply, Entry, HistoryEvent, KeyHistory } from '../results.ts';
-import type { ClientContext } from './context.ts';
+import { type ClientContext, warn } from './context.ts';
 import { entryOf, streamWatch, type WatchTarget } from './watch.ts';
 
 /** The largest page size that a node accepts. */
 const PAGE_SIZE = 10_000;
+
+export const LEASED_OMISSION_WARNING =
+  'the result may lack earlier versions of keys with a lease or TTL; to keep them from now on, use raftline policy set --keep-leased';
+
+const warnedClients = new WeakSet<ClientContext>();
+
+/** Warns if a result may lack leased keys. Each client does so once, since a program may read many keys. */
+export function warnIfIncomplete(
+  context: ClientContext,
+  { omitsLeased }: Pick<KeyHistory, 'omitsLeased'>,
+): void {
+  if (!omitsLeased || warnedClients.has(context)) return;
+  warnedClients.add(context);
+  warn(LEASED_OMISSION_WARNING);
+}
 
 async function* changePages(
   context: ClientContext,
@@ -32,7 +47,10 @@ export async function* changes(
   target: WatchTarget,
   options?: ChangesOptions,
 ): AsyncGenerator<Change, void, void> {
-  for await (const page of changePages(context, target, options)) yield* page.changes;
+  for await (const page of changePages(context, target, options)) {
+    warnIfIncomplete(context, page);
+    yield* page.changes;
+  }
 }
 
 /**
@@ -44,15 +62,27 @@ export async function history(
   key: string,
   options: HistoryOptions = {},
 ): Promise<KeyHistory> {
+  const keyHistory = await readHistory(context, key, options);
+  warnIfIncomplete(context, keyHistory);
+  return keyHistory;
+}
+
+async function readHistory(
+  context: ClientContext,
+  key: string,
+  options: HistoryOptions,
+): Promise<KeyHistory> {
   const { from = 1 } = options;
   const events: HistoryEvent[] = [];
   let compactedRev = 0;
+  let omitsLeased: true | undefined;
   try {
     for await (const page of changePages(context, { key }, { ...options, from })) {
       if (events.length === 0) compactedRev = page.oldest.rev;
+      omitsLeased ??= page.omitsLeased;
       for (const change of page.changes) if (change.type !== 'access') events.push(change);
     }
-    return { from: Math.max(from, compactedRev + 1), events };
+    return { from: Math.max(from, compactedRev + 1), events, ...(omitsLeased && { omitsLeased }) };
   } catch (error) {
     if (hasCode(error, 'UNKNOWN_OP')) return historyViaWatch(context, key, options);
     throw error;
@@ -102,10 +132,12 @@ export async function getAt(
     throw localError('FUTURE_REV', message, { op: 'get' }, { rev: current.rev });
   }
   if (current.value !== null && wasWrittenBy(current.mod, rev)) return entryOf(current);
-  const { from, events } = await history(context, key, { ...options, from: rev + 1 });
+  const later = await readHistory(context, key, { ...options, from: rev + 1 });
+  const { from, events } = later;
   const [next] = events;
   // The next change's `prev` is the entry at `rev`, unless the history between `rev` and that change was compacted.
   if (next?.prev && wasWrittenBy(next.prev.mod, rev)) return { key, ...next.prev };
+  warnIfIncomplete(context, later);
   if (from <= rev + 1) return { key, value: null, create: 0, mod: 0, version: 0 };
   const message =
     explainRenumbering(rev, from - 1) ??
@@ -134,9 +166,11 @@ export async function* listAt(
   } while (after !== undefined);
   const revertedKeys = new Set<string>();
   const laterPages = changePages(context, { prefix }, { ...options, from: rev + 1 });
-  for await (const { changes: items, oldest } of laterPages) {
+  for await (const page of laterPages) {
+    const { changes: items, oldest } = page;
     // The node may have compacted more in the meantime, or the client may have failed over.
     if (oldest.rev > rev) throw compactedError(when, oldest);
+    warnIfIncomplete(context, page);
     for (const item of items) {
       if (item.type === 'access' || revertedKeys.has(item.key)) continue;
       // A change without a timestamp may predate the requested time.
@@ -150,7 +184,7 @@ export async function* listAt(
   }
   for (const key of [...entries.keys()].sort(byCodePoint)) {
     const entry = entries.get(key) as Entry;
-    // Policies do not keep the changes of leased keys.
+    // Policies may not have kept the changes of leased keys.
     if (entry.lease === undefined || wasWrittenBy(entry.mod, rev)) yield entry;
   }
 }

@@ -108,7 +108,8 @@ export class KeptVersions {
     return byKey;
   }
 
-  #isIgnored({ before, after }: KeyChange): boolean {
+  #isIgnored({ key, before, after }: KeyChange): boolean {
+    if (this.#policies.keepsLeased(key)) return false;
     return (
       this.ignoresLeased && [before, after].every(({ value, lease }) => value === null || lease !== undefined)
     );

@@ -125,7 +125,8 @@ export class Model {
       if (request.rev < compacted) {
         const entries = this.keys.select(request, request.rev);
         const known = entries.filter(entry => entry.lease === undefined || this.kept.knows(entry));
-        return range(known, request, MAX_PAYLOAD_BYTES);
+        const omission = known.length < entries.length && { omitsLeased: true };
+        return { ...range(known, request, MAX_PAYLOAD_BYTES), ...omission };
       }
     }
     return readKeys(this.keys, request, rev, MAX_PAYLOAD_BYTES);

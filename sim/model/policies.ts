@@ -46,6 +46,14 @@ export class Policies {
       .sort((a, b) => b.prefix.length - a.prefix.length);
   }
 
+  /** The `keepLeased` of the longest prefix of the key that has one. */
+  keepsLeased(key: string): boolean {
+    const [longest] = [...this.byPrefix.values()]
+      .filter(policy => policy.keepLeased !== undefined && key.startsWith(policy.prefix))
+      .sort((a, b) => b.prefix.length - a.prefix.length);
+    return longest?.keepLeased === true;
+  }
+
   /** Rejects a value that a schema does not allow. `isSum`: the value is the result of an `add`. */
   checkValue(key: string, value: string, isSum: boolean): void {
     for (const { prefix, schema, isStandard = false } of this.byPrefix.values()) {

@@ -8,7 +8,7 @@ import type { RequestOf } from '../wire/ops.ts';
 import type { ReplyOf, RevisionTime, WatchEvent } from '../wire/replies.ts';
 import type { AuditRecord } from './access-log.ts';
 import type { Attribution, KeyEvent } from './history.ts';
-import { entryAfter, keptChangesFrom, oldestReadableRevision } from './kept-history.ts';
+import { entryAfter, keptChangesFrom, leasedOmission, oldestReadableRevision } from './kept-history.ts';
 import type { Moment } from './kept-versions.ts';
 import type { Store } from './store.ts';
 import { runToCompletion, WorkMeter } from './work.ts';
@@ -90,6 +90,7 @@ export function listChanges(
     next,
     before: describeRevision(before.rev > oldest.rev ? before : oldest),
     oldest: describeRevision(oldest),
+    ...leasedOmission(store, rangeOf(query), Math.max(before.rev, oldest.rev)),
   };
 }
 

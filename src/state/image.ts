@@ -20,8 +20,8 @@ import { StringPool, shareIfEqual } from './string-pool.ts';
  * request that created it. The caller may pause between records, so it must pass a copy of the store, which is O(1).
  *
  * 1. The header, `{rev, keys, hash, time, leases, sessions}`, where the last two are the last assigned ids. Optional:
- *    `level` if above 1, `backedUp` (`Store.lastBackupAt`), `ancestors`, `tokenKey`, and from level 6 on `quickAfter`
- *    (`Store.fastHashAfterRev`).
+ *    `level` if above 1, `backedUp` (`Store.lastBackupAt`), `ancestors`, `tokenKey`, from level 6 on `quickAfter`
+ *    (`Store.fastHashAfterRev`), and `gaps` if a policy keeps versions (see `kept-gaps.ts`).
  * 2. Each lease, `{lease: [id, ttl, deadline, user?]}`, and each session, `{session: [id, ttl, used, floor, user?]}`.
  *    From level 7 on, an implicit lease has the tag `implicitLease` instead.
  *    If there are users or roles: `{access: [lastId, isOn]}`, each `{role: {name, …}}` and each `{user: {name, …}}`.
@@ -50,6 +50,7 @@ export function* serializeStore(
     ...(store.tokenKey !== undefined && { tokenKey: store.tokenKey }),
     ...(level > 1 && { level }),
     ...(store.usesFastHash && { quickAfter: store.fastHashAfterRev }),
+    ...(store.versions.starts.size > 0 && { gaps: store.versions.gaps }),
   };
   for (const { id, ttl, deadline, user, isImplicit } of leases.entries())
     yield {
@@ -119,6 +120,7 @@ interface ImageHeader {
   readonly ancestors: readonly string[];
   readonly quickAfter?: number;
   readonly tokenKey?: string;
+  readonly gaps?: readonly Gap[];
 }
 
 /** The extra fields of the `history` record, from level 4 on. */
@@ -161,6 +163,7 @@ export class ImageReader {
       this.#store.ancestors = this.#header.ancestors;
       this.#store.tokenKey = this.#header.tokenKey;
       this.#store.fastHashAfterRev = this.#header.quickAfter ?? Number.POSITIVE_INFINITY;
+      this.#store.versions.restoreGaps(this.#header.gaps ?? []);
     } else if (Array.isArray(record)) this.#readKey(record);
     else this.#readTaggedRecord(record);
   }
@@ -170,6 +173,14 @@ export class ImageReader {
     const isOwned = record.length === 7;
     const entry = this.#entryOf(record, isOwned ? (record[5] === 0 ? 5 : 6) : record.length);
     this.#store.restore(this.#strings.find(record[0] as string), entry, isOwned ? parseCount(record[6]) : 0);
+    if (entry.lease !== undefined && this.#header?.gaps === undefined)
+      this.#inferGap(record[0] as string, entry);
+  }
+
+  /** Version 0.6.0 did not record its gaps. A leased key without kept versions still shows one. */
+  #inferGap(key: string, { mod }: Entry): void {
+    const { policies, versions } = this.#store;
+    if (policies.keepVersionsOf(key) > 0 && versions.get(key) === undefined) versions.addGap(key, mod);
   }
 
   /** Parses an entry. Reuses an equal value string from a retained result or the key's last event, to save memory. */
@@ -384,7 +395,14 @@ function parseHeader(record: unknown): ImageHeader {
     ...(isNonNegativeInteger(backedUp) && { backedUp }),
     ...(isNonNegativeInteger(quickAfter) && { quickAfter }),
     ...(typeof fields.tokenKey === 'string' && { tokenKey: fields.tokenKey }),
+    ...(Array.isArray(fields.gaps) && { gaps: fields.gaps.map(parseGap) }),
   };
+}
+
+function parseGap(content: unknown): Gap {
+  const { from, to, rev } = (content ?? {}) as Record<string, unknown>;
+  if (typeof from !== 'string' || typeof to !== 'string') throw new Error('malformed header record');
+  return { from, to, rev: parseCount(rev) };
 }
 
 /** Parses the first `length` items of `[key, value, create, mod, version, lease?]`. */

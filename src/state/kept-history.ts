@@ -9,9 +9,19 @@ import {
 } from '../kv/key-range.ts';
 import type { Entry } from '../kv/keyspace.ts';
 import { byCodePoint } from '../wire/key-order.ts';
+import { hasGapAfter } from './kept-gaps.ts';
 import { byPosition, type KeptChange, type Moment, type Position } from './kept-versions.ts';
 import type { Store } from './store.ts';
 import type { Work, WorkMeter } from './work.ts';
+
+/** The field that marks a reply which may lack leased keys, because it needs the kept changes after `rev`. */
+export function leasedOmission(
+  { history, versions }: Store,
+  range: KeyRange,
+  rev: number,
+): { readonly omitsLeased?: true } {
+  return rev < history.compacted && hasGapAfter(versions.gaps, range, rev) ? { omitsLeased: true } : {};
+}
 
 /** Since when the changes of every key in a range have been recorded; undefined unless one policy covers the range. */
 export function versionsKeptSince({ policies, versions }: Store, range: KeyRange): Moment | undefined {

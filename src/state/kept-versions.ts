@@ -10,6 +10,7 @@
  * - A key's log starts only when a change writes or replaces an entry without a lease.
  * - From then on it records every change, since each change finds the entry that it wrote in the next one.
  * - Trimming a change between two leased entries does not set `trimmed`, so earlier revisions stay readable.
+ * - Each change that is skipped or trimmed in this way leaves a gap, which reads report (see `kept-gaps.ts`).
  */
 import { BTree, type Tree } from '../kv/b-tree.ts';
 import { encloses, enclosingRange, isBeforeEnd, type KeyRange } from '../kv/key-range.ts';
@@ -27,6 +28,7 @@ import {
   hashOfText,
 } from './digest.ts';
 import type { Attribution } from './history.ts';
+import { type Gap, withGap } from './kept-gaps.ts';
 import type { QuotaUsage } from './quota-usage.ts';
 
 /** A revision, and its time in Unix milliseconds. Times derive from `Store.epoch`, and neither is in the state hash. */
@@ -78,6 +80,7 @@ export class KeptVersions {
   readonly #quotaUsage: QuotaUsage;
   #starts: ReadonlyMap<string, Moment>;
   #purges: readonly Purge[];
+  #gaps: readonly Gap[];
   #bytes: number;
   /** The versions that each key had before the current write, so that the write can be rolled back. */
   readonly #beforeWrite = new Map<string, KeyVersions>();
@@ -92,6 +95,7 @@ export class KeptVersions {
     this.#digest = new Digest(source === undefined ? undefined : source.#digest);
     this.#starts = source?.starts ?? new Map();
     this.#purges = source?.purges ?? [];
+    this.#gaps = source?.gaps ?? [];
     this.#bytes = source?.bytes ?? 0;
   }
 
@@ -116,6 +120,10 @@ export class KeptVersions {
   /** Oldest first. */
   get purges(): readonly Purge[] {
     return this.#purges;
+  }
+
+  get gaps(): readonly Gap[] {
+    return this.#gaps;
   }
 
   get(key: string): KeyVersions | undefined {
@@ -158,14 +166,17 @@ export class KeptVersions {
     if (current !== undefined && change !== last) this.#beforeWrite.set(key, current);
     const isIgnored =
       ignoresLeased && !this.#beforeWrite.has(key) && isLeasedOrAbsentThroughout(change.prev, entry);
-    if (isIgnored) this.#ignoredInWrite.set(key, change);
+    if (isIgnored) {
+      this.#ignoredInWrite.set(key, change);
+      this.addGap(key, rev);
+    }
     if (isIgnored || (isDeleted && change.prev === undefined)) this.rollBack(key, rev);
     else if (current !== undefined && change === last) this.#replace(key, current, { ...current, isDeleted });
     else {
       // Use `concat`, since an array built by spreading would reserve room for 16 more changes.
       const changes = (current?.changes ?? []).concat(withHash(change));
       const versions = { changes, isDeleted, trimmed: current?.trimmed };
-      this.#replace(key, current, trimToLimit(versions, limit, ignoresLeased));
+      this.#replace(key, current, this.#trimToLimit(versions, limit, ignoresLeased));
     }
   }
 
@@ -185,7 +196,7 @@ export class KeptVersions {
   *trim(
     range: KeyRange,
     limitOf: (key: string) => number,
-    ignoresLeased = false,
+    ignoresLeased: (key: string) => boolean = () => false,
   ): Generator<unknown, number, void> {
     let dropped = 0;
     let visitsInStep = 0;
@@ -193,7 +204,11 @@ export class KeptVersions {
       const limit = limitOf(key);
       const excess = Math.max(0, current.changes.length - limit);
       if (excess > 0)
-        this.#replace(key, current, limit === 0 ? undefined : trimToLimit(current, limit, ignoresLeased));
+        this.#replace(
+          key,
+          current,
+          limit === 0 ? undefined : this.#trimToLimit(current, limit, ignoresLeased(key)),
+        );
       dropped += excess;
       visitsInStep += 1 + excess;
       if (visitsInStep < VISITS_PER_STEP) continue;
@@ -208,7 +223,17 @@ export class KeptVersions {
     if (start === undefined) starts.delete(prefix);
     else starts.set(prefix, start);
     this.#starts = starts;
-    if (starts.size === 0) this.#purges = [];
+    if (starts.size > 0) return;
+    this.#purges = [];
+    this.#gaps = [];
+  }
+
+  addGap(key: string, rev: number): void {
+    this.#gaps = withGap(this.#gaps, key, rev);
+  }
+
+  restoreGaps(gaps: readonly Gap[]): void {
+    this.#gaps = gaps;
   }
 
   addPurge(purge: Purge): void {
@@ -243,6 +268,19 @@ export class KeptVersions {
       this.restore(key, changes.map(shift), isDeleted, trimmed && shift(trimmed));
     this.#starts = new Map([...this.#starts].map(([prefix, start]) => [prefix, shift(start)]));
     this.#purges = this.#purges.map(shift);
+    this.#gaps = this.#gaps.map(shift);
+  }
+
+  #trimToLimit(versions: KeyVersions, limit: number, ignoresLeased: boolean): KeyVersions {
+    const { changes, isDeleted, trimmed } = versions;
+    if (changes.length <= limit) return versions;
+    const dropped = changes.slice(0, -limit);
+    const lastDropped = dropped.at(-1) as HashedChange;
+    const lastLost = dropped.findLast(
+      ({ prev }, index) => !(ignoresLeased && isLeasedOrAbsentThroughout(prev, changes[index + 1]?.prev)),
+    );
+    if (lastLost !== lastDropped) this.addGap(lastDropped.key, lastDropped.rev);
+    return { changes: changes.slice(-limit), isDeleted, trimmed: lastLost ? momentOf(lastLost) : trimmed };
   }
 
   #replace(key: string, before: KeyVersions | undefined, after: KeyVersions | undefined): void {
@@ -321,15 +359,4 @@ function isLeasedOrAbsentThroughout(before: Entry | undefined, after: Entry | un
   return (
     (before === undefined || before.lease !== undefined) && (after === undefined || after.lease !== undefined)
   );
-}
-
-function trimToLimit(versions: KeyVersions, limit: number, ignoresLeased: boolean): KeyVersions {
-  const { changes, isDeleted, trimmed } = versions;
-  if (changes.length <= limit) return versions;
-  const lastLost = changes
-    .slice(0, -limit)
-    .findLast(
-      ({ prev }, index) => !(ignoresLeased && isLeasedOrAbsentThroughout(prev, changes[index + 1]?.prev)),
-    );
-  return { changes: changes.slice(-limit), isDeleted, trimmed: lastLost ? momentOf(lastLost) : trimmed };
 }

@@ -25,8 +25,11 @@ export function* changePolicy(store: Store, request: PolicyRequest): Work<ApplyR
   store.policies = store.policies.with(prefix, policy);
   if (policy?.keepVersions !== existing?.keepVersions) {
     store.versions.setStart(prefix, policy?.keepVersions === undefined ? undefined : start);
-    const ignoresLeased = store.level >= FEATURE_LEVEL.unkeptLeasedKeys;
-    yield* store.versions.trim(range, key => store.policies.keepVersionsOf(key), ignoresLeased);
+    yield* store.versions.trim(
+      range,
+      key => store.policies.keepVersionsOf(key),
+      key => store.ignoresLeased(key),
+    );
   }
   return { ok: true, rev: commitAudited(store, request) };
 }

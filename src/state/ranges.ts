@@ -12,7 +12,7 @@ import { renderOutcome } from '../wire/rejection-messages.ts';
 import type { ReplyOf } from '../wire/replies.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
 import { HistoricalKeys } from './historical-keys.ts';
-import { firstUnreadableRange } from './kept-history.ts';
+import { firstUnreadableRange, leasedOmission } from './kept-history.ts';
 import { charactersOfEntry, type PageLimit } from './result-budget.ts';
 import type { Store } from './store.ts';
 import { DECODE_TO_COMPARE_COST_RATIO, type Work, type WorkMeter } from './work.ts';
@@ -68,7 +68,9 @@ export function* range(
     return failed({ ...keys, ...(yield* firstUnreadableRange(store, keyRange, rev ?? 0, meter)) });
   // The limit on sorted keys applies only to JSON replies, since other protocols can return a whole range at once.
   const page = yield* pageOfRange(keys, query, pageLimit, meter, pageLimit.isJson);
-  return renderOutcome('code' in page ? page : resultOf(store, keys, query, page));
+  if ('code' in page) return renderOutcome<ReplyOf<'range'>>(page);
+  const result = resultOf(store, keys, query, page);
+  return rev === undefined ? result : { ...result, ...leasedOmission(store, keyRange, rev) };
 }
 
 /** Checks the permission for a range. Any part outside the permitted prefix must be empty at the requested revision. */

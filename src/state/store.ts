@@ -387,6 +387,14 @@ export class Store {
     this.#pendingBytes += eventBytes(event);
   }
 
+  /** Whether `keepVersions` skips the changes of a key while it has a lease (see `kept-versions.ts`). */
+  ignoresLeased(key: string): boolean {
+    if (this.level < FEATURE_LEVEL.unkeptLeasedKeys) return false;
+    for (let chain = this.policies.matching(key); chain !== undefined; chain = chain.outer)
+      if (chain.policy.keepLeased !== undefined) return !chain.policy.keepLeased;
+    return true;
+  }
+
   #keepVersion({ key, entry, prev }: KeyEvent, owner: number): void {
     const limit = this.policies.keepVersionsOf(key);
     if (limit === 0) return;
@@ -398,7 +406,7 @@ export class Store {
       owner,
       attribution: this.attribution,
     };
-    this.versions.record(change, entry, limit, this.level >= FEATURE_LEVEL.unkeptLeasedKeys);
+    this.versions.record(change, entry, limit, this.ignoresLeased(key));
   }
 
   #replaceEntry(key: string, before: HashedEntry | undefined, after: HashedEntry | undefined): void {

@@ -127,6 +127,8 @@ export interface RangeReply<Id extends LeaseId = number> extends Success {
   readonly count: number;
   /** Whether the result was truncated. */
   readonly more: boolean;
+  /** Keys that had a lease at `rev` may be missing, since their policy does not have `keepLeased`. */
+  readonly omitsLeased?: true;
 }
 
 /** One page of `list`. */
@@ -305,6 +307,8 @@ export interface ChangesReply<Id extends LeaseId = number> extends Success {
   readonly before: RevisionTime;
   /** The oldest revision that the node can read at. */
   readonly oldest: RevisionTime;
+  /** Compacted changes of leased keys may be missing, since their policy does not have `keepLeased`. */
+  readonly omitsLeased?: true;
 }
 
 /** What a role allows, as `roles` lists it. */

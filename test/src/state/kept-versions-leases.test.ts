@@ -1,8 +1,10 @@
 import { expect } from 'chai';
+import { ImageReader, serializeStore } from '../../../src/state/image.ts';
 import { rebaseForNewCluster } from '../../../src/state/new-cluster.ts';
 import { Store } from '../../../src/state/store.ts';
 import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
 import { NEW_CLUSTER_OFFSET } from '../../../src/wire/limits.ts';
+import { Random } from '../../../tools/shared/random.ts';
 import { reload } from './reload.ts';
 import { ANN, attempt, read, set, storeAfter, storeWithAnn, txn, write } from './stores.ts';
 
@@ -64,4 +66,82 @@ describe('kept versions and leased keys', () => {
     expect(keptStateAt(store, rev)).to.equal('/p/a=1');
     expect(store.versions.get('/p/lock')?.changes).to.have.length(2);
   });
+});
+
+describe('reads that may lack leased keys', () => {
+  const keepLeased = (isKept: boolean, prefix = '/p/') => ({ op: 'set-policy', prefix, keepLeased: isKept });
+  const compact = (store: Store) => write(store, { op: 'compact', rev: store.rev });
+  /** Whether `range` and `changes` say so for a prefix and the revisions after `rev`. They must agree. */
+  function omitsLeased(store: Store, rev: number, prefix = '/p/'): boolean {
+    const range = read(store, { op: 'range', key: prefix, to: `${prefix.slice(0, -1)}0`, rev });
+    const changes = read(store, { op: 'changes', prefix, from: rev + 1 });
+    expect(range).to.include({ ok: true });
+    expect(changes.omitsLeased).to.equal(range.omitsLeased);
+    return range.omitsLeased === true;
+  }
+
+  it('a reply says so only beyond the history, and only for the keys and revisions concerned', () => {
+    const store = storeAfter(keep(5), leased('/p/x/a', '1'));
+    const { rev } = store;
+    write(store, leased('/p/x/a', '2'), set('/p/y/b'));
+    expect(omitsLeased(store, rev)).to.equal(false);
+    for (const copy of [compact(store), reload(store)]) {
+      expect([rev, rev + 1].map(past => omitsLeased(copy, past))).to.deep.equal([true, false]);
+      expect(omitsLeased(copy, rev, '/p/y/')).to.equal(false);
+    }
+    rebaseForNewCluster(store);
+    expect(omitsLeased(store, NEW_CLUSTER_OFFSET + rev)).to.equal(true);
+  });
+
+  it('many locks do not put the other directories in doubt', () => {
+    const store = storeAfter(keep(5));
+    const { rev } = store;
+    for (let index = 0; index < 50; index += 1)
+      write(store, leased(`/p/a/${index}`), leased(`/p/c/${index}`));
+    compact(store);
+    const found = ['/p/a/', '/p/b/', '/p/c/'].map(prefix => omitsLeased(store, rev, prefix));
+    expect(found).to.deep.equal([true, false, true]);
+  });
+
+  it('a snapshot of 0.6.0 shows its gaps by its leased keys', () => {
+    const store = compact(storeAfter(keep(5), leased('/p/a', '1'), leased('/p/a', '2')));
+    const [header, ...records] = JSON.parse(JSON.stringify([...serializeStore(store)]));
+    const reader = new ImageReader();
+    for (const record of [{ ...header, gaps: undefined }, ...records]) reader.addRecord(record);
+    expect(omitsLeased(reader.finish(), store.rev - 1)).to.equal(true);
+  });
+
+  it('keepLeased keeps them like other keys, unless a longer prefix turns it off', () => {
+    const store = storeAfter(keep(5), keepLeased(true), keepLeased(false, '/p/locks/'), leased('/p/a', '1'));
+    const { rev } = store;
+    write(store, leased('/p/a', '2'), { op: 'remove', key: '/p/a' });
+    expect([keptStateAt(store, rev), omitsLeased(store, rev)]).to.deep.equal(['/p/a=1', false]);
+    write(store, leased('/p/locks/x'));
+    expect(store.versions.get('/p/locks/x')).to.equal(undefined);
+    expect(keptStateAt(write(store, keep(1)), rev)).to.equal('COMPACTED');
+  });
+
+  for (let seed = 1; seed <= 20; seed += 1)
+    it(`a past state is exact, compacted, or marked as incomplete (seed ${seed})`, () => {
+      const random = new Random(seed);
+      const store = storeAfter(keep(3));
+      const states = new Map<number, string>();
+      for (let step = 0; step < 25; step += 1) {
+        const key = `/p/${random.pick(['a', 'b'])}`;
+        const changes = [
+          leased(key, `${step}`),
+          leased(key, `${step}`),
+          set(key, `${step}`),
+          { op: 'remove', key },
+        ];
+        const policies = [keepLeased(true), keepLeased(false), keep(2), keep(20)];
+        write(store, random.pick([...changes, ...changes, ...policies]));
+        states.set(store.rev, keptStateAt(store, store.rev));
+      }
+      for (const [rev, state] of states) {
+        const found = keptStateAt(store, rev);
+        if (found !== 'COMPACTED' && !omitsLeased(store, rev))
+          expect(found, `revision ${rev}`).to.equal(state);
+      }
+    });
 });
