@@ -75,6 +75,46 @@ groups:
           summary: '{{ $labels.member }} is away: no other node of {{ $labels.job }} reaches it'
           description: Start it again. If its machine is lost, run raftline remove-node, and add another node.
 
+      - alert: RaftlineMemberFlapping
+        # Each return of the member resets the timers of RaftlineMemberAway and RaftlineMemberUnresponsive. Six changes are
+        # three outages. The minimum is that of a stable node, since the flapping one loses all of its peers.
+        expr: >-
+          min by (job, member) (changes(raftline_member_connected[30m])) >= 6
+          or max by (job, member) (changes(raftline_member_active[30m])) >= 6
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.member }} keeps leaving and rejoining {{ $labels.job }}'
+          description: Its process crashes or freezes repeatedly, or its network is unreliable. Read its log, and do not restart another node meanwhile.
+
+      - alert: RaftlineFrequentElections
+        # The term also rises when the same node wins again. A rolling restart takes at most one election for each node.
+        expr: delta((max by (job) (raftline_term))[15m:1m]) > 10
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.job }} had {{ $value | printf "%.0f" }} elections in 15 minutes'
+          description: Writes pause during each one. Look for an overloaded node or a slow network, or raise --election-timeout.
+
+      - alert: RaftlineSlowFsync
+        expr: histogram_quantile(0.9, rate(raftline_fsync_duration_seconds_bucket[5m])) > 0.1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: 'A tenth of the fsyncs of {{ $labels.instance }} take {{ $value | humanizeDuration }} or more'
+          description: Each write waits for the fsyncs of a majority. Give the data directory a faster disk, or one of its own.
+
+      - alert: RaftlineRequestsFailing
+        # Only errors that the cluster causes. Others, such as CONFLICT or DENIED, are correct replies.
+        expr: >-
+          sum by (job, instance) (rate(raftline_requests_total{code=~"NO_LEADER|NO_QUORUM|NODE_UNREACHABLE|BUSY|NO_SPACE|TIMEOUT|LEADER_LOST|INTERNAL"}[5m]))
+          / sum by (job, instance) (rate(raftline_requests_total[5m])) > 0.05
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $value | humanizePercentage }} of the requests to {{ $labels.instance }} fail'
+          description: raftline_requests_total has the error codes. Run raftline status, and read the log of the node.
+
       - alert: RaftlineDiskNearlyFull
         expr: raftline_disk_free_bytes / raftline_disk_size_bytes < 0.1
         for: 5m

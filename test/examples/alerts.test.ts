@@ -154,7 +154,7 @@ long.describe('examples/alerts.yaml', function () {
   it('promtool accepts the rules', () => {
     const { status, stdout, stderr } = spawnSync('promtool', ['check', 'rules', RULES], { encoding: 'utf8' });
     expect(status, `${stdout}${stderr}`).to.equal(0);
-    expect(readFileSync(RULES, 'utf8').match(/- alert:/g)).to.have.length(13);
+    expect(readFileSync(RULES, 'utf8').match(/- alert:/g)).to.have.length(17);
   });
 
   it('a healthy cluster fires no alert, and a member that is down fires RaftlineMemberAway', async () => {
@@ -194,6 +194,51 @@ long.describe('examples/alerts.yaml', function () {
     const down = (job: string) => [{ series: `up{job="${job}",instance="n1"}`, values: `0x${HOURS * 60}` }];
     evaluateRules(directory, down('raftline-prod'), ['RaftlineClusterDown']);
     evaluateRules(directory, down('web'), []);
+  });
+
+  describe('with metrics that change', () => {
+    const minutes = HOURS * 60;
+    const of = (name: string, labels: string, values: string) => ({
+      series: `raftline_${name}{job="config",${labels}}`,
+      values,
+    });
+    const rising = (perMinute: number) => `0+${perMinute}x${minutes}`;
+
+    it('an election every 15 seconds fires RaftlineFrequentElections, but a rolling restart or a new node does not', () => {
+      evaluateRules(directory, [of('term', 'instance="n1"', rising(4))], ['RaftlineFrequentElections']);
+      const restarted = of('term', 'instance="n1"', `90x${minutes - 15} 91+1x6 97x10`);
+      evaluateRules(directory, [restarted, of('term', 'instance="n2"', `_x${minutes - 10} 0 97x10`)], []);
+    });
+
+    it('slow fsyncs fire RaftlineSlowFsync, but a few outliers do not', () => {
+      const fsyncs = (fastPercent: number) =>
+        Object.entries({ '0.1': fastPercent, '0.25': 100, '+Inf': 100 }).map(([bound, count]) =>
+          of('fsync_duration_seconds_bucket', `instance="n1",le="${bound}"`, rising(count)),
+        );
+      evaluateRules(directory, fsyncs(50), ['RaftlineSlowFsync']);
+      evaluateRules(directory, fsyncs(98), []);
+    });
+
+    it('failing requests fire RaftlineRequestsFailing, unless the client is the cause', () => {
+      const requests = (code: string) => [
+        of('requests_total', 'instance="n1",op="get",code="OK"', rising(90)),
+        of('requests_total', `instance="n1",op="set",code="${code}"`, rising(10)),
+      ];
+      evaluateRules(directory, requests('TIMEOUT'), ['RaftlineRequestsFailing']);
+      evaluateRules(directory, requests('CONFLICT'), []);
+    });
+
+    it('a member that is down or frozen in seven scrapes of eight fires RaftlineMemberFlapping, but one restart does not', () => {
+      // The member is up at the time of the check, which resets the other alerts.
+      const flapping = Array.from({ length: minutes + 1 }, (_, minute) =>
+        Number((minutes - minute) % 8 === 0),
+      );
+      const labels = 'instance="n1",member="n3"';
+      for (const name of ['member_connected', 'member_active']) {
+        evaluateRules(directory, [of(name, labels, flapping.join(' '))], ['RaftlineMemberFlapping']);
+        evaluateRules(directory, [of(name, labels, `1x${minutes - 20} 0x3 1x20`)], []);
+      }
+    });
   });
 
   describe('with faults in a cluster of processes', () => {
