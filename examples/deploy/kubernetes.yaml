@@ -1,4 +1,4 @@
-# Three nodes in Kubernetes. Push the image of the Dockerfile to your registry, and name it below. Then:
+# Three nodes in Kubernetes. Name the image of a release below, such as ghcr.io/OWNER/raftline:0.7.0. Then:
 #
 #   kubectl create secret generic raftline --from-literal=secret="$(head -c 32 /dev/urandom | base64)"
 #   kubectl apply --filename examples/deploy/kubernetes.yaml
@@ -8,6 +8,31 @@
 #
 #   kubectl exec --stdin --tty raftline-0 -- raftline user set admin --all
 #   kubectl exec raftline-0 -- raftline access on
+#
+# To add nodes, first make new pods join the cluster instead of founding one. This restarts the pods one by one:
+#
+#   kubectl set env statefulset/raftline RAFTLINE_NODES- RAFTLINE_JOIN=raftline:7001 'RAFTLINE_ADVERTISE=$(RAFTLINE_ID).raftline-nodes:7001'
+#   kubectl rollout status statefulset/raftline
+#   kubectl scale statefulset/raftline --replicas 5
+#
+# To remove the last node, take it out of the cluster first, or it still counts towards the majority. Delete its volume,
+# since a removed node cannot return with its old data:
+#
+#   kubectl exec --stdin --tty raftline-0 -- raftline remove-node raftline-4 --user admin
+#   kubectl scale statefulset/raftline --replicas 4
+#   kubectl delete pvc data-raftline-4
+#
+# To restore a backup, delete all pods and THEIR DATA, and start idle pods on new volumes. Restore the same file into each
+# of them (docs/guides/backup-and-restore.md has the flags), and start the nodes:
+#
+#   kubectl scale statefulset/raftline --replicas 0
+#   kubectl delete pvc --selector app=raftline
+#   kubectl patch statefulset/raftline --patch '{"spec":{"replicas":3,"template":{"spec":{"containers":[{"name":"raftline","command":["tini","--","sleep","infinity"],"startupProbe":null,"livenessProbe":null,"readinessProbe":null}]}}}}'
+#   kubectl rollout status statefulset/raftline
+#   nodes=raftline-0=raftline-0.raftline-nodes:7001,raftline-1=raftline-1.raftline-nodes:7001,raftline-2=raftline-2.raftline-nodes:7001
+#   for id in raftline-0 raftline-1 raftline-2; do kubectl exec --stdin $id -- raftline restore - --data /data --id $id --nodes $nodes < all.ndjson.gz; done
+#   kubectl delete statefulset/raftline --cascade=foreground
+#   kubectl apply --filename examples/deploy/kubernetes.yaml
 
 # Where the nodes find each other, ready or not.
 apiVersion: v1
@@ -63,7 +88,16 @@ spec:
         prometheus.io/port: '7080'
     spec:
       terminationGracePeriodSeconds: 30
-      securityContext: { runAsNonRoot: true, runAsUser: 1000, fsGroup: 1000 }
+      # With that of the container, this meets the Pod Security level "restricted".
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 1000
+        runAsGroup: 1000
+        fsGroup: 1000
+        # Otherwise each start would make all data files, which hold password hashes, accessible to the group.
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: { type: RuntimeDefault }
+      automountServiceAccountToken: false
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
@@ -75,6 +109,9 @@ spec:
       containers:
         - name: raftline
           image: raftline
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities: { drop: [ALL] }
           env:
             - name: RAFTLINE_ID
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
@@ -100,8 +137,10 @@ spec:
           readinessProbe:
             httpGet: { path: /readyz, port: http }
             periodSeconds: 5
+          # Node.js sizes its heap by the limit, and a node accepts data until that heap is full. With a lower request, the
+          # pod could be placed where that memory does not exist, and be evicted.
           resources:
-            requests: { cpu: 250m, memory: 512Mi }
+            requests: { cpu: 250m, memory: 2Gi }
             limits: { memory: 2Gi }
           volumeMounts:
             - { name: data, mountPath: /data }

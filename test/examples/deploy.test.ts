@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
+import { parseAllDocuments } from 'yaml';
 import { serve } from '../../cli/nodes/serve.ts';
 import { envVariableFor, withSettings } from '../../cli/nodes/settings.ts';
 import { long } from '../shared/long.ts';
@@ -37,6 +38,30 @@ describe('the files for deploying a node', () => {
     // The secret is a plain file, since a systemd credential cannot change while the service runs.
     expect(flags).to.include({ listen: '0.0.0.0:7001', 'secret-file': '/etc/raftline/secret' });
     expect(read('deploy/raftline.service')).to.not.match(/^(Load|Set)Credential/m);
+  });
+
+  it('systemd restarts a node after every exit status, since 2 also means that its address is not up yet', () => {
+    expect(read('deploy/raftline.service'))
+      .to.match(/^Restart=always$/m)
+      .and.match(/^StartLimitIntervalSec=0$/m)
+      .and.not.match(/^RestartPreventExitStatus/m);
+  });
+
+  it('the pod meets the Pod Security level "restricted", and requests all the memory that it may use', () => {
+    const objects = parseAllDocuments(read('deploy/kubernetes.yaml')).map(document => document.toJS());
+    const { securityContext, containers } = objects.find(({ kind }) => kind === 'StatefulSet').spec.template
+      .spec;
+    expect(securityContext).to.deep.include({
+      runAsNonRoot: true,
+      seccompProfile: { type: 'RuntimeDefault' },
+    });
+    for (const { securityContext, resources } of containers) {
+      expect(securityContext).to.deep.include({
+        allowPrivilegeEscalation: false,
+        capabilities: { drop: ['ALL'] },
+      });
+      expect(resources.requests.memory).to.equal(resources.limits.memory);
+    }
   });
 
   long.it('systemd accepts the unit file', function () {
