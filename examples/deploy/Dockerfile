@@ -1,25 +1,28 @@
-# An image of raftline, made from this repository:
+# The image that each release publishes. To build it from this repository:
 #
 #   docker build --file examples/deploy/Dockerfile --tag raftline .
 #
 # Each flag of `raftline serve` is a variable: RAFTLINE_ELECTION_TIMEOUT for --election-timeout.
 
-FROM node:22-slim AS build
+# The newest long-term support release of Node.js.
+ARG NODE_VERSION=26
+
+# raftline and its dependencies are plain JavaScript, so one native build serves every architecture.
+FROM --platform=$BUILDPLATFORM node:${NODE_VERSION}-slim AS build
 WORKDIR /raftline
 COPY . .
-RUN npm run build && npm pack --ignore-scripts
+RUN npm pack && npm install --global --ignore-scripts --prefix /opt/raftline ./raftline-*.tgz
 
-FROM node:22-slim
+FROM node:${NODE_VERSION}-slim
 # The first process of a container has to clean up ended processes, and gets only the signals that it handles. tini does
 # this for Node.js.
 RUN apt-get update \
   && apt-get install --yes --no-install-recommends tini \
-  && rm -r /var/lib/apt/lists/*
-COPY --from=build /raftline/raftline-*.tgz /tmp/
-RUN npm install --global /tmp/raftline-*.tgz \
-  && rm -r /tmp/raftline-*.tgz /root/.npm \
+  && rm -r /var/lib/apt/lists/* \
   && install -d -o node -g node /data
-USER node
+COPY --from=build /opt/raftline /usr/local
+# The user `node`. Kubernetes can verify runAsNonRoot only for a number.
+USER 1000:1000
 ENV RAFTLINE_DATA=/data
 VOLUME /data
 EXPOSE 7001 7080
