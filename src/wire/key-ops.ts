@@ -160,7 +160,7 @@ export const SINGLE_OPS = {
     needsTime: false,
     about:
       'set key value [if, lease, ttl, prev, keep, message, large]: writes a key if all conditions hold; "ttl" expires it after that many seconds, and "keep" preserves its current value or lease',
-    example: '{"op":"set","key":"/app/db","value":"pg","if":{"absent":true}}',
+    example: '{"op":"set","key":"/app/db","value":"pg"}',
     required: { key: fromLevel(1, key), value: fromLevel(1, value) },
     optional: {
       if: fromLevel(1, conditions),

@@ -162,7 +162,7 @@ export const OPS = {
     isNamespaced: true,
     about:
       'watch key or prefix [from, prev, who], or cluster: streams the changes to a key or prefix, or with "cluster" the changes of leader and membership; "who" adds the time and user of each change',
-    example: '{"op":"watch","prefix":"/app/","from":1}',
+    example: '{"op":"watch","prefix":"/app/"}',
     required: {},
     optional: { key, prefix, from: revision, prev: flag, who: flag, cluster: literalTrue },
   },

@@ -34,11 +34,16 @@ export const STATUS_WITHOUT_LOG: Omit<
   watches: 0,
 };
 
-/** The reply to the bare word `help`: an example request and a description for each operation. */
+/** The operations that a newcomer needs, in an order in which their examples work. */
+const BASIC_OPS: readonly Request['op'][] = ['set', 'get', 'list', 'remove', 'quit'];
+
+/**
+ * The reply to the bare word `help`: an example request and a description for each operation. The text is longer than a
+ * screen, so the basic operations come last, where they stay visible.
+ */
 export function helpText(stage: number): string {
-  return opsOfStage(stage)
-    .map(op => `${OPS[op].example}\n    ${OPS[op].about}`)
-    .join('\n');
+  const others = opsOfStage(stage).filter(op => !BASIC_OPS.includes(op));
+  return [...others, ...BASIC_OPS].map(op => `${OPS[op].example}\n    ${OPS[op].about}`).join('\n');
 }
 
 export function pong(rev: number): ReplyOf<'ping'> {

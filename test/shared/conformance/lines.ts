@@ -155,7 +155,7 @@ export function lines({ connect, uniquePrefix }: Subject): void {
       expect(pong).to.include('"pong":true');
       const { ops } = JSON.parse(lines.pop() ?? '');
       const examples = lines.filter((_, index) => index % 2 === 0).map(line => JSON.parse(line).op);
-      expect(examples).to.deep.equal(Object.keys(ops));
+      expect(examples).to.have.members(Object.keys(ops));
       for (const [index, line] of lines.entries()) if (index % 2 === 1) expect(line).to.match(/^ {4}\w/);
     });
 

@@ -1,0 +1,31 @@
+import { expect } from 'chai';
+import { helpText } from '../../../../src/api/lines/status.ts';
+import { simulated } from '../../../shared/simulated.ts';
+import { TestCluster } from '../../../shared/test-cluster.ts';
+
+const TERMINAL = { rows: 24, columns: 80 };
+
+/** The lines that are still visible after a terminal has printed the text. */
+function lastScreen(text: string): string[] {
+  const lines = text.split('\n');
+  const rowsOf = (shown: string[]) =>
+    shown.reduce((rows, line) => rows + Math.ceil(line.length / TERMINAL.columns), 0);
+  return lines.filter((_, index) => rowsOf(lines.slice(index)) < TERMINAL.rows);
+}
+
+describe(
+  'the bare word help',
+  simulated(() => {
+    const cluster = TestCluster.forSuite({ nodes: 1 });
+
+    it('leaves the basic operations on the screen, with examples that work after the quick start', async () => {
+      const client = cluster.client();
+      await client.set('/app/db', 'pg');
+      const visible = lastScreen(helpText(8)).filter(line => line.startsWith('{'));
+      const examples = visible.slice(-5).map(line => JSON.parse(line));
+      expect(examples.map(({ op }) => op)).to.deep.equal(['set', 'get', 'list', 'remove', 'quit']);
+      for (const { op, ...fields } of examples.slice(0, -1))
+        expect(await client.request(op, fields), op).to.have.property('rev');
+    });
+  }),
+);
