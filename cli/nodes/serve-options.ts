@@ -308,7 +308,8 @@ export function readOptions(invocation: Invocation, stage: Stage): NodeOptions {
     );
   }
   if (stage.number >= FIRST_STAGE_WITH_DATA && !data) {
-    rejectOption(`missing option --data: stage ${stage.number} needs a directory for this node's log`);
+    const hint = stage.number < OPS.init.stage ? '' : '; to try raftline on one node, use --temporary';
+    rejectOption(`missing option --data: stage ${stage.number} needs a directory for this node's log${hint}`);
   }
   if (data && /^~(?:\/|$)|\$(?:\{|[A-Z_]{2,})/.test(data) && !existsSync(data)) {
     rejectOption(`--data ${data}: ~ and variables are expanded only by a shell: use the full path`);

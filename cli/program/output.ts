@@ -4,8 +4,9 @@ import { describeSystemError, isSystemError } from '../../src/files/system-error
 import { type ErrorCode, RaftlineError } from '../../src/wire/errors.ts';
 import { escapeControls, escapeInvisible, truncateText } from '../../src/wire/text.ts';
 import { monotonicNow } from './clock.ts';
-import { type Command, type Invocation, UsageError } from './command-spec.ts';
+import { type Command, DEFAULT_ADDRESS, type Invocation, UsageError } from './command-spec.ts';
 import { alignColumns } from './layout.ts';
+import { PROGRAM_NAME } from './npm.ts';
 
 /*
  * Terminal output of the CLI: results, errors and progress, with escaping and colours, and the exit status for each
@@ -171,7 +172,15 @@ function describeFailure(error: RaftlineError): string {
   if (error.line !== undefined)
     return ` at ${error.address}: ${error.message} (${error.code})${trailingSlashHint(error)}`;
   if (error.code !== 'NODE_UNREACHABLE') return `: ${error.message}`;
-  return `: ${error.message}; start a node there (raftline serve), or choose another with --address`;
+  return `: ${error.message}; ${unreachableAdvice(error.address)}`;
+}
+
+/** The commands that need no arguments listen on the default address, so they are no help for any other. */
+export function unreachableAdvice(address: string | undefined): string {
+  if (address !== DEFAULT_ADDRESS) return 'check that a node runs there, or choose another with --address';
+  const node = `a node (${PROGRAM_NAME} serve --temporary)`;
+  const cluster = `a cluster (${PROGRAM_NAME} lab, or npm start in a clone)`;
+  return `start ${node} or ${cluster}, or choose another node with --address`;
 }
 
 /** A hint for a user who may read `/app/` but requests `/app`, which would also match `/application`. */

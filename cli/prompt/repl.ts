@@ -9,7 +9,7 @@ import { type ClientCommand, clientFor, closeClient } from '../program/command-c
 import { CONNECTION_FLAGS, type Command, resolveAlias } from '../program/command-spec.ts';
 import { statePath } from '../program/lab-addresses.ts';
 import { readOptionalFile } from '../program/optional-file.ts';
-import { exitOnOutputError, print, printError } from '../program/output.ts';
+import { exitOnOutputError, print, reportError } from '../program/output.ts';
 import { quoteWord } from '../program/split-words.ts';
 import { PROMPT_BUILTINS, Prompt } from './prompt.ts';
 import { type Completion, Terminal } from './terminal.ts';
@@ -83,7 +83,7 @@ async function printBanner({ client }: Prompt): Promise<void> {
     const { node, stage, role } = await client.hello();
     await print(`${node ?? client.address} answers (stage ${stage}, ${role}).`);
   } catch (error) {
-    printError(error instanceof Error ? error.message : String(error));
+    reportError(error, 'repl');
   }
 }
 

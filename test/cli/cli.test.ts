@@ -314,7 +314,7 @@ describe(
       expect(status).to.equal(3);
       expect(err).to.equal(
         `raftline: get /k: no node is reachable: ${first} refused the connection (ECONNREFUSED), ${second} refused the ` +
-          'connection (ECONNREFUSED); start a node there (raftline serve), or choose another with --address\n',
+          'connection (ECONNREFUSED); check that a node runs there, or choose another with --address\n',
       );
     });
 

@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { unreachableAdvice } from '../../../cli/program/output.ts';
 import { runInProcess } from '../../shared/program.ts';
 
 describe('the standard streams', () => {
@@ -9,5 +10,19 @@ describe('the standard streams', () => {
     };
     const counts = await countAfterRun();
     expect(await countAfterRun()).to.deep.equal(counts);
+  });
+});
+
+describe('the advice when no node is reachable', () => {
+  it('names the commands that start a node or a cluster at the default address', () => {
+    const advice = unreachableAdvice('127.0.0.1:7001');
+    for (const command of ['raftline serve --temporary', 'raftline lab', 'npm start'])
+      expect(advice).to.include(command);
+  });
+
+  it('is to use --temporary if serve has no options', async () => {
+    const { status, err } = await runInProcess(['serve']);
+    expect(status).to.equal(2);
+    expect(err).to.include('use --temporary');
   });
 });
