@@ -72,6 +72,7 @@ export class Session {
 
   async #runCommand(line: string): Promise<string> {
     const [name = '', args] = splitCommand(line);
+    if (asksForHelp(name, args)) return helpFor(name);
     const command = getOwn(COMMANDS, name);
     if (command !== undefined && command.matches?.(this.#cluster, args) !== false) {
       return command.run(this.#cluster, args);
@@ -80,7 +81,7 @@ export class Session {
       case '':
         return '';
       case 'help':
-        return formatHelp(this.#externalCommands.names);
+        return args === '' ? formatHelp(this.#externalCommands.names) : this.#helpForCommand(args);
       case 'use':
         return this.#setDefaultNode(args);
       case 'quit':
@@ -94,6 +95,13 @@ export class Session {
     return this.#sendToNode(this.#defaultNode, line);
   }
 
+  async #helpForCommand(name: string): Promise<string> {
+    const { names } = this.#externalCommands;
+    if (names.includes(name)) return this.#sendToNode(undefined, `${name} --help`);
+    if (usagesOf(name).length === 0) throw unknownCommandError(name, [...commandNames(), ...names]);
+    return helpFor(name);
+  }
+
   #setDefaultNode(id: string): string {
     this.#defaultNode = id === '' ? undefined : this.#cluster.node(id);
     return id === ''
@@ -104,6 +112,7 @@ export class Session {
   /** Sends a request to a node: a command, a line of JSON, or a word like `ping`. */
   async #sendToNode(node: LabNode | undefined, text: string): Promise<string> {
     const [name = '', rest] = splitCommand(text);
+    if (asksForHelp(name, rest)) return helpFor(name);
     const kvCommand = getOwn(KV_COMMANDS, resolveAlias(name));
     if (kvCommand !== undefined) return this.#request(node, requestLine(name, kvCommand, rest));
     if (this.#externalCommands.names.includes(name)) {
@@ -151,7 +160,8 @@ export class Session {
     const commands = word.startsWith('@')
       ? ids.map(id => `@${id}`)
       : [...commandNames(), ...this.#externalCommands.names];
-    const candidates = before === '' ? commands : before.startsWith('@') ? Object.keys(KV_COMMANDS) : ids;
+    const candidates =
+      before === '' || before === 'help' ? commands : before.startsWith('@') ? Object.keys(KV_COMMANDS) : ids;
     const matching = candidates.filter(candidate => candidate.startsWith(word));
     return [matching.map(candidate => `${candidate} `), word];
   }
@@ -163,7 +173,7 @@ function stripComment(line: string): string {
 }
 
 function commandNames(): string[] {
-  return [...Object.keys(KV_COMMANDS), ...Object.keys(COMMANDS), 'use', 'help', 'quit'];
+  return [KV_COMMANDS, COMMANDS, PROMPT_COMMANDS].flatMap(commands => Object.keys(commands));
 }
 
 function unknownCommandError(name: string, knownNames: readonly string[]): Error {
@@ -203,21 +213,45 @@ function formatJson(json: string, indent = ''): string {
   return `${open}\n${childIndent}${parts.join(`,\n${childIndent}`)}\n${indent}${close}`;
 }
 
+interface Usage {
+  readonly usage: string;
+  readonly about: string;
+}
+
+/** The commands that concern the prompt itself. */
+const PROMPT_COMMANDS = {
+  use: { usage: 'use n3', about: 'asks n3 from now on; use without a node resets this' },
+  help: { usage: 'help [COMMAND]', about: 'lists the commands, or describes one' },
+  quit: { usage: 'quit', about: 'stops every node and exits' },
+} satisfies Record<string, Usage>;
+
+const rows = (usages: readonly Usage[]) => usages.map(({ usage, about }) => [usage, about] as const);
+
+/** The lab's own commands of this name. `add` and `remove` exist for both keys and nodes. */
+function usagesOf(name: string): Usage[] {
+  const tables: Readonly<Record<string, Usage>>[] = [KV_COMMANDS, COMMANDS, PROMPT_COMMANDS];
+  return tables.flatMap(commands => getOwn(commands, resolveAlias(name)) ?? []);
+}
+
+/** Whether one of the lab's own commands has the argument `--help`. The external commands handle that themselves. */
+function asksForHelp(name: string, args: string): boolean {
+  return usagesOf(name).length > 0 && splitWords(args).includes('--help');
+}
+
+function helpFor(name: string): string {
+  return formatColumns(rows(usagesOf(name)));
+}
+
 function formatHelp(externalCommands: readonly string[]): string {
-  const rows = (entries: readonly { usage: string; about: string }[]) =>
-    entries.map(({ usage, about }) => [usage, about] as const);
+  const { use, help, quit } = PROMPT_COMMANDS;
   const kv = formatColumns([
     ...rows(Object.values(KV_COMMANDS)),
     ['{"op":"get","key":"/a"}', 'any line of JSON, sent as it is'],
     ['@n3 get /a', 'asks n3; also @n3 status, hello, help, or JSON'],
-    ['use n3', 'asks n3 from now on; use without a node resets this'],
+    ...rows([use]),
   ]);
-  const labCommands = formatColumns([
-    ...rows(Object.values(COMMANDS)),
-    ['help', 'this list'],
-    ['quit', 'stops every node and exits'],
-  ]);
-  const extra = formatColumns([[externalCommands.join(', '), 'as in raftline; for details: watch --help']]);
+  const labCommands = formatColumns(rows([...Object.values(COMMANDS), help, quit]));
+  const extra = formatColumns([[externalCommands.join(', '), 'as in raftline; for details: help watch']]);
   return [
     `Ask the first node that can be reached:\n${kv}`,
     ...(externalCommands.length === 0 ? [] : [extra]),
@@ -225,9 +259,7 @@ function formatHelp(externalCommands: readonly string[]): string {
   ].join('\n');
 }
 
-interface KvCommand {
-  readonly usage: string;
-  readonly about: string;
+interface KvCommand extends Usage {
   /** Flags, and whether each takes a value. */
   readonly flags: Readonly<Record<string, boolean>>;
   readonly request: (args: readonly string[], flags: ReadonlyMap<string, string>) => object | undefined;
