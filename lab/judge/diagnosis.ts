@@ -112,12 +112,17 @@ function diagnoseLoss(recording: Recording, { read, witness }: OutdatedRead): Di
     if (!write?.ok) return { symptom: isLeader ? 'early-commit' : 'foreign-entry', observed };
   }
   const wasAway =
-    recording.stateOf(read.node, end)?.role === 'down' || recording.wereSeparated(node, read.node, end);
+    node !== read.node &&
+    (recording.stateOf(read.node, end)?.role === 'down' || recording.wereSeparated(node, read.node, end));
+  const restarted = restartedBetween(recording, end, read.start);
   const facts = [
     'The write is lost: it is still missing after a later write was committed.',
-    `${node} had it as ${describeAt(recording, node, end)}, and ${read.node} lacks it as ${describeAt(recording, read.node, read.end)}.`,
+    `${node} ${witness.op === 'set' ? 'acknowledged the write' : 'returned its value'} as ${describeAt(recording, node, end)}.`,
+    node === read.node
+      ? `It no longer has the value${restarted.includes(node) ? ' after its restart' : ''}.`
+      : `Later, ${read.node} did not have the value as ${describeAt(recording, read.node, read.end)}.`,
     ...(wasAway ? [`${read.node} was down or cut off from ${node} at the time of the write.`] : []),
-    describeRestarts(restartedBetween(recording, end, read.start)),
+    describeRestarts(restarted),
   ];
   return { symptom: 'lost-write', observed: facts.join(' ') };
 }

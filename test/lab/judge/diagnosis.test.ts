@@ -54,6 +54,13 @@ describe("the judge's diagnosis", () => {
     expect(observed).to.include('n3 restarted in between');
   });
 
+  it('a node that lost its own write is said to have lost it in its restart', () => {
+    const { observed } = diagnose(...written, 'n1 starting', 'n1 leader 1', 'n1 set /y b', 'n1 get /x');
+    expect(observed).to.include(
+      'n1 acknowledged the write as leader in term 1. It no longer has the value after its restart.',
+    );
+  });
+
   it('an unacknowledged write that is applied and then lost points to the role that applied it', () => {
     const appliedBy = (node: string) =>
       diagnose(
