@@ -125,6 +125,21 @@ export const MISTAKES: readonly Mistake[] = [
   },
   { name: 'late-vote-counts', check: 'late-votes', patches: [[' and self.term == request["term"]:', ':']] },
   {
+    name: 'vote-cleared-on-step-down',
+    check: 'kept-vote',
+    patches: [
+      [
+        '        self.progress = {}\n        for _,',
+        '        self.voted_for = None\n        self.progress = {}\n        for _,',
+      ],
+      // A no-op at the start of each term hides the mistake from `durable-vote`.
+      [
+        '{sorted(self.votes)}")\n',
+        '{sorted(self.votes)}")\n            self.log.write([{"index": self.log.last_index() + 1, "term": self.term}])\n',
+      ],
+    ],
+  },
+  {
     name: 'vote-cleared-by-heartbeat',
     check: 'durable-vote',
     patches: [

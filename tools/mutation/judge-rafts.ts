@@ -39,6 +39,7 @@ const GO_MISTAKES: Readonly<Record<string, string | undefined>> = {
   'late-vote-counts': 'late-votes',
   'voting-twice': 'durable-vote',
   'vote-not-persisted': 'durable-vote',
+  'vote-cleared-by-heartbeat': 'kept-vote',
   'follower-term-not-persisted': 'failover',
   'read-before-first-commit': 'new-leader-reads',
   'local-reads': 'deposed-leader',
@@ -86,7 +87,6 @@ const GO_MISTAKES: Readonly<Record<string, string | undefined>> = {
   'removed-leader-stays': undefined,
   'candidate-ignores-leader': undefined,
   'heartbeat-keeps-timer': undefined,
-  'vote-cleared-by-heartbeat': undefined,
   'snapshot-with-latest-members': undefined,
   'conflicting-log-kept-after-snapshot': undefined,
 };

@@ -1,4 +1,4 @@
-/* The checks of elections alone. They send no writes, so they suit a program that has no log yet. */
+/* The checks of elections. All but the last send no writes, so they suit a program that has no log yet. */
 import { stalledMs } from '../deadline.ts';
 import { LIVENESS_TIMEOUT_MS } from '../program-cluster.ts';
 import type { NodeStatus } from '../role-monitor.ts';
@@ -289,6 +289,32 @@ async function askInTurn(context: CheckContext, restartsVoter: boolean): Promise
   return askForSecondVote(context, b, voter, term);
 }
 
+/**
+ * Like `askInTurn`, but the voter hears from the winner before the rival asks. If it accepted the winner's no-op, it would
+ * deny the rival for its log, and hide a forgotten vote. So it lacks an entry, and must reject that AppendEntries.
+ */
+async function askAfterHeartbeat(context: CheckContext, restartsVoter: boolean): Promise<boolean> {
+  const { cluster, clients } = context;
+  // An isolated leader does not campaign, so the others can leave it behind in both term and log.
+  const { leader: voter, a, b } = await settle(context);
+  cluster.partition([voter]);
+  await clients.commit([a, b]);
+  cluster.isolateAll();
+  await cluster.restart(a, b);
+  const term = await splitVote(context, a, b);
+  if (term === undefined) return false;
+  cluster.partitionWithoutLoss([a, voter], [b]);
+  const winner = await watchForLeader(context, [a], term - 1, MIN_ELECTION_TIMEOUT_MS, FAST_POLL_INTERVAL_MS);
+  if (winner?.term !== term) return false;
+  // The winner must not learn of the rejection, or it would repair the voter's log.
+  cluster.cut([voter], [a]);
+  await cluster.sleep(MESSAGE_DELAY_MS + FAST_POLL_INTERVAL_MS);
+  cluster.partitionWithoutLoss([a], [b], [voter]);
+  // Some programs ignore candidates while they know a leader (§6). A restart ends that.
+  if (restartsVoter) await cluster.restart(voter);
+  return askForSecondVote(context, b, voter, term);
+}
+
 /** The monitor fails the check if the rival wins. Returns whether both nodes were still in the term. */
 async function askForSecondVote(
   context: CheckContext,
@@ -395,6 +421,18 @@ export const ELECTION_CHECKS: readonly Check[] = [
       const ask = hasPreVote ? askInTurn : askAfterElection;
       await repeatAndHeal(context, 1, () => ask(context, false));
       await repeatAndHeal(context, 3, () => ask(context, true));
+    },
+  },
+  {
+    name: 'kept-vote',
+    stage: 6,
+    title: 'a node keeps its vote when it follows the leader of the same term',
+    hint: 'Clear votedFor only when currentTerm rises. A node that becomes or stays a follower within its term, as after an AppendEntries, keeps its vote (Figure 2).',
+    explains: ['two-votes', 'forgotten-vote'],
+    shape: { nodes: 3 },
+    async run(context) {
+      await repeatAndHeal(context, 1, () => askAfterHeartbeat(context, false));
+      await repeatAndHeal(context, 1, () => askAfterHeartbeat(context, true));
     },
   },
 ];

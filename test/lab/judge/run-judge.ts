@@ -65,6 +65,7 @@ const CHAPTER_CHECKS = [
   'torn-record',
   'old-votes',
   'late-votes',
+  'kept-vote',
   'new-leader-reads',
   'late-heartbeats',
   'late-requests',
