@@ -1,7 +1,9 @@
 import { readFileSync } from 'node:fs';
 
+export const IS_UNDER_NPX = process.env.npm_command === 'exec';
+
 /** The program name in suggested commands. Under npx, as in a clone, `raftline` alone may not be on the PATH. */
-export const PROGRAM_NAME = process.env.npm_command === 'exec' ? 'npx raftline' : 'raftline';
+export const PROGRAM_NAME = IS_UNDER_NPX ? 'npx raftline' : 'raftline';
 
 const POLL_INTERVAL_MS = 250;
 

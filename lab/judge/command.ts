@@ -1,14 +1,14 @@
 import { randomInt } from 'node:crypto';
 import { existsSync, mkdtempSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { exitCodeForSignal, findSpawnProblem } from '../../cli/program/child-command.ts';
 import { type Command, type Invocation, UsageError } from '../../cli/program/command-spec.ts';
-import { endWithNpm, PROGRAM_NAME } from '../../cli/program/npm.ts';
+import { endWithNpm, IS_UNDER_NPX, PROGRAM_NAME } from '../../cli/program/npm.ts';
 import { formatCount, ignoreWriteErrors, print, printError } from '../../cli/program/output.ts';
 import { PACKAGE } from '../../src/wire/version.ts';
 import { STAGES } from '../../stages/stages.ts';
-import { CHECKS, requiredChecks, STAGES_WITHOUT_CHECKS } from './checks/catalog.ts';
+import { CHECKS, PING, requiredChecks, STAGES_WITHOUT_CHECKS } from './checks/catalog.ts';
 import type { Check } from './checks/check.ts';
 import { EXACTLY_ONCE } from './checks/exactly-once.ts';
 import { RANDOM_FAULTS } from './checks/random-faults.ts';
@@ -43,11 +43,13 @@ checks pass, and 1 if one fails. ${GUIDE} in the package specifies what PROGRAM 
 
   raftline judge --starter python my-raft
   raftline judge 0 -- python3 my-raft/server.py
+  raftline judge 6 --list
   raftline judge 6 --check figure-8 --seed 7 -- ./my-server
   raftline judge 8 --repeat 10 --soak 1m -- ./my-server
   raftline judge 6 -- raftline serve --stage 5`,
   flags: {
     check: { type: 'string', value: 'NAME[,…]', isRepeatable: true, about: 'run only these checks' },
+    list: { type: 'boolean', about: 'list the checks up to STAGE, or of all stages, and run nothing' },
     'elections-only': { type: 'boolean', about: 'run only the checks of stage 6 that need no log' },
     'exactly-once': { type: 'boolean', about: 'also check that a retried write is applied only once' },
     repeat: {
@@ -75,8 +77,10 @@ checks pass, and 1 if one fails. ${GUIDE} in the package specifies what PROGRAM 
   },
   arity: [0, 1],
   takesCommand: true,
-  run: invocation =>
-    invocation.flags.starter === undefined ? judgeProgram(invocation) : createProject(invocation),
+  run(invocation) {
+    if (invocation.flags.starter !== undefined) return createProject(invocation);
+    return invocation.flags.list === true ? listChecks(invocation) : judgeProgram(invocation);
+  },
 };
 
 async function createProject({ args: [directory], flags, childArgv }: Invocation): Promise<number> {
@@ -88,10 +92,32 @@ async function createProject({ args: [directory], flags, childArgv }: Invocation
   const commands = [
     `cd ${quoteForShell(directory)}`,
     ...(build ? [build] : []),
-    `${PROGRAM_NAME} judge 0 -- ${run}`,
+    `${commandFromAnywhere()} judge 0 -- ${run}`,
   ];
   await print(`Created ${directory}. The contract is in ${join(PACKAGE.directory, GUIDE)}. Next:\n`);
   await print(commands.map(command => `  ${command}`).join('\n'));
+  return 0;
+}
+
+/**
+ * The command that starts this raftline from any directory. Outside the clone or project that has it, or below another
+ * package.json, `npx raftline` would ask the npm registry for a package of that name.
+ */
+function commandFromAnywhere(): string {
+  const isInstalled = process.env.npm_command === undefined && basename(process.argv[1] ?? '') === 'raftline';
+  return isInstalled ? 'raftline' : `node ${quoteForShell(join(PACKAGE.directory, 'dist', 'raftline.cjs'))}`;
+}
+
+/** Prints the checks in the order in which they are reported. Optional ones are included, unless flags select others. */
+async function listChecks({ args: [stageArg], flags }: Invocation): Promise<number> {
+  const stage = readStage(stageArg ?? String(STAGES.at(-1)?.number));
+  const selected = selectChecks(flags, stage);
+  const isSelection = flags.check !== undefined || flags['elections-only'] === true;
+  const checks = isSelection ? selected : CHECKS.filter(check => check.stage <= stage);
+  for (const { name, stage, title, isOptional = false } of [{ ...PING, isOptional: false }, ...checks]) {
+    const text = `${stage} ${name.padEnd(18)}  ${title}${isOptional ? ' (optional)' : ''}`;
+    await print(flags.json === true ? JSON.stringify({ name, stage, title, optional: isOptional }) : text);
+  }
   return 0;
 }
 
@@ -184,7 +210,8 @@ function saveReport(
   if (last?.failure === undefined) return undefined;
   const check = CHECKS.includes(last.check) ? ` --check ${last.check.name}` : '';
   const soak = last.check === RANDOM_FAULTS && soakMs !== undefined ? ` --soak ${soakMs / 1_000}s` : '';
-  const repeat = `${PROGRAM_NAME} judge ${stage}${check}${soak} --seed ${seed} -- ${argv.map(quoteForShell).join(' ')}`;
+  const program = IS_UNDER_NPX ? PROGRAM_NAME : commandFromAnywhere();
+  const repeat = `${program} judge ${stage}${check}${soak} --seed ${seed} -- ${argv.map(quoteForShell).join(' ')}`;
   const report = buildReport(last, last.failure, repeat);
   writeFileSync(report.timeline, renderTimeline(report, last.failure.recording));
   return report;
@@ -228,7 +255,7 @@ function selectChecks(flags: Invocation['flags'], stage: number): Check[] {
     if (flags[flag] !== undefined && stage < RANDOM_FAULTS.stage)
       throw new UsageError(`judge: --${flag} needs stage ${RANDOM_FAULTS.stage} or later`);
   const names = flags.check === undefined ? [] : String(flags.check).split(',');
-  const unknown = names.find(name => !['ping', ...available.map(check => check.name)].includes(name));
+  const unknown = names.find(name => ![PING.name, ...available.map(check => check.name)].includes(name));
   if (unknown !== undefined) {
     const choices = available.map(({ name }) => name).join(', ');
     throw new UsageError(

@@ -1,7 +1,7 @@
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { Rng } from '../../sim/core/rng.ts';
-import { CHECKS } from './checks/catalog.ts';
+import { CHECKS, PING } from './checks/catalog.ts';
 import type { Check } from './checks/check.ts';
 import { Clients } from './clients.ts';
 import { watchForStalls } from './deadline.ts';
@@ -73,9 +73,7 @@ class Run {
 
   /** Runs first and alone, which lets `go run` and `cargo run` build once, and tells which flags the program needs. */
   readonly #ping: Check = {
-    name: 'ping',
-    stage: 0,
-    title: 'the program starts, and answers ping',
+    ...PING,
     hint: '',
     run: async ({ cluster }) => {
       await cluster.start('n1');

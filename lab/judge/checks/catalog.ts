@@ -8,7 +8,10 @@ import { RANDOM_FAULTS } from './random-faults.ts';
 import { REPLICATION_CHECKS } from './replication.ts';
 import { SERVER_CHECKS } from './server.ts';
 
-/** All checks, in the order in which a learner should make them pass. */
+/** Every run begins with this check. The judge itself implements it. */
+export const PING = { name: 'ping', stage: 0, title: 'the program starts, and answers ping' } as const;
+
+/** All other checks, in the order in which a learner should make them pass. */
 export const CHECKS: readonly Check[] = [
   ...SERVER_CHECKS,
   ...REPLICATION_CHECKS,

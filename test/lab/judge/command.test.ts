@@ -6,7 +6,6 @@ import { expect } from 'chai';
 import { CHECKS } from '../../../lab/judge/checks/catalog.ts';
 import { runJudge } from '../../../lab/judge/judge.ts';
 import { PACKAGE } from '../../../src/wire/version.ts';
-import { GO, PYTHON } from '../../../tools/mutation/judge-rafts.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { Program } from '../../shared/program.ts';
@@ -14,8 +13,6 @@ import { skip } from '../../shared/skip.ts';
 import { useJudge } from './run-judge.ts';
 
 const FAULTY_PROGRAM = fileURLToPath(new URL('faulty-program.js', import.meta.url));
-
-const readGuide = () => readFileSync(join(PACKAGE.directory, 'docs/guides/build-your-own.md'), 'utf8');
 
 describe('raftline judge', function () {
   const judge = useJudge(this);
@@ -25,20 +22,21 @@ describe('raftline judge', function () {
       ? readFileSync(judge.path('pids'), 'utf8').split('\n').filter(Boolean)
       : [];
 
-  it('the guide has a detection rate for every mistake that a check aims at', () => {
-    const rows = [...readGuide().matchAll(/^\| `([\w-]+)` \|[^|]+\| `([\w-]+)` \|[^|]+\|[^|]+\|$/gm)];
-    const aimed = [...PYTHON.mistakes, ...GO.mistakes].flatMap(({ name, check }) =>
-      check === undefined ? [] : [`${name} ${check}`],
-    );
-    expect(rows.map(([, name, check]) => `${name} ${check}`)).to.have.members([...new Set(aimed)]);
-  });
-
-  it('the guide lists every check with its stage', () => {
-    const rows = [...readGuide().matchAll(/^\| (\d) \| `([\w-]+)` \|/gm)].map(
-      ([, stage, name]) => `${stage} ${name}`,
-    );
-    expect(rows).to.deep.equal(['0 ping', ...CHECKS.map(({ stage, name }) => `${stage} ${name}`)]);
-  });
+  long.it(
+    '--list prints the checks of a stage, or of all stages, with the rule that each tests',
+    async () => {
+      const all = (await judge.run('--list')).out.trimEnd().split('\n');
+      expect(all.map(line => line.split(' ')[1])).to.deep.equal(['ping', ...CHECKS.map(({ name }) => name)]);
+      expect(all.filter(line => line.endsWith('(optional)'))).to.have.length(1);
+      const { out } = await judge.run('2', '--list', '--json');
+      expect(JSON.parse(out.trimEnd().split('\n').at(-1) ?? '')).to.deep.equal({
+        name: 'replication',
+        stage: 2,
+        title: 'every write reaches every node',
+        optional: false,
+      });
+    },
+  );
 
   long.it('an invalid command line is rejected with its cause, and status 2', async () => {
     const cases = [

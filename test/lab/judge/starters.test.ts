@@ -3,8 +3,9 @@ import { readdirSync, readFileSync, symlinkSync } from 'node:fs';
 import { join, relative, sep } from 'node:path';
 import { expect } from 'chai';
 import { STARTERS } from '../../../lab/judge/starters.ts';
-import { PACKAGE } from '../../../src/wire/version.ts';
+import { PACKAGE, VERSION } from '../../../src/wire/version.ts';
 import { long } from '../../shared/long.ts';
+import { raftline } from '../../shared/program.ts';
 import { skip } from '../../shared/skip.ts';
 import { useJudge } from './run-judge.ts';
 
@@ -28,6 +29,19 @@ describe('the starters of the judge', function () {
       .filter(entry => entry.isFile())
       .map(entry => relative(PACKAGE.directory, join(entry.parentPath, entry.name)).replaceAll(sep, '/'));
     expect(files).to.include.members(paths);
+  });
+
+  long.it('under npx, the printed command runs this raftline from the new directory', async function () {
+    if (process.platform === 'win32') skip(this, 'needs a POSIX shell');
+    const cwd = judge.path('project');
+    const { out } = await raftline(['judge', '--starter', 'typescript', cwd], {
+      env: { npm_command: 'exec' },
+    });
+    const [, program = ''] = /^ +(.*) judge 0 -- /m.exec(out) ?? [];
+    // With npx, the command below would ask the registry.
+    expect(program).not.to.include('npx');
+    const { stdout } = spawnSync(`${program} --version`, { shell: true, cwd, encoding: 'utf8' });
+    expect(stdout).to.include(VERSION);
   });
 
   for (const [language, { build, run }] of Object.entries(STARTERS))
