@@ -16,8 +16,9 @@ export type Route =
   | { readonly show: 'story'; readonly name: string }
   | { readonly show: 'nothing'; readonly name: string };
 
-/** The stages that run in a browser. Each has a tour. */
-const STAGES = [2, 3, 4, 5, 6, 7, 8];
+/** Each stage has a tour or, if it has only one server, an introduction. */
+export const STAGES = [0, 1, 2, 3, 4, 5, 6, 7, 8];
+const FIRST_STAGE_WITH_CLUSTER = 2;
 
 export function parseRoute(hash: string): Route {
   let name = hash.replace(/^#/, '');
@@ -31,7 +32,7 @@ export function parseRoute(hash: string): Route {
   if (name === 'two-terms' || name === 'split-vote') return { show: 'election', name };
   const [, kind, number, sandboxSeed] = /^(stage|tour)-(\d+)(?:-(\d+))?$/.exec(name) ?? [];
   const stage = Number(number);
-  if (kind === 'stage' && STAGES.includes(stage))
+  if (kind === 'stage' && STAGES.includes(stage) && stage >= FIRST_STAGE_WITH_CLUSTER)
     return { show: 'sandbox', stage, seed: sandboxSeed === undefined ? undefined : Number(sandboxSeed) };
   if (kind === 'tour' && STAGES.includes(stage)) return { show: 'tour', stage };
   const [, seed, scenario, time] =

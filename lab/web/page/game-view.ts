@@ -48,7 +48,7 @@ export function startVoteGame(picture: Picture): void {
   const links = [
     ['#split-vote', 'See an election that nobody wins'],
     ['#two-terms', 'See two leaders in different terms'],
-    ['#tour-2', 'Go on: how Raft is built, in nine stages'],
+    ['#tour-0', 'Go on: how Raft is built, in nine stages'],
   ].map(([href, text = '']) => html('li', {}, html('a', { href }, text)));
   picture.show(game, { tables: ['terms'], isBeginnerMode: true });
   draw();

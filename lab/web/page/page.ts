@@ -25,6 +25,7 @@ const stageSelect = elementById<HTMLSelectElement>('stage');
 let lab: LiveLab | undefined;
 /** Counts navigations, so that a view that loads slowly does not replace a later one. */
 let latestNavigation = 0;
+let currentTabName: string | undefined;
 
 async function connect(secret: string): Promise<void> {
   const { LiveLab } = await import('../live.ts');
@@ -76,7 +77,7 @@ async function loadReplay(seedOrScenario: number | string, startAtMs: number | u
 const TABS = [
   { name: 'lab', text: 'Your lab', opens: ['lab'] },
   { name: 'first-tour', text: 'Begin', opens: ['welcome', 'first-tour', 'votes', 'election'] },
-  { name: 'tour-2', text: 'Nine stages', opens: ['tour'] },
+  { name: 'tour-0', text: 'Nine stages', opens: ['tour'] },
   { name: `stage-${LAST_STAGE}`, text: 'Sandbox', opens: ['sandbox'] },
   { name: 'isolated-node-returns', text: 'Stories', opens: ['story'] },
 ];
@@ -96,6 +97,8 @@ async function route(): Promise<void> {
     return button(tab.text, open, { 'aria-current': tab.opens.includes(target.show) ? 'page' : undefined });
   });
   elementById('tabs').replaceChildren(...tabs);
+  const previousTabName = currentTabName;
+  currentTabName = TABS.find(tab => tab.opens.includes(target.show))?.name;
   elementById('stage-choice').hidden = target.show !== 'sandbox';
   switch (target.show) {
     case 'welcome':
@@ -122,6 +125,8 @@ async function route(): Promise<void> {
       showNotFound(target.name);
       return;
   }
+  // The text of another tab would seem to describe this one. Within a tab it stays, and so does the keyboard focus.
+  if (currentTabName !== previousTabName) showNotice('Loading …');
   const showView = await loadView(target).catch(() => showLoadError);
   if (navigation !== latestNavigation) return;
   // The previous tour's buttons work during the load, and may have restarted its updates.

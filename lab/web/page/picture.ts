@@ -85,6 +85,8 @@ export class Picture {
     this.#selectNode(undefined);
     this.#showReply('');
     elementById('prompt').hidden = source.execute === undefined;
+    // The next frame may be a while away, and the caption of the previous source must not stay until then.
+    setText(elementById('truth'), describeLeadership(source.scene));
   }
 
   /** Stops the calls of `onRefresh`. The cluster stays visible, and keeps running. */

@@ -25,7 +25,10 @@ export async function loadStory(picture: Picture, name: string): Promise<() => v
     shownLine = player.line;
     showStory(player, name);
   };
-  return () => picture.show(player, { onRefresh });
+  return () => {
+    picture.show(player, { onRefresh });
+    onRefresh();
+  };
 }
 
 /** Shows a scenario with its current line, and a list of all scenarios. */

@@ -1,9 +1,11 @@
-import type { Election } from '../address.ts';
+import { type Election, STAGES } from '../address.ts';
 import { ELECTION_TOURS, FIRST_TOUR } from '../first-tour.ts';
+import { Sandbox } from '../sandbox/sandbox.ts';
 import type { Scene, SceneSource } from '../sandbox/scene.ts';
+import { INTRODUCTIONS, type Introduction } from '../stage-introductions.ts';
 import { TOURS } from '../stage-tours.ts';
 import type { Question, Tour, TourStep } from '../tour.ts';
-import { clusterFor, TourProgress } from '../walk.ts';
+import { clusterFor, HEAD_START_MS, TourProgress } from '../walk.ts';
 import { ChangesPane } from './changes.ts';
 import { button, html } from './dom.ts';
 import { showGuide } from './guide.ts';
@@ -22,6 +24,11 @@ type ButtonFactory = (
 
 /** The tour of a stage, or the same steps at the next stage. */
 export function startStageTour(picture: Picture, stage: number, isNextStage = false): void {
+  const introduction = INTRODUCTIONS.find(candidate => candidate.stage === stage);
+  if (introduction !== undefined) {
+    showIntroduction(picture, introduction);
+    return;
+  }
   const tour = TOURS.find(candidate => candidate.stage === stage);
   if (tour === undefined) throw new Error(`stage ${stage} has no tour`);
   const cluster = clusterFor(tour, isNextStage ? tour.next?.stage : undefined);
@@ -33,6 +40,25 @@ export function startStageTour(picture: Picture, stage: number, isNextStage = fa
     renderHeader(tour),
     ...renderStageStep(walk, cluster.scene, makeButton, restartTour),
   ]);
+}
+
+/** A single node of stage 2 has nobody to replicate to, so it stands in for the server of the first two stages. */
+function showIntroduction(picture: Picture, introduction: Introduction): void {
+  const { stage, directory, text, whatBreaks } = introduction;
+  const server = new Sandbox({ stage: 2, size: 1, seed: 1 });
+  server.goTo(HEAD_START_MS);
+  picture.show(server, { tables: ['keys', 'replies'] });
+  const lesson = html(
+    'a',
+    { href: `lab/web/chapters/${directory}.html`, target: '_blank' },
+    'Read the lesson',
+  );
+  showGuide(
+    renderHeader(introduction),
+    paragraph(text),
+    paragraph(whatBreaks),
+    actionRow(link(`#tour-${stage + 1}`, `Go on with stage ${stage + 1}`), lesson),
+  );
 }
 
 /** Shows a cluster, and redraws the guide text with `draw` whenever the tour changes. */
@@ -70,8 +96,8 @@ function showWalk(
   refresh();
 }
 
-function renderHeader(tour: Tour): HTMLElement {
-  const stages = TOURS.map(({ stage }) => {
+function renderHeader(tour: Pick<Tour, 'stage' | 'title'>): HTMLElement {
+  const stages = STAGES.map(stage => {
     const current = stage === tour.stage ? 'step' : undefined;
     return html('a', { href: `#tour-${stage}`, 'aria-current': current }, String(stage));
   });

@@ -10,6 +10,7 @@ const ADDRESSES: Readonly<Record<string, Route>> = {
   '#split-vote': { show: 'election', name: 'split-vote' },
   '#stage-8': { show: 'sandbox', stage: 8, seed: undefined },
   '#stage-6-17': { show: 'sandbox', stage: 6, seed: 17 },
+  '#tour-0': { show: 'tour', stage: 0 },
   '#tour-2': { show: 'tour', stage: 2 },
   '#figure-8-overwritten': { show: 'story', name: 'figure-8-overwritten' },
   '#seed=12': { show: 'film', of: 12, at: undefined },

@@ -252,7 +252,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       await page.evaluate(`location.hash = 'elsewhere'`);
       await page.locator('#guide:has-text("#elsewhere")').waitFor();
       await page.evaluate(`location.hash = '${name}'`);
-      await page.locator('#guide:not(:has-text("#elsewhere"))').waitFor();
+      await page.locator('#guide:not(:has-text("#elsewhere")):not(:has-text("Loading …"))').waitFor();
     }
 
     /** Shows a new cluster of the last stage. */
@@ -394,6 +394,30 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
         await show(name);
         await page.locator(`#guide:has-text("There is nothing at #${name}")`).waitFor();
       }
+    });
+
+    it('the tab Nine stages offers nine, and leads from the single server to the first tour', async () => {
+      await page.click('#tabs button:text-is("Nine stages")');
+      await page.locator('#guide h2:has-text("Stage 0")').waitFor();
+      expect((await page.locator('#guide nav a').allTextContents()).join('')).to.equal('012345678');
+      for (const next of [1, 2]) {
+        const lesson = await page.getAttribute('#guide a:text-is("Read the lesson")', 'href');
+        expect((await page.request.get(new URL(lesson ?? '', address).href)).ok()).to.equal(true);
+        await page.click(`#guide a:text-is("Go on with stage ${next}")`);
+        await page.locator(`#guide h2:has-text("Stage ${next}")`).waitFor();
+      }
+    });
+
+    it('a tab shows no text of the previous one, even while it loads', async () => {
+      const other = await openExtraPage();
+      const stalled = await stallRequest(other, '**/isolated-node-returns.txt');
+      await other.goto(`${address}#stage-8`);
+      await other.locator('#guide:has-text("These nodes run in your browser")').waitFor();
+      await other.click('#tabs button:text-is("Stories")');
+      const route = await stalled();
+      expect(await other.locator('#guide').textContent()).to.equal('Loading …');
+      await route.continue();
+      await other.locator('#guide option:checked:has-text("isolated node")').waitFor({ state: 'attached' });
     });
 
     it('a scenario that is still playing does not replace a notice', async () => {
