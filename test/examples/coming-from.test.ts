@@ -59,7 +59,7 @@ describe('the migration guide for users of other stores', function () {
     mkdirSync(join(directory, 'bin'));
     program('bin/raftline', `exec "${process.execPath}" "${PROGRAM}" "$@"`);
     for (const name of ['reload', 'make-report', 'server']) program(name, `echo ${name}`);
-    writeFileSync(join(directory, 'site.liquid'), '{{ "app/db" | key }}');
+    writeFileSync(join(directory, 'site.liquid'), '{{ "/app/db" | key }}');
     env = {
       ...process.env,
       PATH: `${join(directory, 'bin')}:${process.env.PATH}`,
@@ -114,7 +114,7 @@ describe('the migration guide for users of other stores', function () {
 
   async function prepareKeys(line: string): Promise<void> {
     if (line.startsWith('etcdctl')) spawnSync('etcdctl', ['put', '/app/touched', 'x'], { env });
-    else for (const key of ['/app/touched', 'app/touched']) await client.set(key, 'x');
+    else await client.set('/app/touched', 'x');
   }
 
   async function runBoth(
@@ -208,6 +208,19 @@ describe('the migration guide for users of other stores', function () {
     await run(from);
     await expectAllEntries(ENTRIES_WITH_BINARY);
   });
+
+  for (const [store, command, script] of [
+    ['Consul', 'consul', `echo '[{"key":"app/db","flags":0,"value":"cGc="}]'`],
+    ['Redis', 'redis-cli', 'case "$1" in --scan) echo app:db;; *) echo pg;; esac'],
+  ] as const)
+    long.it(`after the import from ${store}, the get of its table finds the key`, async function () {
+      if (store === 'Redis' && !hasPrograms('jq')) skip(this, 'the import needs jq');
+      program(`bin/${command}`, script);
+      const { rows, from } = sectionOf(store);
+      await run(from);
+      const [, get = ''] = rows.find(([, ours]) => ours.startsWith('raftline get')) ?? [];
+      expect(await run(get)).to.equal('pg\n');
+    });
 
   long.it(
     'the commands for users of Redis work, and all keys can be moved there and back',
