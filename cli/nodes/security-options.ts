@@ -90,7 +90,7 @@ function rejectUnprotectedListener(address: string, hasPeers: boolean): never {
     : 'make a certificate with raftline certs';
   // Without --insecure, an upgraded node with a secret would reject older nodes, which cannot authenticate.
   const upgradeHint = hasPeers
-    ? '. To upgrade a running cluster that has neither, start each node with --secret-file and --insecure first (docs/guides/upgrades.md, "Upgrading from 0.1.0")'
+    ? '. To upgrade a running cluster that has neither, start each node with --secret-file and --insecure first (CHANGELOG.md, "Upgrading from 0.1.0")'
     : '';
   const message = `other machines can reach ${address}, ${risk}`;
   rejectOption(

@@ -13,6 +13,7 @@ import type { Machine, Version } from './machine.ts';
 import { Runbook } from './runbook.ts';
 
 const GUIDE = 'upgrades';
+const CHANGELOG = '../../CHANGELOG';
 const LOGIN = { user: ADMIN.RAFTLINE_USER, password: ADMIN.RAFTLINE_PASSWORD };
 
 long.describe(
@@ -96,7 +97,7 @@ long.describe(
     });
 
     it('a cluster without authentication gets a secret and users without interrupting an application', () =>
-      Runbook.follow([GUIDE, 'Upgrading from 0.1.0'], async steps => {
+      Runbook.follow([CHANGELOG, 'Upgrading from 0.1.0'], async steps => {
         const n1 = site.machine(1);
         const changeFlags = (from: string, to: string) => (machine: Machine) => {
           machine.serveCommand = machine.serveCommand.replace(from, to);
