@@ -94,15 +94,14 @@ describe('the gRPC schema and the line protocol', () => {
 
   it('docs/reference/grpc.md has the gRPC status of every error', () => {
     const page = readFileSync(new URL('../../../docs/reference/grpc.md', import.meta.url), 'utf8');
-    const listed = [...page.matchAll(/^\| `([A-Z_]+)` \| `([A-Z_]+)` \|/gm)].map(([, code, name]) => [
-      code,
-      name,
-    ]);
+    const listed = [...page.matchAll(/^\| `([A-Z_]+)` \| (`.*`) \|$/gm)].flatMap(([, name, codes = '']) =>
+      codes.split(', ').map(code => [code.replaceAll('`', ''), name]),
+    );
     const statuses = Object.keys(ERRORS).map(code => [
       code,
       status[statusOf(failure(code as ErrorCode, '')).code],
     ]);
-    expect(listed).to.deep.equal(statuses);
+    expect(listed).to.have.deep.members(statuses);
   });
 
   it('every comment in proto/raftline.proto is self-contained', () => {
