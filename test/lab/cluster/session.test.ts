@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { Session } from '../../../lab/cluster/session.ts';
-import { Sandbox } from '../../../lab/web/sandbox.ts';
+import { Sandbox } from '../../../lab/web/sandbox/sandbox.ts';
 
 describe("help at the lab's prompt", () => {
   const externalLines: string[] = [];
