@@ -27,9 +27,9 @@ export const STAGES: readonly Stage[] = [
     number: 2,
     title: 'naive replication',
     hasPeers: true,
-    load: () => import('./2-naive-replication/server.ts'),
+    load: () => import('./2-naive-replication/node.ts'),
   },
-  { number: 3, title: 'protobuf and gRPC', hasPeers: true, load: () => import('./3-protobuf/server.ts') },
+  { number: 3, title: 'protobuf and gRPC', hasPeers: true, load: () => import('./3-protobuf/node.ts') },
   ...RAFT_STAGES.map(({ number: stageNumber, title, make: coreFactoryFor }) => ({
     number: stageNumber,
     title,
