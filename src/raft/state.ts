@@ -24,6 +24,8 @@ export interface InitialState {
   readonly commit: number;
   /** This node was a member once. Its log may no longer show that. */
   readonly wasMember?: boolean;
+  /** Entries stay in memory until they are compacted, so the host never has to read a `stored` range from disk. */
+  readonly keepsLogInMemory?: boolean;
 }
 
 /** A configuration, and the index of its log entry. */
@@ -67,6 +69,7 @@ export class State {
    */
   termStartIndex = 0;
 
+  readonly #keepsLogInMemory: boolean;
   #configurations: readonly IndexedConfiguration[] = [];
   #wasMember: boolean;
   #quorum = new Quorum();
@@ -91,9 +94,11 @@ export class State {
   #snapshotChunks: InstallSnapshot[] = [];
   #logResetPosition: Position | undefined;
 
-  constructor({ id, configuration, vote, base, snapshot = base, entries, commit, wasMember }: InitialState) {
+  constructor(initialState: InitialState) {
+    const { id, configuration, vote, base, snapshot = base, entries, commit } = initialState;
     this.id = id;
-    this.#wasMember = wasMember === true;
+    this.#wasMember = initialState.wasMember === true;
+    this.#keepsLogInMemory = initialState.keepsLogInMemory === true;
     this.#vote = vote;
     this.log = new Log(base, entries);
     this.#snapshot = snapshot;
@@ -365,6 +370,12 @@ export class State {
     return minMatchIndex;
   }
 
+  /** An entry stays in memory until it is applied, so the host can always read those after `lastApplied`. */
+  #evictEntries(): void {
+    this.log.evictThrough(Math.min(this.lastApplied, this.#minMatchIndex));
+    this.log.shrinkCache(this.lastApplied, THRESHOLDS.logCacheBytes);
+  }
+
   /** Takes the output accumulated since the last call. */
   ready(): Ready {
     const vote = this.#voteMark > this.#mark ? this.#vote : undefined;
@@ -377,9 +388,7 @@ export class State {
     }
     const applyingIndex = this.isApplying ? this.#applyingIndex : this.#commitIndex;
     const committed = this.log.range(this.#applyingIndex + 1, applyingIndex);
-    // An entry stays in memory until it is applied, so the host can always read those after `lastApplied`.
-    this.log.evictThrough(Math.min(this.lastApplied, this.#minMatchIndex));
-    this.log.shrinkCache(this.lastApplied, THRESHOLDS.logCacheBytes);
+    if (!this.#keepsLogInMemory) this.#evictEntries();
     const ready = {
       mark: this.#mark,
       committed,

@@ -22,4 +22,21 @@ describe('the entries that the core keeps in memory', () => {
       expect(state.log.firstCachedIndex).to.equal(4);
     });
   }
+
+  it('a host that keeps its log in memory can read every entry, although all are applied', () => {
+    const entries = [1, 2, 3, 4].map(index => ({ index, term: 1, command: null, size: 3_000_000 }));
+    const state = new State({
+      id: 'n1',
+      configuration: NO_CONFIGURATION,
+      vote: { term: 1, votedFor: null },
+      base: { index: 0, term: 0 },
+      entries,
+      commit: 4,
+      keepsLogInMemory: true,
+    });
+    state.ready();
+    state.lastApplied = 4;
+    state.ready();
+    expect(state.log.range(1, 4)).to.deep.equal(entries);
+  });
 });
