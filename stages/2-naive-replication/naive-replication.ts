@@ -1,6 +1,5 @@
 import { checkConditions } from '../../src/kv/conditions.ts';
-import { apply } from '../../src/state/commands.ts';
-import type { Store } from '../../src/state/store.ts';
+import type { KeyReader } from '../../src/kv/keyspace.ts';
 import { failure } from '../../src/wire/errors.ts';
 import type { KeyWrite } from '../../src/wire/ops.ts';
 import { renderOutcome } from '../../src/wire/rejection-messages.ts';
@@ -12,7 +11,9 @@ export type NaiveMessage =
   | { readonly type: 'replicated'; readonly number: number };
 
 export interface NaiveOptions {
-  readonly store: Store;
+  readonly store: KeyReader;
+  /** Performs a write on that store. */
+  readonly apply: (command: KeyWrite) => Outcome;
   /** Empty at a follower. */
   readonly followers: readonly string[];
   /** Returns false if the node is not connected. */
@@ -38,14 +39,16 @@ interface Proposal {
  *   may no longer hold when the acknowledgements arrive.
  */
 export class NaiveReplication {
-  readonly #store: Store;
+  readonly #store: KeyReader;
+  readonly #apply: NaiveOptions['apply'];
   readonly #followers: readonly string[];
   readonly #send: NaiveOptions['send'];
   readonly #proposals = new Map<number, Proposal>();
   #lastProposalId = 0;
 
-  constructor({ store, followers, send }: NaiveOptions) {
+  constructor({ store, apply, followers, send }: NaiveOptions) {
     this.#store = store;
+    this.#apply = apply;
     this.#followers = followers;
     this.#send = send;
   }
@@ -81,7 +84,7 @@ export class NaiveReplication {
   step(from: string, message: NaiveMessage): void {
     switch (message.type) {
       case 'replicate':
-        apply(this.#store, message.command);
+        this.#apply(message.command);
         this.#send(from, { type: 'replicated', number: message.number });
         return;
       case 'replicated': {
@@ -115,7 +118,7 @@ export class NaiveReplication {
     const majority = Math.floor(clusterSize / 2) + 1;
     if (proposal.written.size + 1 >= majority) {
       this.#proposals.delete(number);
-      proposal.reply(apply(this.#store, proposal.command));
+      proposal.reply(this.#apply(proposal.command));
     } else if (clusterSize - proposal.unreachable.size < majority) {
       this.#failProposal(number, proposal, [...proposal.unreachable]);
     }

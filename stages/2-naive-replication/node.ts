@@ -11,6 +11,7 @@ import type { Responder, Service } from '../../src/ports/requests.ts';
 import type { Codec, TransportListener } from '../../src/ports/transport.ts';
 import { notLeader } from '../../src/replica/cluster/leadership.ts';
 import { keysView } from '../../src/replica/view.ts';
+import { apply } from '../../src/state/commands.ts';
 import { NO_HISTORY } from '../../src/state/history.ts';
 import { isQuery, readLocally } from '../../src/state/queries.ts';
 import { Store } from '../../src/state/store.ts';
@@ -78,6 +79,7 @@ class NaiveNode implements Service, TransportListener<Message> {
     const peerIds = nodes.filter(node => node.id !== self.id).map(node => node.id);
     this.#replication = new NaiveReplication({
       store: this.#store,
+      apply: write => apply(this.#store, write),
       followers: this.#isLeader ? peerIds : [],
       send: (to, message) => this.#peers.send(to, message),
     });

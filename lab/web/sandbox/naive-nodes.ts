@@ -1,5 +1,6 @@
 import { handleNodeRequest, STATUS_WITHOUT_LOG } from '../../../src/api/lines/status.ts';
 import { keysView, type NodeView } from '../../../src/replica/view.ts';
+import { apply } from '../../../src/state/commands.ts';
 import { readLocally } from '../../../src/state/queries.ts';
 import { Store } from '../../../src/state/store.ts';
 import { failure } from '../../../src/wire/errors.ts';
@@ -52,7 +53,7 @@ export class NaiveNodes implements Nodes {
     const store = new Store();
     const followers = id === this.#leader ? this.ids.filter(other => other !== id) : [];
     const send = (to: string, message: NaiveMessage) => this.#world.send(id, to, message);
-    const replication = new NaiveReplication({ store, followers, send });
+    const replication = new NaiveReplication({ store, apply: write => apply(store, write), followers, send });
     this.#nodes.set(id, { store, replication, forwarded: new Map() });
     this.#world.onNodeChanged(id);
   }

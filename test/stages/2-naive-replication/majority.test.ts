@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { apply } from '../../../src/state/commands.ts';
 import { Store } from '../../../src/state/store.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
 import {
@@ -15,7 +16,8 @@ class Leader {
 
   constructor(followers: readonly string[]) {
     const send = (_to: string, message: NaiveMessage) => this.sent.push(message) > 0;
-    this.replication = new NaiveReplication({ store: this.store, followers, send });
+    const { store } = this;
+    this.replication = new NaiveReplication({ store, apply: write => apply(store, write), followers, send });
     this.replication.propose({ op: 'set', key: '/k', value: 'v' }, outcome => this.outcomes.push(outcome));
   }
 

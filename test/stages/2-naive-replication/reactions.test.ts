@@ -1,3 +1,4 @@
+import { apply } from '../../../src/state/commands.ts';
 import { Store } from '../../../src/state/store.ts';
 import { NaiveReplication } from '../../../stages/2-naive-replication/naive-replication.ts';
 import { itReacts, listOf, nodeIds } from '../../shared/reactions.ts';
@@ -22,7 +23,13 @@ describe('stage 2: acknowledging a write (exercise 2/majority)', () => {
       },
       () => {
         const followers = nodeIds(size).slice(1);
-        const replication = new NaiveReplication({ store: new Store(), followers, send: () => true });
+        const store = new Store();
+        const replication = new NaiveReplication({
+          store,
+          apply: write => apply(store, write),
+          followers,
+          send: () => true,
+        });
         let hasReplied = false;
         replication.propose({ op: 'set', key: '/k', value: 'v' }, () => {
           hasReplied = true;
