@@ -26,31 +26,36 @@ import { idOf, OPERATIONS, type Request, validate } from './request.ts';
 /** `id` repeats that of the request. It is null if the line was too malformed to tell. */
 type Reply = Outcome & { readonly id: RequestId | null | undefined };
 
+/** Answers a parsed line, or throws. The servers of later stages pass their own to `serve`, and answer asynchronously. */
+export type Handler = (message: unknown) => Outcome | Promise<Outcome>;
+
 const LINE_TOO_LONG = failure('LINE_TOO_LONG', `the line exceeds ${LIMITS.line} bytes`);
 
 /** Creates a server with an empty keyspace, which all of its connections share. */
 export function createKvServer(): Server {
   const keys = new Keyspace();
+  const handle: Handler = message => execute(keys, validate(message));
   // `nc` closes its half of the connection after the last request, and still expects the replies.
-  return createServer({ allowHalfOpen: true, noDelay: true }, socket => serve(keys, socket));
+  return createServer({ allowHalfOpen: true, noDelay: true }, socket => serve(socket, handle));
 }
 
 /**
  * Bytes → lines → replies → bytes. The streams provide backpressure: if a client stops reading its replies, the server
  * stops reading its requests, so a connection takes a bounded amount of memory.
  */
-function serve(keys: Keyspace, socket: Socket): void {
+export function serve(socket: Socket, handle: Handler): void {
   // split2 would silently replace invalid UTF-8. Latin-1 maps each byte to one character, which preserves the bytes.
   const lines = socket.setEncoding('latin1').pipe(split2({ maxLength: LIMITS.line }));
   socket.on('error', () => lines.destroy());
   // Input that is still arriving at the end is discarded, so that the socket can close.
-  pipeline(repliesTo(keys, lines), ndjson.stringify(), socket, () => socket.resume());
+  pipeline(repliesTo(lines, handle), ndjson.stringify(), socket, () => socket.resume());
 }
 
-async function* repliesTo(keys: Keyspace, lines: AsyncIterable<string>): AsyncGenerator<Reply> {
+/** Handles one request at a time, so those of a connection take effect in order. */
+async function* repliesTo(lines: AsyncIterable<string>, handle: Handler): AsyncGenerator<Reply> {
   try {
     for await (const line of lines) {
-      if (!/^[ \t]*$/.test(line)) yield replyTo(keys, Buffer.from(line, 'latin1'));
+      if (!/^[ \t]*$/.test(line)) yield await replyTo(Buffer.from(line, 'latin1'), handle);
     }
   } catch {
     // split2 has given up on a line that does not end, or the connection is broken and nobody reads this.
@@ -59,12 +64,12 @@ async function* repliesTo(keys: Keyspace, lines: AsyncIterable<string>): AsyncGe
 }
 
 /** A bad request gets an error reply, and the connection stays open. */
-function replyTo(keys: Keyspace, line: Buffer): Reply {
+async function replyTo(line: Buffer, handle: Handler): Promise<Reply> {
   let id: Reply['id'] = null;
   try {
     const message = parse(line);
     id = idOf(message);
-    return { id, ...execute(keys, validate(message)) };
+    return { id, ...(await handle(message)) };
   } catch (error) {
     return { id, ...outcomeOfError(error) };
   }
@@ -84,7 +89,7 @@ function parse(line: Buffer): unknown {
  * Runs one request. This function is synchronous, so no other request can come between the check of a condition and the
  * write that depends on it. That makes compare-and-set atomic without a lock.
  */
-function execute(keys: Keyspace, request: Request): Outcome {
+export function execute(keys: Keyspace, request: Request): Outcome {
   switch (request.op) {
     case 'get':
       return get(keys, request.key);

@@ -130,6 +130,7 @@ function mayImportInLab(part: string, imported: string): boolean {
   const allowed: Readonly<Record<string, readonly string[]>> = {
     cluster: ['lab/cluster/', 'cli/', 'client/', ...SHARED, 'stages/stages.ts'],
     web: ['lab/web/', 'sim/', 'src/', 'stages/', ...LAB_COMMANDS],
+    servers: ['lab/servers/', 'lab/cluster/', ...SHARED],
     exercises: ['lab/exercises/', 'lab/cluster/', 'lab/web/replay.ts', 'cli/', 'sim/', 'src/'],
     judge: ['lab/judge/', 'lab/cluster/', 'cli/', 'sim/', ...SHARED, 'stages/stages.ts'],
   };

@@ -1,0 +1,55 @@
+/** What the servers from stage 2 on share towards their clients: the port, and the replies that only a cluster needs. */
+import { createServer, type Socket } from 'node:net';
+import type { Keyspace } from '../../src/kv/keyspace.ts';
+import { formatAddress, type NodeAddress } from '../../src/wire/address.ts';
+import { rejectRequest } from '../../src/wire/errors.ts';
+import type { Outcome } from '../../src/wire/reply.ts';
+import type { Request } from '../0-kv/request.ts';
+import { execute, type Handler, serve } from '../0-kv/server.ts';
+import type { Flags } from './flags.ts';
+
+/** How long a request waits for other nodes. */
+export const REQUEST_TIMEOUT_MS = 2_000;
+
+export type Read = Extract<Request, { op: 'get' | 'list' }>;
+
+interface PeerAcceptor {
+  readonly preface: string;
+  accept(socket: Socket): void;
+}
+
+/** Opens the node's one port. The first bytes of a connection tell a peer from a client, who is served as in stage 0. */
+export function listen(flags: Flags, peers: PeerAcceptor, handle: Handler): void {
+  const server = createServer({ allowHalfOpen: true, noDelay: true }, socket => {
+    socket.on('error', () => socket.destroy());
+    socket.once('readable', () => {
+      const firstBytes: Buffer | null = socket.read();
+      if (firstBytes === null) return void socket.end();
+      socket.unshift(firstBytes);
+      if (peers.preface.startsWith(firstBytes.toString('latin1', 0, peers.preface.length)))
+        peers.accept(socket);
+      else serve(socket, handle);
+    });
+  });
+  server.listen(flags.listen, () => process.stdout.write(`listening on ${formatAddress(flags.listen)}\n`));
+}
+
+/** The client library and the CLI repeat the request at the node that this error names. */
+export function redirectTo(leader: NodeAddress): never {
+  const message = `the leader is ${leader.id} at ${leader.address}; send the request there`;
+  return rejectRequest('NOT_LEADER', message, { leader });
+}
+
+/** Reads this node's own keys, which may be outdated. */
+export function readLocally(keys: Keyspace, read: Read): Outcome {
+  if (read.read === 'linearizable')
+    rejectRequest('WRONG_STAGE', 'linearizable reads require stage 5 or later');
+  const outcome = execute(keys, read);
+  return outcome.ok ? { ...outcome, local: true } : outcome;
+}
+
+/** The fields of `status` that name this node. `raftline status` prints them. */
+export function identityOf({ id, listen }: Flags, stage: number) {
+  const uptime = Math.floor(process.uptime());
+  return { stage, node: id, address: formatAddress(listen), version: 'server.ts', uptime };
+}

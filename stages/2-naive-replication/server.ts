@@ -1,0 +1,60 @@
+/**
+ * A replicated key-value server, as most people would first write it: a fixed leader copies each write to the others.
+ *
+ *     npm run cluster 2
+ *     echo '{"op":"set","key":"/app/db","value":"pg"}' | nc -N 127.0.0.1 7001
+ *
+ * Clients are served by the code of stage 0. This stage adds the peers. README.md shows how the copies diverge.
+ */
+import { Keyspace } from '../../src/kv/keyspace.ts';
+import type { KeyWrite } from '../../src/wire/ops.ts';
+import type { Outcome } from '../../src/wire/reply.ts';
+import { validate } from '../0-kv/request.ts';
+import { execute } from '../0-kv/server.ts';
+import { identityOf, listen, REQUEST_TIMEOUT_MS, readLocally, redirectTo } from './clients.ts';
+import { readFlags } from './flags.ts';
+import { type NaiveMessage, NaiveReplication } from './naive-replication.ts';
+import { Peers } from './peers.ts';
+
+const flags = readFlags();
+const [leader, ...followers] = flags.nodes;
+const role = flags.id === leader.id ? 'leader' : 'follower';
+const members = flags.nodes.map(node => ({ ...node, role: 'voter' }));
+/** The role never changes, and there is no log yet. */
+const status = { role, leader, members, term: 0, commit: 0, applied: 0 };
+
+const keys = new Keyspace();
+const peers = new Peers<NaiveMessage>(flags);
+const replication = new NaiveReplication({
+  store: keys,
+  apply: write => execute(keys, write),
+  followers: role === 'leader' ? followers.map(({ id }) => id) : [],
+  send: (to, message) => peers.send(to, message),
+});
+
+peers.on('message', (from, message) => replication.step(from, message));
+peers.on('down', peer => replication.onFollowerDown(peer));
+
+listen(flags, peers, message => {
+  const request = validate(message);
+  switch (request.op) {
+    case 'set':
+    case 'remove':
+      return role === 'leader' ? replicate(request) : redirectTo(leader);
+    case 'get':
+    case 'list':
+      return readLocally(keys, request);
+    case 'ping':
+      return execute(keys, request);
+    default:
+      return { ...execute(keys, request), ...identityOf(flags, 2), ...status };
+  }
+});
+
+/** Resolves when a majority has the write, or when it is clear that none will in time. */
+function replicate(write: KeyWrite): Promise<Outcome> {
+  return new Promise(resolve => {
+    const number = replication.propose(write, resolve);
+    if (number !== undefined) setTimeout(() => replication.onTimeout(number), REQUEST_TIMEOUT_MS);
+  });
+}

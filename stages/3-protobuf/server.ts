@@ -1,0 +1,64 @@
+/**
+ * The server of stage 2, with gRPC between its nodes. Only the transport differs: clients still use JSON lines.
+ *
+ *     npm run cluster 3
+ *     diff stages/2-naive-replication/server.ts stages/3-protobuf/server.ts
+ */
+import { Keyspace } from '../../src/kv/keyspace.ts';
+import type { KeyWrite } from '../../src/wire/ops.ts';
+import type { Outcome } from '../../src/wire/reply.ts';
+import { validate } from '../0-kv/request.ts';
+import { execute } from '../0-kv/server.ts';
+import {
+  identityOf,
+  listen,
+  REQUEST_TIMEOUT_MS,
+  readLocally,
+  redirectTo,
+} from '../2-naive-replication/clients.ts';
+import { readFlags } from '../2-naive-replication/flags.ts';
+import { NaiveReplication } from '../2-naive-replication/naive-replication.ts';
+import { GrpcPeers } from './grpc-peers.ts';
+
+const flags = readFlags();
+const [leader, ...followers] = flags.nodes;
+const role = flags.id === leader.id ? 'leader' : 'follower';
+const members = flags.nodes.map(node => ({ ...node, role: 'voter' }));
+/** The role never changes, and there is no log yet. */
+const status = { role, leader, members, term: 0, commit: 0, applied: 0 };
+
+const keys = new Keyspace();
+const peers = new GrpcPeers(flags);
+const replication = new NaiveReplication({
+  store: keys,
+  apply: write => execute(keys, write),
+  followers: role === 'leader' ? followers.map(({ id }) => id) : [],
+  send: (to, message) => peers.send(to, message),
+});
+
+peers.on('message', (from, message) => replication.step(from, message));
+peers.on('down', peer => replication.onFollowerDown(peer));
+
+listen(flags, peers, message => {
+  const request = validate(message);
+  switch (request.op) {
+    case 'set':
+    case 'remove':
+      return role === 'leader' ? replicate(request) : redirectTo(leader);
+    case 'get':
+    case 'list':
+      return readLocally(keys, request);
+    case 'ping':
+      return execute(keys, request);
+    default:
+      return { ...execute(keys, request), ...identityOf(flags, 3), ...status };
+  }
+});
+
+/** Resolves when a majority has the write, or when it is clear that none will in time. */
+function replicate(write: KeyWrite): Promise<Outcome> {
+  return new Promise(resolve => {
+    const number = replication.propose(write, resolve);
+    if (number !== undefined) setTimeout(() => replication.onTimeout(number), REQUEST_TIMEOUT_MS);
+  });
+}

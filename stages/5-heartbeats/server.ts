@@ -1,0 +1,70 @@
+/**
+ * A key-value server whose reads are never stale, and whose leader knows when it has lost its majority.
+ *
+ *     npm run cluster 5
+ *
+ * This stage adds the clock and linearizable reads. The first node in --nodes is still the leader.
+ */
+import { Keyspace } from '../../src/kv/keyspace.ts';
+import { DEFAULT_TIMING } from '../../src/raft/core.ts';
+import type { Message } from '../../src/raft/messages.ts';
+import { validate } from '../0-kv/request.ts';
+import { execute } from '../0-kv/server.ts';
+import { identityOf, listen } from '../2-naive-replication/clients.ts';
+import { readFlags } from '../2-naive-replication/flags.ts';
+import { Peers } from '../2-naive-replication/peers.ts';
+import { statusOf } from '../4-log-replication/leadership.ts';
+import { LogFile, replay } from '../4-log-replication/log-file.ts';
+import { ReadyLoop } from '../4-log-replication/ready-loop.ts';
+import { Writes } from '../4-log-replication/writes.ts';
+import { Raft } from './raft.ts';
+import { Reads } from './reads.ts';
+
+const flags = readFlags({ needsData: true });
+const keys = new Keyspace();
+const logFile = new LogFile(flags.data);
+const peers = new Peers<Message>(flags);
+const raft = new Raft(replay(flags, logFile.recover()), DEFAULT_TIMING, flags.nodes[0].id);
+
+// What comes out of the core.
+const loop = new ReadyLoop(raft, {
+  send: (to, message) => peers.send(to, message),
+  persist: record => logFile.append(record),
+  apply: entry => writes.apply(entry),
+  afterCycle: ready => {
+    reads.onGranted(ready.reads);
+  },
+});
+const writes: Writes = new Writes(raft, loop, keys);
+const reads = new Reads(raft, loop);
+
+// What goes into it.
+peers.on('message', (from, message) => {
+  raft.step(from, message);
+  loop.schedule();
+});
+peers.on('up', peer => {
+  raft.onLinkUp(peer);
+  loop.schedule();
+});
+setInterval(() => {
+  raft.tick();
+  loop.schedule();
+}, DEFAULT_TIMING.tick);
+
+listen(flags, peers, async message => {
+  const request = validate(message);
+  switch (request.op) {
+    case 'set':
+    case 'remove':
+      return writes.submit(request);
+    case 'get':
+    case 'list':
+      if (request.read !== 'stale') await reads.catchUp();
+      return execute(keys, request);
+    case 'ping':
+      return execute(keys, request);
+    default:
+      return { ...execute(keys, request), ...identityOf(flags, 5), ...statusOf(raft.state) };
+  }
+});

@@ -1,0 +1,74 @@
+/**
+ * A Raft server: any node can be elected, and the cluster works for as long as a majority does.
+ *
+ *     npm run cluster 6
+ *
+ * The host already persists votes and ticks the core, so elections need only random numbers from it. README.md follows a
+ * `set` through this file, from the socket to three disks and back.
+ */
+import { Keyspace } from '../../src/kv/keyspace.ts';
+import { DEFAULT_TIMING } from '../../src/raft/core.ts';
+import type { Message } from '../../src/raft/messages.ts';
+import { validate } from '../0-kv/request.ts';
+import { execute } from '../0-kv/server.ts';
+import { identityOf, listen } from '../2-naive-replication/clients.ts';
+import { readFlags } from '../2-naive-replication/flags.ts';
+import { Peers } from '../2-naive-replication/peers.ts';
+import { statusOf } from '../4-log-replication/leadership.ts';
+import { LogFile, replay } from '../4-log-replication/log-file.ts';
+import { ReadyLoop } from '../4-log-replication/ready-loop.ts';
+import { Writes } from '../4-log-replication/writes.ts';
+import { Reads } from '../5-heartbeats/reads.ts';
+import { leaderReporter } from './leader-reports.ts';
+import { Raft } from './raft.ts';
+
+const flags = readFlags({ needsData: true });
+const keys = new Keyspace();
+const logFile = new LogFile(flags.data);
+const peers = new Peers<Message>(flags);
+const raft = new Raft(replay(flags, logFile.recover()), DEFAULT_TIMING, Math.random);
+const reportLeader = leaderReporter(raft.state);
+
+// What comes out of the core.
+const loop = new ReadyLoop(raft, {
+  send: (to, message) => peers.send(to, message),
+  persist: record => logFile.append(record),
+  apply: entry => writes.apply(entry),
+  afterCycle: ready => {
+    reads.onGranted(ready.reads);
+    reportLeader();
+  },
+});
+const writes: Writes = new Writes(raft, loop, keys);
+const reads = new Reads(raft, loop);
+
+// What goes into it.
+peers.on('message', (from, message) => {
+  raft.step(from, message);
+  loop.schedule();
+});
+peers.on('up', peer => {
+  raft.onLinkUp(peer);
+  loop.schedule();
+});
+setInterval(() => {
+  raft.tick();
+  loop.schedule();
+}, DEFAULT_TIMING.tick);
+
+listen(flags, peers, async message => {
+  const request = validate(message);
+  switch (request.op) {
+    case 'set':
+    case 'remove':
+      return writes.submit(request);
+    case 'get':
+    case 'list':
+      if (request.read !== 'stale') await reads.catchUp();
+      return execute(keys, request);
+    case 'ping':
+      return execute(keys, request);
+    default:
+      return { ...execute(keys, request), ...identityOf(flags, 6), ...statusOf(raft.state) };
+  }
+});

@@ -1,0 +1,96 @@
+import { appendFileSync, readFileSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import { LIMITS } from '../../../src/wire/limits.ts';
+import { LogFile, replay } from '../../../stages/4-log-replication/log-file.ts';
+import { Raft } from '../../../stages/4-log-replication/raft.ts';
+import { ReadyLoop } from '../../../stages/4-log-replication/ready-loop.ts';
+import { long } from '../../shared/long.ts';
+import { makeScratchDirectory } from '../../shared/scratch.ts';
+import { initialState } from '../../shared/scripted-node.ts';
+import { SmallServers } from '../../shared/small-servers.ts';
+
+const entry = (index: number, term: number) => ({ index, term, command: null, size: 32 });
+
+describe('the small server of stage 4', () => {
+  const start = SmallServers.forEachTest(4);
+
+  it('a write is acknowledged once it is in the log files of a majority', async () => {
+    const cluster = await start(2);
+    await cluster.set('/a', 'durable');
+    for (const id of cluster.founders)
+      expect(readFileSync(join(cluster.dataOf(id), 'log.ndjson'), 'utf8')).to.include('"value":"durable"');
+    await cluster.waitForValue('n2', '/a', 'durable');
+  });
+
+  long.it('a write without a majority times out, and is committed when a follower returns', async () => {
+    const cluster = await start(2);
+    await cluster.kill('n2');
+    const { error } = await cluster.request('n1', { op: 'set', key: '/a', value: '1' });
+    expect(error).to.include({ code: 'TIMEOUT', definite: false });
+    expect(await cluster.localValue('n1', '/a')).to.equal(null);
+    await cluster.start('n2');
+    await cluster.waitForValue('n2', '/a', '1');
+  });
+
+  long.it(
+    'a follower catches up with more than a production node caches, in lines of the largest size',
+    async () => {
+      const cluster = await start(3);
+      await cluster.kill('n3');
+      const escapes = Math.floor((LIMITS.line - '{"op":"set","key":"/a","value":""}'.length) / 2);
+      for (let count = 0; count < 12; count += 1) await cluster.set('/a', '"'.repeat(escapes), ['n1']);
+      await cluster.set('/b', 'last', ['n1']);
+      await cluster.start('n3');
+      await cluster.waitForValue('n3', '/b', 'last');
+    },
+  );
+});
+
+describe('the Ready loop of the small servers', () => {
+  it('a follower persists an entry, then acknowledges it, and then applies it', async () => {
+    const raft = new Raft(initialState(), 'n2');
+    const effects: string[] = [];
+    const loop = new ReadyLoop(raft, {
+      send: (_to, { type }) => effects.push(type),
+      persist: ({ entries }) => effects.push(`persist ${entries.length}`),
+      apply: ({ index }) => effects.push(`apply ${index}`),
+    });
+    raft.step('n2', {
+      type: 'append',
+      term: 1,
+      prevIndex: 0,
+      prevTerm: 0,
+      entries: [entry(1, 1)],
+      commit: 1,
+    });
+    await loop.runUntil(() => raft.state.lastApplied === 1);
+    expect(effects).to.deep.equal(['persist 1', 'appended', 'apply 1']);
+  });
+});
+
+describe('the log file of the small servers', () => {
+  let file: LogFile;
+  let data = '';
+  beforeEach(() => {
+    data = makeScratchDirectory();
+    file = new LogFile(data);
+  });
+  afterEach(() => rmSync(data, { recursive: true }));
+
+  it('half a record at the end is cut off, and later entries replace those that conflict', () => {
+    const vote = { term: 2, votedFor: 'n1' };
+    file.append({ vote, entries: [entry(1, 1), entry(2, 1), entry(3, 1)] });
+    appendFileSync(file.path, '{"entries":[{"ind');
+    expect(file.recover()).to.have.length(1);
+    file.append({ vote: undefined, entries: [entry(2, 2)] });
+    const nodes = [{ id: 'n1', address: '127.0.0.1:1' }] as const;
+    const flags = { id: 'n1', nodes, voters: ['n1'], data, listen: { host: '127.0.0.1', port: 1 } };
+    expect(replay(flags, file.recover())).to.deep.include({ vote, entries: [entry(1, 1), entry(2, 2)] });
+  });
+
+  it('a complete line that is corrupt stops the node', () => {
+    appendFileSync(file.path, '{"entries":[]}\n{"entr\n{"entries":[]}\n');
+    expect(() => file.recover()).to.throw(/line 2 of .*log\.ndjson is corrupt/);
+  });
+});

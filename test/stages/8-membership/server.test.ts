@@ -1,0 +1,51 @@
+import { expect } from 'chai';
+import { long } from '../../shared/long.ts';
+import { SmallServers } from '../../shared/small-servers.ts';
+
+describe('the small server of stage 8', () => {
+  const start = SmallServers.forEachTest(8);
+
+  it('a node joins as a learner, and replaces the only voter', async () => {
+    const cluster = await start(1);
+    const node = { id: 'n2', address: cluster.addressOf('n2') };
+    await cluster.set('/a', '1');
+    await cluster.start('n2');
+    const { members } = await cluster.succeed({ op: 'add-learner', node });
+    expect(members[1]).to.include({ ...node, role: 'learner' });
+    await cluster.succeed({ op: 'change-membership', members: ['n2'] }, ['n1', 'n2']);
+    await cluster.leader(['n2']);
+    await cluster.kill('n1');
+    expect(await cluster.succeed({ op: 'get', key: '/a' }, ['n2'])).to.include({ value: '1' });
+  });
+
+  long.it('an invalid change is rejected, and one whose new voter is down is withdrawn', async () => {
+    const cluster = await start(1);
+    const address = cluster.addressOf('n2');
+    await cluster.succeed({ op: 'add-learner', node: { id: 'n2', address } });
+    for (const [request, code] of [
+      [{ op: 'add-learner', node: null }, 'BAD_REQUEST'],
+      [{ op: 'add-learner', node: { id: 'n3', address: 'nowhere' } }, 'BAD_REQUEST'],
+      [{ op: 'add-learner', node: { id: 'n3', address } }, 'BAD_REQUEST'],
+      [{ op: 'change-membership', members: [] }, 'BAD_REQUEST'],
+      [{ op: 'change-membership', members: ['n1'], expect: ['n2'] }, 'BAD_REQUEST'],
+      [{ op: 'change-membership', members: ['constructor'] }, 'UNKNOWN_NODE'],
+      [{ op: 'change-membership', members: ['n1', 'n2'] }, 'TIMEOUT'],
+    ] as const)
+      expect((await cluster.request('n1', request)).error, JSON.stringify(request)).to.include({
+        code,
+        definite: true,
+      });
+    await cluster.succeed({ op: 'change-membership', members: ['n1'] });
+  });
+
+  long.it('a node that has lost its majority can neither write nor remove the lost node', async () => {
+    const cluster = await start(2);
+    await cluster.set('/a', '1');
+    await cluster.kill('n2');
+    for (const request of [
+      { op: 'change-membership', members: ['n1'] },
+      { op: 'set', key: '/a', value: '2' },
+    ])
+      expect(await cluster.request('n1', request)).to.include({ ok: false });
+  });
+});
