@@ -45,7 +45,7 @@ describe('the import rules of the source directories', () => {
       ['client/client.ts', "import {\n  a,\n  b,\n} from '../src/kv/a.ts';", 'src/kv/a.ts'],
       ['cli/keys/get.ts', "await import('../../lab/cluster/a.ts');", 'lab/cluster/a.ts'],
       ['client/lock.ts', "import { a } from '../cli/keys/a.ts';", 'cli/keys/a.ts'],
-      ['sim/world/world.ts', "import { a } from '../lab/web/a.ts';", 'lab/web/a.ts'],
+      ['sim/world/world.ts', "import { a } from '../../lab/web/a.ts';", 'lab/web/a.ts'],
       ['lab/cluster/a.ts', "import { a } from '../../stages/2-two/server.ts';", 'stages/2-two/server.ts'],
       ['lab/cluster/a.ts', "import { a } from '../../src/node/a.ts';", 'src/node/a.ts'],
       ['stages/2-two/a.ts', "import { a } from '../4-four/a.ts';", 'stages/4-four/a.ts'],
