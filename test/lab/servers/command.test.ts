@@ -60,7 +60,9 @@ describe('the small servers', () => {
     for (const stage of CLUSTER_STAGES) {
       const files = [...loadedFiles(serverOf(stage))].map(file => relative(DIST, file).replaceAll('\\', '/'));
       expect(files).to.include('src/kv/keyspace.js');
-      const others = files.filter(file => !/^(stages\/\d|src\/(kv|raft|wire|text|collections|tuning)\/)/.test(file));
+      const others = files.filter(
+        file => !/^(stages\/\d|src\/(kv|raft|wire|text|collections|tuning)\/)/.test(file),
+      );
       expect(others, `stage ${stage}`).to.deep.equal([]);
     }
   });
