@@ -266,8 +266,9 @@ export class SimNode implements LinkEnd {
       const pendingRequest: PendingRequest = {
         request,
         deadline,
+        origin: { is: 'client', identity: undefined, client },
         login,
-        ...(client && { client }),
+        certificateName: undefined,
         reply: (outcome, onSent) => {
           if (!process.pending.delete(pendingRequest) || this.process !== process) return;
           onReply(outcome);

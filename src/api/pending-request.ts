@@ -1,5 +1,12 @@
 import type { Frontend } from '../net/frontend.ts';
-import { type Client, type Identity, type Responder, timeoutOf, timeoutOutcome } from '../ports/requests.ts';
+import {
+  type Client,
+  type ClientOrigin,
+  type Identity,
+  type Responder,
+  timeoutOf,
+  timeoutOutcome,
+} from '../ports/requests.ts';
 import type { Request } from '../wire/ops.ts';
 import { type Outcome, outcomeOfError } from '../wire/reply.ts';
 
@@ -8,13 +15,15 @@ import { type Outcome, outcomeOfError } from '../wire/reply.ts';
  *
  * The line protocol has its own leaner `LineRequest`, which was 20% slower as a subclass of this class.
  */
-export class PendingRequest implements Responder {
+export class PendingRequest implements Responder, ClientOrigin {
+  readonly is = 'client';
   readonly request: Request;
   readonly identity: Identity;
   readonly client?: Client;
   /** The time at which the request times out, on the clock of the server. */
   deadline: number;
   login: number | undefined = undefined;
+  certificateName: string | undefined = undefined;
   protected readonly server: Frontend;
   readonly #startedAt: number;
   readonly #id: number;
@@ -35,6 +44,11 @@ export class PendingRequest implements Responder {
     this.#startedAt = server.now();
     this.deadline = this.#startedAt + timeoutOf(request);
     this.#id = server.timedRequests.add(this);
+  }
+
+  /** A request is its own origin, which saves an allocation. */
+  get origin(): ClientOrigin {
+    return this;
   }
 
   protected get isPending(): boolean {

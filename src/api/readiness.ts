@@ -1,4 +1,4 @@
-import type { Service } from '../ports/requests.ts';
+import { ownResponder, type Service } from '../ports/requests.ts';
 import { MAX_APPLY_BACKLOG } from '../wire/limits.ts';
 import type { Outcome } from '../wire/reply.ts';
 import { type Stall, type Status, tolerableFailures } from '../wire/status.ts';
@@ -17,7 +17,11 @@ export function localStatus(service: Service): Status {
   const reply = (outcome: Outcome) => {
     status = outcome;
   };
-  service.execute({ op: 'status' }, { deadline: Number.POSITIVE_INFINITY, identity: { node: '' }, reply });
+  const origin = { is: 'client', identity: { node: '' } } as const;
+  service.execute(
+    { op: 'status' },
+    { ...ownResponder({ deadline: Number.POSITIVE_INFINITY, reply }), origin },
+  );
   return status as unknown as Status;
 }
 

@@ -27,7 +27,7 @@ export interface RaftService extends Service {
   authenticate(authorization: string, address: string, isRepeat?: boolean): Promise<Identity | Failure>;
   /** Whether this node recognises an identity or a token as a user's or a node's, without a password check. */
   recognizes(credential: Identity | string): boolean;
-  /** Estimates the size of the reply to a request. `maxBytes` is its responder's `maxReplyBytes`. */
+  /** Estimates the size of the reply to a request. `maxBytes` is its origin's `maxReplyBytes`. */
   estimateReply(request: Request, maxBytes?: number): number;
 }
 

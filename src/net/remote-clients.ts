@@ -1,4 +1,4 @@
-import type { Responder } from '../ports/requests.ts';
+import { clientOriginOf, type Responder } from '../ports/requests.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { OPS, type Request } from '../wire/ops.ts';
 import { failed } from '../wire/reply.ts';
@@ -13,8 +13,9 @@ export function isUnprotectedRemote(
   service: RaftService,
   security: Security,
   { op }: Request,
-  { identity }: Responder,
+  responder: Responder,
 ): boolean {
+  const identity = clientOriginOf(responder)?.identity;
   if (identity?.isRemote !== true || security.isInsecure || service.isAccessControlOn) return false;
   // A `user` or `node` has proved that it belongs to the cluster.
   if (identity.user !== undefined || identity.node !== undefined) return false;

@@ -9,7 +9,13 @@ import type { RaftService } from '../net/raft-service.ts';
 import { RateLimiter } from '../net/request-rates.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Platform } from '../ports/platform.ts';
-import type { Client, HealthMetrics, Identity, Responder } from '../ports/requests.ts';
+import {
+  type Client,
+  clientOriginOf,
+  type HealthMetrics,
+  type Identity,
+  type Responder,
+} from '../ports/requests.ts';
 import { noLeader, shuttingDown } from '../replica/cluster/leadership.ts';
 import type { Replica } from '../replica/replica.ts';
 import type { RequestRouter } from '../replica/request-router.ts';
@@ -67,6 +73,10 @@ function redactHello(hello: Outcome): Outcome {
   return rest as Outcome;
 }
 
+function identityOf(responder: Responder): Identity | undefined {
+  return clientOriginOf(responder)?.identity;
+}
+
 function basicCredentials(authorization: string): Credentials {
   const [, encoded = ''] = /^Basic +(\S+)$/i.exec(authorization) ?? [];
   const [name = '', ...password] = Buffer.from(encoded, 'base64').toString().split(':');
@@ -88,7 +98,13 @@ export class ClientRequests implements RaftService {
   readonly #passwordVerifier: PasswordVerifier;
   readonly #rateLimiter = new RateLimiter();
   readonly #nodeHandler: RequestHandler = {
-    route: (request, responder) => responder.reply(this.#outcomeOf(request, responder)),
+    route: (request, responder) => {
+      const reply = () => responder.reply(this.#outcomeOf(request, responder));
+      const router = this.#node.replica?.requests;
+      // Like a stale read, the hash needs the whole store.
+      if (request.op === 'hash' && router !== undefined) router.whenLoaded(responder, reply);
+      else reply();
+    },
   };
   readonly #noClusterHandler: RequestHandler = {
     route: (_, responder) => responder.reply(this.notInitialised),
@@ -143,7 +159,7 @@ export class ClientRequests implements RaftService {
   }
 
   get healthMetrics(): HealthMetrics | undefined {
-    return this.#node.replica?.healthMetrics;
+    return this.#node.replica?.report.healthMetrics;
   }
 
   /** The response to a request that needs a cluster, while this node belongs to none. */
@@ -191,11 +207,11 @@ export class ClientRequests implements RaftService {
     else this.#handlerOf(request).route(request, responder);
   }
 
-  #mustWaitForCluster({ op }: Request, { identity }: Responder): boolean {
+  #mustWaitForCluster({ op }: Request, responder: Responder): boolean {
     if (!this.#node.mayJoinSoon) return false;
     const needsCluster = OPS[op].kind === 'node' ? op === 'auth' : op !== 'init';
     // Never hold a request from `localStatus`, which needs its reply synchronously.
-    return needsCluster || (this.#node.isBootstrapping && identity?.node === undefined);
+    return needsCluster || (this.#node.isBootstrapping && identityOf(responder)?.node === undefined);
   }
 
   /**
@@ -207,10 +223,10 @@ export class ClientRequests implements RaftService {
    */
   #admit(request: Request, responder: Responder, hasCaughtUp: boolean): boolean {
     const { access } = this.store;
-    const { identity } = responder;
+    const identity = identityOf(responder);
     if (identity !== undefined) {
       responder.login = access.loginOf(identity);
-      responder.who = this.#certificateName(responder);
+      responder.certificateName = this.#certificateName(identity, responder.login);
     }
     const rateFailure = this.#checkRateLimit(request, responder);
     if (rateFailure !== undefined) {
@@ -224,18 +240,19 @@ export class ClientRequests implements RaftService {
     if (isUnknownUser && !hasCaughtUp && (denial !== undefined || request.op === 'access'))
       void this.catchUp().then(() => this.execute(request, responder, 'users'));
     else if (denial === undefined) return true;
-    else responder.reply(failed(this.#explainUnusableCertificate(responder) ?? denial));
+    else responder.reply(failed(this.#explainUnusableCertificate(identity, responder.login) ?? denial));
     return false;
   }
 
   /** Enforces the user's request rate. Each node counts only the requests of its own clients. */
   #checkRateLimit(request: Request, responder: Responder): Failure | undefined {
-    const { identity, login } = responder;
+    const { origin, login } = responder;
     const { access } = this.store;
-    if (identity === undefined || access.limitsOf(login)?.rate === undefined) return undefined;
-    if (responder.waiveRateLimit?.(false)) return undefined;
+    if (origin.is !== 'client' || origin.identity === undefined || access.limitsOf(login)?.rate === undefined)
+      return undefined;
+    if (origin.waiveRateLimit?.(false)) return undefined;
     const rateFailure = this.#rateLimiter.checkRate(access, login, request, this.#clock.now());
-    return rateFailure === undefined || responder.waiveRateLimit?.(true) ? undefined : rateFailure;
+    return rateFailure === undefined || origin.waiveRateLimit?.(true) ? undefined : rateFailure;
   }
 
   #handlerOf({ op }: Request): RequestHandler {
@@ -248,10 +265,10 @@ export class ClientRequests implements RaftService {
    * The name in a client's certificate, for the audit log, if no user has that name. Omitted below the feature level
    * that supports it.
    */
-  #certificateName({ identity, login }: Responder): string | undefined {
+  #certificateName(identity: Identity, login: number | undefined): string | undefined {
     if (this.store.level < FEATURE_LEVEL.auditLog) return undefined;
-    if (identity?.node !== undefined) return nodeDnsName(identity.node);
-    return login === undefined ? identity?.user?.slice(0, LIMITS.name) : undefined;
+    if (identity.node !== undefined) return nodeDnsName(identity.node);
+    return login === undefined ? identity.user?.slice(0, LIMITS.name) : undefined;
   }
 
   async #logIn({ user, password }: RequestOf<'auth'>, responder: Responder): Promise<void> {
@@ -260,12 +277,13 @@ export class ClientRequests implements RaftService {
       responder.reply(this.notInitialised);
       return;
     }
-    const login = await this.#verifyPassword(user, password, responder.identity?.address ?? '');
+    const origin = clientOriginOf(responder);
+    const login = await this.#verifyPassword(user, password, origin?.identity?.address ?? '');
     if (typeof login === 'number') {
-      responder.logIn?.(login);
+      origin?.logIn?.(login);
       responder.reply({ ok: true, rev: replica.store.rev, user });
     } else {
-      this.#recordFailedLogin(login, user, responder.identity);
+      this.#recordFailedLogin(login, user, origin?.identity);
       responder.reply(failed(login));
     }
   }
@@ -282,7 +300,10 @@ export class ClientRequests implements RaftService {
    * Explains why a client certificate did not authenticate: its user does not exist, or the node ignores
    * certificates.
    */
-  #explainUnusableCertificate({ identity, login }: Responder): Failure | undefined {
+  #explainUnusableCertificate(
+    identity: Identity | undefined,
+    login: number | undefined,
+  ): Failure | undefined {
     if (login !== undefined) return undefined;
     if (identity?.ignoredUser !== undefined) {
       const reason = `the certificate of this client names the user ${truncateText(identity.ignoredUser)}, but this node does not accept certificates for login`;
@@ -348,7 +369,9 @@ export class ClientRequests implements RaftService {
   }
 
   /** Serves a request about the node itself. */
-  #outcomeOf(request: Request, { login, identity }: Responder): Outcome {
+  #outcomeOf(request: Request, responder: Responder): Outcome {
+    const { login } = responder;
+    const identity = identityOf(responder);
     const { rev, access } = this.store;
     const denial = access.checkPermission(login, request);
     if (denial !== undefined) return failed(denial);
@@ -358,7 +381,7 @@ export class ClientRequests implements RaftService {
     const server = this.#server();
     if (request.op === 'clients') {
       const { id: node, replica } = this.#node;
-      const watchesOf = (client: Client) => replica?.watchCountOf(client) ?? 0;
+      const watchesOf = (client: Client) => replica?.report.watchCountOf(client) ?? 0;
       return listClients(server.clients, request, { node, rev, access, now: server.now(), watchesOf });
     }
     const outcome = handleNodeRequest(request, this.#node.status, server);

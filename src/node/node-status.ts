@@ -80,7 +80,10 @@ export function memberStatus(
     origin: committedConfiguration.origin,
     ancestors: replica.store.ancestors.length > 0 ? replica.store.ancestors : undefined,
     level: replica.store.level,
-    hold: replica.hold && { since: replica.hold.since, refused: featuresAboveLevel(replica.store.level) },
+    hold: replica.report.hold && {
+      since: replica.report.hold.since,
+      refused: featuresAboveLevel(replica.store.level),
+    },
     stage,
     role: roleOf(replica.core),
     removed: isRemoved ? true : undefined,
@@ -88,8 +91,8 @@ export function memberStatus(
     notices: isRemoved
       ? [notice('removed', removedNodeMessage(id))]
       : [...memberNotices(self, joined, isDiskFull, security)],
-    ...replica.status,
-    members: replica.members.map(member => {
+    ...replica.report.status,
+    members: replica.report.members.map(member => {
       const etcd = member.id === id ? self.etcd : peers.etcdUrlOf(member.id);
       const stuck = replica.health.isStuck(member.id);
       return { ...member, ...(stuck && { stuck }), ...(etcd !== undefined && { etcd }) };
@@ -105,7 +108,7 @@ function* memberNotices(
   { authenticatesPeers, isInsecure }: Security,
 ): Generator<Notice> {
   const { id } = self;
-  const { isFallingBehind, fullMemoryCause } = replica;
+  const { isFallingBehind, fullMemoryCause } = replica.report;
   yield* peers.notices;
   if (replica.core.state.leader === null) yield* addressNotices(self, replica);
   if (replica.store.access.isOn && !authenticatesPeers) {
@@ -124,7 +127,7 @@ function* memberNotices(
     const problem = `${id} accepts only writes that remove keys, since its memory or that of other nodes is full`;
     yield notice('memory-full', `${problem}, and ${fullMemoryCause}`);
   }
-  yield* replica.notices;
+  yield* replica.report.notices;
 }
 
 /** Warns if the configuration has another address for this node. With address translation, that may be correct. */

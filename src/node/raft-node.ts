@@ -366,7 +366,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     if (level < MAX_FEATURE_LEVEL) this.#metadata.saveHold({ level, since: this.#options.clock.date() });
   }
 
-  #membershipView({ core: { state, membership }, store, hold }: Replica): MembershipView {
+  #membershipView({ core: { state, membership }, store, report: { hold } }: Replica): MembershipView {
     const { id, journal } = this.#options;
     const { instances = {} } = state.configuration;
     return {

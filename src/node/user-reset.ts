@@ -4,6 +4,7 @@ import { REAL_FILE_SYSTEM, removeIfExists } from '../disk/file-system.ts';
 import { nodeDnsName } from '../files/certificate-names.ts';
 import type { Clock, Timer } from '../ports/clock.ts';
 import { emitEvent } from '../ports/events.ts';
+import { ownResponder } from '../ports/requests.ts';
 import { OWNER_LOGIN } from '../state/access.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import { type Outcome, outcomeOfError } from '../wire/reply.ts';
@@ -57,12 +58,11 @@ export function resetUser(node: RaftNode, clock: Clock, dataDirectory: string): 
       // The audit log attributes the write to this node, if the feature level supports that.
       const level = node.replica?.store.level ?? 0;
       const author = level < FEATURE_LEVEL.auditLog ? undefined : nodeDnsName(id);
-      node.requests.execute(request, {
-        deadline: clock.now() + ATTEMPT_TIMEOUT_MS,
-        login: OWNER_LOGIN,
-        who: author,
-        reply,
-      });
+      const deadline = clock.now() + ATTEMPT_TIMEOUT_MS;
+      node.requests.execute(
+        request,
+        ownResponder({ deadline, login: OWNER_LOGIN, certificateName: author, reply }),
+      );
     } catch (error) {
       reply(outcomeOfError(error));
     }

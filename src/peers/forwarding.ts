@@ -71,11 +71,20 @@ const DEPOSED_LEADER_TIMEOUT_MS = 1_000;
 /** Executes the requests that other nodes forward, and estimates the replies to those that this node forwards. */
 export type ForwardedService = Pick<RaftService, 'stage' | 'execute' | 'estimateReply'>;
 
+/** What the leader is told about a forwarded write. `ForwardMessage` explains each field. */
+export interface WriteTerms {
+  /** 0 before stage 4, and for a request that is not a write. */
+  readonly term: number;
+  readonly overtakes?: boolean;
+  readonly pipeline?: number | undefined;
+  readonly takesLargeResult?: boolean;
+}
+
 interface ForwardedRequest {
   readonly to: NodeAddress;
   readonly request: Request;
   readonly responder: Responder;
-  readonly overtakes: boolean;
+  readonly terms: WriteTerms;
   /** When this node noticed that the target is no longer the leader. */
   deposedAt: number | undefined;
   /** The size of the request and its estimated reply, set when the request is sent. */
@@ -91,8 +100,8 @@ export class RequestForwarder {
   readonly #service: ForwardedService;
   readonly #clock: Clock;
   readonly #pending = new TransientMap<ForwardedRequest>();
-  /** The term of each pending request that has not been sent yet, by request number, in order. */
-  readonly #unsent = new Map<number, number>();
+  /** The numbers of the pending requests that have not been sent yet, in order. */
+  readonly #unsent = new Set<number>();
   #inFlightBytes = 0;
   /** Requests from other nodes that this node has yet to reply to. */
   readonly #inboundRequests = new TransientMap<Responder>();
@@ -118,25 +127,25 @@ export class RequestForwarder {
     this.#lastRequestNumber = firstNumber;
   }
 
-  /** `term`: the leader's term, from stage 4 on. */
-  forward(request: Request, responder: Responder, to: NodeAddress, term = 0, overtakes = false): void {
+  forward(request: Request, responder: Responder, to: NodeAddress, terms: WriteTerms = { term: 0 }): void {
     this.#lastRequestNumber += 1;
-    const forwarded = { to, request, responder, overtakes, deposedAt: undefined, bytes: 0 };
+    const forwarded = { to, request, responder, terms, deposedAt: undefined, bytes: 0 };
     this.#pending.set(this.#lastRequestNumber, forwarded);
-    if (!overtakes && (this.#unsent.size > 0 || this.#inFlightBytes >= THRESHOLDS.forwardWindowBytes))
-      this.#unsent.set(this.#lastRequestNumber, term);
-    else if (!this.#send(this.#lastRequestNumber, forwarded, term))
+    if (!terms.overtakes && (this.#unsent.size > 0 || this.#inFlightBytes >= THRESHOLDS.forwardWindowBytes))
+      this.#unsent.add(this.#lastRequestNumber);
+    else if (!this.#send(this.#lastRequestNumber, forwarded))
       this.#removePending(this.#lastRequestNumber)?.responder.reply(leaderUnreachable(to));
   }
 
   /** Returns false if the transport dropped the request. */
-  #send(number: number, forwarded: ForwardedRequest, term: number): boolean {
+  #send(number: number, forwarded: ForwardedRequest): boolean {
     const { to, request, responder } = forwarded;
     const timeoutMs = responder.deadline - this.#clock.now();
     forwarded.bytes = valueBytes(request) + this.#service.estimateReply(request);
     this.#inFlightBytes += forwarded.bytes;
     const { id, ...requestWithoutId } = request;
-    const { login, who, forwardedPipeline: pipeline } = responder;
+    const { login, certificateName } = responder;
+    const { term, overtakes, pipeline, takesLargeResult } = forwarded.terms;
     const message = {
       type: 'forward',
       number,
@@ -144,10 +153,10 @@ export class RequestForwarder {
       request: requestWithoutId as Request,
       term,
       login,
-      ...(who !== undefined && { who }),
+      ...(certificateName !== undefined && { who: certificateName }),
       ...(pipeline !== undefined && { pipeline }),
-      ...(responder.maxReplyBytes !== undefined && { largeResult: true as const }),
-      ...(forwarded.overtakes && { overtakes: true as const }),
+      ...(takesLargeResult && { largeResult: true as const }),
+      ...(overtakes && { overtakes: true as const }),
     } as const;
     return this.#transport.send(to.id, message);
   }
@@ -155,14 +164,14 @@ export class RequestForwarder {
   /** Sends queued requests while they fit within `THRESHOLDS.forwardWindowBytes`. */
   #sendWaiting(): void {
     if (this.#unsent.size === 0) return;
-    for (const [number, term] of this.#unsent) {
+    for (const number of this.#unsent) {
       const forwarded = this.#pending.get(number);
       if (forwarded === undefined || this.#inFlightBytes >= THRESHOLDS.forwardWindowBytes) return;
-      if (!this.#send(number, forwarded, term)) break;
+      if (!this.#send(number, forwarded)) break;
       this.#unsent.delete(number);
     }
     // After a failed send, fail all queued requests too, so that none overtakes a retry of the failed request.
-    const rejected = [...this.#unsent.keys()].flatMap(number => this.#removePending(number) ?? []);
+    const rejected = [...this.#unsent].flatMap(number => this.#removePending(number) ?? []);
     for (const { to, responder } of rejected) responder.reply(leaderUnreachable(to));
   }
 
@@ -193,7 +202,7 @@ export class RequestForwarder {
       this.#sendWaiting();
       return;
     }
-    const { request, patience: timeoutMs, term = 0, login, who } = message;
+    const { request, patience: timeoutMs, term = 0, login, who: certificateName } = message;
     const ticket = message.largeResult === true ? ticketOf(from, number) : undefined;
     const reply = (outcome: Outcome) => {
       this.#inboundRequests.delete(inboundId);
@@ -204,12 +213,15 @@ export class RequestForwarder {
     // `term` is 0 before stage 4, for requests other than writes, and if the sender runs an earlier version.
     const responder: Responder = {
       deadline: this.#clock.now() + timeoutMs,
-      term: term === 0 ? undefined : term,
+      origin: {
+        is: 'peer',
+        term: term === 0 ? undefined : term,
+        ticket,
+        isOrdered: message.overtakes !== true,
+        pipeline: message.pipeline ?? -1,
+      },
       login,
-      who,
-      ticket,
-      isOrdered: message.overtakes !== true,
-      forwardedPipeline: message.pipeline ?? -1,
+      certificateName,
       reply,
     };
     const inboundId = this.#inboundRequests.add(responder);

@@ -60,40 +60,75 @@ export interface Pipeline {
 export interface Responder {
   /** The deadline of the request, in milliseconds of `performance.now()`. */
   readonly deadline: number;
-  /** The client that sent the request. Missing if another node forwarded it. */
-  readonly client?: Client;
-  /** Set for a request without an id. The requests of a pipeline take effect in the order sent. */
-  readonly pipeline?: Pipeline | undefined;
-  /** The identity of the client. Missing if another node forwarded the request. */
-  readonly identity?: Identity | undefined;
-  /** Logs the connection in, so that its later requests run under this login. */
-  logIn?(login: number): void;
+  readonly origin: RequestOrigin;
   /**
    * The login that the request runs under; undefined without a user. The receiving node sets it, and forwards it with
    * the request.
    */
-  login?: number | undefined;
+  login: number | undefined;
   /** The name in the certificate of the client, if no user has this name. It is forwarded with the request, too. */
-  who?: string | undefined;
+  certificateName: string | undefined;
+  /** `onSent` is called when the reply has been sent. Notifications sent from then on arrive after the reply. */
+  reply(outcome: Outcome, onSent?: () => void): void;
+}
+
+/** Where a request came from: a client of this node, a peer that forwarded it, or this node itself. */
+export type RequestOrigin = ClientOrigin | PeerOrigin | { readonly is: 'node' };
+
+/** What the protocols have in common is in `Responder`. Each supplies those of these members that it supports. */
+export interface ClientOrigin {
+  readonly is: 'client';
+  readonly identity: Identity | undefined;
+  /** Receives the notifications of a watch or a backup. */
+  readonly client?: Client | undefined;
+  /** Set for a request without an id. The requests of a pipeline take effect in the order sent. */
+  readonly pipeline?: Pipeline | undefined;
   /** The size limit for the reply to a read. If set, the results of a write may also exceed `LIMITS.line`. */
   readonly maxReplyBytes?: number | undefined;
-  /** Set on a forwarded write whose results may exceed `LIMITS.line`. See `RequestForwarder.onApplied`. */
-  readonly ticket?: string | undefined;
+  /** Logs the connection in, so that its later requests run under this login. */
+  logIn?(login: number): void;
   /**
    * Returns true to exempt a request from its user's rate limit, because it completes work that was already admitted.
    * Called before the request is counted, and again if it exceeds the limit.
    */
   waiveRateLimit?(isExceeded: boolean): boolean;
-  /** Called when a read turns out to need several time slices to execute. The callback may extend `deadline`. */
+  /** Called when a read turns out to need several time slices to execute. The callback may extend the deadline. */
   onLongRead?(): void;
-  /** Set on a forwarded write: only the leader of this term may execute it. */
-  readonly term?: number | undefined;
-  /** Set on a forwarded write that must take effect after the earlier ones from its node. */
-  readonly isOrdered?: boolean;
-  /** Identifies the `Pipeline` of a forwarded write at the node that forwarded it; 0 if the write has none. */
-  readonly forwardedPipeline?: number | undefined;
-  /** `onSent` is called when the reply has been sent. Notifications sent from then on arrive after the reply. */
-  reply(outcome: Outcome, onSent?: () => void): void;
+}
+
+export interface PeerOrigin {
+  readonly is: 'peer';
+  /** Only the leader of this term may execute the write. Undefined for other requests, and from early versions. */
+  readonly term: number | undefined;
+  /** Set on a write whose results may exceed `LIMITS.line`. See `RequestForwarder.onApplied`. */
+  readonly ticket: string | undefined;
+  /** Whether the write must take effect after the earlier ones from its node. */
+  readonly isOrdered: boolean;
+  /** Identifies the `Pipeline` of the write at the node that forwarded it; 0 if the write has none. */
+  readonly pipeline: number;
+}
+
+/** The origin of a request, if a client sent it to this node. */
+export function clientOriginOf({ origin }: Pick<Responder, 'origin'>): ClientOrigin | undefined {
+  return origin.is === 'client' ? origin : undefined;
+}
+
+/** The responder for a request that this node makes itself, possibly on behalf of a user. */
+export function ownResponder({
+  deadline,
+  login,
+  certificateName,
+  reply,
+}: Pick<Responder, 'deadline' | 'reply'> & Partial<Pick<Responder, 'login' | 'certificateName'>>): Responder {
+  return { deadline, origin: { is: 'node' }, login, certificateName, reply };
+}
+
+/** A responder for the same request whose outcome goes to `reply`, which may amend it or retry the request. */
+export function withReply(
+  { deadline, origin, login, certificateName }: Responder,
+  reply: Responder['reply'],
+): Responder {
+  return { deadline, origin, login, certificateName, reply };
 }
 
 /**

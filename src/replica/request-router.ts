@@ -1,5 +1,5 @@
 import type { RequestForwarder } from '../peers/forwarding.ts';
-import { type Responder, routeOf } from '../ports/requests.ts';
+import { clientOriginOf, ownResponder, type Responder, routeOf } from '../ports/requests.ts';
 import { isQuery, readLocally } from '../state/queries.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { type ClusterRequest, isOfKind, OPS, type Request } from '../wire/ops.ts';
@@ -49,7 +49,8 @@ export class RequestRouter {
    * Whether a request has to wait until this node has applied the last revision that its client saw. The client may
    * learn of a commit before this node does, and must not read an earlier revision afterwards.
    */
-  isBehind(request: Request, { pipeline }: Responder): boolean {
+  isBehind(request: Request, responder: Responder): boolean {
+    const pipeline = clientOriginOf(responder)?.pipeline;
     const { store, hasHeartbeats } = this.#context;
     if (pipeline === undefined || pipeline.rev <= store.rev) return false;
     return routeOf(request) === undefined || (!hasHeartbeats && OPS[request.op].kind === 'read');
@@ -59,10 +60,15 @@ export class RequestRouter {
    * Proceeds once this node has applied the client's revision, or after `leaderTimeout`, since a partitioned node may
    * never catch up. A `snapshot` request waits until its own deadline instead.
    */
-  waitForClientRevision(request: Request, { pipeline, deadline }: Responder, proceed: () => void): void {
+  waitForClientRevision(request: Request, responder: Responder, proceed: () => void): void {
     const { clock, leaderTimeout } = this.#context;
-    const until = request.op === 'snapshot' ? deadline : clock.now() + leaderTimeout;
-    this.#handlers.reads.waitForRevision(pipeline?.rev ?? 0, until, proceed);
+    const until = request.op === 'snapshot' ? responder.deadline : clock.now() + leaderTimeout;
+    this.#handlers.reads.waitForRevision(clientOriginOf(responder)?.pipeline?.rev ?? 0, until, proceed);
+  }
+
+  /** Proceeds as soon as this node is not loading a snapshot. */
+  whenLoaded(responder: Responder, proceed: () => void): void {
+    this.#handlers.reads.whenLoaded(responder, proceed);
   }
 
   /** Resolves once this node has applied everything committed so far, or with the failure that prevented it. */
@@ -77,7 +83,9 @@ export class RequestRouter {
         resolve(error);
       };
       const reply = (outcome: Outcome) => finish(outcome.ok ? undefined : outcome.error);
-      this.#handlers.reads.confirm({ deadline: clock.now() + leaderTimeout, reply }, () => finish());
+      this.#handlers.reads.confirm(ownResponder({ deadline: clock.now() + leaderTimeout, reply }), () =>
+        finish(),
+      );
     });
   }
 
@@ -93,7 +101,7 @@ export class RequestRouter {
     if (isQuery(request)) {
       if (hasHeartbeats)
         reads.read(request, request.op === 'leases' ? renewals.withTimeLeft(responder) : responder);
-      else responder.reply(readLocally(store, request, responder.maxReplyBytes));
+      else responder.reply(readLocally(store, request, clientOriginOf(responder)?.maxReplyBytes));
       return;
     }
     if (isOfKind(request, 'change')) {

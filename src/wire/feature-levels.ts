@@ -57,6 +57,8 @@ export const FEATURE_LEVEL = {
   unkeptLeasedKeys: 9,
   /** A follower forwards a lease renewal ahead of the other requests that it has queued for the leader. */
   overtakingRenewals: 9,
+  /** A forwarded write names its pipeline. Over gRPC, version 0.5.0 rejects a message with an unknown field. */
+  forwardedPipelines: 9,
   /** A `txn` with `dryRun` is checked like any other, and then rolled back. */
   dryRuns: 9,
   /** One logged renewal of a lease can cover later ones (see `replica/leases/renewals.ts`). */

@@ -3,6 +3,7 @@ import type { ServerOptions } from '../../src/net/frontend.ts';
 import { withoutRaft } from '../../src/net/raft-service.ts';
 import { systemPlatform } from '../../src/ports/platform.ts';
 import type { Responder, Service } from '../../src/ports/requests.ts';
+import { clientOriginOf } from '../../src/ports/requests.ts';
 import { formatAddress } from '../../src/wire/address.ts';
 import type { Request } from '../../src/wire/ops.ts';
 import { isSimulated, simulation } from './simulated.ts';
@@ -28,7 +29,8 @@ export class ManualService implements Service {
 
   execute(request: Request, responder: Responder): void {
     // Health checks read the node's own status synchronously.
-    if (responder.identity?.node === '') responder.reply({ ok: true, rev: 0, role: 'single' });
+    if (clientOriginOf(responder)?.identity?.node === '')
+      responder.reply({ ok: true, rev: 0, role: 'single' });
     else this.pending.push({ request, responder });
   }
 

@@ -203,8 +203,8 @@ export class RaftNodes implements Nodes {
       removed: isRemoved ? true : undefined,
       lost: undefined,
       notices: [],
-      ...replica.status,
-      members: replica.members,
+      ...replica.report.status,
+      members: replica.report.members,
     };
   }
 
@@ -219,8 +219,9 @@ export class RaftNodes implements Nodes {
     this.#world.after(id, timeout, () => replyOnce(timeoutOutcome(request, true)));
     const responder: Responder = {
       deadline: this.#world.clockOf(id).now() + timeout,
+      origin: { is: 'client', identity: undefined, client },
       login: OWNER_LOGIN,
-      client,
+      certificateName: undefined,
       reply: (outcome, onSent) => {
         replyOnce(outcome);
         onSent?.();

@@ -1,5 +1,12 @@
 import type { Release } from '../../memory/reply-reservations.ts';
-import { type Client, type Identity, type Responder, routeOf, timeoutOutcome } from '../../ports/requests.ts';
+import {
+  type Client,
+  type ClientOrigin,
+  type Identity,
+  type Responder,
+  routeOf,
+  timeoutOutcome,
+} from '../../ports/requests.ts';
 import { failure } from '../../wire/errors.ts';
 import { isMutating, type Request } from '../../wire/ops.ts';
 import { encodeReply, failed, type Outcome } from '../../wire/reply.ts';
@@ -12,7 +19,8 @@ interface RequestSource extends Client {
   onReplied(pending: LineRequest, outcome: Outcome): void;
 }
 
-export class LineRequest implements Responder {
+export class LineRequest implements Responder, ClientOrigin {
+  readonly is = 'client';
   readonly client: RequestSource;
   /** Set if the request has no id. */
   readonly pipeline: Pipeline | undefined;
@@ -24,6 +32,7 @@ export class LineRequest implements Responder {
   /** This request's index in its `PendingSet`; -1 if it is not in a set. */
   setIndex = -1;
   login: number | undefined = undefined;
+  certificateName: string | undefined = undefined;
   /** The reply line; undefined while the request is pending. */
   replyLine: ReplyLine | undefined = undefined;
   /** The connection calls this when it has sent the reply. */
@@ -37,6 +46,11 @@ export class LineRequest implements Responder {
     this.request = request;
     this.bytes = bytes;
     this.deadline = deadline;
+  }
+
+  /** A request is its own origin, which saves an allocation. */
+  get origin(): ClientOrigin {
+    return this;
   }
 
   get identity(): Identity | undefined {

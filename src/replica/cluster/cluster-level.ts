@@ -1,6 +1,6 @@
 import { diskFull } from '../../disk/disk-errors.ts';
 import type { RequestForwarder } from '../../peers/forwarding.ts';
-import type { Responder } from '../../ports/requests.ts';
+import { ownResponder, type Responder } from '../../ports/requests.ts';
 import {
   type LevelHold,
   MAX_FEATURE_LEVEL,
@@ -160,7 +160,10 @@ export class ClusterFeatureLevel {
           responder.reply(failed(failure('NODE_UNREACHABLE', message, { definite: false })));
         } else if (unconfirmed.delete(id) && unconfirmed.size === 0) finish();
       };
-      forwarding.forward({ op: 'hold-level', on: true }, { deadline, login, reply }, { id, address });
+      forwarding.forward({ op: 'hold-level', on: true }, ownResponder({ deadline, login, reply }), {
+        id,
+        address,
+      });
     }
     if (peers.length === 0) finish();
   }

@@ -1,5 +1,5 @@
 import type { ExtendedHeartbeat } from '../../peers/heartbeat-extensions.ts';
-import type { Responder } from '../../ports/requests.ts';
+import { ownResponder, type Responder, withReply } from '../../ports/requests.ts';
 import type { Position } from '../../raft/log.ts';
 import type { Command, LastRenewal } from '../../state/command-levels.ts';
 import { apply } from '../../state/commands.ts';
@@ -151,7 +151,7 @@ export class Renewals {
       const message = 'this node lost leadership before it could confirm the renewal; renew again';
       responder.reply(failed(failure('LEADER_LOST', message, { definite: false, leader: leaderOf(state) })));
     };
-    this.#reads.confirm({ deadline: responder.deadline, reply: fail }, () =>
+    this.#reads.confirm(ownResponder({ deadline: responder.deadline, reply: fail }), () =>
       state.term === term ? responder.reply(outcome) : fail(),
     );
   }
@@ -299,7 +299,6 @@ export class Renewals {
 
   /** Corrects `left` in the reply to `leases`, since the store knows neither the time nor the latest renewals. */
   withTimeLeft(responder: Responder): Responder {
-    const { deadline, pipeline, login, maxReplyBytes } = responder;
     const reply: Responder['reply'] = (outcome, onSent) => {
       if (!outcome.ok) return responder.reply(outcome, onSent);
       const now = this.#time.now();
@@ -309,7 +308,7 @@ export class Renewals {
       });
       responder.reply({ ...outcome, leases }, onSent);
     };
-    return { deadline, pipeline, login, maxReplyBytes, reply };
+    return withReply(responder, reply);
   }
 }
 

@@ -1,4 +1,4 @@
-import type { Client, Responder } from '../../ports/requests.ts';
+import { type Client, clientOriginOf, type Responder } from '../../ports/requests.ts';
 import { readRangeInSteps, type ScanQuery } from '../../state/queries.ts';
 import { Store } from '../../state/store.ts';
 import type { Work } from '../../state/work.ts';
@@ -35,8 +35,9 @@ export class RangeReads {
 
   /** Reads the keys as of this call. Returns undefined if that takes long, and then replies later. */
   execute(request: ScanQuery, responder: Responder): Outcome | undefined {
+    const origin = clientOriginOf(responder);
     const readFrom = (store: Store) =>
-      readRangeInSteps(store, request, responder.login, responder.maxReplyBytes);
+      readRangeInSteps(store, request, responder.login, origin?.maxReplyBytes);
     const liveStore = this.#context.store;
     // Most ranges finish in one step on the live store. Longer ones restart on a copy.
     const { done, value } = readFrom(liveStore).next();
@@ -48,7 +49,7 @@ export class RangeReads {
     const latestCopy = this.#queue.at(-1)?.store;
     const isCurrent = latestCopy?.rev === liveStore.rev && latestCopy.access === liveStore.access;
     const store = isCurrent ? latestCopy : new Store(liveStore);
-    responder.onLongRead?.();
+    origin?.onLongRead?.();
     this.#queue.push({ store, work: readFrom(store), responder });
     if (!this.#isServing) this.#context.scheduler.runSoon('longReads', this.#serveQueue());
     this.#isServing = true;
@@ -86,10 +87,11 @@ export class RangeReads {
 
 /** Whether the client is still waiting for this read. After the deadline, the client has received a timeout error. */
 function isAwaited({ responder }: LongRead, now: number): boolean {
-  return responder.deadline > now && responder.client?.isClosed !== true;
+  return responder.deadline > now && clientOriginOf(responder)?.client?.isClosed !== true;
 }
 
 /** Identifies a read's client. Requests of the etcd and HTTP APIs have no `client`, so their address is used. */
 function clientOf({ responder }: LongRead): Client | string | undefined {
-  return responder.client ?? responder.identity?.address;
+  const origin = clientOriginOf(responder);
+  return origin?.client ?? origin?.identity?.address;
 }

@@ -1,4 +1,4 @@
-import type { Responder } from '../../ports/requests.ts';
+import { clientOriginOf, type Responder } from '../../ports/requests.ts';
 import type { Core } from '../../raft/core.ts';
 import type { ReadGrant } from '../../raft/messages.ts';
 import type { State } from '../../raft/state.ts';
@@ -145,7 +145,7 @@ export class Reads {
   #execute(request: Query, responder: Responder): Outcome | undefined {
     const outcome = isScanQuery(request)
       ? this.#ranges.execute(request, responder)
-      : readStore(this.#context.store, request, responder.login, responder.maxReplyBytes);
+      : readStore(this.#context.store, request, responder.login, clientOriginOf(responder)?.maxReplyBytes);
     if (outcome !== undefined) this.shared.record(request, responder, outcome);
     return outcome;
   }
@@ -157,6 +157,17 @@ export class Reads {
   confirm(responder: Responder, callback: () => void): void {
     if (this.#context.hasHeartbeats) this.#enqueue({ op: 'confirm', run: callback }, responder);
     else callback();
+  }
+
+  /** Runs the callback now or, while a snapshot is being loaded, once the store is complete again. */
+  whenLoaded(responder: Responder, callback: () => void): void {
+    if (!this.#isPaused) callback();
+    else
+      this.#readyReads.push({
+        request: { op: 'confirm', run: callback },
+        responder,
+        until: responder.deadline,
+      });
   }
 
   /** Runs the callback once a committed revision has been applied here, or at `until` at the latest. */

@@ -2,7 +2,7 @@ import { isBeforeEnd, type KeyRange, rangeOf } from '../../kv/key-range.ts';
 import type { Account } from '../../memory/ledger.ts';
 import { SharedReply } from '../../memory/shared-reply.ts';
 import { OBJECT_BYTES, stringBytes, valueBytes } from '../../memory/sizes.ts';
-import type { Responder } from '../../ports/requests.ts';
+import { clientOriginOf, type Responder } from '../../ports/requests.ts';
 import { estimatePageBytes, type PageItem } from '../../state/reply-size.ts';
 import type { Store } from '../../state/store.ts';
 import { THRESHOLDS } from '../../tuning/thresholds.ts';
@@ -18,7 +18,7 @@ const MAX_UNUSED_MS = 1_000;
 const MAX_EVENTS_PER_KEY = 8;
 
 type PageQuery = RequestOf<'list'> | RequestOf<'range'>;
-type Reader = Pick<Responder, 'login' | 'maxReplyBytes'>;
+type Reader = Pick<Responder, 'login' | 'origin'>;
 
 /** The result of a recent `list` or `range`. */
 interface Page {
@@ -55,14 +55,15 @@ export class SharedReads {
   }
 
   /** The cached outcome of an identical read, if it is still valid and the user has permission. */
-  find(request: Request, { login, maxReplyBytes }: Reader): Outcome | undefined {
+  find(request: Request, reader: Reader): Outcome | undefined {
     if (this.#pages.size === 0 || !isPageQuery(request)) return undefined;
     const store = this.#store;
+    const maxReplyBytes = clientOriginOf(reader)?.maxReplyBytes;
     const page = this.#currentPage(nameOf(request, maxReplyBytes));
     if (page?.reply === undefined || page.maxReplyBytes !== maxReplyBytes) return undefined;
     if (!this.#isUnchangedSince(this.#revisionOf(request), page)) return undefined;
     const keys = request.op === 'range' ? store : undefined;
-    if (store.access.checkPermission(login, request, keys) !== undefined) return undefined;
+    if (store.access.checkPermission(reader.login, request, keys) !== undefined) return undefined;
     page.unusedSince = undefined;
     return page.reply.at(store.rev);
   }
@@ -74,7 +75,7 @@ export class SharedReads {
   }
 
   /** Called with an outcome that was just read from the store, before it is sent. */
-  record(request: Request, { maxReplyBytes }: Reader, outcome: Outcome): void {
+  record(request: Request, reader: Reader, outcome: Outcome): void {
     if (!isPageQuery(request) || !outcome.ok) return;
     const items = (outcome.entries ?? outcome.keys) as readonly PageItem[];
     const replyBytes = estimatePageBytes(items);
@@ -83,6 +84,7 @@ export class SharedReads {
     const range = rangeOf(request);
     const keyCount = items.length;
     if (!this.#isUnchangedSince(this.#revisionOf(request), { range, keyCount })) return;
+    const maxReplyBytes = clientOriginOf(reader)?.maxReplyBytes;
     const name = nameOf(request, maxReplyBytes);
     const isRepeat = this.#currentPage(name) !== undefined;
     this.#drop(name);

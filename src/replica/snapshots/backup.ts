@@ -1,4 +1,4 @@
-import { Notification, type Responder } from '../../ports/requests.ts';
+import { clientOriginOf, Notification, type Responder } from '../../ports/requests.ts';
 import type { SnapshotStream } from '../../ports/storage.ts';
 import { FrozenStore } from '../../state/frozen-store.ts';
 import { LEVEL_OF_RECORD_FORMAT } from '../../state/image.ts';
@@ -51,7 +51,8 @@ export function sendBackup(
   { clock, scheduler }: Context,
   source?: Pick<FrozenStore, 'isReleased' | 'release'>,
 ): void {
-  const { client, deadline } = responder;
+  const { deadline } = responder;
+  const client = clientOriginOf(responder)?.client;
   /** Sends one chunk per step, until the backup ends or the client has to catch up. */
   function* sendChunks(): Work<Outcome | 'abandoned' | 'backpressure'> {
     if (client === undefined)

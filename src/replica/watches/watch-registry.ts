@@ -1,4 +1,4 @@
-import { type Client, Notification, type Responder } from '../../ports/requests.ts';
+import { type Client, Notification, ownResponder, type Responder } from '../../ports/requests.ts';
 import { type Access, limitReached } from '../../state/access.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
 import { MAX_WATCHES_PER_CONNECTION } from '../../wire/limits.ts';
@@ -113,7 +113,7 @@ export class WatchRegistry {
       const reply = (outcome: Outcome) => {
         if (!outcome.ok) for (const each of watchers) this.close(each, outcome.error);
       };
-      this.#reads.confirm({ deadline: Number.POSITIVE_INFINITY, reply }, () => {
+      this.#reads.confirm(ownResponder({ deadline: Number.POSITIVE_INFINITY, reply }), () => {
         for (const each of watchers) if (each.state.is !== 'closed') this.#start(each);
       });
     });

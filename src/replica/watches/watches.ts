@@ -1,4 +1,4 @@
-import { type Client, Notification, type Responder } from '../../ports/requests.ts';
+import { type Client, clientOriginOf, Notification, type Responder } from '../../ports/requests.ts';
 import type { Revision } from '../../state/history.ts';
 import type { Work } from '../../state/work.ts';
 import { THRESHOLDS } from '../../tuning/thresholds.ts';
@@ -83,7 +83,7 @@ export class Watches {
 
   /** Handles `watch`, `unwatch` and `progress`. */
   watch(request: WatchRequest, responder: Responder): void {
-    const { client } = responder;
+    const client = clientOriginOf(responder)?.client;
     if (client === undefined) {
       const message = `${request.op} must be sent to a node directly, not forwarded`;
       responder.reply(failed(failure('BAD_REQUEST', message)));

@@ -1,4 +1,4 @@
-import type { Pipeline, Responder } from '../../ports/requests.ts';
+import { ownResponder, type Pipeline, type Responder } from '../../ports/requests.ts';
 import { THRESHOLDS } from '../../tuning/thresholds.ts';
 import type { RequestOf, WriteRequest } from '../../wire/ops.ts';
 import type { PendingRequest } from '../cluster/leadership.ts';
@@ -103,9 +103,13 @@ export class ProposalQueue {
     this.#waitingCount = this.#writes.length;
   }
 
-  #mayOvertake({ pipeline, isOrdered = false }: Responder): boolean {
-    if (pipeline === undefined) return !isOrdered;
-    return this.#writes.findLast(({ pending }) => pending.responder.pipeline === pipeline) === undefined;
+  #mayOvertake(responder: Responder): boolean {
+    if (responder.origin.is === 'peer') return !responder.origin.isOrdered;
+    const pipeline = pipelineOf(responder);
+    return (
+      !pipeline ||
+      this.#writes.findLast(({ pending }) => pipelineOf(pending.responder) === pipeline) === undefined
+    );
   }
 
   onLogged(size: number): void {
@@ -145,17 +149,18 @@ class HeldSequences {
   readonly #sessions = new Set<number | undefined>();
 
   add({ request: { session }, responder }: PendingWrite): void {
-    const pipeline = responder.pipeline ?? responder.forwardedPipeline;
+    const pipeline = pipelineOf(responder);
     if (pipeline) this.#pipelines.add(pipeline);
     if (session !== undefined) this.#sessions.add(session);
   }
 
   has({ request, responder }: PendingWrite): boolean {
-    return (
-      this.#pipelines.has(responder.pipeline ?? responder.forwardedPipeline) ||
-      this.#sessions.has(request.session)
-    );
+    return this.#pipelines.has(pipelineOf(responder)) || this.#sessions.has(request.session);
   }
+}
+
+function pipelineOf({ origin }: Responder): Pipeline | number | undefined {
+  return origin.is === 'node' ? undefined : origin.pipeline;
 }
 
 /**
@@ -164,7 +169,7 @@ class HeldSequences {
  */
 export function advanceRenewal(
   { session, seq, answered, ...request }: RequestOf<'renew'>,
-  { deadline, login, who }: Responder,
+  { deadline, login, certificateName }: Responder,
 ): Omit<PendingWrite, 'until'> {
-  return { request, responder: { deadline, login, who, reply: () => {} } };
+  return { request, responder: ownResponder({ deadline, login, certificateName, reply: () => {} }) };
 }

@@ -1,4 +1,4 @@
-import type { Responder } from '../../ports/requests.ts';
+import { ownResponder, type Responder, withReply } from '../../ports/requests.ts';
 import type { Outcome } from '../../wire/reply.ts';
 import type { ReplicaContext } from '../context.ts';
 import type { Reads } from '../reads/reads.ts';
@@ -10,8 +10,8 @@ export function withViolations(
   reads: Reads,
   clock: ReplicaContext['clock'],
 ): Responder {
-  const { deadline, pipeline, login, who, term } = responder;
-  if (term !== undefined) return responder;
+  const { deadline, origin, login } = responder;
+  if (origin.is === 'peer') return responder;
   const reply = (outcome: Outcome) => {
     if (!outcome.ok) return responder.reply(outcome);
     let hasReplied = false;
@@ -24,7 +24,7 @@ export function withViolations(
       responder.reply({ ...outcome, violations, next });
     };
     const timer = clock.after((deadline - clock.now()) / 2, finish);
-    reads.read({ op: 'validate', prefix }, { deadline, login, reply: finish });
+    reads.read({ op: 'validate', prefix }, ownResponder({ deadline, login, reply: finish }));
   };
-  return { deadline, pipeline, login, who, reply };
+  return withReply(responder, reply);
 }

@@ -9,6 +9,7 @@ import type { Request } from '../../../src/wire/ops.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
 import { TestCertificates } from '../../shared/certificates.ts';
 import { long } from '../../shared/long.ts';
+import { responderOf } from '../../shared/responders.ts';
 
 const node = withoutRaft({ stage: 8, execute: (_, responder) => responder.reply({ ok: true, rev: 0 }) });
 
@@ -26,7 +27,7 @@ function outcomeFor(
 
 async function codeOf(server: LineServer, identity: Identity, op: string): Promise<string> {
   const outcome = await new Promise<Outcome>(reply => {
-    server.serve({ op, key: '/a' } as Request, { deadline: 0, identity, reply });
+    server.serve({ op, key: '/a' } as Request, responderOf({ deadline: 0, identity, reply }));
   });
   return outcome.ok ? 'ok' : outcome.error.code;
 }

@@ -17,6 +17,7 @@ import type { Request } from '../../../src/wire/ops.ts';
 import type { Reply } from '../../../tools/shared/line-client.ts';
 import { long } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
+import { type ResponderFields, responderOf } from '../../shared/responders.ts';
 import { advance, now, simulated } from '../../shared/simulated.ts';
 import { set, write } from '../state/stores.ts';
 
@@ -97,6 +98,7 @@ class ScriptedNode {
           this.routed.push({ request, responder });
           responder.reply({ ok: true, rev: store.rev });
         },
+        whenLoaded: (_responder: Responder, proceed: () => void) => proceed(),
         authorize: (_request: Request, _responder: Responder, proceed: () => void) => proceed(),
         knownReplyBytes: () => undefined,
         isBehind: () => this.isBehind,
@@ -120,7 +122,7 @@ class ScriptedNode {
   }
 
   /** Resolves with the reply, its error code or `ok`, and how long it took. */
-  send(request: object, identity: Identity = {}, fields: Partial<Responder> = {}): Promise<Reply> {
+  send(request: object, identity: Identity = {}, fields: ResponderFields = {}): Promise<Reply> {
     const sentAt = now();
     return new Promise(resolve => {
       const reply: Responder['reply'] = outcome =>
@@ -129,12 +131,12 @@ class ScriptedNode {
           code: outcome.ok ? 'ok' : outcome.error.code,
           ms: Math.round((now() - sentAt) / 10) * 10,
         } as Reply);
-      const responder = {
+      const responder = responderOf({
         deadline: sentAt + 5_000,
         identity: { address: ADDRESS, ...identity },
         reply,
         ...fields,
-      };
+      });
       this.requests.execute(request as Request, responder);
     });
   }
@@ -197,9 +199,9 @@ long.describe(
       expect([node.routed.length, node.catchUps]).to.deep.equal([0, 0]);
       // The local state may be too old to deny the request.
       expect((await node.send(GET, node.as('ann'))).code).to.equal('ok');
-      expect(node.routed[0]?.responder).to.include({ ...node.as('ann'), who: undefined });
-      await node.send(GET, {}, { identity: undefined, login: OWNER_LOGIN, who: 'n1' });
-      expect(node.routed[1]?.responder).to.include({ login: OWNER_LOGIN, who: 'n1' });
+      expect(node.routed[0]?.responder).to.include({ ...node.as('ann'), certificateName: undefined });
+      await node.send(GET, {}, { identity: undefined, login: OWNER_LOGIN, certificateName: 'n1' });
+      expect(node.routed[1]?.responder).to.include({ login: OWNER_LOGIN, certificateName: 'n1' });
     });
 
     it('init and requests about the node are authorised by the node itself', async () => {
@@ -286,7 +288,7 @@ long.describe(
         const authorOf = async (identity: Identity, level: number = FEATURE_LEVEL.auditLog) => {
           const node = new ScriptedNode(storeWithUsers(false, level));
           await node.send(GET, identity);
-          return node.routed[0]?.responder.who;
+          return node.routed[0]?.responder.certificateName;
         };
         expect(await authorOf({ node: 'n2' })).to.equal(nodeDnsName('n2'));
         expect(await authorOf({ user: 'x'.repeat(LIMITS.name + 5) })).to.equal('x'.repeat(LIMITS.name));

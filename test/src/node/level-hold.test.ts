@@ -10,6 +10,7 @@ import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { eventually, startCluster } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { PROGRAM, runInProcess } from '../../shared/program.ts';
+import { responderOf } from '../../shared/responders.ts';
 import { date, simulated } from '../../shared/simulated.ts';
 import { MixedCluster, NEW_REQUEST, OLD_LEVEL } from './mixed-cluster.ts';
 import { identityOf } from './scripted-peer.ts';
@@ -46,7 +47,7 @@ describe('propagating a feature level hold', () => {
     } as unknown as ConstructorParameters<typeof ClusterFeatureLevel>[0]);
     const notified: string[] = [];
     const forwarding = { forward: (_: object, __: object, { id }: { id: string }) => notified.push(id) };
-    const responder = { deadline: 0, reply: () => {} };
+    const responder = responderOf({ deadline: 0, reply: () => {} });
     level.holdEverywhere({}, responder, { forwarding, reads: {} } as never);
     return notified;
   }
@@ -82,7 +83,9 @@ it('if the feature level rises while a hold request is being confirmed, the rais
       run();
     },
   };
-  level.holdEverywhere({}, { deadline: 0, reply: outcome => replies.push(outcome) }, { reads } as never);
+  level.holdEverywhere({}, responderOf({ deadline: 0, reply: outcome => replies.push(outcome) }), {
+    reads,
+  } as never);
   expect(replies).to.deep.equal([{ ok: true, rev: 0, level: MAX_FEATURE_LEVEL - 1 }]);
   expect(hold?.level).to.equal(MAX_FEATURE_LEVEL - 1);
 });

@@ -30,10 +30,8 @@ function statusOf(changes: Partial<typeof HEALTHY> = {}) {
   const replica = {
     core: { state, membership: { isRemoved } },
     store: { ancestors, level: MAX_FEATURE_LEVEL, access: { isOn: isAccessOn } },
-    notices: [],
     health: { isStuck: (id: string) => id === 'n3' },
-    members: [{ id: 'n1' }, { id: 'n2' }, { id: 'n3' }],
-    ...changes.replica,
+    report: { notices: [], members: [{ id: 'n1' }, { id: 'n2' }, { id: 'n3' }], ...changes.replica },
   };
   const peers = { notices: [], etcdUrlOf: (id: string) => (id === 'n2' ? 'http://n2:2379' : undefined) };
   const joined = { cluster: 'c', replica, peers } as unknown as JoinedCluster;

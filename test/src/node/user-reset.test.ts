@@ -68,7 +68,7 @@ long.describe(
       const { attempts, cancel } = reset([], FEATURE_LEVEL.auditLog - 1);
       cancel();
       await advance(20_000);
-      expect(attempts.map(({ who }) => who)).to.deep.equal([undefined]);
+      expect(attempts.map(({ certificateName }) => certificateName)).to.deep.equal([undefined]);
       expect(existsSync(file())).to.equal(true);
     });
 

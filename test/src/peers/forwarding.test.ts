@@ -4,6 +4,7 @@ import type { Responder } from '../../../src/ports/requests.ts';
 import { systemClock } from '../../../src/ports/system-clock.ts';
 import type { Request } from '../../../src/wire/ops.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
+import { responderOf } from '../../shared/responders.ts';
 
 describe('requests that were forwarded to this node', () => {
   const responders: Responder[] = [];
@@ -74,7 +75,11 @@ describe('requests that this node forwarded to the leader', () => {
 
   function forward(request: Request): Outcome[] {
     const outcomes: Outcome[] = [];
-    forwarding.forward(request, { deadline: 30_000, reply: outcome => void outcomes.push(outcome) }, LEADER);
+    forwarding.forward(
+      request,
+      responderOf({ deadline: 30_000, reply: outcome => void outcomes.push(outcome) }),
+      LEADER,
+    );
     return outcomes;
   }
 

@@ -1,4 +1,5 @@
 /** A node with only its watches, and a client whose capacity a test controls. */
+
 import {
   type Client,
   type ClientListener,
@@ -8,6 +9,7 @@ import {
 } from '../../../src/ports/requests.ts';
 import { Watches } from '../../../src/replica/watches/watches.ts';
 import type { WatchRequest } from '../../../src/wire/ops.ts';
+import type { ResponderFields } from '../../shared/responders.ts';
 import { Call, FakeNode, type Fields } from './fake-node.ts';
 
 export class FakeClient implements Client {
@@ -71,7 +73,7 @@ export class WatchingNode extends FakeNode {
   };
   readonly watches = new Watches(this.context, this.reads, { events: [] });
 
-  watch(client: Client, fields: object = { prefix: '' }, responder: Partial<Responder> = {}): Call {
+  watch(client: Client, fields: object = { prefix: '' }, responder: ResponderFields = {}): Call {
     const call = new Call({ client, ...responder });
     this.watches.watch({ op: 'watch', ...fields } as WatchRequest, call);
     return call;

@@ -17,6 +17,7 @@ import { type Command, type LevelHold, MAX_FEATURE_LEVEL } from '../../../src/st
 import { apply } from '../../../src/state/commands.ts';
 import { Store } from '../../../src/state/store.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
+import { type ResponderFields, responderOf } from '../../shared/responders.ts';
 
 // biome-ignore lint/suspicious/noExplicitAny: a test says what it expects of each field
 export type Fields = Readonly<Record<string, any>>;
@@ -93,11 +94,14 @@ export class ManualClock implements Clock {
 
 /** A responder that records its outcomes. */
 export class Call implements Responder {
-  readonly deadline: number = 5_000;
+  declare readonly deadline: number;
+  declare readonly origin: Responder['origin'];
+  declare login: number | undefined;
+  declare certificateName: string | undefined;
   readonly outcomes: Outcome[] = [];
 
-  constructor(fields: Partial<Responder> = {}) {
-    Object.assign(this, fields);
+  constructor(fields: ResponderFields = {}) {
+    Object.assign(this, responderOf({ reply: this.reply, ...fields }));
   }
 
   readonly reply = (outcome: Outcome, onSent?: () => void): void => {

@@ -8,6 +8,7 @@ import type { Store } from '../../../src/state/store.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
 import { Raft } from '../../../stages/8-membership/raft.ts';
 import { IS_MUTATION_RUN, long } from '../../shared/long.ts';
+import { responderOf } from '../../shared/responders.ts';
 
 /** A cluster of one node, whose Ready cycles and disk the test drives. */
 class SingleNode {
@@ -103,7 +104,7 @@ class SingleNode {
     const outcomes: Outcome[] = [];
     this.replica.requests.route(
       { op: 'add-learner', node: { id, address: `${id}:1` } },
-      { deadline: this.#now + 5_000, reply: outcome => void outcomes.push(outcome) },
+      responderOf({ deadline: this.#now + 5_000, reply: outcome => void outcomes.push(outcome) }),
     );
     return outcomes;
   }
@@ -116,7 +117,7 @@ describe('a new leader whose first entry is slow to commit', () => {
     const grant = (timeout: number) =>
       node.replica.requests.route(
         { op: 'grant', ttl: 1_000 },
-        { deadline: node.now + timeout, reply: () => {} },
+        responderOf({ deadline: node.now + timeout, reply: () => {} }),
       );
     grant(1_000);
     grant(60_000);

@@ -7,6 +7,7 @@ import { withDefaultChapters } from '../../../src/raft/core.ts';
 import { Replica } from '../../../src/replica/replica.ts';
 import type { Store } from '../../../src/state/store.ts';
 import { Raft } from '../../../stages/4-log-replication/raft.ts';
+import { responderOf } from '../../shared/responders.ts';
 
 const CONFIGURATION = initialConfiguration(['n1', 'n2'].map(id => ({ id, address: `${id}:1` })));
 
@@ -41,7 +42,8 @@ describe('stage 4: requests that a node answers from its own store', () => {
     });
     const outcomes: string[] = [];
     const client = { setListener: () => {} } as unknown as Client;
-    const responderFor = (op: string) => ({ client, deadline: 1_000, reply: () => void outcomes.push(op) });
+    const responderFor = (op: string) =>
+      responderOf({ client, deadline: 1_000, reply: () => void outcomes.push(op) });
     requests.route({ op: 'watch', prefix: '/' }, responderFor('watch'));
     requests.route({ op: 'get', key: '/a' }, responderFor('get'));
     expect(outcomes).to.deep.equal(['watch', 'get']);

@@ -145,7 +145,7 @@ describe('the Ready cycle of a replica', () => {
     });
     node.heap.fill(0.9);
     node.receive(append(null, SET));
-    expect([node.calls, node.replica.isFallingBehind]).to.deep.equal([[], true]);
+    expect([node.calls, node.replica.report.isFallingBehind]).to.deep.equal([[], true]);
     for (const message of [append(), append(null, { op: 'purge' }, { op: 'time' }), { type: 'install' }])
       node.receive(message);
     expect(node.calls).to.deep.equal(['step', 'step', 'step']);
@@ -194,6 +194,8 @@ describe('the Ready cycle of a replica', () => {
     node.cycle({ snapshotChunks: [{ lastIndex: 20, lastTerm: 2, offset: 0, piece: [], hash: 'h' }] });
     node.clock.cost = 0;
     const staleRead = node.request({ ...GET, read: 'stale' });
+    const hashes: (string | undefined)[] = [];
+    node.replica.requests.whenLoaded(new Call(), () => hashes.push(node.replica.report.status.hash));
     node.calls.length = 0;
     for (const message of [{ type: 'append', entries: [{}] }, { type: 'vote' }]) node.receive(message);
     node.cycle();
@@ -204,7 +206,7 @@ describe('the Ready cycle of a replica', () => {
     ]);
     isLoading = false;
     node.clock.run();
-    expect(staleRead.fields.value).to.equal('');
+    expect([staleRead.fields.value, hashes]).to.deep.equal(['', [other.store.hash]]);
     node.cycle({ messages: [envelope('heartbeat-answer')] });
     expect([node.store.hash, node.state.lastApplied]).to.deep.equal([other.store.hash, 20]);
     expect([logged.outcomes.length, node.sent[0]?.hash]).to.deep.equal([1, other.store.hash]);
@@ -304,7 +306,7 @@ describe('the Ready cycle of a replica', () => {
 
   it('heartbeats carry stalls, hash checks and failed logins', () => {
     node.receive({ type: 'heartbeat', term: 2, stalled: true, at: 11 });
-    expect(node.replica.status.stalled).to.deep.equal(['commit']);
+    expect(node.replica.report.status.stalled).to.deep.equal(['commit']);
     node.replica.onFailedLogin('ann', 'host');
     node.cycle(node.commit(SET));
     node.cycle({ messages: [envelope('append-answer'), envelope('heartbeat-answer')] });
@@ -356,16 +358,16 @@ describe('the Ready cycle of a replica', () => {
   it('a batch that does not become durable is reported as a disk stall', () => {
     node.readies.push(...Array(200).fill({ mark: 1 }));
     node.clock.advance(5_100);
-    expect(node.replica.status.stalled).to.deep.equal(['disk']);
+    expect(node.replica.report.status.stalled).to.deep.equal(['disk']);
   });
 
   it('full memory is noticed in the next cycle, and the status shows the ledger', () => {
     node.cycle(node.commit(SET));
-    expect(node.replica.healthMetrics.isFull).to.equal(false);
-    expect(node.replica.status.memory).to.include({ keys: node.store.memory.keys, replies: 0 });
+    expect(node.replica.report.healthMetrics.isFull).to.equal(false);
+    expect(node.replica.report.status.memory).to.include({ keys: node.store.memory.keys, replies: 0 });
     node.heap.fill(0.7);
     node.cycle();
-    expect(node.replica.healthMetrics.isFull).to.equal(true);
+    expect(node.replica.report.healthMetrics.isFull).to.equal(true);
   });
 
   it('full memory is noticed by the next sweep while every cycle only serves reads', () => {
@@ -373,10 +375,10 @@ describe('the Ready cycle of a replica', () => {
     node.heap.fill(0.7);
     const onlyReads = { reads: [{ number: 0, index: 0 }] };
     node.cycle(onlyReads);
-    expect(node.replica.healthMetrics.isFull).to.equal(false);
+    expect(node.replica.report.healthMetrics.isFull).to.equal(false);
     node.readies.push(...Array(100).fill(onlyReads));
     node.clock.advance(100);
-    expect(node.replica.healthMetrics.isFull).to.equal(true);
+    expect(node.replica.report.healthMetrics.isFull).to.equal(true);
   });
 
   it('the metrics show the links, a full disk, and the last backup once the feature level records it', () => {
@@ -386,26 +388,26 @@ describe('the Ready cycle of a replica', () => {
       ['n2', true],
       ['n3', false],
     ];
-    expect(node.replica.healthMetrics).to.deep.include({ connected, isFull: true, backedUp: 0 });
-    expect(new ScriptedNode(1).replica.healthMetrics.backedUp).to.equal(undefined);
+    expect(node.replica.report.healthMetrics).to.deep.include({ connected, isFull: true, backedUp: 0 });
+    expect(new ScriptedNode(1).replica.report.healthMetrics.backedUp).to.equal(undefined);
   });
 
   it('the status shows how long the leader has been silent, and the newest snapshot', () => {
-    expect(node.replica.status.silence).to.equal(undefined);
+    expect(node.replica.report.status.silence).to.equal(undefined);
     Object.assign(node.core.heartbeats, { ticksSinceLeader: 3 });
     const snapshot = { index: 4, term: 1, bytes: 9 };
     Object.assign(node.context.storage.snapshots, { latest: { ...snapshot, hash: 'h' } });
-    expect(node.replica.status).to.deep.include({ silence: 150, snapshot });
+    expect(node.replica.report.status).to.deep.include({ silence: 150, snapshot });
   });
 
   it('only a leader names outdated members, and ignores a report that it was removed', () => {
     node = new ScriptedNode(4);
     node.levels.n3 = 4;
     node.replica.onReportedRemoved();
-    expect([node.replica.notices, node.calls.splice(0)]).to.deep.equal([[], ['removed']]);
+    expect([node.replica.report.notices, node.calls.splice(0)]).to.deep.equal([[], ['removed']]);
     node.lead();
     node.replica.onReportedRemoved();
-    expect([node.replica.notices[0]?.code, node.calls]).to.deep.equal(['outdated-members', []]);
+    expect([node.replica.report.notices[0]?.code, node.calls]).to.deep.equal(['outdated-members', []]);
   });
 
   it('a stopped replica has answered every request, and does nothing more', () => {

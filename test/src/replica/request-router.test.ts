@@ -4,6 +4,7 @@ import { RequestRouter } from '../../../src/replica/request-router.ts';
 import { failure } from '../../../src/wire/errors.ts';
 import type { Request } from '../../../src/wire/ops.ts';
 import { failed } from '../../../src/wire/reply.ts';
+import type { ResponderFields } from '../../shared/responders.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { ANN, Call, FakeNode, ROOT } from './fake-node.ts';
 
@@ -42,7 +43,7 @@ class RoutingNode extends FakeNode {
   }
 
   /** Describes what happens to a request: its barrier, its handlers and its reply. */
-  trace(request: object, fields: Partial<Responder> = {}, duringBarrier = () => {}): string {
+  trace(request: object, fields: ResponderFields = {}, duringBarrier = () => {}): string {
     const call = new Call(fields);
     this.router.route(request as Request, call);
     for (const { run } of this.barriers.splice(0)) {
@@ -188,7 +189,7 @@ describe('the routing of requests', () => {
     });
 
     it('no search follows a failure, a forwarded write or a policy without a schema', () => {
-      const calls = [setPolicy(), setPolicy({}, { term: 2 }), setPolicy({ schema: undefined })];
+      const calls = [setPolicy(), setPolicy({}, { peer: { term: 2 } }), setPolicy({ schema: undefined })];
       for (const [index, responder] of node.responders.splice(0).entries())
         responder.reply(index === 0 ? failed(failure('BUSY', '')) : OK);
       expect(calls.map(({ result }) => result)).to.deep.equal(['BUSY', 'ok', 'ok']);

@@ -13,6 +13,7 @@ import { readStore } from '../../../src/state/queries.ts';
 import { Store } from '../../../src/state/store.ts';
 import type { ReadRequest } from '../../../src/wire/ops.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
+import { responderOf } from '../../shared/responders.ts';
 
 /** An arbitrary password hash: the state machine never verifies it. */
 const HASH = `$scrypt$ln=10,r=8,p=1$${'a'.repeat(22)}$${'b'.repeat(43)}`;
@@ -281,7 +282,7 @@ describe('users, roles and permissions', () => {
         forwarding: { forward: (_: unknown, __: unknown, to: { id: string }) => void forwarded.push(to.id) },
       } as unknown as RequestHandlers,
     );
-    router.route({ op: 'transfer-leader', to: 'n1' }, { login: root, deadline: 1_000, reply: () => {} });
+    router.route({ op: 'transfer-leader', to: 'n1' }, responderOf({ login: root, deadline: 1_000 }));
     Object.assign(state, { role: 'follower', leader: 'n2' });
     for (const run of confirmations) run();
     expect(forwarded).to.deep.equal(['n2']);

@@ -7,6 +7,7 @@ import { withDefaultChapters } from '../../../src/raft/core.ts';
 import { Replica } from '../../../src/replica/replica.ts';
 import type { Store } from '../../../src/state/store.ts';
 import { Raft } from '../../../stages/5-heartbeats/raft.ts';
+import { responderOf } from '../../shared/responders.ts';
 
 const CONFIGURATION = initialConfiguration(['n1', 'n2', 'n3'].map(id => ({ id, address: `${id}:1` })));
 
@@ -46,7 +47,7 @@ function firstReadIndexIds(randomValue: number): readonly number[] {
     random: () => randomValue,
   });
   for (let read = 0; read < 3; read += 1) {
-    const responder = { deadline: 1_000, reply: () => {} };
+    const responder = responderOf({ deadline: 1_000, reply: () => {} });
     replica.requests.route({ op: 'get', key: 'k', read: 'linearizable' }, responder);
     for (const callback of callbacks.splice(0)) callback();
   }

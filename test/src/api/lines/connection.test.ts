@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import type { ServerOptions } from '../../../../src/net/frontend.ts';
+import type { ClientOrigin } from '../../../../src/ports/requests.ts';
 import { Notification } from '../../../../src/ports/requests.ts';
 import { LineClient } from '../../../../tools/shared/line-client.ts';
 import { eventually } from '../../../shared/cluster.ts';
@@ -157,7 +158,7 @@ describe(
       const client = await start();
       client.send(get, set('a'));
       await waitForPending(1);
-      const reader = service.pending[0]?.responder.client;
+      const reader = (service.pending[0]?.responder.origin as ClientOrigin | undefined)?.client;
       const part = 'x'.repeat(65_536);
       const parts = ['"text":"', ...new Array<string>(320).fill(part), '"'];
       let hasDrained = false;
@@ -185,7 +186,7 @@ describe(
         client.send({ ...get, timeout: 600_000 });
         await waitForPending(1);
         client.socket.pause();
-        const reader = service.pending[0]?.responder.client;
+        const reader = (service.pending[0]?.responder.origin as ClientOrigin | undefined)?.client;
         reader?.push([new Notification({}, new Array<string>(320).fill('x'.repeat(65_536)))], 1);
         await advance(IDLE_TIMEOUT_MS - 100);
         expect(reader?.isClosed).to.equal(false);

@@ -1,8 +1,8 @@
 import { expect } from 'chai';
-import type { Responder } from '../../../../src/ports/requests.ts';
 import { RangeReads } from '../../../../src/replica/reads/range-reads.ts';
 import { Store } from '../../../../src/state/store.ts';
 import { IS_MUTATION_RUN, long } from '../../../shared/long.ts';
+import type { ResponderFields } from '../../../shared/responders.ts';
 import { FakeClient } from '../fake-client.ts';
 import { ANN, Call, FakeNode } from '../fake-node.ts';
 
@@ -23,7 +23,7 @@ describe('the queue of long range reads', () => {
     ranges = new RangeReads(node.context);
   });
 
-  function read(responder: Partial<Responder> = {}, to = '/l'): Call {
+  function read(responder: ResponderFields = {}, to = '/l'): Call {
     const call = new Call(responder);
     const outcome = ranges.execute({ op: 'range', key: '/k', to, by: 'mod', desc: true, limit: 1 }, call);
     if (outcome !== undefined) call.reply(outcome);

@@ -13,6 +13,7 @@ import { MAX_QUEUED_READS } from '../../../../src/wire/limits.ts';
 import type { ReadRequest } from '../../../../src/wire/ops.ts';
 import type { Outcome } from '../../../../src/wire/reply.ts';
 import { IS_MUTATION_RUN, long } from '../../../shared/long.ts';
+import { responderOf } from '../../../shared/responders.ts';
 
 const ALL = { op: 'range', key: '/k', to: '/l', read: 'stale' } as const;
 
@@ -43,18 +44,18 @@ class Node {
   }
 
   read(request: ReadRequest, deadline = Number.POSITIVE_INFINITY): void {
-    this.reads.read(request, { deadline, reply: reply => void this.replies.push(reply) });
+    this.reads.read(request, responderOf({ deadline, reply: reply => void this.replies.push(reply) }));
   }
 
   /** Starts an expensive sorted range read whose reply has `limit` entries. */
   sort(client: Pick<Client, 'isClosed'>, limit: number): void {
     this.reads.read(
       { ...ALL, by: 'mod', limit },
-      {
+      responderOf({
         client: client as Client,
         deadline: Number.POSITIVE_INFINITY,
         reply: reply => void this.replies.push(reply),
-      },
+      }),
     );
   }
 

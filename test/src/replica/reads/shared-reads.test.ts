@@ -1,7 +1,6 @@
 import { expect } from 'chai';
 import { encodeReplyLine } from '../../../../src/api/reply-line.ts';
 import { sharedReplyOf } from '../../../../src/memory/shared-reply.ts';
-import type { Responder } from '../../../../src/ports/requests.ts';
 import { Reads } from '../../../../src/replica/reads/reads.ts';
 import { type Command, MAX_FEATURE_LEVEL } from '../../../../src/state/command-levels.ts';
 import { apply } from '../../../../src/state/commands.ts';
@@ -13,6 +12,7 @@ import { encodeReply, type Outcome } from '../../../../src/wire/reply.ts';
 import { type Random, withSeed } from '../../../../tools/shared/random.ts';
 import type { Limits } from '../../../shared/ledger.ts';
 import { long } from '../../../shared/long.ts';
+import type { ResponderFields } from '../../../shared/responders.ts';
 import { ANN, Call, FakeNode, ROOT } from '../fake-node.ts';
 
 const LIST = { op: 'list', prefix: '/a/', values: true };
@@ -33,7 +33,7 @@ class Node extends FakeNode {
     return this.ledger.accounts.replies.bytes;
   }
 
-  read(query: object, reader: Partial<Responder> = {}): Outcome {
+  read(query: object, reader: ResponderFields = {}): Outcome {
     const call = new Call(reader);
     this.reads.read({ ...query, read: 'stale' } as Query, call);
     this.clock.run();
@@ -41,7 +41,7 @@ class Node extends FakeNode {
   }
 
   /** Reads twice, after which the reply is kept. */
-  share(query: object, reader: Partial<Responder> = {}): Outcome {
+  share(query: object, reader: ResponderFields = {}): Outcome {
     this.read(query, reader);
     return this.read(query, reader);
   }

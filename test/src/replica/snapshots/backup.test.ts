@@ -17,6 +17,7 @@ import { parseAddress } from '../../../../src/wire/address.ts';
 import { LineClient } from '../../../../tools/shared/line-client.ts';
 import { long } from '../../../shared/long.ts';
 import { runInProcess } from '../../../shared/program.ts';
+import { responderOf } from '../../../shared/responders.ts';
 import { OK, rejection, reply, startScriptedServer } from '../../../shared/scripted-server.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
@@ -52,7 +53,7 @@ describe('a backup whose client does not read', () => {
     const text = new SnapshotSource(head, serializeStore(new Store()));
     sendBackup(
       { text, rev: 0, applied: 1, hash: '' },
-      { client, deadline: Number.POSITIVE_INFINITY, reply: () => {} },
+      responderOf({ client, deadline: Number.POSITIVE_INFINITY, reply: () => {} }),
       { clock, scheduler: new Scheduler(clock) },
     );
     for (let iteration = 0; iteration < 3; iteration += 1) {

@@ -24,6 +24,7 @@ import { failed, type Outcome } from '../../../../src/wire/reply.ts';
 import { Random, withSeed } from '../../../../tools/shared/random.ts';
 import { IS_MUTATION_RUN, long } from '../../../shared/long.ts';
 import { cheapHash } from '../../../shared/passwords.ts';
+import { responderOf } from '../../../shared/responders.ts';
 
 // biome-ignore lint/suspicious/noExplicitAny: a test says what it expects of each field
 type Line = Readonly<Record<string, any>>;
@@ -171,7 +172,7 @@ class WatchFixture {
         onSent?.();
       },
     };
-    this.watches.watch(request, responder);
+    this.watches.watch(request, responderOf(responder));
     if (outcome === undefined) throw new Error('no answer');
     return outcome;
   }
@@ -611,7 +612,7 @@ describe('watches', () => {
       const recordOutcome = (outcome: Outcome) => void outcomes.push(outcome);
       fixture.watches.watch(
         { op: 'progress' },
-        { client, deadline: Number.POSITIVE_INFINITY, reply: recordOutcome },
+        responderOf({ client, deadline: Number.POSITIVE_INFINITY, reply: recordOutcome }),
       );
       return outcomes;
     };

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
-import type { Responder } from '../../../../src/ports/requests.ts';
 import { type PendingWrite, ProposalQueue } from '../../../../src/replica/writes/proposal-queue.ts';
 import type { WriteRequest } from '../../../../src/wire/ops.ts';
+import { type ResponderFields, responderOf } from '../../../shared/responders.ts';
 
 const TARGET_MS = 500;
 const SIZE = 200_000;
@@ -14,9 +14,12 @@ describe('the writes that wait to be logged', () => {
     queue = new ProposalQueue(TARGET_MS, 20 * SIZE);
   });
 
-  function add(request: object, responder: Partial<Responder> = {}): void {
+  function add(request: object, responder: ResponderFields = {}): void {
     const pending = { request: request as WriteRequest, until: 0 };
-    queue.add({ ...pending, responder: { deadline: 60_000, reply: () => {}, ...responder } }, SIZE);
+    queue.add(
+      { ...pending, responder: responderOf({ deadline: 60_000, reply: () => {}, ...responder }) },
+      SIZE,
+    );
   }
 
   function drain(): WriteRequest[] {
@@ -49,7 +52,7 @@ describe('the writes that wait to be logged', () => {
   it('a renewal overtakes a full window, unless it must follow a write that waits', () => {
     const [pipeline, idlePipeline] = [{ rev: 0 }, { rev: 0 }];
     for (let count = 0; count < 3; count += 1) add(SET, { pipeline });
-    const responders = [{}, { pipeline: idlePipeline }, { pipeline }, { isOrdered: true }];
+    const responders = [{}, { pipeline: idlePipeline }, { pipeline }, { peer: { isOrdered: true } }];
     for (const [lease, responder] of responders.entries()) add({ op: 'renew', lease, seq: 1 }, responder);
     expect(drain().slice(2)).to.deep.equal([
       { op: 'renew', lease: 0, seq: 1 },
@@ -64,11 +67,11 @@ describe('the writes that wait to be logged', () => {
 
   it('a deferred write holds back only its pipeline and its session, whose renewal goes ahead once', () => {
     const pipeline = { rev: 0 };
-    const orders: [fields: object, Partial<Responder>][] = [
+    const orders: [fields: object, ResponderFields][] = [
       [{}, { pipeline }],
-      [{}, { forwardedPipeline: 7 }],
+      [{}, { peer: { pipeline: 7 } }],
       [{ session: 1 }, {}],
-      [{}, { forwardedPipeline: 0 }],
+      [{}, { peer: { pipeline: 0 } }],
     ];
     for (const key of ['slow', 'next'])
       for (const [fields, responder] of orders) add({ ...SET, ...fields, key }, responder);
@@ -77,7 +80,11 @@ describe('the writes that wait to be logged', () => {
     const passed: unknown[] = [];
     const propose = ({ request, responder }: PendingWrite) => {
       if (request.op === 'set' && request.key === 'slow') return 'defer';
-      passed.push(request.op === 'set' ? `${request.key} ${responder.forwardedPipeline}` : request.op);
+      passed.push(
+        request.op === 'set'
+          ? `${request.key} ${responder.origin.is === 'peer' ? responder.origin.pipeline : undefined}`
+          : request.op,
+      );
       return 'done';
     };
     queue.drain(propose);

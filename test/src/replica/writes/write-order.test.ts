@@ -6,6 +6,7 @@ import type { Pipeline, Responder } from '../../../../src/ports/requests.ts';
 import { Writes } from '../../../../src/replica/writes/writes.ts';
 import { failure } from '../../../../src/wire/errors.ts';
 import { failed } from '../../../../src/wire/reply.ts';
+import { responderOf } from '../../../shared/responders.ts';
 
 const ledger = new Ledger(UNLIMITED_HEAP);
 
@@ -27,17 +28,11 @@ function setUp() {
     forward: ({ key }: { key: string }, responder: Responder) => inFlight.set(key, responder),
   };
   const featureLevel = { checkLeaderSupport: () => undefined };
-  const writes = new Writes(
-    context as never,
-    forwarder as never,
-    {} as never,
-    featureLevel as never,
-    {} as never,
-  );
+  const writes = new Writes(context as never, { forwarding: forwarder, featureLevel } as never);
   const submit = (key: string, pipeline?: Pipeline) =>
     writes.submit(
       { op: 'set', key, value: '' },
-      { deadline: 5_000, reply: () => {}, ...(pipeline && { pipeline }) },
+      responderOf({ deadline: 5_000, reply: () => {}, ...(pipeline && { pipeline }) }),
     );
   const rejectAsDeposed = (key: string) => {
     const responder = inFlight.get(key);

@@ -1,16 +1,19 @@
 import { expect } from 'chai';
-import type { RequestForwarder } from '../../../../src/peers/forwarding.ts';
+import type { RequestForwarder, WriteTerms } from '../../../../src/peers/forwarding.ts';
 import type { Responder } from '../../../../src/ports/requests.ts';
+import type { Entry } from '../../../../src/raft/log.ts';
 import { ClusterFeatureLevel } from '../../../../src/replica/cluster/cluster-level.ts';
 import { ClusterTime } from '../../../../src/replica/leases/cluster-time.ts';
 import { Renewals } from '../../../../src/replica/leases/renewals.ts';
 import { Reads } from '../../../../src/replica/reads/reads.ts';
+import { Applier } from '../../../../src/replica/writes/applier.ts';
 import { Writes } from '../../../../src/replica/writes/writes.ts';
 import { OutdatedVersionError } from '../../../../src/state/command-levels.ts';
 import { type ErrorCode, failure } from '../../../../src/wire/errors.ts';
 import type { WriteRequest } from '../../../../src/wire/ops.ts';
 import { failed } from '../../../../src/wire/reply.ts';
 import { IS_MUTATION_RUN, long } from '../../../shared/long.ts';
+import type { ResponderFields } from '../../../shared/responders.ts';
 import { Call, FakeNode, type Fields, ROOT } from '../fake-node.ts';
 
 const MAX_UNCOMMITTED_BYTES = 10_000;
@@ -23,45 +26,52 @@ const set = (key: string, fields = {}) => ({ op: 'set', key, value: '', ...field
 
 class WritingNode extends FakeNode {
   readonly writes: Writes;
-  readonly forwarded: {
-    request: Fields;
-    responder: Responder;
-    to: Fields;
-    term: number;
-    overtakes: boolean;
-  }[] = [];
+  readonly applier: Applier;
+  readonly forwarded: ({ request: Fields; responder: Responder; to: Fields } & WriteTerms)[] = [];
   readonly tickets: string[] = [];
 
   constructor(level?: number) {
     super(level, { log: MAX_UNCOMMITTED_BYTES });
     const forwarding = {
-      forward: (request: Fields, responder: Responder, to: Fields, term: number, overtakes: boolean) =>
-        this.forwarded.push({ request, responder, to, term, overtakes }),
+      forward: (request: Fields, responder: Responder, to: Fields, terms: WriteTerms) =>
+        this.forwarded.push({ request, responder, to, ...terms }),
       onApplied: (_: string, ticket: string) => this.tickets.push(ticket),
     } as unknown as RequestForwarder;
     const { context } = this;
     const time = new ClusterTime(context);
     const renewals = new Renewals(context, time, new Reads(context, 0));
-    this.writes = new Writes(context, forwarding, time, new ClusterFeatureLevel(context), renewals);
+    const writes = new Writes(context, {
+      forwarding,
+      time,
+      featureLevel: new ClusterFeatureLevel(context),
+      renewals,
+    });
+    const watches = { dispatchBeforeApply: () => true };
+    this.writes = writes;
+    this.applier = new Applier(context, { time, renewals, watches, writes, forwarding }, () => {});
   }
 
-  submit(request: object, responder: Partial<Responder> = {}): Call {
+  /** Applies an entry for one time slice, and returns whether that sufficed. */
+  applyEntry(entry: Entry): boolean {
+    if (!this.applier.hasEntries) this.applier.add([entry]);
+    this.applier.runSlice();
+    return !this.applier.hasEntries;
+  }
+
+  submit(request: object, responder: ResponderFields = {}): Call {
     const call = new Call(responder);
     this.writes.submit(request as WriteRequest, call);
     return call;
   }
 
-  propose(request: object, responder: Partial<Responder> = {}): Call {
+  propose(request: object, responder: ResponderFields = {}): Call {
     const call = this.submit(request, responder);
     this.writes.propose();
     return call;
   }
 
   applyProposed(): void {
-    for (const entry of this.proposed.splice(0)) {
-      expect(this.writes.apply(entry)).to.equal(true);
-      this.state.lastApplied = entry.index;
-    }
+    for (const entry of this.proposed.splice(0)) expect(this.applyEntry(entry)).to.equal(true);
   }
 
   sweepAt(time: number): void {
@@ -100,10 +110,10 @@ describe('writes at the leader', () => {
 
   it('a command carries the time, the login, the certificate name and the ticket only where they are needed', () => {
     node.propose(set('/first'));
-    node.propose(set('/a'), { login: 0, who: 'web', ticket: 'n2 1' });
+    node.propose(set('/a'), { login: 0, certificateName: 'web', peer: { ticket: 'n2 1' } });
     node.turnAccessControlOn();
     node.propose(set('/b', { ttl: 1 }), { login: ROOT });
-    node.propose(LARGE_RESULT, { ticket: 'n2 2' });
+    node.propose(LARGE_RESULT, { peer: { ticket: 'n2 2' } });
     node.propose(LARGE_RESULT, { maxReplyBytes: 9 });
     node.propose(LARGE_RESULT);
     node.propose({ ...LARGE_RESULT, session: 1, seq: 1 }, { maxReplyBytes: 9 });
@@ -122,7 +132,10 @@ describe('writes at the leader', () => {
   it('a command has no field that the feature level lacks', () => {
     const fieldsAt = (level: number) => {
       node = new WritingNode(level);
-      node.propose(level === 7 ? LARGE_RESULT : set('/a'), { who: 'web', ticket: 'n2 1' });
+      node.propose(level === 7 ? LARGE_RESULT : set('/a'), {
+        certificateName: 'web',
+        peer: { ticket: 'n2 1' },
+      });
       return ['who', 'ticket'].filter(field => field in (node.commands[0] ?? {}));
     };
     expect([3, 4, 7].map(fieldsAt)).to.deep.equal([[], ['who'], ['who']]);
@@ -162,7 +175,7 @@ describe('writes at the leader', () => {
   long.it(
     'the size limit applies to the final entry, and a rejected write leaves the timestamp to the next',
     () => {
-      const call = node.submit(set('/a'), { who: 'x'.repeat(11_000_000) });
+      const call = node.submit(set('/a'), { certificateName: 'x'.repeat(11_000_000) });
       node.propose(set('/b'));
       expect(call.fields).to.include({ code: 'TOO_LARGE', definite: true });
       expect(node.commands).to.deep.equal([set('/b', { at: 0, epoch: 1_000_000 })]);
@@ -208,7 +221,7 @@ describe('writes at the leader', () => {
   });
 
   it('a write that was forwarded for another term is rejected', () => {
-    const resultFor = (term: number) => node.submit(set('/a', { forward: false }), { term }).result;
+    const resultFor = (term: number) => node.submit(set('/a', { forward: false }), { peer: { term } }).result;
     expect([1, 2].map(resultFor)).to.deep.equal(['NOT_LEADER', 'pending']);
   });
 
@@ -255,8 +268,8 @@ describe('writes at the leader', () => {
 
   it('a write whose entry another leader has replaced fails definitely', () => {
     const calls = [node.propose(set('/a')), node.propose(set('/b'))];
-    node.writes.apply({ index: 11, term: 3, command: null, size: 1 });
-    node.writes.apply({ index: 12, term: 3, command: set('/c'), size: 1 });
+    node.applyEntry({ index: 11, term: 3, command: null, size: 1 });
+    node.applyEntry({ index: 12, term: 3, command: set('/c'), size: 1 });
     for (const { fields } of calls) expect(fields).to.include({ code: 'NOT_LEADER', definite: true });
   });
 
@@ -306,27 +319,27 @@ describe('writes at the leader', () => {
     node.store.commit();
     node.clock.cost = 2;
     const removal = { index: 11, term: 2, command: { op: 'remove', prefix: '/' }, size: 1 };
-    expect([node.writes.apply(removal), node.store.size]).to.deep.equal([false, 2_048]);
-    node.writes.onSnapshotRestored(10);
-    expect([node.writes.apply({ ...removal, command: set('/a') }), node.store.size]).to.deep.equal([
+    expect([node.applyEntry(removal), node.store.size]).to.deep.equal([false, 2_048]);
+    node.applier.discard();
+    expect([node.applyEntry({ ...removal, command: set('/a') }), node.store.size]).to.deep.equal([
       true,
       2_049,
     ]);
     const call = node.propose(removal.command);
-    while (!node.writes.apply(removal)) expect(call.result).to.equal('pending');
+    while (!node.applyEntry(removal)) expect(call.result).to.equal('pending');
     expect([call.result, node.store.size]).to.deep.equal(['ok', 0]);
   });
 
   it('cluster time continues from the last timestamp of an earlier leader', () => {
-    node.writes.apply({ index: 10, term: 1, command: set('/a', { at: 700 }), size: 1 });
-    node.writes.apply({ index: 10, term: 1, command: set('/a'), size: 1 });
+    node.applyEntry({ index: 10, term: 1, command: set('/a', { at: 700 }), size: 1 });
+    node.applyEntry({ index: 10, term: 1, command: set('/a'), size: 1 });
     node.clock.time = 50;
     node.propose({ op: 'grant', ttl: 1 });
     expect(node.commands[0]?.at).to.equal(750);
   });
 
   it('an entry that this version does not know stops the node', () => {
-    expect(() => node.writes.apply({ index: 11, term: 2, command: { op: 'new' }, size: 1 })).to.throw(
+    expect(() => node.applyEntry({ index: 11, term: 2, command: { op: 'new' }, size: 1 })).to.throw(
       OutdatedVersionError,
     );
   });
@@ -387,11 +400,11 @@ describe('writes at a follower', () => {
   });
 
   it('a write is forwarded with its term and user, and the reply is relayed', () => {
-    const call = node.submit(set('/a'), { login: 1, who: 'web', maxReplyBytes: 9 });
+    const call = node.submit(set('/a'), { login: 1, certificateName: 'web', maxReplyBytes: 9 });
     node.submit(LARGE_RESULT, { maxReplyBytes: 9 });
     expect(node.forwarded[0]).to.deep.include({ to: { id: 'n2', address: 'n2:1' }, term: 2 });
-    expect(node.forwarded[0]?.responder).to.include({ login: 1, who: 'web', maxReplyBytes: undefined });
-    expect(node.forwarded[1]?.responder.maxReplyBytes).to.equal(9);
+    expect(node.forwarded[0]?.responder).to.include({ login: 1, certificateName: 'web' });
+    expect(node.forwarded.map(({ takesLargeResult }) => takesLargeResult)).to.deep.equal([false, true]);
     reply(0, OK);
     expect(call.outcomes).to.deep.equal([OK]);
   });

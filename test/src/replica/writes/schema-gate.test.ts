@@ -1,10 +1,12 @@
 /** biome-ignore-all lint/suspicious/noThenProperty: a field of the protocol */
+
 import { expect } from 'chai';
 import type { Proposal } from '../../../../src/raft/log.ts';
-import { ProposalValidator } from '../../../../src/replica/writes/proposal-validator.ts';
+import { SchemaGate } from '../../../../src/replica/writes/schema-gate.ts';
 import type { Command } from '../../../../src/state/command-levels.ts';
 import { apply } from '../../../../src/state/commands.ts';
 import { Store } from '../../../../src/state/store.ts';
+import type { Findings } from '../../../../src/state/violations.ts';
 import type { WriteRequest } from '../../../../src/wire/ops.ts';
 import { long } from '../../../shared/long.ts';
 import { Call, FakeNode } from '../fake-node.ts';
@@ -13,10 +15,17 @@ const [ANN, ROOT] = [1, 2];
 const WRITE: WriteRequest = { op: 'set', key: '/p/a', value: 'x' };
 const REMOVE_POLICY: WriteRequest = { op: 'remove-policy', prefix: '/p/' };
 const GRANT: WriteRequest = { op: 'set-user', user: 'ann', all: true };
+const NO_COMMAND = {} as Command;
+
+const writeOf = (request: object, login?: number) => ({
+  request: request as WriteRequest,
+  responder: new Call({ login }),
+  until: 0,
+});
 
 describe('the validation of proposals under access control', () => {
   let store: Store;
-  let validator: ProposalValidator;
+  let gate: SchemaGate;
 
   beforeEach(() => {
     store = new Store();
@@ -29,13 +38,13 @@ describe('the validation of proposals under access control', () => {
     ])
       expect(apply(store, command as Command).ok).to.equal(true);
     const context = { store, state: { term: 1, lastApplied: 10 }, scheduler: new FakeNode().scheduler };
-    validator = new ProposalValidator(context as never, request => request);
+    gate = new SchemaGate(context as never, { now: () => 0 });
   });
 
   function violationsOf(login: number) {
-    const verdict = validator.check(WRITE, new Call({ login }));
+    const verdict = gate.check(writeOf(WRITE, login));
     return (
-      (verdict.type === 'checked' && verdict.findings?.violations) ||
+      (verdict.type === 'pass' && (verdict.fields as Findings | undefined)?.violations) ||
       expect.fail(`the verdict is ${verdict.type}`)
     );
   }
@@ -48,35 +57,35 @@ describe('the validation of proposals under access control', () => {
   });
 
   it('a policy change delays later writes only if its user may make it', () => {
-    validator.onProposed(GRANT, ANN, 11);
-    validator.onProposed(REMOVE_POLICY, ANN, 12);
+    gate.onProposed(writeOf(GRANT, ANN), NO_COMMAND, 11);
+    gate.onProposed(writeOf(REMOVE_POLICY, ANN), NO_COMMAND, 12);
     expect(violationsOf(ROOT)[0]).to.include({ rule: 'additionalProperties' });
-    validator.onProposed(REMOVE_POLICY, ROOT, 13);
-    expect(validator.check(WRITE, new Call({ login: ROOT })).type).to.equal('wait');
+    gate.onProposed(writeOf(REMOVE_POLICY, ROOT), NO_COMMAND, 13);
+    expect(gate.check(writeOf(WRITE, ROOT)).type).to.equal('wait');
   });
 
   it('no denial is assumed while a change of permissions is in the log', () => {
-    validator.onProposed(GRANT, ROOT, 11);
+    gate.onProposed(writeOf(GRANT, ROOT), NO_COMMAND, 11);
     expect(violationsOf(ANN)[0]).to.include({ rule: 'additionalProperties' });
-    validator.onProposed(REMOVE_POLICY, ANN, 12);
-    expect(validator.check(WRITE, new Call({ login: ROOT })).type).to.equal('wait');
+    gate.onProposed(writeOf(REMOVE_POLICY, ANN), NO_COMMAND, 12);
+    expect(gate.check(writeOf(WRITE, ROOT)).type).to.equal('wait');
   });
 });
 
 describe('the time that the validation of proposals takes', () => {
   const SCHEMA = '{"type":"object","properties":{"a":{"type":"array","items":{"type":"number"}}}}';
   let node: FakeNode;
-  let validator: ProposalValidator;
+  let gate: SchemaGate;
 
   beforeEach(() => {
     node = new FakeNode();
     node.apply({ op: 'set-policy', prefix: '/p/', schema: SCHEMA });
-    validator = new ProposalValidator(node.context, request => ({ ...request }));
+    gate = new SchemaGate(node.context, { now: () => 0 });
   });
 
   function verdictOf(request: object): string {
-    const verdict = validator.check(request as WriteRequest, new Call());
-    return verdict.type === 'checked' ? (Object.keys(verdict.findings ?? {})[0] ?? 'valid') : verdict.type;
+    const verdict = gate.check(writeOf(request));
+    return verdict.type === 'pass' ? (Object.keys(verdict.fields ?? {})[0] ?? 'valid') : verdict.type;
   }
   const longWrite = (last: unknown) => ({
     ...WRITE,
@@ -87,7 +96,7 @@ describe('the time that the validation of proposals takes', () => {
     node.clock.cost = 4;
     const finish = (request: object) => {
       for (;;) {
-        validator.startBatch([]);
+        gate.startBatch({ proposals: [] });
         const verdict = verdictOf(request);
         if (verdict !== 'defer') return verdict;
         expect(node.takeCycle()).to.equal(true);
@@ -111,16 +120,16 @@ describe('the time that the validation of proposals takes', () => {
       'valid',
     ]);
     node.clock.cost = 0.2;
-    validator.startBatch([]);
+    gate.startBatch({ proposals: [] });
     const others = ['/p/b', '/q/a', '/r/a'].map(key => ({ ...WRITE, key }));
     expect([longWrite(1), ...others].map(verdictOf)).to.deep.equal(['defer', 'defer', 'valid', 'valid']);
   });
 
   it('writes wait for a policy change until it is applied, or its term is over', () => {
-    validator.onProposed({ op: 'remove', key: '/a' }, undefined, 11);
+    gate.onProposed(writeOf({ op: 'remove', key: '/a' }), NO_COMMAND, 11);
     expect(verdictOf(REMOVE_POLICY)).to.equal('valid');
-    validator.onProposed(REMOVE_POLICY, undefined, 11);
-    validator.onApplied(10);
+    gate.onProposed(writeOf(REMOVE_POLICY), NO_COMMAND, 11);
+    gate.onApplied(10);
     expect([verdictOf(REMOVE_POLICY), node.takeCycle()]).to.deep.equal(['wait', false]);
     node.lead();
     expect(verdictOf({ op: 'set-policy', prefix: '/q/' })).to.equal('valid');
@@ -128,10 +137,7 @@ describe('the time that the validation of proposals takes', () => {
 
   it('the schema of a user without permission is not compiled', () => {
     node.turnAccessControlOn();
-    const verdict = validator.check(
-      { op: 'set-policy', prefix: '/q/', schema: 'invalid' },
-      new Call({ login: ANN }),
-    );
+    const verdict = gate.check(writeOf({ op: 'set-policy', prefix: '/q/', schema: 'invalid' }, ANN));
     expect(verdict).to.have.nested.property('failure.code', 'DENIED');
   });
 });
@@ -146,7 +152,7 @@ describe('the validation of a document at the end of the log', () => {
     else: otherwise,
   });
   let node: FakeNode;
-  let validator: ProposalValidator;
+  let gate: SchemaGate;
   /** The entries after the applied ones. */
   let batch: Proposal[];
 
@@ -158,21 +164,22 @@ describe('the validation of a document at the end of the log', () => {
     });
     const keys = Array.from({ length: 100 }, (_, index) => set(`/p/${index}`));
     node.apply(set('/p/a'), set('/p/b'), ...keys, { op: 'set-policy', prefix: '/p/', schema });
-    validator = new ProposalValidator(node.context, request => ({ ...request }));
+    gate = new SchemaGate(node.context, { now: () => 0 });
     batch = [];
   });
 
   function append(command: object): void {
     batch.push({ command, size: 1 });
-    if (!('most' in command)) validator.onProposed(command as WriteRequest, undefined, 10 + batch.length);
+    if (!('most' in command)) gate.onProposed(writeOf(command), NO_COMMAND, 10 + batch.length);
   }
 
   /** The broken rule, or `valid`. `onPause` runs between the cycles. */
   function ruleOf(request: object, onPause: (type: string, count: number) => void = () => {}): string {
     for (let count = 0; ; count += 1) {
-      validator.startBatch(batch);
-      const verdict = validator.check(request as WriteRequest, new Call());
-      if (verdict.type === 'checked') return verdict.findings?.documentViolation?.rule ?? 'valid';
+      gate.startBatch({ proposals: batch });
+      const verdict = gate.check(writeOf(request));
+      if (verdict.type === 'pass')
+        return (verdict.fields as Findings | undefined)?.documentViolation?.rule ?? 'valid';
       onPause(verdict.type, count);
     }
   }

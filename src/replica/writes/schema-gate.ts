@@ -1,5 +1,3 @@
-import type { Responder } from '../../ports/requests.ts';
-import type { Proposal } from '../../raft/log.ts';
 import { addedViolations, isInDocument } from '../../schema/document-validation.ts';
 import { maySpanKeys } from '../../schema/policy-schemas.ts';
 import { checkSchema, findViolations } from '../../schema/write-validation.ts';
@@ -10,28 +8,23 @@ import type { Policies, Policy, PolicyRequest } from '../../state/policies.ts';
 import { keyViewOf } from '../../state/validate.ts';
 import { type Findings, schemasAffectedBy } from '../../state/violations.ts';
 import type { Work } from '../../state/work.ts';
-import { type Failure, failure } from '../../wire/errors.ts';
+import { failure } from '../../wire/errors.ts';
 import type { OpName, WriteRequest } from '../../wire/ops.ts';
 import type { Violation } from '../../wire/policy-ops.ts';
 import type { ReplicaContext } from '../context.ts';
+import type { ClusterTime } from '../leases/cluster-time.ts';
 import type { Slice } from '../scheduler.ts';
+import { commandOf } from './command.ts';
+import { type Batch, DEFER, type Gate, PASS, type Verdict, WAIT } from './gates.ts';
 import { type DryRun, Lookahead } from './lookahead.ts';
+import type { PendingWrite } from './proposal-queue.ts';
 
 type Context = Pick<ReplicaContext, 'store' | 'state' | 'scheduler' | 'scheduleReadyCycle'>;
 
-/** `defer`: the write must stay queued until a later Ready cycle. `wait`: so must all writes after it. */
-export type Verdict =
-  | { readonly type: 'defer' | 'wait' }
-  | { readonly type: 'checked'; readonly findings?: Findings | undefined }
-  | { readonly type: 'rejected'; readonly failure: Failure };
-
-const VALID: Verdict = { type: 'checked' };
-const DEFER: Verdict = { type: 'defer' };
-const WAIT: Verdict = { type: 'wait' };
 /** For a write that will be denied. The state machine checks permissions first, so no client sees this placeholder. */
 const NOT_VALIDATED: Verdict = {
-  type: 'checked',
-  findings: { violations: [{ key: '', prefix: '', rule: 'limit', reason: 'was not validated' }] },
+  type: 'pass',
+  fields: { violations: [{ key: '', prefix: '', rule: 'limit', reason: 'was not validated' }] },
 };
 /** A permission can depend on which keys exist when the write is applied. Assuming none is the most permissive. */
 const NO_KEYS = { isEmpty: () => true };
@@ -70,9 +63,9 @@ interface Unfinished {
  * A write must meet the schemas that are in force at its own index, so after a policy change the leader proposes nothing
  * until it has applied that change. A request that is going to be denied delays nothing.
  */
-export class ProposalValidator {
+export class SchemaGate implements Gate {
   readonly #context: Context;
-  readonly #commandOf: (request: WriteRequest, responder: Responder) => object;
+  readonly #time: Pick<ClusterTime, 'now'>;
   readonly #lookahead: Lookahead;
   #policyChange: LogPosition = { term: 0, index: 0 };
   #accessChange: LogPosition = { term: 0, index: 0 };
@@ -91,27 +84,27 @@ export class ProposalValidator {
   /** Whether the last step of a validation was part of a dry run. */
   #isInDryRun = false;
 
-  /** `commandOf` builds the log command of a write. */
-  constructor(context: Context, commandOf: (request: WriteRequest, responder: Responder) => object) {
+  constructor(context: Context, time: Pick<ClusterTime, 'now'>) {
     this.#context = context;
-    this.#commandOf = commandOf;
+    this.#time = time;
     this.#lookahead = new Lookahead(context);
   }
 
-  /** The caller adds each write that it accepts to `batch`, before it checks the next. */
-  startBatch(batch: readonly Proposal[]): void {
-    this.#lookahead.startBatch(batch);
+  startBatch({ proposals }: Pick<Batch, 'proposals'>): void {
+    this.#lookahead.startBatch(proposals);
     if (this.#busySchemas.size > 0) this.#busySchemas.clear();
     this.#slicesLeft = SLICES_PER_CYCLE;
     this.#slice = undefined;
   }
 
-  check(request: WriteRequest, responder: Responder): Verdict {
+  check(write: PendingWrite): Verdict {
+    const { request } = write;
+    if (request.op === 'renew') return PASS; // it writes no keys, and must not wait for anything
     if (this.#isPending(this.#policyChange)) return WAIT;
     const schemas = this.#schemasOf(request);
-    if (schemas.length === 0 && (request.op !== 'set-policy' || request.schema === undefined)) return VALID;
+    if (schemas.length === 0 && (request.op !== 'set-policy' || request.schema === undefined)) return PASS;
     const mustWait = this.#slicesLeft === 0 || schemas.some(schema => this.#busySchemas.has(schema));
-    const verdict = mustWait ? DEFER : this.#resume(request, responder, schemas);
+    const verdict = mustWait ? DEFER : this.#resume(write, schemas);
     for (const schema of schemas) {
       if (verdict === DEFER) this.#busySchemas.add(schema);
       else if (verdict !== WAIT) this.#verdictCounts.set(schema, (this.#verdictCounts.get(schema) ?? 0) + 1);
@@ -131,7 +124,8 @@ export class ProposalValidator {
   }
 
   /** Runs the validation of a write for the rest of the time slice. */
-  #resume(request: WriteRequest, responder: Responder, schemas: readonly Policy[]): Verdict {
+  #resume(write: PendingWrite, schemas: readonly Policy[]): Verdict {
+    const { request } = write;
     const { store, state, scheduler, scheduleReadyCycle } = this.#context;
     const { policies } = store;
     const { term } = state;
@@ -139,7 +133,7 @@ export class ProposalValidator {
     const known = this.#unfinished.get(request);
     const isCurrent =
       known?.policies === policies && known.term === term && known.verdictCount === verdictCount;
-    const steps = isCurrent ? known.steps : this.#validate(request, responder, schemas);
+    const steps = isCurrent ? known.steps : this.#validate(write, schemas);
     this.#slice ??= scheduler.startSlice('validation', 1 / SLICES_PER_CYCLE);
     this.#isInDryRun = false;
     const step = this.#slice.advance(steps);
@@ -154,12 +148,12 @@ export class ProposalValidator {
     return this.#isInDryRun ? WAIT : DEFER;
   }
 
-  onProposed(request: WriteRequest, login: number | undefined, index: number): void {
+  onProposed({ request, responder }: PendingWrite, _command: Command, index: number): void {
     const { op } = request;
     if (op !== 'renew') this.#lookahead.onProposed();
     if (op === 'set') return;
     const change = RULE_CHANGES[op];
-    if (change === undefined || this.#willBeDenied(request, login)) return;
+    if (change === undefined || this.#willBeDenied(request, responder.login)) return;
     const position = { term: this.#context.state.term, index };
     if (change === 'policy') this.#policyChange = position;
     else this.#accessChange = position;
@@ -181,30 +175,32 @@ export class ProposalValidator {
     return this.#context.store.access.checkPermission(login, request, NO_KEYS) !== undefined;
   }
 
-  *#validate(request: WriteRequest, responder: Responder, schemas: readonly Policy[]): Work<Verdict> {
-    const { access, policies, level } = this.#context.store;
+  *#validate(write: PendingWrite, schemas: readonly Policy[]): Work<Verdict> {
+    const { request, responder } = write;
+    const { store } = this.#context;
+    const { access, policies, level } = store;
     if (request.op === 'set-policy') {
       // Checking a schema is expensive, so check the user's permission first.
       const denial = access.checkPermission(responder.login, request);
-      if (denial !== undefined) return { type: 'rejected', failure: denial };
+      if (denial !== undefined) return { type: 'reject', failure: denial };
       const problem = yield* checkSchema(request.schema ?? '{}', level);
-      if (problem === undefined) return VALID;
+      if (problem === undefined) return PASS;
       const message = `the schema cannot be enforced: ${problem}`;
-      return { type: 'rejected', failure: failure('BAD_REQUEST', message, { field: 'schema' }) };
+      return { type: 'reject', failure: failure('BAD_REQUEST', message, { field: 'schema' }) };
     }
     // The entry is still logged, since it may be the retry of a write whose result a session retains.
-    if (this.#willBeDenied(request, responder.login)) return request.op === 'remove' ? VALID : NOT_VALIDATED;
+    if (this.#willBeDenied(request, responder.login)) return request.op === 'remove' ? PASS : NOT_VALIDATED;
     const violations = yield* findViolations(key => policies.schemasOf(key), request);
-    const findings = violations.length === 0 ? undefined : { violations };
+    const findings: Findings | undefined = violations.length === 0 ? undefined : { violations };
     const documents = schemas.filter(maySpanKeys);
-    if (documents.length === 0) return findings === undefined ? VALID : { type: 'checked', findings };
+    if (documents.length === 0) return findings === undefined ? PASS : { type: 'pass', fields: findings };
     // Drop `dryRun`, so that such a transaction is validated against the changes that it would make.
-    const { dryRun: _, ...fields } = this.#commandOf(request, responder) as Command & {
+    const { dryRun: _, ...fields } = commandOf(write, store, this.#time.now()) as Command & {
       readonly dryRun?: boolean;
     };
     const command = Object.assign(fields as Command, findings);
     const documentViolation = yield* this.#checkDocuments(command, documents);
-    return { type: 'checked', findings: documentViolation === undefined ? findings : { documentViolation } };
+    return { type: 'pass', fields: documentViolation === undefined ? findings : { documentViolation } };
   }
 
   /** The first rule spanning several keys that a command would newly break, if it were the next entry in the log. */

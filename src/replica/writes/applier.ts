@@ -1,0 +1,137 @@
+import type { RequestForwarder } from '../../peers/forwarding.ts';
+import type { Entry } from '../../raft/log.ts';
+import {
+  type Command,
+  describeUnknownCommand,
+  isCommand,
+  MAX_FEATURE_LEVEL,
+  OutdatedVersionError,
+  requiredFeatureLevel,
+} from '../../state/command-levels.ts';
+import { apply, startLongCommand } from '../../state/commands.ts';
+import type { Work } from '../../state/work.ts';
+import type { Outcome } from '../../wire/reply.ts';
+import type { ReplicaContext } from '../context.ts';
+import type { ClusterTime } from '../leases/cluster-time.ts';
+import type { Renewals } from '../leases/renewals.ts';
+import type { Watches } from '../watches/watches.ts';
+import type { Writes } from './writes.ts';
+
+type Context = Pick<ReplicaContext, 'store' | 'state' | 'scheduler' | 'scheduleReadyCycle'>;
+
+interface Dependencies {
+  readonly time: ClusterTime;
+  readonly renewals: Renewals;
+  readonly watches: Pick<Watches, 'dispatchBeforeApply'>;
+  readonly writes: Pick<Writes, 'isOwnEntry' | 'onApplied'>;
+  readonly forwarding: Pick<RequestForwarder, 'onApplied'>;
+}
+
+/**
+ * Applies committed entries to the store, on every node, and passes each outcome to whoever waits for it. It runs for one
+ * time slice per Ready cycle, so that heartbeats are not delayed.
+ */
+export class Applier {
+  readonly #context: Context;
+  readonly #dependencies: Dependencies;
+  readonly #onApplied: (entry: Entry) => void;
+  /** The committed entries from the core, and how many of them have been applied. */
+  #entries: readonly Entry[] = [];
+  #appliedCount = 0;
+  /** Set between two time slices of `#applyEntries`. */
+  #work: Work<void> | undefined;
+  #isInLongCommand = false;
+
+  constructor(context: Context, dependencies: Dependencies, onApplied: (entry: Entry) => void) {
+    this.#context = context;
+    this.#dependencies = dependencies;
+    this.#onApplied = onApplied;
+  }
+
+  get hasEntries(): boolean {
+    return this.#entries.length > 0;
+  }
+
+  /** Whether a command is being applied in steps. It works on a copy of the store, which takes memory meanwhile. */
+  get isInLongCommand(): boolean {
+    return this.#isInLongCommand;
+  }
+
+  /** The core hands out no further entries until these are applied. */
+  add(committed: readonly Entry[]): void {
+    if (committed.length > 0) this.#entries = committed;
+  }
+
+  /** Forgets the entries that are not applied yet, because a snapshot replaces them. */
+  discard(): void {
+    this.#entries = [];
+    this.#appliedCount = 0;
+    this.#work = undefined;
+    this.#isInLongCommand = false;
+  }
+
+  runSlice(): void {
+    const { state, scheduler, scheduleReadyCycle } = this.#context;
+    if (this.hasEntries) {
+      const work = this.#work ?? this.#applyEntries();
+      this.#work = scheduler.startSlice('apply').advance(work).done ? undefined : work;
+    }
+    const hasNewCommits = !this.hasEntries && state.commitIndex > state.applyingIndex;
+    if (this.#work !== undefined || hasNewCommits) scheduleReadyCycle();
+  }
+
+  /** Each entry is a step: even a small one can be slow, for example if its session retains a large result. */
+  *#applyEntries(): Work<void> {
+    const { store } = this.#context;
+    for (;;) {
+      if (!this.#dependencies.watches.dispatchBeforeApply()) return; // the watches schedule the next cycle
+      const entry = this.#entries[this.#appliedCount] as Entry;
+      const { term, command } = entry;
+      this.#checkVersion(entry);
+      if (isCommand(command)) {
+        this.#observeTime(term, command);
+        const steps = startLongCommand(store, command);
+        this.#isInLongCommand = steps !== undefined;
+        this.#finish(entry, steps === undefined ? this.#applyAtOnce(term, command) : yield* steps);
+      } else this.#finish(entry, undefined);
+      if (!this.hasEntries) return;
+      yield;
+    }
+  }
+
+  /** A node that skipped or misread a command of a later version would diverge, so it stops instead. */
+  #checkVersion(entry: Entry): void {
+    const { index, command } = entry;
+    if (this.#dependencies.writes.isOwnEntry(entry) || requiredFeatureLevel(command) <= MAX_FEATURE_LEVEL)
+      return;
+    const reason = `entry ${index} of the log contains ${describeUnknownCommand(command)}`;
+    throw new OutdatedVersionError(this.#context.state.id, reason, command);
+  }
+
+  #observeTime(term: number, command: Command): void {
+    const { time, renewals } = this.#dependencies;
+    if (command.op !== 'upgrade' && command.at !== undefined)
+      time.onTimeApplied(term, command.at, command.op === 'time');
+    if (command.op === 'time') renewals.onClosed(command.renewed);
+  }
+
+  #applyAtOnce(term: number, command: Command): Outcome {
+    return command.op === 'renew'
+      ? this.#dependencies.renewals.apply(term, command)
+      : apply(this.#context.store, command);
+  }
+
+  /** `outcome` is undefined for a no-op or a configuration. */
+  #finish(entry: Entry, outcome: Outcome | undefined): void {
+    const { state } = this.#context;
+    const { writes, forwarding } = this.#dependencies;
+    this.#isInLongCommand = false;
+    this.#appliedCount += 1;
+    if (this.#appliedCount === this.#entries.length) this.discard();
+    state.lastApplied = entry.index;
+    const { ticket } = (entry.command ?? {}) as { readonly ticket?: string };
+    if (ticket && outcome !== undefined) forwarding.onApplied(state.id, ticket, outcome);
+    writes.onApplied(entry, outcome);
+    this.#onApplied(entry);
+  }
+}

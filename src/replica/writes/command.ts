@@ -1,0 +1,38 @@
+/** Turns a client's request into the command that the log stores. */
+import { type Command, loginField } from '../../state/command-levels.ts';
+import { needsTime } from '../../state/commands.ts';
+import { mayHaveLargeResult } from '../../state/result-budget.ts';
+import type { Store } from '../../state/store.ts';
+import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
+import type { WriteRequest } from '../../wire/ops.ts';
+import type { PendingWrite } from './proposal-queue.ts';
+
+/** Drops the request's routing fields, and adds the login, the author and the time where the command needs them. */
+export function commandOf(write: PendingWrite, store: Store, clusterTime: number): Command {
+  const { request, responder } = write;
+  const { login, certificateName, origin } = responder;
+  // Fields are assigned, since V8 would create a new hidden class for each `{ ...command, at }`.
+  const command = withoutRoutingFields(request);
+  // Once users exist, the feature level guarantees that every member supports the login field.
+  if (login !== undefined && store.access.lastId > 0) command[loginField(request.op)] = login;
+  if (certificateName !== undefined && store.level >= FEATURE_LEVEL.auditLog) command.who = certificateName;
+  if (allowsLargeResult(write, store)) command.ticket = origin.is === 'peer' ? origin.ticket : '';
+  if (needsTime(request)) command.at = clusterTime;
+  return command as unknown as Command;
+}
+
+/** Whether the client's protocol and the feature level allow results above `LIMITS.line`. False in a session. */
+export function allowsLargeResult({ request, responder: { origin } }: PendingWrite, store: Store): boolean {
+  if (origin.is === 'node' || request.session !== undefined) return false;
+  const isRequested = (origin.is === 'peer' ? origin.ticket : origin.maxReplyBytes) !== undefined;
+  return isRequested && store.level >= FEATURE_LEVEL.largeResults && mayHaveLargeResult(request);
+}
+
+/** A loop is faster than a rest pattern, which calls into V8's runtime. */
+function withoutRoutingFields(request: WriteRequest): Record<string, unknown> {
+  const fields: Record<string, unknown> = {};
+  for (const name in request)
+    if (name !== 'id' && name !== 'timeout' && name !== 'forward')
+      fields[name] = request[name as keyof WriteRequest];
+  return fields;
+}

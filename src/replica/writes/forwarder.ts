@@ -1,0 +1,202 @@
+import { getOwn } from '../../collections/get-own.ts';
+import type { RequestForwarder } from '../../peers/forwarding.ts';
+import { clientOriginOf, type Pipeline, type Responder, withReply } from '../../ports/requests.ts';
+import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
+import type { WriteRequest } from '../../wire/ops.ts';
+import { failed } from '../../wire/reply.ts';
+import type { ClusterFeatureLevel } from '../cluster/cluster-level.ts';
+import type { ReplicaContext } from '../context.ts';
+import { allowsLargeResult } from './command.ts';
+import { advanceRenewal, type PendingWrite } from './proposal-queue.ts';
+
+type Context = Pick<ReplicaContext, 'store' | 'state' | 'clock' | 'levelOf'>;
+
+/** Where a write goes when it has to be sent again. */
+interface Router {
+  route(write: PendingWrite): void;
+  /** The writes that are routed again at the next leader change or sweep. */
+  readonly awaitingLeader: PendingWrite[];
+}
+
+/** The writes of one pipeline that were forwarded to the leader of one term, and those queued behind them. */
+interface ForwardQueue {
+  /** Tells the leader which writes must keep their order. Pipelines that share a number merely wait for each other. */
+  readonly number: number;
+  leader: string | null;
+  term: number;
+  /** Forwarded writes without a reply. */
+  inFlight: number;
+  /** The writes in flight are lease renewals on the control connection, so other writes must wait to stay in order. */
+  isOvertaking: boolean;
+  /** Writes that the leader rejected, or that could not be sent yet. */
+  readonly held: { readonly sequence: number; readonly write: PendingWrite }[];
+  hasRejection: boolean;
+}
+
+/**
+ * Forwards a follower's writes to the leader, and retries those that reached a node which no longer leads.
+ *
+ * The writes of a pipeline take effect in the order sent, even across leader changes. Writes for the same leader and
+ * term are forwarded without waiting. A write for another leader or term waits for the replies to all earlier ones.
+ * Rejected writes are retried in order once the leader has replied to all of them.
+ *
+ * This is correct because a leader accepts forwarded writes in order, and only in the term that they were sent for:
+ * after rejecting one write, it accepts no later one. And when a log entry is overwritten, so are all later entries.
+ */
+export class WriteForwarder {
+  readonly #context: Context;
+  readonly #forwarding: RequestForwarder;
+  readonly #featureLevel: ClusterFeatureLevel;
+  readonly #router: Router;
+  readonly #queues = new WeakMap<Pipeline, ForwardQueue>();
+  /** The queues whose `held` list is not empty. */
+  readonly #blockedQueues = new Set<ForwardQueue>();
+  /** The number of unanswered forwarded writes, across all pipelines. */
+  #inFlight = 0;
+  /** Numbers the writes of the queues, to restore their order on a retry. */
+  #lastSequence = 0;
+
+  constructor(
+    context: Context,
+    forwarding: RequestForwarder,
+    featureLevel: ClusterFeatureLevel,
+    router: Router,
+  ) {
+    this.#context = context;
+    this.#forwarding = forwarding;
+    this.#featureLevel = featureLevel;
+    this.#router = router;
+  }
+
+  get isWaiting(): boolean {
+    return this.#inFlight > 0;
+  }
+
+  /** Holds a write back if it could otherwise overtake a forwarded write of its pipeline. Returns whether it did. */
+  holdForOrder(write: PendingWrite): boolean {
+    const queue = this.#inFlight === 0 ? undefined : this.#queueOf(write.responder);
+    if (queue === undefined || this.#canSendNow(queue, write.request)) return false;
+    this.#hold(queue, this.#nextSequence(), write);
+    return true;
+  }
+
+  /** Whether the next write of a pipeline can be sent without waiting for the earlier replies. */
+  #canSendNow({ inFlight, isOvertaking, held, leader, term }: ForwardQueue, { op }: WriteRequest): boolean {
+    const { state } = this.#context;
+    if (inFlight === 0) return true;
+    if (isOvertaking && op !== 'renew') return false;
+    // Joining `awaitingLeader` now would put this write ahead of in-flight writes that are later rejected.
+    if (held.length > 0 || this.#router.awaitingLeader.length > 0) return false;
+    return leader === state.leader && term === state.term;
+  }
+
+  forward(write: PendingWrite, leader: string): void {
+    const { store, state, levelOf } = this.#context;
+    const { request, responder } = write;
+    const { configuration, term } = state;
+    const rejection = this.#featureLevel.checkLeaderSupport(leader, request);
+    if (rejection !== undefined) {
+      responder.reply(failed(rejection));
+      return;
+    }
+    const to = { id: leader, address: getOwn(configuration.nodes, leader) ?? 'an unknown address' };
+    // A lease could expire while its renewal waits behind large writes, so the renewal or a copy of it goes ahead.
+    let overtakes = false;
+    if (request.op === 'renew' && (levelOf(leader) ?? 0) >= FEATURE_LEVEL.overtakingRenewals) {
+      const earlier = this.#queueOf(responder);
+      overtakes = earlier === undefined || earlier.inFlight === 0 || earlier.isOvertaking;
+      if (!overtakes) {
+        const copy = advanceRenewal(request, responder);
+        this.#forwarding.forward(copy.request, copy.responder, to, { term, overtakes: true });
+      }
+    }
+    const queue = this.#track(responder, overtakes);
+    this.#forwarding.forward(request, this.#retryingResponder(write, queue), to, {
+      term,
+      overtakes,
+      pipeline: store.level >= FEATURE_LEVEL.forwardedPipelines ? (queue?.number ?? 0) : undefined,
+      takesLargeResult: allowsLargeResult(write, store),
+    });
+  }
+
+  /** Relays the reply to a forwarded write, or queues the write for a retry if its target was not the leader. */
+  #retryingResponder(write: PendingWrite, queue: ForwardQueue | undefined): Responder {
+    const sequence = this.#nextSequence();
+    return withReply(write.responder, outcome => {
+      const hasNoLeader =
+        !outcome.ok && (outcome.error.code === 'NOT_LEADER' || outcome.error.code === 'NO_LEADER');
+      const shouldRetry = hasNoLeader && outcome.error.definite && this.#context.clock.now() <= write.until;
+      if (!shouldRetry) write.responder.reply(outcome);
+      else if (queue === undefined) this.#router.awaitingLeader.push(write);
+      else {
+        queue.hasRejection = true;
+        this.#hold(queue, sequence, write);
+      }
+      if (queue !== undefined) this.#onReply(queue);
+    });
+  }
+
+  /** Counts a write as in flight in the queue of its pipeline, if it has one. */
+  #track(responder: Responder, overtakes: boolean): ForwardQueue | undefined {
+    const pipeline = clientOriginOf(responder)?.pipeline;
+    if (pipeline === undefined) return undefined;
+    let queue = this.#queues.get(pipeline);
+    if (queue === undefined) {
+      queue = {
+        number: this.#nextSequence(),
+        leader: null,
+        term: 0,
+        inFlight: 0,
+        isOvertaking: false,
+        held: [],
+        hasRejection: false,
+      };
+      this.#queues.set(pipeline, queue);
+    }
+    // `holdForOrder` has ensured that any writes in flight went to the same leader and term.
+    queue.leader = this.#context.state.leader;
+    queue.term = this.#context.state.term;
+    queue.isOvertaking = overtakes;
+    queue.inFlight += 1;
+    this.#inFlight += 1;
+    return queue;
+  }
+
+  /** After the last outstanding reply of a queue, resends its held writes in order. */
+  #onReply(queue: ForwardQueue): void {
+    const { state, clock } = this.#context;
+    queue.inFlight -= 1;
+    this.#inFlight -= 1;
+    if (queue.inFlight > 0 || !this.#blockedQueues.delete(queue)) return;
+    const held = queue.held.splice(0).sort((a, b) => a.sequence - b.sequence);
+    // The same leader would reject the held writes again, so they wait for the next sweep.
+    const mustWait = queue.hasRejection && state.leader === queue.leader && state.term === queue.term;
+    queue.hasRejection = false;
+    for (const { write } of held) {
+      if (write.responder.deadline <= clock.now()) continue; // the client has timed out
+      if (mustWait) this.#router.awaitingLeader.push(write);
+      else this.#router.route(write);
+    }
+  }
+
+  takeHeldWrites(): PendingWrite[] {
+    const held = [...this.#blockedQueues].flatMap(queue => queue.held.splice(0));
+    this.#blockedQueues.clear();
+    return held.map(({ write }) => write);
+  }
+
+  #queueOf(responder: Responder): ForwardQueue | undefined {
+    const pipeline = clientOriginOf(responder)?.pipeline;
+    return pipeline === undefined ? undefined : this.#queues.get(pipeline);
+  }
+
+  #hold(queue: ForwardQueue, sequence: number, write: PendingWrite): void {
+    queue.held.push({ sequence, write });
+    this.#blockedQueues.add(queue);
+  }
+
+  #nextSequence(): number {
+    this.#lastSequence += 1;
+    return this.#lastSequence;
+  }
+}

@@ -1,0 +1,167 @@
+import { diskFull } from '../../disk/disk-errors.ts';
+import { valueBytes } from '../../memory/sizes.ts';
+import type { Responder } from '../../ports/requests.ts';
+import type { Position, Proposal } from '../../raft/log.ts';
+import { type Failure, failure } from '../../wire/errors.ts';
+import { LARGE_LIMITS } from '../../wire/limits.ts';
+import type { WriteRequest } from '../../wire/ops.ts';
+import { failed, type Outcome } from '../../wire/reply.ts';
+import { noQuorum } from '../cluster/leadership.ts';
+import type { ReplicaContext } from '../context.ts';
+import type { ClusterTime } from '../leases/cluster-time.ts';
+import { commandOf } from './command.ts';
+import type { Batch, Gate } from './gates.ts';
+import { type LoggedWrite, LoggedWrites } from './logged-writes.ts';
+import { type PendingWrite, ProposalQueue, type Proposed } from './proposal-queue.ts';
+
+/** The largest write, with room for what the leader adds. Every version since 0.5.0 can replicate this much. */
+const MAX_ENTRY_BYTES = LARGE_LIMITS.entry + 32_768;
+
+type Context = Pick<
+  ReplicaContext,
+  'store' | 'core' | 'state' | 'storage' | 'ledger' | 'leaderTimeout' | 'scheduleReadyCycle'
+>;
+
+/** A batch that is being assembled, and the writes that it has rejected. */
+interface OpenBatch extends Batch {
+  readonly proposals: Proposal[];
+  nextIndex: number;
+  unappliedBytes: number;
+  readonly accepted: LoggedWrite[];
+  readonly rejected: [Responder, Failure][];
+}
+
+/** The leader's side of a write: queues it, passes it through the gates, and appends it to the log. */
+export class Proposer {
+  readonly logged: LoggedWrites;
+  readonly #context: Context;
+  readonly #time: ClusterTime;
+  readonly #gates: readonly Gate[];
+  readonly #queue: ProposalQueue;
+  readonly #maxUncommittedBytes: number;
+
+  constructor(context: Context, time: ClusterTime, gates: readonly Gate[]) {
+    this.#context = context;
+    this.#time = time;
+    this.#gates = gates;
+    this.#maxUncommittedBytes = context.ledger.accounts.log.maxBytes;
+    this.#queue = new ProposalQueue(context.leaderTimeout / 4, this.#maxUncommittedBytes);
+    this.logged = new LoggedWrites(context, ({ size, loggedAt }) => {
+      this.#queue.onSettled(size, loggedAt);
+      if (!this.#queue.isEmpty) context.scheduleReadyCycle(); // the window has room again
+    });
+  }
+
+  get hasQueuedWrites(): boolean {
+    return !this.#queue.isEmpty;
+  }
+
+  takeQueuedWrites(): PendingWrite[] {
+    return this.#queue.takeAll();
+  }
+
+  /** Queues a write for the next Ready cycle, or rejects it. */
+  accept(write: PendingWrite): void {
+    const size = valueBytes(write.request);
+    const rejection = this.#checkAdmission(write.request, size);
+    if (rejection === undefined) {
+      this.#queue.add(write, size);
+      this.#context.scheduleReadyCycle();
+    } else write.responder.reply(failed(rejection));
+  }
+
+  /** Why this leader cannot even queue a write; undefined if it can. */
+  #checkAdmission(request: WriteRequest, size: number): Failure | undefined {
+    const { storage, state } = this.#context;
+    if (storage.isFull) return diskFull("the leader's disk");
+    if (!state.hasQuorum) return noQuorum();
+    const { bytes } = this.#queue;
+    // One write always fits. Renewals have extra room, so that other writes cannot make a lease expire.
+    const maxBytes = this.#maxUncommittedBytes * (request.op === 'renew' ? 1.25 : 1);
+    if (bytes === 0 || bytes + size <= maxBytes) return undefined;
+    return failure('BUSY', 'the leader has too many uncommitted writes; retry in a moment');
+  }
+
+  /** Appends the queued writes that pass all gates to the log, as one batch. */
+  propose(): void {
+    // Until its no-op is applied, a new leader may have a stale cluster time, feature level and user table.
+    if (this.#queue.isEmpty || !this.#time.canPropose) return;
+    const { core, state } = this.#context;
+    const batch: OpenBatch = {
+      clusterTime: this.#time.now(),
+      proposals: [],
+      nextIndex: state.log.last.index + 1,
+      unappliedBytes: this.#queue.uncommittedBytes,
+      accepted: [],
+      rejected: [],
+    };
+    for (const gate of this.#gates) gate.startBatch?.(batch);
+    this.#queue.drain(write => this.#passGates(write, batch));
+    // The encoded entries already contain their indexes, so append them before replying: a reply could trigger another
+    // append.
+    if (batch.proposals.length > 0) core.propose(batch.proposals);
+    for (const write of batch.accepted) this.logged.add(write);
+    for (const [responder, rejection] of batch.rejected) responder.reply(failed(rejection));
+  }
+
+  #passGates(write: PendingWrite, batch: OpenBatch): Proposed {
+    let addedFields: object | undefined;
+    for (const gate of this.#gates) {
+      const verdict = gate.check(write, batch);
+      switch (verdict.type) {
+        case 'pass':
+          if (verdict.fields !== undefined) addedFields = { ...addedFields, ...verdict.fields };
+          break;
+        case 'reject':
+          batch.rejected.push([write.responder, verdict.failure]);
+          return 'done';
+        case 'answered':
+          return 'done';
+        default:
+          return verdict.type;
+      }
+    }
+    this.#add(write, batch, addedFields);
+    return 'done';
+  }
+
+  /** Encodes a write as the next entry of the batch. Only then is its final size known, which may still reject it. */
+  #add(write: PendingWrite, batch: OpenBatch, addedFields: object | undefined): void {
+    const { store, state, storage } = this.#context;
+    const { clusterTime, nextIndex: index, proposals } = batch;
+    const { request, responder, until } = write;
+    const { term } = state;
+    const command = commandOf(write, store, clusterTime);
+    const timeOfDay = proposals.length === 0 ? this.#time.peekTimeOfDay(clusterTime) : undefined;
+    if (addedFields !== undefined || timeOfDay !== undefined) Object.assign(command, addedFields, timeOfDay);
+    const proposal = storage.encode(index, term, command);
+    const { size } = proposal;
+    if (size > MAX_ENTRY_BYTES) {
+      batch.rejected.push([responder, entryTooLarge(request)]);
+      return;
+    }
+    if (timeOfDay !== undefined) this.#time.onLogged(timeOfDay);
+    for (const gate of this.#gates) gate.onProposed?.(write, command, index);
+    this.#queue.onLogged(size);
+    proposals.push(proposal);
+    batch.nextIndex += 1;
+    batch.unappliedBytes += size;
+    batch.accepted.push({ index, term, responder, until, size, loggedAt: this.#queue.sweptAt });
+  }
+
+  onApplied(entry: Position, outcome: Outcome | undefined): void {
+    for (const gate of this.#gates) gate.onApplied?.(entry.index);
+    this.logged.onApplied(entry, outcome);
+  }
+
+  sweep(now: number): void {
+    this.#queue.sweep(now);
+    this.logged.sweep(now);
+  }
+}
+
+function entryTooLarge({ op }: WriteRequest): Failure {
+  const limit = LARGE_LIMITS.entry;
+  const message = `${op} would exceed ${limit} bytes as a log entry, with its schema violations and its author; split it into several requests`;
+  return failure('TOO_LARGE', message, { limit });
+}
