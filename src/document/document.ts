@@ -7,18 +7,39 @@
  * - An object, even the whole document, may also be one JSON value at its path. A value hides the keys below its
  *   path, unless it is `null` or `{}`.
  *
- * Several documents can thus have the same keys. A `Shape` decides between them.
+ * Several documents can thus have the same keys. In an object that has an outline (`outline.ts`), the outline decides
+ * between them, and every value hides the keys below it. Elsewhere a `Shape` is used to guess.
+ *
+ * A `null` or `{}` with keys below it is the one case on which readers differ, each as it was released: a schema checks
+ * the keys (`visibleText`), `settings` and `layers.ts` take the value (`text`), and a file has both (`toTree`). So
+ * `change.ts` removes such a placeholder when it adds a member, and otherwise reports it.
  */
 import { isObject } from '../wire/json.ts';
 import { flatten } from './flatten.ts';
-import { pathOf, rootKeyOf, splitPath } from './paths.ts';
+import {
+  directoryOutlinedBy,
+  type MemberType,
+  NO_OUTLINES,
+  type OutlineLookup,
+  outlinesIn,
+} from './outline.ts';
+import { pathOf, rootKeyOf, splitKey } from './paths.ts';
+import { plainScalar } from './plain-scalar.ts';
 import { ANY_SHAPE, allowsType, jsonTypeOf, readValue, type Shape } from './shape.ts';
-import { type ConfigMap, type ConfigNode, DocumentError, treeOf, unquotedValue } from './tree.ts';
+import {
+  type ConfigMap,
+  type ConfigNode,
+  type JsonParser,
+  Literal,
+  parsePlainJson,
+  treeOf,
+  unlessTooComplex,
+  unquotedValue,
+} from './tree.ts';
 
-type ListParser = (json: string) => ConfigNode;
-
-function hidesKeysBelow(text: string | undefined): boolean {
-  return text !== 'null' && text !== '{}';
+/** Whether a text stands for a member that has no keys. */
+export function isPlaceholder(text: string | undefined): boolean {
+  return text === 'null' || text === '{}';
 }
 
 /** Whether the text of `/app` is meant as the document of `/app/`. Otherwise it is an unrelated value, such as a title. */
@@ -27,29 +48,67 @@ function canBeDocument(text: string, { types }: Shape): boolean {
   return allowsType(types, jsonTypeOf(readValue(text, types)));
 }
 
-/** One path in a document. It has a stored text, keys below it, or both. Only the root can have neither. */
+/** One path in a document: a stored text, members, or both. Only the root and a null of an outline have neither. */
 export class DocumentNode {
   readonly key: string;
   readonly shape: Shape;
   text: string | undefined;
   members: Map<string, DocumentNode> | undefined;
+  /** Whether this node or its parent has an outline. */
+  isExact = false;
+  /** The type that the outline of the parent lists. */
+  type: MemberType | undefined;
 
   constructor(key: string, shape: Shape) {
     this.key = key;
     this.shape = shape;
   }
 
-  /** The stored text, if it is the value of this node. Otherwise the value is the object of the members. */
-  get visibleText(): string | undefined {
-    const { text } = this;
-    return this.members !== undefined && !hidesKeysBelow(text) ? undefined : text;
+  /** A null of an outline lasts until a key is written at its path or below it. */
+  get isKeylessNull(): boolean {
+    return this.type === 'null' && this.text === undefined && this.members === undefined;
   }
 
-  /** The value as an application sees it. */
+  /** Whether an outline says how to read the value, so that the shape is not consulted. */
+  get isTyped(): boolean {
+    return this.type === 'null' ? this.isKeylessNull : this.type !== undefined;
+  }
+
+  /** The text of the value of this node. Undefined if the value is the object of the members. */
+  get visibleText(): string | undefined {
+    const { text } = this;
+    if (this.isKeylessNull) return 'null';
+    return this.members !== undefined && !this.isExact && isPlaceholder(text) ? undefined : text;
+  }
+
+  /** The value as a schema sees it. */
   toJSON(): unknown {
     const text = this.visibleText;
-    if (text !== undefined) return readValue(text, this.shape.types);
+    if (text !== undefined) return this.#read(text);
     return Object.fromEntries([...(this.members ?? [])].map(([name, member]) => [name, member.toJSON()]));
+  }
+
+  /** The value of the stored text, or null, as the node of a file. A JSON object becomes a map. */
+  valueTree(parseJson: JsonParser): ConfigNode {
+    const { text } = this;
+    if (text === undefined) return null;
+    const literal = this.#literalOf(text);
+    if (literal !== undefined || typeof this.#read(text) === 'string') return literal ?? text;
+    const tree = unlessTooComplex(() => parseJson(text));
+    return tree === undefined ? text : tree;
+  }
+
+  /** A listed string stays one whatever is written to it. A member of another type takes any JSON. */
+  #read(text: string): unknown {
+    if (this.type === 'string') return text;
+    const literal = this.#literalOf(text);
+    if (literal !== undefined) return JSON.parse(literal.text);
+    return readValue(text, this.isTyped ? undefined : this.shape.types);
+  }
+
+  #literalOf(text: string): Literal | undefined {
+    const node = this.type === 'yaml' ? plainScalar(text) : undefined;
+    return node instanceof Literal ? node : undefined;
   }
 }
 
@@ -57,40 +116,95 @@ export class DocumentNode {
 export class Document {
   readonly root: DocumentNode;
   readonly #prefix: string;
+  readonly #outlines: OutlineLookup;
 
-  constructor(prefix: string, shape: Shape = ANY_SHAPE) {
+  /** The document of all keys with a prefix, including its outlines. */
+  static of(
+    prefix: string,
+    entries: Iterable<{ readonly key: string; readonly value: string | null }>,
+    shape?: Shape,
+  ): Document {
+    const texts = new Map([...entries].map(({ key, value }) => [key, value ?? '']));
+    const document = new Document(
+      prefix,
+      shape,
+      outlinesIn(key => texts.get(key)),
+    );
+    for (const [key, text] of texts) document.add(key, text);
+    return document;
+  }
+
+  constructor(prefix: string, shape: Shape = ANY_SHAPE, outlines = NO_OUTLINES) {
     this.#prefix = prefix;
+    this.#outlines = outlines;
     this.root = new DocumentNode(rootKeyOf(prefix), shape);
   }
 
-  /** Adds a key that has the prefix, or is its `rootKeyOf`. */
-  add(key: string, text: string): DocumentNode {
+  /** Adds a key that has the prefix, or is its `rootKeyOf`. An outline adds its object, and the nulls in that. */
+  add(key: string, text: string): void {
+    const { root } = this;
+    const directory = directoryOutlinedBy(key);
+    const outline = directory === undefined ? undefined : this.#outlines(directory);
+    if (directory !== undefined && outline !== undefined) {
+      if (!this.addObject(directory)) return;
+      for (const [path, { type }] of outline) if (type === 'null') this.nodeAt(directory + path);
+    } else if (key !== root.key || key.startsWith(this.#prefix) || canBeDocument(text, root.shape))
+      this.nodeAt(key).text = text;
+  }
+
+  /** Adds the object of a directory with an outline. Returns false for one such as `/app/web_` in `/app/`, which is none. */
+  addObject(directory: string): boolean {
+    if (directory !== this.#prefix && !directory.endsWith('/')) return false;
+    const node = this.nodeAt(rootKeyOf(directory));
+    node.members ??= new Map();
+    node.isExact = true;
+    return true;
+  }
+
+  /** The node of a key. It is created if necessary, together with its parents. */
+  nodeAt(key: string): DocumentNode {
     let node = this.root;
-    if (key === node.key && !key.startsWith(this.#prefix) && !canBeDocument(text, node.shape)) return node;
-    if (key !== node.key) {
-      const path = pathOf(this.#prefix, key);
-      for (const { name, shape, end } of splitPath(path, node.shape)) {
-        node.members ??= new Map();
-        const member =
-          node.members.get(name) ?? new DocumentNode(key.slice(0, key.length - path.length + end), shape);
-        node.members.set(name, member);
-        node = member;
-      }
+    if (key === node.key) return node;
+    const start = key.length - pathOf(this.#prefix, key).length;
+    for (const { name, shape, end, isExact = false, type } of splitKey(
+      this.#prefix,
+      key,
+      node.shape,
+      this.#outlines,
+    )) {
+      node.members ??= new Map();
+      const member = node.members.get(name) ?? new DocumentNode(key.slice(0, start + end), shape);
+      member.isExact ||= isExact;
+      member.type ??= type;
+      node.members.set(name, member);
+      node = member;
     }
-    node.text = text;
     return node;
   }
 
   /**
-   * Converts the document to the tree of a file, from which `flatten` with the same shape returns the same keys:
+   * Converts the document to the tree of a file. An object with an outline appears as applications see it. For the rest,
+   * `flatten` with the same shape returns the same keys:
    * - A stored JSON object stays a string.
    * - If `db` has both a value and keys below it, those keys are listed under the name `db/`.
-   * - A list such as `[1.0]` stays a string, unless `parseList` preserves its spelling.
+   * - A list such as `[1.0]` stays a string, unless `parseJson` preserves its spelling.
    *
    * A file cannot represent the root key, or a path whose first segment is empty.
    */
-  toTree(parseList: ListParser = json => treeOf(JSON.parse(json))): ConfigMap {
-    return treeOfMembers(this.root, 0, parseList);
+  toTree(parseJson: JsonParser = parsePlainJson): ConfigMap {
+    return treeOfMembers(this.root, 0, parseJson);
+  }
+
+  /** The keys that `toTree` leaves out because a value hides them, each with the key of that value. */
+  hiddenKeys(): Map<string, string> {
+    const hidden = new Map<string, string>();
+    const pending: [node: DocumentNode, hiddenBy: string | undefined][] = [[this.root, undefined]];
+    for (const [{ key, text, members, isExact }, hiddenBy] of pending) {
+      if (text !== undefined && hiddenBy !== undefined) hidden.set(key, hiddenBy);
+      const hides = hiddenBy ?? (isExact && text !== undefined ? key : undefined);
+      for (const member of members?.values() ?? []) pending.push([member, hides]);
+    }
+    return hidden;
   }
 }
 
@@ -120,19 +234,23 @@ function leavesOf(object: object, text: string): Map<string, string> {
   return leaves;
 }
 
-function treeOfMembers({ members }: DocumentNode, depth: number, parseList: ListParser): ConfigMap {
+function treeOfMembers({ members }: DocumentNode, depth: number, parseJson: JsonParser): ConfigMap {
   const tree: ConfigMap = new Map();
   for (const [name, member] of members ?? []) {
     const { text, shape } = member;
-    if (text !== undefined) tree.set(name, treeOfText(text, shape, depth, parseList));
+    if (member.isExact && member.visibleText !== undefined) {
+      tree.set(name, member.valueTree(parseJson));
+      continue;
+    }
+    if (text !== undefined) tree.set(name, treeOfText(text, shape, depth, parseJson));
     if (member.members !== undefined)
-      tree.set(text === undefined ? name : `${name}/`, treeOfMembers(member, depth + 1, parseList));
+      tree.set(text === undefined ? name : `${name}/`, treeOfMembers(member, depth + 1, parseJson));
   }
   return tree;
 }
 
 /** Converts a stored text to a number, boolean, list or empty value only if `flatten` would return the same text. */
-function treeOfText(text: string, shape: Shape, depth: number, parseList: ListParser): ConfigNode {
+function treeOfText(text: string, shape: Shape, depth: number, parseJson: JsonParser): ConfigNode {
   const value = readValue(text, shape.types);
   if (typeof value === 'string') return text;
   if (text === 'null' && shape.whenEmpty('null') === 'store') return null;
@@ -141,17 +259,8 @@ function treeOfText(text: string, shape: Shape, depth: number, parseList: ListPa
   const list = unlessTooComplex(() => {
     // Throws unless the list fits at this depth of a file, whose parser counts two more levels.
     treeOf(value, depth + 2);
-    const items = parseList(text);
+    const items = parseJson(text);
     return flatten([new Map([['list', items]])]).values.get('list') === text ? items : undefined;
   });
   return list ?? text;
-}
-
-function unlessTooComplex<Result>(convert: () => Result): Result | undefined {
-  try {
-    return convert();
-  } catch (error) {
-    if (error instanceof DocumentError) return undefined;
-    throw error;
-  }
 }

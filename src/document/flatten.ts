@@ -1,16 +1,49 @@
 /* Converts a document to keys. `document.ts` describes the mapping, and implements the reverse direction. */
 import { LIMITS } from '../wire/limits.ts';
+import { memberPathsOf } from './member-paths.ts';
+import {
+  formatOutline,
+  type Member,
+  type MemberType,
+  type OutlineLookup,
+  outlineKeyOf,
+  outlinesIn,
+} from './outline.ts';
 import { shapeAt } from './paths.ts';
-import { ANY_SHAPE, type Shape, trimName } from './shape.ts';
-import { type ConfigMap, type ConfigNode, checkDepth, DocumentError, Literal } from './tree.ts';
+import { dependsOnParser } from './plain-scalar.ts';
+import { ANY_SHAPE, allowsType, jsonTypeOf, readValue, type Shape, trimName } from './shape.ts';
+import {
+  type ConfigMap,
+  type ConfigNode,
+  checkDepth,
+  DocumentError,
+  isBlank,
+  type JsonParser,
+  Literal,
+  parsePlainJson,
+  unlessTooComplex,
+} from './tree.ts';
 
 export interface FlatDocument {
-  /** The text to store at each path. */
+  /** The text to store at each path, including the outlines. */
   readonly values: Map<string, string>;
   /** The paths of the nulls that get no key. */
   readonly omittedNulls: readonly string[];
   /** The nulls and empty objects that the shape rejects. They get no key, so a node would never see them. */
   readonly misfits: readonly Misfit[];
+  /** The exact lists with an unquoted value such as `yes` or `0644`, whose spelling their JSON text loses. */
+  readonly ambiguousLists: readonly string[];
+}
+
+/** The prefix that a document is written to. */
+export interface Destination {
+  /** Whether to store the whole document exactly. An object that has an outline is stored exactly in any case. */
+  readonly isExact?: boolean;
+  /** The texts that are stored there now, by path. */
+  readonly stored?: ReadonlyMap<string, string>;
+  /** Whether the stored members that the document lacks will be removed. */
+  readonly prunes?: boolean;
+  readonly parseJson?: JsonParser;
 }
 
 export interface Misfit {
@@ -27,26 +60,48 @@ const NAME_OVERHEAD_CHARS = 128;
  * The keys of a document. Each layer is applied over the ones before it: nested maps are merged, and any other value
  * replaces the earlier one. Throws a `DocumentError`.
  */
-export function flatten(layers: readonly ConfigMap[], shape: Shape = ANY_SHAPE): FlatDocument {
-  const flattener = new Flattener(shape);
+export function flatten(
+  layers: readonly ConfigMap[],
+  shape: Shape = ANY_SHAPE,
+  destination: Destination = {},
+): FlatDocument {
+  const flattener = new Flattener(shape, destination);
   flattener.addMaps(layers, '', 0);
-  const { values, omittedNulls, misfits } = flattener;
-  return { values, omittedNulls, misfits };
+  const { values, omittedNulls, misfits, ambiguousLists } = flattener;
+  return { values, omittedNulls, misfits, ambiguousLists };
+}
+
+/** Applies each map over the ones before it, as `flatten` does. */
+export function mergeMaps(maps: readonly ConfigMap[], depth = 0): ConfigMap {
+  checkDepth(depth);
+  const merged: ConfigMap = new Map();
+  for (const [name, layers] of layersByName(maps))
+    merged.set(name, layers.length > 1 ? mergeMaps(layers as ConfigMap[], depth + 1) : (layers[0] ?? null));
+  return merged;
 }
 
 class Flattener {
   readonly values = new Map<string, string>();
   readonly omittedNulls: string[] = [];
   readonly misfits: Misfit[] = [];
+  readonly ambiguousLists: string[] = [];
   readonly #shape: Shape;
+  readonly #destination: Destination;
+  readonly #storedOutlines: OutlineLookup;
   #resultChars = 0;
 
-  constructor(shape: Shape) {
+  constructor(shape: Shape, destination: Destination) {
     this.#shape = shape;
+    this.#destination = destination;
+    this.#storedOutlines = outlinesIn(path => destination.stored?.get(path));
   }
 
   addMaps(maps: readonly ConfigMap[], prefix: string, depth: number): void {
     checkDepth(depth);
+    if (this.#destination.isExact || this.#storedOutlines(prefix) !== undefined) {
+      this.#addExactly(mergeMaps(maps), prefix, depth);
+      return;
+    }
     for (const [name, layers] of layersByName(maps)) {
       this.#chargeChars(NAME_OVERHEAD_CHARS + prefix.length + name.length);
       // An empty name is an empty segment: `a: {"": x}` is `a/`. At the top level it would be the prefix itself.
@@ -59,9 +114,65 @@ class Flattener {
         if (this.values.size === size) this.#addEmpty(path, 'object');
       } else if (node === null || (isBlank(node) && shapeAt(path, this.#shape).types?.has('null')))
         this.#addEmpty(path, 'null');
-      else if (Array.isArray(node)) this.#addValue(path, serialiseList(node, path, depth));
-      else this.#addValue(path, node instanceof Literal ? node.text : node);
+      else if (Array.isArray(node)) this.#addValue(path, serialise(node, path, depth, textInList));
+      else this.#addValue(path, node instanceof Literal ? this.#textOf(node, path) : node);
     }
+  }
+
+  /** A value is stored as it was written, unless the shape would then reject it, as `True` for a boolean. */
+  #textOf(literal: Literal, path: string): string {
+    const { text, spelling } = literal;
+    if (text === spelling || dependsOnParser(literal)) return spelling;
+    const { types } = shapeAt(path, this.#shape);
+    return !allowsType(types, 'string') && allowsType(types, jsonTypeOf(JSON.parse(text))) ? text : spelling;
+  }
+
+  #addExactly(object: ConfigMap, prefix: string, depth: number): void {
+    checkDepth(depth);
+    const outline = new Map<string, Member>();
+    for (const [name, path] of memberPathsOf(object)) {
+      this.#chargeChars(NAME_OVERHEAD_CHARS + prefix.length + path.length);
+      const type = this.#addMember(object.get(name) ?? null, prefix, path, depth);
+      if (type !== 'object' || name !== path || name.includes('/')) outline.set(path, { name, type });
+    }
+    this.#addValue(outlineKeyOf(prefix), formatOutline(outline));
+  }
+
+  #addMember(node: ConfigNode, prefix: string, memberPath: string, depth: number): MemberType {
+    const path = prefix + memberPath;
+    if (node === null || isBlank(node)) return 'null';
+    if (node instanceof Map) {
+      // Someone reads an object that is stored as one JSON value from that key, so it stays one.
+      const stored = this.#storedObjectAt(prefix, memberPath);
+      if (stored === undefined) this.#addExactly(node, `${path}/`, depth + 1);
+      else this.#addJson(this.#destination.prunes ? node : mergeMaps([stored, node]), path, depth);
+    } else if (Array.isArray(node)) this.#addJson(node, path, depth);
+    else this.#addValue(path, node instanceof Literal ? node.spelling : node);
+    return memberTypeOf(node);
+  }
+
+  #storedObjectAt(prefix: string, memberPath: string): ConfigMap | undefined {
+    const { stored, parseJson = parsePlainJson } = this.#destination;
+    const text = stored?.get(prefix + memberPath);
+    if (text === undefined || text === '{}' || jsonTypeOf(readValue(text, undefined)) !== 'object')
+      return undefined;
+    if (this.#storedOutlines(prefix)?.get(memberPath)?.type === 'string') return undefined;
+    return unlessTooComplex(() => parseJson(text) as ConfigMap);
+  }
+
+  /** Keeps the stored text if it differs only in white space. */
+  #addJson(node: ConfigNode, path: string, depth: number): void {
+    const text = serialise(node, path, depth, literal => {
+      if (dependsOnParser(literal) && this.ambiguousLists.at(-1) !== path) this.ambiguousLists.push(path);
+      return literal.text;
+    });
+    const { stored, parseJson = parsePlainJson } = this.#destination;
+    const old = stored?.get(path) ?? text;
+    const isSame =
+      old !== text &&
+      typeof readValue(old, undefined) === 'object' &&
+      unlessTooComplex(() => serialise(parseJson(old), path, depth, literal => literal.text)) === text;
+    this.#addValue(path, isSame ? old : text);
   }
 
   #addEmpty(path: string, type: 'null' | 'object'): void {
@@ -100,23 +211,45 @@ function layersByName(maps: readonly ConfigMap[]): Map<string, ConfigNode[]> {
   return byName;
 }
 
-function isBlank(node: ConfigNode): boolean {
-  return node instanceof Literal && node.text === '';
+function memberTypeOf(node: Exclude<ConfigNode, null>): MemberType {
+  if (typeof node === 'string') return 'string';
+  if (!(node instanceof Literal)) return Array.isArray(node) ? 'array' : 'object';
+  if (node.spelling !== node.text) return 'yaml';
+  return isBoolean(node) ? 'boolean' : 'number';
 }
 
-/** Serialises a list as JSON. Numbers keep their original spelling, such as `1.0`. */
-function serialiseList(list: ConfigNode[], path: string, listDepth: number): string {
+function isBoolean({ text }: Literal): boolean {
+  return text === 'true' || text === 'false';
+}
+
+/** Outside an exact import, a number that is not JSON, such as `007`, is a string and so keeps its digits. */
+function textInList(literal: Literal): string {
+  return literal.text === literal.spelling || isBoolean(literal)
+    ? literal.text
+    : JSON.stringify(literal.spelling);
+}
+
+/** Serialises a list or an object as JSON. Numbers keep their digits, as in `1.0`. */
+function serialise(
+  root: ConfigNode,
+  path: string,
+  rootDepth: number,
+  textOf: (literal: Literal) => string,
+): string {
   const parts: string[] = [];
   let chars = 0;
   function append(part: string): void {
     parts.push(part);
     chars += part.length;
     if (chars > LIMITS.value)
-      throw new DocumentError(`is a list that exceeds the value limit of ${LIMITS.value} bytes`, path);
+      throw new DocumentError(
+        `is ${Array.isArray(root) ? 'a list' : 'an object'} that exceeds the value limit of ${LIMITS.value} bytes`,
+        path,
+      );
   }
   function write(node: ConfigNode, depth: number): void {
     checkDepth(depth);
-    if (node instanceof Literal) append(node.text || 'null');
+    if (node instanceof Literal) append(textOf(node) || 'null');
     else if (node === null || typeof node === 'string') append(JSON.stringify(node));
     else {
       append(Array.isArray(node) ? '[' : '{');
@@ -130,6 +263,6 @@ function serialiseList(list: ConfigNode[], path: string, listDepth: number): str
       append(Array.isArray(node) ? ']' : '}');
     }
   }
-  write(list, listDepth);
+  write(root, rootDepth);
   return parts.join('');
 }

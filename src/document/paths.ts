@@ -1,4 +1,5 @@
 import { MAX_NAME_SEGMENTS } from '../wire/limits.ts';
+import type { Member, Outline, OutlineLookup } from './outline.ts';
 import { allowsType, type Shape } from './shape.ts';
 
 /** One level of a path. */
@@ -7,6 +8,10 @@ export interface PathStep {
   readonly shape: Shape;
   /** The length of the path up to the end of this name. */
   readonly end: number;
+  /** Whether the parent has an outline. */
+  readonly isExact?: boolean;
+  /** The type that this outline lists. */
+  readonly type?: Member['type'] | undefined;
 }
 
 /** Limits the backtracking in `splitPath`, since a path can be split in exponentially many ways. */
@@ -21,6 +26,49 @@ export function rootKeyOf(prefix: string): string {
 export function pathOf(prefix: string, key: string): string {
   const hasSeparator = !prefix.endsWith('/') && key[prefix.length] === '/';
   return key.slice(prefix.length + (hasSeparator ? 1 : 0));
+}
+
+/** Splits the path of a key into names: as the outlines say, and by `splitPath` where they say nothing. */
+export function splitKey(prefix: string, key: string, root: Shape, outlines: OutlineLookup): PathStep[] {
+  const path = pathOf(prefix, key);
+  const outlineAfter = (end: number) =>
+    outlines(key.slice(0, key.length - path.length) + `${path}/`.slice(0, end + 1));
+  const steps: PathStep[] = [];
+  /** The rest of the last guess, which holds until an outline is reached. */
+  let guessed: PathStep[] = [];
+  for (let last = { shape: root, end: -1 }; last.end < path.length; last = steps.at(-1) as PathStep) {
+    const start = last.end + 1;
+    const outline = outlineAfter(last.end);
+    const known = outline && outlinedName(path, start, outline, outlineAfter);
+    if (known !== undefined) {
+      steps.push({ ...known, shape: last.shape.member(known.name), isExact: true });
+      guessed = [];
+      continue;
+    }
+    if (guessed.length === 0)
+      guessed = splitPath(path.slice(start), last.shape).map(step =>
+        start === 0 ? step : { ...step, end: start + step.end },
+      );
+    const step = guessed.shift() as PathStep;
+    steps.push(outline === undefined ? step : { ...step, isExact: true });
+  }
+  return steps;
+}
+
+/** The longest name at `start` that an outline lists, or else the next segment if that has an outline of its own. */
+function outlinedName(
+  path: string,
+  start: number,
+  outline: Outline,
+  outlineAfter: (end: number) => Outline | undefined,
+): Omit<PathStep, 'shape'> | undefined {
+  let segmentEnd = path.length;
+  for (let end = path.length; end > start; end = path.lastIndexOf('/', end - 1)) {
+    const member = outline.get(path.slice(start, end));
+    if (member !== undefined) return { ...member, end };
+    segmentEnd = end;
+  }
+  return outlineAfter(segmentEnd) && { name: path.slice(start, segmentEnd), end: segmentEnd };
 }
 
 /**

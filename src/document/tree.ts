@@ -1,11 +1,15 @@
 /* The syntax tree of a configuration file. It preserves the order of names and the spelling of numbers. */
 
-/** An unquoted number or boolean, in its original spelling. A YAML key without a value has empty text. */
+/** An unquoted value, such as a number or a boolean. A YAML key without a value has empty text. */
 export class Literal {
+  /** The value as JSON, with the digits that were written. */
   readonly text: string;
+  /** As it was written, which may be `True` or `0x1F` in YAML. */
+  readonly spelling: string;
 
-  constructor(text: string) {
+  constructor(text: string, spelling = text) {
     this.text = text;
+    this.spelling = spelling;
   }
 }
 
@@ -44,4 +48,24 @@ export function treeOf(value: unknown, depth = 0): ConfigNode {
   if (typeof value !== 'object') return new Literal(String(value));
   if (Array.isArray(value)) return value.map(item => treeOf(item, depth + 1));
   return new Map(Object.entries(value).map(([name, member]) => [name, treeOf(member, depth + 1)]));
+}
+
+/** Parses valid JSON. Throws a `DocumentError` if it cannot be a tree. */
+export type JsonParser = (json: string) => ConfigNode;
+
+/** Loses the spelling of numbers, which the parser of the command line keeps. */
+export const parsePlainJson: JsonParser = json => treeOf(JSON.parse(json));
+
+/** Whether a node is a YAML name without a value. */
+export function isBlank(node: ConfigNode): boolean {
+  return node instanceof Literal && node.text === '';
+}
+
+export function unlessTooComplex<Result>(convert: () => Result): Result | undefined {
+  try {
+    return convert();
+  } catch (error) {
+    if (error instanceof DocumentError) return undefined;
+    throw error;
+  }
 }

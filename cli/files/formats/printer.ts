@@ -15,7 +15,7 @@ const LITERAL_TAG: ScalarTag = {
   default: true,
   identify: value => value instanceof Literal,
   resolve: text => new Literal(text),
-  stringify: ({ value }) => (value as Literal).text,
+  stringify: ({ value }) => (value as Literal).spelling,
 };
 /** White space that a reader cannot see, an editor may trim, or `parse` rejects outside quotes. */
 const FRAGILE_SPACE = /^\s| $|(?![ \n])[\s\p{Cf}]| \n|\n\n$/u;

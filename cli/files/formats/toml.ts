@@ -1,5 +1,6 @@
 import { parse as parseToml, TomlError } from 'smol-toml';
-import { type ConfigNode, checkDepth, unquotedValue } from '../../../src/document/tree.ts';
+import { plainScalar } from '../../../src/document/plain-scalar.ts';
+import { type ConfigNode, checkDepth } from '../../../src/document/tree.ts';
 import { type ConfigDocument, SettingsError } from './tree.ts';
 
 /** The tokens of valid TOML, except spaces: a comment, the four kinds of string, bare text, or punctuation. */
@@ -47,7 +48,7 @@ function protectSpellings(text: string): { copy: string; spellings: string[] } {
 function toNode(value: unknown, spellings: readonly string[], depth: number): ConfigNode {
   checkDepth(depth);
   if (typeof value === 'string') return value;
-  if (typeof value === 'number') return unquotedValue(spellings[value] ?? '');
+  if (typeof value === 'number') return plainScalar(spellings[value] ?? '');
   if (Array.isArray(value)) return value.map(item => toNode(item, spellings, depth + 1));
   return new Map(
     Object.entries(value as object).map(([name, child]) => [

@@ -16,13 +16,8 @@ import {
   type Scalar,
   type YAMLError,
 } from 'yaml';
-import {
-  type ConfigMap,
-  type ConfigNode,
-  checkDepth,
-  Literal,
-  unquotedValue,
-} from '../../../src/document/tree.ts';
+import { plainScalar } from '../../../src/document/plain-scalar.ts';
+import { type ConfigMap, type ConfigNode, checkDepth, Literal } from '../../../src/document/tree.ts';
 import { encodeBinaryValue } from '../../../src/wire/binary-value.ts';
 import { decodeBase64 } from '../base64.ts';
 import {
@@ -188,7 +183,7 @@ class TreeBuilder {
     )
       rejectInvisibleSpace(this.#lineOf(node));
     if (source === '') return new Literal('');
-    return NULL_LITERAL.test(source) ? null : unquotedValue(source);
+    return NULL_LITERAL.test(source) ? null : plainScalar(source);
   }
 
   #buildMap(pairs: readonly ParsedPair[], depth: number): ConfigMap {
@@ -196,7 +191,7 @@ class TreeBuilder {
     const ownNames = new Set<string>();
     for (const { key, value } of pairs) {
       const keyNode = this.#build(key, depth + 1);
-      const name = isScalar(key) ? key.source : keyNode instanceof Literal ? keyNode.text : keyNode;
+      const name = isScalar(key) ? key.source : keyNode instanceof Literal ? keyNode.spelling : keyNode;
       // YAML reads the placeholders {NAME} and {{ name }} as mappings.
       if (typeof name !== 'string' || value === null)
         rejectLine(

@@ -90,7 +90,7 @@ describe('the keys of a document', () => {
   const empties = { a: null, b: {}, c: { d: null } };
 
   it('a null and an empty object get a key only if the shape asks for one', () => {
-    expect(flatOf(empties)).to.deep.equal({ values: new Map(), omittedNulls: ['a', 'c/d'], misfits: [] });
+    expect(flatOf(empties)).to.deep.include({ values: new Map(), omittedNulls: ['a', 'c/d'], misfits: [] });
     const stored = flatOf(empties, mapOf({ ...ANY_SHAPE, whenEmpty: () => 'store' }));
     expect(Object.fromEntries(stored.values)).to.deep.equal({ a: 'null', b: '{}', c: '{}' });
     const rejected = flatOf(empties, mapOf({ ...ANY_SHAPE, whenEmpty: () => 'reject' }));

@@ -1,0 +1,209 @@
+/*
+ * Works out what an import, a promotion or a rollback must write so that readers see its effect. Copying keys is not
+ * enough: outlines are merged member by member, and a value can hide the keys below it.
+ */
+import { isPlaceholder } from './document.ts';
+import { directoryOutlinedBy, formatOutline, outlineKeyOf, parseOutline } from './outline.ts';
+import { type ListedMember, OutlineIndex } from './outline-index.ts';
+import { jsonTypeOf, readValue } from './shape.ts';
+
+export interface Change {
+  /** What the changed keys begin with. Outside it, only the outlines that list those keys are written. */
+  readonly base: string;
+  /** The stored keys that may be affected, with the values and outlines of the directories around them. */
+  readonly current: ReadonlyMap<string, string>;
+  /** The keys to write. Its outlines describe those keys only. */
+  readonly goal: ReadonlyMap<string, string>;
+  /** Whether a key that the goal lacks is to be removed. */
+  removes(key: string): boolean;
+  /** Whether a key or a directory must stay as it is. */
+  keeps(key: string): boolean;
+}
+
+/** A key that readers do not see after a change. */
+export interface HiddenKey {
+  readonly key: string;
+  /** The key that takes precedence. */
+  readonly hiddenBy: string;
+}
+
+export interface ResolvedChange {
+  /** The keys that differ from `current`. Null removes one. */
+  readonly writes: ReadonlyMap<string, string | null>;
+  /** The keys of the goal that are hidden, and those that it hides. */
+  readonly hidden: readonly HiddenKey[];
+}
+
+export function resolveChange(change: Change): ResolvedChange {
+  const resolver = new Resolver(change);
+  const result = resolver.resolve();
+  const writes = new Map<string, string | null>();
+  for (const [key, text] of result) if (!isSame(key, change.current.get(key), text)) writes.set(key, text);
+  for (const key of change.current.keys()) if (!result.has(key)) writes.set(key, null);
+  return { writes, hidden: resolver.findHiddenKeys() };
+}
+
+/** Outlines that differ only in their layout are the same. */
+function isSame(key: string, stored: string | undefined, text: string): boolean {
+  if (stored === text || directoryOutlinedBy(key) === undefined) return stored === text;
+  const outline = parseOutline(stored);
+  return outline !== undefined && formatOutline(outline) === text;
+}
+
+class Resolver {
+  readonly #change: Change;
+  readonly #current: OutlineIndex;
+  readonly #goal: OutlineIndex;
+  readonly #result = new OutlineIndex();
+  /** The nulls of the goal's outlines that no key has replaced. */
+  readonly #goalNulls: ReadonlySet<string>;
+
+  constructor(change: Change) {
+    this.#change = change;
+    this.#current = new OutlineIndex(change.current);
+    this.#goal = new OutlineIndex(change.goal);
+    this.#goalNulls = nullsOf(this.#goal);
+  }
+
+  resolve(): Map<string, string> {
+    this.#mergeValues();
+    this.#mergeDirectories();
+    for (const key of new Set([...this.#current.members.keys(), ...this.#goal.members.keys()])) {
+      const member = this.#mergeMember(key);
+      if (member !== undefined) this.#result.members.set(key, member);
+    }
+    this.#removeRenamedMembers();
+    for (const [key, parent] of [...this.#overlaps()]) {
+      if (this.#replacesMembers(parent) && !this.#isInGoal(key)) this.#remove(key);
+      else if (this.#givesWayTo(key, parent)) this.#remove(parent);
+    }
+    return this.#result.toTexts();
+  }
+
+  findHiddenKeys(): HiddenKey[] {
+    const hidden = new Map<string, string>();
+    for (const [key, parent] of this.#overlaps()) {
+      const isValue = this.#result.values.has(key);
+      if (!this.#result.values.has(parent)) {
+        if (this.#isWritten(parent)) hidden.set(parent, key);
+      } else if (this.#isWritten(key) || (isValue && this.#isWritten(parent))) hidden.set(key, parent);
+    }
+    return [...hidden].map(([key, hiddenBy]) => ({ key, hiddenBy }));
+  }
+
+  #mergeValues(): void {
+    const { removes, keeps } = this.#change;
+    const { values } = this.#result;
+    for (const [key, text] of this.#current.values)
+      if (keeps(key) || !(removes(key) || this.#goalNulls.has(key))) values.set(key, text);
+    for (const [key, text] of this.#goal.values) if (!keeps(key)) values.set(key, text);
+  }
+
+  #mergeDirectories(): void {
+    const { base, removes, keeps } = this.#change;
+    const { directories } = this.#result;
+    for (const directory of this.#current.directories)
+      if (keeps(directory) || !removes(outlineKeyOf(directory))) directories.add(directory);
+    for (const directory of this.#goal.directories)
+      if (directory.startsWith(base) && !keeps(directory)) directories.add(directory);
+  }
+
+  /** A member has the type of the side that its value comes from. A value without an outline keeps the type, as with `set`. */
+  #mergeMember(key: string): ListedMember | undefined {
+    const { removes, keeps } = this.#change;
+    const [current, wanted] = [this.#current.members.get(key), this.#goal.members.get(key)];
+    if (keeps(key)) return current;
+    const replacesOutline = removes(outlineKeyOf((current ?? (wanted as ListedMember)).directory));
+    if (replacesOutline || this.#goal.directories.has(`${key}/`)) return wanted;
+    return (this.#isInGoal(key) ? this.#goal.isExactAt(key) : removes(key)) ? wanted : current;
+  }
+
+  /** Whether a name is escaped depends on its siblings, so the two sides may store one member at different paths. */
+  #removeRenamedMembers(): void {
+    const { members } = this.#result;
+    const idOf = ({ directory, name }: ListedMember) => JSON.stringify([directory, name]);
+    const wanted = new Set(
+      [...members].flatMap(([key, member]) => (member === this.#goal.members.get(key) ? idOf(member) : [])),
+    );
+    const renamed = new Set(
+      [...members].flatMap(([key, member]) =>
+        member !== this.#goal.members.get(key) && wanted.has(idOf(member)) ? key : [],
+      ),
+    );
+    if (renamed.size === 0) return;
+    const doomed = keysOf(this.#result).filter(key =>
+      [key, ...this.#result.parentsOf(key)].some(name => renamed.has(name)),
+    );
+    for (const key of doomed) if (!this.#isInGoal(key)) this.#remove(key);
+    for (const key of renamed) members.delete(key);
+  }
+
+  /** Each key of the result, with each of its parents that is a value or a null of the goal. */
+  *#overlaps(): Generator<[key: string, parent: string]> {
+    for (const key of keysOf(this.#result))
+      for (const parent of this.#result.parentsOf(key)) if (this.#hasValue(parent)) yield [key, parent];
+  }
+
+  /** The prefix itself, or one around it, may have an unrelated value, such as a title. */
+  #hasValue(key: string): boolean {
+    const text = this.#result.values.get(key);
+    if (text === undefined) return this.#goalNulls.has(key) && this.#isWritten(key);
+    return (
+      key.length > this.#change.base.length ||
+      this.#result.isExactAt(key) ||
+      isPlaceholder(text) ||
+      isJsonObject(text)
+    );
+  }
+
+  /** In an exact document, a value or a null replaces the object that was in its place. */
+  #replacesMembers(key: string): boolean {
+    return this.#isWritten(key) && this.#goal.isExactAt(key);
+  }
+
+  /** Whether a stored value is removed to make room for a key below it. A JSON object is not, or its members would be lost. */
+  #givesWayTo(key: string, parent: string): boolean {
+    const text = this.#result.values.get(parent);
+    if (text === undefined || !this.#isWritten(key) || this.#isInGoal(parent)) return false;
+    const isString = this.#current.members.get(parent)?.type === 'string';
+    if (isPlaceholder(text) && !isString) return true;
+    return this.#goal.directories.has(`${parent}/`) && (isString || !isJsonObject(text));
+  }
+
+  #remove(key: string): void {
+    const { base, keeps } = this.#change;
+    const { values, members, directories } = this.#result;
+    const directory = values.has(key) ? undefined : directoryOutlinedBy(key);
+    if (!key.startsWith(base) || keeps(directory ?? key)) return;
+    values.delete(key);
+    if (members.get(key)?.type !== 'object') members.delete(key);
+    if (directory === undefined) return;
+    directories.delete(directory);
+    for (const [name, member] of members)
+      if (member.directory === directory && !keeps(name)) members.delete(name);
+  }
+
+  #isInGoal(key: string): boolean {
+    return this.#change.goal.has(key) || this.#goalNulls.has(key);
+  }
+
+  #isWritten(key: string): boolean {
+    const { base, keeps } = this.#change;
+    return this.#isInGoal(key) && key.startsWith(base) && !keeps(directoryOutlinedBy(key) ?? key);
+  }
+}
+
+function keysOf({ values, directories }: OutlineIndex): string[] {
+  return [...values.keys(), ...[...directories].map(outlineKeyOf)];
+}
+
+function nullsOf(index: OutlineIndex): Set<string> {
+  const nulls = new Set([...index.members].flatMap(([key, { type }]) => (type === 'null' ? key : [])));
+  if (nulls.size > 0)
+    for (const key of keysOf(index)) for (const name of [key, ...index.parentsOf(key)]) nulls.delete(name);
+  return nulls;
+}
+
+function isJsonObject(text: string): boolean {
+  return jsonTypeOf(readValue(text, undefined)) === 'object';
+}

@@ -1,0 +1,46 @@
+/* What a document loses when it is stored as keys without outlines. */
+import { Document } from './document.ts';
+import type { Shape } from './shape.ts';
+import { type ConfigMap, type ConfigNode, isBlank, type JsonParser, Literal } from './tree.ts';
+
+/** The paths of the values in a file that an export of its keys would change, rename or leave out. */
+export function findLosses(
+  file: ConfigMap,
+  values: ReadonlyMap<string, string>,
+  shape: Shape | undefined,
+  parseJson: JsonParser,
+): string[] {
+  const entries = [...values].map(([path, value]) => ({ key: `/${path}`, value }));
+  return lossesIn(file, Document.of('/', entries, shape).toTree(parseJson), '');
+}
+
+function lossesIn(file: ConfigMap, exported: ConfigMap, prefix: string): string[] {
+  return [...file].flatMap(([name, node]) => {
+    const other = exported.get(name);
+    if (node instanceof Map && node.size > 0 && (other instanceof Map || !name.includes('/')))
+      return lossesIn(node, other instanceof Map ? other : new Map(), `${prefix}${name}/`);
+    return isEqual(node, other) ? [] : prefix + name;
+  });
+}
+
+function isEqual(node: ConfigNode, other: ConfigNode | undefined): boolean {
+  if (other === undefined) return false;
+  if (Array.isArray(node))
+    return (
+      Array.isArray(other) &&
+      node.length === other.length &&
+      node.every((item, index) => isEqual(item, other[index]))
+    );
+  if (node instanceof Map)
+    return other instanceof Map && [...node].every(([name, member]) => isEqual(member, other.get(name)));
+  return jsonOf(node) === jsonOf(other);
+}
+
+function jsonOf(node: ConfigNode): string {
+  if (isBlank(node)) return 'null';
+  return node instanceof Literal
+    ? node.text
+    : typeof node === 'object' && node !== null
+      ? ''
+      : JSON.stringify(node);
+}

@@ -1,0 +1,88 @@
+/*
+ * An outline records what the keys of one object lose: the type of each member, and the names that differ from their
+ * paths. It is an ordinary key beside those members, so history, permissions, backups and copies carry it with them.
+ *
+ *     /app/python              3.10
+ *     /app/api/search          20
+ *     /app/.raftline-outline   {"api/search":{"name":"/api/search","type":"number"},"python":"string","user":"null"}
+ *
+ * A null has no key. Nor has an object, which is listed only if its name needs that, since it has an outline itself.
+ */
+import { isObject, parseJson } from '../wire/json.ts';
+import { byCodePoint } from '../wire/key-order.ts';
+
+export const OUTLINE_NAME = '.raftline-outline';
+
+/** `yaml` is an unquoted scalar that JSON would spell differently, such as `0644` or `True`. */
+const MEMBER_TYPES = ['string', 'number', 'boolean', 'array', 'object', 'null', 'yaml'] as const;
+export type MemberType = (typeof MEMBER_TYPES)[number];
+
+export interface Member {
+  readonly name: string;
+  readonly type: MemberType;
+}
+
+/** The members of an object, by the path at which each is stored below it. */
+export type Outline = ReadonlyMap<string, Member>;
+
+/** Finds the outline of a directory. A directory is what the keys of its members begin with, such as `/app/db/`. */
+export type OutlineLookup = (directory: string) => Outline | undefined;
+
+export const NO_OUTLINES: OutlineLookup = () => undefined;
+
+export function outlineKeyOf(directory: string): string {
+  return directory + OUTLINE_NAME;
+}
+
+/** The directory that a key with the name of an outline describes; undefined for any other key. */
+export function directoryOutlinedBy(key: string): string | undefined {
+  return key.endsWith(OUTLINE_NAME) ? key.slice(0, -OUTLINE_NAME.length) : undefined;
+}
+
+/** A key that has the name of an outline, but other content, is an ordinary value. */
+export function isOutline(key: string, text: string | null | undefined): boolean {
+  return key.endsWith(OUTLINE_NAME) && parseOutline(text) !== undefined;
+}
+
+/** Undefined unless the text is a valid outline. */
+export function parseOutline(text: string | null | undefined): Outline | undefined {
+  const entries = typeof text === 'string' ? parseJson(text) : undefined;
+  if (!isObject(entries)) return undefined;
+  const outline = new Map<string, Member>();
+  const names = new Set<string>();
+  for (const [path, entry] of Object.entries(entries)) {
+    const { name, type } = isObject(entry) ? (entry as Record<string, unknown>) : { name: path, type: entry };
+    const knownType = MEMBER_TYPES.find(known => known === type);
+    if (path === '' || typeof name !== 'string' || names.has(name) || knownType === undefined)
+      return undefined;
+    names.add(name);
+    outline.set(path, { name, type: knownType });
+  }
+  return outline;
+}
+
+/** Equal outlines have the same text, so that importing a file again writes nothing. */
+export function formatOutline(outline: Outline): string {
+  const entries = [...outline]
+    .sort(([a], [b]) => byCodePoint(a, b))
+    .map(([path, { name, type }]) => [path, name === path ? type : { name, type }]);
+  return JSON.stringify(Object.fromEntries(entries));
+}
+
+/** A lookup that reads and parses each outline once. */
+export function outlinesIn(textOf: (key: string) => string | null | undefined): OutlineLookup {
+  const parsed = new Map<string, Outline>();
+  return directory => {
+    const outline = parsed.get(directory) ?? parseOutline(textOf(outlineKeyOf(directory)));
+    if (outline !== undefined) parsed.set(directory, outline);
+    return outline;
+  };
+}
+
+/** The directories that contain a key, outermost first: `/a/b` is in `/` and `/a/`. */
+export function directoriesOf(key: string): string[] {
+  const directories: string[] = [];
+  for (let slash = key.indexOf('/'); slash !== -1; slash = key.indexOf('/', slash + 1))
+    directories.push(key.slice(0, slash + 1));
+  return directories;
+}

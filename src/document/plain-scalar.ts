@@ -1,0 +1,45 @@
+/* The meaning of unquoted values in YAML and TOML (https://yaml.org/spec/1.2.2/#103-core-schema). */
+import { Literal, unquotedValue } from './tree.ts';
+
+const BOOLEAN = /^(?:True|TRUE|False|FALSE)$/;
+/** Includes the octal `0644`, `0b` and the underscores of YAML 1.1, which Helm, Spring and PyYAML read. */
+const INTEGER = /^([-+]?)(0x[\da-fA-F][\da-fA-F_]*|0o[0-7][0-7_]*|0b[01][01_]*|\d[\d_]*)$/;
+const DECIMAL = /^([-+]?)(?=\.?\d)(\d[\d_]*)?(?:\.(\d[\d_]*)?)?([eE][-+]?\d+)?$/;
+/** Texts to which some parsers give a type that JSON lacks, or that YAML 1.2 no longer has. */
+const OTHER_TYPES = [
+  /^(?:[yYnN]|yes|Yes|YES|no|No|NO|on|On|ON|off|Off|OFF)$/,
+  /^(?:[-+]?\.(?:inf|Inf|INF)|\.(?:nan|NaN|NAN))$/,
+  /^[-+]?\d[\d_]*(?::[0-5]?\d)+(?:\.\d*)?$/,
+  /^\d{4}-\d\d?-\d\d?(?:[Tt ]\d\d?:\d\d:\d\d(?:\.\d*)?(?: ?(?:Z|[-+]\d\d?(?::\d\d)?))?)?$/,
+];
+/** Converting a longer integer takes more than linear time, and no configuration has one. */
+const MAX_SCALAR_CHARS = 256;
+
+/** The node for an unquoted value. It keeps its spelling if quotes or JSON's spelling could change its meaning. */
+export function plainScalar(text: string): string | Literal {
+  const node = unquotedValue(text);
+  if (node instanceof Literal || text.length > MAX_SCALAR_CHARS) return node;
+  if (BOOLEAN.test(text)) return new Literal(text.toLowerCase(), text);
+  const number = integerOf(text) ?? decimalOf(text);
+  if (number !== undefined) return new Literal(number, text);
+  return OTHER_TYPES.some(pattern => pattern.test(text)) ? new Literal(JSON.stringify(text), text) : text;
+}
+
+/** Whether YAML 1.1 and 1.2 disagree on the value of a literal, so that only its spelling preserves it. */
+export function dependsOnParser({ text, spelling }: Literal): boolean {
+  return text.startsWith('"') || /^[-+]?0[\db]|_/.test(spelling);
+}
+
+function integerOf(text: string): string | undefined {
+  const [, sign, digits] = INTEGER.exec(text) ?? [];
+  if (digits === undefined) return undefined;
+  const magnitude = BigInt(digits.replaceAll('_', '').replace(/^0(?=[0-7]+$)/, '0o'));
+  return String(sign === '-' ? -magnitude : magnitude);
+}
+
+function decimalOf(text: string): string | undefined {
+  const [, sign, whole = '0', fraction = '0', exponent = ''] = DECIMAL.exec(text) ?? [];
+  if (sign === undefined) return undefined;
+  const digits = `${whole}.${fraction}`.replaceAll('_', '').replace(/^0+(?=\d)/, '');
+  return `${sign === '-' ? '-' : ''}${digits}${exponent}`;
+}
