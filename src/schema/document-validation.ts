@@ -4,7 +4,8 @@
  * cannot be rejected and so must not add a violation.
  */
 import type { Document } from '../document/document.ts';
-import { pathOf, rootKeyOf, splitPath } from '../document/paths.ts';
+import { directoryOutlinedBy, type OutlineLookup, outlinesIn } from '../document/outline.ts';
+import { pathOf, rootKeyOf, splitKey } from '../document/paths.ts';
 import { trimName } from '../document/shape.ts';
 import type { Violation } from '../wire/policy-ops.ts';
 import type { Finding } from './evaluator.ts';
@@ -44,6 +45,13 @@ export function isInDocument({ prefix }: SchemaPolicy, key: string): boolean {
   return key.startsWith(prefix) || key === rootKeyOf(prefix);
 }
 
+export function outlinesOf(view: Pick<KeyView, 'get'>): OutlineLookup {
+  return outlinesIn(key => {
+    const entry = view.get(key);
+    return entry?.lease === undefined ? entry?.value : undefined;
+  });
+}
+
 /** The violations that a change adds to the document of a policy. */
 export function addedViolations(policy: SchemaPolicy, change: KeyChange): Validation<Violation[]> {
   return validateDocument(policy, function* (schema) {
@@ -56,7 +64,7 @@ export function addedViolations(policy: SchemaPolicy, change: KeyChange): Valida
       schema.meter.charge(1);
       if (schema.meter.isDue) yield schema.meter.take();
     }
-    const extent = yield* extentOf(schema, keys);
+    const extent = yield* extentOf(schema, keys, outlinesOf(after));
     const isUnleased = (entry: StoredValue | undefined) => entry !== undefined && entry.lease === undefined;
     const changesUnleasedKey = [...keys].some(
       key => isUnleased(before.get(key)) || isUnleased(after.get(key)),
@@ -140,14 +148,21 @@ function* findingsIn(schema: StandardSchema, document: Document): Validation<Fin
  * The keys to read in order to validate a change. For each changed key, that is the outermost enclosing object with a
  * rule that spans keys, or else just the key and those below it.
  */
-function* extentOf(schema: StandardSchema, changedKeys: Iterable<string>): Validation<Extent> {
+function* extentOf(
+  schema: StandardSchema,
+  changedKeys: Iterable<string>,
+  outlines: OutlineLookup,
+): Validation<Extent> {
   const { prefix, shape, meter } = schema;
   const extent = { keys: new Set([rootKeyOf(prefix)]), prefixes: new Set<string>() };
-  for (const key of changedKeys) {
+  for (const changedKey of changedKeys) {
+    // An outline decides how all keys of its object are read.
+    const outlined = directoryOutlinedBy(changedKey);
+    const key = outlined === undefined ? changedKey : rootKeyOf(outlined);
     if (shape.spansKeys || key === rootKeyOf(prefix)) return { ...extent, prefixes: new Set([prefix]) };
     meter.charge(WORK_PER_KEY);
     const path = pathOf(prefix, key);
-    for (const step of splitPath(path, shape)) {
+    for (const step of splitKey(prefix, key, shape, outlines)) {
       const parent = key.slice(0, key.length - path.length + step.end);
       // Read each parent key too, since a value there hides the keys below it.
       extent.keys.add(parent);
@@ -167,9 +182,10 @@ function* readDocument(
   includesLeased: boolean,
 ): Validation<Document> {
   const { meter } = schema;
-  const document = schema.newDocument();
+  const document = schema.newDocument(outlinesOf(view));
   for (const [key, entry] of entriesIn(view, extent)) {
-    meter.charge(WORK_PER_KEY + key.length / CHARACTERS_PER_UNIT);
+    const outlineChars = directoryOutlinedBy(key) === undefined ? 0 : (entry?.value.length ?? 0);
+    meter.charge(WORK_PER_KEY + key.length / CHARACTERS_PER_UNIT + outlineChars);
     if (entry !== undefined && (includesLeased || entry.lease === undefined)) document.add(key, entry.value);
     if (meter.isDue) yield meter.take();
   }

@@ -324,6 +324,13 @@ export class Evaluation {
 
   #read(node: DocumentNode, text: string, schema: Subschema): unknown {
     const { reading } = this.#options;
+    if (node.isTyped) {
+      if (!this.#values.has(node)) {
+        this.#meter.charge(text.length / CHARACTERS_PER_UNIT);
+        this.#values.set(node, node.toJSON());
+      }
+      return this.#values.get(node);
+    }
     const { types, certainTypes } = node.shape as SchemaShape;
     if (certainTypes?.size === 1 && certainTypes.has('string')) return text;
     if (!this.#values.has(node)) {

@@ -1,4 +1,5 @@
 import { Document, type DocumentNode } from '../document/document.ts';
+import { directoryOutlinedBy, NO_OUTLINES, type OutlineLookup, parseOutline } from '../document/outline.ts';
 import { pathOf, shapeAt } from '../document/paths.ts';
 import { allowsType } from '../document/shape.ts';
 import { escapeInvisible, truncateText } from '../wire/text.ts';
@@ -16,11 +17,13 @@ import {
 } from './subschema.ts';
 import { Meter, type Validation } from './work.ts';
 
+type BrokenKeyRule = BrokenRule & { readonly key?: string };
+
 /** The checks of single keys, which both `StandardSchema` and `LegacySchema` implement. */
 export interface KeyRules {
   readonly meter: Meter;
   /** The first rule that a key breaks on its own. */
-  checkKey(key: string, text: string): Validation<BrokenRule | undefined>;
+  checkKey(key: string, text: string, outlines?: OutlineLookup): Validation<BrokenKeyRule | undefined>;
   /** The subschemas that every valid value of a key meets. */
   subschemasOf(key: string): Validation<Subschema[]>;
 }
@@ -55,16 +58,19 @@ export class StandardSchema implements KeyRules {
     this.spansKeys = closureOf([root], subschemasForKeys).some(spansKeys);
   }
 
-  newDocument(): Document {
-    return new Document(this.prefix, this.shape);
+  newDocument(outlines?: OutlineLookup): Document {
+    return new Document(this.prefix, this.shape, outlines);
   }
 
-  *checkKey(key: string, text: string): Validation<BrokenRule | undefined> {
-    const document = this.newDocument();
-    this.meter.charge(WORK_PER_KEY);
+  /** An outline stands for its object and the nulls in it, so a rule that one of them breaks names another key. */
+  *checkKey(key: string, text: string, outlines = NO_OUTLINES): Validation<BrokenKeyRule | undefined> {
+    const directory = directoryOutlinedBy(key);
+    const outline = directory === undefined ? undefined : parseOutline(text);
+    const document = this.newDocument(name => (name === directory ? outline : outlines(name)));
+    this.meter.charge(WORK_PER_KEY * (1 + (outline?.size ?? 0)));
     document.add(key, text);
     const [finding] = yield* this.#evaluate(document.root, 'key');
-    return finding && brokenRuleOf(finding);
+    return finding && { ...(outline && { key: finding.node.key }), ...brokenRuleOf(finding) };
   }
 
   *subschemasOf(key: string): Validation<Subschema[]> {

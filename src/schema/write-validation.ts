@@ -3,6 +3,7 @@
  * log entry, and the state machine rejects the operations that they name. Replicated state thus depends on the log
  * alone, and not on the version of the validator.
  */
+import { isOutline, type OutlineLookup } from '../document/outline.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import { jsonBytesOf } from '../wire/json.ts';
 import { type KeyOp, operationsOf } from '../wire/key-ops.ts';
@@ -81,9 +82,16 @@ export function* findViolations(lookUp: SchemaLookup, write: WriteRequest): Vali
 }
 
 /** Returns at most one violation: the first rule that the key breaks on its own. */
-export function checkValue(policy: SchemaPolicy, key: string, value: string): Validation<Violation[]> {
+export function checkValue(
+  policy: SchemaPolicy,
+  key: string,
+  value: string,
+  outlines?: OutlineLookup,
+): Validation<Violation[]> {
   return violationsOf(policy, key, function* (schema) {
-    const broken = yield* schema.checkKey(key, value);
+    // A legacy schema knows only keys.
+    if (!policy.isStandard && isOutline(key, value)) return [];
+    const broken = yield* schema.checkKey(key, value, outlines);
     return broken === undefined ? [] : [broken];
   });
 }

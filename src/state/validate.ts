@@ -1,6 +1,7 @@
+import type { OutlineLookup } from '../document/outline.ts';
 import { rootKeyOf } from '../document/paths.ts';
 import { rangeOf } from '../kv/key-range.ts';
-import { documentViolations, type KeyView } from '../schema/document-validation.ts';
+import { documentViolations, type KeyView, outlinesOf } from '../schema/document-validation.ts';
 import { type Budget, MAX_WORK_PER_REQUEST, type Validation, withinBudget } from '../schema/work.ts';
 import { checkValue } from '../schema/write-validation.ts';
 import { prefixesOverlap } from '../wire/binary-key.ts';
@@ -46,6 +47,7 @@ function* validatePage(
 ): Validation<Page> {
   const violations = after ? [] : yield* violationsOfRootKey(store, prefix, login);
   const { from, to } = rangeOf({ prefix });
+  const outlines = outlinesOf(store);
   let work = 0;
   let last: string | undefined;
   const start = after !== undefined && byCodePoint(after, from) > 0 ? after : from;
@@ -54,7 +56,7 @@ function* validatePage(
     const isFull = work >= MAX_WORK_PER_PAGE || violations.length >= MAX_VIOLATIONS_PER_PAGE;
     if (isFull && last !== undefined) return { violations, next: last };
     const budget = { workLeft: MAX_WORK_PER_REQUEST };
-    violations.push(...(yield* violationsOf(store, key, value, budget)));
+    violations.push(...(yield* violationsOf(store, key, value, budget, outlines)));
     work += WORK_PER_KEY + MAX_WORK_PER_REQUEST - budget.workLeft;
     last = key;
     yield WORK_PER_KEY;
@@ -95,9 +97,15 @@ export function keyViewOf(store: Store): KeyView {
 }
 
 /** Only the first violation, which is the one that a write would be rejected for. */
-function* violationsOf(store: Store, key: string, value: string, budget: Budget): Validation<Violation[]> {
+function* violationsOf(
+  store: Store,
+  key: string,
+  value: string,
+  budget: Budget,
+  outlines: OutlineLookup = outlinesOf(store),
+): Validation<Violation[]> {
   for (const policy of store.policies.schemasOf(key)) {
-    const found = yield* withinBudget(budget, checkValue(policy, key, value));
+    const found = yield* withinBudget(budget, checkValue(policy, key, value, outlines));
     if (found === undefined)
       return [{ key, prefix: policy.prefix, rule: 'limit', reason: 'is too large to be validated' }];
     if (found.length > 0) return found;
