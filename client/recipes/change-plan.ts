@@ -3,17 +3,22 @@
  * differences in one transaction, on the condition that the target is still as it was read. Rollback, promotion and
  * update differ only in where that state comes from.
  */
+import { type HiddenKey, resolveChange } from '../../src/document/change.ts';
+import { isOutline } from '../../src/document/outline.ts';
+import { copyOuterOutlines, OutlineIndex } from '../../src/document/outline-index.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
+import { byCodePoint } from '../../src/wire/key-order.ts';
 import { endsWithName } from '../../src/wire/text.ts';
 import { ClientError, localError } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
-import type { ClientContext } from './context.ts';
-import { type Comparable, compareStates, type Diff } from './diff.ts';
+import { type ClientContext, warn } from './context.ts';
+import { type Comparable, compareStates, type Diff, type Difference } from './diff.ts';
 import { diffIdOf, type Replacement } from './diff-id.ts';
 import { Exclusion } from './exclusion.ts';
-import { baseOf, type KeySelection, resolveScopes } from './key-selection.ts';
+import { baseOf, isSelected, type KeySelection, resolveScopes } from './key-selection.ts';
 import { type KeyState, readPastState, readState } from './key-state.ts';
 import { checkFitsOneRevision, dryRun, transactionOf, writeOf } from './one-revision.ts';
+import { describeHiddenKeys, readOuterOutlines, readSurroundings, textsOf } from './surroundings.ts';
 import { TargetGuard } from './target-guard.ts';
 
 /** The writes that make a target equal to another state. Nothing is written until `apply` is called. */
@@ -37,6 +42,8 @@ export interface PromotePlan extends ChangePlan {
 export interface ReviewablePlan extends PromotePlan {
   /** The paths that differ but are left alone, because their JSON values differ in an excluded member. */
   readonly withheld: readonly string[];
+  /** The keys that applications would not see after the change, each with the key that hides it. */
+  readonly hidden?: readonly HiddenKey[];
   /**
    * Identifies the differences, without revealing sensitive values. A later plan with the same id makes the same
    * change, so the id can carry an approval to another process.
@@ -57,6 +64,11 @@ export interface ApplyOptions extends CallOptions {
 export interface PlanOptions extends CallOptions {
   /** Patterns such as `db/*` for paths that are neither written nor removed, also inside a JSON value. */
   readonly exclude?: readonly string[];
+  /**
+   * Called if applications would not see some keys after the change, such as `db/pool` while `db` holds a JSON object.
+   * Default: emit a process warning.
+   */
+  readonly onHidden?: (hidden: readonly HiddenKey[]) => void;
 }
 
 export interface PromoteOptions extends PlanOptions {
@@ -70,13 +82,15 @@ interface Goal extends Comparable {
   readonly removes: (path: string) => boolean;
   /** Paths that may exist besides `entries`. */
   readonly skippedPaths?: readonly string[];
+  /** What the outlines around the source say about `entries`, by the keys that they would have around the target. */
+  readonly outerOutlines?: ReadonlyMap<string, string>;
 }
 
 export async function planRollback(
   context: ClientContext,
   keys: KeySelection,
   when: number | Date,
-  { exclude, ...options }: PlanOptions = {},
+  { exclude, onHidden, ...options }: PlanOptions = {},
 ): Promise<ReviewablePlan> {
   if (typeof when !== 'number' && !(when instanceof Date))
     throw localError('BAD_REQUEST', 'a rollback needs a revision or a Date', { op: 'range' });
@@ -84,14 +98,20 @@ export async function planRollback(
   const [scope] = await resolveScopes(context, [keys], options, when);
   const target = await readState(context, scope, options);
   const past = await readPastState(context, target, when, options, exclusion);
-  return planOf(context, target, { ...past, removes: () => true }, exclusion);
+  const outerOutlines = await outerOutlinesOf(context, past, target.base, options);
+  return planOf(
+    context,
+    target,
+    { ...past, outerOutlines, removes: () => true },
+    { exclusion, onHidden, options },
+  );
 }
 
 export async function planPromote(
   context: ClientContext,
   sourceKeys: KeySelection,
   targetKeys: KeySelection,
-  { exclude, prune = false, ...options }: PromoteOptions = {},
+  { exclude, onHidden, prune = false, ...options }: PromoteOptions = {},
 ): Promise<ReviewablePlan> {
   const exclusion = new Exclusion(exclude);
   const [from, to] = await resolveScopes(context, [sourceKeys, targetKeys], options);
@@ -101,19 +121,26 @@ export async function planPromote(
   ];
   if (contains(from.keys, fromBase, toBase) || contains(to.keys, toBase, fromBase))
     throw localError('BAD_REQUEST', `${fromBase} and ${toBase} overlap`, { op: 'range' });
-  const { entries } = await readState(context, from, options);
+  const source = await readState(context, from, options);
+  const { entries } = source;
   const target = await readState(context, to, options);
   // With `prune`, a mistyped source would empty the target.
   if (entries.size === 0)
     throw localError('KEY_NOT_FOUND', `${from.base} has no keys to promote`, { op: 'range' });
-  return planOf(context, target, { entries, removes: () => prune }, exclusion);
+  const outerOutlines = await outerOutlinesOf(context, source, target.base, options);
+  return planOf(
+    context,
+    target,
+    { entries, outerOutlines, removes: () => prune },
+    { exclusion, onHidden, options },
+  );
 }
 
 export async function planUpdate(
   context: ClientContext,
   prefix: string,
   values: ReadonlyMap<string, string | null>,
-  { exclude, prune = false, ...options }: PromoteOptions = {},
+  { exclude, onHidden, prune = false, ...options }: PromoteOptions = {},
 ): Promise<ReviewablePlan> {
   const isValid = ([path, value]: readonly unknown[]) =>
     typeof path === 'string' && (typeof value === 'string' || value === null);
@@ -126,41 +153,120 @@ export async function planUpdate(
   const target = await readState(context, { keys: base, base }, options);
   const entries = new Map<string, { readonly value: string }>();
   for (const [path, value] of values) if (value !== null) entries.set(path, { value });
-  return planOf(context, target, { entries, removes: path => prune || values.has(path) }, exclusion);
+  return planOf(
+    context,
+    target,
+    { entries, removes: path => prune || values.has(path) },
+    { exclusion, onHidden, options },
+  );
 }
 
 /** Whether a selection, whose keys begin with `base`, includes a key. */
 function contains(keys: KeySelection, base: string, key: string): boolean {
-  if (typeof keys === 'string') return key.startsWith(base);
-  return key === base || (keys.recursive === true && key.startsWith(`${base}/`));
+  return isSelected(typeof keys === 'string' ? base : { ...keys, key: base }, key);
 }
 
-function planOf(context: ClientContext, target: KeyState, goal: Goal, exclusion: Exclusion): ReviewablePlan {
+async function outerOutlinesOf(
+  context: ClientContext,
+  { keys, base, rev }: KeyState,
+  targetBase: string,
+  options: CallOptions,
+): Promise<Map<string, string>> {
+  const outlines = textsOf(await readOuterOutlines(context, base, options, rev));
+  return copyOuterOutlines(outlines, key =>
+    isSelected(keys, key) ? targetBase + key.slice(base.length) : undefined,
+  );
+}
+
+interface PlanSettings {
+  readonly exclusion: Exclusion;
+  readonly onHidden: PlanOptions['onHidden'];
+  readonly options: CallOptions;
+}
+
+async function planOf(
+  context: ClientContext,
+  target: KeyState,
+  goal: Goal,
+  { exclusion, onHidden = warnOfHiddenKeys, options }: PlanSettings,
+): Promise<ReviewablePlan> {
+  const { base } = target;
   const isWanted = (path: string) =>
     (goal.entries.has(path) || goal.removes(path)) && !exclusion.covers(path);
   const diff = compareStates(target, goal);
-  const wanted = diff.differences.filter(({ path }) => isWanted(path));
-  const withheld = new Set(
-    wanted.filter(({ path, before, after }) => exclusion.isChangedBy(path, before, after)),
-  );
-  const differences = wanted.filter(difference => !withheld.has(difference));
-  const replacements = differences.map(({ path }) => ({
-    key: target.base + path,
-    before: target.entries.get(path),
-    after: goal.entries.get(path),
-  }));
-  const unmatchedPatterns = exclusion.unmatchedIn([
-    ...[...target.entries, ...goal.entries].map(([path, { value }]) => [path, value] as const),
-    ...(goal.skippedPaths ?? []).map(path => [path, null] as const),
+  const withheld = diff.differences
+    .filter(
+      ({ path, before, after }) =>
+        isWanted(path) && !isOutline(path, after ?? before) && exclusion.isChangedBy(path, before, after),
+    )
+    .map(({ path }) => path);
+  const skipped = new Set([...withheld, ...diff.leased]);
+  const pathOf = (key: string) => (isSelected(target.keys, key) ? key.slice(base.length) : undefined);
+  const ofPath = (test: (path: string) => boolean) => (key: string) =>
+    isSelected(target.keys, key) && test(key.slice(base.length));
+  const surroundings = await readSurroundings(context, base, options);
+  const stored = new Map([
+    ...surroundings.map(entry => [entry.key, entry] as const),
+    ...unleasedByKey(base, target.entries),
   ]);
+  const wanted = unleasedByKey(base, goal.entries);
+  const textsIn = (entries: Comparable['entries']) =>
+    [...entries].map(([key, { value }]) => [key, value ?? ''] as const);
+  const { writes, hidden } = resolveChange({
+    base,
+    current: new Map(textsIn(stored)),
+    goal: new Map([...(goal.outerOutlines ?? []), ...textsIn(wanted)]),
+    removes: ofPath(goal.removes),
+    keeps: ofPath(path => skipped.has(path) || exclusion.covers(path)),
+  });
+  const replacements = [...writes]
+    .sort(([a], [b]) => byCodePoint(a, b))
+    .map(([key, value]) => ({
+      key,
+      before: stored.get(key),
+      after: value === null ? undefined : wanted.get(key)?.value === value ? wanted.get(key) : { value },
+    }));
+  const actions = actionsOf(context, target, replacements, new TargetGuard(context, target, exclusion));
+  if (hidden.length > 0) onHidden(hidden);
   return {
-    differences,
+    differences: replacements.map(change => differenceOf(change, pathOf(change.key))),
     leased: diff.leased.filter(isWanted),
-    withheld: [...withheld].map(({ path }) => path),
-    unmatchedPatterns,
+    withheld,
+    hidden,
+    unmatchedPatterns: exclusion.unmatchedIn([
+      ...knownPathsOf(target),
+      ...knownPathsOf(goal),
+      ...(goal.skippedPaths ?? []).map(path => [path, null] as const),
+    ]),
     rev: target.rev,
-    ...actionsOf(context, target, replacements, new TargetGuard(context, target, exclusion)),
+    ...actions,
   };
+}
+
+function warnOfHiddenKeys(hidden: readonly HiddenKey[]): void {
+  for (const warning of describeHiddenKeys(hidden)) warn(warning);
+}
+
+function unleasedByKey(base: string, entries: Comparable['entries']): Comparable['entries'] {
+  return new Map(
+    [...entries].flatMap(([path, entry]) =>
+      entry.lease === undefined ? [[base + path, entry] as const] : [],
+    ),
+  );
+}
+
+/** The paths that a pattern can match, with their values. They include the members that only an outline lists. */
+function knownPathsOf({ entries }: Comparable): (readonly [path: string, value: string | null])[] {
+  const { values, members, directories } = new OutlineIndex(
+    [...entries].map(([path, { value }]) => [path, value ?? '']),
+  );
+  return [...values, ...[...members.keys(), ...directories].map(path => [path, null] as const)];
+}
+
+function differenceOf({ key, before, after }: Replacement, path: string | undefined): Difference {
+  const type = before === undefined ? 'added' : after === undefined ? 'removed' : 'changed';
+  const name = path === undefined ? { path: key, key } : { path };
+  return { type, ...name, before: before?.value ?? null, after: after?.value ?? null };
 }
 
 /** Separate from `planOf`, so that the closures do not keep both states in memory. */

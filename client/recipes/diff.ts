@@ -10,6 +10,8 @@ export interface Difference {
   readonly type: 'added' | 'removed' | 'changed';
   /** The key without the prefix that was compared. */
   readonly path: string;
+  /** Only in a plan, for the outline of a directory around the target. Its `path` is this key too. */
+  readonly key?: string;
   /** Null if the key was added. */
   readonly before: string | null;
   /** Null if the key was removed. */

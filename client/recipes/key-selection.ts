@@ -27,6 +27,11 @@ export function baseOf(keys: KeySelection): string {
   throw localError('BAD_REQUEST', 'expected a prefix, or an object with a "key"', { op: 'range' });
 }
 
+export function isSelected(keys: KeySelection, key: string): boolean {
+  if (typeof keys === 'string') return key.startsWith(keys);
+  return key === keys.key || (keys.recursive === true && key.startsWith(`${keys.key}/`));
+}
+
 export function rangesOf(keys: KeySelection): KeyRange[] {
   if (typeof keys === 'string') return [rangeOfPrefix(keys)];
   return keys.recursive ? [rangeOfKey(keys.key), rangeOfPrefix(`${keys.key}/`)] : [rangeOfKey(keys.key)];

@@ -1,5 +1,7 @@
+import type { HiddenKey } from '../../src/document/change.ts';
 import { Document, type DocumentNode } from '../../src/document/document.ts';
-import { trimName } from '../../src/document/shape.ts';
+import { directoryOutlinedBy, type OutlineLookup, outlinesIn } from '../../src/document/outline.ts';
+import { ANY_SHAPE, readValue, trimName } from '../../src/document/shape.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import type { Entry } from '../results.ts';
 import { sortByKey } from './cached.ts';
@@ -58,14 +60,16 @@ type Sources = Map<string, number>;
 export class SettingReader {
   /** The problems found by the last `read`. */
   problems: SettingProblem[] = [];
-  /** Whether the last `read` used an earlier value in place of an invalid one. */
-  keepsLastValue = false;
+  /** The keys that the last `read` ignored because an object is stored above them as one value. */
+  hidden: HiddenKey[] = [];
   readonly #layers: readonly Layer[];
   readonly #name: string;
   readonly #defaultValue: unknown;
   readonly #validator: Validator<unknown> | undefined;
   /** The last successfully parsed value of each key. */
   readonly #lastParsed = new Map<string, unknown>();
+  /** The outlines of each layer, as of the current `read`. */
+  #outlines: OutlineLookup[] = [];
   /** The invalid keys that the current `read` has found. */
   #faults: (Place & { readonly problem: string })[] = [];
   /** `index` is that of the last layer that contributed. Undefined while the default applies. */
@@ -94,6 +98,8 @@ export class SettingReader {
    */
   read(): unknown {
     this.#faults = [];
+    this.hidden = [];
+    this.#outlines = this.#layers.map(({ entries }) => outlinesIn(key => entries.get(key)?.value));
     const candidates: { place: Place; value: unknown; sources: Sources }[] = [];
     for (const [index, { prefix }] of this.#layers.entries()) {
       const below = candidates.at(-1) ?? { value: this.#defaultValue, sources: [] };
@@ -121,8 +127,13 @@ export class SettingReader {
     return this.#layers[index] as Layer;
   }
 
-  /** `parent + name` if the layer has data there. Otherwise the name loses its outer slashes, as in `raftline import`. */
+  /**
+   * The key that an outline lists for a name, or `parent + name` if the layer has data there. Otherwise the name loses its
+   * outer slashes, as in `raftline import`.
+   */
   #resolveKey(index: number, parent: string, name: string): string {
+    for (const [path, member] of this.#outlines[index]?.(parent) ?? [])
+      if (member.name === name) return parent + path;
     const key = parent + name;
     return trimName(name) === name || !isEmpty(this.#nodeAt(index, key)) ? key : parent + trimName(name);
   }
@@ -131,16 +142,42 @@ export class SettingReader {
   #overlay(place: Place, defaultValue: unknown, below: unknown, sources: Sources): unknown[] {
     const { index, key, path } = place;
     const text = this.#layer(index).entries.get(key)?.value ?? undefined;
-    const result =
-      text === undefined
-        ? this.#overlayMembers(place, defaultValue, below, sources)
-        : parseLikeDefault(text, defaultValue);
+    const members =
+      text === undefined ? this.#overlayMembers(place, defaultValue, below, sources) : undefined;
+    const result = members ?? this.#readValue(place, text, defaultValue);
     if (result === undefined) this.#lastParsed.delete(key);
     else if ('value' in result) this.#lastParsed.set(key, result.value);
     else this.#faults.push({ ...place, ...result });
     if (!this.#lastParsed.has(key)) return [];
-    if (text !== undefined) replaceSource(sources, path, index);
+    if (members === undefined) replaceSource(sources, path, index);
     return [this.#lastParsed.get(key)];
+  }
+
+  /** Undefined if the key has no text, and no outline says that it is null. */
+  #readValue(
+    { index, key }: Place,
+    text: string | undefined,
+    defaultValue: unknown,
+  ): ParseResult | undefined {
+    const node = this.#emptyDocument(index).nodeAt(key);
+    const kind = kindOf(defaultValue);
+    if (text === undefined) {
+      if (!node.isKeylessNull || !isEmpty(this.#nodeAt(index, key))) return undefined;
+      return kind === 'null' ? { value: null } : { problem: 'is null' };
+    }
+    if (kind === 'object') this.#noteHiddenKeys(index, key);
+    node.text = text;
+    if (node.isExact && kind === 'null') return { value: node.toJSON() };
+    const isYamlNumber = node.type === 'yaml' && typeof defaultValue === 'number';
+    return parseLikeDefault(isYamlNumber ? String(node.toJSON()) : text, defaultValue);
+  }
+
+  #noteHiddenKeys(index: number, hiddenBy: string): void {
+    const pending = [...(this.#nodeAt(index, hiddenBy).members?.values() ?? [])];
+    for (const { key, text, members } of pending) {
+      if (text !== undefined) this.hidden.push({ key, hiddenBy });
+      for (const member of members?.values() ?? []) pending.push(member);
+    }
   }
 
   /** Undefined if nothing is stored below the key. */
@@ -150,11 +187,15 @@ export class SettingReader {
     below: unknown,
     sources: Sources,
   ): ParseResult | undefined {
-    if (kindOf(defaultValue) !== 'object') return undefined;
-    const declared = Object.entries(defaultValue as object);
+    const isExact = this.#outlines.slice(0, index + 1).some(outlines => outlines(`${key}/`) !== undefined);
+    const kind = kindOf(defaultValue);
+    if (kind !== 'object' && !(kind === 'null' && isExact)) return undefined;
+    const declared = Object.entries(defaultValue ?? {});
     if (declared.length === 0) {
       const node = this.#nodeAt(index, key);
-      return isEmpty(node) ? undefined : { value: overlayTexts(node, below, path, index, sources) };
+      return isEmpty(node)
+        ? undefined
+        : { value: overlayNode(node, below, path, { index, sources, isExact }) };
     }
     const members = membersOf(kindOf(below) === 'object' ? below : defaultValue);
     const stored = declared.flatMap(([name, fallback]) => {
@@ -164,26 +205,29 @@ export class SettingReader {
     return stored.length === 0 ? undefined : { value: Object.fromEntries([...members, ...stored]) };
   }
 
+  #emptyDocument(index: number): Document {
+    return new Document(this.#layer(index).prefix, ANY_SHAPE, this.#outlines[index]);
+  }
+
+  /** The node of a key, with everything below it. */
   #nodeAt(index: number, key: string): DocumentNode {
     const prefix = `${key}/`;
-    const document = new Document(prefix);
+    const document = this.#emptyDocument(index);
     const entries = [...this.#layer(index).entries.values()].filter(
       entry => entry.key === key || entry.key.startsWith(prefix),
     );
     for (const entry of sortByKey(entries)) document.add(entry.key, entry.value ?? '');
-    return document.root;
+    return document.nodeAt(key);
   }
 
   /** Says what is used instead of each invalid key. A key that a later layer overrides has no effect, and is left out. */
   #reportFaults(): void {
     const sources = [...(this.#accepted?.sources ?? [])];
-    this.keepsLastValue = false;
     this.problems = this.#faults.flatMap(({ index, key, path, problem }) => {
       if (sources.some(([other, source]) => source > index && isWithin(path, other))) return [];
       const related = sources.filter(([other]) => isWithin(path, other) || isWithin(other, path));
       const source = related.reduce((max, [, other]) => (other <= index ? Math.max(max, other) : max), -1);
       const usesDefault = source < 0;
-      this.keepsLastValue ||= source === index;
       let consequence = usesDefault ? 'uses its default' : 'keeps its last value';
       if (!usesDefault && source < index)
         consequence = `uses the value in ${excerpt(this.#layer(source).prefix)}`;
@@ -191,6 +235,11 @@ export class SettingReader {
       return [{ name: this.#name, key, message, usesDefault }];
     });
   }
+}
+
+/** Whether a change at this path can affect a setting with another name: it is an outline, or its name is escaped. */
+export function mayAffectAnySetting(path: string): boolean {
+  return directoryOutlinedBy(path) !== undefined || /^[^/]*%/.test(path);
 }
 
 function isEmpty({ text, members }: DocumentNode): boolean {
@@ -210,25 +259,29 @@ function membersOf(value: unknown): Map<string, unknown> {
   return new Map(kindOf(value) === 'object' ? Object.entries(value as object) : []);
 }
 
-/** Merges the keys under a setting whose default is `{}`, which stands for nested maps of strings. */
-function overlayTexts(
-  node: DocumentNode,
-  below: unknown,
-  path: string,
-  index: number,
-  sources: Sources,
-): unknown {
+interface Overlay {
+  readonly index: number;
+  readonly sources: Sources;
+  /** Whether this layer or an earlier one has an outline for the setting. */
+  readonly isExact: boolean;
+}
+
+/** Merges the keys under a setting whose default has no properties. Without outlines, they are nested maps of strings. */
+function overlayNode(node: DocumentNode, below: unknown, path: string, overlay: Overlay): unknown {
+  const { index, sources } = overlay;
   const isObjectBelow = kindOf(below) === 'object';
-  if (node.text !== undefined) {
+  if (node.text !== undefined || node.isKeylessNull) {
     // `replaceSource` scans all sources, so call it only for an object, which alone can have sources below it.
     if (isObjectBelow) replaceSource(sources, path, index);
     else sources.set(path, index);
-    return node.text;
+    if (node.isTyped || node.text === undefined) return node.toJSON();
+    const hasTypes = (overlay.isExact || node.isExact) && typeof below !== 'string';
+    return hasTypes ? readValue(node.text, undefined) : node.text;
   }
   if (!isObjectBelow) sources.delete(path);
   const members = membersOf(below);
   for (const [name, member] of node.members ?? [])
-    members.set(name, overlayTexts(member, members.get(name), `${path}/${name}`, index, sources));
+    members.set(name, overlayNode(member, members.get(name), `${path}/${name}`, overlay));
   return Object.fromEntries(members);
 }
 

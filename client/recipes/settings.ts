@@ -1,9 +1,17 @@
 import { isDeepStrictEqual } from 'node:util';
+import { getOwn } from '../../src/collections/get-own.ts';
 import { trimName } from '../../src/document/shape.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import { localError } from '../errors.ts';
 import { type ClientContext, notifyListeners, warn } from './context.ts';
-import { type Layer, type SettingProblem, SettingReader, type Validator } from './setting-reader.ts';
+import {
+  type Layer,
+  mayAffectAnySetting,
+  type SettingProblem,
+  SettingReader,
+  type Validator,
+} from './setting-reader.ts';
+import { describeHiddenKeys } from './surroundings.ts';
 import { type CacheOptions, type Staleness, View } from './view.ts';
 import type { CacheChange } from './view-feed.ts';
 
@@ -72,7 +80,7 @@ export function settings<Values extends object>(
 
   const readers = new Map<string, SettingReader>();
   for (const [name, value] of Object.entries(defaults))
-    readers.set(name, new SettingReader(layers, name, value, validators[name]));
+    readers.set(name, new SettingReader(layers, name, value, getOwn(validators, name)));
 
   const namesByPath = new Map<string, string[]>();
   for (const name of readers.keys())
@@ -89,10 +97,16 @@ export function settings<Values extends object>(
     );
     const changed: { name: string; value: unknown; before: unknown }[] = [];
     const problems: SettingProblem[] = [];
-    for (const name of new Set([...paths].flatMap(path => namesByPath.get(path) ?? []))) {
+    const names = [...paths].some(mayAffectAnySetting)
+      ? readers.keys()
+      : [...paths].flatMap(path => namesByPath.get(path) ?? []);
+    for (const name of new Set(names)) {
       const reader = readers.get(name) as SettingReader;
       const knownProblems = new Set(reader.problems.map(({ message }) => message));
+      const knownHidden = new Set(reader.hidden.map(({ key }) => key));
       const value = reader.read();
+      for (const warning of describeHiddenKeys(reader.hidden.filter(({ key }) => !knownHidden.has(key))))
+        warn(warning);
       problems.push(
         ...reader.problems.filter(({ key, message }) => changedKeys.has(key) || !knownProblems.has(message)),
       );

@@ -2,6 +2,7 @@ import { expect } from 'chai';
 import type { Client, SettingsOptions, Validator } from '../../../client/client.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
+import { collectProcessWarnings } from '../../shared/warnings.ts';
 
 const AT_MOST_100: Validator<number> = {
   '~standard': {
@@ -15,6 +16,7 @@ const AT_MOST_100: Validator<number> = {
 describe(
   'settings in layers',
   simulated(() => {
+    collectProcessWarnings(/ hides /);
     const cluster = TestCluster.forSuite({ nodes: 1 });
     let client: Client;
     let tests = 0;

@@ -4,6 +4,7 @@ import { eventually } from '../../shared/cluster.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
+import { collectProcessWarnings } from '../../shared/warnings.ts';
 
 interface Banner {
   readonly text: string;
@@ -21,6 +22,7 @@ function validator<Value>(check: (value: Value) => string | undefined): Validato
 describe(
   'live settings in the client',
   simulated(() => {
+    collectProcessWarnings(/ hides /);
     const cluster = TestCluster.forSuite();
 
     it('a setting has the type of its default, and follows its key', async () => {

@@ -3,10 +3,12 @@ import { SettingReader } from '../../../client/recipes/setting-reader.ts';
 import { collect } from '../../shared/scripted-server.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
+import { collectProcessWarnings } from '../../shared/warnings.ts';
 
 describe(
   'reading a nested setting',
   simulated(() => {
+    collectProcessWarnings(/ hides /);
     const cluster = TestCluster.forSuite({ nodes: 1 });
 
     it('a map of objects scans the cache once, not once per object', async () => {

@@ -1,0 +1,74 @@
+/* The keys outside a selection that decide what the keys inside it mean, and the warning about those that hide them. */
+import type { HiddenKey } from '../../src/document/change.ts';
+import { directoriesOf, outlineKeyOf } from '../../src/document/outline.ts';
+import { rootKeyOf } from '../../src/document/paths.ts';
+import { excerpt } from '../../src/wire/text.ts';
+import { ignoring } from '../errors.ts';
+import type { CallOptions } from '../options.ts';
+import type { Entry } from '../results.ts';
+import type { ClientContext } from './context.ts';
+
+const MAX_WARNINGS = 5;
+
+/** The outlines of the directories around `base`, now or at a revision. */
+export function readOuterOutlines(
+  context: ClientContext,
+  base: string,
+  options: CallOptions,
+  rev?: number,
+): Promise<Entry[]> {
+  const directories = directoriesOf(base).filter(directory => directory !== base);
+  return readPermitted(context, directories.map(outlineKeyOf), options, rev);
+}
+
+/** Those outlines, and the values that are stored at the paths of the directories. */
+export async function readSurroundings(
+  context: ClientContext,
+  base: string,
+  options: CallOptions,
+): Promise<Entry[]> {
+  const parents = directoriesOf(base)
+    .map(rootKeyOf)
+    .filter(key => key !== '');
+  return [
+    ...(await readOuterOutlines(context, base, options)),
+    ...(await readPermitted(context, parents, options)),
+  ];
+}
+
+/** Leaves out what the user may not read, and keys with a lease, which are not part of a document. */
+async function readPermitted(
+  context: ClientContext,
+  keys: readonly string[],
+  options: CallOptions,
+  rev?: number,
+): Promise<Entry[]> {
+  const entries: Entry[] = [];
+  for (const key of keys) {
+    const page = await context
+      .request('range', { key, rev }, options)
+      .catch(ignoring('DENIED', 'COMPACTED', 'UNKNOWN_OP', 'WRONG_STAGE', 'TOO_LARGE'));
+    entries.push(...(page?.entries ?? []).filter(({ lease }) => lease === undefined));
+  }
+  return entries;
+}
+
+export function textsOf(entries: Iterable<Pick<Entry, 'key' | 'value'>>): Map<string, string> {
+  return new Map([...entries].map(({ key, value }) => [key, value ?? '']));
+}
+
+/** One warning for each key that hides others. */
+export function describeHiddenKeys(hidden: readonly HiddenKey[]): string[] {
+  const groups = new Map<string, { example: string; others: number }>();
+  for (const { key, hiddenBy } of hidden) {
+    const group = groups.get(hiddenBy);
+    if (group === undefined) groups.set(hiddenBy, { example: key, others: 0 });
+    else group.others += 1;
+  }
+  const warnings = [...groups].slice(0, MAX_WARNINGS).map(([hiddenBy, { example, others }]) => {
+    const keys = excerpt(example) + (others === 0 ? '' : ` and ${others} more`);
+    return `${excerpt(hiddenBy)} hides ${keys} from applications that read the prefix as a document; change or remove ${excerpt(hiddenBy)}`;
+  });
+  const omitted = groups.size - warnings.length;
+  return omitted === 0 ? warnings : [...warnings, `other keys are hidden by ${omitted} more`];
+}
