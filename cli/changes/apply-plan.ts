@@ -2,6 +2,7 @@ import type { PlanOptions, ReviewablePlan } from '../../client/client.ts';
 import { hasCode } from '../../client/errors.ts';
 import { DIFF_ID_LENGTH } from '../../client/recipes/diff-id.ts';
 import { baseOf } from '../../client/recipes/key-selection.ts';
+import { describeHiddenKeys } from '../../client/recipes/surroundings.ts';
 import { containsName } from '../keys/prefix.ts';
 import {
   type CommandContext,
@@ -56,7 +57,8 @@ export function planOptionsOf(
   checkDiffId(command, flags['diff-id']);
   const exclude =
     flags.exclude === undefined ? [] : parsePatterns(`${command}: --exclude`, String(flags.exclude), args);
-  return { exclude, ...(signal && { signal }) };
+  // `applyPlan` prints these warnings after the diff.
+  return { exclude, onHidden() {}, ...(signal && { signal }) };
 }
 
 /** Shows a plan, asks for confirmation and applies it. Resolves with the exit status. */
@@ -119,7 +121,7 @@ export function reportChangedDiff(command: string, invocation: Invocation): numb
 }
 
 function warningsOf(
-  { unmatchedPatterns, withheld }: ReviewablePlan,
+  { unmatchedPatterns, withheld, hidden = [] }: ReviewablePlan,
   source: string,
   target: string,
 ): string[] {
@@ -130,6 +132,7 @@ function warningsOf(
       path =>
         `${quoteIfNeeded(target + path)} is left alone as a whole, because an excluded member of its JSON value would change`,
     ),
+    ...describeHiddenKeys(hidden),
   ];
 }
 

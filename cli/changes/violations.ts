@@ -1,7 +1,9 @@
 import type { Client, Diff, Violation } from '../../client/client.ts';
 import { hasCode, ignoring } from '../../client/errors.ts';
+import { directoryOutlinedBy } from '../../src/document/outline.ts';
 import { rootKeyOf } from '../../src/document/paths.ts';
 import { addedViolations, isInDocument } from '../../src/schema/document-validation.ts';
+import { exactViolations } from '../../src/schema/exact-validation.ts';
 import type { SchemaPolicy } from '../../src/schema/policy-schemas.ts';
 import { Store } from '../../src/state/store.ts';
 import { keyViewOf } from '../../src/state/validate.ts';
@@ -24,10 +26,18 @@ type PlannedWrites = AsyncIterable<PlannedWrite> | Iterable<PlannedWrite>;
 
 /** The writes of a plan whose paths are relative to `target`. */
 export function plannedWritesOf({ differences }: Diff, target: string): PlannedWrite[] {
-  return differences.map(({ path, after }) => ({ key: target + path, value: after }));
+  const writes = differences.map(({ key, path, after }) => ({ key: key ?? target + path, value: after }));
+  return [...writes.filter(isToOutline), ...writes.filter(write => !isToOutline(write))];
 }
 
-/** Validates the writes of a command as one revision, without making them, so that it can stop before the first. */
+function isToOutline({ key }: PlannedWrite): boolean {
+  return directoryOutlinedBy(key) !== undefined;
+}
+
+/**
+ * Validates the writes of a command as one revision, without making them, so that it can stop before the first. Writes
+ * to outlines must come first.
+ */
 export async function findViolations(
   client: Client,
   all: readonly SchemaPolicy[],
@@ -41,13 +51,18 @@ export async function findViolations(
     violations.push(...(await Promise.all(batch.splice(0).map(entry => client.validate(entry)))).flat());
 
   const documentWrites = new Map<SchemaPolicy, PlannedWrite[]>();
-  for await (const { key, value, isLeased } of writes) {
+  /** A node would read the keys with the stored outlines, so where those change, all rules are checked here. */
+  const exactPolicies = new Set<SchemaPolicy>();
+  for await (const write of writes) {
+    const { key, value, isLeased } = write;
+    const covering = policies.filter(policy => isInDocument(policy, key));
+    if (isToOutline(write)) for (const policy of covering) if (policy.isStandard) exactPolicies.add(policy);
+    const isExact = covering.some(policy => exactPolicies.has(policy));
     // A `validate` request cannot carry a large value, so the node checks such a value only when it is written.
-    if (value !== null && !isLargeValue(value) && policies.some(policy => isInDocument(policy, key)))
-      batch.push({ key, value });
+    if (value !== null && !isLargeValue(value) && covering.length > 0 && !isExact) batch.push({ key, value });
     if (batch.length === MAX_CONCURRENT_CHECKS) await checkBatch();
     // A key with a lease is not part of a document.
-    for (const policy of spanningPolicies(policies, key))
+    for (const policy of covering.filter(policy => exactPolicies.has(policy) || spansKeys(policy)))
       documentWrites
         .set(policy, documentWrites.get(policy) ?? [])
         .get(policy)
@@ -55,21 +70,20 @@ export async function findViolations(
   }
   await checkBatch();
   for (const [policy, planned] of documentWrites)
-    violations.push(...(await checkDocument(client, policy, planned)));
+    violations.push(...(await checkDocument(client, policy, planned, exactPolicies.has(policy))));
   return violations;
 }
 
-/** The policies under which a key must be validated together with others. */
-function spanningPolicies(policies: readonly SchemaPolicy[], key: string): SchemaPolicy[] {
-  return policies.filter(
-    policy => policy.isStandard && isInDocument(policy, key) && schemaOf(policy).spansKeys,
-  );
+/** Whether the keys under a policy must be validated together. */
+function spansKeys(policy: SchemaPolicy): boolean {
+  return policy.isStandard === true && schemaOf(policy).spansKeys;
 }
 
 async function checkDocument(
   client: Client,
   policy: SchemaPolicy,
   writes: readonly PlannedWrite[],
+  isExact: boolean,
 ): Promise<Violation[]> {
   const before = new Store();
   try {
@@ -90,7 +104,7 @@ async function checkDocument(
     else after.put(key, value);
   }
   const change = { before: keyViewOf(before), after: keyViewOf(after), keys: writes.map(({ key }) => key) };
-  return runToCompletion(addedViolations(policy, change));
+  return runToCompletion((isExact ? exactViolations : addedViolations)(policy, change));
 }
 
 export function printViolations(command: string, violations: readonly Violation[]): void {

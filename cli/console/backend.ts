@@ -139,14 +139,16 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
     compareValues: ({ path, reveal, ...sides }) => compareValues(currentClient(), sides, path, reveal),
 
     async planRollback({ path, isPrefix, rev }) {
-      const plan = await currentClient().planRollback(isPrefix ? path : { key: path }, rev);
+      const plan = await currentClient().planRollback(isPrefix ? path : { key: path }, rev, {
+        onHidden() {},
+      });
       return plans.add({ plan, target: path, source: path });
     },
 
     async planPromote({ prune, ...request }) {
       const [source, target] = [keyPrefix(request.source), keyPrefix(request.target)];
       const exclude = parsePatternField('the list of excluded keys', request.exclude, [source, target]);
-      const plan = await currentClient().planPromote(source, target, { exclude, prune });
+      const plan = await currentClient().planPromote(source, target, { exclude, prune, onHidden() {} });
       return plans.add({ plan, target, source });
     },
 

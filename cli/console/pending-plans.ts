@@ -1,6 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import type { Client, Difference, ReviewablePlan, Violation } from '../../client/client.ts';
 import { hasCode } from '../../client/errors.ts';
+import { describeHiddenKeys } from '../../client/recipes/surroundings.ts';
 import { RaftlineError, rejectRequest } from '../../src/wire/errors.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 import { policiesOf } from '../changes/policies.ts';
@@ -40,7 +41,7 @@ export class PendingPlans {
     const { isMasked, exposedCount, maskedWrites } = await this.#masksOf(located);
     const listedDiff = listedDiffs();
     const changes = plan.differences.map(difference => ({
-      key: target + difference.path,
+      key: keyOf(target, difference),
       type: difference.type,
       diff: listedDiff(difference, isMasked(difference)),
     }));
@@ -56,7 +57,7 @@ export class PendingPlans {
 
   async diff(id: string, key: string, reveal: boolean): Promise<Diff> {
     const located = this.#get(id);
-    const difference = located.plan.differences.find(({ path }) => located.target + path === key);
+    const difference = located.plan.differences.find(other => keyOf(located.target, other) === key);
     if (difference === undefined) rejectRequest('BAD_REQUEST', 'this change does not affect the key');
     return diffOf(difference, !reveal && (await this.#masksOf(located)).isMasked(difference));
   }
@@ -112,6 +113,10 @@ export class PendingPlans {
   }
 }
 
+function keyOf(target: string, { key, path }: Difference): string {
+  return key ?? target + path;
+}
+
 function warningsOf({ plan, target, warnings = [] }: LocatedPlan, exposedCount: number): string[] {
   const exposure = `No policy of ${target} masks ${formatCount(exposedCount, 'sensitive value')} that this copies.`;
   return [
@@ -122,5 +127,6 @@ function warningsOf({ plan, target, warnings = [] }: LocatedPlan, exposedCount: 
       path =>
         `${target + path} is left alone as a whole, because an excluded member of its JSON value would change.`,
     ),
+    ...describeHiddenKeys(plan.hidden ?? []).map(warning => `${warning}.`),
   ].map(escapeInvisible);
 }

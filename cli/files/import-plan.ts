@@ -20,7 +20,11 @@ import { contextOf, hasFeatureLevel } from '../program/library.ts';
 export interface ImportedKey {
   readonly key: string;
   readonly value: string;
+  /** For a value that was merged with the stored one: the mod revision of that, or 0. The write is conditional on it. */
+  readonly mergedWith?: number;
 }
+
+type ImportedChange = Replacement & Pick<ImportedKey, 'mergedWith'>;
 
 /** What an import has done so far. */
 export interface ImportCounts {
@@ -111,10 +115,11 @@ export class ImportPlan {
     return [...this.#head, ...this.#goal.removals];
   }
 
-  #writesOf(changes: readonly Replacement[]): TxnOp[] {
-    const conditionOf = ({ before }: Replacement): Condition =>
-      before?.mod === undefined ? { absent: true } : { mod: before.mod };
-    return changes.map(change => writeOf(change, this.#goal.isGuarded ? conditionOf(change) : undefined));
+  #writesOf(changes: readonly ImportedChange[]): TxnOp[] {
+    return changes.map(change => {
+      const mod = change.mergedWith ?? (this.#goal.isGuarded ? (change.before?.mod ?? 0) : undefined);
+      return writeOf(change, mod === undefined ? undefined : conditionOn(mod));
+    });
   }
 
   /** Resolves with whether it has read all changes. */
@@ -134,18 +139,18 @@ export class ImportPlan {
     return writes.length <= LIMITS.operations || (await hasFeatureLevel(this.#client, KEY_OPS.txn.level));
   }
 
-  async *#readChanges(): AsyncGenerator<Replacement> {
+  async *#readChanges(): AsyncGenerator<ImportedChange> {
     const { keys, counts, onProgress } = this.#goal;
-    for await (const batch of batchesOf(keys, item => [{ op: 'set', ...item }])) {
+    for await (const batch of batchesOf(keys, ({ key, value }) => [{ op: 'set', key, value }])) {
       const entries = await readEntries(
         this.#client,
         batch.map(({ key }) => key),
       );
-      for (const [index, { key, value }] of batch.entries()) {
+      for (const [index, { key, value, ...merge }] of batch.entries()) {
         const before = entries[index];
         // A key with a lease must be rewritten even if its value matches, or it would expire.
         if (before?.value === value && before.lease === undefined) counts.unchanged += 1;
-        else yield { key, before, after: { value } };
+        else yield { key, before, after: { value }, ...merge };
       }
       onProgress();
     }
@@ -164,6 +169,10 @@ export class ImportPlan {
     for (const { after } of changes) counts[after === undefined ? 'removed' : 'imported'] += 1;
     onProgress();
   }
+}
+
+function conditionOn(mod: number): Condition {
+  return mod === 0 ? { absent: true } : { mod };
 }
 
 /** The removals of the keys with a prefix that the source lacks. Keys with a lease are left alone. */

@@ -1,4 +1,6 @@
 import type { Client } from '../../client/client.ts';
+import { describeHiddenKeys } from '../../client/recipes/surroundings.ts';
+import { isOutline } from '../../src/document/outline.ts';
 import { hashOfText } from '../../src/state/digest.ts';
 import { isBinaryKey } from '../../src/wire/binary-key.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
@@ -28,6 +30,7 @@ import {
   printError,
   quoteIfNeeded,
 } from '../program/output.ts';
+import { findImportEffect, readMembers } from './import-effect.ts';
 import { findRemovals, type ImportCounts, type ImportedKey, ImportPlan, readEntries } from './import-plan.ts';
 import { FORMATS, type Format } from './input-layout.ts';
 import { summariseProblems } from './key-directory.ts';
@@ -41,7 +44,7 @@ export const importKeys: ClientCommand = clientCommand({
   hasSession: true,
   about: 'writes keys from a file, a directory or another store',
   usage:
-    'import [FILE | DIRECTORY | -] [--prefix PREFIX] [--format FORMAT] [--document N] [--prune] [--compare | --dry-run] [--diff-id ID]',
+    'import [FILE | DIRECTORY | -] [--prefix PREFIX] [--format FORMAT] [--document N] [--exact] [--prune] [--compare | --dry-run] [--diff-id ID]',
   details: `Reads a FILE, a DIRECTORY, or standard input. Recognises the output of raftline export, consul kv export and
 etcdctl get -w json. The input may be gzip-compressed.
 
@@ -50,6 +53,11 @@ the key db/host. Values are kept as written, so 007 and 1.10 keep their digits. 
 that is null is skipped. JSON may have comments. If a YAML or Spring properties file has several documents, --document 2 reads the
 second, and --document 1,2 applies the second over the first. The value "${KEPT_VALUE}", which export --format prints for
 a secret, leaves its key as it is.
+
+With --exact, export --format prints the same document again, and schemas and settings see it too. The keys and values are the
+same, and each object also gets a key named .raftline-outline, which records types, nulls and names with slashes. Later imports
+into that prefix are exact as well. Without it, a note names the values that an export would change. A warning names any stored
+value that hides imported keys.
 
 In a DIRECTORY, each file becomes a key with the file's content as its value. .git, names that start with "..", and files such
 as .DS_Store are ignored. Binary files need --bytes, which reads what raftline export --to DIRECTORY --bytes wrote.
@@ -70,7 +78,7 @@ cluster, and its value in the source.
 --diff-id, nothing is written and the exit status is 1 unless the diff still has that id. Only an import that fits in one revision has an id.
 
   raftline import app.ndjson
-  raftline import config.yaml --prefix /app/
+  raftline import config.yaml --prefix /app/ --exact
   raftline import config/ --prefix /app/ --prune
   raftline import config/ --prefix /app/ --prune --dry-run     what this would change
   consul kv export app/ | raftline import --prefix /
@@ -90,6 +98,10 @@ cluster, and its value in the source.
       type: 'string',
       value: 'N[,M…]',
       about: 'the documents to read from a file that has several; later ones override earlier ones',
+    },
+    exact: {
+      type: 'boolean',
+      about: 'keep the types, nulls, empty objects and names of a YAML, JSON or TOML file',
     },
     bytes: { type: 'boolean', about: 'import the files of a DIRECTORY byte for byte, including binary ones' },
     prune: { type: 'boolean', about: 'also remove keys that are not in the DIRECTORY or configuration file' },
@@ -129,6 +141,12 @@ cluster, and its value in the source.
         documents: parseDocumentFlag(invocation),
         asBytes: flags.bytes === true,
         shapeOf: async prefix => shapeOfPrefix(await policiesOf(client), prefix),
+        isExact: flags.exact === true,
+        prunes: flags.prune === true,
+        async readStored(prefix, segments) {
+          const entries = (await readMembers(client, prefix, segments)) ?? [];
+          return new Map(entries.map(({ key, value }) => [key.slice(prefix.length), value ?? '']));
+        },
       }),
     );
     try {
@@ -142,15 +160,24 @@ cluster, and its value in the source.
       await checkKeptKeys(scan, client);
       const isGuarded = flags['dry-run'] === true || flags['diff-id'] !== undefined;
       const needsValues = isGuarded || flags.compare === true;
-      const removals = prefix === undefined ? [] : await findRemovals(client, prefix, scan.keys, needsValues);
-      if (scan.count === 0 && removals.length > 0)
+      const pruned =
+        prefix === undefined ? undefined : await findRemovals(client, prefix, scan.keys, needsValues);
+      if (scan.isEmpty && pruned !== undefined && pruned.length > 0)
         throw new UsageError(
           `import: ${quoteIfNeeded(source.name)} has no files or settings, and --prune would remove all keys below ${quoteIfNeeded(prefix ?? '')}`,
         );
-      if (source.warnings.size > 0) progress.end();
+      const { keptKeys } = scan;
+      const effect = await findImportEffect(client, source, {
+        keys: () => keysToWrite(source, scan),
+        keptKeys,
+        pruned,
+      });
+      const { removals, hidden } = effect;
+      if (source.warnings.size + hidden.length > 0) progress.end();
       for (const warning of source.warnings) printNote(invocation, `import: ${source.name}: ${warning}`);
+      for (const warning of describeHiddenKeys(hidden)) printError(`import: warning: ${warning}`);
       async function* plannedWrites(): AsyncGenerator<PlannedWrite> {
-        yield* keysToWrite(source, scan);
+        yield* effect.keys();
         for (const { key } of removals) yield { key, value: null };
       }
       const policies = await policiesOf(client);
@@ -165,7 +192,7 @@ cluster, and its value in the source.
         return `${done} of ${formatCount(scan.count, 'key')} imported`;
       };
       const onProgress = () => isDryRun || progress.update(describeProgress);
-      const keys = keysToWrite(source, scan);
+      const keys = effect.keys();
       const plan = await ImportPlan.read(client, { keys, removals, isGuarded, counts, onProgress });
       const approvedId = flags['diff-id'];
       if (approvedId !== undefined && !(await hasDiffId(plan, String(approvedId)))) {
@@ -254,6 +281,8 @@ async function withNothingWrittenNote<T>(work: Promise<T>): Promise<T> {
 /** The result of the validation pass. */
 interface SourceScan {
   readonly count: number;
+  /** Whether there is nothing to import, except perhaps the outline of an empty document. */
+  readonly isEmpty: boolean;
   readonly leased: number;
   /** All keys, if they are needed to find those to remove. */
   readonly keys: ReadonlySet<string>;
@@ -277,12 +306,14 @@ async function scanSource(
   const duplicates = new DuplicateDetector();
   let keyCount = 0;
   let leased = 0;
+  let isEmpty = true;
   let extendedKey: string | undefined;
   for await (const { key, value = '', fault, isLeased, isKept } of source.read()) {
     if (fault !== undefined) problems.push(fault);
     else if (isLeased) leased += 1;
     else {
       keyCount += 1;
+      isEmpty &&= keyCount === 1 && value === '{}' && isOutline(key, value);
       duplicates.add(key);
       if (isLargeValue(value) || isBinaryKey(key)) extendedKey ??= key;
       if (needsKeys) keys.add(key);
@@ -302,7 +333,7 @@ async function scanSource(
       if (!isLeased && duplicateHashes.has(hashKey(key))) repeated.set(key, index);
       index += 1;
     }
-  return { count: keyCount, leased, keys, keptKeys, repeated, extendedKey };
+  return { count: keyCount, isEmpty, leased, keys, keptKeys, repeated, extendedKey };
 }
 
 /** Fails before the first write if the cluster would reject a later one. */

@@ -11,17 +11,19 @@ import { LARGE_LIMITS, LIMITS } from '../../src/wire/limits.ts';
 import type { Violation } from '../../src/wire/policy-ops.ts';
 import { directoryPrefix, joinKey, keyPrefix } from '../keys/prefix.ts';
 import { UsageError } from '../program/command-spec.ts';
-import { quoteIfNeeded } from '../program/output.ts';
+import { formatCount, quoteIfNeeded } from '../program/output.ts';
 import { consulItems, type ExportedItem, etcdItems, lineItems, objectItems } from './exported-items.ts';
-import { type ParseOptions, SettingsError } from './formats/tree.ts';
+import { SettingsError } from './formats/tree.ts';
 import { detectLayout, type Format, isEditedExport } from './input-layout.ts';
 import { readKeyFiles } from './key-directory.ts';
 import { RepeatableInput } from './repeatable-input.ts';
 import {
+  formatTruncatedList,
   KEPT_VALUE,
   MAX_SETTINGS_CHARS,
   parseSettings,
   type SettingFormat,
+  type SettingsOptions,
   settingFormatsOf,
   violationOf,
 } from './settings.ts';
@@ -57,6 +59,8 @@ export interface KeySource {
   readonly warnings: ReadonlySet<string>;
   /** The nulls and empty objects that a schema rejects. They have no keys. Complete only after the input has been read. */
   readonly misfits?: readonly Violation[];
+  /** The first segments of the paths that a configuration file names, with or without a key. Set once it has been read. */
+  readonly segments?: ReadonlySet<string>;
   read(): AsyncIterable<SourceItem>;
   close(): Promise<void>;
 }
@@ -72,6 +76,11 @@ export interface SourceOptions {
   readonly asBytes?: boolean;
   /** What the schemas say about the document of a prefix. It is called only for a configuration file. */
   readonly shapeOf?: (prefix: string) => Promise<Shape>;
+  /** Whether a configuration file is stored with outlines. */
+  readonly isExact?: boolean;
+  readonly prunes?: boolean;
+  /** `SettingsOptions.readStored` for a prefix. */
+  readonly readStored?: (prefix: string, segments: readonly string[]) => Promise<ReadonlyMap<string, string>>;
 }
 
 /** Opens a file, standard input (`-`), or a directory. */
@@ -91,6 +100,7 @@ export async function openSource(from: string, options: SourceOptions): Promise<
     const flag = options.format === undefined ? '--document' : '--format';
     throw new UsageError(`import: ${flag} applies only to a file; each file of a directory is a value`);
   }
+  if (options.isExact) throw new UsageError('import: --exact applies only to a configuration file');
   return directorySource(from, directoryPrefix(options.prefix ?? '/'), options.asBytes === true);
 }
 
@@ -106,6 +116,10 @@ async function fileSource(from: string, input: RepeatableInput, options: SourceO
   const isSettings = layout.kind === 'settings';
   if (!isSettings && options.documents !== undefined)
     throw new UsageError('import: --document applies only to a configuration file');
+  if (!isSettings && options.isExact)
+    throw new UsageError(
+      'import: --exact applies only to a configuration file; if this is one, add --format json',
+    );
   const prefix = options.prefix ?? (isSettings ? '/' : '');
   if ('ignoredFields' in layout)
     warnings.add(
@@ -114,6 +128,7 @@ async function fileSource(from: string, input: RepeatableInput, options: SourceO
   let settings: ReadonlyMap<string, string> | undefined;
   const misfits: Violation[] = [];
   const onMisfit = (misfit: Misfit) => misfits.push(violationOf(prefix, misfit));
+  const segments = new Set<string>();
 
   async function* items(): AsyncGenerator<ExportedItem> {
     switch (layout.kind) {
@@ -129,6 +144,16 @@ async function fileSource(from: string, input: RepeatableInput, options: SourceO
         settings ??= await readSettings(text(), name, layout.formats, options, warnings, {
           shape: await options.shapeOf?.(keyPrefix(prefix)),
           onMisfit,
+          isExact: options.isExact,
+          prunes: options.prunes,
+          async readStored(names) {
+            for (const name of names) segments.add(name);
+            return (await options.readStored?.(keyPrefix(prefix), names)) ?? new Map();
+          },
+          onLosses: paths =>
+            warnings.add(
+              `an export would change ${formatCount(paths.length, 'value')}, which --exact prevents: ${formatTruncatedList(paths)}`,
+            ),
         });
         for (const [key, value] of settings)
           yield { location: quoteIfNeeded(key.slice(0, LIMITS.key)), key, value };
@@ -141,6 +166,7 @@ async function fileSource(from: string, input: RepeatableInput, options: SourceO
     ...(layout.kind === 'etcd' && { etcdRev: layout.rev }),
     warnings,
     misfits,
+    segments,
     async *read() {
       for await (const { location, key, value, isLeased = false } of items())
         yield validateItem(
@@ -159,7 +185,7 @@ async function readSettings(
   formats: readonly SettingFormat[],
   { documents, format: chosenFormat }: SourceOptions,
   warnings: Set<string>,
-  schemaOptions: Pick<ParseOptions, 'shape' | 'onMisfit'>,
+  destination: Omit<SettingsOptions, 'warn'>,
 ): Promise<Map<string, string>> {
   let text = '';
   for await (const chunk of chunks) {
@@ -175,7 +201,7 @@ async function readSettings(
   for (const format of prefersEnv ? new Set(['env', ...formats] as const) : formats) {
     try {
       const settings = await parseSettings(text, format, {
-        ...schemaOptions,
+        ...destination,
         documents,
         warn: message => warnings.add(message),
       });

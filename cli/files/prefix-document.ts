@@ -2,7 +2,10 @@
 import { createHash } from 'node:crypto';
 import type { Client, ReviewablePlan, Violation } from '../../client/client.ts';
 import { readState } from '../../client/recipes/key-state.ts';
+import { textsOf } from '../../client/recipes/surroundings.ts';
+import { resolveChange } from '../../src/document/change.ts';
 import { Document } from '../../src/document/document.ts';
+import { isOutline, OUTLINE_NAME } from '../../src/document/outline.ts';
 import type { Shape } from '../../src/document/shape.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { escapeControls, excerpt } from '../../src/wire/text.ts';
@@ -38,6 +41,8 @@ export interface DocumentText {
   readonly leased: readonly string[];
   /** The keys that are left out because a file has no name for them, such as `/app/` and `/app//a` in `/app/`. */
   readonly unnamed: readonly string[];
+  /** The keys of an exact document that are left out because a value hides them. */
+  readonly hidden: readonly string[];
 }
 
 /** How a prefix is shown. */
@@ -57,7 +62,7 @@ export interface DocumentOrigin {
 }
 
 export interface DocumentPlan {
-  /** Its differences are not masked. */
+  /** Its differences are not masked, and the caller reports its hidden keys. */
   readonly plan: ReviewablePlan;
   /** If there are any, the plan must not be applied. */
   readonly violations: readonly Violation[];
@@ -77,28 +82,30 @@ export async function documentOf(
   entries: Iterable<StoredEntry>,
   view: DocumentView,
 ): Promise<DocumentText> {
-  const document = new Document('/', view.shape);
+  const shown: StoredEntry[] = [];
   const [masked, leased, unnamed]: [string[], string[], string[]] = [[], [], []];
   for (const { key, value, lease } of entries) {
     const path = key.slice(prefix.length);
     if (lease !== undefined) leased.push(key);
     else if (!hasName(path)) unnamed.push(key);
     else {
-      const isMasked = view.isMasked(key, value);
+      const isMasked = !isOutline(key, value) && view.isMasked(key, value);
       if (isMasked) masked.push(key);
-      document.add(`/${path}`, isMasked ? KEPT_VALUE : (value ?? ''));
+      shown.push({ key: `/${path}`, value: isMasked ? KEPT_VALUE : value });
     }
   }
+  const document = Document.of('/', shown, view.shape);
   const { printDocument } = await import('./formats/printer.ts');
   return {
     text: printDocument(document, view.format, view.escapeLine ?? escapeControls),
     masked,
     leased,
     unnamed,
+    hidden: [...document.hiddenKeys().keys()].map(key => prefix + key.slice(1)),
   };
 }
 
-export function describeOmissions({ leased, unnamed }: DocumentText): string[] {
+export function describeOmissions({ leased, unnamed, hidden }: DocumentText): string[] {
   const describe = (keys: readonly string[], reason: string) =>
     keys
       .slice(0, 1)
@@ -106,6 +113,7 @@ export function describeOmissions({ leased, unnamed }: DocumentText): string[] {
   return [
     ...describe(leased, 'because of a lease'),
     ...describe(unnamed, 'because a document has no name for such a path'),
+    ...describe(hidden, 'because a value above hides it'),
   ];
 }
 
@@ -140,7 +148,16 @@ export async function planDocument(
   checkDocumentSize(text);
   const misfits: Violation[] = [];
   const policies = await policiesOf(client);
+  const { rev, entries } = await readUnchanged(client, origin);
+  const stored = textsOf(
+    entries.flatMap(({ key, value, lease }) => {
+      const path = key.slice(prefix.length);
+      return lease === undefined && hasName(path) ? { key: path, value } : [];
+    }),
+  );
   const settings = await parseSettings(text, format, {
+    prunes: true,
+    readStored: async () => stored,
     shape: shapeOfPrefix(policies, prefix),
     onMisfit: misfit => misfits.push(violationOf(prefix, misfit)),
     warn: message => warnings.push(message),
@@ -148,19 +165,12 @@ export async function planDocument(
     if (!(error instanceof SettingsError)) throw error;
     return rejectRequest('BAD_REQUEST', `the document cannot be read as ${format}: ${error.message}`);
   });
-  const { rev, entries } = await readUnchanged(client, origin);
-  const values = new Map<string, string | null>();
-  for (const { key, lease } of entries) {
-    const path = key.slice(prefix.length);
-    if (lease === undefined && hasName(path)) values.set(path, null);
-  }
-  if (settings.size === 0 && values.size > 0)
+  if (
+    [...settings].every(([path, value]) => value === '{}' && path === OUTLINE_NAME) &&
+    stored.size > settings.size
+  )
     rejectRequest('BAD_REQUEST', 'the document is empty; to remove all keys, use raftline remove --prefix');
-  for (const [path, value] of settings) {
-    if (value !== KEPT_VALUE) values.set(path, value);
-    else if (!values.delete(path)) rejectKeptValue(prefix + path);
-  }
-  const plan = await client.planUpdate(prefix, values);
+  const plan = await client.planUpdate(prefix, editedValues(prefix, stored, settings), { onHidden() {} });
   // The plan detects only conflicts after its own revision, so check for changes between the two reads.
   if (plan.rev !== rev) await readUnchanged(client, origin);
   const [leased] = plan.leased;
@@ -176,6 +186,31 @@ export async function planDocument(
   }
   const violations = await findViolations(client, policies, plannedWritesOf(plan, prefix));
   return { plan, violations: [...misfits, ...violations], warnings };
+}
+
+/** The values for `planUpdate` that replace the stored ones, except those that the editor did not show. */
+function editedValues(
+  prefix: string,
+  stored: ReadonlyMap<string, string>,
+  settings: ReadonlyMap<string, string>,
+): Map<string, string | null> {
+  const goal = new Map([...settings].filter(([, value]) => value !== KEPT_VALUE));
+  const kept = new Set([...settings.keys()].filter(path => !goal.has(path)));
+  for (const path of kept) if (!stored.has(path)) rejectKeptValue(prefix + path);
+  const document = Document.of(
+    '/',
+    [...stored].map(([path, value]) => ({ key: `/${path}`, value })),
+  );
+  for (const [key, hiddenBy] of document.hiddenKeys())
+    if (settings.has(hiddenBy.slice(1))) kept.add(key.slice(1));
+  const { writes } = resolveChange({
+    base: '',
+    current: stored,
+    goal,
+    removes: () => true,
+    keeps: path => kept.has(path),
+  });
+  return new Map([...stored, ...writes]);
 }
 
 export function checkDocumentSize({ length }: string): void {

@@ -1,5 +1,7 @@
-import { type FlatDocument, flatten, type Misfit } from '../../src/document/flatten.ts';
-import { type ConfigMap, DocumentError } from '../../src/document/tree.ts';
+import { flatten, type Misfit, mergeMaps } from '../../src/document/flatten.ts';
+import { findLosses } from '../../src/document/losses.ts';
+import { escapeName, firstSegmentOf } from '../../src/document/member-paths.ts';
+import { type ConfigMap, DocumentError, type JsonParser } from '../../src/document/tree.ts';
 import { findInvisibleCharacter } from '../../src/text/json-fault.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import type { Violation } from '../../src/wire/policy-ops.ts';
@@ -31,6 +33,20 @@ const PARSERS: Readonly<Record<SettingFormat, () => Promise<{ parse: Parser }>>>
   ini: () => import('./formats/ini.ts'),
 };
 
+/** In the other formats every value is text, and a name may stand for a whole path. */
+const TYPED_FORMATS: readonly SettingFormat[] = ['json', 'toml', 'yaml'];
+
+export interface SettingsOptions extends ParseOptions {
+  /** Whether to add the outlines from which the same document can be read back. */
+  readonly isExact?: boolean | undefined;
+  /** Whether the keys that the file lacks will be removed. */
+  readonly prunes?: boolean | undefined;
+  /** Reads the texts that are stored now, by path. Only those whose paths begin with these segments are needed. */
+  readStored?(segments: readonly string[]): Promise<ReadonlyMap<string, string>>;
+  /** Receives the paths of the values that an export would change, if there are any. */
+  onLosses?(paths: readonly string[]): void;
+}
+
 /** The maximum size of a configuration file. The parsers need much more memory than the text itself. */
 export const MAX_SETTINGS_CHARS = 1_048_576;
 /** Stands in for a masked value. In any configuration file, it means that the key keeps its value. */
@@ -61,19 +77,36 @@ export function settingFormatsOf(path: string): SettingFormat[] {
 
 /**
  * The settings of a text, with their names as paths: `db: {host: x}` is `db/host`. A list is one setting, whose value
- * is the list as JSON. A setting that is null is omitted. Throws a SettingsError if the text is invalid or ambiguous.
+ * is the list as JSON. A setting that is null is omitted, unless an outline lists it.
+ * Throws a SettingsError if the text is invalid or ambiguous.
  */
 export async function parseSettings(
   text: string,
   format: SettingFormat,
-  options: ParseOptions,
+  options: SettingsOptions,
 ): Promise<Map<string, string>> {
   const { parse } = await PARSERS[format]();
-  const {
-    values: settings,
-    omittedNulls,
-    misfits,
-  } = flattenText(text.replace(/\r\n?/g, '\n'), parse, options);
+  const { isExact = false, prunes = false, shape } = options;
+  const isTyped = TYPED_FORMATS.includes(format);
+  if (isExact && !isTyped) throw new SettingsError('--exact needs a format with types: yaml, json or toml');
+  const layers = asSettingsError(() =>
+    selectDocuments(parseText(text.replace(/\r\n?/g, '\n'), parse, options), options.documents),
+  );
+  const segments = layers.flatMap(layer =>
+    [...layer.keys()].flatMap(name => [firstSegmentOf(name), escapeName(name)]),
+  );
+  const stored = (isTyped && (await options.readStored?.(segments))) || new Map();
+  const parseJson = await loadJsonParser();
+  const flat = asSettingsError(() => flatten(layers, shape, { isExact, stored, prunes, parseJson }));
+  const { values: settings, omittedNulls, misfits, ambiguousLists } = flat;
+  if (isTyped && !isExact && options.onLosses !== undefined) {
+    const losses = findLosses(mergeMaps(layers), settings, shape, parseJson);
+    if (losses.length > 0) options.onLosses(losses);
+  }
+  if (ambiguousLists.length > 0)
+    options.warn(
+      `a list is stored as JSON, where an unquoted yes or a date becomes a string and 0644 becomes 420: ${formatTruncatedList(ambiguousLists)}`,
+    );
   for (const misfit of misfits) options.onMisfit?.(misfit);
   if (omittedNulls.length > 0)
     options.warn(
@@ -104,9 +137,21 @@ export function rejectKeptValue(key: string): never {
   );
 }
 
-function flattenText(text: string, parse: Parser, options: ParseOptions): FlatDocument {
+/** Unlike `JSON.parse`, this parser keeps the digits of numbers and the order of names. */
+async function loadJsonParser(): Promise<JsonParser> {
+  const { parse } = await PARSERS.json();
+  return json => {
+    try {
+      return parse(json, { warn() {} })[0]?.root ?? null;
+    } catch (error) {
+      throw error instanceof SettingsError ? new DocumentError(error.message) : error;
+    }
+  };
+}
+
+function asSettingsError<Result>(convert: () => Result): Result {
   try {
-    return flatten(selectDocuments(parseText(text, parse, options), options.documents), options.shape);
+    return convert();
   } catch (error) {
     if (!(error instanceof DocumentError)) throw error;
     const { path, message } = error;
@@ -145,7 +190,7 @@ function selectDocuments(documents: readonly ConfigDocument[], numbers?: readonl
   });
 }
 
-function formatTruncatedList(items: readonly string[]): string {
+export function formatTruncatedList(items: readonly string[]): string {
   const omitted = items.length - MAX_LISTED_ITEMS;
   const listed = items.slice(0, MAX_LISTED_ITEMS).map(quoteIfNeeded).join(', ');
   return omitted > 0 ? `${listed} and ${omitted} more` : listed;

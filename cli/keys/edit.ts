@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Client } from '../../client/client.ts';
 import { hasCode } from '../../client/errors.ts';
+import { describeHiddenKeys } from '../../client/recipes/surroundings.ts';
 import { decodeTextFile } from '../../src/files/text-file.ts';
 import { decodeBinaryValue, encodeBinaryValue } from '../../src/wire/binary-value.ts';
 import { summarise } from '../changes/diff-output.ts';
@@ -115,6 +116,7 @@ async function editDocument(invocation: Invocation, client: Client, format: Docu
       warnings = [],
     } = text === document.text ? {} : await planDocument(client, document, text);
     for (const warning of warnings) printNote(invocation, `edit: ${warning}`);
+    for (const warning of describeHiddenKeys(plan?.hidden ?? [])) printError(`edit: warning: ${warning}`);
     if (violations.length > 0) return rejectViolations('edit', violations);
     if (plan === undefined || plan.differences.length === 0)
       await printConfirmation(invocation, `${name} is unchanged`);

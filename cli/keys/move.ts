@@ -1,6 +1,9 @@
 import { type Client, ClientError, type Entry, type TxnOp, type WriteOptions } from '../../client/client.ts';
 import { hasCode } from '../../client/errors.ts';
-import { MAX_WRITES_PER_REVISION, transactionOf } from '../../client/recipes/one-revision.ts';
+import type { Replacement } from '../../client/recipes/diff-id.ts';
+import { isSelected } from '../../client/recipes/key-selection.ts';
+import { MAX_WRITES_PER_REVISION, transactionOf, writeOf } from '../../client/recipes/one-revision.ts';
+import { isOutline, OUTLINE_NAME } from '../../src/document/outline.ts';
 import { prefixesOverlap } from '../../src/wire/binary-key.ts';
 import { KEY_OPS } from '../../src/wire/key-ops.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
@@ -20,6 +23,7 @@ import {
   quoteIfNeeded,
 } from '../program/output.ts';
 import { batchesOf } from './batches.ts';
+import { mergeOutlines, outerOutlineChanges } from './moved-outlines.ts';
 import { keyPrefix } from './prefix.ts';
 
 /** The maximum number of attempts for a batch that conflicts with concurrent writes. */
@@ -73,6 +77,7 @@ are never touched. If an application keeps writing the old names, those keys are
       const message = `${formatCount(taken.length, 'key')} would be replaced, such as ${quoteIfNeeded(taken[0] ?? '')}`;
       return reportNoResult(invocation, `move: ${message}; nothing was renamed (--overwrite replaces them)`);
     }
+    await mover.readOutlines();
     const policies = await policiesOf(client);
     const violations = await findViolations(client, policies, mover.writes());
     if (violations.length > 0) return rejectViolations('move', violations);
@@ -127,6 +132,11 @@ class KeyMover {
   readonly #client: Client;
   readonly #overwrites: boolean;
   readonly #writeOptions: WriteOptions;
+  /** The outlines of the destination that moved ones are merged into, by key. */
+  readonly #targetOutlines = new Map<string, Entry>();
+  /** These are committed with the first batch. */
+  #outerOutlines: readonly Replacement[] = [];
+  #hasOutlines = false;
 
   constructor(client: Client, from: string, to: string, overwrites: boolean, writeOptions: WriteOptions) {
     this.from = from;
@@ -146,30 +156,47 @@ class KeyMover {
           `move: ${quoteIfNeeded(name)} would be longer than ${LIMITS.key} bytes; nothing was renamed`,
         );
       names.add(name);
+      this.#hasOutlines ||= name.endsWith(OUTLINE_NAME);
     }
     const existingDestinations: string[] = [];
     if (names.size > 0)
-      for await (const { key } of this.#listEntries(this.to, false))
-        if (names.has(key)) existingDestinations.push(key);
+      for await (const { key } of this.#listEntries(this.to, false)) {
+        if (!names.has(key)) continue;
+        const entry = key.endsWith(OUTLINE_NAME) ? await this.#client.get(key) : undefined;
+        if (entry !== undefined && isOutline(key, entry.value)) this.#targetOutlines.set(key, entry);
+        else existingDestinations.push(key);
+      }
     return { keys: names.size, taken: existingDestinations };
+  }
+
+  async readOutlines(): Promise<void> {
+    const { from, to } = this;
+    const keys = endsWithName(from) ? { key: from, recursive: true } : from;
+    const newKeyOf = (key: string) => (isSelected(keys, key) ? this.#newKeyOf(key) : undefined);
+    this.#outerOutlines = await outerOutlineChanges(this.#client, [from, to], newKeyOf);
   }
 
   originals(): AsyncGenerator<ListedEntry> {
     return this.#listEntries(this.from, true);
   }
 
-  /** What the move would write. */
+  /** What the move would write, beginning with the outlines. */
   async *writes(): AsyncGenerator<PlannedWrite> {
-    for await (const { key, value, lease } of this.originals()) {
-      yield { key: this.#newKeyOf(key), value: value ?? '', isLeased: lease !== undefined };
-      yield { key, value: null };
-    }
+    for (const { key, after } of this.#outerOutlines) yield { key, value: after?.value ?? null };
+    for (const wantsOutlines of this.#hasOutlines ? [true, false] : [false])
+      for await (const entry of this.originals()) {
+        const { key, value, lease } = entry;
+        if (isOutline(key, value) !== wantsOutlines) continue;
+        yield { key: this.#newKeyOf(key), value: this.#newValueOf(entry), isLeased: lease !== undefined };
+        yield { key, value: null };
+      }
   }
 
   /** Renames all keys. Yields each revision, with the number of keys in it. */
   async *run(): AsyncGenerator<MovedBatch> {
     const canNest = await hasFeatureLevel(this.#client, KEY_OPS.txn.level);
-    yield* this.#moveAll(this.originals(), canNest ? MAX_WRITES_PER_REVISION : LIMITS.operations);
+    const maxWrites = canNest ? MAX_WRITES_PER_REVISION : LIMITS.operations;
+    yield* this.#moveAll(this.originals(), maxWrites - this.#outerOutlines.length);
   }
 
   async *#moveAll(
@@ -193,10 +220,23 @@ class KeyMover {
     return this.to + key.slice(this.from.length);
   }
 
-  #writesFor({ key, value, lease, mod = 0 }: ListedEntry): TxnOp[] {
-    const target = { key: this.#newKeyOf(key), value: value ?? '', ...(lease !== undefined && { lease }) };
+  #newValueOf({ key, value }: ListedEntry): string {
+    const outline = this.#targetOutlines.get(this.#newKeyOf(key));
+    return outline === undefined ? (value ?? '') : mergeOutlines(outline.value, value ?? '');
+  }
+
+  #writesFor(entry: ListedEntry): TxnOp[] {
+    const { key, lease, mod = 0 } = entry;
+    const target = {
+      key: this.#newKeyOf(key),
+      value: this.#newValueOf(entry),
+      ...(lease !== undefined && { lease }),
+    };
+    const outline = this.#targetOutlines.get(target.key);
+    const condition =
+      outline === undefined ? !this.#overwrites && { absent: true as const } : { mod: outline.mod };
     return [
-      { op: 'set', ...target, ...(!this.#overwrites && { if: { absent: true } }) },
+      { op: 'set', ...target, ...(condition && { if: condition }) },
       { op: 'remove', key, if: { mod } },
     ];
   }
@@ -209,7 +249,9 @@ class KeyMover {
       if (attempt > MAX_ATTEMPTS_IF_LARGE && writes.length > LIMITS.operations)
         return yield* this.#moveAll(entries, LIMITS.operations);
       try {
-        const { rev } = await this.#client.txn(transactionOf(writes), this.#writeOptions);
+        const outlines = this.#outerOutlines.map(change => writeOf(change, { mod: change.before?.mod ?? 0 }));
+        const { rev } = await this.#client.txn(transactionOf([...outlines, ...writes]), this.#writeOptions);
+        this.#outerOutlines = [];
         return yield { moved: entries.length, rev };
       } catch (error) {
         if (!(error instanceof ClientError) || attempt === MAX_ATTEMPTS) throw error;

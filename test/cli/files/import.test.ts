@@ -64,7 +64,7 @@ describe(
         await client.set('/helm/port', '80');
         const file = write('values.yaml', 'name: a\nport: null\n');
         const { err } = await run('import', file, '--prefix', '/helm/');
-        expect(err).to.equal(`raftline: import: ${file}: 1 null setting skipped: port\n`);
+        expect(err).to.contain(`raftline: import: ${file}: 1 null setting skipped: port\n`);
         expect(await valuesOf('/helm/')).to.have.keys('name', 'port');
         expect(await run('import', file, '--prefix', '/helm/', '--prune', '--quiet')).to.include({ err: '' });
         expect(await valuesOf('/helm/')).to.have.keys('name');
