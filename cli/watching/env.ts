@@ -4,6 +4,7 @@ import { currentPlatform } from '../../client/platform.ts';
 import { sortByKey } from '../../client/recipes/cached.ts';
 import type { Layer } from '../../client/recipes/setting-reader.ts';
 import type { View } from '../../client/recipes/view.ts';
+import { isOutline } from '../../src/document/outline.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 import { keyPrefix } from '../keys/prefix.ts';
 import { CHILD_COMMAND_HINT } from '../program/arguments.ts';
@@ -136,7 +137,11 @@ function rejectCommandAsLayer([, ...layers]: readonly string[]): void {
 }
 
 function isEmpty(layers: readonly Layer[]): boolean {
-  return layers.every(({ entries }) => entries.size === 0);
+  return layers.every(layer => settingsIn(layer).length === 0);
+}
+
+function settingsIn({ entries }: Layer): Entry[] {
+  return [...entries.values()].filter(({ key, value }) => !isOutline(key, value));
 }
 
 /** Runs a command until it exits by itself, and restarts it when its variables have changed. */
@@ -228,7 +233,7 @@ async function stopChildAndCheckShutdown(child: ChildCommand): Promise<boolean> 
 function sourcesOf(layers: readonly Layer[], reserved = RESERVED_VARIABLES): Sources {
   const sources: Sources = new Map();
   for (const layer of layers) {
-    for (const entry of sortByKey(layer.entries.values())) {
+    for (const entry of sortByKey(settingsIn(layer))) {
       const name = variableNameOf(entry.key.slice(layer.prefix.length), entry, reserved);
       const other = sources.get(name);
       if (other?.layer === layer)

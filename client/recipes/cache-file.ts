@@ -34,14 +34,21 @@ export interface SavedSection {
   readonly entries: readonly Entry[];
 }
 
+/** What the reader of a view saves with its entries. */
+export interface ReaderNotes {
+  /** The keys whose values it could not use. The entries are then saved only if the file has nothing better. */
+  readonly invalidKeys?: readonly string[];
+  /** The schemas that gave the values their types. They cannot be fetched during an outage either. */
+  readonly schemas?: readonly { readonly prefix: string; readonly schema: string }[];
+}
+
 /** The entries of a view, as `cluster` had them at `rev`. `confirmedAt` is in milliseconds since the epoch. */
 export interface SavedView {
   readonly cluster: string;
   readonly rev: number;
   readonly confirmedAt: number;
   readonly sections: readonly SavedSection[];
-  /** The keys whose values the reader could not use. Omitted if there are none. */
-  readonly invalidKeys?: readonly string[];
+  readonly notes?: ReaderNotes | undefined;
 }
 
 /** Identifies the client that wrote the file. Offline, it cannot know its cluster id, so addresses are compared. */
@@ -233,7 +240,7 @@ function findLoss(saved: SavedView, view: SavedView): string | undefined {
   // Within one cluster, someone has removed the keys, and an outage must not bring them back.
   if (saved.cluster !== view.cluster && isEmpty(view) && !isEmpty(saved))
     return 'the cluster has been replaced, and the new one has none of its keys; restore them, or delete the file';
-  const invalidKey = view.invalidKeys?.find(key => !saved.invalidKeys?.includes(key));
+  const invalidKey = view.notes?.invalidKeys?.find(key => !saved.notes?.invalidKeys?.includes(key));
   return invalidKey === undefined ? undefined : `${excerpt(invalidKey)} is invalid`;
 }
 

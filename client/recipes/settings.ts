@@ -114,7 +114,7 @@ export function settings<Values extends object>(
       changed.push({ name, value, before: current[name] });
       defineSetting(name, value);
     }
-    if (cacheFile !== undefined) view.checkpoint(allProblems().map(({ key }) => key))();
+    if (cacheFile !== undefined) view.checkpoint()({ invalidKeys: allProblems().map(({ key }) => key) });
     if (changed.length > 0)
       notifyListeners(listeners, changed as unknown as readonly SettingChange<Values>[]);
     for (const problem of problems) notifyListeners([onInvalid], problem);

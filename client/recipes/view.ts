@@ -3,7 +3,7 @@ import { backoffMs } from '../backoff.ts';
 import { type ClientError, localError } from '../errors.ts';
 import type { Entry } from '../results.ts';
 import { onAbort } from '../signals.ts';
-import { CacheFile, hasTargets, type SavedSection } from './cache-file.ts';
+import { CacheFile, hasTargets, type ReaderNotes, type SavedSection } from './cache-file.ts';
 import { type ClientContext, notifyListeners, SlowStartWarning, warn } from './context.ts';
 import { type CacheChange, Feed, type FeedOwner } from './view-feed.ts';
 import { idOfTarget, type WatchTarget } from './watch.ts';
@@ -59,6 +59,8 @@ export class View {
   /** The revision at which the entries were read, or have last changed. */
   rev = 0;
   isCurrent = false;
+  /** The notes in the cache file, if the view has started from it. */
+  notesFromFile: ReaderNotes | undefined;
   readonly #context: ClientContext;
   readonly #options: ViewOptions;
   readonly #file: CacheFile | undefined;
@@ -81,7 +83,7 @@ export class View {
   #confirmation: { readonly cluster: string; readonly rev: number; readonly confirmedAt: number } | undefined;
   #isFromFile = false;
   /** Memoises what was saved to the cache file, so that unchanged entries are not copied again. Each change resets it. */
-  #content: { sections?: readonly SavedSection[]; invalidKeys?: readonly string[] } = {};
+  #content: { sections?: readonly SavedSection[]; notes?: ReaderNotes | undefined } = {};
 
   constructor(context: ClientContext, options: ViewOptions) {
     const { subject, cacheFile, onWarning = warn } = options;
@@ -121,7 +123,7 @@ export class View {
    */
   async load<Result>(
     reader: (entriesOf: EntryLookup) => Result,
-  ): Promise<{ result: Result; saveCache: () => void }> {
+  ): Promise<{ result: Result; saveCache: (notes?: ReaderNotes) => void }> {
     this.#reader = reader;
     for (;;) {
       const { result, targets } = traceLookups(reader, id => {
@@ -163,18 +165,17 @@ export class View {
 
   /**
    * Returns a function that saves the present entries to the cache file, if there is one. Call it once they have
-   * proved usable, so that the file always has the last good revision. With `invalidKeys`, the entries are saved only
-   * if the file has nothing better.
+   * proved usable, so that the file always has the last good revision.
    */
-  checkpoint(invalidKeys = this.#content.invalidKeys ?? []): () => void {
+  checkpoint(): (notes?: ReaderNotes) => void {
     const [file, confirmation, content] = [this.#file, this.#confirmation, this.#content];
     if (file === undefined || confirmation === undefined) return () => {};
     const sections =
       content.sections ??
       [...this.#feeds.values()].map(({ target, entries }) => ({ target, entries: [...entries.values()] }));
-    return () => {
-      Object.assign(content, { sections, invalidKeys });
-      file.save({ ...confirmation, sections, ...(invalidKeys.length > 0 && { invalidKeys }) });
+    return (notes = content.notes) => {
+      Object.assign(content, { sections, notes });
+      file.save({ ...confirmation, sections, notes });
     };
   }
 
@@ -308,7 +309,7 @@ export class View {
     const file = this.#file;
     const saved = file?.load();
     if (file === undefined || saved === undefined) return false;
-    const { sections, invalidKeys: _, ...confirmation } = saved;
+    const { sections, notes, ...confirmation } = saved;
     const entriesById = new Map(sections.map(({ target, entries }) => [idOfTarget(target), entries]));
     const { targets } = traceLookups(this.#reader, id => {
       const entries = entriesById.get(id);
@@ -325,6 +326,7 @@ export class View {
     for (const [id, feed] of this.#feeds) feed.stageAll(entriesById.get(id) ?? []);
     this.#confirmation = confirmation;
     this.#isFromFile = true;
+    this.notesFromFile = notes;
     const { onWarning = warn, subject } = this.#options;
     const age = `${formatAge(this.stale?.ageMs ?? 0)} ago (${formatIsoTime(saved.confirmedAt)})`;
     onWarning(

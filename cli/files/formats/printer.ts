@@ -21,13 +21,16 @@ const LITERAL_TAG: ScalarTag = {
 const FRAGILE_SPACE = /^\s| $|(?![ \n])[\s\p{Cf}]| \n|\n\n$/u;
 
 export function printDocument(document: Document, format: 'yaml' | 'json', escapeLine: Escaper): string {
-  const tree = document.toTree(parseList);
+  return printTree(document.toTree(parseStoredJson), format, escapeLine);
+}
+
+export function printTree(tree: ConfigMap, format: 'yaml' | 'json', escapeLine: Escaper): string {
   const text = format === 'json' ? `${printJson(tree, '')}\n` : printYaml(tree, escapeLine);
   return text.split('\n').map(escapeLine).join('\n');
 }
 
-/** Parses a stored JSON list. Unlike `JSON.parse`, this keeps number spelling and key order, and rejects duplicates. */
-function parseList(json: string): ConfigNode {
+/** Parses a stored JSON text. Unlike `JSON.parse`, this keeps number spelling and key order, and rejects duplicates. */
+export function parseStoredJson(json: string): ConfigNode {
   try {
     return parseJson(json)[0]?.root ?? null;
   } catch (error) {
