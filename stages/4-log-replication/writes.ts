@@ -22,11 +22,11 @@ export class Writes {
     this.#keys = keys;
   }
 
-  /** Appends a write to the log, and resolves with its outcome once it is applied. */
-  async submit(write: KeyWrite): Promise<Outcome> {
+  /** Appends a write to the log, without the fields that concern only its delivery. Resolves once it is applied. */
+  async submit({ timeout, forward, ...command }: KeyWrite): Promise<Outcome> {
     const { state } = this.#raft;
     const term = requireLeadership(state);
-    const index = this.#raft.propose([{ command: write, size: Buffer.byteLength(JSON.stringify(write)) }]);
+    const index = this.#raft.propose([{ command, size: Buffer.byteLength(JSON.stringify(command)) }]);
     const name = nameOf({ index, term });
     const pending: { outcome?: Outcome } = {};
     this.#pending.set(name, pending);

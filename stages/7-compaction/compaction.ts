@@ -104,6 +104,7 @@ export class Compaction {
     // A snapshot that arrives late must not take this node back.
     if (!snapshots.needsSnapshot(snapshot.last)) return;
     // The core decides which entries survive. Its acknowledgement leaves in the next cycle, when the file is durable.
+    // The new file has only those entries, so nothing remains to be done for that cycle's `resetTo`.
     snapshots.restore(snapshot.last, snapshot.configuration);
     this.#replaceLogFile(snapshot);
     load(snapshot, this.#keys);

@@ -1,6 +1,11 @@
 import { expect } from 'chai';
+import { DEFAULT_TIMING } from '../../../src/raft/core.ts';
+import { ReadyLoop } from '../../../stages/4-log-replication/ready-loop.ts';
+import { Raft } from '../../../stages/5-heartbeats/raft.ts';
+import { Reads } from '../../../stages/5-heartbeats/reads.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
+import { initialState } from '../../shared/scripted-node.ts';
 import { SmallServers } from '../../shared/small-servers.ts';
 
 describe('the small server of stage 5', () => {
@@ -32,5 +37,36 @@ describe('the small server of stage 5', () => {
     expect((await cluster.request('n2', { op: 'get', key: '/a' })).error).to.include({ code: 'NO_QUORUM' });
     const { error } = await cluster.request('n2', { op: 'set', key: '/a', value: '1' });
     expect(error).to.have.nested.property('leader.id', 'n1');
+  });
+});
+
+describe('the reads of the small servers', () => {
+  it('a read ignores answers from before a restart, and waits until its own read index is applied', async () => {
+    const raft = new Raft(initialState(), DEFAULT_TIMING, 'n2');
+    let number = 0;
+    const loop = new ReadyLoop(raft, {
+      send: (_to, message) => {
+        if (message.type === 'read-index') number ||= message.number;
+      },
+      persist: () => {},
+      apply: () => {},
+    });
+    const reads = new Reads(raft, loop);
+    const appliedAtRead = reads.catchUp().then(() => raft.state.lastApplied);
+    const runCycle = () => loop.runUntil(() => true);
+    await runCycle();
+    for (const grant of [
+      { number: number - 1, index: 0 },
+      { number: number + 1_000, index: 0 },
+      { number, index: 1 },
+    ]) {
+      reads.onGranted([grant]);
+      await runCycle();
+      await runCycle();
+    }
+    const entries = [{ index: 1, term: 1, command: null, size: 32 }];
+    raft.step('n2', { type: 'append', term: 1, prevIndex: 0, prevTerm: 0, entries, commit: 1 });
+    loop.schedule();
+    expect(await appliedAtRead).to.equal(1);
   });
 });
