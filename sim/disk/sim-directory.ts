@@ -11,6 +11,8 @@ export class SimDirectory {
   readonly durable = new Map<string, SimFile | SimDirectory>();
   /** The changes since the last sync, in order. */
   #unsynced: DirectoryChange[] = [];
+  /** A failed sync marks the directory clean, so no later one writes it until it changes again. */
+  #isDirty = false;
   /** Incremented when entries become durable. */
   version = 0;
 
@@ -18,9 +20,15 @@ export class SimDirectory {
     const change = new Map(changes);
     apply(this.names, change);
     this.#unsynced.push(change);
+    this.#isDirty = true;
+  }
+
+  failSync(): void {
+    this.#isDirty = false;
   }
 
   sync(): void {
+    if (!this.#isDirty) return;
     if (this.#unsynced.length > 0) this.version += 1;
     for (const change of this.#unsynced) apply(this.durable, change);
     this.#unsynced = [];

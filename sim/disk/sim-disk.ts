@@ -31,7 +31,7 @@ export class SimDisk {
   syncLatencyUs = 400;
   /** If this returns true for a path, syncs of that path block until `unstall` is called. */
   stalls: (path: string) => boolean = () => false;
-  /** The next sync fails, and its data never becomes durable. */
+  /** The next sync fails. Its data stays readable, but no later sync makes it durable unless it is written again. */
   failsNextSync = false;
   freeBytes = Number.POSITIVE_INFINITY;
   readonly #world: DiskWorld;
@@ -101,9 +101,10 @@ export class SimDisk {
       },
       read: (fd, buffer, offset, length, position) => fileAt(fd).read(buffer, offset, length, position),
       write: (fd, buffer, offset, length, position) => {
-        const size = Math.min(length, this.freeBytes);
+        const overwritten = Math.max(0, Math.min(length, fileAt(fd).size - position));
+        const size = Math.min(length, overwritten + this.freeBytes);
         if (size === 0 && length > 0) throw systemError('ENOSPC', openFileAt(fd).path);
-        this.freeBytes -= size;
+        this.freeBytes -= size - overwritten;
         fileAt(fd).write(buffer, offset, size, position);
         return size;
       },
@@ -115,13 +116,13 @@ export class SimDisk {
       fdatasync: sync,
       fsync: sync,
       fsyncNow: fd => {
-        if (this.failsNextSync) {
-          this.failsNextSync = false;
-          throw systemError('EIO', 'fsync');
-        }
+        const succeeds = !this.failsNextSync;
+        this.failsNextSync = false;
         const { item } = openFileAt(fd);
-        if (item instanceof SimDirectory) item.sync();
-        else item.endSync(item.beginSync(), true);
+        if (item instanceof SimFile) item.endSync(item.beginSync(), succeeds);
+        else if (succeeds) item.sync();
+        else item.failSync();
+        if (!succeeds) throw systemError('EIO', 'fsync');
         this.#world.onDurable();
       },
       rename,
@@ -149,6 +150,7 @@ export class SimDisk {
       if (generation !== this.#generation) return;
       if (item instanceof SimDirectory) {
         if (succeeds) item.sync();
+        else item.failSync();
       } else if (syncing !== undefined) item.endSync(syncing, succeeds);
       if (succeeds) this.#world.onDurable();
       done(succeeds ? null : systemError('EIO', 'fsync'));

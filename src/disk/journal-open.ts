@@ -21,6 +21,7 @@ import { newInstanceId } from './instance-id.ts';
 import { Journal, VoteFile } from './journal.ts';
 import { encodeResetRecord } from './record.ts';
 import { readStartupState, type StartupState } from './recovery.ts';
+import { resyncDirectory, resyncFile } from './resync.ts';
 import { DEFAULT_SEGMENT_BYTES, listSegments, SegmentedLog, segmentPath } from './segmented-log.ts';
 import { SnapshotFiles } from './snapshot-files.ts';
 
@@ -150,6 +151,7 @@ class JournalOpener {
       throw new DataDirectoryError('unusable', message, directory.path);
     } else {
       directory.checkIdentity(storedIdentity, node, cluster);
+      this.#resyncAppendedFiles();
     }
     const startupState = readStartupState(this.#files, directory, this.#options);
     const { replay, snapshot, vote } = startupState;
@@ -173,6 +175,18 @@ class JournalOpener {
       cluster: storedIdentity?.cluster ?? null,
       instance,
     };
+  }
+
+  /**
+   * The earlier process may have been killed before a sync, or stopped by a failed one. Only the vote file and the last
+   * segment can have unsynced content: a segment is synced before the next is created, and every other file before it
+   * gets its name.
+   */
+  #resyncAppendedFiles(): void {
+    const { vote, log } = this.#directory;
+    resyncFile(this.#files, vote);
+    const lastSegment = listSegments(this.#files, log).at(-1);
+    if (lastSegment !== undefined) resyncFile(this.#files, lastSegment.path);
   }
 
   /**
@@ -205,13 +219,13 @@ class JournalOpener {
     if (segment === undefined) throw new BrokenInvariantError('the log has no segments');
     const spare = new SpareDescriptor(files, directory.path);
     this.#cleanUpSnapshots(startupState);
+    // The node is about to rely on the names of its files, and the latest ones may not be durable.
+    for (const path of [directory.path, directory.snapshots, directory.log]) resyncDirectory(files, path);
     const current = this.#openForWriting(segment.path, segment.bytes, replay.isTorn);
     if (replay.isObsolete) this.#resetLog(current, replay.base);
     const directoryFd = files.open(directory.log, DIRECTORY_OPEN_FLAGS);
     const voteAppendFile = this.#openForWriting(directory.vote, vote.end, vote.isTorn);
     const dataDirectoryFd = files.open(directory.path, DIRECTORY_OPEN_FLAGS);
-    files.fsyncNow(directoryFd);
-    files.fsyncNow(dataDirectoryFd);
     const log = new SegmentedLog({
       files,
       spare,
@@ -253,28 +267,23 @@ class JournalOpener {
     });
   }
 
-  /**
-   * Opens a file to append after its last whole record, and cuts off a torn record. The file is always synced: after a
-   * `kill -9` its end may be only in the page cache, and the node will rely on it.
-   */
+  /** Opens a file to append after its last whole record, and cuts off a torn record. */
   #openForWriting(path: string, end: number, isTorn: boolean): AppendFile {
     const fd = this.#files.open(path, 'r+');
     if (isTorn) {
       this.#files.truncate(fd, end);
+      this.#files.fsyncNow(fd);
       this.#warn(
         `${path}: a write was interrupted at byte ${end}; the torn record was never acknowledged and is dropped`,
       );
     }
-    this.#files.fsyncNow(fd);
     return new AppendFile(this.#files, path, fd, end);
   }
 
   /** Removes unfinished snapshots. Renames corrupt ones, so that they are never loaded but can still be examined. */
   #cleanUpSnapshots({ faults, unfinished }: StartupState): void {
     const files = this.#files;
-    const { path, snapshots } = this.#directory;
-    files.makeDirectory(snapshots); // an earlier version did not create it
-    this.#directory.syncDirectory(path);
+    files.makeDirectory(this.#directory.snapshots); // an earlier version did not create it
     for (const file of unfinished) files.remove(file); // if this fails, the next start tries again
     for (const fault of faults) {
       const quarantinePath = `${fault.path}.damaged`;
@@ -283,8 +292,6 @@ class JournalOpener {
         `${fault.path} is corrupt at byte ${fault.offset}: ${fault.reason}; it is not needed, and was renamed to ${quarantinePath}`,
       );
     }
-    // After `kill -9`, the snapshot's directory entry may not be durable yet, and the log is about to rely on it.
-    this.#directory.syncDirectory(snapshots);
   }
 
   /**

@@ -44,7 +44,8 @@ interface JournalComponents {
  * - The disk is full.
  *
  * A failed sync is never retried. The kernel may have marked the pages clean, so that a second call reports success
- * although the data is lost (Rebello et al., ATC'20). The process exits instead.
+ * although the data is lost (Rebello et al., ATC'20). The process exits instead, and the next one writes the data again
+ * before it relies on it (see resync.ts).
  */
 export class Journal implements Storage<Store> {
   readonly #log: SegmentedLog;

@@ -161,7 +161,22 @@ export class SegmentedLog {
 
   /** Makes everything durable that was written before this call. */
   sync(done: DoneCallback): void {
-    this.#file.sync(done);
+    this.#file.sync(error => {
+      if (error !== null) this.#dropUnsynced();
+      done(error);
+    });
+  }
+
+  /**
+   * The pages of a failed sync may never reach the disk, although later ones do. That gap would look like corruption
+   * after a reboot, so the segment is cut back. None of those entries has been reported as durable.
+   */
+  #dropUnsynced(): void {
+    try {
+      this.#options.files.truncate(this.#file.fd, this.#file.durableBytes);
+    } catch {
+      // The disk is failing, and the error of the sync says so.
+    }
   }
 
   /**

@@ -80,9 +80,21 @@ fs.closeSync = file => {
   paths.delete(file);
 };
 
+function hasBytesAt(file: number, position: number, bytes: Buffer): boolean {
+  if (position + bytes.length > realFs.fstatSync(file).size) return false;
+  const content = Buffer.alloc(bytes.length);
+  realFs.readSync(file, content, 0, content.length, position);
+  return content.equals(bytes);
+}
+
 fs.writeSync = ((file: number, buffer: Buffer, offset: number, length: number, position: number) => {
   const path = paths.get(file);
   if (path === undefined) return realFs.writeSync(file, buffer, offset, length, position);
+  // A node that starts overwrites its files with their own content. That needs no space, and puts nothing at risk.
+  if (hasBytesAt(file, position, buffer.subarray(offset, offset + length)))
+    return withCrashPoint(`overwrite ${path}`, () =>
+      realFs.writeSync(file, buffer, offset, length, position),
+    );
   if (faults.full && hadShortWrite) throw errnoError('ENOSPC', 'write');
   hadShortWrite = faults.full === true;
   const allowedBytes = hadShortWrite ? Math.floor(length / 2) : length;

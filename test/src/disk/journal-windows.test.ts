@@ -76,7 +76,7 @@ describe(
 
     it('a segment and a snapshot that another process has open are removed later', async () => {
       const path = journals.directory();
-      let isHeld = true;
+      let isHeld = false;
       const remove = (file: string) => !isHeld && REAL_FILE_SYSTEM.remove(file);
       const journal = await journals.open(path, {
         files: { ...REAL_FILE_SYSTEM, remove },
