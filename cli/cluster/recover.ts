@@ -19,13 +19,22 @@ import { apply } from '../../src/state/commands.ts';
 import { DEFAULT_HISTORY } from '../../src/state/history.ts';
 import { rebaseForNewCluster } from '../../src/state/new-cluster.ts';
 import { Store } from '../../src/state/store.ts';
+import type { NodeAddress } from '../../src/wire/address.ts';
 import { type Command, type Invocation, UsageError } from '../program/command-spec.ts';
 import { exitOnOutputError, formatCount, print, printError } from '../program/output.ts';
+import { ABOVE_REV_FLAG, ABOVE_REV_HELP, parseAboveRev } from './above-rev.ts';
+
+interface RecoveryOptions {
+  /** The value of `--id`, if any. */
+  readonly id: unknown;
+  readonly aboveRev: number | undefined;
+  readonly isConfirmed: boolean;
+}
 
 export const recover: Command = {
   name: 'recover',
   about: 'creates a new cluster from one surviving node, after quorum loss or corruption',
-  usage: 'recover --data DIR --survivor [--yes]',
+  usage: 'recover --data DIR --survivor [--above-rev REV] [--yes]',
   details: `Use this only when a majority of the voters will never come back. If they can come back, start them again instead: then
 nothing is lost. The node becomes the only member of a new cluster, with everything in its log.
 
@@ -47,23 +56,28 @@ data of that second cluster. Stop the nodes of the first cluster before you do t
 
 The cluster gets a new id, so it rejects old members that come back. Clients may have seen revisions, leases and sessions that
 were lost, so the revision and the ids of new leases and sessions are raised by 10^12. Watches restart from the current keys,
-leases get their full TTL again, and all sessions expire.`,
+leases get their full TTL again, and all sessions expire.
+
+${ABOVE_REV_HELP}`,
   flags: {
     data: { type: 'string', value: 'DIR', about: 'the data directory of the surviving node' },
     id: { type: 'string', value: 'ID', about: 'the id of the node, if its node.json is lost or corrupt' },
     survivor: { type: 'boolean', about: 'confirms that this node will be the only member' },
+    'above-rev': ABOVE_REV_FLAG,
     yes: {
       type: 'boolean',
       about: 'perform the recovery; the default is a dry run that prints what may be lost',
     },
   },
   arity: [0, 0],
-  async run({ flags }: Invocation): Promise<number> {
+  async run(invocation: Invocation): Promise<number> {
     exitOnOutputError();
+    const { flags } = invocation;
     if (typeof flags.data !== 'string' || flags.data === '' || flags.survivor !== true)
       throw new UsageError('recover: --data DIR and --survivor are required; see raftline recover --help');
+    const aboveRev = parseAboveRev('recover', invocation);
     try {
-      return await lockAndRecover(flags.data, flags.id, flags.yes === true);
+      return await lockAndRecover(flags.data, { id: flags.id, aboveRev, isConfirmed: flags.yes === true });
     } catch (error) {
       if (error instanceof UsageError) throw error;
       printError(`recover: ${describeError(error, flags.data)}`);
@@ -84,7 +98,7 @@ function unrecoverableMessage(path: string, problem: string): string {
   return `${problem}; nothing can be recovered here: keep ${path}, and restore a backup into another directory`;
 }
 
-async function lockAndRecover(path: string, id: unknown, isConfirmed: boolean): Promise<number> {
+async function lockAndRecover(path: string, options: RecoveryOptions): Promise<number> {
   const directory = new DataDirectory(REAL_FILE_SYSTEM, path);
   // The log directory is never replaced, so its owner is the user that the node runs as.
   const owner = statSync(directory.log, { throwIfNoEntry: false });
@@ -94,7 +108,7 @@ async function lockAndRecover(path: string, id: unknown, isConfirmed: boolean): 
     );
   const lock = await lockDirectory(path, printError);
   try {
-    return await recoverDirectory(directory, id, isConfirmed);
+    return await recoverDirectory(directory, options);
   } finally {
     directory.changeOwner(owner);
     lock.release();
@@ -127,8 +141,7 @@ function inferIdentity({ nodes, voters }: Configuration, id: unknown): Directory
 /** Prints a summary of the node's data and, if `isConfirmed`, makes it a single-node cluster. Returns the exit status. */
 async function recoverDirectory(
   directory: DataDirectory,
-  id: unknown,
-  isConfirmed: boolean,
+  { id, aboveRev, isConfirmed }: RecoveryOptions,
 ): Promise<number> {
   const storedIdentity = tryReadIdentity(directory);
   const salvaged = salvage(REAL_FILE_SYSTEM, directory);
@@ -152,7 +165,8 @@ async function recoverDirectory(
   const isOnlyVoter = [...voters, ...old].every(voter => voter === node);
   const isIntact =
     problems.length === 0 && identity.fencedBy === undefined && identity.recovering === undefined;
-  if (isOnlyVoter && isIntact) {
+  const store = replayedStore(salvaged);
+  if (isOnlyVoter && isIntact && store.rev >= (aboveRev ?? 0)) {
     await print(`${node} is the only voter of cluster ${cluster} already: start it as usual.`);
     return 0;
   }
@@ -169,6 +183,8 @@ async function recoverDirectory(
     );
   }
   await printRecoveryPlan(salvaged, identity, isOnlyVoter);
+  rebaseForNewCluster(store, configuration.origin, aboveRev);
+  if (aboveRev !== undefined) await print(`The new cluster starts at revision ${store.rev}.`);
   if (!isConfirmed) {
     await print('\nNothing was changed. Run it again with --yes to recover.');
     return 0;
@@ -185,7 +201,7 @@ async function recoverDirectory(
     ...newIdentity,
     recovering: corruptSegment === undefined ? {} : { corruptSegment },
   });
-  rewriteAsSoleMember(directory, salvaged, address, node);
+  rewriteAsSoleMember(directory, salvaged, store, { id: node, address });
   const keptFiles = removeObsoleteSegments(REAL_FILE_SYSTEM, directory, corruptSegment);
   directory.writeIdentity(newIdentity);
   if (keptFiles.length > 0) await print(`\nThe damaged files are kept: ${keptFiles.join(', ')}`);
@@ -234,24 +250,28 @@ async function printRecoveryPlan(
   await print(`Removed from the cluster: ${removed}. Never start a removed node again with its old data.`);
 }
 
+/** The state after all entries of the log, committed or not. */
+function replayedStore({ snapshot, replay }: SalvageResult): Store {
+  const store = snapshot?.state ?? new Store();
+  store.history.setBounds(DEFAULT_HISTORY);
+  for (const { index, command } of replay.entries)
+    if (index > (snapshot?.head.index ?? 0) && isCommand(command)) apply(store, command);
+  return store;
+}
+
 /**
  * Replaces the log with a snapshot of the salvaged state, in a single-node cluster, so that future members never need
  * the old entries.
  */
 function rewriteAsSoleMember(
   directory: DataDirectory,
-  { snapshot, replay, term, end, configuration: oldConfiguration }: SalvageResult,
-  address: string,
-  id: string,
+  { term, end }: SalvageResult,
+  store: Store,
+  { id, address }: NodeAddress,
 ): void {
   // Use a new origin, so that clusters recovered from two copies of one node can be told apart.
   const origin = randomBytes(8).toString('hex');
   const configuration = configurationOf({ nodes: { [id]: address }, voters: [id], origin });
-  const store = snapshot?.state ?? new Store();
-  store.history.setBounds(DEFAULT_HISTORY);
-  for (const { index, command } of replay.entries)
-    if (index > (snapshot?.head.index ?? 0) && isCommand(command)) apply(store, command);
-  rebaseForNewCluster(store, oldConfiguration.origin);
   const base = { index: end + 1, term };
   seedDirectory(directory, { ...base, configuration, base }, store);
 }

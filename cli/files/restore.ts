@@ -1,5 +1,6 @@
 import { restore as restoreTo } from '../../src/disk/restore.ts';
 import { isNodeId, parseNodes } from '../../src/wire/address.ts';
+import { ABOVE_REV_FLAG, ABOVE_REV_HELP, parseAboveRev } from '../cluster/above-rev.ts';
 import { readInput } from '../program/arguments.ts';
 import { type Command, type Invocation, UsageError } from '../program/command-spec.ts';
 import { exitOnOutputError, formatCount, print } from '../program/output.ts';
@@ -8,13 +9,16 @@ import { withFileErrors } from './atomic-file.ts';
 export const restore: Command = {
   name: 'restore',
   about: 'creates the data directory of a new cluster from a backup',
-  usage: 'restore FILE|- --data DIR --id n1 --nodes n1=…,n2=…',
+  usage: 'restore FILE|- --data DIR --id n1 --nodes n1=…,n2=… [--above-rev REV]',
   details: `Run this for each member of the new cluster, with the same file, the same list of nodes, and a new directory. Then start the
 nodes as usual. The new cluster has the keys and leases of the backup but a new id, so nodes of the old cluster cannot connect to
 it by mistake. The whole file is verified before anything is written. It may be gzip-compressed; - reads standard input.
 
 Clients may have seen revisions, leases and sessions from after the backup, so the revision and the ids of new leases and sessions
 are raised by 10^12. Watches restart from the current keys, leases get their full TTL again, and all sessions expire.
+
+${ABOVE_REV_HELP}
+Use the same REV for each member.
 
   raftline restore backup.ndjson --data data/n1 --id n1 --nodes n1=10.0.0.1:7001,n2=10.0.0.2:7001
   raftline serve --data data/n1 --id n1 --nodes n1=10.0.0.1:7001,n2=10.0.0.2:7001`,
@@ -34,13 +38,17 @@ are raised by 10^12. Watches restart from the current keys, leases get their ful
       value: 'n1=…,n2=…',
       about: 'all nodes of the new cluster; use the same list for each',
     },
+    'above-rev': ABOVE_REV_FLAG,
   },
   arity: [1, 1],
   async run(invocation) {
     exitOnOutputError();
     const [backup = ''] = invocation.args;
     const { data, id, nodes } = parseOptions(invocation);
-    const restored = await withFileErrors('restore', backup, () => restoreTo({ backup, data, id, nodes }));
+    const aboveRev = parseAboveRev('restore', invocation);
+    const restored = await withFileErrors('restore', backup, () =>
+      restoreTo({ backup, data, id, nodes, aboveRev }),
+    );
     const { cluster, rev, keys, hash } = restored;
     await print(
       `${data}: ${id} of cluster ${cluster}, at revision ${rev} with ${formatCount(keys, 'key')}, hash ${hash}`,

@@ -25,6 +25,8 @@ interface RestoreOptions {
   readonly id: string;
   /** The members of the new cluster, all of which restore from the same file and list. */
   readonly nodes: readonly NodeAddress[];
+  /** A revision of the cluster that is replaced (see `rebaseForNewCluster`). */
+  readonly aboveRev?: number | undefined;
 }
 
 /** The id of the new cluster, and its state. */
@@ -38,19 +40,19 @@ interface RestoreResult {
 /**
  * Creates the data directory of one member of a new cluster from a backup: a snapshot and an empty log. Revisions
  * continue far above those of the backup (see `rebaseForNewCluster`). The state and the cluster id depend only on
- * the backup and the node list, so all members compute the same values. The id differs from the old cluster's, so nodes
- * of the old cluster are rejected.
+ * the backup, the node list and `aboveRev`, so all members compute the same values. The id differs from the old
+ * cluster's, so nodes of the old cluster are rejected.
  */
-export async function restore({ backup, data, id, nodes }: RestoreOptions): Promise<RestoreResult> {
+export async function restore({ backup, data, id, nodes, aboveRev }: RestoreOptions): Promise<RestoreResult> {
   const target = new DataDirectory(REAL_FILE_SYSTEM, resolve(data));
   const staging = new DataDirectory(REAL_FILE_SYSTEM, join(target.path, RESTORE_STAGING_DIR));
   assertNoData(data, target, staging);
   const loaded = await loadBackup(backup, 'Nothing was written; use another backup.');
   const { state } = loaded;
-  rebaseForNewCluster(state, loaded.head.configuration.origin);
+  rebaseForNewCluster(state, loaded.head.configuration.origin, aboveRev);
   const nodeListId = deriveClusterId(nodes);
-  // Earlier versions of raftline restore to a different revision. Including the revision in the id ensures that a
-  // member restored by such a version is rejected by the others.
+  // Another `aboveRev` or an earlier version of raftline may restore to a different revision. Including the revision in
+  // the id ensures that such a member is rejected by the others.
   const idInput = `${loaded.hash} ${state.rev} ${nodeListId}`;
   const cluster = createHash('sha256').update(idInput).digest('hex').slice(0, 16);
   const { ancestor, firstMissing } = findExistingAncestor(target.path);
