@@ -31,10 +31,12 @@ long.describe(
 
     it('a restored cluster has the keys and the users of the backup', async () => {
       await backUpThenChange();
-      const restore = new Runbook(GUIDE, 'Restore a cluster').next({ '…': NODES });
+      const restore = new Runbook(GUIDE, 'Restore a cluster').next({ '…': NODES, REV: '1000000000013' });
       for (const machine of site.founders) await machine.wipe();
       for (const [index, machine] of site.founders.entries())
-        await machine.run(restore.replace('--id n1', `--id n${index + 1}`));
+        expect(await machine.run(restore.replace('--id n1', `--id n${index + 1}`))).to.match(
+          /revision 2\d{12} /,
+        );
       for (const machine of site.founders) await machine.start();
       await site.expectCluster([1, 2, 3]);
       expect(await n1.run('raftline users')).to.match(/^me\t/);

@@ -140,7 +140,7 @@ long.describe(
       await site.machine(1).run(new Runbook('backup-and-restore', 'Take a backup').next());
       const steps = new Runbook('backup-and-restore', 'Restore a cluster');
       steps.next();
-      const restore = steps.next().replace(/^docker compose run .*? n1 /, 'raftline ');
+      const restore = steps.next({ REV: '1' }).replace(/^docker compose run .*? n1 /, 'raftline ');
       for (const machine of site.founders) await machine.wipe('/data');
       for (const machine of site.founders) {
         await machine.run(restore.replace('--id n1', `--id ${machine.env.RAFTLINE_ID}`));
