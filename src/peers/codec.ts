@@ -106,11 +106,12 @@ export const raftCodec: Codec<NodeMessage> = {
 
 /**
  * Whether a message without entries or chunks may use the control connection (see `Link`). Forwarded requests and their
- * replies may not, since they can be large or must stay in order. Lease renewals are the exception.
+ * replies may not, since they can be large or must stay in order. Lease renewals are the exception, and so is the
+ * reply to a leadership transfer, whose reason may be a stalled main connection.
  */
 function isControl(message: NodeMessage): boolean {
   if (message.type === 'forward') return message.overtakes === true;
-  return message.type !== 'forwarded' || message.op === 'renew';
+  return message.type !== 'forwarded' || message.op === 'renew' || message.op === 'transfer-leader';
 }
 
 /** An AppendEntries frame with long entries. They are encoded lazily, in the form that the transport needs. */

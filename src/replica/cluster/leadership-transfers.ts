@@ -5,19 +5,31 @@ import { failure } from '../../wire/errors.ts';
 import type { RequestOf } from '../../wire/ops.ts';
 import { failed, type Outcome } from '../../wire/reply.ts';
 import type { ReplicaContext } from '../context.ts';
+import { leaderOf, leaderWaitDeadline, notLeader } from './leadership.ts';
 
 /** How often a leader whose disk or memory is full retries a transfer. */
 const RESIGN_INTERVAL_MS = 5_000;
 
 type Context = Pick<
   ReplicaContext,
-  'core' | 'state' | 'store' | 'storage' | 'transport' | 'clock' | 'scheduleReadyCycle'
+  'core' | 'state' | 'store' | 'storage' | 'transport' | 'clock' | 'leaderTimeout' | 'scheduleReadyCycle'
 >;
+
+interface PendingTransfer {
+  readonly to: string;
+  /** False if the request named no target, so that any other leader satisfies it. */
+  readonly isTargetRequired: boolean;
+  readonly responder: Responder;
+  /** How long the request may wait for the log to commit, and where that ended when the attempt began. */
+  readonly until: number;
+  lastIndex: number;
+  isWaitingForCommit: boolean;
+}
 
 /** Transfers leadership: on request, before this node stops, and when its disk or memory is full. */
 export class LeadershipTransfers {
   readonly #context: Context;
-  #pending: { readonly to: string; readonly responder: Responder } | undefined;
+  #pending: PendingTransfer | undefined;
   #nextAttemptAt = 0;
 
   constructor(context: Context) {
@@ -26,7 +38,7 @@ export class LeadershipTransfers {
 
   /** Leader only: replies once the target is the leader, or the transfer has failed. */
   startTransfer({ to: requested }: RequestOf<'transfer-leader'>, responder: Responder): void {
-    const { core, state, scheduleReadyCycle } = this.#context;
+    const { state, clock, leaderTimeout } = this.#context;
     const { id, quorum, configuration } = state;
     const to = requested ?? this.#pickSuccessor(() => true);
     if (to === undefined || !quorum.has(to)) {
@@ -42,10 +54,20 @@ export class LeadershipTransfers {
       const message = `a leadership transfer to ${this.#pending.to} (${getOwn(configuration.nodes, this.#pending.to)}) is already in progress; try again`;
       responder.reply(failed(failure('CHANGE_IN_PROGRESS', message)));
     } else {
-      this.#pending = { to, responder };
-      core.election.transferLeadership(to);
-      scheduleReadyCycle();
+      // Long enough to detect a stalled link, and then to elect another leader.
+      const until = leaderWaitDeadline(responder.deadline, clock.now(), 2 * leaderTimeout);
+      const isTargetRequired = requested !== undefined;
+      this.#pending = { to, isTargetRequired, responder, until, lastIndex: 0, isWaitingForCommit: false };
+      this.#attempt(this.#pending);
     }
+  }
+
+  #attempt(pending: PendingTransfer): void {
+    const { core, state, scheduleReadyCycle } = this.#context;
+    pending.lastIndex = state.log.last.index;
+    pending.isWaitingForCommit = false;
+    core.election.transferLeadership(pending.to);
+    scheduleReadyCycle();
   }
 
   /** Starts a transfer to the best connected voter. Returns false if there is none, or this node is not the leader. */
@@ -77,13 +99,35 @@ export class LeadershipTransfers {
     if (pending === undefined) return;
     const { role, leader, transfer } = this.#context.state;
     const isUndecided = role === 'leader' ? transfer !== undefined : leader === null;
-    if (isUndecided) return;
+    if (isUndecided || (role === 'leader' && this.#retryAfterCommit(pending))) return;
     this.#pending = undefined;
-    if (leader === pending.to) pending.responder.reply(this.#successOutcome(pending.to));
-    else {
-      const message = `${pending.to} did not take over within an election timeout; the leader is ${leader}: check the status of ${pending.to}, and try again`;
-      pending.responder.reply(failed(failure('TIMEOUT', message)));
-    }
+    pending.responder.reply(this.#outcomeOf(pending));
+  }
+
+  /**
+   * An attempt fails through no fault of its target if the leader cannot commit its log in time, as on a slow or
+   * stalled link. The request then waits until the log is committed or the leader is replaced, without blocking writes.
+   * Returns whether it is still pending.
+   */
+  #retryAfterCommit(pending: PendingTransfer): boolean {
+    const { state, clock } = this.#context;
+    if (clock.now() >= pending.until) return false;
+    if (state.commitIndex < pending.lastIndex) pending.isWaitingForCommit = true;
+    else if (pending.isWaitingForCommit) this.#attempt(pending);
+    else return false;
+    return true;
+  }
+
+  #outcomeOf({ to, isTargetRequired, isWaitingForCommit }: PendingTransfer): Outcome {
+    const { state } = this.#context;
+    const { id, leader } = state;
+    const hasMoved = leader !== null && leader !== id;
+    if (hasMoved && (leader === to || !isTargetRequired)) return this.#successOutcome(leader);
+    if (hasMoved && isWaitingForCommit) return failed(notLeader(leaderOf(state)));
+    const message = isWaitingForCommit
+      ? `the leader ${id} cannot hand over to ${to} until its log is committed: check the status of the cluster, and try again`
+      : `${to} did not take over within an election timeout; the leader is ${leader}: check the status of ${to}, and try again`;
+    return failed(failure('TIMEOUT', message));
   }
 
   /** A leader whose disk or memory is full hands over to a node that has the whole log, which shows it has space. */

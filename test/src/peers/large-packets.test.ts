@@ -100,6 +100,28 @@ describe(
       for (const id of cluster.ids) expect(await noticesOf(id)).to.deep.equal([]);
     });
 
+    for (const [asked, target] of [
+      ['the leader', 'any node'],
+      ['the leader', 'a follower'],
+      ['a follower', 'any node'],
+      ['a follower', 'itself'],
+      ['a follower', 'the other follower'],
+    ] as const)
+      long.it(
+        `a transfer that ${asked} is asked for, to ${target}, outlasts a stall that has just begun`,
+        async () => {
+          const to = target === 'any node' ? [] : [target === 'the other follower' ? other : follower];
+          const address = cluster.address(asked === 'the leader' ? leader : follower);
+          limitPackets(leader, MTU_BYTES);
+          const stuckWrite = cluster.set(leader, '/a', LARGE_VALUE);
+          await advance(20);
+          const { status, err } = await cluster.run('transfer-leader', ...to, '--address', address);
+          expect(status, err).to.equal(0);
+          expect(await cluster.leader(follower, other)).to.be.oneOf(to.length > 0 ? to : [follower, other]);
+          await stuckWrite;
+        },
+      );
+
     long.it('small writes commit again even if every link drops large packets', async () => {
       for (const id of cluster.ids) limitPackets(id, MTU_BYTES);
       await cluster.set(leader, '/a', LARGE_VALUE);

@@ -39,6 +39,33 @@ describe('leadership transfers of a replica', () => {
     expect(call.result).to.equal('TIMEOUT');
   });
 
+  it('a transfer waits for a log that is slow to commit, and is then attempted again', () => {
+    node.state.commitIndex = 9;
+    const call = transfer('n2');
+    node.state.transfer = undefined;
+    transfers.sweep();
+    expect([call.result, node.transfers]).to.deep.equal(['pending', ['n2']]);
+    node.state.commitIndex = 10;
+    transfers.sweep();
+    expect([call.result, node.transfers]).to.deep.equal(['pending', ['n2', 'n2']]);
+  });
+
+  for (const [ending, to, leader, result] of [
+    ['times out after four seconds', 'n2', 'n1', 'TIMEOUT'],
+    ['succeeds with any new leader, if it names no target', undefined, 'n3', 'ok'],
+    ['is redirected to a new leader that is not its target', 'n2', 'n3', 'NOT_LEADER'],
+  ] as const)
+    it(`a transfer that waits for a commit ${ending}`, () => {
+      node.state.commitIndex = 9;
+      const call = transfer(to);
+      node.state.transfer = undefined;
+      transfers.sweep();
+      if (leader === 'n1') node.clock.time = 4_000;
+      else node.follow(leader);
+      transfers.sweep();
+      expect(call.result).to.equal(result);
+    });
+
   it('only a voter can be the target, and a transfer to the leader succeeds at once', () => {
     node.configure({ voters: ['n1'] });
     expect(transfer().fields.message).to.include('no other voter');
