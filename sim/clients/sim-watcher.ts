@@ -255,7 +255,7 @@ class Connection implements Client {
   }
 
   push(notifications: readonly Notification[]): void {
-    for (const { parts } of notifications) this.#pushLine(parts.join(''));
+    for (const { json } of notifications) this.#pushLine(json);
   }
 
   #pushLine(text: string): void {

@@ -3,20 +3,37 @@
  * reasons for the limits.
  */
 
-import { FULL_MEMORY_RATIO } from '../wire/limits.ts';
+import { FULL_MEMORY_RATIO, LARGE_LIMITS } from '../wire/limits.ts';
 import type { Account, AccountName, Ledger } from './ledger.ts';
+import { PendingGrowth } from './pending-growth.ts';
 
 /** The fraction of the heap that the state may use at its peak: during snapshots and the removal of all keys. */
 const PEAK_RATIO = 0.88;
 /** The fraction of the heap that may be in use while a write is applied. */
-const LIMIT_RATIO = 0.95;
-/** Above this fraction of the heap, a follower drops entries that add data. This happens if its heap is too small. */
+export const LIMIT_RATIO = 0.95;
+/**
+ * The leader admits large metadata up to this fraction of the heap. Above it, a follower drops entries that add data.
+ * That happens if its heap is too small.
+ */
 const EXHAUSTED_RATIO = 0.85;
+/** Small metadata is admitted for longer, so that clients can still open a session and remove something. */
+const SMALL_METADATA_RATIO = 0.9;
+export const SMALL_METADATA_BYTES = 4_096;
+/** Above this fraction of the heap, a node closes watches, and a follower also drops entries with large metadata. */
+const OVERLOADED_RATIO = 0.92;
+/** Loaded schemas are evicted above this fraction of the heap. */
+const CACHE_RATIO = 0.75;
+/** How much of the heap a collection may attribute to the runtime beyond a full memory before it is verified at once. */
+const MAX_UNCONFIRMED_RATIO = 0.1;
+/** When sessions have grown by this fraction of the heap, another measurement may discount them. */
+const SESSION_GROWTH_RATIO = 0.01;
 /** A node whose memory was full accepts writes again once this fraction of the heap is free. */
 const RECOVERY_RATIO = 0.02;
-/** The history keeps this fraction of the heap even while memory is full, so that watches work. */
-const MIN_HISTORY_RATIO = 1 / 64;
+/** The history and the schemas each keep this fraction of the heap even while memory is full, so that they work. */
+const MIN_CACHE_RATIO = 1 / 64;
 const MIN_RUNTIME_BYTES = 8_000_000;
+/** However full the heap is, the largest request can be received. */
+const MIN_CLIENT_BYTES = LARGE_LIMITS.line + 65_536;
 /** While memory is full, measurements are 1 ms apart per this many bytes of heap, to use a few percent of a core. */
 const HEAP_BYTES_PER_MEASUREMENT_MS = 100_000;
 
@@ -34,10 +51,15 @@ export function snapshotLimitsOf({ heap }: Ledger): { stateBytes: number; storeB
 export class Headroom {
   /** Stops observing the heap. */
   readonly stop: () => void;
+  readonly pending = new PendingGrowth();
   readonly #ledger: Ledger;
   readonly #capacityBytes: number;
   #state: 'available' | 'measuring' | 'full' = 'available';
   #nextMeasurementAt = 0;
+  #measurementsInProgress = 0;
+  /** The `sessions` account at the last update, and the part of it that the last garbage collection has seen. */
+  #lastSessionBytes = 0;
+  #measuredSessionBytes = 0;
   #isBuildingStore = false;
   /** The estimated heap use that no account explains, and the lower bound for it from the last garbage collection. */
   #unaccountedBytes = MIN_RUNTIME_BYTES;
@@ -64,6 +86,45 @@ export class Headroom {
     return this.#heldBytes > EXHAUSTED_RATIO * this.#capacityBytes;
   }
 
+  /** Whether the state is larger than any leader with the same heap would have let it grow. */
+  get isOverloaded(): boolean {
+    return this.#heldBytes > OVERLOADED_RATIO * this.#capacityBytes;
+  }
+
+  /**
+   * Reserves memory for metadata that a write may retain, until it is applied. `reservedBytes` must stay free besides.
+   * Returns `unknown` while earlier writes or a measurement have yet to show whether it fits.
+   */
+  reserveMetadata(bytes: number, reservedBytes: number): 'reserved' | 'unknown' | 'no room' {
+    const ratio = bytes <= SMALL_METADATA_BYTES ? SMALL_METADATA_RATIO : EXHAUSTED_RATIO;
+    const maxBytes = Math.min(ratio * this.#capacityBytes, LIMIT_RATIO * this.#capacityBytes - reservedBytes);
+    const spareBytes = maxBytes - this.#heldBytes;
+    if (this.pending.bytes + bytes <= spareBytes) {
+      this.pending.add(bytes);
+      return 'reserved';
+    }
+    if (bytes <= spareBytes) return 'unknown';
+    if (!this.#haveSessionsGrown) return 'no room';
+    if (this.#measurementsInProgress === 0) this.#measure();
+    return 'unknown';
+  }
+
+  /** How much more open watches may take. They do not respect the reserve for removals, since they can be closed. */
+  get spareWatcherBytes(): number {
+    return PEAK_RATIO * this.#capacityBytes - this.#heldBytes - this.#ledger.accounts.watchers.bytes;
+  }
+
+  /** Whether open watches must give up memory to the state, to a long removal, or to a snapshot that is being loaded. */
+  lacksRoomForWatchers(isLoadingSnapshot: boolean): boolean {
+    const { watchers, removals } = this.#ledger.accounts;
+    const stateBytes = isLoadingSnapshot
+      ? FULL_MEMORY_RATIO * this.#capacityBytes
+      : this.#heldBytes + (this.#isBuildingStore ? removals.bytes : 0);
+    // Sessions that no measurement has discounted yet may not be real.
+    const unmeasuredBytes = this.#ledger.accounts.sessions.bytes - this.#measuredSessionBytes;
+    return stateBytes - unmeasuredBytes + watchers.bytes > OVERLOADED_RATIO * this.#capacityBytes;
+  }
+
   /** How much data can still be added; negative above the limits. History can be compacted, so it counts as free. */
   get freeBytes(): number {
     return Math.min(FULL_MEMORY_RATIO * this.#capacityBytes - this.#stateBytes, this.reservableBytes);
@@ -71,21 +132,30 @@ export class Headroom {
 
   /** How much more memory can be set aside for the temporary cost of removing keys (the `removals` account). */
   get reservableBytes(): number {
-    return PEAK_RATIO * this.#capacityBytes - this.#heldBytes - this.#ledger.accounts.removals.bytes;
+    return this.spareWatcherBytes - this.#ledger.accounts.removals.bytes;
   }
 
   /** How much one write may allocate while it is applied. */
   get scratchBytes(): number {
-    return LIMIT_RATIO * this.#capacityBytes - this.usedBytes;
+    return LIMIT_RATIO * this.#capacityBytes - this.#heldBytes - this.#ledger.accounts.history.bytes;
   }
 
   get maxHistoryBytes(): number {
-    return Math.max(MIN_HISTORY_RATIO * this.#capacityBytes, this.freeBytes);
+    return Math.max(MIN_CACHE_RATIO * this.#capacityBytes, this.freeBytes);
   }
 
-  /** The heap in use, without garbage and without the accounts that have limits of their own. */
+  /** It is 0 before memory counts as full, since schemas may take more than their account shows. */
+  get maxSchemaBytes(): number {
+    if (this.isMeasuring) return 0;
+    const { schemas } = this.#ledger.accounts;
+    const spareBytes = CACHE_RATIO * this.#capacityBytes - (this.usedBytes - schemas.bytes);
+    return Math.max(MIN_CACHE_RATIO * this.#capacityBytes, Math.min(schemas.maxBytes, spareBytes));
+  }
+
+  /** The heap in use, without garbage and without the accounts that have fixed limits. */
   get usedBytes(): number {
-    return this.#heldBytes + this.#ledger.accounts.history.bytes;
+    const { history, watchers, schemas } = this.#ledger.accounts;
+    return this.#heldBytes + history.bytes + watchers.bytes + schemas.bytes;
   }
 
   get usage(): MemoryUsage {
@@ -99,8 +169,15 @@ export class Headroom {
   }
 
   get #stateBytes(): number {
-    const { keys, versions, leases } = this.#ledger.accounts;
-    return keys.bytes + versions.bytes + leases.bytes + this.#sessionBytes + this.#runtimeBytes;
+    const { keys, versions, leases, access } = this.#ledger.accounts;
+    return (
+      keys.bytes + versions.bytes + leases.bytes + access.bytes + this.#sessionBytes + this.#runtimeBytes
+    );
+  }
+
+  get #haveSessionsGrown(): boolean {
+    const growth = this.#ledger.accounts.sessions.bytes - this.#measuredSessionBytes;
+    return growth > SESSION_GROWTH_RATIO * this.#capacityBytes;
   }
 
   /**
@@ -124,13 +201,47 @@ export class Headroom {
   update(now: number, isBuildingStore = false): void {
     this.#isBuildingStore = isBuildingStore;
     if (isBuildingStore) return;
+    this.#expireDiscount();
+    this.#fitClientAccounts();
     const { freeBytes } = this;
     if (this.isFull && freeBytes > RECOVERY_RATIO * this.#capacityBytes) this.#state = 'available';
-    const isCrossing = this.#state === 'available' && freeBytes < 0;
-    if (!isCrossing && !(this.isFull && now >= this.#nextMeasurementAt)) return;
+    const unconfirmedBytes = this.#lastMinBytes - this.#unaccountedBytes;
+    const mayBeFull =
+      freeBytes < 0 || unconfirmedBytes > freeBytes + MAX_UNCONFIRMED_RATIO * this.#capacityBytes;
+    const isCrossing = this.#state === 'available' && mayBeFull;
+    // On a busy machine a measurement takes long, so the interval starts when it ends.
+    const intervalMs = this.#capacityBytes / HEAP_BYTES_PER_MEASUREMENT_MS;
+    if (this.#measurementsInProgress > 0) this.#nextMeasurementAt = now + intervalMs;
+    const isDue = this.isFull && now >= this.#nextMeasurementAt;
+    const isDoubtful =
+      this.#measurementsInProgress === 0 && this.spareWatcherBytes < 0 && this.#haveSessionsGrown;
+    if (!isCrossing && !isDue && !isDoubtful) return;
     if (isCrossing) this.#state = 'measuring';
-    this.#nextMeasurementAt = now + this.#capacityBytes / HEAP_BYTES_PER_MEASUREMENT_MS;
+    this.#nextMeasurementAt = now + intervalMs;
+    this.#measure();
+  }
+
+  /** The limits for clients assume a state of at most `FULL_MEMORY_RATIO`, which metadata may exceed. */
+  #fitClientAccounts(): void {
+    const { calls, requests } = this.#ledger.accounts;
+    const leftBytes = this.spareWatcherBytes + (LIMIT_RATIO - PEAK_RATIO) * this.#capacityBytes;
+    calls.fitTo(Math.max(MIN_CLIENT_BYTES, leftBytes));
+    requests.fitTo(Math.max(MIN_CLIENT_BYTES, leftBytes / 2));
+  }
+
+  /** The results that sessions have dropped may be the discounted ones, so later results must not inherit the discount. */
+  #expireDiscount(): void {
+    const { bytes } = this.#ledger.accounts.sessions;
+    const droppedBytes = Math.max(0, this.#lastSessionBytes - bytes);
+    this.#unaccountedBytes += Math.min(droppedBytes, this.#runtimeBytes - this.#unaccountedBytes);
+    this.#measuredSessionBytes = Math.max(0, this.#measuredSessionBytes - droppedBytes);
+    this.#lastSessionBytes = bytes;
+  }
+
+  #measure(): void {
+    this.#measurementsInProgress += 1;
     this.#ledger.heap.measure(usedBytes => {
+      this.#measurementsInProgress -= 1;
       this.#onMeasured(usedBytes);
       if (this.isMeasuring) this.#state = this.freeBytes < 0 ? 'full' : 'available';
     });
@@ -150,13 +261,16 @@ export class Headroom {
       requests,
       replies,
       anonymous,
+      notifications,
       ...onHeap
     } = this.#ledger.accounts;
     const maxBytes = usedBytes - totalBytesOf(Object.values(onHeap));
-    const minBytes = maxBytes - totalBytesOf([peers, connections, requests, replies, anonymous]);
+    const minBytes =
+      maxBytes - totalBytesOf([peers, connections, requests, replies, anonymous, notifications]);
     const confirmedBytes = Math.min(minBytes, this.#lastMinBytes);
     this.#unaccountedBytes = Math.min(maxBytes, Math.max(confirmedBytes, this.#unaccountedBytes));
     this.#lastMinBytes = minBytes;
+    this.#measuredSessionBytes = onHeap.sessions.bytes;
   }
 }
 

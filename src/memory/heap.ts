@@ -1,6 +1,6 @@
 import { PerformanceObserver } from 'node:perf_hooks';
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
-import { measureMemory } from 'node:vm';
+import { measureMemory, runInNewContext } from 'node:vm';
 import { Worker } from 'node:worker_threads';
 import type { Heap } from '../ports/memory.ts';
 
@@ -10,8 +10,13 @@ const MAX_YOUNG_GENERATION_BYTES = 192 * MEBIBYTE;
 /** With a heap limit of at least this size, the young generation is negligible. */
 const LARGE_HEAP_BYTES = 4_096 * MEBIBYTE;
 const HEAP_MEASUREMENT_TIMEOUT_MS = 10_000;
+/** Blocking collections are at least this fraction of the heap apart, or they would take forever near the limit. */
+const MIN_COLLECTION_INTERVAL_RATIO = 0.015;
 
 let capacity: number | undefined;
+let collectGarbage: (() => void) | undefined;
+let bytesAfterCollection = 0;
+let isFullHeapAllowed = false;
 
 /**
  * The size of V8's old space, set by `--max-old-space-size` or the container limit. It is the heap limit minus the
@@ -72,8 +77,7 @@ export const PROCESS_HEAP: Heap = {
   },
 
   observe(listener) {
-    // By default V8 aborts when a few collections in a row leave 80% in use, as they may during a large removal.
-    setFlagsFromString('--no-detect-ineffective-gcs-near-heap-limit');
+    allowFullHeap();
     const observer = new PerformanceObserver(list => {
       const collections = list.getEntries() as unknown as { detail: { kind: number } }[];
       if (collections.some(({ detail }) => detail.kind === GC_KIND_MAJOR)) listener(usedBytes());
@@ -90,7 +94,29 @@ export const PROCESS_HEAP: Heap = {
     void measureMemory({ execution: 'eager' }).then(({ total }) => done(total.jsMemoryRange[1]));
     process.emitWarning = emitWarning;
   },
+
+  exceeds(bytes) {
+    allowFullHeap();
+    const minBytes = bytesAfterCollection + MIN_COLLECTION_INTERVAL_RATIO * heapCapacity();
+    if (getHeapStatistics().used_heap_size <= Math.max(bytes, minBytes)) return false;
+    collectGarbage ??= exposeGc();
+    collectGarbage();
+    bytesAfterCollection = getHeapStatistics().used_heap_size;
+    return bytesAfterCollection > bytes;
+  },
 };
+
+/** The flag affects only new contexts. */
+function exposeGc(): () => void {
+  setFlagsFromString('--expose-gc');
+  return runInNewContext('gc');
+}
+
+/** By default V8 aborts when a few collections in a row leave 80% in use, as they may during a large removal. */
+function allowFullHeap(): void {
+  if (!isFullHeapAllowed) setFlagsFromString('--no-detect-ineffective-gcs-near-heap-limit');
+  isFullHeapAllowed = true;
+}
 
 /** The heap in use. It excludes the young generation, which refills with garbage before a collection is reported. */
 function usedBytes(): number {

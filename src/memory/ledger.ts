@@ -19,14 +19,21 @@ const LIMITS = {
   keys: UNLIMITED,
   versions: UNLIMITED,
   leases: UNLIMITED,
-  /** Beyond this limit, a node whose memory is full rejects reads whose results a session would retain. */
-  sessions: { share: 1 / 8, bytes: Number.POSITIVE_INFINITY },
+  sessions: UNLIMITED,
+  /** Users and roles. */
+  access: UNLIMITED,
   /** A reserve for the temporary memory that removing all keys would need, since a lease expiry cannot be rejected. */
   removals: UNLIMITED,
   /** The revisions that the history must keep until watches have received them. */
   watches: UNLIMITED,
   /** The rest of the history. Above this limit, it keeps only the revisions that the `--history-*` flags require. */
   history: { share: 1 / 4, bytes: Number.POSITIVE_INFINITY },
+  /** Open watches. They may take what the state leaves free, and are closed if it needs that memory. */
+  watchers: UNLIMITED,
+  /** The cache of loaded schemas. It also shrinks as the heap fills. */
+  schemas: { share: 1 / 4, bytes: Number.POSITIVE_INFINITY },
+  /** The cache of serialised watch events. */
+  notifications: { share: 1 / 24, bytes: 256 * MEBIBYTE },
   /** Entries in memory. The limit applies to the writes that are queued or uncommitted at the leader. */
   log: { share: 1 / 8, bytes: 64 * MEBIBYTE },
   /** Overwritten or deleted data that stays in memory because a snapshot or backup in progress still refers to it. */
@@ -51,13 +58,24 @@ export type AccountName = keyof typeof LIMITS;
 
 /** The bytes that one consumer holds. */
 export class Account {
-  readonly maxBytes: number;
+  readonly #configuredMaxBytes: number;
+  #maxBytes: number;
   /** Frees the caches that are charged to this account. Called at the limit, before any client is disconnected. */
   dropCache: (() => void) | undefined;
   #bytes = 0;
 
   constructor(maxBytes: number) {
-    this.maxBytes = maxBytes;
+    this.#configuredMaxBytes = maxBytes;
+    this.#maxBytes = maxBytes;
+  }
+
+  get maxBytes(): number {
+    return this.#maxBytes;
+  }
+
+  /** Lowers the limit to the memory that is left, until the next call. */
+  fitTo(bytes: number): void {
+    this.#maxBytes = Math.min(this.#configuredMaxBytes, bytes);
   }
 
   get bytes(): number {
@@ -66,7 +84,7 @@ export class Account {
 
   /** Charges bytes that are about to be allocated. Returns false, and charges nothing, if they exceed the limit. */
   reserve(bytes: number): boolean {
-    if (this.#bytes + bytes > this.maxBytes) return false;
+    if (this.#bytes + bytes > this.#maxBytes) return false;
     this.#bytes += bytes;
     return true;
   }

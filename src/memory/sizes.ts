@@ -46,7 +46,16 @@ export const OBJECT_BYTES = {
   retainedResult: 220,
   /** A key in the results of a write. Its strings are those of the store. */
   returnedKey: 104,
+  /** A key name in the results of a write, with the spare capacity of its list. */
+  returnedName: 12,
+  /** The result of an operation in a transaction, without its lists. */
+  operationResult: 64,
   policy: 200,
+  /** A user or a role. */
+  account: 200,
+  /** An open watch, and the group that it shares with the watches on the same keys. */
+  watcher: 240,
+  watchGroup: 440,
   /** An entry in the cache of large reads (see `SharedReads`). */
   page: 400,
   /** The event and the undo record of a key, while the write that removes it is applied. */
@@ -54,7 +63,7 @@ export const OBJECT_BYTES = {
 } as const;
 
 /** `JSON.parse` interns strings up to this length, so equal values share one. */
-const MAX_INTERNED_LENGTH = 10;
+export const MAX_INTERNED_LENGTH = 10;
 
 /** The size of an entry with this value. */
 export function entryBytes(value: string): number {

@@ -42,8 +42,8 @@ export class ReplyWriter {
   /** Replies that have not been written. */
   #buffered = '';
   #charsThisTick = 0;
-  /** The unwritten parts of a long line, in reverse order, and the replies queued behind it. */
-  #longLineParts: string[] = [];
+  /** The unwritten parts of a long line, and the replies queued behind it. */
+  #longLineParts: Iterator<string> | undefined;
   #repliesAfterLongLine = '';
 
   constructor(socket: Socket, flow: ConnectionFlow, flushThreshold: FlushThreshold) {
@@ -64,7 +64,7 @@ export class ReplyWriter {
 
   /** True while parts of a long line are waiting for the client to read. */
   get isInLongLine(): boolean {
-    return this.#longLineParts.length > 0;
+    return this.#longLineParts !== undefined;
   }
 
   get isFlushed(): boolean {
@@ -72,14 +72,14 @@ export class ReplyWriter {
   }
 
   /**
-   * Adds a long line as parts, which other clients may share. Parts are written only as fast as the client reads, so
+   * Adds a long line as parts, which are taken and written only as fast as the client reads. So
    * the line needs little memory and never blocks the event loop. Returns true if the caller must schedule a `flush`.
    */
-  addLongLine(parts: readonly string[]): boolean {
-    if (this.isInLongLine) return this.add(parts.join(''));
+  addLongLine(parts: Iterable<string>): boolean {
+    if (this.isInLongLine) return this.add([...parts].join(''));
     const isFirst = this.#charsThisTick === 0;
     this.#charsThisTick += 1;
-    this.#longLineParts = [...parts, '\n'].reverse();
+    this.#longLineParts = parts[Symbol.iterator]();
     return isFirst;
   }
 
@@ -126,12 +126,13 @@ export class ReplyWriter {
 
   /** Writes the next parts of a long line, then any queued replies. Returns true if more can be written right away. */
   #writeLongLine(): boolean {
-    for (let size = 0; this.isInLongLine; ) {
+    for (let size = 0; this.#longLineParts !== undefined; ) {
       if (size >= LONG_LINE_BYTES_PER_TICK) return true;
-      const part = this.#longLineParts.pop() ?? '';
+      const step = this.#longLineParts.next();
+      const part = step.done ? '\n' : step.value;
       size += part.length;
-      if (!this.#socket.writable) this.#longLineParts = [];
-      else this.#send(part);
+      if (step.done || !this.#socket.writable) this.#longLineParts = undefined;
+      if (this.#socket.writable) this.#send(part);
       if (this.#flow.unreadBytes >= LONG_LINE_BYTES_PER_TICK && this.isInLongLine) return false; // the socket will emit `drain`
     }
     this.#buffered = this.#repliesAfterLongLine;

@@ -5,6 +5,11 @@ export interface Heap {
   observe(listener: (usedBytes: number) => void): () => void;
   /** Starts a full garbage collection in the background, and reports the bytes in use after it. */
   measure(done: (usedBytes: number) => void): void;
+  /**
+   * Whether more than this many bytes are in use. If that may be so, it blocks for a full garbage collection, which
+   * only a node that is about to abort can afford. Missing if the heap cannot run out.
+   */
+  exceeds?(bytes: number): boolean;
 }
 
 /** A heap without a limit, as for a simulated node. It never needs to be measured. */

@@ -223,21 +223,21 @@ export interface NotifiedRevision {
 /** A message that a watch or a backup sends to clients unprompted. It is serialised once for all of them. */
 export class Notification {
   #fields: Fields | (() => Fields);
-  #parts: readonly string[] | undefined;
+  #json: string | undefined;
+  /** Set if the JSON is long. A protocol must then take it in these parts, as fast as its client reads them. */
+  readonly parts: Iterable<string> | undefined;
   /** Set for the events of a revision. */
   readonly revision: NotifiedRevision | undefined;
 
-  /**
-   * `parts`: the fields as JSON without the outer braces, if the caller has already serialised them. `fields` may
-   * then be a function, which is called lazily.
-   */
+  /** If the caller provides `json`, whole or in parts, `fields` may be a function, which is called lazily. */
   constructor(
     fields: Fields | (() => Fields),
-    parts?: readonly string[],
+    json?: string | Iterable<string>,
     revision?: Notification['revision'],
   ) {
     this.#fields = fields;
-    this.#parts = parts;
+    this.#json = typeof json === 'string' ? json : undefined;
+    this.parts = typeof json === 'string' ? undefined : json;
     this.revision = revision;
   }
 
@@ -246,9 +246,10 @@ export class Notification {
     return this.#fields;
   }
 
-  /** The fields as JSON without the outer braces. Long JSON is split, so that it can be written incrementally. */
-  get parts(): readonly string[] {
-    this.#parts ??= [JSON.stringify(this.fields).slice(1, -1)];
-    return this.#parts;
+  /** The fields as JSON without the outer braces. */
+  get json(): string {
+    if (this.parts !== undefined) return [...this.parts].join('');
+    this.#json ??= JSON.stringify(this.fields).slice(1, -1);
+    return this.#json;
   }
 }

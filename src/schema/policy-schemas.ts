@@ -1,4 +1,5 @@
 /* Loads the schema of a policy when it is first needed. The leader has checked it before it was stored. */
+import { stringBytes } from '../memory/sizes.ts';
 import type { BrokenRule } from './evaluator.ts';
 import { LegacySchema } from './legacy-schema.ts';
 import { type KeyRules, StandardSchema } from './standard-schema.ts';
@@ -17,15 +18,72 @@ const TOO_EXPENSIVE: BrokenRule = {
   reason: 'is too large to be validated against its schema',
 };
 
+/** The memory of a loaded schema, as measured: its Ajv, each of its keywords, and each subschema once it is compiled. */
+const SCHEMA_BYTES = 50_000;
+const KEYWORD_BYTES = 100;
+const COMPILED_SUBSCHEMA_BYTES = 7_000;
+
+interface LoadedSchema {
+  readonly rules: KeyRules;
+  bytes: number;
+  /** Subschemas are compiled on first use, so each check is charged for one until none can be left. */
+  uncompiledSubschemas: number;
+  /** The value of `useCount` when it was last used. */
+  lastUse: number;
+}
+
 /** The cache of loaded schemas. It cannot go stale, since a policy object is replaced whenever the policy changes. */
-const loaded = new WeakMap<SchemaPolicy, KeyRules>();
+const loaded = new WeakMap<SchemaPolicy, LoadedSchema>();
+let useCount = 0;
+let growthCount = 0;
+
+/** Changes whenever the cache grows, so that a node knows when to call `evictSchemas`. */
+export function schemaCacheVersion(): number {
+  return growthCount;
+}
+
+/** Unloads the least recently used schemas of these policies beyond `maxBytes`, and returns the size of the others. */
+export function evictSchemas(policies: Iterable<SchemaPolicy>, maxBytes: number): number {
+  const cached = [...policies].flatMap(policy => {
+    const schema = loaded.get(policy);
+    return schema === undefined ? [] : [{ policy, schema }];
+  });
+  let bytes = 0;
+  for (const { policy, schema } of cached.sort((a, b) => b.schema.lastUse - a.schema.lastUse)) {
+    if (bytes + schema.bytes <= maxBytes) bytes += schema.bytes;
+    else loaded.delete(policy);
+  }
+  return bytes;
+}
+
+function addToCache(policy: SchemaPolicy, rules: KeyRules): void {
+  const text = policy.schema ?? '';
+  const objects = text.split('{').length - 1;
+  const bytes = SCHEMA_BYTES + stringBytes(text) + KEYWORD_BYTES * (objects + text.split(',').length);
+  loaded.set(policy, { rules, bytes, uncompiledSubschemas: objects, lastUse: 0 });
+  useCached(policy);
+}
+
+/** The rules of a policy for one check; undefined if they are not loaded. */
+function useCached(policy: SchemaPolicy): KeyRules | undefined {
+  const schema = loaded.get(policy);
+  if (schema === undefined) return undefined;
+  useCount += 1;
+  schema.lastUse = useCount;
+  if (schema.uncompiledSubschemas > 0) {
+    schema.uncompiledSubschemas -= 1;
+    schema.bytes += COMPILED_SUBSCHEMA_BYTES;
+    growthCount += 1;
+  }
+  return schema.rules;
+}
 
 /**
  * Loads a schema in steps that report no work. Otherwise loading would use up part of a request's budget, and a write
  * could fail only because it is the first one that a new leader validates.
  */
 export function* loadSchema(policy: SchemaPolicy): Validation<KeyRules> {
-  const known = loaded.get(policy);
+  const known = useCached(policy);
   if (known !== undefined) return known;
   const loading = (policy.isStandard ? StandardSchema : LegacySchema).load(
     policy.prefix,
@@ -34,7 +92,7 @@ export function* loadSchema(policy: SchemaPolicy): Validation<KeyRules> {
   );
   for (let step = loading.next(); ; step = loading.next()) {
     if (step.done) {
-      loaded.set(policy, step.value);
+      addToCache(policy, step.value);
       return step.value;
     }
     yield 0;
@@ -45,7 +103,7 @@ export function* loadSchema(policy: SchemaPolicy): Validation<KeyRules> {
  * Whether a schema may have a rule that spans keys, such as `required`. Assumed of a standard schema until it is loaded.
  */
 export function maySpanKeys(policy: SchemaPolicy): boolean {
-  const schema = loaded.get(policy);
+  const schema = loaded.get(policy)?.rules;
   return schema instanceof StandardSchema ? schema.spansKeys : policy.isStandard === true;
 }
 
@@ -55,7 +113,7 @@ export function* withSchema<Result>(
   check: (schema: KeyRules) => Validation<Result>,
   onFailure: (broken: BrokenRule) => Result,
 ): Validation<Result> {
-  let schema = loaded.get(policy);
+  let schema = useCached(policy);
   let result: Result;
   try {
     schema ??= yield* loadSchema(policy);

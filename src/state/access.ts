@@ -1,5 +1,6 @@
 import { BTree, type Tree } from '../kv/b-tree.ts';
 import { binaryOverhang, isWithinPrefix, type KeyRange, type KeyTarget, rangeOf } from '../kv/key-range.ts';
+import { OBJECT_BYTES, stringBytes, valueBytes } from '../memory/sizes.ts';
 import { hasPrefix, isBinaryKey } from '../wire/binary-key.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
@@ -72,6 +73,9 @@ interface Account {
   readonly limits: UserLimits | undefined;
 }
 
+/** The cache of accounts is emptied once their merged permissions list this many prefixes, at 8 bytes each. */
+const MAX_CACHED_PREFIXES = 131_072;
+
 const ALL_PERMISSIONS: AccessPermissions = { read: [], write: [], cluster: true, all: true };
 const EMPTY_ROLE: AccessRole = { read: [], write: [], cluster: false, all: false };
 
@@ -100,10 +104,12 @@ export class Access {
   readonly #digest: Digest;
   /** Caches the merged account of each login. */
   readonly #accounts = new Map<number, Account>();
+  #cachedPrefixes = 0;
   /** A one-entry cache, since each write looks up its login several times. */
   #lastAccount: Account | undefined;
   #isOn: boolean;
   #lastId: number;
+  #bytes: number;
 
   /** Creates an empty table, or a copy of `source` in O(1). */
   constructor(source?: Access) {
@@ -113,6 +119,12 @@ export class Access {
     this.#digest = new Digest(source === undefined ? undefined : source.#digest);
     this.#isOn = source === undefined ? false : source.#isOn;
     this.#lastId = source === undefined ? 0 : source.#lastId;
+    this.#bytes = source === undefined ? 0 : source.#bytes;
+  }
+
+  /** Estimated memory use. */
+  get bytes(): number {
+    return this.#bytes;
   }
 
   get isOn(): boolean {
@@ -194,6 +206,11 @@ export class Access {
     const roles = user.roles.map(role => [role, this.#roles.get(role) ?? EMPTY_ROLE] as const);
     const permissions = user.all ? ALL_PERMISSIONS : mergePermissions(roles.map(([, role]) => role));
     const account = { login, name, id: user.id, permissions, limits: mergeLimits(roles) };
+    if (this.#cachedPrefixes >= MAX_CACHED_PREFIXES) {
+      this.#accounts.clear();
+      this.#cachedPrefixes = 0;
+    }
+    this.#cachedPrefixes += permissions.read.length + permissions.write.length;
     this.#accounts.set(login, account);
     return account;
   }
@@ -319,6 +336,7 @@ export class Access {
   /** Replaces or removes a user. Also called when the state is restored from a snapshot. */
   restoreUser(name: string, user: User | undefined): void {
     const existing = this.#users.get(name);
+    this.#bytes += accountBytes(name, user) - accountBytes(name, existing);
     if (existing !== undefined) {
       this.#digest.toggle(fingerprintOf([name, existing]));
       for (const login of [existing.id, existing.login]) this.#logins.delete(login);
@@ -333,6 +351,7 @@ export class Access {
   /** Replaces or removes a role. Also called when the state is restored from a snapshot. */
   restoreRole(name: string, role: AccessRole | undefined): void {
     const existing = this.#roles.get(name);
+    this.#bytes += accountBytes(name, role) - accountBytes(name, existing);
     if (existing !== undefined) this.#digest.toggle(fingerprintOf({ [name]: existing }));
     this.#roles.delete(name);
     if (role === undefined) return;
@@ -344,6 +363,10 @@ export class Access {
     this.#lastId = lastId;
     this.#isOn = isOn;
   }
+}
+
+function accountBytes(name: string, account: User | AccessRole | undefined): number {
+  return account === undefined ? 0 : OBJECT_BYTES.account + stringBytes(name) + valueBytes(account);
 }
 
 /**

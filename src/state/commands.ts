@@ -266,7 +266,8 @@ function resultOf(store: Store, command: WriteCommand, outcome: WriteResult['out
 function isSmall(command: WriteCommand): boolean {
   if (command.op !== 'set' && command.op !== 'add' && command.op !== 'remove') return false;
   if (command.op === 'set' && command.value.length >= LONG_STRING_LENGTH) return false;
-  return command.if === undefined || command.if.every(({ value = '' }) => value.length < LONG_STRING_LENGTH);
+  if (command.if === undefined) return true;
+  return command.if.length === 1 && (command.if[0]?.value?.length ?? 0) < LONG_STRING_LENGTH;
 }
 
 function payloadHashOf(command: WriteCommand, useFastHash: boolean): Hash {

@@ -1,5 +1,5 @@
 import { type Entry, newEntry } from '../kv/keyspace.ts';
-import { entryBytes, OBJECT_BYTES, stringBytes } from '../memory/sizes.ts';
+import { entryBytes, OBJECT_BYTES, stringBytes, valueBytes } from '../memory/sizes.ts';
 import { isNonNegativeInteger } from '../raft/log.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { LeaseId } from '../wire/fields.ts';
@@ -12,6 +12,7 @@ import { type Attribution, type KeyEvent, UNATTRIBUTED, UNBOUNDED_HISTORY } from
 import type { Gap } from './kept-gaps.ts';
 import { KeptVersionsReader, serializeKeptVersions } from './kept-versions-image.ts';
 import type { Policy } from './policies.ts';
+import { objectBytesOfResult } from './result-budget.ts';
 import { Store } from './store.ts';
 import { StringPool, shareIfEqual } from './string-pool.ts';
 
@@ -355,7 +356,7 @@ export class ImageReader {
   }
 }
 
-/** Estimates the memory of the keys and kept versions in an image, without building them. */
+/** Estimates the memory of the state in an image, without building it. The history is left out, since it can yield. */
 export class ImageSizer {
   bytes = 0;
 
@@ -367,9 +368,21 @@ export class ImageSizer {
     else if (versions !== undefined) this.bytes += OBJECT_BYTES.keptKey + stringBytes(versions.key);
     else if (change !== undefined)
       this.bytes += OBJECT_BYTES.keptChange + (change.prev ? entryBytes(change.prev.value) : 0);
+    else this.bytes += metadataBytesOf(record as Readonly<Record<string, unknown>>);
   }
 
   finish(): undefined {}
+}
+
+/** Retained results count without their strings, which they may share, and without the spare capacity of their lists. */
+function metadataBytesOf(record: Readonly<Record<string, unknown>>): number {
+  const { lease, implicitLease, session, result, role, user, policy, revision } = record;
+  if (revision !== undefined) return 0;
+  if ((lease ?? implicitLease) !== undefined) return OBJECT_BYTES.lease;
+  if (session !== undefined) return OBJECT_BYTES.session;
+  if (Array.isArray(result))
+    return OBJECT_BYTES.retainedResult + (2 / 3) * objectBytesOfResult(result[4] ?? {});
+  return valueBytes(role ?? user ?? policy);
 }
 
 /** Shares equal entries, so that the restored store takes no more memory than the original. */

@@ -67,6 +67,11 @@ export class Leases {
     this.#implicitCount = source === undefined ? 0 : source.#implicitCount;
   }
 
+  /** The number of keys that have a lease. */
+  get keyCount(): number {
+    return this.#attachments.size;
+  }
+
   get size(): number {
     return this.#leases.size;
   }

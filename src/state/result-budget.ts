@@ -1,4 +1,5 @@
 import { MAX_PAGE_BYTES } from '../kv/list.ts';
+import { OBJECT_BYTES } from '../memory/sizes.ts';
 import { isLargeValue } from '../wire/fields.ts';
 import { jsonBytesOf } from '../wire/json.ts';
 import { type KeyOp, operationsOf } from '../wire/key-ops.ts';
@@ -21,6 +22,7 @@ interface ResultEntry {
 /** The fields of an operation's result that can hold stored values. */
 interface OperationResult extends ResultEntry {
   readonly prev?: ResultEntry | null;
+  readonly keys?: readonly string[];
   readonly entries?: readonly ResultEntry[];
   readonly results?: readonly OperationResult[];
 }
@@ -42,6 +44,14 @@ function charactersOfResult(result: OperationResult, limit: number): number {
 
 export function isLargerThan(result: object, maxCharacters: number): boolean {
   return charactersOfResult(result, maxCharacters) > maxCharacters;
+}
+
+/** The memory of the lists in a result, without their strings. Unlike the other sizes here, this one is local. */
+export function objectBytesOfResult(result: object): number {
+  const { keys, entries, results }: OperationResult = result;
+  const { returnedName, returnedKey, operationResult } = OBJECT_BYTES;
+  const bytes = (keys?.length ?? 0) * returnedName + (entries?.length ?? 0) * returnedKey;
+  return results?.reduce((sum, each) => sum + operationResult + objectBytesOfResult(each), bytes) ?? bytes;
 }
 
 /** Whether a write returns stored values, and has a size limit for them. */

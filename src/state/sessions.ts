@@ -15,6 +15,7 @@ import { combineHashes, type Digest, type Hash, hashOfNumbers, hashOfText } from
 import { LazyDigest, type LazyDigestItem } from './lazy-digest.ts';
 import { retainedForm } from './legacy-messages.ts';
 import type { QuotaUsage } from './quota-usage.ts';
+import { objectBytesOfResult } from './result-budget.ts';
 
 /** The outcome of a write, and a fingerprint of its request. */
 export interface WriteResult {
@@ -30,6 +31,8 @@ export class RetainedResult implements WriteResult, LazyDigestItem {
   readonly outcome: WriteResult['outcome'];
   /** The length of the serialised outcome. */
   readonly characters: number;
+  /** Estimated memory use. It is too high for as long as the result shares its strings with the store. */
+  readonly bytes: number;
   isInDigest = false;
   isRemoved = false;
   readonly #session: number;
@@ -40,6 +43,7 @@ export class RetainedResult implements WriteResult, LazyDigestItem {
     this.seq = seq;
     this.outcome = outcome;
     this.characters = serializeOutcome(outcome).length;
+    this.bytes = OBJECT_BYTES.retainedResult + Math.max(this.characters, objectBytesOfResult(outcome));
     this.#session = session;
     this.#fingerprint = fingerprint;
   }
@@ -90,6 +94,7 @@ export class Session implements LazyDigestItem {
   /** Results up to this `seq` have been dropped. Such writes are rejected, since they may have been applied. */
   #floor: number;
   #characters = 0;
+  #resultBytes = 0;
   #evictableCharacters = 0;
   #hash: Hash | undefined;
   isInDigest = false;
@@ -108,6 +113,7 @@ export class Session implements LazyDigestItem {
   copyFor(owner: object): Session {
     const copy = new Session(owner, this, this.#results.slice());
     copy.#characters = this.#characters;
+    copy.#resultBytes = this.#resultBytes;
     copy.#evictableCharacters = this.#evictableCharacters;
     copy.isInDigest = this.isInDigest;
     copy.#hash = this.#hash;
@@ -133,7 +139,7 @@ export class Session implements LazyDigestItem {
 
   /** Estimated memory use. */
   get bytes(): number {
-    return OBJECT_BYTES.session + this.#results.length * OBJECT_BYTES.retainedResult + this.#characters;
+    return OBJECT_BYTES.session + this.#resultBytes;
   }
 
   get results(): readonly RetainedResult[] {
@@ -190,7 +196,8 @@ export class Session implements LazyDigestItem {
     return dropped;
   }
 
-  #adjustTotals({ characters, evictableCharacters }: RetainedResult, sign: 1 | -1): void {
+  #adjustTotals({ characters, bytes, evictableCharacters }: RetainedResult, sign: 1 | -1): void {
+    this.#resultBytes += sign * bytes;
     this.#characters += sign * characters;
     this.#evictableCharacters += sign * evictableCharacters;
   }

@@ -1,7 +1,6 @@
+import { MAX_INTERNED_LENGTH } from '../memory/sizes.ts';
 import { hashOfText } from './digest.ts';
 
-/** Shorter strings are not pooled, since a pool entry would take more memory than the string. */
-const MIN_POOLED_LENGTH = 32;
 /** V8 hashes a longer string by its length alone, so a `Map` of many such strings would take quadratic time. */
 const MAX_NATIVELY_HASHED_LENGTH = 16_383;
 /** Keeps the pool far below the capacity of a `Map`. */
@@ -31,7 +30,7 @@ export class StringPool {
   }
 
   #add(text: string): string {
-    if (text.length < MIN_POOLED_LENGTH) return text;
+    if (text.length <= MAX_INTERNED_LENGTH) return text;
     const key = keyOf(text);
     const pooled = this.#strings.get(key);
     if (pooled !== undefined) return shareIfEqual(pooled, text);

@@ -16,6 +16,9 @@ import { createEventFilter, type EventFilter, splitIntoFragments, toEtcdEvents }
 
 /** The watch id of a response that concerns no watch, or all watches of the stream. */
 const NO_WATCH_ID = -1;
+/** The memory of a `Watch` with its slots in the maps, and of the functions that filter a range of keys. */
+const WATCH_BYTES = 160;
+const RANGE_FILTER_BYTES = 400;
 
 /**
  * A watch is acknowledged without waiting for the leader to confirm its permission. etcd's clients create thousands of
@@ -43,6 +46,8 @@ interface Watch {
   readonly wantsFragments: boolean;
   /** Undefined if the client gets all events unchanged. */
   readonly filter: EventFilter | undefined;
+  /** The memory that it takes besides the node's watch. */
+  readonly bytes: number;
 }
 
 /**
@@ -103,6 +108,7 @@ class WatchStream extends Receiver {
       if (request.watchId === 0) this.#nextId = Number(id) + 1;
       const startRev = from === 0 ? this.#defaultStartRev : from;
       const { rev, watch: number } = await this.#startWatch(watched, prevKv, startRev);
+      if (this.isClosed) return;
       const watch = {
         id,
         number: Number(number),
@@ -110,9 +116,11 @@ class WatchStream extends Receiver {
         wantsProgress: request.progressNotify,
         wantsFragments: request.fragment,
         filter: createEventFilter(filters, includes, this.#isCompactionRev(from, rev) ? from : undefined),
+        bytes: WATCH_BYTES + (includes === undefined ? 0 : RANGE_FILTER_BYTES + key.length + rangeEnd.length),
       };
       this.#watches.set(id, watch);
       this.#watchesByNumber.set(watch.number, watch);
+      this.#node.server.ledger.accounts.watchers.charge(watch.bytes);
       this.#call.send({ header: this.#node.header(rev), watchId: id, created: true });
     } catch (error) {
       await this.#rejectWatch(id, errorFromThrown(error));
@@ -192,7 +200,8 @@ class WatchStream extends Receiver {
     this.#call.send({ header: await this.#fetchHeader(), watchId: id, canceled: true });
   }
 
-  #removeWatch({ id, number }: Watch): void {
+  #removeWatch({ id, number, bytes }: Watch): void {
+    this.#node.server.ledger.accounts.watchers.release(bytes);
     this.#watches.delete(id);
     this.#watchesByNumber.delete(number);
   }
@@ -288,8 +297,7 @@ class WatchStream extends Receiver {
   }
 
   override close(): void {
-    this.#watches.clear();
-    this.#watchesByNumber.clear();
+    for (const watch of this.#watches.values()) this.#removeWatch(watch);
     super.close();
   }
 }

@@ -287,9 +287,10 @@ export class Connection extends Receiver implements ConnectionHandler {
 
   push(notifications: readonly Notification[], watch?: number): void {
     const head = watch === undefined ? '{' : `{"watch":${watch},`;
-    for (const { parts } of notifications) {
-      if (parts.length === 1) this.send(`${head}${parts[0]}}`);
-      else if (this.#output.addLongLine([head, ...parts, '}'])) this.#server.flushLater(this);
+    for (const notification of notifications) {
+      const { parts } = notification;
+      if (parts === undefined) this.send(`${head}${notification.json}}`);
+      else if (this.#output.addLongLine(enclose(head, parts, '}'))) this.#server.flushLater(this);
     }
   }
 
@@ -369,7 +370,7 @@ export class Connection extends Receiver implements ConnectionHandler {
       if (this.#flow.unreadBytes > 0) phase.since = now;
       else if (now - phase.since > LINGER_MS) socket.destroy();
     }
-    // Disconnect a client that has stopped reading here: the memory ledger counts neither the queued parts of a long
+    // Disconnect a client that has stopped reading here: the memory ledger counts neither the source of a long
     // line nor the connection slot of a lingering client.
     if (
       (phase.is === 'lingering' || this.#output.isInLongLine) &&
@@ -416,4 +417,10 @@ export class Connection extends Receiver implements ConnectionHandler {
     this.#phase = { is: 'closed' };
     this.#input.destroy();
   }
+}
+
+function* enclose(head: string, parts: Iterable<string>, tail: string): Generator<string> {
+  yield head;
+  yield* parts;
+  yield tail;
 }

@@ -1,15 +1,12 @@
 /** Decides which writes fit in memory. A committed entry must be applied, so its worst-case cost is checked first. */
-import { rangeOf } from '../../kv/key-range.ts';
-import type { MemoryUsage } from '../../memory/headroom.ts';
-import { OBJECT_BYTES } from '../../memory/sizes.ts';
+import { type Headroom, type MemoryUsage, SMALL_METADATA_BYTES } from '../../memory/headroom.ts';
 import type { Entry } from '../../raft/log.ts';
 import type { State } from '../../raft/state.ts';
-import { isRangeRemoval } from '../../state/key-writes.ts';
 import type { Store } from '../../state/store.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
-import { KEY_OPS, operationsOf } from '../../wire/key-ops.ts';
 import { addsData, OPS, type WriteRequest } from '../../wire/ops.ts';
 import type { ReplicaContext } from '../context.ts';
+import { metadataBytesOf, reserveBytesOf, scratchBytesOf, writeOf } from './write-costs.ts';
 
 export const MORE_MEMORY_HINT =
   'start the nodes with more memory (NODE_OPTIONS=--max-old-space-size=MEGABYTES)';
@@ -27,6 +24,8 @@ const MEMORY_CONSUMERS = {
     'results retained by client sessions',
     'upgrade clients older than 0.3.0, which never acknowledge results, give sessions a shorter ttl',
   ],
+  access: ['users and roles', 'remove some'],
+  watchers: ['open watches', 'cancel some, spread them over more nodes'],
   snapshots: [
     'data that a snapshot or backup in progress has yet to read',
     'let it finish, close a stalled backup',
@@ -37,6 +36,11 @@ const MEMORY_CONSUMERS = {
 
 /** A write grows the state by at most this multiple of its size, as a transaction of tiny keys with kept versions does. */
 const MAX_GROWTH_RATIO = 16;
+
+/** Sessions may always take this fraction of the heap for small results, so that an overfull store can be emptied. */
+const MIN_SESSIONS_RATIO = 1 / 64;
+/** A leader does not know the room that full followers have left, so it limits metadata to this fraction of its heap. */
+const FOLLOWER_METADATA_RATIO = 1 / 8;
 
 type Context = Pick<ReplicaContext, 'store' | 'memory' | 'ledger'>;
 
@@ -65,63 +69,82 @@ export function checkMemory(
   if (scratchBytes > 0 && scratchBytes > memory.scratchBytes)
     return lacksMemory('this write', scratchBytes, 'remove or read fewer keys at a time');
   const reserveBytes = reserveBytesOf(request, store);
-  if (reserveBytes === 0 && !keepsData(request, context)) return undefined;
-  if (isFull) {
-    const message = 'the memory of the nodes is full, so only writes that remove keys are accepted';
-    return failure('NO_SPACE', `${message}; ${describeMemoryUse(memory.usage)}`);
+  if (reserveBytes > 0 || addsData(request)) {
+    if (isFull) {
+      const message = 'the memory of the nodes is full, so only writes that remove keys are accepted';
+      return failure('NO_SPACE', `${message}; ${describeMemoryUse(memory.usage)}`);
+    }
+    const mayFill = unappliedBytes > 0 && MAX_GROWTH_RATIO * (unappliedBytes + reserveBytes) > freeBytes;
+    if (mayFill || memory.isMeasuring) return 'wait';
+    if (reserveBytes > 0 && reserveBytes > memory.reservableBytes)
+      return lacksMemory(
+        'keeping the versions of these keys',
+        reserveBytes,
+        'choose a prefix with fewer keys',
+      );
   }
-  const mayFill = unappliedBytes > 0 && MAX_GROWTH_RATIO * (unappliedBytes + reserveBytes) > freeBytes;
-  if (mayFill || memory.isMeasuring) return 'wait';
-  if (reserveBytes === 0 || reserveBytes <= memory.reservableBytes) return undefined;
-  return lacksMemory('keeping the versions of these keys', reserveBytes, 'choose a prefix with fewer keys');
+  return checkMetadata(request, context, isFull && !memory.isFull);
+}
+
+/** Metadata, which includes the result that a session retains, is accepted for as long as it fits. */
+function checkMetadata(
+  request: WriteRequest,
+  { store, memory, ledger }: Context,
+  areFollowersFull: boolean,
+): Failure | 'wait' | undefined {
+  const bytes = metadataBytesOf(request, store);
+  if (bytes === 0) return undefined;
+  const { capacityBytes } = ledger.heap;
+  const isSmall = bytes <= SMALL_METADATA_BYTES;
+  const mayOverloadFollowers =
+    areFollowersFull &&
+    !isSmall &&
+    memory.usage.sessions + store.access.bytes > FOLLOWER_METADATA_RATIO * capacityBytes;
+  // Other removals can be rejected, but the expiry of a lease cannot.
+  const expiryBytes = store.leases.size === 0 ? 0 : store.removalBytes(store.policies, store.leases.keyCount);
+  const verdict = mayOverloadFollowers ? 'no room' : memory.reserveMetadata(bytes, expiryBytes);
+  if (verdict !== 'no room') return verdict === 'unknown' ? 'wait' : undefined;
+
+  const growsOnlySessions = request.op === 'session' || OPS[request.op].retains !== 'metadata';
+  const sessionBytes = store.sessions.bytes + memory.pending.bytes;
+  const isGuaranteed = isSmall && growsOnlySessions && sessionBytes < MIN_SESSIONS_RATIO * capacityBytes;
+  if (
+    isGuaranteed ||
+    isRetry(request, store) ||
+    acknowledgedBytesOf(request, store) >= bytes + memory.pending.bytes
+  ) {
+    memory.pending.add(bytes);
+    return undefined;
+  }
+  const subject = growsOnlySessions ? 'what a session retains of this write' : `this ${request.op}`;
+  return failure(
+    'NO_SPACE',
+    `the nodes have no memory left for ${subject}; ${describeMemoryUse(memory.usage)}`,
+  );
+}
+
+/** Whether a write has been applied before. It then only gets its retained result. */
+function isRetry({ session = 0, seq = 0 }: WriteRequest, store: Store): boolean {
+  return store.sessions.get(session)?.resultOf(seq) !== undefined;
+}
+
+/** The memory of the results that a write acknowledges, and so frees before it is applied. */
+function acknowledgedBytesOf({ session = 0, answered = 0 }: WriteRequest, store: Store): number {
+  const results = store.sessions.get(session)?.results ?? [];
+  return results.reduce((sum, { seq, bytes }) => (seq <= answered ? sum + bytes : sum), 0);
 }
 
 /**
- * Whether a write adds to memory. Results that a session caches for a read-only transaction count only once the
- * `sessions` account is over its limit. New sessions are accepted for longer, since the client library opens one before
- * it removes a key.
+ * Whether a follower has the memory for these entries. It lacks it only if its heap is smaller than the leader's, and
+ * accepting them would then abort the process.
  */
-function keepsData(request: WriteRequest, { memory, ledger }: Context): boolean {
-  if (addsData(request)) return true;
-  const isRetainedRead =
-    request.op === 'txn' &&
-    request.session !== undefined &&
-    operationsOf(request).every(({ op }) => KEY_OPS[op].right !== 'write');
-  const growsSessions = isRetainedRead || (request.op === 'session' && memory.isExhausted);
-  return growsSessions && memory.usage.sessions > ledger.accounts.sessions.maxBytes;
-}
-
-/** How much a `keepVersions` policy adds to the memory reserved for removals, since each one then stores a version. */
-function reserveBytesOf(request: WriteRequest, store: Store): number {
-  if (request.op !== 'set-policy' || request.keepVersions === undefined) return 0;
-  const { prefix, keepVersions } = request;
-  return store.removalBytes(store.policies.with(prefix, { prefix, keepVersions })) - store.removalBytes();
-}
-
-/**
- * The most temporary memory that a write needs to remove keys and to return them. Memory for removals is normally
- * reserved, but not for keys that were written under an older version or a leader with more memory.
- */
-function scratchBytesOf(request: WriteRequest, store: Store): number {
-  if (request.op !== 'txn' && request.op !== 'remove' && request.op !== 'revoke') return 0;
-  let removedKeys = request.op === 'revoke' ? (store.leases.get(request.lease)?.keys ?? 0) : 0;
-  let returnedKeys = 0;
-  for (const op of request.op === 'txn' ? operationsOf(request) : [request]) {
-    if (op.op === 'remove' && isRangeRemoval(op)) {
-      const count = store.count(rangeOf(op));
-      removedKeys += count;
-      if (op.prev) returnedKeys += count;
-    } else if (op.op === 'range' && op.only !== 'count')
-      returnedKeys += Math.min(op.limit ?? store.size, store.count(rangeOf(op)));
-  }
-  const removalBytes = removedKeys === 0 ? 0 : store.removalBytes(store.policies, removedKeys);
-  return removalBytes + returnedKeys * OBJECT_BYTES.returnedKey;
-}
-
-/** Whether applying an entry may add data. It may have a command that only a later version knows. */
-export function mayAddData({ command }: Entry): boolean {
-  const { op = '' } = (command ?? {}) as { readonly op?: string };
-  return Object.hasOwn(OPS, op) && addsData(command as WriteRequest);
+export function hasMemoryForEntries(entries: readonly Entry[], memory: Headroom, store: Store): boolean {
+  if (!memory.isExhausted) return true;
+  return !entries.some(entry => {
+    const write = writeOf(entry);
+    if (write === undefined) return false;
+    return addsData(write) || (memory.isOverloaded && metadataBytesOf(write, store) > SMALL_METADATA_BYTES);
+  });
 }
 
 function lacksMemory(subject: string, bytes: number, hint: string): Failure {

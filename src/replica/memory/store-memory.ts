@@ -1,23 +1,33 @@
+import { HeapTooSmallError, isAboutToAbort } from '../../memory/heap-too-small.ts';
 import { DECODED_TO_ENCODED_RATIO } from '../../memory/sizes.ts';
+import { evictSchemas, schemaCacheVersion } from '../../schema/policy-schemas.ts';
 import { pinnedBytes } from '../../state/frozen-store.ts';
+import type { Policies } from '../../state/policies.ts';
 import { type Notice, notice } from '../../wire/notice.ts';
 import type { ReplicaContext } from '../context.ts';
 import { MORE_MEMORY_HINT } from './full-memory.ts';
+import { dataBytesOf, metadataBytesOf, writeOf } from './write-costs.ts';
 
 type Context = Pick<ReplicaContext, 'store' | 'state' | 'clock' | 'memory' | 'ledger'>;
 
 /** The applied entries that a leader caches for lagging followers take at most this fraction of the log's account. */
 const LOG_CACHE_RATIO = 1 / 8;
 
-/** Records the store and the log in the ledger, and fits the history and the log cache to the memory that is left. */
+/** Records the store and the log in the ledger, and fits the history and the caches to the memory that is left. */
 export class StoreMemory {
   readonly #context: Context;
+  /** The last entry that this node found on its disk. */
+  readonly #recoveredIndex: number;
   #earlyCompactions = 0;
   /** Until this time, the history may reach back less than its retention time. */
   #shortUntil = Number.NEGATIVE_INFINITY;
+  /** What the `schemas` account was last computed from. */
+  #countedPolicies: Policies | undefined;
+  #countedCacheVersion = 0;
 
   constructor(context: Context) {
     this.#context = context;
+    this.#recoveredIndex = context.state.log.last.index;
   }
 
   /** Called in each sweep, and in each Ready cycle that does more than serve reads. */
@@ -32,6 +42,7 @@ export class StoreMemory {
     accounts.versions.set(sizes.versions);
     accounts.leases.set(sizes.leases);
     accounts.sessions.set(sizes.sessions);
+    accounts.access.set(store.access.bytes);
     accounts.removals.set(store.removalBytes());
     accounts.snapshots.set(pinnedBytes(store));
     accounts.watches.set(history.awaitedBytes);
@@ -42,7 +53,39 @@ export class StoreMemory {
     if (history.earlyCompactions > this.#earlyCompactions) this.#shortUntil = now + history.retentionMs;
     this.#earlyCompactions = history.earlyCompactions;
     memory.update(now, isBuildingStore);
+    memory.pending.settle(state.lastApplied, state.log.last.index);
+    this.#fitSchemas();
     state.isFull = memory.isFull;
+    this.#stopIfLogDoesNotFit();
+  }
+
+  /**
+   * Committed entries cannot be refused, but they may have been admitted by an older version or for a larger heap.
+   * Applying them would then abort the process at every start, without a word on the remedy.
+   */
+  #stopIfLogDoesNotFit(): void {
+    const { store, state, memory, ledger } = this.#context;
+    const { lastApplied, commitIndex, log } = state;
+    const isAtRisk = lastApplied < commitIndex && (lastApplied < this.#recoveredIndex || memory.isOverloaded);
+    if (!isAtRisk || !isAboutToAbort(ledger.heap)) return;
+    let bytes = ledger.heap.capacityBytes + store.removalBytes();
+    for (const entry of log.range(Math.max(lastApplied + 1, log.firstCachedIndex), log.last.index)) {
+      const write = writeOf(entry);
+      if (write !== undefined) bytes += dataBytesOf(write) + metadataBytesOf(write, store);
+    }
+    throw new HeapTooSmallError(ledger.heap, bytes);
+  }
+
+  #fitSchemas(): void {
+    const { store, memory, ledger } = this.#context;
+    const { schemas } = ledger.accounts;
+    const { maxSchemaBytes } = memory;
+    const isCounted =
+      store.policies === this.#countedPolicies && schemaCacheVersion() === this.#countedCacheVersion;
+    if (isCounted && schemas.bytes <= maxSchemaBytes) return;
+    schemas.set(evictSchemas(store.policies.withSchemas(), maxSchemaBytes));
+    this.#countedPolicies = store.policies;
+    this.#countedCacheVersion = schemaCacheVersion();
   }
 
   /** Reports a history that is shorter than its retention time for lack of memory. */

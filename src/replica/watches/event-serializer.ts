@@ -1,3 +1,4 @@
+import { Account } from '../../memory/ledger.ts';
 import { stringBytes } from '../../memory/sizes.ts';
 import { Notification } from '../../ports/requests.ts';
 import { fieldsOfAttribution, fieldsOfEvent } from '../../state/change-list.ts';
@@ -6,7 +7,7 @@ import type { Work } from '../../state/work.ts';
 import { MAX_NOTIFICATION_CHARACTERS } from '../../wire/limits.ts';
 
 const EVENTS_PER_STEP = 64;
-/** The cache is emptied as a whole when it reaches this size. Deleting the oldest items of a `Map` is slow. */
+/** The cache of events is emptied as a whole when it reaches this size. Deleting the oldest items of a `Map` is slow. */
 const MAX_CACHED_BYTES = 8_388_608;
 /** Each cached event counts at least this much, so that small ones are evicted before reaching V8's old generation. */
 const MIN_CACHED_EVENT_BYTES = 1_024;
@@ -29,11 +30,27 @@ export function bytesOfEvents(events: Revision, withPrev: boolean): number {
   return events.reduce((sum, event) => sum + bytesOfEvent(event, withPrev), 0);
 }
 
-/** Serialises the events of watches. With its cache, each event is serialised once for all watch groups. */
+/** The events of a notification from `start` up to but excluding `end`. */
+interface Part {
+  readonly start: number;
+  readonly end: number;
+}
+
+/**
+ * Serialises the events of watches. A long notification holds no JSON, which could be larger than the heap: each of its
+ * parts is serialised when a client can take it. With the caches, that usually happens once for all clients and groups.
+ */
 export class EventSerializer {
+  readonly #account: Account;
   /** Events as JSON, with and without the previous value. */
-  readonly #cache = { with: new Map<KeyEvent, string>(), without: new Map<KeyEvent, string>() };
-  #cachedBytes = 0;
+  readonly #events = { with: new Map<KeyEvent, string>(), without: new Map<KeyEvent, string>() };
+  #eventBytes = 0;
+  #parts = new WeakMap<Part, string>();
+
+  /** `account` limits the caches. */
+  constructor(account = new Account(Number.POSITIVE_INFINITY)) {
+    this.#account = account;
+  }
 
   /** The notification with these events of a revision. `attribution` is set if the notification should include it. */
   *notificationOf(
@@ -50,43 +67,90 @@ export class EventSerializer {
     }
     const bytes = bytesOfEvents(events, withPrev);
     const isLarge = events.length > MAX_EVENTS_PER_ITERATION || bytes > MAX_BYTES_PER_ITERATION;
-    const toNotification = (parts: readonly string[], characters: number) =>
-      new Notification(() => fieldsOf(events), parts, { rev, isLarge, bytes, characters, chunks });
+    const toNotification = (json: string | Iterable<string>, characters: number) =>
+      new Notification(() => fieldsOf(events), json, { rev, isLarge, bytes, characters, chunks });
 
-    const parts: string[] = [];
-    let part = attribution === undefined ? `"rev":${rev}` : JSON.stringify(header).slice(1, -1);
-    part += ',"events":[';
-    let size = 0;
-    // Do not cache a revision with many events, since it would evict everything else.
-    const isCacheable = events.length <= EVENTS_PER_CHUNK;
-    for (let index = 0; index < events.length; index += 1) {
-      const event = events[index] as KeyEvent;
-      if (index > 0) part += ',';
-      part += isCacheable ? this.#serialize(event, withPrev) : JSON.stringify(fieldsOfEvent(event, withPrev));
-      if (part.length >= PART_CHARACTERS) {
-        size += part.length;
-        if (size > MAX_NOTIFICATION_CHARACTERS) return toNotification([], Number.POSITIVE_INFINITY);
+    const head = `${attribution === undefined ? `"rev":${rev}` : JSON.stringify(header).slice(1, -1)},"events":[`;
+    const parts: Part[] = [];
+    let characters = head.length;
+    let json = '';
+    for (let start = 0, index = 0; index < events.length; index += 1) {
+      json += this.#itemAt(events, index, withPrev);
+      const isLastOfMany = index === events.length - 1 && parts.length > 0;
+      if (json.length >= PART_CHARACTERS || isLastOfMany) {
+        characters += json.length;
+        if (characters > MAX_NOTIFICATION_CHARACTERS) return toNotification([], Number.POSITIVE_INFINITY);
+        const part = { start, end: index + 1 };
         parts.push(part);
-        part = '';
-        yield;
+        this.#cachePart(part, json);
+        [start, json] = [part.end, ''];
+        if (!isLastOfMany) yield;
       } else if (index % EVENTS_PER_STEP === EVENTS_PER_STEP - 1) yield;
     }
-    parts.push(`${part}]`);
-    return toNotification(parts, size + part.length);
+    if (parts.length === 0) return toNotification(`${head}${json}]`, characters + json.length);
+    return toNotification({ [Symbol.iterator]: () => this.#read(head, parts, events, withPrev) }, characters);
   }
 
-  #serialize(event: KeyEvent, withPrev: boolean): string {
-    const cache = withPrev ? this.#cache.with : this.#cache.without;
+  *#read(head: string, parts: readonly Part[], events: Revision, withPrev: boolean): Generator<string> {
+    yield head;
+    for (const part of parts) yield this.#parts.get(part) ?? this.#serializePart(part, events, withPrev);
+    yield ']';
+  }
+
+  #serializePart(part: Part, events: Revision, withPrev: boolean): string {
+    let json = '';
+    for (let index = part.start; index < part.end; index += 1) json += this.#itemAt(events, index, withPrev);
+    this.#cachePart(part, json);
+    return json;
+  }
+
+  #cachePart(part: Part, json: string): void {
+    this.#charge(stringBytes(json));
+    this.#parts.set(part, json);
+  }
+
+  /** An event as an item of a JSON list, with the comma before it. */
+  #itemAt(events: Revision, index: number, withPrev: boolean): string {
+    const event = events[index] as KeyEvent;
+    // Do not cache a revision with many events, since it would evict everything else.
+    const isCacheable = events.length <= EVENTS_PER_CHUNK;
+    const json = isCacheable
+      ? this.#serializeEvent(event, withPrev)
+      : JSON.stringify(fieldsOfEvent(event, withPrev));
+    return index === 0 ? json : `,${json}`;
+  }
+
+  #serializeEvent(event: KeyEvent, withPrev: boolean): string {
+    const cache = withPrev ? this.#events.with : this.#events.without;
     let json = cache.get(event);
     if (json !== undefined) return json;
-    if (this.#cachedBytes >= MAX_CACHED_BYTES) {
-      for (const each of Object.values(this.#cache)) each.clear();
-      this.#cachedBytes = 0;
-    }
+    if (this.#eventBytes >= MAX_CACHED_BYTES) this.#clearEvents();
     json = JSON.stringify(fieldsOfEvent(event, withPrev));
+    // The event keeps its previous value alive, even if the JSON omits it.
+    const bytes = Math.max(stringBytes(json) + (event.prev?.value.length ?? 0), MIN_CACHED_EVENT_BYTES);
+    this.#charge(bytes);
+    this.#eventBytes += bytes;
     cache.set(event, json);
-    this.#cachedBytes += Math.max(stringBytes(json), MIN_CACHED_EVENT_BYTES);
     return json;
+  }
+
+  #charge(bytes: number): void {
+    if (this.#account.reserve(bytes)) return;
+    this.clear();
+    this.#account.charge(bytes);
+  }
+
+  #clearEvents(): void {
+    for (const cache of Object.values(this.#events)) cache.clear();
+    this.#account.release(this.#eventBytes);
+    this.#eventBytes = 0;
+  }
+
+  /** Empties the caches. */
+  clear(): void {
+    this.#clearEvents();
+    this.#parts = new WeakMap();
+    this.#account.set(0);
   }
 }
 

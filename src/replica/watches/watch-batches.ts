@@ -9,26 +9,31 @@ import type { WatchBatch, WatchGroup } from './watcher.ts';
 const MAX_BATCH_BYTES = 65_536;
 const MAX_SCANNED_EVENTS = 1_024;
 const MAX_CACHED_BYTES = 2_097_152;
-const LONG_BATCH_TTL_MS = 5_000;
+const MAX_LONG_BATCHES = 16;
+const CACHE_TTL_MS = 5_000;
+
+type Context = Pick<ReplicaContext, 'store' | 'clock' | 'ledger'>;
 
 /**
  * Reads the history in batches. The watchers of a group that are at the same revision get the same batch, so it is
  * serialised and encoded once.
  */
 export class WatchBatches {
-  readonly #context: Pick<ReplicaContext, 'store' | 'clock'>;
-  readonly #serializer = new EventSerializer();
+  readonly #context: Context;
+  readonly #serializer: EventSerializer;
+  #serializerClearedAt = 0;
   /** Recent batches, by watch group and first revision. */
   readonly #cache = new Map<WatchGroup, Map<number, WatchBatch>>();
   #cachedBytes = 0;
   /**
-   * Each group's latest oversized batch, kept apart so that clearing the cache does not evict it. After a node failure
-   * many watchers replay it at once, and a copy for each could exhaust the heap.
+   * The latest oversized batch of a few groups, kept apart so that clearing the cache does not evict it. After a node failure
+   * many watchers replay it at once, and would each serialise it.
    */
   readonly #longBatches = new Map<WatchGroup, { readonly batch: WatchBatch; usedAt: number }>();
 
-  constructor(context: Pick<ReplicaContext, 'store' | 'clock'>) {
+  constructor(context: Context) {
     this.#context = context;
+    this.#serializer = new EventSerializer(context.ledger.accounts.notifications);
   }
 
   /** The batch of a watcher that is catching up. Undefined if `firstRev` is compacted. */
@@ -43,8 +48,10 @@ export class WatchBatches {
     const revision = store.history.at(firstRev);
     if (cached !== undefined || revision === undefined) return cached;
     const batch = yield* this.build(group, firstRev, yield* group.select(revision), store.rev);
-    if (batch.bytes > MAX_BATCH_BYTES) this.#longBatches.set(group, { batch, usedAt: clock.now() });
-    else if (group.watchers.size > 1) {
+    if (batch.bytes > MAX_BATCH_BYTES) {
+      if (this.#longBatches.size >= MAX_LONG_BATCHES) this.#longBatches.clear();
+      this.#longBatches.set(group, { batch, usedAt: clock.now() });
+    } else if (group.watchers.size > 1) {
       if (this.#cachedBytes >= MAX_CACHED_BYTES) this.#clearCache();
       this.#cachedBytes += batch.bytes;
       this.#cache.set(group, (this.#cache.get(group) ?? new Map()).set(firstRev, batch));
@@ -80,7 +87,10 @@ export class WatchBatches {
   sweep(now: number): void {
     this.#clearCache();
     for (const [group, { usedAt }] of this.#longBatches)
-      if (now - usedAt > LONG_BATCH_TTL_MS) this.#longBatches.delete(group);
+      if (now - usedAt > CACHE_TTL_MS) this.#longBatches.delete(group);
+    if (now - this.#serializerClearedAt <= CACHE_TTL_MS) return;
+    this.#serializer.clear();
+    this.#serializerClearedAt = now;
   }
 
   #clearCache(): void {

@@ -1,3 +1,4 @@
+import { OBJECT_BYTES } from '../../memory/sizes.ts';
 import { type Client, Notification, ownResponder, type Responder } from '../../ports/requests.ts';
 import { type Access, limitReached } from '../../state/access.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
@@ -7,17 +8,19 @@ import { failed, type Outcome } from '../../wire/reply.ts';
 import type { ClusterStatus } from '../cluster/cluster-status.ts';
 import { noLeader } from '../cluster/leadership.ts';
 import type { ReplicaContext } from '../context.ts';
+import { describeMemoryUse } from '../memory/full-memory.ts';
 import type { Reads } from '../reads/reads.ts';
 import { WatchGroups } from './watch-groups.ts';
-import type { Watcher, WatcherState } from './watcher.ts';
+import { LIVE, type Watcher, type WatcherState } from './watcher.ts';
 
 /** Watches that are acknowledged before their read barrier are collected for this long, and then share one barrier. */
 const CONFIRM_DELAY_MS = 10;
 const SHUTDOWN_MESSAGE = 'this node is shutting down; resume the watch at another node';
+const EVICTION_MESSAGE = 'this node needs the memory of this watch; resume it later, or at another node';
 
 const NO_WATCHERS: ReadonlyMap<number, never> = new Map<number, never>();
 
-type Context = Pick<ReplicaContext, 'store' | 'core' | 'clock' | 'hasHeartbeats'>;
+type Context = Pick<ReplicaContext, 'store' | 'core' | 'clock' | 'memory' | 'ledger' | 'hasHeartbeats'>;
 
 /** Moves the cursors of watchers. Implemented by `Watches`. */
 interface Delivery {
@@ -131,7 +134,10 @@ export class WatchRegistry {
     const { from } = request;
     const nextRev = Math.max(1, from ?? rev + 1);
     const rejection =
-      access.checkPermission(login, request) ?? this.#checkStart(nextRev) ?? this.#checkQuota(login);
+      access.checkPermission(login, request) ??
+      this.#checkStart(nextRev) ??
+      this.#checkQuota(login) ??
+      this.#checkMemory();
     if (rejection !== undefined) {
       responder.reply(failed(rejection));
       return;
@@ -172,11 +178,29 @@ export class WatchRegistry {
     return count < most ? undefined : limitReached(access, login, 'watches');
   }
 
+  #checkMemory(): Failure | undefined {
+    const { memory } = this.#context;
+    if (memory.spareWatcherBytes > 0) return undefined;
+    return failure(
+      'BUSY',
+      `this node has no memory left for another watch; ${describeMemoryUse(memory.usage)}`,
+    );
+  }
+
+  /** Closes watches while the state needs their memory. Their clients can resume them, here or at another node. */
+  closeExcess(): void {
+    const { memory } = this.#context;
+    for (const watcher of this.watchers) {
+      if (!memory.lacksRoomForWatchers(this.#reads.isPaused)) return;
+      this.#closeAll([watcher], failure('BUSY', EVICTION_MESSAGE));
+    }
+  }
+
   /** Lets a watcher receive events, unless it has lost its permission while it waited for its reply or its barrier. */
   #start(watcher: Watcher): void {
     const { client, group, nextRev } = watcher;
     const { rev, access } = this.#context.store;
-    if (nextRev > rev || group.selection.cluster) this.#delivery.setState(watcher, { is: 'live' });
+    if (nextRev > rev || group.selection.cluster) this.#delivery.setState(watcher, LIVE);
     else if (nextRev <= watcher.openedRev) this.#delivery.setState(watcher, { is: 'replaying' });
     else this.#delivery.setState(watcher, { is: 'lagging', matchedBytes: group.matchedBytes });
     const denial = access.checkPermission(watcher.login, group.selection);
@@ -192,6 +216,7 @@ export class WatchRegistry {
     this.#countByUser.set(user, (this.#countByUser.get(user) ?? 0) + 1);
     this.watchers.add(watcher);
     watcher.group.watchers.add(watcher);
+    this.#context.ledger.accounts.watchers.charge(bytesOf(watcher));
     if (known !== undefined) return;
     // Last, because a client that has already disconnected calls `onClose` at once.
     client.setListener({
@@ -213,6 +238,7 @@ export class WatchRegistry {
     if (remaining > 0) this.#countByUser.set(user, remaining);
     else this.#countByUser.delete(user);
     this.watchers.delete(watcher);
+    this.#context.ledger.accounts.watchers.release(bytesOf(watcher));
     group.watchers.delete(watcher);
     this.groups.release(group);
   }
@@ -259,6 +285,11 @@ export class WatchRegistry {
       this.close(watcher, watcher.group.selection.cluster ? reason : { ...reason, resume });
     }
   }
+}
+
+/** The memory that a member of a group adds to it. The only member also pays for the group. */
+function bytesOf({ group }: Watcher): number {
+  return OBJECT_BYTES.watcher + (group.watchers.size === 1 ? group.bytes : 0);
 }
 
 export function compactedFailure(rev: number): Failure {

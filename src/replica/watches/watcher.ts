@@ -1,3 +1,4 @@
+import { OBJECT_BYTES, stringBytes } from '../../memory/sizes.ts';
 import type { Client, Notification } from '../../ports/requests.ts';
 import type { KeyEvent, Revision } from '../../state/history.ts';
 import type { Work } from '../../state/work.ts';
@@ -21,6 +22,9 @@ export type WatcherState =
    */
   | { readonly is: 'lagging'; readonly matchedBytes: number; batch?: WatchBatch | undefined }
   | { readonly is: 'closed' };
+
+/** Shared, since a node may have a million watchers in this state. */
+export const LIVE: WatcherState = { is: 'live' };
 
 /** A cursor over the history. It buffers no events, since the history has them. */
 export interface Watcher {
@@ -57,16 +61,23 @@ export class WatchGroup {
   readonly selection: WatchSelection;
   /** The string with which every selected key starts. */
   readonly stem: string;
-  readonly includes: (key: string) => boolean;
   readonly watchers = new Set<Watcher>();
   /** The total size of all events dispatched to this group so far. It measures a lagging watcher's backlog. */
   matchedBytes = 0;
 
   constructor(selection: WatchSelection) {
-    const { key, prefix } = selection;
     this.selection = selection;
     this.stem = stemOf(selection);
-    this.includes = prefix === undefined ? other => other === key : other => hasPrefix(other, prefix);
+  }
+
+  /** Estimated memory use, without the watchers. */
+  get bytes(): number {
+    return OBJECT_BYTES.watchGroup + stringBytes(this.stem);
+  }
+
+  includes(other: string): boolean {
+    const { key, prefix } = this.selection;
+    return prefix === undefined ? other === key : hasPrefix(other, prefix);
   }
 
   /** Returns the events of a revision that match the group's selection. */

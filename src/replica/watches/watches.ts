@@ -14,13 +14,13 @@ import { bytesOfEvents } from './event-serializer.ts';
 import { WatchBatches } from './watch-batches.ts';
 import { WatchPacing } from './watch-pacing.ts';
 import { compactedFailure, slowConsumerFailure, WatchRegistry } from './watch-registry.ts';
-import type { WatchBatch, Watcher, WatchGroup } from './watcher.ts';
+import { LIVE, type WatchBatch, type Watcher, type WatchGroup } from './watcher.ts';
 
 const PROGRESS_CHECK_INTERVAL_MS = 500;
 
 type Context = Pick<
   ReplicaContext,
-  'store' | 'core' | 'clock' | 'scheduler' | 'hasHeartbeats' | 'scheduleReadyCycle'
+  'store' | 'core' | 'clock' | 'scheduler' | 'memory' | 'ledger' | 'hasHeartbeats' | 'scheduleReadyCycle'
 >;
 
 /** A `progress` request. It completes when all watches of its client have been sent everything up to `rev`. */
@@ -99,6 +99,7 @@ export class Watches {
   }
 
   afterReadyCycle(): void {
+    if (this.count > 0) this.#registry.closeExcess();
     if (this.count === 0) this.#skipToLatest();
     else if (this.#dispatchedRev < this.#context.store.rev) this.#schedule();
   }
@@ -273,7 +274,7 @@ export class Watches {
     if (batch === undefined || watcher.state !== state) return;
     this.#pacing.recordRead(client, batch);
     if (watcher.nextRev > this.#context.store.rev) {
-      this.#setState(watcher, { is: 'live' });
+      this.#setState(watcher, LIVE);
       // Tell the client that its replay is complete, unless the last event shows that.
       if (state.is === 'replaying' && watcher.sentRev < watcher.openedRev) this.#notifyProgress(watcher);
     } else if (state.is === 'replaying' || batch.bytes === 0) this.#setState(watcher, state);

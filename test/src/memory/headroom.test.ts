@@ -75,6 +75,39 @@ describe('the memory that a node has left', () => {
     expect(memory.usage.runtime).to.equal(600 * MB);
   });
 
+  it('a large increase that one collection has found is verified before more data is added', () => {
+    heap.hold({ keys: 700 });
+    heap.hold({ keys: 100 });
+    heap.report(800);
+    heap.hold({});
+    expect(memory.isMeasuring).to.equal(true);
+    heap.report(800);
+    expect(memory.isFull).to.equal(true);
+  });
+
+  it('new results do not inherit the discount of those that sessions have dropped', () => {
+    heap.hold({ sessions: 900 });
+    heap.report(20);
+    heap.hold({ sessions: 0 });
+    heap.hold({ sessions: 300 });
+    expect(memory.usage.sessions).to.equal(300 * MB);
+  });
+
+  it('requests, calls and schemas get less as metadata fills the heap, and never nothing', () => {
+    const { calls, requests } = heap.ledger.accounts;
+    const limitsWith = (access: number) => {
+      heap.hold({ access });
+      heap.report(access + 8);
+      return [calls.maxBytes, requests.maxBytes, memory.maxSchemaBytes].map(bytes => Math.round(bytes / MB));
+    };
+    expect([92, 592, 842, 992].map(limitsWith)).to.eql([
+      [250, 125, 250],
+      [250, 125, 150],
+      [100, 50, 16],
+      [4, 4, 16],
+    ]);
+  });
+
   it('buffers outside the heap hide neither sessions nor memory of the runtime', () => {
     heap.hold({ sessions: 100 });
     for (const _ of [1, 2]) heap.fill(0.15);

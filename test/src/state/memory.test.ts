@@ -56,6 +56,18 @@ describe('the memory of a store', () => {
     expect(sizer.bytes).to.be.closeTo(store.memory.keys + store.memory.versions, 400);
   });
 
+  it('users and roles count while they exist, also in the size of a snapshot', () => {
+    const role = { op: 'set-role', role: 'web', read: ['/'.repeat(1_000)] };
+    const store = storeAfter(role, role, { op: 'set-user', user: 'ann', roles: ['web'] });
+    expect(store.access.bytes).to.be.within(1_400, 2_000);
+    expect(reload(store).access.bytes).to.equal(store.access.bytes);
+    const sizer = new ImageSizer();
+    for (const record of serializeStore(store)) sizer.addRecord(record);
+    expect(sizer.bytes).to.be.within(1_000, store.access.bytes);
+    write(store, { op: 'remove-role', role: 'web' }, { op: 'remove-user', user: 'ann' });
+    expect(store.access.bytes).to.equal(0);
+  });
+
   it('a cleared store keeps its revision, its feature level and its users, and releases its copies', () => {
     const store = storeAfter({ op: 'set-user', user: 'ann' }, set('/a', LARGE));
     const { rev, level, access } = store;

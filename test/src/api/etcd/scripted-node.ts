@@ -5,7 +5,9 @@
 import { type MessageType, methodsOf } from '../../../../src/api/etcd/codec.ts';
 import { type EtcdError, errorFromFailure } from '../../../../src/api/etcd/errors.ts';
 import { LeaseIds } from '../../../../src/api/etcd/lease-ids.ts';
+import { Ledger } from '../../../../src/memory/ledger.ts';
 import { withoutRaft } from '../../../../src/net/raft-service.ts';
+import { UNLIMITED_HEAP } from '../../../../src/ports/memory.ts';
 import { MAX_FEATURE_LEVEL } from '../../../../src/state/command-levels.ts';
 import { Store } from '../../../../src/state/store.ts';
 import { type ErrorCode, failure } from '../../../../src/wire/errors.ts';
@@ -48,7 +50,7 @@ export class ScriptedNode {
   readonly calls: Any[] = [];
   readonly clients: Any[] = [];
   readonly service: Any = { ...withoutRaft({ stage: 8, execute: () => {} }) };
-  readonly server: Any = { service: this.service, now };
+  readonly server: Any = { service: this.service, now, ledger: new Ledger(UNLIMITED_HEAP) };
   readonly clock = simulation().main.clock;
   readonly leaseIds = new LeaseIds({ random: () => 0 } as Any);
   status: Any = { leader: { id: 'n1' }, level: 8 };

@@ -1,5 +1,11 @@
 import { expect } from 'chai';
-import { checkMemory, describeMemoryUse, isMemoryFull } from '../../../../src/replica/memory/full-memory.ts';
+import type { Entry } from '../../../../src/raft/log.ts';
+import {
+  checkMemory,
+  describeMemoryUse,
+  hasMemoryForEntries,
+  isMemoryFull,
+} from '../../../../src/replica/memory/full-memory.ts';
 import { StoreMemory } from '../../../../src/replica/memory/store-memory.ts';
 import type { WriteRequest } from '../../../../src/wire/ops.ts';
 import { FakeNode } from '../fake-node.ts';
@@ -56,28 +62,6 @@ describe('full memory', () => {
     expect(isFull()).to.equal(true);
   });
 
-  it('a read-only transaction needs memory only if its session retains the result, and sessions are large', () => {
-    const node = new FakeNode();
-    const { sessions } = node.ledger.accounts;
-    const isAccepted = (request: object) => check(node, request, { isFull: true }) === 'ok';
-    const [get, remove] = ['get', 'remove'].map(op => ({ op, key: '/a' })) as [object, object];
-    sessions.set(sessions.maxBytes);
-    expect([SET, txn(1, get)].map(isAccepted)).to.eql([false, true]);
-    sessions.charge(1);
-    expect(isAccepted(txn(1, get))).to.equal(false);
-    for (const request of [txn(undefined, get), txn(1, get, remove), { ...remove, session: 1 }])
-      expect(isAccepted(request)).to.equal(true);
-  });
-
-  it('a full node opens sessions until they are about to exhaust its memory', () => {
-    const node = new FakeNode();
-    const isAcceptedAt = (ratio: number) => {
-      node.ledger.accounts.sessions.set(ratio * node.heap.capacityBytes);
-      return check(node, { op: 'session' }, { isFull: true }) === 'ok';
-    };
-    expect([0.8, 0.86].map(isAcceptedAt)).to.eql([true, false]);
-  });
-
   it('the largest consumer of memory is named, and connections are never blamed for the rest', () => {
     const usage = { ...new FakeNode().memory.usage, runtime: 9, keys: 1, leases: 2_000_001 };
     expect(describeMemoryUse(usage)).to.include('leases (3 MB): revoke some, or start');
@@ -127,5 +111,91 @@ describe('full memory', () => {
       false,
     );
     expect([{ ...removal, prev: true }, range].map(isAccepted)).not.to.include(true);
+  });
+});
+
+describe('metadata in a full memory', () => {
+  const REMOVE = { op: 'remove', key: '/a' };
+  const LISTING = { ...txn(1, REMOVE, { op: 'list', prefix: '/k/' }), seq: 2 };
+  const LONG_PREFIXES = Array(20).fill('/'.repeat(1_000));
+  const LARGE = [
+    LISTING,
+    { op: 'set-role', role: 'web', read: LONG_PREFIXES },
+    { op: 'set-policy', prefix: '/', sensitive: LONG_PREFIXES },
+  ];
+  const SMALL = [
+    { op: 'set-role', role: 'web' },
+    { op: 'set-user', user: 'ann' },
+  ];
+  const SESSION_WRITES = [{ op: 'session' }, { ...REMOVE, session: 1, seq: 9 }];
+
+  function fullNodeWith(spareBytes: number, ratio: number, ...commands: object[]): FakeNode {
+    const node = nodeWith(spareBytes, ratio, { op: 'session', at: 0 }, ...commands);
+    // The history yields to metadata, so it must not be what takes the memory.
+    node.ledger.accounts.snapshots.charge(node.ledger.accounts.history.bytes);
+    return node;
+  }
+
+  const acceptedOf = (node: FakeNode, requests: readonly object[]) =>
+    requests.filter(request => check(node, request, { isFull: true }) === 'ok');
+
+  it('every kind is accepted for as long as it fits, and small ones for longer', () => {
+    const all = [...LARGE, ...SMALL];
+    expect(acceptedOf(fullNodeWith(100_000, 0.85), all)).to.eql(all);
+    expect(acceptedOf(fullNodeWith(5_000, 0.85), all)).to.eql(SMALL);
+    expect(acceptedOf(fullNodeWith(0, 0.9), all)).to.eql([]);
+    expect(check(fullNodeWith(0, 0.9), LISTING)).to.match(
+      /^the nodes have no memory left for what a session/,
+    );
+  });
+
+  it('an overfull node accepts removals, and in a session too unless sessions are what fills it', () => {
+    const node = fullNodeWith(0, 0.93);
+    const removals = [REMOVE, { op: 'remove-role', role: 'web' }, { ...LISTING, session: undefined }];
+    expect(acceptedOf(node, [...removals, ...SESSION_WRITES])).to.eql([...removals, ...SESSION_WRITES]);
+    node.memory.pending.add(node.heap.capacityBytes / 64);
+    expect(acceptedOf(node, [...removals, ...SESSION_WRITES])).to.eql(removals);
+  });
+
+  it('a write waits while those that are logged but not applied may take the rest', () => {
+    const node = fullNodeWith(20_000, 0.85);
+    expect([LISTING, LISTING].map(request => check(node, request))).to.eql(['ok', 'wait']);
+    node.memory.pending.settle(6, 7);
+    expect(check(node, LISTING)).to.equal('wait');
+    node.memory.pending.settle(7, 8);
+    expect(check(node, LISTING)).to.equal('ok');
+  });
+
+  it('a retry is accepted, and so is a write that acknowledges as much as it retains', () => {
+    const first = { ...txn(1, { op: 'list', prefix: '/k/', values: true }), seq: 1, at: 0 };
+    const isAccepted = (request: object) => check(fullNodeWith(0, 0.85, first), request) === 'ok';
+    expect([first, LISTING, { ...LISTING, answered: 1 }].map(isAccepted)).to.eql([true, false, true]);
+  });
+
+  it('metadata leaves the memory that the expiry of a lease needs', () => {
+    const node = fullNodeWith(100_000, 0.85);
+    node.store.removalBytes = () => 0.1 * node.heap.capacityBytes + 95_000;
+    expect(acceptedOf(node, LARGE.slice(1))).to.eql([]);
+  });
+
+  it('sessions are measured before they cause a rejection, since their results may share strings', () => {
+    const node = fullNodeWith(0, 0.1);
+    node.ledger.accounts.sessions.set(node.heap.capacityBytes);
+    expect([LISTING, LISTING].map(request => check(node, request))).to.eql(['wait', 'ok']);
+  });
+
+  it('a leader with room limits large metadata while its followers are full', () => {
+    const node = fullNodeWith(0, 0.1);
+    node.ledger.accounts.sessions.set(node.heap.capacityBytes / 7);
+    expect(acceptedOf(node, [...LARGE, ...SMALL])).to.eql(SMALL);
+  });
+
+  it('a follower with a smaller heap drops data first, then large metadata, and never a removal', () => {
+    const commands = [SET, LISTING, ...SESSION_WRITES, null, { op: 'future' }];
+    const takenAt = (ratio: number) => {
+      const { memory, store } = fullNodeWith(0, ratio);
+      return commands.filter(command => hasMemoryForEntries([{ command } as Entry], memory, store));
+    };
+    expect([0.84, 0.91, 0.93].map(takenAt)).to.eql([commands, commands.slice(1), commands.slice(2)]);
   });
 });

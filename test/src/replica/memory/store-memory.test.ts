@@ -15,7 +15,7 @@ function startStore(freeBytes: number, bounds = BOUNDS) {
   const node = new FakeNode();
   const { store, clock } = node;
   store.history.setBounds(bounds);
-  const memory = { freeBytes, maxHistoryBytes: freeBytes, update: () => {} };
+  const memory = { freeBytes, maxHistoryBytes: freeBytes, update: () => {}, pending: node.memory.pending };
   const retention = new StoreMemory({ ...node.context, memory } as never);
   const write = (seconds: number, value = VALUE) => {
     for (let count = 0; count < seconds * 10; count += 1) {

@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { Account } from '../../../../src/memory/ledger.ts';
 import { bytesOfEvents, EventSerializer } from '../../../../src/replica/watches/event-serializer.ts';
 import type { KeyEvent } from '../../../../src/state/history.ts';
 import { runToCompletion } from '../../../../src/state/work.ts';
@@ -22,20 +23,44 @@ describe('the serialisation of watch events', () => {
   it('the JSON of a notification equals its fields, with or without previous values and author', () => {
     const events = [eventOf('new', 'old'), eventOf('next')];
     const attributed = runToCompletion(serializer.notificationOf(7, events, false, { date: 0, user: 'ann' }));
-    for (const { parts, fields } of [serialize(events), serialize(events, true), attributed])
-      expect(`{${parts.join('')}}`).to.equal(JSON.stringify(fields));
+    for (const { json, fields } of [serialize(events), serialize(events, true), attributed])
+      expect(`{${json}}`).to.equal(JSON.stringify(fields));
     expect(attributed.fields).to.include({ rev: 7, user: 'ann' });
   });
 
   it('a long notification is split into parts, and serialised in steps of one part or 64 events', () => {
     const events = Array(3).fill(eventOf('x'.repeat(40_000)));
-    const { parts, revision } = serialize(events);
-    expect([parts.length, revision?.isLarge]).to.deep.equal([2, false]);
-    expect(revision?.characters).to.be.closeTo(parts.join('').length, 1);
+    const { parts = [], json, fields, revision } = serialize(events);
+    expect([[...parts].length, revision?.isLarge]).to.deep.equal([4, false]);
+    expect(`{${json}}`).to.equal(JSON.stringify(fields));
+    expect(revision?.characters).to.be.closeTo(json.length, 1);
     const pausesFor = (all: KeyEvent[]) => [...serializer.notificationOf(7, all, false)].length;
     expect(
       [events, ...[63, 64, 128].map(count => Array(count).fill(eventOf('')))].map(pausesFor),
     ).to.deep.equal([1, 0, 1, 2]);
+  });
+
+  it('a long notification holds no JSON: a part that the cache has dropped is serialised again', () => {
+    const account = new Account(150_000);
+    serializer = new EventSerializer(account);
+    const value = {
+      length: 0,
+      toJSON: () => {
+        serialized += 1;
+        return 'x'.repeat(100);
+      },
+    };
+    const notification = serialize(Array(2_000).fill(eventOf(value)));
+    expect([serialized, account.bytes <= account.maxBytes]).to.deep.equal([2_000, true]);
+    const { json } = notification;
+    expect(serialized).to.be.above(3_000);
+    expect(`{${json}}`).to.equal(JSON.stringify(notification.fields));
+  });
+
+  it('the readers of a long notification share its parts while the cache has room', () => {
+    const notification = serialize(Array(3_000).fill(countedEvent()));
+    expect(notification.json).to.equal(notification.json);
+    expect(serialized).to.equal(3_000);
   });
 
   it('events count in bytes, with their previous values only on request, and are large above 8 MiB', () => {

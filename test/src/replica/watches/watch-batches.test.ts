@@ -1,5 +1,7 @@
 import { expect } from 'chai';
+import { Ledger } from '../../../../src/memory/ledger.ts';
 import { stringBytes } from '../../../../src/memory/sizes.ts';
+import { UNLIMITED_HEAP } from '../../../../src/ports/memory.ts';
 import { WatchBatches } from '../../../../src/replica/watches/watch-batches.ts';
 import { WatchGroup } from '../../../../src/replica/watches/watcher.ts';
 import { History, type KeyEvent, UNBOUNDED_HISTORY } from '../../../../src/state/history.ts';
@@ -18,7 +20,11 @@ function batchesOf(revisions: readonly KeyEvent[][], watchers = 1) {
   const group = new WatchGroup({ op: 'watch', key: '/a' });
   for (let n = 0; n < watchers; n += 1) group.watchers.add({} as never);
   const store = { history, rev: history.lastRev };
-  const batches = new WatchBatches({ store: store as never, clock: new ManualClock() });
+  const batches = new WatchBatches({
+    store: store as never,
+    clock: new ManualClock(),
+    ledger: new Ledger(UNLIMITED_HEAP),
+  });
   return (from: number) => runToCompletion(batches.read(group, from));
 }
 

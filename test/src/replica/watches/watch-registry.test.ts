@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { OBJECT_BYTES } from '../../../../src/memory/sizes.ts';
 import { failure } from '../../../../src/wire/errors.ts';
 import { failed } from '../../../../src/wire/reply.ts';
 import { FakeClient, FakeStream, WatchingNode } from '../fake-client.ts';
@@ -42,6 +43,35 @@ describe('opening and closing watches', () => {
       1,
     ]);
   });
+
+  it('open watches are in the ledger, and those on the same keys pay once for their group', () => {
+    const { watchers } = node.ledger.accounts;
+    const sizes = [{ key: '/a' }, { key: '/a' }].map(fields => node.watch(client, fields) && watchers.bytes);
+    expect(sizes[1]).to.equal((sizes[0] ?? 0) + OBJECT_BYTES.watcher);
+    for (const watch of [1, 2]) node.watch(client, { op: 'unwatch', watch });
+    expect(watchers.bytes).to.equal(0);
+  });
+
+  it('a full node opens watches for as long as they fit', () => {
+    node.ledger.accounts.keys.set(0.88 * node.heap.capacityBytes - node.memory.usedBytes - 1);
+    expect([node.watch(client).result, node.watch(client).result]).to.deep.equal(['ok', 'BUSY']);
+  });
+
+  for (const [subject, account] of [
+    ['the state', 'keys'],
+    ['a long removal', 'removals'],
+  ] as const)
+    it(`only as many watches are closed as ${subject} needs the memory of`, () => {
+      for (const key of ['/a', '/b', '/c']) node.watch(client, { key });
+      node.ledger.accounts[account].set(0.92 * node.heap.capacityBytes - node.memory.usedBytes + 1);
+      if (account === 'removals') {
+        node.watches.afterReadyCycle();
+        expect(node.watches.count, 'a reserve alone closes none').to.equal(3);
+        node.memory.update(0, true);
+      }
+      node.watches.afterReadyCycle();
+      expect([node.watches.count, client.log]).to.deep.equal([2, 'BUSY']);
+    });
 
   it('the watches of a closing connection have different ids too', () => {
     client.isClosed = true;

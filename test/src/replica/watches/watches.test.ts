@@ -1,5 +1,8 @@
 import { expect } from 'chai';
+import { Headroom } from '../../../../src/memory/headroom.ts';
+import { Ledger } from '../../../../src/memory/ledger.ts';
 import type { Clock } from '../../../../src/ports/clock.ts';
+import { UNLIMITED_HEAP } from '../../../../src/ports/memory.ts';
 import {
   type Client,
   type ClientListener,
@@ -77,8 +80,7 @@ class Reader implements Client {
   }
 
   push(notifications: readonly Notification[], watch?: number): Work<void> | undefined {
-    for (const { parts } of notifications)
-      this.lines.push(JSON.parse(`{"watch":${watch},${parts.join('')}}`) as Line);
+    for (const { json } of notifications) this.lines.push(JSON.parse(`{"watch":${watch},${json}}`) as Line);
     this.capacity -= notifications.length;
     return undefined;
   }
@@ -128,6 +130,8 @@ class WatchFixture {
   readonly manualClock = new ManualClock();
   readonly clock = this.manualClock.clock;
   readonly scheduler = new Scheduler(this.clock);
+  readonly ledger = new Ledger(UNLIMITED_HEAP);
+  readonly memory = new Headroom(this.ledger);
   readonly store: Store;
   readonly watches: Watches;
   isConfirmed = true;
