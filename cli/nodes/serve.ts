@@ -5,6 +5,7 @@ import { format } from 'node:util';
 import { DataDirectoryError } from '../../src/disk/disk-errors.ts';
 import { describeSystemError, isSystemError } from '../../src/files/system-errors.ts';
 import { disablePretenuring } from '../../src/memory/heap.ts';
+import { HeapTooSmallError } from '../../src/memory/heap-too-small.ts';
 import type { MemberState, NodeOptions, RunningNode } from '../../src/node/options.ts';
 import { lostDataMessage } from '../../src/peers/handshake.ts';
 import { emitEvent, type NodeEvent } from '../../src/ports/events.ts';
@@ -128,7 +129,8 @@ interface StartupFailure {
 /** The message and exit status for an expected startup error; undefined if the error is a bug. */
 function toStartupFailure(error: unknown): StartupFailure | undefined {
   if (error instanceof RaftlineError) return { message: error.message, status: 2 };
-  if (error instanceof DataDirectoryError) return { message: error.message, status: 1 };
+  if (error instanceof DataDirectoryError || error instanceof HeapTooSmallError)
+    return { message: error.message, status: 1 };
   return listenFailure(error);
 }
 
@@ -177,6 +179,7 @@ async function serveUntilStopped(
     const isKnownFatal = [
       CommittedEntryConflictError,
       StateDivergedError,
+      HeapTooSmallError,
       LostEntriesError,
       OutdatedVersionError,
       TwoLeadersError,

@@ -2,6 +2,7 @@ import { accessSync, constants, existsSync } from 'node:fs';
 import { describeSystemError } from '../files/system-errors.ts';
 import type { Clock } from '../ports/clock.ts';
 import { emitEvent } from '../ports/events.ts';
+import type { Heap } from '../ports/memory.ts';
 import type { RecoveredState } from '../ports/storage.ts';
 import { BrokenInvariantError } from '../raft/invariant-error.ts';
 import type { Position } from '../raft/log.ts';
@@ -34,6 +35,8 @@ export interface JournalOptions {
   readonly voteFileBytes?: number;
   /** A snapshot's oldest revisions are dropped on loading if the store would exceed this size; unlimited by default. */
   readonly maxStoreBytes?: number;
+  /** If it is given, a snapshot that does not fit in it causes a `HeapTooSmallError`. */
+  readonly heap?: Heap;
   /** The memory for decoded log entries at startup; unlimited by default. */
   readonly maxDecodedBytes?: number;
   readonly files?: FileSystem;

@@ -1,4 +1,5 @@
 import { DECODED_TO_ENCODED_RATIO } from '../memory/sizes.ts';
+import type { Heap } from '../ports/memory.ts';
 import type { Entry, Position } from '../raft/log.ts';
 import { describeUnknownCommand, MAX_FEATURE_LEVEL, requiredFeatureLevel } from '../state/command-levels.ts';
 import { parseJson } from '../wire/json.ts';
@@ -94,7 +95,7 @@ function loadNamedSnapshot(
   { index, term, path }: NamedSnapshot,
   options: ReplayOptions,
 ): SnapshotLoadResult {
-  const file = loadSnapshot(files, path, options.maxStoreBytes);
+  const file = loadSnapshot(files, path, options.maxStoreBytes, options.heap);
   if ('fault' in file) return file;
   const { head } = file.loaded;
   if (head.index === index && head.term === term) return file;
@@ -145,6 +146,7 @@ interface ReplayOptions {
   readonly until?: LogLocation;
   /** A snapshot's oldest revisions are dropped on loading if the store would exceed this size; unlimited by default. */
   readonly maxStoreBytes?: number | undefined;
+  readonly heap?: Heap | undefined;
   /** The memory for decoded entries; unlimited by default. Later entries stay encoded until they are used. */
   readonly maxDecodedBytes?: number | undefined;
 }

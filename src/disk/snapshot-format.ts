@@ -1,11 +1,13 @@
 import { createHash } from 'node:crypto';
+import { HeapTooSmallError, isAboutToAbort } from '../memory/heap-too-small.ts';
+import { type Heap, UNLIMITED_HEAP } from '../ports/memory.ts';
 import type { SnapshotHeader, SnapshotStream } from '../ports/storage.ts';
 import { isConfiguration } from '../raft/configuration.ts';
 import { isNonNegativeInteger, type Position } from '../raft/log.ts';
 import { FutureFormatError, MAX_FEATURE_LEVEL } from '../state/command-levels.ts';
-import { featureLevelOfImage, ImageReader } from '../state/image.ts';
+import { featureLevelOfImage, ImageReader, ImageSizer } from '../state/image.ts';
 import type { Store } from '../state/store.ts';
-import { runToCompletion, type Work } from '../state/work.ts';
+import type { Work } from '../state/work.ts';
 import { LONG_STRING_LENGTH, parseJson, stringifyLong } from '../wire/json.ts';
 import { DataDirectoryError } from './disk-errors.ts';
 import { type FileSystem, withFile } from './file-system.ts';
@@ -216,12 +218,39 @@ export type SnapshotLoadResult =
  * Reads and validates a snapshot file. Returns corruption as a fault, but throws if a later version wrote the file. For
  * `maxStoreBytes`, see `ImageReader`.
  */
-export function loadSnapshot(files: FileSystem, path: string, maxStoreBytes?: number): SnapshotLoadResult {
+export function loadSnapshot(
+  files: FileSystem,
+  path: string,
+  maxStoreBytes?: number,
+  heap: Heap = UNLIMITED_HEAP,
+): SnapshotLoadResult {
   return withFile(files, path, 'r', fd => {
+    const load = (verifiesEachLine: boolean) =>
+      runWithinHeap(loadInSteps(files, fd, path, verifiesEachLine, maxStoreBytes), heap);
     // Skip the checksums of the lines at first. If the file is corrupt, read it again with them to locate the fault.
-    const file = runToCompletion(loadInSteps(files, fd, path, false, maxStoreBytes));
-    return 'loaded' in file ? file : runToCompletion(loadInSteps(files, fd, path, true, maxStoreBytes));
+    let file = load(false);
+    if (file !== undefined && 'fault' in file) file = load(true);
+    if (file === undefined) throw new HeapTooSmallError(heap, estimateStateBytes(files, fd, path));
+    return file;
   });
+}
+
+/** Returns undefined if the result would not fit in the heap. */
+function runWithinHeap<Result>(work: Work<Result>, heap: Heap): Result | undefined {
+  for (let step = work.next(); ; step = work.next()) {
+    if (step.done) return step.value;
+    if (isAboutToAbort(heap)) return undefined;
+  }
+}
+
+/** The memory that the state in a snapshot file needs. */
+function estimateStateBytes(files: FileSystem, fd: number, path: string): number {
+  const records = new RecordReader(files, fd, 0, READ_BUFFER_BYTES);
+  const sizer = new ImageSizer();
+  const reader = new SnapshotReader(sizer, { verifiesEachLine: false });
+  for (let lines = records.nextLines(); lines !== undefined; lines = records.nextLines())
+    if (addLines(path, { lines, offset: records.offset }, reader) !== undefined) break;
+  return sizer.bytes;
 }
 
 /** Without `verifiesEachLine`, loading is faster, but a fault may not name the corrupt line. */
@@ -317,7 +346,7 @@ export function readSnapshotHeader(files: FileSystem, fd: number): SnapshotHeade
 function addLines(
   path: string,
   { lines, offset }: { readonly lines: Buffer; readonly offset: number },
-  reader: SnapshotReader<Store>,
+  reader: SnapshotReader<unknown>,
 ): SnapshotFault | undefined {
   try {
     reader.add(lines);

@@ -174,6 +174,7 @@ export async function startRaftNode(options: NodeOptions, stage: RaftStage): Pro
   const identity = { node: id, ...(nodes === undefined ? {} : { cluster: deriveClusterId(nodes) }) };
   const journal = await (options.openJournal ?? openJournal)(data, identity, {
     clock: platform.clock,
+    heap: ledger.heap,
     maxStoreBytes: snapshotLimitsOf(ledger).storeBytes,
     maxDecodedBytes: maxReplayBytes(ledger),
     ...(options.segmentBytes !== undefined && { segmentBytes: options.segmentBytes }),

@@ -44,19 +44,18 @@ long.describe('a node with little memory', function () {
   this.timeout(120_000);
   let data: string;
   let node: NodeProcess;
+  let nodeFlags: string[];
 
   beforeEach(async () => {
     data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     const address = `127.0.0.1:${await freePort()}`;
     const flags = ['--data', join(data, 'n1'), '--nodes', `n1=${address}`, '--election-timeout', '600000'];
-    node = new NodeProcess(
-      { id: 'n1', address },
-      { flags, nodeFlags: [`--max-old-space-size=${HEAP_MEGABYTES}`] },
-    );
+    nodeFlags = [`--max-old-space-size=${HEAP_MEGABYTES}`];
+    node = new NodeProcess({ id: 'n1', address }, { flags, nodeFlags });
     await node.start();
   });
   afterEach(async () => {
-    await node.kill();
+    if (node.pid !== undefined) await node.kill();
     rmSync(data, { recursive: true, force: true });
   });
 
@@ -131,19 +130,60 @@ long.describe('a node with little memory', function () {
     expect((await send({ op: 'get', key: '/0/0' })).value).to.equal('');
   });
 
+  /** Appends entries to the log of the stopped node, as a version that admitted them would have. */
+  function appendToLog(term: number, commands: readonly object[]): void {
+    const directory = join(data, 'n1', 'log');
+    const segment = join(directory, readdirSync(directory).sort().at(-1) ?? '');
+    let last = 0;
+    for (const line of readFileSync(segment, 'utf8').split('\n'))
+      last = Math.max(last, parseEntry(line)?.index ?? 0);
+    for (const command of commands) appendFileSync(segment, `${encodeRecord([++last, term, command])}\n`);
+  }
+
+  /** Expects the node to stop for lack of heap, and starts it with the heap that it asks for. */
+  async function followAdvice(): Promise<void> {
+    await node.start().catch(() => {});
+    await eventually('the node has stopped', () => node.exit !== undefined, 100_000);
+    expect(node.exit, node.stderr.join('\n')).to.include({ status: 1 });
+    const [flag = ''] = /--max-old-space-size=\d+/.exec(node.stderr.join('\n')) ?? [];
+    nodeFlags[0] = flag;
+    await node.start();
+  }
+
+  it('a node whose log or snapshot does not fit says how much heap it needs, and opens with that', async () => {
+    for (let batch = 0; batch < 40; batch += 1) {
+      const then = Array.from({ length: 128 }, (_, n) => ({ op: 'set', key: `/${batch}/${n}`, value: '' }));
+      await send({ op: 'txn', then });
+    }
+    const sessions: number[] = [];
+    while (sessions.length < 30) sessions.push((await send({ op: 'session' })).session);
+    const { term } = await send({ op: 'status' });
+    await node.kill();
+    // Version 0.6.0 admitted any number of results beside a removal.
+    const then = [
+      { op: 'remove', key: '/job' },
+      { op: 'list', limit: 10_000, values: true },
+    ];
+    const writesOf = (session: number) =>
+      Array.from({ length: 10 }, (_, n) => ({ op: 'txn', then, session, seq: n + 1, at: 0 }));
+    appendToLog(term, [...sessions.flatMap(writesOf), { op: 'set', key: '/last', value: 'kept' }]);
+    await followAdvice();
+    expect((await send({ op: 'get', key: '/last' })).value).to.equal('kept');
+
+    expect(await send({ op: 'snapshot' })).to.include({ ok: true });
+    await node.kill();
+    nodeFlags[0] = `--max-old-space-size=${HEAP_MEGABYTES}`;
+    await followAdvice();
+    expect((await send({ op: 'get', key: '/last' })).value).to.equal('kept');
+  });
+
   it('a node replays a log that is larger than its heap', async () => {
     await send({ op: 'set', key: '/config', value: VALUE });
     const { term } = await send({ op: 'status' });
     await node.kill();
     // Version 0.3.0 counted such entries as 200 bytes each, and so took no snapshot between them.
-    const directory = join(data, 'n1', 'log');
-    const segment = join(directory, readdirSync(directory).sort().at(-1) ?? '');
     const command = { op: 'add', key: '/count', by: 1, if: [{ key: '/config', value: VALUE }] };
-    let last = 0;
-    for (const line of readFileSync(segment, 'utf8').split('\n'))
-      last = Math.max(last, parseEntry(line)?.index ?? 0);
-    for (let count = 1; count <= 300; count += 1)
-      appendFileSync(segment, `${encodeRecord([last + count, term, command])}\n`);
+    appendToLog(term, Array(300).fill(command));
     await node.start();
     expect((await send({ op: 'get', key: '/count' })).value).to.equal('300');
   });
