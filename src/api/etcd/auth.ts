@@ -41,7 +41,7 @@ type RevisionGuard = Pick<RequestOf<'set-role'>, 'seen'>;
 
 const PERMISSION = { READ: 0, WRITE: 1, READWRITE: 2 } as const;
 
-interface Permission<Key extends Bytes = Bytes> {
+export interface Permission<Key extends Bytes = Bytes> {
   readonly permType: number;
   readonly key: Key;
   readonly rangeEnd: Key;

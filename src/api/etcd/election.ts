@@ -17,7 +17,7 @@ const NOT_LEADER = 'election: not leader';
 const NO_LEADER = 'election: no leader';
 
 /** Identifies a won campaign. `rev` is the create revision of `key`. */
-interface LeaderKey<Key extends Bytes = Bytes> {
+export interface LeaderKey<Key extends Bytes = Bytes> {
   readonly name: Key;
   readonly key: Key;
   readonly rev: Int64;

@@ -10,7 +10,7 @@ export const ETCD_VERSION = '3.6.0';
 const ALARM_ACTION_GET = 0;
 const ALARM_NOSPACE = 1;
 
-interface StatusFields {
+export interface StatusFields {
   readonly version: string;
   readonly dbSize: number;
   readonly leader: Int64;

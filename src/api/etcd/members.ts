@@ -4,7 +4,7 @@ import { failureCodeOf, unimplementedMethod } from './errors.ts';
 import { numericIdOf } from './requests.ts';
 import type { Int64, WithHeader } from './schema.ts';
 
-interface Member {
+export interface Member {
   readonly ID: Int64;
   readonly name: string;
   readonly peerURLs: readonly string[];

@@ -19,6 +19,27 @@ import { createClusterService } from './members.ts';
 import { RequestBridge } from './requests.ts';
 import { createWatchService } from './watches.ts';
 
+function createServices(node: RequestBridge) {
+  return {
+    'etcdserverpb.Auth': createAuthService(node),
+    'etcdserverpb.Cluster': createClusterService(node),
+    'etcdserverpb.KV': createKvService(node),
+    'etcdserverpb.Lease': createLeaseService(node),
+    'etcdserverpb.Maintenance': createMaintenanceService(node),
+    'etcdserverpb.Watch': createWatchService(node),
+    'grpc.health.v1.Health': createHealthService(),
+    'v3electionpb.Election': createElectionService(node),
+    'v3lockpb.Lock': createLockService(node),
+  };
+}
+
+type Services = ReturnType<typeof createServices>;
+
+/** The name of a method that the etcd port serves, such as `etcdserverpb.KV/Range`. */
+export type EtcdMethodName = {
+  [Service in keyof Services]: `${Service}/${keyof Services[Service] & string}`;
+}[keyof Services];
+
 /** The etcd client port. Its services translate calls into requests of the line protocol. */
 export class EtcdListener implements ProtocolListener {
   readonly #server: Frontend;
@@ -30,17 +51,7 @@ export class EtcdListener implements ProtocolListener {
     this.#server = server;
     const requests = new RequestBridge(server, id);
     this.#requests = requests;
-    this.#endpoints = buildEndpoints({
-      'etcdserverpb.Auth': createAuthService(requests),
-      'etcdserverpb.Cluster': createClusterService(requests),
-      'etcdserverpb.KV': createKvService(requests),
-      'etcdserverpb.Lease': createLeaseService(requests),
-      'etcdserverpb.Maintenance': createMaintenanceService(requests),
-      'etcdserverpb.Watch': createWatchService(requests),
-      'grpc.health.v1.Health': createHealthService(),
-      'v3electionpb.Election': createElectionService(requests),
-      'v3lockpb.Lock': createLockService(requests),
-    });
+    this.#endpoints = buildEndpoints(createServices(requests));
     this.#dispatcher = new CallDispatcher(requests);
   }
 
