@@ -29,8 +29,8 @@ const MAX_UNCONFIRMED_RATIO = 0.1;
 const SESSION_GROWTH_RATIO = 0.01;
 /** A node whose memory was full accepts writes again once this fraction of the heap is free. */
 const RECOVERY_RATIO = 0.02;
-/** The history and the schemas each keep this fraction of the heap even while memory is full, so that they work. */
-const MIN_CACHE_RATIO = 1 / 64;
+/** The history, schemas and watches each keep this fraction of the heap however full it is, so that they work. */
+const MIN_SHARE_RATIO = 1 / 64;
 const MIN_RUNTIME_BYTES = 8_000_000;
 /** However full the heap is, the largest request can be received. */
 const MIN_CLIENT_BYTES = LARGE_LIMITS.line + 65_536;
@@ -109,20 +109,35 @@ export class Headroom {
     return 'unknown';
   }
 
-  /** How much more open watches may take. They do not respect the reserve for removals, since they can be closed. */
-  get spareWatcherBytes(): number {
+  /** Watches need not respect the reserve for removals, since they can be closed. */
+  get hasRoomForWatcher(): boolean {
+    return this.#hasFewWatchers || this.#bytesBelowPeak > 0;
+  }
+
+  get #hasFewWatchers(): boolean {
+    return this.#ledger.accounts.watchers.bytes < MIN_SHARE_RATIO * this.#capacityBytes;
+  }
+
+  get #bytesBelowPeak(): number {
     return PEAK_RATIO * this.#capacityBytes - this.#heldBytes - this.#ledger.accounts.watchers.bytes;
   }
 
   /** Whether open watches must give up memory to the state, to a long removal, or to a snapshot that is being loaded. */
   lacksRoomForWatchers(isLoadingSnapshot: boolean): boolean {
+    if (this.#hasFewWatchers) return false;
     const { watchers, removals } = this.#ledger.accounts;
     const stateBytes = isLoadingSnapshot
       ? FULL_MEMORY_RATIO * this.#capacityBytes
       : this.#heldBytes + (this.#isBuildingStore ? removals.bytes : 0);
     // Sessions that no measurement has discounted yet may not be real.
     const unmeasuredBytes = this.#ledger.accounts.sessions.bytes - this.#measuredSessionBytes;
-    return stateBytes - unmeasuredBytes + watchers.bytes > OVERLOADED_RATIO * this.#capacityBytes;
+    // Nor may the last few percent of the runtime, which includes garbage while the node is busy.
+    const garbageBytes = Math.min(
+      this.#runtimeBytes - MIN_RUNTIME_BYTES,
+      (LIMIT_RATIO - OVERLOADED_RATIO) * this.#capacityBytes,
+    );
+    const bytes = stateBytes + watchers.bytes - unmeasuredBytes - garbageBytes;
+    return bytes > OVERLOADED_RATIO * this.#capacityBytes;
   }
 
   /** How much data can still be added; negative above the limits. History can be compacted, so it counts as free. */
@@ -132,7 +147,7 @@ export class Headroom {
 
   /** How much more memory can be set aside for the temporary cost of removing keys (the `removals` account). */
   get reservableBytes(): number {
-    return this.spareWatcherBytes - this.#ledger.accounts.removals.bytes;
+    return this.#bytesBelowPeak - this.#ledger.accounts.removals.bytes;
   }
 
   /** How much one write may allocate while it is applied. */
@@ -141,7 +156,7 @@ export class Headroom {
   }
 
   get maxHistoryBytes(): number {
-    return Math.max(MIN_CACHE_RATIO * this.#capacityBytes, this.freeBytes);
+    return Math.max(MIN_SHARE_RATIO * this.#capacityBytes, this.freeBytes);
   }
 
   /** It is 0 before memory counts as full, since schemas may take more than their account shows. */
@@ -149,7 +164,7 @@ export class Headroom {
     if (this.isMeasuring) return 0;
     const { schemas } = this.#ledger.accounts;
     const spareBytes = CACHE_RATIO * this.#capacityBytes - (this.usedBytes - schemas.bytes);
-    return Math.max(MIN_CACHE_RATIO * this.#capacityBytes, Math.min(schemas.maxBytes, spareBytes));
+    return Math.max(MIN_SHARE_RATIO * this.#capacityBytes, Math.min(schemas.maxBytes, spareBytes));
   }
 
   /** The heap in use, without garbage and without the accounts that have fixed limits. */
@@ -214,7 +229,7 @@ export class Headroom {
     if (this.#measurementsInProgress > 0) this.#nextMeasurementAt = now + intervalMs;
     const isDue = this.isFull && now >= this.#nextMeasurementAt;
     const isDoubtful =
-      this.#measurementsInProgress === 0 && this.spareWatcherBytes < 0 && this.#haveSessionsGrown;
+      this.#measurementsInProgress === 0 && this.#bytesBelowPeak < 0 && this.#haveSessionsGrown;
     if (!isCrossing && !isDue && !isDoubtful) return;
     if (isCrossing) this.#state = 'measuring';
     this.#nextMeasurementAt = now + intervalMs;
@@ -224,7 +239,7 @@ export class Headroom {
   /** The limits for clients assume a state of at most `FULL_MEMORY_RATIO`, which metadata may exceed. */
   #fitClientAccounts(): void {
     const { calls, requests } = this.#ledger.accounts;
-    const leftBytes = this.spareWatcherBytes + (LIMIT_RATIO - PEAK_RATIO) * this.#capacityBytes;
+    const leftBytes = this.#bytesBelowPeak + (LIMIT_RATIO - PEAK_RATIO) * this.#capacityBytes;
     calls.fitTo(Math.max(MIN_CLIENT_BYTES, leftBytes));
     requests.fitTo(Math.max(MIN_CLIENT_BYTES, leftBytes / 2));
   }

@@ -55,7 +55,7 @@ export const OBJECT_BYTES = {
   account: 200,
   /** An open watch, and the group that it shares with the watches on the same keys. */
   watcher: 240,
-  watchGroup: 440,
+  watchGroup: 330,
   /** An entry in the cache of large reads (see `SharedReads`). */
   page: 400,
   /** The event and the undo record of a key, while the write that removes it is applied. */

@@ -2,6 +2,7 @@ import type { LineServer } from '../api/lines/server.ts';
 import { handleNodeRequest, type NodeStatus, pong } from '../api/lines/status.ts';
 import { nodeDnsName } from '../files/certificate-names.ts';
 import { Account, type Ledger } from '../memory/ledger.ts';
+import { valueBytes } from '../memory/sizes.ts';
 import { listClients } from '../net/client-list.ts';
 import type { Credentials } from '../net/legacy-token.ts';
 import { PasswordVerifier } from '../net/logins.ts';
@@ -375,7 +376,7 @@ export class ClientRequests implements RaftService {
     const { rev, access } = this.store;
     const denial = access.checkPermission(login, request);
     if (denial !== undefined) return failed(denial);
-    if (request.op === 'whoami') return { ok: true, rev, ...access.describe(login) };
+    if (request.op === 'whoami') return this.#whoami(login);
     // Every new client may send a ping, so reply without the cost of building the status.
     if (request.op === 'ping') return pong(rev);
     const server = this.#server();
@@ -389,5 +390,15 @@ export class ClientRequests implements RaftService {
     if (isAnonymous && request.op === 'hello') return redactHello(outcome);
     const hidesHash = request.op === 'status' && access.checkPermission(login, { op: 'hash' }) !== undefined;
     return hidesHash ? ({ ...outcome, hash: undefined } as Outcome) : outcome;
+  }
+
+  /** The reply lists the prefixes of all roles of the user, and has no pages. */
+  #whoami(login: number | undefined): Outcome {
+    const { rev, access } = this.store;
+    const description = access.describe(login);
+    const limit = this.#server().ledger.accounts.replies.maxBytes;
+    if (valueBytes(description) <= limit) return { ok: true, rev, ...description };
+    const message = `the permissions of this user exceed the ${limit} bytes that this node has for replies; list them with "roles"`;
+    return failed(failure('TOO_LARGE', message, { limit }));
   }
 }

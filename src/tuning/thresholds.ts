@@ -57,6 +57,10 @@ export const DEFAULT_THRESHOLDS = {
   undispatchedCharacters: 256 * KIB,
   /** From this many watchers on, a group gets several revisions per message, since one message each would be too slow. */
   readAheadWatchers: 64,
+  /** The events of consecutive revisions that a watcher gets at once. A longer revision is a batch of its own. */
+  watchBatchBytes: 64 * KIB,
+  /** A longer notification is serialised in parts of about this length, as its client reads them. */
+  notificationPartCharacters: 64 * KIB,
 
   // ---- Snapshots ----
 

@@ -78,14 +78,14 @@ export function messageToJson(messageType: MessageType, message: object): Fields
   return fields;
 }
 
-/** Serialises a large message incrementally, as consecutive parts. */
-export function* stringifyInSteps(messageType: MessageType, message: object): Work<string[]> {
-  const parts: string[] = [];
+/** Serialises a large message incrementally, as consecutive parts. Its content goes into buffers, outside the heap. */
+export function* stringifyInSteps(messageType: MessageType, message: object): Work<(string | Buffer)[]> {
+  const parts: (string | Buffer)[] = [];
   for (const field of messageType.fields) {
     const content = (message as Fields)[field.key] ?? [];
     const items = Array.isArray(content) ? content : [content];
     if (items.length === 0) continue;
-    const list: string[] = [];
+    const list: typeof parts = [];
     if (field.messageType?.fields.some(({ kind }) => kind === 'message')) {
       for (const item of items) {
         list.push(',', ...(yield* stringifyInSteps(field.messageType, item)));
@@ -93,13 +93,13 @@ export function* stringifyInSteps(messageType: MessageType, message: object): Wo
       }
     } else if (field.isRepeated) {
       for (const batch of stepsOf(items)) {
-        list.push(',', JSON.stringify(listToJson(field, batch)).slice(1, -1));
+        list.push(',', Buffer.from(JSON.stringify(listToJson(field, batch)).slice(1, -1)));
         yield;
       }
     } else {
       const value = valueToJson(field, content);
       if (value === undefined) continue;
-      list.push(',', JSON.stringify(value));
+      list.push(',', Buffer.from(JSON.stringify(value)));
     }
     const [open, close] = field.isRepeated ? ['[', ']'] : ['', ''];
     parts.push(`${parts.length === 0 ? '{' : ','}"${field.name}":${open}`, ...list.slice(1), close);

@@ -150,8 +150,8 @@ class JsonCall extends ServerCall {
   }
 
   protected reply({ reply: type }: Endpoint, message: object): void {
-    const send = (texts: readonly string[]): void => {
-      const parts = texts.map(text => Buffer.from(text));
+    const send = (texts: readonly (string | Buffer)[]): void => {
+      const parts = texts.map(text => (typeof text === 'string' ? Buffer.from(text) : text));
       const size = parts.reduce((sum, { length }) => sum + length, 0);
       this.#begin(200, size);
       for (const part of parts) this.#exchange.write(part);

@@ -4,6 +4,7 @@ import { Notification } from '../../ports/requests.ts';
 import { fieldsOfAttribution, fieldsOfEvent } from '../../state/change-list.ts';
 import type { Attribution, KeyEvent, Revision } from '../../state/history.ts';
 import type { Work } from '../../state/work.ts';
+import { THRESHOLDS } from '../../tuning/thresholds.ts';
 import { MAX_NOTIFICATION_CHARACTERS } from '../../wire/limits.ts';
 
 const EVENTS_PER_STEP = 64;
@@ -17,8 +18,6 @@ const MAX_BYTES_PER_ITERATION = 8_388_608;
 /** A chunk of a large revision, which a protocol encodes in one step, ends at either of these sizes. */
 const EVENTS_PER_CHUNK = 1_024;
 const CHUNK_BYTES = 1_048_576;
-/** Long notifications are split into strings of about this length. */
-const PART_CHARACTERS = 65_536;
 
 /** The size of the strings that a watch receives of an event. */
 export function bytesOfEvent({ key, entry, prev }: KeyEvent, withPrev: boolean): number {
@@ -77,7 +76,7 @@ export class EventSerializer {
     for (let start = 0, index = 0; index < events.length; index += 1) {
       json += this.#itemAt(events, index, withPrev);
       const isLastOfMany = index === events.length - 1 && parts.length > 0;
-      if (json.length >= PART_CHARACTERS || isLastOfMany) {
+      if (json.length >= THRESHOLDS.notificationPartCharacters || isLastOfMany) {
         characters += json.length;
         if (characters > MAX_NOTIFICATION_CHARACTERS) return toNotification([], Number.POSITIVE_INFINITY);
         const part = { start, end: index + 1 };

@@ -1,12 +1,12 @@
 import type { Notification } from '../../ports/requests.ts';
 import type { Revision } from '../../state/history.ts';
 import type { Work } from '../../state/work.ts';
+import { THRESHOLDS } from '../../tuning/thresholds.ts';
 import type { ReplicaContext } from '../context.ts';
 import { bytesOfEvents, EventSerializer } from './event-serializer.ts';
 import type { WatchBatch, WatchGroup } from './watcher.ts';
 
-/** The limits of a batch of revisions. A single revision that exceeds them forms a batch of its own. */
-const MAX_BATCH_BYTES = 65_536;
+/** A revision that would take a batch beyond this many scanned events starts the next batch. */
 const MAX_SCANNED_EVENTS = 1_024;
 const MAX_CACHED_BYTES = 2_097_152;
 const MAX_LONG_BATCHES = 16;
@@ -48,7 +48,7 @@ export class WatchBatches {
     const revision = store.history.at(firstRev);
     if (cached !== undefined || revision === undefined) return cached;
     const batch = yield* this.build(group, firstRev, yield* group.select(revision), store.rev);
-    if (batch.bytes > MAX_BATCH_BYTES) {
+    if (batch.bytes > THRESHOLDS.watchBatchBytes) {
       if (this.#longBatches.size >= MAX_LONG_BATCHES) this.#longBatches.clear();
       this.#longBatches.set(group, { batch, usedAt: clock.now() });
     } else if (group.watchers.size > 1) {
@@ -74,7 +74,7 @@ export class WatchBatches {
       const events = rev === firstRev ? revision : revision.filter(({ key }) => group.includes(key));
       if (events.length === 0) continue;
       const total = bytes + bytesOfEvents(events, prev);
-      if (rev > firstRev && total > MAX_BATCH_BYTES) break;
+      if (rev > firstRev && total > THRESHOLDS.watchBatchBytes) break;
       matches.push({ rev, events, author: who ? history.attributionOf(rev) : undefined });
       bytes = total;
     }

@@ -32,13 +32,13 @@ export class WatchGroups {
     else this.#byHash.delete(hash);
   }
 
-  /** Maps each group that matches a revision to its matching events. */
-  *matchRevision(revision: Revision): Work<Map<WatchGroup, KeyEvent[]>> {
-    const eventsByGroup = new Map<WatchGroup, KeyEvent[]>();
-    if (this.#byHash.size === 0) return eventsByGroup;
+  /** Finds the groups that match a revision. The events of each are collected only when the caller gets to it. */
+  *matchRevision(revision: Revision): Work<Iterable<readonly [WatchGroup, Revision]>> {
+    if (this.#byHash.size === 0) return [];
+    const runsByGroup = new Map<WatchGroup, Run[]>();
     let characters = 0;
-    for (const event of revision) {
-      const { key } = event;
+    for (let index = 0; index < revision.length; index += 1) {
+      const { key } = revision[index] as KeyEvent;
       let hash = FNV_OFFSET_BASIS;
       for (let length = 0; length <= key.length; length += 1) {
         if (length > 0) hash = nextHash(hash, key.charCodeAt(length - 1));
@@ -46,14 +46,39 @@ export class WatchGroups {
         if (groups === undefined) continue;
         // Compare the actual keys, since hashes can collide.
         for (const group of groups)
-          if (group.stem.length === length && group.includes(key)) addTo(eventsByGroup, group, event);
+          if (group.stem.length === length && group.includes(key)) addToRuns(runsByGroup, group, index);
       }
       characters += key.length + 1;
       if (characters < KEY_CHARACTERS_PER_STEP) continue;
       characters = 0;
       yield;
     }
-    return eventsByGroup;
+    return eventsOfRuns(runsByGroup, revision);
+  }
+}
+
+/**
+ * Consecutive events of a revision. A removal lists its keys in order, so a group has one run of them, whereas a list
+ * of a million events for each of many nested prefixes could exhaust the heap.
+ */
+interface Run {
+  readonly start: number;
+  end: number;
+}
+
+function addToRuns(runsByGroup: Map<WatchGroup, Run[]>, group: WatchGroup, index: number): void {
+  const last = runsByGroup.get(group)?.at(-1);
+  if (last?.end === index) last.end += 1;
+  else addTo(runsByGroup, group, { start: index, end: index + 1 });
+}
+
+function* eventsOfRuns(
+  runsByGroup: ReadonlyMap<WatchGroup, readonly Run[]>,
+  revision: Revision,
+): Generator<readonly [WatchGroup, Revision]> {
+  for (const [group, runs] of runsByGroup) {
+    const isWhole = runs[0]?.start === 0 && runs[0].end === revision.length;
+    yield [group, isWhole ? revision : runs.flatMap(({ start, end }) => revision.slice(start, end))];
   }
 }
 

@@ -180,7 +180,7 @@ export class WatchRegistry {
 
   #checkMemory(): Failure | undefined {
     const { memory } = this.#context;
-    if (memory.spareWatcherBytes > 0) return undefined;
+    if (memory.hasRoomForWatcher) return undefined;
     return failure(
       'BUSY',
       `this node has no memory left for another watch; ${describeMemoryUse(memory.usage)}`,

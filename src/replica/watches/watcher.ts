@@ -1,11 +1,11 @@
+import { SmallSet } from '../../collections/small-set.ts';
 import { OBJECT_BYTES, stringBytes } from '../../memory/sizes.ts';
 import type { Client, Notification } from '../../ports/requests.ts';
 import type { KeyEvent, Revision } from '../../state/history.ts';
 import type { Work } from '../../state/work.ts';
+import { THRESHOLDS } from '../../tuning/thresholds.ts';
 import { hasPrefix, stemOfPrefix } from '../../wire/binary-key.ts';
 import type { RequestOf } from '../../wire/ops.ts';
-
-const EVENTS_PER_STEP = 1_024;
 
 export type WatcherState =
   /** The reply with the watch id has not been sent yet, so no notification may be sent. */
@@ -61,7 +61,7 @@ export class WatchGroup {
   readonly selection: WatchSelection;
   /** The string with which every selected key starts. */
   readonly stem: string;
-  readonly watchers = new Set<Watcher>();
+  readonly watchers = new SmallSet<Watcher>();
   /** The total size of all events dispatched to this group so far. It measures a lagging watcher's backlog. */
   matchedBytes = 0;
 
@@ -86,9 +86,9 @@ export class WatchGroup {
     for (let index = 0; index < revision.length; index += 1) {
       const event = revision[index] as KeyEvent;
       if (this.includes(event.key)) events.push(event);
-      if (index % EVENTS_PER_STEP === EVENTS_PER_STEP - 1) yield;
+      if ((index + 1) % THRESHOLDS.visitsPerStep === 0) yield;
     }
-    return events;
+    return events.length === revision.length ? revision : events;
   }
 }
 

@@ -156,17 +156,18 @@ long.describe('a node with little memory', function () {
       await send({ op: 'txn', then });
     }
     const sessions: number[] = [];
-    while (sessions.length < 30) sessions.push((await send({ op: 'session' })).session);
+    while (sessions.length < 10) sessions.push((await send({ op: 'session' })).session);
     const { term } = await send({ op: 'status' });
     await node.kill();
     // Version 0.6.0 admitted any number of results beside a removal.
     const then = [
       { op: 'remove', key: '/job' },
-      { op: 'list', limit: 10_000, values: true },
+      { op: 'list', limit: 5_000, values: true },
     ];
     const writesOf = (session: number) =>
       Array.from({ length: 10 }, (_, n) => ({ op: 'txn', then, session, seq: n + 1, at: 0 }));
-    appendToLog(term, [...sessions.flatMap(writesOf), { op: 'set', key: '/last', value: 'kept' }]);
+    const values = Array.from({ length: 150 }, (_, n) => ({ op: 'set', key: `/z/${n}`, value: VALUE }));
+    appendToLog(term, [...values, ...sessions.flatMap(writesOf), { op: 'set', key: '/last', value: 'kept' }]);
     await followAdvice();
     expect((await send({ op: 'get', key: '/last' })).value).to.equal('kept');
 

@@ -23,12 +23,23 @@ describe('groups of watchers', () => {
     expect([15, 16, 31].map(pausesFor)).to.deep.equal([0, 1, 1]);
   });
 
+  it('each group gets its events in order, and one that matches them all gets no copy', () => {
+    const groups = new WatchGroups();
+    const [all, some] = [groups.getOrCreate(ALL), groups.getOrCreate({ op: 'watch', prefix: '/a' })];
+    const revision = ['/a1', '/a2', '/b', '/a3'].map(removed);
+    const matches = new Map(runToCompletion(groups.matchRevision(revision)));
+    expect(matches.get(all)).to.equal(revision);
+    expect(matches.get(some)?.map(({ key }) => key)).to.deep.equal(['/a1', '/a2', '/a3']);
+  });
+
   it('a group stays until its last watcher has left, and releasing it twice affects no other', () => {
     const groups = new WatchGroups();
     const [plain, withAuthor] = [groups.getOrCreate(ALL), groups.getOrCreate({ ...ALL, who: true })];
     withAuthor.watchers.add({} as never);
     for (const group of [withAuthor, plain, plain]) groups.release(group);
-    expect([...runToCompletion(groups.matchRevision([removed('/a')])).keys()]).to.have.members([withAuthor]);
+    expect([...new Map(runToCompletion(groups.matchRevision([removed('/a')]))).keys()]).to.have.members([
+      withAuthor,
+    ]);
     expect(groups.getOrCreate({ ...ALL, who: true })).to.equal(withAuthor);
   });
 });

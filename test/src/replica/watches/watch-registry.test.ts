@@ -53,8 +53,16 @@ describe('opening and closing watches', () => {
   });
 
   it('a full node opens watches for as long as they fit', () => {
+    node.ledger.accounts.watchers.set(node.heap.capacityBytes / 64);
     node.ledger.accounts.keys.set(0.88 * node.heap.capacityBytes - node.memory.usedBytes - 1);
     expect([node.watch(client).result, node.watch(client).result]).to.deep.equal(['ok', 'BUSY']);
+  });
+
+  it('a few watches are opened and stay open, however full the heap is', () => {
+    node.ledger.accounts.keys.set(0.94 * node.heap.capacityBytes);
+    node.watch(client);
+    node.watches.afterReadyCycle();
+    expect(node.watches.count).to.equal(1);
   });
 
   for (const [subject, account] of [
@@ -62,6 +70,7 @@ describe('opening and closing watches', () => {
     ['a long removal', 'removals'],
   ] as const)
     it(`only as many watches are closed as ${subject} needs the memory of`, () => {
+      node.ledger.accounts.watchers.set(node.heap.capacityBytes / 64);
       for (const key of ['/a', '/b', '/c']) node.watch(client, { key });
       node.ledger.accounts[account].set(0.92 * node.heap.capacityBytes - node.memory.usedBytes + 1);
       if (account === 'removals') {

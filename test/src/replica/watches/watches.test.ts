@@ -882,7 +882,7 @@ describe('finding the watches of a changed key', () => {
     const work = groups.matchRevision(events);
     for (let steps = 1; ; steps += 1) {
       const { done, value } = work.next();
-      if (done === true) return { steps, concerned: value };
+      if (done === true) return { steps, concerned: new Map(value) };
     }
   };
 
