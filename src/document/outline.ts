@@ -71,11 +71,10 @@ export function formatOutline(outline: Outline): string {
 
 /** A lookup that reads and parses each outline once. */
 export function outlinesIn(textOf: (key: string) => string | null | undefined): OutlineLookup {
-  const parsed = new Map<string, Outline>();
+  const parsed = new Map<string, Outline | undefined>();
   return directory => {
-    const outline = parsed.get(directory) ?? parseOutline(textOf(outlineKeyOf(directory)));
-    if (outline !== undefined) parsed.set(directory, outline);
-    return outline;
+    if (!parsed.has(directory)) parsed.set(directory, parseOutline(textOf(outlineKeyOf(directory))));
+    return parsed.get(directory);
   };
 }
 

@@ -1,5 +1,5 @@
 import { MAX_NAME_SEGMENTS } from '../wire/limits.ts';
-import type { Member, Outline, OutlineLookup } from './outline.ts';
+import { type Member, NO_OUTLINES, type Outline, type OutlineLookup } from './outline.ts';
 import { allowsType, type Shape } from './shape.ts';
 
 /** One level of a path. */
@@ -31,6 +31,7 @@ export function pathOf(prefix: string, key: string): string {
 /** Splits the path of a key into names: as the outlines say, and by `splitPath` where they say nothing. */
 export function splitKey(prefix: string, key: string, root: Shape, outlines: OutlineLookup): PathStep[] {
   const path = pathOf(prefix, key);
+  if (outlines === NO_OUTLINES) return splitPath(path, root);
   const outlineAfter = (end: number) =>
     outlines(key.slice(0, key.length - path.length) + `${path}/`.slice(0, end + 1));
   const steps: PathStep[] = [];

@@ -66,7 +66,9 @@ export class StandardSchema implements KeyRules {
   *checkKey(key: string, text: string, outlines = NO_OUTLINES): Validation<BrokenKeyRule | undefined> {
     const directory = directoryOutlinedBy(key);
     const outline = directory === undefined ? undefined : parseOutline(text);
-    const document = this.newDocument(name => (name === directory ? outline : outlines(name)));
+    const document = this.newDocument(
+      directory === undefined ? outlines : name => (name === directory ? outline : outlines(name)),
+    );
     this.meter.charge(WORK_PER_KEY * (1 + (outline?.size ?? 0)));
     document.add(key, text);
     const [finding] = yield* this.#evaluate(document.root, 'key');

@@ -1,4 +1,5 @@
 import { addedViolations, isInDocument } from '../../schema/document-validation.ts';
+import { exactViolations, involvesOutline, writesOutline } from '../../schema/exact-validation.ts';
 import { maySpanKeys } from '../../schema/policy-schemas.ts';
 import { checkSchema, findViolations } from '../../schema/write-validation.ts';
 import type { AccessRequest } from '../../state/access.ts';
@@ -69,6 +70,7 @@ export class SchemaGate implements Gate {
   readonly #lookahead: Lookahead;
   #policyChange: LogPosition = { term: 0, index: 0 };
   #accessChange: LogPosition = { term: 0, index: 0 };
+  #outlineChange: LogPosition = { term: 0, index: 0 };
   readonly #unfinished = new WeakMap<WriteRequest, Unfinished>();
   readonly #schemasByTransaction = new WeakMap<
     WriteRequest,
@@ -151,6 +153,7 @@ export class SchemaGate implements Gate {
   onProposed({ request, responder }: PendingWrite, _command: Command, index: number): void {
     const { op } = request;
     if (op !== 'renew') this.#lookahead.onProposed();
+    if (writesOutline(request)) this.#outlineChange = { term: this.#context.state.term, index };
     if (op === 'set') return;
     const change = RULE_CHANGES[op];
     if (change === undefined || this.#willBeDenied(request, responder.login)) return;
@@ -190,21 +193,33 @@ export class SchemaGate implements Gate {
     }
     // The entry is still logged, since it may be the retry of a write whose result a session retains.
     if (this.#willBeDenied(request, responder.login)) return request.op === 'remove' ? PASS : NOT_VALIDATED;
-    const violations = yield* findViolations(key => policies.schemasOf(key), request);
+    // Under an outline, single keys too are checked on the result of the dry run. The store lacks a pending outline.
+    const isExact = this.#isPending(this.#outlineChange) || involvesOutline(request, schemas, store);
+    const checksKeysLater = (policy: Policy) => isExact && policy.isStandard === true;
+    const schemasOf = (key: string) => policies.schemasOf(key).filter(policy => !checksKeysLater(policy));
+    const violations = yield* findViolations(schemasOf, request);
     const findings: Findings | undefined = violations.length === 0 ? undefined : { violations };
-    const documents = schemas.filter(maySpanKeys);
+    const documents = schemas.filter(policy => maySpanKeys(policy) || checksKeysLater(policy));
     if (documents.length === 0) return findings === undefined ? PASS : { type: 'pass', fields: findings };
     // Drop `dryRun`, so that such a transaction is validated against the changes that it would make.
     const { dryRun: _, ...fields } = commandOf(write, store, this.#time.now()) as Command & {
       readonly dryRun?: boolean;
     };
     const command = Object.assign(fields as Command, findings);
-    const documentViolation = yield* this.#checkDocuments(command, documents);
+    const documentViolation = yield* this.#checkDocuments(
+      command,
+      documents,
+      isExact ? exactViolations : addedViolations,
+    );
     return { type: 'pass', fields: documentViolation === undefined ? findings : { documentViolation } };
   }
 
-  /** The first rule spanning several keys that a command would newly break, if it were the next entry in the log. */
-  *#checkDocuments(command: Command, policies: readonly Policy[]): Work<Violation | undefined> {
+  /** The first rule of a document that a command would newly break, if it were the next entry in the log. */
+  *#checkDocuments(
+    command: Command,
+    policies: readonly Policy[],
+    check: typeof addedViolations,
+  ): Work<Violation | undefined> {
     let checked: { readonly events: Revision; readonly violation: Violation | undefined } | undefined;
     for (;;) {
       const run = yield* this.#dryRun(command);
@@ -219,7 +234,7 @@ export class SchemaGate implements Gate {
         keys: events.map(({ key }) => key),
       };
       let violation: Violation | undefined;
-      for (const policy of policies) violation ??= (yield* addedViolations(policy, change))[0];
+      for (const policy of policies) violation ??= (yield* check(policy, change))[0];
       if (lastIndex === this.#lookahead.lastIndex) return violation;
       checked = { events, violation };
     }
