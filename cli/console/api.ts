@@ -132,6 +132,8 @@ export interface EntryView {
   /** null if the key does not exist (`mod` is 0), or if it is sensitive and was not asked for. */
   readonly value: string | null;
   readonly isSensitive: boolean;
+  /** Set if an outline says that the value is a string, whatever it looks like. */
+  readonly isString?: boolean;
   readonly create: number;
   readonly mod: number;
   readonly version: number;

@@ -13,7 +13,7 @@ import { contextOf } from '../program/library.ts';
 import type { ConsoleApi, HistoryEntry, Target } from './api.ts';
 import { compare, compareValues } from './comparison.ts';
 import { diffOf, displayValue, listedDiffs, type ValueChange } from './diffs.ts';
-import { openDocument, planDocumentEdit } from './documents.ts';
+import { isListedAsString, openDocument, outlinesAround, planDocumentEdit } from './documents.ts';
 import { rulesOf } from './key-rules.ts';
 import { describeViolations, readMasking, rethrowMasked } from './masks.ts';
 import { PendingPlans } from './pending-plans.ts';
@@ -67,10 +67,12 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
       const { rev, value, create, mod, version, lease } = await currentClient().get(key);
       const isSensitive = (await sensitivity())(key, value);
       const shown = isSensitive && !reveal ? null : value;
-      return { rev, value: shown, isSensitive, create, mod, version, lease: lease?.toString() };
+      const type = (await isListedAsString(currentClient(), key)) && { isString: true };
+      return { rev, value: shown, isSensitive, ...type, create, mod, version, lease: lease?.toString() };
     },
 
-    rules: async ({ key }) => rulesOf(await policiesOf(currentClient()), key),
+    rules: async ({ key }) =>
+      rulesOf(await policiesOf(currentClient()), key, await outlinesAround(currentClient(), key)),
 
     async children({ prefix }) {
       const fields = { prefix, depth: 1, values: true, limit: MAX_CHILDREN };
@@ -122,7 +124,8 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
         { key, value },
       ]);
       const rejections = await describeViolations(currentClient(), violations);
-      return { diff, typeChange: typeChangeOf(current.value, value), rejections };
+      const isString = await isListedAsString(currentClient(), key);
+      return { diff, typeChange: typeChangeOf(current.value, value, isString), rejections };
     },
 
     async save({ key, value, mod, keepLease, message }) {
@@ -204,8 +207,8 @@ async function latestEvents(
   return events.slice(-count).sort((a, b) => b.rev - a.rev);
 }
 
-function typeChangeOf(before: string | null, after: string): string | undefined {
-  const [from, to] = [typeOfValue(before ?? after), typeOfValue(after)];
+function typeChangeOf(before: string | null, after: string, isString: boolean): string | undefined {
+  const [from, to] = [typeOfValue(before ?? after, isString), typeOfValue(after, isString)];
   if (from === to) return undefined;
   const fault = from.includes('JSON') && to === 'text' ? findJsonFault(after) : undefined;
   const hint =

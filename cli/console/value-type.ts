@@ -3,8 +3,9 @@ const BINARY_PATTERN = /^data:application\/octet-stream;base64,([A-Za-z0-9+/]*={
 export type ValueType = 'binary data' | 'a JSON object' | 'a JSON array' | 'a number' | 'a boolean' | 'text';
 
 /** The store has only strings. This is the type that an application which parses the value would see. */
-export function typeOfValue(value: string): ValueType {
+export function typeOfValue(value: string, isString = false): ValueType {
   if (decodeBinary(value) !== undefined) return 'binary data';
+  if (isString) return 'text';
   let parsed: unknown;
   try {
     parsed = JSON.parse(value);

@@ -187,7 +187,10 @@ export class SettingReader {
     below: unknown,
     sources: Sources,
   ): ParseResult | undefined {
-    const isExact = this.#outlines.slice(0, index + 1).some(outlines => outlines(`${key}/`) !== undefined);
+    const directory = `${key.slice(this.#layer(index).prefix.length)}/`;
+    const isExact = this.#layers.some(
+      ({ prefix }, other) => other <= index && this.#outlines[other]?.(prefix + directory) !== undefined,
+    );
     const kind = kindOf(defaultValue);
     if (kind !== 'object' && !(kind === 'null' && isExact)) return undefined;
     const declared = Object.entries(defaultValue ?? {});

@@ -1,5 +1,6 @@
 import { expandValue } from './document.ts';
 import { matchesKeyPattern, reachesBelow } from './key-pattern.ts';
+import { isOutline } from './outline.ts';
 
 interface SensitivePatterns {
   readonly prefix: string;
@@ -21,7 +22,9 @@ export function isSensitive(
     ({ prefix, sensitive }) => sensitive !== undefined && (key.startsWith(prefix) || prefix.startsWith(key)),
   );
   if (relevant.length === 0) return false;
-  const members = values.flatMap(value => (value ? [...expandValue(key, value).keys()] : []));
+  const members = values.flatMap(value =>
+    value && !isOutline(key, value) ? [...expandValue(key, value).keys()] : [],
+  );
   return [key, ...members].some(name => relevant.some(policy => marksAsSensitive(policy, name)));
 }
 

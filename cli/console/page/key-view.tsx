@@ -47,7 +47,14 @@ export function KeyView({ path }: { path: string }) {
       {value === null ? (
         <p class="placeholder">{exists ? 'This value is sensitive.' : 'This key does not exist.'}</p>
       ) : (
-        <ValueField path={path} value={value} isReadOnly={!canWrite} onChange={edit} onSave={review} />
+        <ValueField
+          path={path}
+          value={value}
+          isString={entry.isString}
+          isReadOnly={!canWrite}
+          onChange={edit}
+          onSave={review}
+        />
       )}
       <div class="actions">
         {canWrite && value !== null && (

@@ -17,19 +17,20 @@ interface ValueFieldProps {
   /** Replaces the type and size of the value in the bar below the editor. */
   readonly status?: ComponentChildren;
   readonly value: string;
+  readonly isString?: boolean | undefined;
   readonly isReadOnly: boolean;
   onChange(value: string): void;
   onSave(): void;
 }
 
 /** Edits a value: text in an editor, and binary data by replacing it with a file. */
-export function ValueField({ path, label = 'Value', status, ...props }: ValueFieldProps) {
+export function ValueField({ path, label = 'Value', status, isString, ...props }: ValueFieldProps) {
   const { value, isReadOnly, onChange } = props;
   const fileInput = useRef<HTMLInputElement>(null);
   const { error, run } = useAction();
   const [type, bytes] = useMemo(
-    () => [typeOfValue(value), decodeBinary(value) ?? new TextEncoder().encode(value)] as const,
-    [value],
+    () => [typeOfValue(value, isString), decodeBinary(value) ?? new TextEncoder().encode(value)] as const,
+    [value, isString],
   );
   const upload = (input: HTMLInputElement) =>
     run(async () => {
