@@ -44,6 +44,7 @@ import type { KeySelection } from './recipes/key-selection.ts';
 import { lead, type Turn } from './recipes/lead.ts';
 import { Lease, setWithTtl } from './recipes/lease.ts';
 import { elect, type Leader, type Leadership, type Lock, leader, lock, withLock } from './recipes/lock.ts';
+import type { SelectionOptions } from './recipes/name-neighbours.ts';
 import { once } from './recipes/once.ts';
 import {
   listPolicies,
@@ -80,6 +81,7 @@ import type {
 } from './results.ts';
 import { RootContext } from './root.ts';
 
+export type { HiddenKey } from '../src/document/change.ts';
 export type { ErrorCode, Failure } from '../src/wire/errors.ts';
 export type * from './options.ts';
 export type {
@@ -111,6 +113,7 @@ export type {
   PolicyChange,
   ReadMode,
   Registration,
+  SelectionOptions,
   Services,
   SetPolicyReply,
   Settings,
@@ -413,9 +416,13 @@ export class Client implements StoreMethods {
    * as they were then with how they are now. Keys with a lease are left out. Both states must fit in memory.
    *
    * Here and in plans, `/a` means that key and the keys below it, but not `/ab`. Paired with `/b/`, it stands for `/a/`,
-   * and is rejected if `/a` is itself a key.
+   * and is rejected if `/a` is itself a key. With `plainPrefix`, it means every key that starts with `/a`.
    */
-  diff(keys: KeySelection, other: KeySelection | number | Date, options: CallOptions = {}): Promise<Diff> {
+  diff(
+    keys: KeySelection,
+    other: KeySelection | number | Date,
+    options: SelectionOptions = {},
+  ): Promise<Diff> {
     return diff(this.#context, keys, other, options);
   }
 

@@ -15,8 +15,9 @@ import { type ClientContext, warn } from './context.ts';
 import { type Comparable, compareStates, type Diff, type Difference } from './diff.ts';
 import { diffIdOf, type Replacement } from './diff-id.ts';
 import { Exclusion } from './exclusion.ts';
-import { baseOf, isSelected, type KeySelection, resolveScopes } from './key-selection.ts';
+import { baseOf, isSelected, type KeySelection } from './key-selection.ts';
 import { type KeyState, readPastState, readState } from './key-state.ts';
+import { type SelectionOptions, selectScopes } from './name-neighbours.ts';
 import { checkFitsOneRevision, dryRun, transactionOf, writeOf } from './one-revision.ts';
 import { describeHiddenKeys, readOuterOutlines, readSurroundings, textsOf } from './surroundings.ts';
 import { TargetGuard } from './target-guard.ts';
@@ -61,7 +62,7 @@ export interface ApplyOptions extends CallOptions {
   readonly message?: string;
 }
 
-export interface PlanOptions extends CallOptions {
+export interface PlanOptions extends SelectionOptions {
   /** Patterns such as `db/*` for paths that are neither written nor removed, also inside a JSON value. */
   readonly exclude?: readonly string[];
   /**
@@ -90,12 +91,12 @@ export async function planRollback(
   context: ClientContext,
   keys: KeySelection,
   when: number | Date,
-  { exclude, onHidden, ...options }: PlanOptions = {},
+  { exclude, onHidden, plainPrefix, ...options }: PlanOptions = {},
 ): Promise<ReviewablePlan> {
   if (typeof when !== 'number' && !(when instanceof Date))
     throw localError('BAD_REQUEST', 'a rollback needs a revision or a Date', { op: 'range' });
   const exclusion = new Exclusion(exclude);
-  const [scope] = await resolveScopes(context, [keys], options, when);
+  const [scope] = await selectScopes(context, [keys], plainPrefix, options, when);
   const target = await readState(context, scope, options);
   const past = await readPastState(context, target, when, options, exclusion);
   const outerOutlines = await outerOutlinesOf(context, past, target.base, options);
@@ -111,10 +112,10 @@ export async function planPromote(
   context: ClientContext,
   sourceKeys: KeySelection,
   targetKeys: KeySelection,
-  { exclude, onHidden, prune = false, ...options }: PromoteOptions = {},
+  { exclude, onHidden, plainPrefix, prune = false, ...options }: PromoteOptions = {},
 ): Promise<ReviewablePlan> {
   const exclusion = new Exclusion(exclude);
-  const [from, to] = await resolveScopes(context, [sourceKeys, targetKeys], options);
+  const [from, to] = await selectScopes(context, [sourceKeys, targetKeys], plainPrefix, options);
   const [fromBase, toBase] = [from, to].map(({ keys }) => context.canonicalKey(baseOf(keys))) as [
     string,
     string,
@@ -140,7 +141,7 @@ export async function planUpdate(
   context: ClientContext,
   prefix: string,
   values: ReadonlyMap<string, string | null>,
-  { exclude, onHidden, prune = false, ...options }: PromoteOptions = {},
+  { exclude, onHidden, plainPrefix, prune = false, ...options }: PromoteOptions = {},
 ): Promise<ReviewablePlan> {
   const isValid = ([path, value]: readonly unknown[]) =>
     typeof path === 'string' && (typeof value === 'string' || value === null);
@@ -149,7 +150,7 @@ export async function planUpdate(
       op: 'range',
     });
   const exclusion = new Exclusion(exclude);
-  const base = endsWithName(prefix) ? `${prefix}/` : prefix;
+  const base = endsWithName(prefix) && !plainPrefix ? `${prefix}/` : prefix;
   const target = await readState(context, { keys: base, base }, options);
   const entries = new Map<string, { readonly value: string }>();
   for (const [path, value] of values) if (value !== null) entries.set(path, { value });

@@ -1,9 +1,9 @@
 import { byCodePoint } from '../../src/wire/key-order.ts';
-import type { CallOptions } from '../options.ts';
 import type { Entry } from '../results.ts';
 import type { ClientContext } from './context.ts';
-import { type KeySelection, resolveScopes } from './key-selection.ts';
+import type { KeySelection } from './key-selection.ts';
 import { readPastState, readState } from './key-state.ts';
+import { areOnlyPrefixes, type SelectionOptions, selectScopes } from './name-neighbours.ts';
 
 /** A key whose value differs between two states. */
 export interface Difference {
@@ -35,14 +35,15 @@ export async function diff(
   context: ClientContext,
   keys: KeySelection,
   other: KeySelection | number | Date,
-  options: CallOptions = {},
+  { plainPrefix, ...options }: SelectionOptions = {},
 ): Promise<Diff> {
   if (typeof other === 'number' || other instanceof Date) {
-    const [scope] = await resolveScopes(context, [keys], options, other);
+    const [scope] = await selectScopes(context, [keys], plainPrefix, options, other);
     const present = await readState(context, scope, options);
     return compareStates(await readPastState(context, present, other, options), present);
   }
-  const [first, second] = await resolveScopes(context, [keys, other], options);
+  const isPlain = plainPrefix ?? ((await areOnlyPrefixes(context, [keys, other], options)) || undefined);
+  const [first, second] = await selectScopes(context, [keys, other], isPlain, options);
   return compareStates(await readState(context, first, options), await readState(context, second, options));
 }
 
