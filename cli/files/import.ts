@@ -2,7 +2,7 @@ import type { Client } from '../../client/client.ts';
 import { describeHiddenKeys } from '../../client/recipes/surroundings.ts';
 import { isOutline } from '../../src/document/outline.ts';
 import { hashOfText } from '../../src/state/digest.ts';
-import { isBinaryKey } from '../../src/wire/binary-key.ts';
+import { isBinaryKey, prefixesOverlap } from '../../src/wire/binary-key.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { isLargeValue } from '../../src/wire/fields.ts';
@@ -38,6 +38,8 @@ import { type KeySource, openSource } from './key-sources.ts';
 import { KEPT_VALUE, rejectKeptValue } from './settings.ts';
 
 const NO_DIFF_ID = 'the change does not fit in one revision, so it has no diff id';
+/** Outlines are ordinary keys, but only from this level on is every leader certain to know them. */
+const OUTLINE_AWARE_LEVEL = 10;
 
 export const importKeys: ClientCommand = clientCommand({
   name: 'import',
@@ -103,6 +105,7 @@ cluster, and its value in the source.
       type: 'boolean',
       about: 'keep the types, nulls, empty objects and names of a YAML, JSON or TOML file',
     },
+    'empty-strings': { type: 'boolean', about: 'read a YAML name without a value as "", never as null' },
     bytes: { type: 'boolean', about: 'import the files of a DIRECTORY byte for byte, including binary ones' },
     prune: { type: 'boolean', about: 'also remove keys that are not in the DIRECTORY or configuration file' },
     compare: {
@@ -143,6 +146,7 @@ cluster, and its value in the source.
         shapeOf: async prefix => shapeOfPrefix(await policiesOf(client), prefix),
         isExact: flags.exact === true,
         prunes: flags.prune === true,
+        hasEmptyStrings: flags['empty-strings'] === true,
         async readStored(prefix, segments) {
           const entries = (await readMembers(client, prefix, segments)) ?? [];
           return new Map(entries.map(({ key, value }) => [key.slice(prefix.length), value ?? '']));
@@ -181,6 +185,7 @@ cluster, and its value in the source.
         for (const { key } of removals) yield { key, value: null };
       }
       const policies = await policiesOf(client);
+      if (flags.exact) await checkSchemasReadOutlines(client, policies, keyPrefix(source.prefix ?? ''));
       const keyViolations = await findViolations(client, policies, plannedWrites());
       const violations = [...rejectedMisfits(source.misfits, policies, invocation), ...keyViolations];
       if (violations.length > 0) return rejectViolations('import', violations);
@@ -343,6 +348,19 @@ async function checkFeatureLevel({ extendedKey }: SourceScan, client: Client): P
   const problem = isBinaryKey(extendedKey) ? 'is not UTF-8' : 'has a value of more than 1 MB';
   throw new UsageError(
     `import: ${quoteIfNeeded(extendedKey)} ${problem}, which requires feature level ${needed}; nothing was written`,
+  );
+}
+
+/** A leader of 0.6.0 would validate an outline as if it were a member. */
+async function checkSchemasReadOutlines(
+  client: Client,
+  policies: readonly ClusterPolicy[],
+  prefix: string,
+): Promise<void> {
+  const policy = policies.find(other => other.schema !== undefined && prefixesOverlap(other.prefix, prefix));
+  if (policy === undefined || (await hasFeatureLevel(client, OUTLINE_AWARE_LEVEL))) return;
+  throw new UsageError(
+    `import: --exact under the schema of ${quoteIfNeeded(policy.prefix)} requires raftline 0.7.0 on every node (feature level ${OUTLINE_AWARE_LEVEL}); nothing was written`,
   );
 }
 

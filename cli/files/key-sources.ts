@@ -79,6 +79,7 @@ export interface SourceOptions {
   /** Whether a configuration file is stored with outlines. */
   readonly isExact?: boolean;
   readonly prunes?: boolean;
+  readonly hasEmptyStrings?: boolean;
   /** `SettingsOptions.readStored` for a prefix. */
   readonly readStored?: (prefix: string, segments: readonly string[]) => Promise<ReadonlyMap<string, string>>;
 }
@@ -146,6 +147,7 @@ async function fileSource(from: string, input: RepeatableInput, options: SourceO
           onMisfit,
           isExact: options.isExact,
           prunes: options.prunes,
+          hasEmptyStrings: options.hasEmptyStrings,
           async readStored(names) {
             for (const name of names) segments.add(name);
             return (await options.readStored?.(keyPrefix(prefix), names)) ?? new Map();

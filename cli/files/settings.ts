@@ -41,6 +41,8 @@ export interface SettingsOptions extends ParseOptions {
   readonly isExact?: boolean | undefined;
   /** Whether the keys that the file lacks will be removed. */
   readonly prunes?: boolean | undefined;
+  /** Whether a YAML name without a value is the empty string, even where it could be null. */
+  readonly hasEmptyStrings?: boolean | undefined;
   /** Reads the texts that are stored now, by path. Only those whose paths begin with these segments are needed. */
   readStored?(segments: readonly string[]): Promise<ReadonlyMap<string, string>>;
   /** Receives the paths of the values that an export would change, if there are any. */
@@ -86,7 +88,7 @@ export async function parseSettings(
   options: SettingsOptions,
 ): Promise<Map<string, string>> {
   const { parse } = await PARSERS[format]();
-  const { isExact = false, prunes = false, shape } = options;
+  const { isExact = false, prunes = false, hasEmptyStrings = false, shape } = options;
   const isTyped = TYPED_FORMATS.includes(format);
   if (isExact && !isTyped) throw new SettingsError('--exact needs a format with types: yaml, json or toml');
   const layers = asSettingsError(() =>
@@ -97,10 +99,12 @@ export async function parseSettings(
   );
   const stored = (isTyped && (await options.readStored?.(segments))) || new Map();
   const parseJson = await loadJsonParser();
-  const flat = asSettingsError(() => flatten(layers, shape, { isExact, stored, prunes, parseJson }));
-  const { values: settings, omittedNulls, misfits, ambiguousLists } = flat;
+  const flat = asSettingsError(() =>
+    flatten(layers, shape, { isExact, stored, prunes, hasEmptyStrings, parseJson }),
+  );
+  const { values: settings, omittedNulls, omittedBlanks, misfits, ambiguousLists } = flat;
   if (isTyped && !isExact && options.onLosses !== undefined) {
-    const losses = findLosses(mergeMaps(layers), settings, shape, parseJson);
+    const losses = findLosses(mergeMaps(layers), settings, shape, parseJson, hasEmptyStrings);
     if (losses.length > 0) options.onLosses(losses);
   }
   if (ambiguousLists.length > 0)
@@ -111,6 +115,11 @@ export async function parseSettings(
   if (omittedNulls.length > 0)
     options.warn(
       `${formatCount(omittedNulls.length, 'null setting')} skipped: ${formatTruncatedList(omittedNulls)}`,
+    );
+  if (omittedBlanks.length > 0)
+    options.warn(
+      `a name without a value is null where the schema allows that, so ${prunes ? 'its key is removed' : 'its key keeps its value'}; ` +
+        `write "", or import with --empty-strings, to store an empty string: ${formatTruncatedList(omittedBlanks)}`,
     );
   const paths = [...settings.keys()].filter(name => MANGLED_WINDOWS_PATH.test(settings.get(name) ?? ''));
   if (paths.length > 0)

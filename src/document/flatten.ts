@@ -29,6 +29,8 @@ export interface FlatDocument {
   readonly values: Map<string, string>;
   /** The paths of the nulls that get no key. */
   readonly omittedNulls: readonly string[];
+  /** Those of them that are YAML names without a value, which only the shape has made null. */
+  readonly omittedBlanks: readonly string[];
   /** The nulls and empty objects that the shape rejects. They get no key, so a node would never see them. */
   readonly misfits: readonly Misfit[];
   /** The exact lists with an unquoted value such as `yes` or `0644`, whose spelling their JSON text loses. */
@@ -43,6 +45,8 @@ export interface Destination {
   readonly stored?: ReadonlyMap<string, string>;
   /** Whether the stored members that the document lacks will be removed. */
   readonly prunes?: boolean;
+  /** Whether a YAML name without a value is always the empty string. */
+  readonly hasEmptyStrings?: boolean;
   readonly parseJson?: JsonParser;
 }
 
@@ -67,8 +71,8 @@ export function flatten(
 ): FlatDocument {
   const flattener = new Flattener(shape, destination);
   flattener.addMaps(layers, '', 0);
-  const { values, omittedNulls, misfits, ambiguousLists } = flattener;
-  return { values, omittedNulls, misfits, ambiguousLists };
+  const { values, omittedNulls, omittedBlanks, misfits, ambiguousLists } = flattener;
+  return { values, omittedNulls, omittedBlanks, misfits, ambiguousLists };
 }
 
 /** Applies each map over the ones before it, as `flatten` does. */
@@ -83,6 +87,7 @@ export function mergeMaps(maps: readonly ConfigMap[], depth = 0): ConfigMap {
 class Flattener {
   readonly values = new Map<string, string>();
   readonly omittedNulls: string[] = [];
+  readonly omittedBlanks: string[] = [];
   readonly misfits: Misfit[] = [];
   readonly ambiguousLists: string[] = [];
   readonly #shape: Shape;
@@ -112,11 +117,17 @@ class Flattener {
         const { size } = this.values;
         this.addMaps(layers as ConfigMap[], `${path}/`, depth + 1);
         if (this.values.size === size) this.#addEmpty(path, 'object');
-      } else if (node === null || (isBlank(node) && shapeAt(path, this.#shape).types?.has('null')))
+      } else if (node === null) this.#addEmpty(path, 'null');
+      else if (this.#isNullBlank(node) && shapeAt(path, this.#shape).types?.has('null')) {
         this.#addEmpty(path, 'null');
-      else if (Array.isArray(node)) this.#addValue(path, serialise(node, path, depth, textInList));
+        if (this.omittedNulls.at(-1) === path) this.omittedBlanks.push(path);
+      } else if (Array.isArray(node)) this.#addValue(path, serialise(node, path, depth, textInList));
       else this.#addValue(path, node instanceof Literal ? this.#textOf(node, path) : node);
     }
+  }
+
+  #isNullBlank(node: ConfigNode): boolean {
+    return isBlank(node) && this.#destination.hasEmptyStrings !== true;
   }
 
   /** A value is stored as it was written, unless the shape would then reject it, as `True` for a boolean. */
@@ -140,7 +151,7 @@ class Flattener {
 
   #addMember(node: ConfigNode, prefix: string, memberPath: string, depth: number): MemberType {
     const path = prefix + memberPath;
-    if (node === null || isBlank(node)) return 'null';
+    if (node === null || this.#isNullBlank(node)) return 'null';
     if (node instanceof Map) {
       // Someone reads an object that is stored as one JSON value from that key, so it stays one.
       const stored = this.#storedObjectAt(prefix, memberPath);
@@ -212,7 +223,7 @@ function layersByName(maps: readonly ConfigMap[]): Map<string, ConfigNode[]> {
 }
 
 function memberTypeOf(node: Exclude<ConfigNode, null>): MemberType {
-  if (typeof node === 'string') return 'string';
+  if (typeof node === 'string' || isBlank(node)) return 'string';
   if (!(node instanceof Literal)) return Array.isArray(node) ? 'array' : 'object';
   if (node.spelling !== node.text) return 'yaml';
   return isBoolean(node) ? 'boolean' : 'number';

@@ -9,17 +9,18 @@ export function findLosses(
   values: ReadonlyMap<string, string>,
   shape: Shape | undefined,
   parseJson: JsonParser,
+  hasEmptyStrings = false,
 ): string[] {
   const entries = [...values].map(([path, value]) => ({ key: `/${path}`, value }));
-  return lossesIn(file, Document.of('/', entries, shape).toTree(parseJson), '');
+  return lossesIn(file, Document.of('/', entries, shape).toTree(parseJson), '', hasEmptyStrings);
 }
 
-function lossesIn(file: ConfigMap, exported: ConfigMap, prefix: string): string[] {
+function lossesIn(file: ConfigMap, exported: ConfigMap, prefix: string, hasEmptyStrings: boolean): string[] {
   return [...file].flatMap(([name, node]) => {
     const other = exported.get(name);
     if (node instanceof Map && node.size > 0 && (other instanceof Map || !name.includes('/')))
-      return lossesIn(node, other instanceof Map ? other : new Map(), `${prefix}${name}/`);
-    return isEqual(node, other) ? [] : prefix + name;
+      return lossesIn(node, other instanceof Map ? other : new Map(), `${prefix}${name}/`, hasEmptyStrings);
+    return isEqual(hasEmptyStrings && isBlank(node) ? '' : node, other) ? [] : prefix + name;
   });
 }
 
