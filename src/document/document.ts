@@ -20,6 +20,7 @@ import {
   directoryOutlinedBy,
   type MemberType,
   NO_OUTLINES,
+  type Outline,
   type OutlineLookup,
   outlinesIn,
 } from './outline.ts';
@@ -56,6 +57,8 @@ export class DocumentNode {
   members: Map<string, DocumentNode> | undefined;
   /** Whether this node or its parent has an outline. */
   isExact = false;
+  /** The outline by which the members were read. */
+  outline: Outline | undefined;
   /** The type that the outline of the parent lists. */
   type: MemberType | undefined;
 
@@ -166,7 +169,7 @@ export class Document {
     let node = this.root;
     if (key === node.key) return node;
     const start = key.length - pathOf(this.#prefix, key).length;
-    for (const { name, shape, end, isExact = false, type } of splitKey(
+    for (const { name, shape, end, outline, type } of splitKey(
       this.#prefix,
       key,
       node.shape,
@@ -174,7 +177,8 @@ export class Document {
     )) {
       node.members ??= new Map();
       const member = node.members.get(name) ?? new DocumentNode(key.slice(0, start + end), shape);
-      member.isExact ||= isExact;
+      node.outline ??= outline;
+      member.isExact ||= outline !== undefined;
       member.type ??= type;
       node.members.set(name, member);
       node = member;

@@ -8,8 +8,8 @@ export interface PathStep {
   readonly shape: Shape;
   /** The length of the path up to the end of this name. */
   readonly end: number;
-  /** Whether the parent has an outline. */
-  readonly isExact?: boolean;
+  /** The outline of the parent, if it has one. */
+  readonly outline?: Outline | undefined;
   /** The type that this outline lists. */
   readonly type?: Member['type'] | undefined;
 }
@@ -42,7 +42,7 @@ export function splitKey(prefix: string, key: string, root: Shape, outlines: Out
     const outline = outlineAfter(last.end);
     const known = outline && outlinedName(path, start, outline, outlineAfter);
     if (known !== undefined) {
-      steps.push({ ...known, shape: last.shape.member(known.name), isExact: true });
+      steps.push({ ...known, shape: last.shape.member(known.name), outline });
       guessed = [];
       continue;
     }
@@ -51,7 +51,7 @@ export function splitKey(prefix: string, key: string, root: Shape, outlines: Out
         start === 0 ? step : { ...step, end: start + step.end },
       );
     const step = guessed.shift() as PathStep;
-    steps.push(outline === undefined ? step : { ...step, isExact: true });
+    steps.push(outline === undefined ? step : { ...step, outline });
   }
   return steps;
 }

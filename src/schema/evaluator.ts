@@ -280,8 +280,15 @@ export class Evaluation {
         yield* this.#apply(unevaluated, this.#memberOf(place, name, unevaluated), crossKeySink, undefined);
       if (children.length > 0 || unevaluated) evaluated?.add(name);
     }
-    if (nestedProperties !== undefined && couldBeKeys(place))
+    if (nestedProperties !== undefined && couldBeKeys(place) && !this.#listsNameWithSlash(place))
       yield* this.#apply(nestedProperties, place, sink, undefined);
+  }
+
+  /** If an outline does, then `db/port` in the schema is such a name, and does not describe a member of `db`. */
+  #listsNameWithSlash({ node: { outline }, isStoredAsKeys }: Place): boolean {
+    if (outline === undefined || !isStoredAsKeys) return false;
+    this.#meter.charge(outline.size);
+    return [...outline.values()].some(({ name }) => name.includes('/'));
   }
 
   *#applyToItems(schema: Subschema, place: Place, sink: Sink, evaluated: Evaluated): Validation<void> {

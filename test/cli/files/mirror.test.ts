@@ -36,6 +36,16 @@ describe(
     const run = (...args: string[]) =>
       runInProcess(['mirror', '/app/', '--address', source.address, '--to', target.address, ...args]);
 
+    long.it('an exact document stays exact in a mirror', async () => {
+      const document = { python: '3.10', user: null, labels: {}, routes: { '/api/search': 20 } };
+      const file = source.cluster.write('values.json', JSON.stringify(document));
+      await source.cluster.run('import', file, '--prefix', '/app/', '--exact');
+      mirror(source, target, { to: '/copy/' });
+      const exported = async () => (await target.cluster.run('export', '/copy/', '--format', 'json')).out;
+      await eventually('the copy has arrived', async () => (await exported()).includes('search'));
+      expect(JSON.parse(await exported())).to.deep.equal(document);
+    });
+
     it('a mirror copies all unleased keys, and then applies each source revision atomically', async () => {
       const { client } = source;
       for (const key of ['/app/a', '/app/b', '/other']) await client.set(key, '1');
