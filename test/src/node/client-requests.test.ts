@@ -54,6 +54,7 @@ function storeWithUsers(isOn = true, level = MAX_FEATURE_LEVEL): Store {
 class ScriptedNode {
   readonly id = 'n1';
   readonly stage = 8;
+  isLoading = false;
   readonly earlyRequests = new EarlyRequests(currentPlatform().clock, 2_000);
   readonly requests: ClientRequests;
   readonly routed: { request: Request; responder: Responder }[] = [];
@@ -98,7 +99,8 @@ class ScriptedNode {
           this.routed.push({ request, responder });
           responder.reply({ ok: true, rev: store.rev });
         },
-        whenLoaded: (_responder: Responder, proceed: () => void) => proceed(),
+        whenLoaded: (_responder: Responder, proceed: () => void) =>
+          this.isLoading ? advance(200).then(proceed) : proceed(),
         authorize: (_request: Request, _responder: Responder, proceed: () => void) => proceed(),
         knownReplyBytes: () => undefined,
         isBehind: () => this.isBehind,
@@ -191,6 +193,12 @@ long.describe(
     it('a request waits until the node has the revision that its client has seen', async () => {
       const node = Object.assign(new ScriptedNode(storeWithUsers(false)), { isBehind: true });
       expect(await node.send(GET)).to.include({ code: 'ok', ms: 300 });
+    });
+
+    it('a hash request waits while a snapshot loads, and a status request does not', async () => {
+      const node = Object.assign(new ScriptedNode(storeWithUsers(false)), { isLoading: true });
+      expect(await node.send({ op: 'hash' })).to.include({ code: 'ok', ms: 200 });
+      expect(await node.send({ op: 'status' })).to.include({ code: 'ok', ms: 0 });
     });
 
     it('a request without a login is rejected at once, and other requests are passed on with their login', async () => {
