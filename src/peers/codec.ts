@@ -37,6 +37,7 @@ export const MESSAGE_FIELDS: {
       stuck: 'boolean',
       renewed: 'string',
       time: 'number',
+      sent: 'number',
     },
   },
   'heartbeat-answer': {
@@ -45,7 +46,11 @@ export const MESSAGE_FIELDS: {
   },
   'read-index': { numbers: ['term', 'number'] },
   'read-index-answer': { numbers: ['term', 'number', 'index'] },
-  'request-vote': { numbers: ['term', 'lastIndex', 'lastTerm'], flags: ['pre', 'transfer'] },
+  'request-vote': {
+    numbers: ['term', 'lastIndex', 'lastTerm'],
+    flags: ['pre', 'transfer'],
+    optional: { sent: 'number' },
+  },
   vote: { numbers: ['term'], flags: ['pre', 'granted'] },
   'timeout-now': { numbers: ['term'] },
   install: { numbers: ['term', 'lastIndex', 'lastTerm', 'offset', 'bytes'], strings: ['hash'] },
