@@ -15,12 +15,14 @@
 #   kubectl rollout status statefulset/raftline
 #   kubectl scale statefulset/raftline --replicas 5
 #
-# To remove the last node, take it out of the cluster first, or it still counts towards the majority. Delete its volume,
-# since a removed node cannot return with its old data:
+# To remove the last node, take it out of the cluster first, or it still counts towards the majority. Its volume stays
+# until you delete it:
 #
 #   kubectl exec --stdin --tty raftline-0 -- raftline remove-node raftline-4 --user admin
 #   kubectl scale statefulset/raftline --replicas 4
 #   kubectl delete pvc data-raftline-4
+#
+# Make the same changes in your copy of this file, or the next `kubectl apply` undoes them.
 #
 # To restore a backup, delete all pods and THEIR DATA, and start idle pods on new volumes. Restore the same file into each
 # of them (docs/guides/backup-and-restore.md has the flags), and start the nodes:
