@@ -3,6 +3,7 @@ import { spawnSync } from 'node:child_process';
 import { copyFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join, relative, resolve } from 'node:path';
+import { transformSync } from 'esbuild';
 
 const NAME = 'raftline-client';
 const ENTRY = 'dist/client/client';
@@ -79,7 +80,8 @@ function writePackage(root, directory) {
         /\bimport\(('[^']*grpc[^']*')\)/,
         'import(/* webpackIgnore: true */ /* @vite-ignore */ $1.trim())',
       );
-    writeFileSync(join(directory, file), text);
+    // Editors show the comments of the declarations, so those of the code are left out.
+    writeFileSync(join(directory, file), file.endsWith('.js') ? transformSync(text).code : text);
   }
   // The client only loads the definitions. Their comments, which are most of the file, are in the package `raftline`.
   mkdirSync(dirname(join(directory, PROTO)));
