@@ -4,10 +4,12 @@ import { long } from '../../shared/long.ts';
 import { rejection, reply, startScriptedServer } from '../../shared/scripted-server.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
+import { collectProcessWarnings } from '../../shared/warnings.ts';
 
 describe(
   'diff, rollback and promotion in the client',
   simulated(() => {
+    collectProcessWarnings(/ selects only /);
     const cluster = TestCluster.forSuite({ nodes: 1 });
     let client: Client;
 

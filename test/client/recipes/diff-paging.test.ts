@@ -84,6 +84,8 @@ long.describe(
       const plan = outcomeOf(planPromote(context, '/a/', '/b/', options));
       await read(source);
       await read(target);
+      // The outline around each prefix, and the value at the path of the target.
+      for (const key of ['/.raftline-outline', '/.raftline-outline', '/b']) await read([], { key });
       return plan;
     }
 
