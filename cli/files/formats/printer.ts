@@ -19,14 +19,22 @@ const LITERAL_TAG: ScalarTag = {
 };
 /** White space that a reader cannot see, an editor may trim, or `parse` rejects outside quotes. */
 const FRAGILE_SPACE = /^\s| $|(?![ \n])[\s\p{Cf}]| \n|\n\n$/u;
+/** The merge key and the default value of YAML 1.1. Without quotes, PyYAML refuses the whole file. */
+const YAML_1_1_INDICATOR = /^(?:<<|=)$/;
 
 export function printDocument(document: Document, format: 'yaml' | 'json', escapeLine: Escaper): string {
   return printTree(document.toTree(parseStoredJson), format, escapeLine);
 }
 
-export function printTree(tree: ConfigMap, format: 'yaml' | 'json', escapeLine: Escaper): string {
+export function printTree(tree: ConfigMap, format: 'yaml' | 'json', escapeForOutput: Escaper): string {
+  const escapeLine = (line: string) => escapeNoncharacters(escapeForOutput(line));
   const text = format === 'json' ? `${printJson(tree, '')}\n` : printYaml(tree, escapeLine);
   return text.split('\n').map(escapeLine).join('\n');
+}
+
+/** YAML does not allow these two in a file (§5.1). */
+function escapeNoncharacters(line: string): string {
+  return line.replaceAll('\ufffe', '\\ufffe').replaceAll('\uffff', '\\uffff');
 }
 
 /** Parses a stored JSON text. Unlike `JSON.parse`, this keeps number spelling and key order, and rejects duplicates. */
@@ -63,7 +71,8 @@ function printYaml(tree: ConfigMap, escapeLine: Escaper): string {
       const lines = node.value.split('\n');
       const needsEscapes =
         lines.some(line => escapeLine(line) !== line) || (position === 'key' && lines.length > 1);
-      if (needsEscapes || FRAGILE_SPACE.test(node.value)) node.type = Scalar.QUOTE_DOUBLE;
+      if (needsEscapes || FRAGILE_SPACE.test(node.value) || YAML_1_1_INDICATOR.test(node.value))
+        node.type = Scalar.QUOTE_DOUBLE;
     },
   });
   return document.toString({ lineWidth: 0, doubleQuotedAsJSON: true });

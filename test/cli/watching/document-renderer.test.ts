@@ -53,6 +53,13 @@ describe(
       ]);
     });
 
+    it('YAML quotes the texts for which PyYAML or SnakeYAML would refuse the file', async () => {
+      await write({ '/prod/<<': '<<', '/prod/a': '=', '/prod/b': '\uffff' });
+      expect((await cluster.run(...RENDER, '--format', 'yaml')).out).to.equal(
+        '"<<": "<<"\na: "="\nb: "\\uffff"\n',
+      );
+    });
+
     it('a schema types every layer, also during an outage, and a risky guess is noted', async () => {
       const render = () => cluster.run(...RENDER, '--format', 'json', '--cache-file', cluster.path('cache'));
       await write({ '/canary/python': '3.10' });
