@@ -1,5 +1,4 @@
 /* Loads the schema of a policy when it is first needed. The leader has checked it before it was stored. */
-import { stringBytes } from '../memory/sizes.ts';
 import type { BrokenRule } from './evaluator.ts';
 import { LegacySchema } from './legacy-schema.ts';
 import { type KeyRules, StandardSchema } from './standard-schema.ts';
@@ -59,7 +58,7 @@ export function evictSchemas(policies: Iterable<SchemaPolicy>, maxBytes: number)
 function addToCache(policy: SchemaPolicy, rules: KeyRules): void {
   const text = policy.schema ?? '';
   const objects = text.split('{').length - 1;
-  const bytes = SCHEMA_BYTES + stringBytes(text) + KEYWORD_BYTES * (objects + text.split(',').length);
+  const bytes = SCHEMA_BYTES + 2 * text.length + KEYWORD_BYTES * (objects + text.split(',').length);
   loaded.set(policy, { rules, bytes, uncompiledSubschemas: objects, lastUse: 0 });
   useCached(policy);
 }
