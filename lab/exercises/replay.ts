@@ -1,11 +1,11 @@
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import type { Violation } from '../../sim/checks/violation.ts';
 import { replayUrl } from '../../sim/runner/summary.ts';
 import { truncateText } from '../../src/wire/text.ts';
 import { PageServer } from '../cluster/page-server.ts';
-import { type Exercise, fileOf, PROJECT_ROOT, scenarioOf } from './exercise.ts';
+import { directoryOf, type Exercise, fileOf, PROJECT_ROOT, rebaseImports, scenarioOf } from './exercise.ts';
 import { type Attempt, BUILD_COPIES_DIR, withAttempt } from './judge.ts';
 
 const MAX_VIOLATION_CHARS = 300;
@@ -37,8 +37,9 @@ export function serveReplay(exercise: Exercise, attempt: Attempt): Promise<Repla
     const cleanUp = () => rmSync(site, { recursive: true, force: true, maxRetries: 5 });
     try {
       const about = `These nodes run your code. ${describeViolation(violation)} Press the play button below to watch.`;
-      const server = new PageServer({ root: await buildReplaySite(site, tree, about) });
-      copyLearnerModule(site, tree, fileOf(exercise).replace(/\.ts$/, '.js'));
+      const text = rebaseImports(attempt.text, attempt.directory, directoryOf(exercise));
+      const root = await buildReplaySite(site, tree, about, { [fileOf(exercise)]: text });
+      const server = new PageServer({ root });
       const { hash } = new URL(replayUrl(scenario, end / 1_000));
       return {
         address: `${await server.open()}${hash}`,
@@ -58,20 +59,16 @@ function describeViolation({ property, details }: Violation): string {
   return `In one second, they violate the rule “${property}”: ${truncateText(firstLine, MAX_VIOLATION_CHARS)}.`;
 }
 
-/** Copies the learner's module into the site, so that the page's sandbox runs it and displays its source. */
-function copyLearnerModule(site: string, tree: string, path: string): void {
-  if (!existsSync(join(site, path))) return; // the page does not use this module
-  const text = readFileSync(join(tree, path), 'utf8');
-  const [code = '', map = ''] = text.split('//# sourceMappingURL=data:application/json;base64,');
-  writeFileSync(join(site, path), code);
-  writeFileSync(join(site, `${path}.map`), Buffer.from(map, 'base64'));
-}
-
-/** Builds the page with the learner's code in its simulator. `about` describes the replay. */
-async function buildReplaySite(site: string, tree: string, about: string): Promise<string> {
+/** Builds the page with the learner's code in its simulator and its sandbox. `about` describes the replay. */
+async function buildReplaySite(
+  site: string,
+  tree: string,
+  about: string,
+  replaced: Readonly<Record<string, string>>,
+): Promise<string> {
   const entry = join(tree, 'learners-replay.js');
   const replaySource = `export class Replay extends Base { description = ${JSON.stringify(about)}; }`;
   writeFileSync(entry, `import { Replay as Base } from './lab/web/replay.js';\n${replaySource}\n`);
   const { buildSite } = await import(pathToFileURL(join(PROJECT_ROOT, 'tools', 'build', 'site.mjs')).href);
-  return buildSite(PROJECT_ROOT, site, { dist: tree, replay: entry });
+  return buildSite(PROJECT_ROOT, site, { dist: tree, replay: entry, replaced });
 }

@@ -1,11 +1,12 @@
 // Bundles the web page (lab/web/page), and adds its HTML, the stage READMEs and the scenarios.
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { dirname, join, posix, relative } from 'node:path';
+import { dirname, join, posix, relative, sep } from 'node:path';
 
 const PAGE = 'lab/web/page';
-const OUTPUT = 'dist/page';
 /** The modules of Node.js that node-globals.ts replaces. Importing any other one fails the build. */
 const REPLACED_MODULES = ['node:fs', 'node:module', 'node:util'];
+
+/** @typedef {Record<string, string>} Sources Texts that replace source files, by their paths in the project. */
 
 /** @param {string} text */
 const titleOf = text => /^(?:# )?(.*)/.exec(text)?.[1];
@@ -44,11 +45,13 @@ export function pageFiles(root) {
 }
 
 /**
- * Writes the page to `dist/page`, as static files.
+ * Writes the page to the directory `page`, as static files.
  * @param {string} root
+ * @param {string} page
+ * @param {Sources} replaced
  */
-export async function buildPage(root) {
-  const page = join(root, OUTPUT);
+export async function buildPage(root, page = join(root, 'dist', 'page'), replaced = {}) {
+  const output = relative(root, page).replaceAll(sep, '/');
   rmSync(page, { recursive: true, force: true });
   /** @param {string} path @param {string | Buffer} text */
   const write = (path, text) => {
@@ -56,12 +59,12 @@ export async function buildPage(root) {
     writeFileSync(join(page, path), text);
   };
   write('lab/web/page/page.css', readFileSync(join(root, 'lab', 'web', 'page', 'page.css')));
-  const { inputs, outputs } = await bundlePage(root);
+  const { inputs, outputs } = await bundlePage(root, output, replaced);
   // The page shows the line of a chapter that made a decision.
   for (const file of Object.keys(inputs).filter(file => file.startsWith('stages/')))
-    write(`${file}.txt`, readFileSync(join(root, file)));
-  const modules = staticImportsOf(outputs, `${OUTPUT}/${PAGE}/page.js`).map(path =>
-    posix.relative(OUTPUT, path),
+    write(`${file}.txt`, replaced[file] ?? readFileSync(join(root, file)));
+  const modules = staticImportsOf(outputs, `${output}/${PAGE}/page.js`).map(path =>
+    posix.relative(output, path),
   );
   const html = readFileSync(join(root, 'lab', 'web', 'page', 'index.html'), 'utf8');
   write('index.html', html.replace('<!-- head -->', headOf(modules)));
@@ -101,8 +104,10 @@ function headOf(modules) {
 /**
  * Links the page, with a chunk for each view that is loaded on demand. Returns esbuild's list of inputs and outputs.
  * @param {string} root
+ * @param {string} output
+ * @param {Sources} replaced
  */
-async function bundlePage(root) {
+async function bundlePage(root, output, replaced) {
   // Loaded lazily, because this file is imported before packages are installed.
   const { build } = await import('esbuild');
   const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
@@ -114,10 +119,19 @@ async function bundlePage(root) {
         contents: `export const VERSION = ${JSON.stringify(version)};`,
       })),
   };
+  /** @type {import('esbuild').Plugin} */
+  const replaceSources = {
+    name: 'replace-sources',
+    setup: ({ onLoad }) =>
+      onLoad({ filter: /\.ts$/ }, ({ path }) => {
+        const contents = replaced[relative(root, path).replaceAll(sep, '/')];
+        return contents === undefined ? undefined : { contents, loader: 'ts' };
+      }),
+  };
   const { metafile } = await build({
     absWorkingDir: root,
     entryPoints: [`${PAGE}/page.ts`],
-    outdir: `${OUTPUT}/${PAGE}`,
+    outdir: `${output}/${PAGE}`,
     bundle: true,
     splitting: true,
     format: 'esm',
@@ -127,7 +141,7 @@ async function bundlePage(root) {
     metafile: true,
     alias: Object.fromEntries(REPLACED_MODULES.map(name => [name, `./${PAGE}/node-globals.ts`])),
     inject: [`./${PAGE}/node-globals.ts`],
-    plugins: [inlineVersion],
+    plugins: [inlineVersion, replaceSources],
     logLevel: 'warning',
   });
   return metafile;

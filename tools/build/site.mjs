@@ -1,24 +1,25 @@
 // `npm run site`: the page and the simulator as static files, for any web server.
-import { cpSync, mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { builtinModules } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { build } from 'esbuild';
+import { buildPage } from './page.mjs';
 
 /**
  * Writes the page and the simulator into the directory `site`, and returns it.
  * @param {string} root
  * @param {string} site
- * @param {{ dist?: string, replay?: string }} options the compiled code to simulate, and the module that exports `Replay`
+ * @param {{ dist?: string, replay?: string, replaced?: import('./page.mjs').Sources }} options the compiled code to
+ *   simulate, the module that exports `Replay`, and the sources that differ in the page's sandbox
  */
 export async function buildSite(
   root,
   site = join(root, 'site'),
-  { dist = join(root, 'dist'), replay = join(dist, 'lab', 'web', 'replay.js') } = {},
+  { dist = join(root, 'dist'), replay = join(dist, 'lab', 'web', 'replay.js'), replaced = {} } = {},
 ) {
-  rmSync(site, { recursive: true, force: true });
-  cpSync(join(root, 'dist', 'page'), site, { recursive: true });
+  await buildPage(root, site, replaced);
   const temporary = mkdtempSync(join(tmpdir(), 'raftline-site-'));
   try {
     await bundleSimulator(root, { dist, replay, outfile: join(site, 'simulator.js') }, temporary);

@@ -170,8 +170,8 @@ describe('the exercises', () => {
       });
       try {
         expect(replay?.violation).to.include('a leader was elected by a majority');
-        const map = await fetch(new URL('stages/6-election/election.js.map', replay?.address));
-        expect(await map.text()).to.include('a line of the learner');
+        const source = await fetch(new URL('stages/6-election/election.ts.txt', replay?.address));
+        expect(await source.text()).to.include('a line of the learner');
         const { hash } = new URL(replay?.address ?? '');
         expect(parseRoute(hash)).to.include({ show: 'film', of: scenarioOf(exercise) });
       } finally {
