@@ -61,7 +61,7 @@ cluster is unavailable at the start, they are used instead, and a warning gives 
 permission is still an error.
 
   raftline render /common/ /production/ --format json
-  raftline render /common/ /production/ --out application.properties --watch --then 'systemctl restart shop'
+  raftline render /common/ /prod/ --out shop.properties --watch --then 'systemctl restart shop'
   raftline render site.liquid
   raftline render site.liquid --out /etc/nginx/site.conf --watch --then 'nginx -s reload'
   raftline render ha.liquid --out ha.cfg --check 'haproxy -c -f "$RAFTLINE_FILE"'`,
@@ -76,7 +76,6 @@ permission is still an error.
     ...SETTLE_FLAG,
     bytes: { type: 'boolean', about: 'write binary values as raw bytes' },
     check: { type: 'string', value: 'COMMAND', about: 'write the file only if this command accepts it' },
-    // biome-ignore lint/suspicious/noThenProperty: the name of a flag, not a function
     then: { type: 'string', value: 'COMMAND', about: 'run this command after the file has changed' },
     ...CACHE_FILE_FLAG,
     json: { type: 'boolean', about: 'has no effect' },
