@@ -25,9 +25,7 @@ export function writeOf({ key, after }: Replacement, condition?: Condition): Txn
 export function transactionOf(writes: readonly TxnOp[]): Txn {
   const nested: TxnOp[] = [];
   for (let start = 0; start < writes.length; start += LIMITS.operations)
-    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
     nested.push({ op: 'txn', then: writes.slice(start, start + LIMITS.operations) });
-  // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
   return { ...(hasLargeValue(writes) && { large: true }), then: nested.length > 1 ? nested : writes };
 }
 

@@ -317,7 +317,6 @@ class Attempt implements Transaction {
     const writes = [...removals, ...[...this.#writes.values()].flat()];
     checkCount('reads and conditions', conditions.length, LIMITS.conditions);
     checkCount('changes', writes.length, MAX_TXN_WRITES);
-    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
     const fields = { if: conditions, then: writes };
     // The `else` branch probes the guards, to distinguish a failed guard from a conflict, which is retried.
     const guardProbes = guards.map(guardProbe);
@@ -349,7 +348,6 @@ function checkCount(label: string, count: number, limit: number): void {
 
 /** An operation whose result shows whether a guard holds. Basic guards use `get`, which works below feature level 5. */
 function guardProbe(guard: Condition): TxnOp {
-  // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
   if (!isBasicCondition(guard)) return { op: 'txn', if: [guard], then: [] } as TxnOp;
   return anchor<TxnOp>({ op: 'get', key: guard.key ?? '' }, anchorOf(guard));
 }

@@ -56,7 +56,6 @@ function* authorize(context: Context, txn: ReadTxn, login: number | undefined): 
   const { store, meter, unavailable } = context;
   for (const op of [txn, ...operationsOf(txn)]) {
     // A nested transaction is followed by its operations, so only its conditions are checked here.
-    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
     const request = op.op === 'txn' ? { op: op.op, if: op.if ?? [], then: [] } : op;
     const denial =
       request.op === 'range'

@@ -302,7 +302,6 @@ export const KEY_OPS = {
   txn: {
     right: 'parts',
     level: 5,
-    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
     required: { then: fromLevel(5, keyOps) },
     optional: { if: fromLevel(5, txnConditions), else: fromLevel(5, keyOps) },
   },

@@ -143,7 +143,6 @@ export const OPS = {
       'txn then [if, else, message, large, dryRun]: atomically executes the operations in "then" if all conditions hold, and those in "else" otherwise; "large" raises the size limits, and "dryRun" returns the results without changing anything',
     example:
       '{"op":"txn","if":{"key":"/app/db","exists":true},"then":[{"op":"set","key":"/app/ready","value":"yes"}]}',
-    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
     required: { then: fromLevel(1, keyOps) },
     optional: {
       if: fromLevel(1, txnConditions),

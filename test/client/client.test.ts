@@ -1,4 +1,3 @@
-// biome-ignore-all lint/suspicious/noThenProperty: a field of the protocol
 import { expect } from 'chai';
 import { Client, connect } from '../../client/client.ts';
 import { Namespace } from '../../client/namespace.ts';

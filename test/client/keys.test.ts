@@ -46,7 +46,6 @@ describe(
       await client.set('/short/t', '1');
       const reply = await client.txn({
         if: { key: '/short/t', value: '1' },
-        // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
         then: [
           { op: 'set', key: '/short/t', value: '2' },
           { op: 'get', key: '/short/t' },
@@ -123,7 +122,6 @@ describe(
       const condition = { key: 'size', value: '5' };
       const { results } = await app.txn({
         if: condition,
-        // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
         then: [
           { op: 'get', key: '/size' },
           { op: 'list', values: true },

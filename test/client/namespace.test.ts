@@ -51,7 +51,6 @@ describe(
       () => client.add('k', 1, { if: [guard, { exists: true }] }),
       () => client.remove('k', { if: guard }),
       () => client.transaction(tx => tx.set('k', '2'), { if: guard }),
-      // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
       () => client.txn({ then: [{ op: 'set', key: 'k', value: '3', if: guard }] }),
     ];
 

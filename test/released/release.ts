@@ -122,7 +122,6 @@ export async function fill(client: Client): Promise<SessionWrite[]> {
   };
   await change('set', { key: '/kept/numbered', value: 'once' });
   await client.request('snapshot', {});
-  // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
   await change('txn', { then: [{ op: 'set', key: '/kept/numbered', value: 'twice', prev: true }] });
   await change('remove', { key: '/kept/1' });
   return sessionWrites;

@@ -105,7 +105,6 @@ export function bulkRemover({ name, addresses, rng, history, verdicts }: ClientO
         key: `${prefix}${txn}/${index}`,
         value: '',
       }));
-      // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
       const reply = await connection.request({ op: 'txn', then: sets, timeout: 3_000 });
       history.countOutcome('mass', reply);
       areOutcomesKnown &&= isOutcomeKnown(reply);

@@ -52,7 +52,6 @@ export function createElectionService(node: EtcdNode): ElectionService {
       {
         op: 'txn',
         if: [{ key, create: Number(leader.rev) }],
-        // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
         then: [op === 'set' ? { op, key, value, keep: 'lease' } : { op, key }],
       },
       call,

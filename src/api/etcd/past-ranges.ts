@@ -24,7 +24,6 @@ import { type ResultOfRange, type TxnResult, toTxnOp } from './transactions.ts';
  */
 const MAX_ATTEMPTS = 8;
 
-// biome-ignore lint/suspicious/noThenProperty: a field of the protocol
 const NO_OP: KeyOp = { op: 'txn', then: [] };
 
 /**
@@ -76,7 +75,6 @@ export async function writeWithPastRanges(
   const ranges = pastRangesOf(request);
   const template = toTxnOp(request);
   const abortOp = abortOpFor(template);
-  // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
   const reads: RequestOf<'txn'> = { op: 'txn', then: [...ranges.map(toQuery), withoutOperations(template)] };
   for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
     const { results } = await readTxn(node, reads, call);
@@ -116,6 +114,5 @@ function abortOpFor(txn: RequestOf<'txn'>): KeyOp {
 function withoutOperations(txn: RequestOf<'txn'>): RequestOf<'txn'> {
   const strip = (ops: readonly KeyOp[] = []) =>
     ops.map(op => (op.op === 'txn' ? withoutOperations(op) : NO_OP));
-  // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
   return { op: 'txn', ...(txn.if && { if: txn.if }), then: strip(txn.then), else: strip(txn.else) };
 }

@@ -82,7 +82,6 @@ export class WaitQueue {
       // conditional remove then fails on the new mod revision, and leaves the key in place.
       const { rev, results } = await send({
         op: 'txn',
-        // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
         then: [
           { op: 'get', key },
           { op: 'set', key, value, lease: leaseId },

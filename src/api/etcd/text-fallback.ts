@@ -40,7 +40,6 @@ function toTextOp(op: KeyOp): KeyOp {
   return {
     ...op,
     ...(op.if && { if: op.if.map(toTextCondition) }),
-    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
     then: op.then.map(toTextOp),
     ...(op.else && { else: op.else.map(toTextOp) }),
   };

@@ -64,7 +64,6 @@ function convertTxn(
   // Built incrementally: spreads are slow, and their hidden classes make V8 discard optimised code.
   const txn = { op: 'txn' } as Writable<RequestOf<'txn'>>;
   if (compare.length > 0) txn.if = compare.map(toCondition);
-  // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
   txn.then = success.map(convert);
   if (failure.length > 0) txn.else = failure.map(convert);
   return txn;

@@ -45,7 +45,6 @@ describe(
         await run(['set', '/txn/a', '1']);
         const input = JSON.stringify({
           if: { key: '/txn/a', value: '1' },
-          // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
           then: [
             { op: 'set', key: '/txn/a', value: '2' },
             { op: 'get', key: '/txn/a' },

@@ -121,7 +121,6 @@ describe(
         for (let batch = 0; batch < 10; batch += 1) {
           const nested = Array.from({ length: 112 }, (_, index) => ({
             op: 'txn' as const,
-            // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
             then: setsOf(`/app/${batch}/${index}/`, 125, ''),
           }));
           rev = await writeAtomically(source.client, nested);

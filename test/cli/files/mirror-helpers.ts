@@ -95,7 +95,6 @@ export async function contentOf(client: Client): Promise<Record<string, string |
 
 /** Writes in one transaction, and resolves with its revision. */
 export async function writeAtomically(client: Client, ops: readonly TxnOp[]): Promise<number> {
-  // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
   return (await client.txn({ then: ops })).rev;
 }
 

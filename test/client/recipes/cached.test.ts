@@ -34,7 +34,6 @@ describe(
       });
       await client.set('/elsewhere', '1');
       const { rev } = await client.txn({
-        // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
         then: [
           { op: 'set', key: '/c/moment', value: '1' },
           { op: 'remove', key: '/c/moment' },
@@ -166,7 +165,6 @@ describe(
     });
 
     const set = (key: string) => ({ op: 'set', key, value: '1' }) as const;
-    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
     const twoKeyTxn = (n: number) => ({ then: [set(`/every/${n}`), set('/every/both')] });
   }),
 );

@@ -1,4 +1,3 @@
-// biome-ignore-all lint/suspicious/noThenProperty: a field of the protocol
 import { expect } from 'chai';
 import { planPromote, planRollback } from '../../../client/recipes/change-plan.ts';
 import { diff } from '../../../client/recipes/diff.ts';

@@ -136,7 +136,6 @@ async function deliversEachRevisionOnce({
   );
   const set = (key: string) => ({ op: 'set', key: `${prefix}${key}`, value: '' }) as const;
   const writeLoop = repeatPastFault(faultInjected, 20, async iteration => {
-    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
     const reply = await writer.txn({ then: [set(String(iteration)), set('both')] });
     written.push(reply.rev);
   });

@@ -1,5 +1,3 @@
-// biome-ignore-all lint/suspicious/noThenProperty: a field of the protocol
-
 import { getEventListeners } from 'node:events';
 import { expect } from 'chai';
 import type { Condition } from '../../../client/client.ts';

@@ -120,7 +120,6 @@ describe(
         const client = cluster.client();
         const keys = ['/collide/a', '/collide/b'] as const;
         await client.txn({
-          // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
           then: keys.map(key => ({ op: 'set', key, value: '1000' }) as const),
         });
         const transfer = async (_: unknown, index: number) => {
@@ -166,7 +165,6 @@ describe(
 
     it('a transaction with a misspelt condition is rejected', async () => {
       const client = cluster.client();
-      // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
       const misspeltTxn = { iff: { key: '/x', mod: 7 }, then: [{ op: 'set', key: '/x', value: '1' }] };
       expect(await failureOf<ClientError>(client.txn(misspeltTxn as never))).to.include({
         code: 'BAD_REQUEST',

@@ -226,7 +226,6 @@ async function expectEveryRevision(writer: Client, reader: Client): Promise<void
   const expected = [...published];
   for (let round = 0; round < 3; round += 1) {
     const writes = ['/a/k', '/b/k'].map(key => ({ op: 'set' as const, key, value: `both${round}` }));
-    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
     expected.push(`${(await writer.txn({ then: writes })).rev} both${round} both${round}`);
     expected.push(`${(await writer.set('/a/k', 'alone')).rev} alone both${round}`);
   }

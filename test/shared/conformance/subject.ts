@@ -53,6 +53,5 @@ export async function setAll(client: LineClient, keys: readonly string[], value 
 
 /** A transaction of these operations. */
 export function txn(ops: unknown, extraFields: object = {}): object {
-  // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
   return { op: 'txn', then: ops, ...extraFields };
 }

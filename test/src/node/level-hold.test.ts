@@ -242,7 +242,6 @@ long.describe('stage 8: an upgrade with a held feature level', function () {
       { key: '/once', exists: true },
       { op: 'remove', key: '/once' },
     ];
-    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
     await sendUntilOk('n1', { op: 'txn', if: condition, then: [removal] });
     await sendUntilOk('n2', { op: 'set-role', role: 'web', read: ['/written/'] });
     for (const id of IDS) await sendUntilOk(id, { op: 'snapshot' });

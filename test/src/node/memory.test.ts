@@ -89,7 +89,6 @@ long.describe('a node with little memory', function () {
     await node.start();
   }
 
-  // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
   const txnOf = (op: object, session: number) => ({ op: 'txn', then: [op], session, seq: 1 });
 
   it('a node loads a snapshot larger than its heap, in which many sessions retain the same value', async () => {

@@ -28,7 +28,6 @@ describe('the size of a log entry', () => {
       const commands = [
         set,
         { ...set, value: '', if: [{ key: '/config', value }] },
-        // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
         { op: 'txn', then: [set], else: [set] },
         { op: 'set-role', role: 'web', read: [value] },
       ];
@@ -72,7 +71,6 @@ function largeMessageTests(transport: TransportName): void {
     try {
       for (const request of [
         { op: 'set', key: '/copy', value },
-        // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
         { op: 'txn', then: [{ op: 'get', key: '/big' }] },
       ]) {
         for (let id = 0; id < 24; id += 1) client.send({ ...request, id, timeout: 60_000 });

@@ -1,4 +1,3 @@
-/** biome-ignore-all lint/suspicious/noThenProperty: a keyword of JSON Schema */
 import { Ajv } from 'ajv';
 import { expect } from 'chai';
 import { Rng } from '../../../sim/core/rng.ts';

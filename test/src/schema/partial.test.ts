@@ -1,4 +1,3 @@
-/** biome-ignore-all lint/suspicious/noThenProperty: a keyword of JSON Schema */
 import { expect } from 'chai';
 import { Rng } from '../../../sim/core/rng.ts';
 import { addedBy, policyWith, ruleOf } from './schemas.ts';

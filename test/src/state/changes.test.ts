@@ -89,7 +89,6 @@ describe('the list of changes', () => {
   it('pagination returns every change exactly once, at any page size', () => {
     const timed = new TimedStore();
     timed.do(
-      // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
       { op: 'txn', then: ['/a', '/b', '/c', '/d'].map(key => set(key)) },
       { op: 'set-user', user: 'ann', hash: cheapHash('ann') },
       { op: 'remove', prefix: '/' },

@@ -10,7 +10,6 @@ import { withSeed } from '../../../tools/shared/random.ts';
 /** A transaction that creates and removes the same key. */
 const CREATE_AND_REMOVE_TXN = {
   op: 'txn',
-  // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
   then: [
     { op: 'set', key: '/gone', value: 'at once' },
     { op: 'remove', key: '/gone' },

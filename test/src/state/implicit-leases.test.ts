@@ -15,7 +15,6 @@ function storeAt(level: number = FEATURE_LEVEL.implicitLeases): Store {
 
 const expiring = (key: string) => ({ op: 'set', key, value: '1', ttl: 10 }) as const;
 
-// biome-ignore lint/suspicious/noThenProperty: a field of the protocol
 const txn = (...ops: KeyOp[]): Command => ({ op: 'txn', then: ops });
 
 describe('implicit leases', () => {

@@ -29,7 +29,6 @@ const set = (key: string, lease?: LeaseId): Command =>
   lease === undefined ? { op: 'set', key, value: '' } : { op: 'set', key, value: '', lease };
 
 function txn(ops: readonly KeyOp[]): Command {
-  // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
   return { op: 'txn', then: ops };
 }
 

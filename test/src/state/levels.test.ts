@@ -150,7 +150,6 @@ describe('feature levels: which version supports which command', () => {
       apply(store, { op: 'set', key: '/a', value: 'v'.repeat(600_000) });
       const send = senderTo(store);
       const get = { op: 'get', key: '/a' } as const;
-      // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
       const read = (...ops: KeyOp[]) => send({ op: 'txn', then: ops });
       const failingConditions = [
         { mod: 7 },

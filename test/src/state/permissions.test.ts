@@ -160,7 +160,6 @@ describe('users, roles and permissions', () => {
       { op: 'renew', lease: 2 },
       { op: 'revoke', lease: 2 },
       setWithLease,
-      // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
       { op: 'txn', then: [setWithLease] },
     ]) {
       expect(summarize(apply(store, { ...change, by: other } as Command))).to.equal('LEASE_NOT_FOUND');
@@ -192,7 +191,6 @@ describe('users, roles and permissions', () => {
     const fixture = new StoreWithUsers();
     const add = { op: 'add', by: 1, ttl: 60, at: 0 };
     expect(fixture.asApp({ ...add, key: '/app/web/a' })).to.equal('ok');
-    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
     expect(fixture.asApp({ op: 'txn', then: [{ ...add, key: '/app/web/b', at: undefined }] })).to.equal('ok');
     const owner = fixture.store.access.user('app')?.id;
     expect([1, 2].map(lease => fixture.store.leases.get(lease)?.user)).to.deep.equal([owner, owner]);

@@ -112,7 +112,6 @@ describe('the quotas of a role', () => {
   it('a transaction is charged as a whole, and rolled back as a whole', () => {
     const fixture = new StoreWithQuotas({ keys: 1, leases: 1 });
     fixture.set('noisy', '/a');
-    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
     const txn = (...ops: object[]) => fixture.summaryAs('noisy', { op: 'txn', then: ops, at: 1_000 });
     const move = [
       { op: 'set', key: '/b', value: 'x' },
@@ -232,7 +231,6 @@ describe('the quotas of a role', () => {
       for (let step = 0; step < 150; step += 1) {
         time += random.below(300);
         const user = random.pick(['noisy', 'calm']);
-        // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
         const txn = { op: 'txn', then: [op(), op(), op()] };
         const command = random.pick([
           ...[op(), op(), txn, { op: 'grant', ttl: 2 }],

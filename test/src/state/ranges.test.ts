@@ -8,7 +8,6 @@ import { type Random, withSeed } from '../../../tools/shared/random.ts';
 import { IS_MUTATION_RUN, long } from '../../shared/long.ts';
 
 function txn(ops: readonly KeyOp[], overrides: Partial<TxnBranches> = {}): RequestOf<'txn'> & NestedTxn {
-  // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
   return { op: 'txn', then: ops, ...overrides };
 }
 
@@ -164,7 +163,6 @@ function branches(random: Random, rev: number, depth = 0): TxnBranches {
   };
   const ops = () => Array.from({ length: random.below(5) }, op);
   return {
-    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
     then: ops(),
     ...(random.chance(0.5) && { else: ops() }),
     ...(random.chance(0.6) && {

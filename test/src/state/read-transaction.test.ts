@@ -1,4 +1,3 @@
-// biome-ignore-all lint/suspicious/noThenProperty: a field of the protocol
 import { expect } from 'chai';
 import { readRangeInSteps } from '../../../src/state/queries.ts';
 import type { ReadTxn } from '../../../src/state/read-transaction.ts';

@@ -127,7 +127,6 @@ describe('sessions', () => {
   it('sessions cover every kind of write', () => {
     const store = populatedStore();
     const commands: Command[] = [
-      // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
       { op: 'txn', then: [{ op: 'set', key: '/t', value: '' }], session: 1, seq: 1, at: 0 },
       { op: 'grant', ttl: 5, session: 1, seq: 2, at: 0 },
       { op: 'renew', lease: 1, session: 1, seq: 3, at: 0 },
@@ -239,7 +238,6 @@ describe('sessions', () => {
     apply(store, set(5));
     const list = { op: 'list', prefix: '/', values: true } as const;
     const leased = { op: 'set', key: '/b', value: 'é', lease: 1 } as const;
-    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
     apply(store, { op: 'txn', then: [leased, list], session: 1, seq: 4, at: SECOND });
     expect(store.hash).to.equal('f07e2da350a11c8f-5');
     expect(restored(store).hash).to.equal(store.hash);

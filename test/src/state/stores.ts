@@ -40,7 +40,6 @@ export function yieldsOf(work: Work<unknown> | undefined): number | undefined {
   return work && [...work].length;
 }
 
-// biome-ignore lint/suspicious/noThenProperty: it is a field of the protocol
 export const txn = (...operations: unknown[]) => ({ op: 'txn', then: operations });
 
 /** Applies a command that may fail. */

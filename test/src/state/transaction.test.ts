@@ -18,7 +18,6 @@ const get = (key: string): KeyOp => ({ op: 'get', key });
 
 /** Builds a transaction with `ops` as its `then` branch. `others` may add `if` and `else`. */
 function txn(ops: readonly KeyOp[], others: Partial<RequestOf<'txn'>> = {}): RequestOf<'txn'> {
-  // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
   return { op: 'txn', then: ops, ...others };
 }
 

@@ -297,14 +297,12 @@ describe('the store', () => {
         const applyToBoth = (command: Command) => [store, other].map(target => apply(target, command))[0];
         const remove = { op: 'remove', prefix: '/k/' } as const;
         const set = { op: 'set', key: '/k/1', value: 'new' } as const;
-        // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
         const txn = { op: 'txn', then: [remove, set] } as const;
         const rejected = { op: 'set', key: '/k/2', value: '', lease: 99 } as const;
         applyToBoth({ op: 'session', ttl: 3_600, at: 1_000 });
         applyToBoth({ op: 'grant', ttl: 10, at: 1_000 });
         applyToBoth({ op: 'grant', ttl: 10, at: 1_000 });
         const commands: readonly Command[] = [
-          // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
           { ...txn, then: [remove, set, rejected] },
           { ...txn, session: 1, seq: 1, at: 2_000 },
           remove,

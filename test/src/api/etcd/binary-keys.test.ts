@@ -43,7 +43,6 @@ describe(
         );
         await cluster.request('n1', {
           op: 'txn',
-          // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
           then: SPELLINGS.map(key => ({ op: 'set', key, value: '' })),
         });
         expect((await response).events.map(({ kv }) => kv.key.toString('latin1'))).to.deep.equal(expected);

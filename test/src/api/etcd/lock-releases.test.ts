@@ -1,4 +1,3 @@
-// biome-ignore-all lint/suspicious/noThenProperty: a field of the protocol
 import { expect } from 'chai';
 import { admitLockRelease } from '../../../../src/api/etcd/lock-releases.ts';
 import type { Request } from '../../../../src/wire/ops.ts';

@@ -1,4 +1,3 @@
-// biome-ignore-all lint/suspicious/noThenProperty: a field of the protocol
 import { expect } from 'chai';
 import { checkEtcdRequest } from '../../../../src/api/etcd/request-size.ts';
 import { MAX_REPLY_BYTES, numericIdOf, RequestBridge } from '../../../../src/api/etcd/requests.ts';

@@ -208,6 +208,5 @@ long.describe(
 );
 
 function thenGet(key: string): object {
-  // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
   return { then: [{ op: 'get', key }] };
 }

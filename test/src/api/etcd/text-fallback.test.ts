@@ -1,4 +1,3 @@
-// biome-ignore-all lint/suspicious/noThenProperty: a field of the protocol
 import { expect } from 'chai';
 import { sendWithTextFallback } from '../../../../src/api/etcd/text-fallback.ts';
 import { encodeBinaryValue } from '../../../../src/wire/binary-value.ts';

@@ -207,7 +207,6 @@ function randomWrite(random: Random, store: Store): object {
     { op: 'grant', ttl: 60 },
     { op: 'revoke', lease },
     { op: 'remove', key: key() },
-    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
     { op: 'txn', then: [set('!'), { op: 'set', key: key(), value, if: [{ absent: true }] }] },
     { op: 'compact', rev: store.rev - random.below(3) },
     { op: 'set-role', role: 'app', read: [random.pick(['', '/a/', '/п'])] },

@@ -225,7 +225,6 @@ describe('watches of real nodes under load', function () {
           key: `${PREFIX}${first + index}`,
           value: 'v',
         }));
-        // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
         expect(await client.request({ op: 'txn', then: sets })).to.include({ ok: true });
       }
       const watches: ReceivedEvents[] = [];

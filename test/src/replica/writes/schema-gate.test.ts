@@ -1,5 +1,3 @@
-/** biome-ignore-all lint/suspicious/noThenProperty: a field of the protocol */
-
 import { expect } from 'chai';
 import type { Proposal } from '../../../../src/raft/log.ts';
 import { SchemaGate } from '../../../../src/replica/writes/schema-gate.ts';

@@ -30,7 +30,6 @@ describe(
     });
 
     it('a transaction is rejected as a whole, but only if it executes the violating operation', async () => {
-      // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
       const branches = { then: [set('/p/other', '1')], else: [set('/p/other', '2'), set('/p/size', '501')] };
       expect(await client.txn({ if: { key: '/p/size', exists: true }, ...branches })).to.include({
         succeeded: true,
@@ -48,7 +47,6 @@ describe(
         set(`/closed/${'\udcff'.repeat(1_000)}${index}`, ''),
       );
       const before = (await cluster.status(follower)).log.bytes;
-      // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
       const write = { op: 'txn', then: sets };
       expect((await cluster.request(follower, write)).error).to.include({
         rule: 'additionalProperties',
@@ -173,7 +171,6 @@ describe(
     it('a user may read a prefix whose end is not text, in a transaction that is validated', async () => {
       await admin.setPolicy('/тип', { schema: SCHEMA });
       await logIn(cluster, { write: ['/тип'] });
-      // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
       const write = { then: [{ op: 'range', key: '/тип', to: '/тир' }, set('/тип/size', '1')] };
       expect(await clientAs(cluster, 'app').request('txn', write)).to.include({ succeeded: true });
     });
@@ -292,7 +289,6 @@ describe(
     const schema = {
       anyOf: [{ required: ['a'] }, { required: ['b'] }],
       if: { required: ['small'] },
-      // biome-ignore lint/suspicious/noThenProperty: a keyword of JSON Schema
       then: { properties: { count: { maximum: 1 } } },
     };
     const txn = (then: object[], fields = {}) => client.request('txn', { then, ...fields });
