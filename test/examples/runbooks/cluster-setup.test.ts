@@ -94,9 +94,12 @@ long.describe(
   simulated(() => {
     const site = new Deployment();
 
-    /** Runs the commands that the comment of a file executes in the first container. */
+    /** Runs the commands with which the comment of a file sets up the cluster, in the first container. */
     async function runHeaderOf(file: string): Promise<void> {
-      const commands = [...file.matchAll(/^#.* exec .* (raftline .*)$/gm)].map(([, command = '']) => command);
+      const [setup = ''] = file.split('# To add nodes');
+      const commands = [...setup.matchAll(/^#.* exec .* (raftline .*)$/gm)].map(
+        ([, command = '']) => command,
+      );
       expect(commands).to.have.length(3);
       for (const command of commands) await site.machine(1).run(command, ADMIN.RAFTLINE_PASSWORD);
       for (const machine of site.founders) Object.assign(machine.env, { ...ADMIN, RAFTLINE_USER: 'admin' });

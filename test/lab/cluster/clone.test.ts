@@ -38,6 +38,6 @@ describe('a clone on Windows', () => {
   it('the npm scripts do not need a Unix shell', () => {
     const { scripts } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
     for (const [name, script] of Object.entries(scripts))
-      expect(script, name).to.match(/^node tools\/build\/raftline\.mjs [a-z]+(?: --[a-z]+)?$/);
+      expect(script, name).to.match(/^node tools\/build\/raftline\.mjs [a-z]+(?: --[a-z]+)*$/);
   });
 });

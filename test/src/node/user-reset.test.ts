@@ -56,7 +56,7 @@ long.describe(
       expect(attempts.map(({ deadline }) => Math.round((deadline - startedAt) / 10) * 10)).to.deep.equal([
         5_000, 5_500, 11_000,
       ]);
-      expect(attempts[0]).to.include({ login: OWNER_LOGIN, who: nodeDnsName('n1') });
+      expect(attempts[0]).to.include({ login: OWNER_LOGIN, certificateName: nodeDnsName('n1') });
       expect(warnings).to.deep.equal([
         'n1 has created the user from raftline reset-user, with all permissions',
       ]);

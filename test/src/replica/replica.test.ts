@@ -191,7 +191,7 @@ describe('the Ready cycle of a replica', () => {
       restore: () => void Object.assign(node.state, { lastApplied: 20, commitIndex: 20, applyingIndex: 20 }),
     });
     node.clock.cost = 4;
-    node.cycle({ snapshotChunks: [{ lastIndex: 20, lastTerm: 2, offset: 0, piece: [], hash: 'h' }] });
+    node.cycle({ snapshotChunks: [{ lastIndex: 20, lastTerm: 2, offset: 0, chunk: [], hash: 'h' }] });
     node.clock.cost = 0;
     const staleRead = node.request({ ...GET, read: 'stale' });
     const hashes: (string | undefined)[] = [];
@@ -290,7 +290,12 @@ describe('the Ready cycle of a replica', () => {
   it('the sweep ends requests that can no longer succeed', () => {
     node.lead(2);
     node.holds.hold(8);
-    const requests = [{ op: 'transfer-leader' }, { op: 'remove-node', node: 'n3', force: true }, SET, GET];
+    const requests = [
+      { op: 'transfer-leader', to: 'n2' },
+      { op: 'remove-node', node: 'n3', force: true },
+      SET,
+      GET,
+    ];
     const calls = requests.map(request => node.request(request));
     node.follow(null, 3);
     node.clock.advance(2_100);

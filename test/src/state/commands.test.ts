@@ -140,11 +140,16 @@ describe('writes in a session', () => {
     };
     const small = [
       set('/a', short),
-      set('/a', 'x', { if: [{ absent: true }, { value: short }] }),
+      set('/a', 'x', { if: [{ value: short }] }),
       { op: 'add', key: '/a', by: 1 },
       { op: 'remove', key: '/a' },
     ];
-    const large = [set('/a', long), set('/a', 'x', { if: [{ absent: true }, { value: long }] }), txn()];
+    const large = [
+      set('/a', long),
+      set('/a', 'x', { if: [{ value: long }] }),
+      set('/a', 'x', { if: [{ absent: true }, { value: short }] }),
+      txn(),
+    ];
     expect([...small, ...large].filter(isFingerprinted)).to.deep.equal(large);
   });
 

@@ -194,10 +194,10 @@ describe('kept versions', () => {
   long.unless(IS_MUTATION_RUN)(
     'for random commands, a node without history reads what one with the whole history reads, or fails',
     () => {
-      const { model, generator } = startLog({ seed: 5, length: 400 });
+      const { model, generator } = startLog({ seed: 5, length: 1_000 });
       const [full, bare] = [new Store(undefined, UNBOUNDED_HISTORY), new Store(undefined, NO_HISTORY)];
       let comparedReads = 0;
-      for (let index = 0; index < 400; index += 1) {
+      for (let index = 0; index < 1_000; index += 1) {
         const command = generator.next();
         if (command.op === 'compact') continue;
         model.apply(command);
@@ -209,7 +209,9 @@ describe('kept versions', () => {
         // Only the history has every leased entry.
         const { entries } = read(full, { op: 'range', key: query.key, to: query.to, rev: query.rev }, 0);
         if (entries.some(({ lease }: { lease?: number }) => lease !== undefined)) continue;
-        expect(reply).to.deep.equal(read(full, query, 0));
+        // The warning that leased entries may be missing also covers those that the range does not contain.
+        const { omitsLeased, ...fields } = reply;
+        expect(fields).to.deep.equal(read(full, query, 0));
         comparedReads += 1;
       }
       expect(bare.hash).to.equal(full.hash);

@@ -81,11 +81,16 @@ const IS_VALID_BY_FIELD: Readonly<Record<string, (sample: string) => boolean>> =
   seen: isInteger,
   window: isPositive,
   ...{ message: isString, dryRun: isBoolean, large: isBoolean, bytes: isBoolean },
-  ...{ keepVersions: isPositive, sensitive: isList, unset: isList },
+  ...{
+    keepVersions: isPositive,
+    keepLeased: isBoolean,
+    partial: isBoolean,
+    sensitive: isList,
+    unset: isList,
+  },
   schema: sample => isString(sample) || isObject(sample),
   ...{
     if: sample => sample === '[]',
-    // biome-ignore lint/suspicious/noThenProperty: a field of txn
     then: isList,
     else: isList,
     members: isList,

@@ -24,7 +24,10 @@ describe('the queue of long range reads', () => {
   });
 
   function read(responder: ResponderFields = {}, to = '/l'): Call {
-    const call = new Call(responder);
+    return execute(new Call(responder), to);
+  }
+
+  function execute(call: Call, to: string): Call {
     const outcome = ranges.execute({ op: 'range', key: '/k', to, by: 'mod', desc: true, limit: 1 }, call);
     if (outcome !== undefined) call.reply(outcome);
     return call;
@@ -43,13 +46,13 @@ describe('the queue of long range reads', () => {
   );
 
   long.unless(IS_MUTATION_RUN)('only a long read is told so, and can extend its deadline', () => {
-    const extending = {
-      deadline: 100,
-      onLongRead() {
-        this.deadline = 200;
-      },
-    };
-    const calls = [read(extending, '/k1'), read(extending)];
+    const calls = ['/k1', '/l'].map(to => {
+      const call: Call = new Call({
+        deadline: 100,
+        onLongRead: () => Object.assign(call, { deadline: 200 }),
+      });
+      return execute(call, to);
+    });
     node.clock.time = 100;
     node.clock.run();
     expect(calls.map(({ deadline, result }) => `${deadline} ${result}`)).to.deep.equal(['100 ok', '200 ok']);
