@@ -460,7 +460,7 @@ export class CoreCluster {
     const key = `${from} ${envelope.to}`;
     const message = withChunkData(envelope.message);
     if (message.type === 'install') {
-      const end = message.offset + message.piece.length;
+      const end = message.offset + message.chunk.length;
       const nextOffset = end < CHUNKS_PER_SNAPSHOT ? end : undefined;
       this.core(from).snapshots?.onChunksSent(envelope.to, message.lastIndex, nextOffset);
     }
@@ -475,6 +475,6 @@ export class CoreCluster {
 function withChunkData(message: Message): Message {
   if (message.type !== 'install') return message;
   const chunk =
-    message.offset < CHUNKS_PER_SNAPSHOT ? [`piece ${message.offset + 1} of ${CHUNKS_PER_SNAPSHOT}`] : [];
-  return { ...message, piece: chunk, bytes: CHUNKS_PER_SNAPSHOT, hash: `${message.lastIndex}` };
+    message.offset < CHUNKS_PER_SNAPSHOT ? [`${message.offset + 1} of ${CHUNKS_PER_SNAPSHOT}`] : [];
+  return { ...message, chunk, bytes: CHUNKS_PER_SNAPSHOT, hash: `${message.lastIndex}` };
 }

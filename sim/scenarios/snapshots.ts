@@ -326,7 +326,7 @@ scenario('a snapshot stores the configuration of its last entry, not a later one
 /** The network keeps dropping chunks while the leader takes newer snapshots. The transfer in progress still completes. */
 scenario(
   'a snapshot that is being sent is completed, although there is a newer one',
-  { limits: { ...MANUAL_COMPACTION, piece: 300 } },
+  { limits: { ...MANUAL_COMPACTION, chunkBytes: 300 } },
   driver => {
     const [leader, node] = [driver.node(1), driver.node(3)];
     compactPastFollower(driver, leader, () => driver.world.kill(node));

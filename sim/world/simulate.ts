@@ -57,7 +57,7 @@ export function simulate(
       entries: rng.pick([25, 80, 300, 100_000]),
       bytes: 67_108_864,
       tail: rng.pick([0, 3, 40]),
-      piece: rng.pick([300, 5_000, 131_072]),
+      chunkBytes: rng.pick([300, 5_000, 131_072]),
       catchUp: rng.pick([0, 5_000, 1_000_000]),
     },
     history: { revisions: rng.pick([20, 60, 60, 250]), characters: 10_000_000 },

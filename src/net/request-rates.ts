@@ -33,7 +33,7 @@ export class RateLimiter {
     const limit = access.limitsOf(login)?.rate;
     const user = access.idOf(login);
     if (limit === undefined || user === undefined || !isRateLimited(op)) return undefined;
-    const { most: perSecond } = limit;
+    const { max: perSecond } = limit;
     let bucket = this.#buckets.get(user);
     if (bucket === undefined) {
       if (this.#buckets.size >= MAX_TRACKED_USERS) this.#buckets.clear();

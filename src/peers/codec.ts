@@ -8,7 +8,7 @@ import {
 import type { Codec, Frame } from '../ports/transport.ts';
 import type { Entry } from '../raft/log.ts';
 import type { AppendEntries, InstallSnapshot, Message } from '../raft/messages.ts';
-import { type ForwardMessage, isForwardMessage } from './forwarding.ts';
+import { decodeForwardMessage, encodeForwardMessage, type ForwardMessage } from './forward-messages.ts';
 import type { ExtendedHeartbeat, ExtendedHeartbeatResponse } from './heartbeat-extensions.ts';
 
 /** The messages between nodes, from stage 4 on. */
@@ -64,12 +64,12 @@ export const MESSAGE_FIELDS: {
 export const raftCodec: Codec<NodeMessage> = {
   encode(message) {
     if (message.type === 'install') {
-      const { piece: lines, ...header } = message;
+      const { chunk: lines, ...header } = message;
       return { header, lines };
     }
     if (message.type !== 'append') {
       const claimsLeadership = message.type === 'heartbeat' || message.type === 'request-vote';
-      return { header: { ...message }, lines: [], isControl: isControl(message), claimsLeadership };
+      return { header: headerOf(message), lines: [], isControl: isControl(message), claimsLeadership };
     }
     const { entries, ...header } = message;
     // An empty AppendEntries mainly carries the commit index.
@@ -81,8 +81,9 @@ export const raftCodec: Codec<NodeMessage> = {
   decode(header, lines, bytes = []) {
     const { type } = header;
     if (typeof type !== 'string' || !Object.hasOwn(MESSAGE_FIELDS, type)) {
-      if (isForwardMessage(header)) return header;
-      throw new Error('unknown message type');
+      const message = decodeForwardMessage(header);
+      if (message === undefined) throw new Error('unknown message type');
+      return message;
     }
     const { numbers, flags = [], strings = [], optional } = MESSAGE_FIELDS[type as Message['type']];
     for (const name of numbers) {
@@ -100,7 +101,11 @@ export const raftCodec: Codec<NodeMessage> = {
     // Rebuild `install` and `append` from their known fields, which drops any others.
     if (type === 'install') {
       const { term, lastIndex, lastTerm, offset, bytes, hash } = header as unknown as InstallSnapshot;
-      return { type, term, lastIndex, lastTerm, offset, bytes, hash, piece: lines };
+      return { type, term, lastIndex, lastTerm, offset, bytes, hash, chunk: lines };
+    }
+    if (type === 'heartbeat' && header.most !== undefined) {
+      const { most: hasMajority, ...others } = header;
+      return { ...others, hasMajority } as unknown as ExtendedHeartbeat;
     }
     if (type !== 'append') return header as unknown as NodeMessage;
     const { term, prevIndex, prevTerm, commit } = header as unknown as AppendEntries;
@@ -108,6 +113,14 @@ export const raftCodec: Codec<NodeMessage> = {
     return { type, term, prevIndex, prevTerm, commit, entries };
   },
 };
+
+/** Released versions fix the names in the peer protocol. Where the code has a better one, it is translated here. */
+function headerOf(message: NodeMessage): Frame['header'] {
+  if (message.type === 'forward' || message.type === 'forwarded') return encodeForwardMessage(message);
+  if (!('hasMajority' in message)) return { ...message };
+  const { hasMajority, ...others } = message;
+  return { ...others, most: hasMajority };
+}
 
 /**
  * Whether a message without entries or chunks may use the control connection (see `Link`). Forwarded requests and their

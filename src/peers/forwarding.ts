@@ -8,46 +8,10 @@ import { isLargerThan } from '../state/result-budget.ts';
 import { THRESHOLDS } from '../tuning/thresholds.ts';
 import type { NodeAddress } from '../wire/address.ts';
 import { failure, UNKNOWN_OUTCOME } from '../wire/errors.ts';
-import { isObject } from '../wire/json.ts';
-import { isMutating, type OpName, type Request } from '../wire/ops.ts';
+import { isMutating, type Request } from '../wire/ops.ts';
 import { failed, type Outcome, outcomeOfError } from '../wire/reply.ts';
 import { checkRequest } from '../wire/request.ts';
-
-/**
- * `forward` carries a request to another node, and `forwarded` carries its outcome back.
- *
- * - `patience`: the timeout in milliseconds.
- * - `term`: the term in which the sender believes the receiver to be leader. A write is executed only in that term.
- * - `login`: the login id of the requesting user (see `state/access.ts`). The receiver checks its permissions.
- * - `who`: the name in the certificate of a client without a user.
- * - `largeResult`: the sender takes a large result from its own log (see `RequestForwarder.onApplied`).
- * - `overtakes`: the request renews leases, and need not wait for the sender's earlier requests.
- * - `pipeline`: equal for the writes of one pipeline, and 0 without one. If it is missing, all writes keep their order.
- * - `op`: the operation of the request, since gRPC has a reply type for each.
- */
-export type ForwardMessage =
-  | {
-      readonly type: 'forward';
-      readonly number: number;
-      readonly patience: number;
-      readonly request: Request;
-      readonly term?: number;
-      readonly login?: number | undefined;
-      readonly who?: string | undefined;
-      readonly largeResult?: true;
-      readonly overtakes?: true;
-      readonly pipeline?: number;
-    }
-  | { readonly type: 'forwarded'; readonly number: number; readonly op: OpName; readonly outcome: Outcome };
-
-/** Validates the envelope. The forwarded request itself is validated when it is handled. */
-export function isForwardMessage(message: Readonly<Record<string, unknown>>): message is ForwardMessage {
-  const { type, number, patience: timeoutMs, request, outcome, term = 0, login = 0, who = '' } = message;
-  if (!Number.isSafeInteger(number) || !Number.isSafeInteger(login) || typeof who !== 'string') return false;
-  if (type === 'forward')
-    return Number.isFinite(timeoutMs) && Number.isSafeInteger(term) && isObject(request);
-  return type === 'forwarded' && isObject(outcome) && 'ok' in outcome && typeof outcome.ok === 'boolean';
-}
+import type { ForwardMessage } from './forward-messages.ts';
 
 /** A definite failure: the request was not executed. */
 function leaderUnreachable({ id, address }: NodeAddress): Outcome {
@@ -71,7 +35,7 @@ const DEPOSED_LEADER_TIMEOUT_MS = 1_000;
 /** Executes the requests that other nodes forward, and estimates the replies to those that this node forwards. */
 export type ForwardedService = Pick<RaftService, 'stage' | 'execute' | 'estimateReply'>;
 
-/** What the leader is told about a forwarded write. `ForwardMessage` explains each field. */
+/** What the leader is told about a forwarded write. `Forward` explains each field. */
 export interface WriteTerms {
   /** 0 before stage 4, and for a request that is not a write. */
   readonly term: number;
@@ -146,19 +110,18 @@ export class RequestForwarder {
     const { id, ...requestWithoutId } = request;
     const { login, certificateName } = responder;
     const { term, overtakes, pipeline, takesLargeResult } = forwarded.terms;
-    const message = {
+    return this.#transport.send(to.id, {
       type: 'forward',
       number,
-      patience: timeoutMs,
+      timeoutMs,
       request: requestWithoutId as Request,
       term,
       login,
-      ...(certificateName !== undefined && { who: certificateName }),
-      ...(pipeline !== undefined && { pipeline }),
-      ...(takesLargeResult && { largeResult: true as const }),
-      ...(overtakes && { overtakes: true as const }),
-    } as const;
-    return this.#transport.send(to.id, message);
+      certificateName,
+      pipeline,
+      largeResult: takesLargeResult || undefined,
+      overtakes: overtakes || undefined,
+    });
   }
 
   /** Sends queued requests while they fit within `THRESHOLDS.forwardWindowBytes`. */
@@ -202,7 +165,7 @@ export class RequestForwarder {
       this.#sendWaiting();
       return;
     }
-    const { request, patience: timeoutMs, term = 0, login, who: certificateName } = message;
+    const { request, timeoutMs, term = 0, login, certificateName } = message;
     const ticket = message.largeResult === true ? ticketOf(from, number) : undefined;
     const reply = (outcome: Outcome) => {
       this.#inboundRequests.delete(inboundId);

@@ -2,7 +2,7 @@ import type { Heartbeat, HeartbeatResponse } from '../raft/messages.ts';
 
 /*
  * Fields that replicas piggyback on Raft's heartbeats. The Raft core neither sets nor reads them, and earlier versions
- * omit them. Their names are part of the peer protocol.
+ * omit them. Their names are part of the peer protocol, unless `raftCodec` translates them.
  */
 
 /**
@@ -13,7 +13,7 @@ export interface StateHashCheck {
   readonly at: number;
   readonly hash?: string;
   /** Set if a majority of the voters agrees on this hash. */
-  readonly most?: boolean;
+  readonly hasMajority?: boolean;
 }
 
 export interface ExtendedHeartbeat extends Heartbeat, Partial<StateHashCheck> {
@@ -27,7 +27,9 @@ export interface ExtendedHeartbeat extends Heartbeat, Partial<StateHashCheck> {
   readonly time?: number;
 }
 
-export interface ExtendedHeartbeatResponse extends HeartbeatResponse, Partial<Omit<StateHashCheck, 'most'>> {
+export interface ExtendedHeartbeatResponse
+  extends HeartbeatResponse,
+    Partial<Omit<StateHashCheck, 'hasMajority'>> {
   /** Failed logins at the follower, as JSON (see `FailedLoginReports`). */
   readonly refused?: string;
 }

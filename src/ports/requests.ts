@@ -31,7 +31,7 @@ export interface HealthMetrics {
   /** The other members, and whether this node is connected to each. */
   readonly connected: readonly (readonly [member: string, isConnected: boolean])[];
   /** The live heap size, how much data can still be added, and the limit, in bytes. */
-  readonly heap: { readonly used: number; readonly free: number; readonly most: number };
+  readonly heap: { readonly used: number; readonly free: number; readonly limit: number };
   /** Whether the disk or memory is full, so that writes which add data are rejected. */
   readonly isFull: boolean;
   /**

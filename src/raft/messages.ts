@@ -101,14 +101,14 @@ export interface TimeoutNow extends MessageBase {
 
 /**
  * InstallSnapshot (§7, Figure 13): the chunk at byte `offset` of the snapshot that covers the log up to `lastIndex`.
- * The Raft core does no I/O, so its caller fills in `piece` (the lines of the chunk), `bytes` and `hash`.
+ * The Raft core does no I/O, so its caller fills in `chunk` (its lines), `bytes` and `hash`.
  */
 export interface InstallSnapshot extends MessageBase {
   readonly type: 'install';
   readonly lastIndex: number;
   readonly lastTerm: number;
   readonly offset: number;
-  readonly piece: readonly string[];
+  readonly chunk: readonly string[];
   /** The size and hash of the whole file, so that chunks of different files are never mixed. */
   readonly bytes: number;
   readonly hash: string;

@@ -70,7 +70,7 @@ export class ReplicaReport {
     const peers = Object.keys(state.configuration.nodes).filter(member => member !== state.id);
     return {
       connected: peers.map(member => [member, transport.isUp(member)]),
-      heap: { used: memory.usedBytes, free: memory.freeBytes, most: ledger.heap.capacityBytes },
+      heap: { used: memory.usedBytes, free: memory.freeBytes, limit: ledger.heap.capacityBytes },
       isFull: storage.isFull || this.fullMemoryCause !== undefined,
       backedUp: lastBackupAt ?? (level < OPS['note-backup'].level ? undefined : 0),
     };

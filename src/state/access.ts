@@ -36,8 +36,7 @@ interface StoredKeys {
 
 /** A user's quotas, each with the role that sets it. */
 export type UserLimits = {
-  /** `most` is the limit. */
-  readonly [Name in keyof RoleLimits]: { readonly most: number; readonly role: string };
+  readonly [Name in keyof RoleLimits]: { readonly max: number; readonly role: string };
 };
 
 export interface User {
@@ -248,7 +247,7 @@ export class Access {
   describe(login: number | undefined): AccessRole & Pick<ReplyOf<'whoami'>, 'access' | 'user' | 'roles'> {
     const user = this.nameOf(login) ?? null;
     const roles = user === null ? [] : (this.#users.get(user)?.roles ?? []);
-    const limits = Object.entries(this.limitsOf(login) ?? {}).map(([name, { most }]) => [name, most]);
+    const limits = Object.entries(this.limitsOf(login) ?? {}).map(([name, { max }]) => [name, max]);
     const permissions = { access: this.#isOn, user, roles, ...(this.permissionsOf(login) ?? EMPTY_ROLE) };
     return limits.length === 0 ? permissions : { ...permissions, limits: Object.fromEntries(limits) };
   }
@@ -385,10 +384,10 @@ function applyRoleChange(existing: AccessRole | undefined, request: RequestOf<'s
 
 /** Takes the largest of each quota, among the roles that set it. */
 function mergeLimits(roles: readonly (readonly [name: string, AccessRole])[]): UserLimits | undefined {
-  const limits: Record<string, { readonly most: number; readonly role: string }> = {};
+  const limits: Record<string, { readonly max: number; readonly role: string }> = {};
   for (const [role, { limits: roleLimits = {} }] of roles) {
     for (const [name, limit] of Object.entries(roleLimits))
-      if (limit > (limits[name]?.most ?? 0)) limits[name] = { most: limit, role };
+      if (limit > (limits[name]?.max ?? 0)) limits[name] = { max: limit, role };
   }
   return Object.keys(limits).length === 0 ? undefined : limits;
 }
@@ -499,8 +498,8 @@ export function quotaExceeded(
   login: number | undefined,
   resource: keyof RoleLimits,
 ): Rejection {
-  const { most = 0, role = '' } = access.limitsOf(login)?.[resource] ?? {};
-  const facts = { user: access.nameOf(login) ?? '', role, resource, limit: most };
+  const { max = 0, role = '' } = access.limitsOf(login)?.[resource] ?? {};
+  const facts = { user: access.nameOf(login) ?? '', role, resource, limit: max };
   return rejection('LIMIT_REACHED', 'quotaExceeded', facts, facts);
 }
 

@@ -375,7 +375,7 @@ function openSession(
   const { ttl = DEFAULT_SESSION_TTL_SECONDS, by } = command;
   if (store.sessions.size >= MAX_SESSIONS) return clusterFull('sessions', MAX_SESSIONS);
   const user = store.access.idOf(by);
-  const { most: maxSessions = Number.POSITIVE_INFINITY } = store.access.limitsOf(by)?.sessions ?? {};
+  const { max: maxSessions = Number.POSITIVE_INFINITY } = store.access.limitsOf(by)?.sessions ?? {};
   if (store.quotaUsage.forUser(user).sessions >= maxSessions)
     return quotaExceeded(store.access, by, 'sessions');
   const { id } = store.sessions.open(ttl, store.time, user);

@@ -149,7 +149,7 @@ export function prepareQuotaCheck(
   return () => {
     const current = store.quotaUsage.forUser(user);
     const exceedsQuota = (resource: 'keys' | 'bytes') =>
-      current[resource] > Math.max(previous[resource], limits[resource]?.most ?? Number.POSITIVE_INFINITY);
+      current[resource] > Math.max(previous[resource], limits[resource]?.max ?? Number.POSITIVE_INFINITY);
     const resource = (['keys', 'bytes'] as const).find(exceedsQuota);
     return resource && quotaExceeded(access, login, resource);
   };

@@ -36,7 +36,7 @@ export function grant(store: Store, command: RequestOf<'grant'> & WithLogin): Ap
 function newLease(store: Store, ttl: number, login?: number, requestedId?: LeaseId): LeaseId | Rejection {
   if (store.leases.size >= MAX_LEASES) return clusterFull('leases', MAX_LEASES);
   const user = store.access.idOf(login);
-  const { most: maxLeases = Number.POSITIVE_INFINITY } = store.access.limitsOf(login)?.leases ?? {};
+  const { max: maxLeases = Number.POSITIVE_INFINITY } = store.access.limitsOf(login)?.leases ?? {};
   if (store.quotaUsage.forUser(user).leases >= maxLeases) return quotaExceeded(store.access, login, 'leases');
   return store.leases.grant(ttl, store.time, user, requestedId).id;
 }

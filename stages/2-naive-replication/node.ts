@@ -4,7 +4,12 @@ import { deriveClusterId } from '../../src/disk/data-directory.ts';
 import { withoutRaft } from '../../src/net/raft-service.ts';
 import type { NodeInspector, NodeOptions, RunningNode } from '../../src/node/options.ts';
 import { createDialer, listen } from '../../src/node/transports.ts';
-import { type ForwardMessage, isForwardMessage, RequestForwarder } from '../../src/peers/forwarding.ts';
+import {
+  decodeForwardMessage,
+  encodeForwardMessage,
+  type ForwardMessage,
+} from '../../src/peers/forward-messages.ts';
+import { RequestForwarder } from '../../src/peers/forwarding.ts';
 import { type Dial, Peers } from '../../src/peers/peers.ts';
 import type { Timer } from '../../src/ports/clock.ts';
 import type { Responder, Service } from '../../src/ports/requests.ts';
@@ -27,9 +32,13 @@ type Message = NaiveMessage | ForwardMessage;
 const MAJORITY_TIMEOUT_MS = 2_000;
 
 const codec: Codec<Message> = {
-  encode: message => ({ header: { ...message }, lines: [] }),
+  encode: message => ({
+    header: message.type === 'forward' ? encodeForwardMessage(message) : { ...message },
+    lines: [],
+  }),
   decode(header) {
-    if (isForwardMessage(header)) return header;
+    const forwardMessage = decodeForwardMessage(header);
+    if (forwardMessage !== undefined) return forwardMessage;
     const { type, number, command } = header;
     if (!Number.isSafeInteger(number)) throw new Error('message has no valid number');
     if (type === 'replicated') return { type, number: number as number };

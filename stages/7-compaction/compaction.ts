@@ -74,7 +74,7 @@ export class Compaction {
     if (message.type !== 'install') return message;
     const snapshot = this.#capture();
     const { index: lastIndex, term: lastTerm } = snapshot.last;
-    return { ...message, lastIndex, lastTerm, piece: [JSON.stringify(snapshot)] };
+    return { ...message, lastIndex, lastTerm, chunk: [JSON.stringify(snapshot)] };
   }
 
   #capture(): Snapshot {
@@ -98,9 +98,9 @@ export class Compaction {
     snapshots.compactLog(snapshot.last.index, { minIndex: previousIndex, isHeldFor: () => true });
   }
 
-  #install({ piece }: InstallSnapshot): void {
+  #install({ chunk }: InstallSnapshot): void {
     const { snapshots } = this.#raft;
-    const snapshot: Snapshot = JSON.parse(piece.join(''));
+    const snapshot: Snapshot = JSON.parse(chunk.join(''));
     // A snapshot that arrives late must not take this node back.
     if (!snapshots.needsSnapshot(snapshot.last)) return;
     // The core decides which entries survive. Its acknowledgement leaves in the next cycle, when the file is durable.

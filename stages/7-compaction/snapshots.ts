@@ -88,8 +88,8 @@ export class Snapshots {
       pending.next = undefined;
       progress.isWaiting = true;
       const { index: lastIndex, term: lastTerm } = snapshot;
-      const chunk = { lastIndex, lastTerm, offset: nextOffset, piece: [], bytes: 0, hash: '' };
-      this.#state.send(id, { type: 'install', term, ...chunk });
+      const fields = { lastIndex, lastTerm, offset: nextOffset, chunk: [], bytes: 0, hash: '' };
+      this.#state.send(id, { type: 'install', term, ...fields });
     }
   }
 

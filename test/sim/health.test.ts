@@ -14,7 +14,7 @@ import { long } from '../shared/long.ts';
 const REPORT_WITHIN_MS = 8_000;
 const WRITE_INTERVAL_MS = 250;
 /** Snapshots are taken on request, leave no log behind, and are sent in small chunks. */
-const SNAPSHOT_LIMITS = { entries: 100_000, bytes: 67_108_864, tail: 0, catchUp: 0, piece: 300 };
+const SNAPSHOT_LIMITS = { entries: 100_000, bytes: 67_108_864, tail: 0, catchUp: 0, chunkBytes: 300 };
 
 function statusOf({ id, process }: SimNode): NodeStatus {
   if (process === undefined) throw new Error(`${id} is down`);

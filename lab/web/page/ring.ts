@@ -429,7 +429,7 @@ const MESSAGE_DESCRIPTIONS: Readonly<Record<string, string>> = {
   'request-vote': 'vote for me',
   vote: 'a vote',
   'timeout-now': 'ask for votes at once',
-  install: 'a piece of a snapshot',
+  install: 'a chunk of a snapshot',
   installed: 'I have this much of the snapshot',
   forward: "a client's request, for the leader",
   forwarded: 'the answer for the client',

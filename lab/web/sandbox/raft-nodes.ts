@@ -25,7 +25,7 @@ import { MemoryStorage } from './memory-storage.ts';
 import type { AnyMessage, NodeEnvironment, Nodes, ReplyCallback } from './nodes.ts';
 
 /** The limits are low, so that compaction is visible in the web UI. */
-const COMPACTION_LIMITS: CompactionLimits = { entries: 30, tail: 8, piece: 1_000 };
+const COMPACTION_LIMITS: CompactionLimits = { entries: 30, tail: 8, chunkBytes: 1_000 };
 const MEMBERSHIP_RETRY_MS = 250;
 /** A removed leader stays this long after it has stepped down, so that its TimeoutNow can be seen arriving. */
 const REMOVED_LEADER_EXIT_MS = 200;

@@ -87,7 +87,7 @@ const GAUGES: Readonly<Record<string, GaugeRow>> = {
     'Bytes of data that can be added before the memory is full; negative beyond that',
     ({ health }) => health?.heap.free,
   ],
-  raftline_heap_limit_bytes: ['The V8 heap limit in bytes', ({ health }) => health?.heap.most],
+  raftline_heap_limit_bytes: ['The V8 heap limit in bytes', ({ health }) => health?.heap.limit],
   raftline_last_backup_timestamp_seconds: [
     'When the last backup of the cluster was complete; 0 before the first',
     ({ health }) => (health?.backedUp ?? Number.NaN) / 1_000,

@@ -109,7 +109,7 @@ export class ConsistencyChecker {
     this.captureHash();
   }
 
-  onHashCheck(from: string, { at: index, hash, most: hasMajority }: Partial<StateHashCheck>): void {
+  onHashCheck(from: string, { at: index, hash, hasMajority }: Partial<StateHashCheck>): void {
     const { role, leader } = this.#context.state;
     if (index === undefined) return;
     if (role === 'leader') {
@@ -142,7 +142,7 @@ export class ConsistencyChecker {
       clock.now() - this.#checkStartedAt >= DISPUTE_TIMEOUT_MS;
     if (!hasMajority && !isFinal) return;
     if (winningHash !== localHash) this.#halt(hasMajority);
-    const verdict = { at: this.#checkIndex, hash: winningHash, ...(hasMajority && { most: hasMajority }) };
+    const verdict = { at: this.#checkIndex, hash: winningHash, ...(hasMajority && { hasMajority }) };
     for (const [node, hash] of hashes) if (hash !== winningHash) this.#queueCheck(node, verdict);
   }
 

@@ -25,8 +25,8 @@ export interface CompactionLimits {
   readonly bytes?: number;
   /** How many cached entries before a snapshot stay in the log, for slightly lagging followers. */
   readonly tail?: number;
-  /** The size of a snapshot chunk in bytes. */
-  readonly piece?: number;
+  /** The size of a snapshot chunk. */
+  readonly chunkBytes?: number;
   /** Bytes of log that a leader retains for followers that are catching up. */
   readonly catchUp?: number;
 }
@@ -34,7 +34,7 @@ export interface CompactionLimits {
 export const DEFAULT_COMPACTION_LIMITS = {
   entries: 300_000,
   tail: 1_000,
-  piece: 131_072,
+  chunkBytes: 131_072,
   catchUp: 1_073_741_824,
 };
 
@@ -291,14 +291,14 @@ export class Compaction {
     const { lastIndex: index, lastTerm: term, offset } = message;
     const chunks: InstallSnapshot[] = [];
     for (let nextOffset = offset; ; ) {
-      const result = this.#snapshots.readChunk({ index, term }, nextOffset, this.#limits.piece);
+      const result = this.#snapshots.readChunk({ index, term }, nextOffset, this.#limits.chunkBytes);
       if (result === undefined) {
         this.#core.onSnapshotCorrupt({ index, term });
         this.#isSnapshotCorrupt ||= index === this.#state.snapshot.index;
         return [];
       }
       const { lines: chunk, end, bytes, hash } = result;
-      chunks.push({ ...message, offset: nextOffset, piece: chunk, bytes, hash });
+      chunks.push({ ...message, offset: nextOffset, chunk, bytes, hash });
       nextOffset = end;
       if (end < bytes && chunks.length < THRESHOLDS.snapshotChunksPerCycle) continue;
       this.#core.onChunksSent(to, index, end < bytes ? end : undefined);

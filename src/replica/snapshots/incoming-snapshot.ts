@@ -59,7 +59,7 @@ export class IncomingSnapshot {
   }
 
   /** Buffers a chunk, since many may arrive at once and out of order. */
-  receive({ lastIndex: index, lastTerm: term, offset, piece: chunk, hash }: InstallSnapshot): void {
+  receive({ lastIndex: index, lastTerm: term, offset, chunk, hash }: InstallSnapshot): void {
     const position = { index, term };
     const incoming = this.#receiverFor(position, hash);
     if (incoming === undefined) return; // the leader sends it again

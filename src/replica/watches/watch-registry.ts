@@ -173,9 +173,9 @@ export class WatchRegistry {
 
   #checkQuota(login: number | undefined): Failure | undefined {
     const { access } = this.#context.store;
-    const { most = Number.POSITIVE_INFINITY } = access.limitsOf(login)?.watches ?? {};
+    const { max = Number.POSITIVE_INFINITY } = access.limitsOf(login)?.watches ?? {};
     const count = this.#countByUser.get(access.idOf(login)) ?? 0;
-    return count < most ? undefined : limitReached(access, login, 'watches');
+    return count < max ? undefined : limitReached(access, login, 'watches');
   }
 
   #checkMemory(): Failure | undefined {

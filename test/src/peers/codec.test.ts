@@ -20,7 +20,7 @@ describe('the peer message codec', () => {
       const header = { ...APPEND, entries, stored: { from: 1, to: 1 }, more: 1 };
       expect(raftCodec.decode(header, [])).to.deep.equal({ ...APPEND, entries: [] });
     }
-    expect(raftCodec.decode({ ...INSTALL, piece: 5 }, ['a'])).to.deep.equal({ ...INSTALL, piece: ['a'] });
+    expect(raftCodec.decode({ ...INSTALL, chunk: 5 }, ['a'])).to.deep.equal({ ...INSTALL, chunk: ['a'] });
   });
 
   it('a line that is not a valid record of the expected entry is rejected', () => {
@@ -45,6 +45,21 @@ describe('the peer message codec', () => {
     );
   });
 
+  it('fields keep the names of the peer protocol in a frame', () => {
+    const request = { op: 'get', key: '/a' } as const;
+    const messages = [
+      { type: 'forward', number: 1, timeoutMs: 50, request, certificateName: 'web' },
+      { type: 'heartbeat', term: 1, commit: 2, round: 3, at: 4, hash: 'h', hasMajority: true },
+    ] as const;
+    const headers = messages.map(message => JSON.parse(frameText(raftCodec.encode(message))));
+    expect(headers).to.deep.equal([
+      { type: 'forward', number: 1, patience: 50, request, who: 'web' },
+      { type: 'heartbeat', term: 1, commit: 2, round: 3, at: 4, hash: 'h', most: true },
+    ]);
+    for (const [index, message] of messages.entries())
+      expect(raftCodec.decode(headers[index], [])).to.deep.include(message);
+  });
+
   it('a forwarded write with a long value is encoded as ordinary JSON', () => {
     for (const value of ['a'.repeat(3_000), '"é\n'.repeat(1_000)]) {
       const request = { op: 'set', key: '\udc80', value, ttl: undefined } as const;
@@ -63,7 +78,6 @@ describe('the peer message codec', () => {
           const command = {
             op: 'txn',
             if: [{ key: text(), mod: 1 }, null],
-            // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
             then: [
               { op: 'set', key: '/a', value: text() },
               { value: text(), on: true },

@@ -1,5 +1,6 @@
 import { expect } from 'chai';
-import { type ForwardMessage, RequestForwarder } from '../../../src/peers/forwarding.ts';
+import type { ForwardMessage } from '../../../src/peers/forward-messages.ts';
+import { RequestForwarder } from '../../../src/peers/forwarding.ts';
 import type { Responder } from '../../../src/ports/requests.ts';
 import { systemClock } from '../../../src/ports/system-clock.ts';
 import type { Request } from '../../../src/wire/ops.ts';
@@ -27,7 +28,7 @@ describe('requests that were forwarded to this node', () => {
   });
 
   const forward = (number: number, timeoutMs: number, request: object = { op: 'get', key: '/a' }) =>
-    forwarding.step('n2', { type: 'forward', number, patience: timeoutMs, request } as ForwardMessage);
+    forwarding.step('n2', { type: 'forward', number, timeoutMs, request } as ForwardMessage);
 
   it('a forwarded request is pending until its reply is sent, and a shutdown waits for it', () => {
     expect(forwarding.hasPendingReplies).to.equal(false);

@@ -89,7 +89,7 @@ describe('the table of users and roles', () => {
       { op: 'access', on: true },
     );
     expect(access.permissionsOf(1)).to.include({ cluster: true, backup: true, all: true });
-    expect(access.limitsOf(1)).to.deep.equal({ keys: { most: 2, role: 'a' } });
+    expect(access.limitsOf(1)).to.deep.equal({ keys: { max: 2, role: 'a' } });
     expect([access.limitsOf(3), access.limitsOf(undefined)]).to.deep.equal([undefined, undefined]);
     expect(access.describe(OWNER_LOGIN)).to.deep.include({ user: null, roles: [], cluster: true, all: true });
   });

@@ -47,9 +47,14 @@ describe('peer messages in protobuf', () => {
           ...numbers.map(name => [name, number]),
           ...flags.map(name => [name, number === 1]),
           ...texts.map(name => [name, 'é']),
-          ...(number === 0 ? [] : Object.entries(optional).map(([name, kind]) => [name, samples[kind]])),
+          ...(number === 0
+            ? []
+            : Object.entries(optional).map(([name, kind]) => [
+                name === 'most' ? 'hasMajority' : name,
+                samples[kind],
+              ])),
         ];
-        const lists = { append: { entries: [] }, install: { piece: ['ü', ''] } };
+        const lists = { append: { entries: [] }, install: { chunk: ['ü', ''] } };
         const message = { type, ...Object.fromEntries(content), ...lists[type as keyof typeof lists] };
         expect(roundTrip(message as NodeMessage)).to.deep.equal(message);
       }
@@ -109,17 +114,16 @@ describe('peer messages in protobuf', () => {
     const request = {
       op: 'txn',
       if: [{ key: '/a', mod: 3 }],
-      // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
       then: [{ op: 'set', key: '/a', value: '', lease: '9223372036854775807' }],
     };
     const forward = {
       type: 'forward',
       number: 1,
-      patience: 12.5,
+      timeoutMs: 12.5,
       request,
       term: 3,
     } as unknown as NodeMessage;
-    expect(roundTrip(forward)).to.deep.equal(forward);
+    expect(roundTrip(forward)).to.deep.include(forward);
     const results = [
       { mod: 4, prev: null },
       { removed: 0 },

@@ -62,7 +62,7 @@ describe('stage 4: the invariants of a node', () => {
 
   it('each snapshot chunk is handed to the host in exactly one Ready', () => {
     const state = new State(initialState());
-    const chunk = { lastIndex: 9, lastTerm: 3, offset: 0, piece: [], bytes: 0, hash: '' };
+    const chunk = { lastIndex: 9, lastTerm: 3, offset: 0, chunk: [], bytes: 0, hash: '' };
     state.receiveChunk({ type: 'install', term: 3, ...chunk });
     expect(state.ready().snapshotChunks).to.have.length(1);
     expect(state.ready().snapshotChunks).to.have.length(0);

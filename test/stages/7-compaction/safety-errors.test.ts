@@ -13,7 +13,7 @@ describe('stage 7: the snapshot of a leader', () => {
     const state = new State({ id: 'n1', configuration, base: { index: 0, term: 0 }, ...disk });
     const receive = (lastTerm: number) =>
       new Snapshots(state).step('n2', {
-        ...{ type: 'install', term: 2, lastIndex: 2, lastTerm, offset: 0, piece: [], bytes: 0, hash: '' },
+        ...{ type: 'install', term: 2, lastIndex: 2, lastTerm, offset: 0, chunk: [], bytes: 0, hash: '' },
       });
     expect(() => receive(2)).to.throw(CommittedEntryConflictError, /n2, has a conflicting entry 2 of term 2/);
     receive(1);

@@ -226,7 +226,7 @@ describe('the messages of a consistency check', () => {
     expect(checker.annotate('n2', {})).to.deep.equal({});
     checker.onHashCheck('n2', { at: 10, hash: 'other' });
     expect(['n2', 'n3'].map(to => checker.annotate(to, {}))).to.deep.equal([
-      { at: 10, hash: node.store.hash, most: true },
+      { at: 10, hash: node.store.hash, hasMajority: true },
       {},
     ]);
   });

@@ -55,13 +55,13 @@ class ReceivingNode extends FakeNode {
     });
   }
 
-  receive(offset: number, piece: readonly string[], fields = {}): void {
+  receive(offset: number, chunk: readonly string[], fields = {}): void {
     this.incoming.receive({
       lastIndex: 20,
       lastTerm: 2,
       hash: 'h',
       offset,
-      piece,
+      chunk,
       ...fields,
     } as InstallSnapshot);
   }
