@@ -92,9 +92,8 @@ export class ProposalQueue {
     if (deferred.length > 0) this.#writes = deferred.concat(this.#writes);
     for (const write of arrivals) {
       const { request, responder, until } = write.pending;
-      if (request.op === 'renew' && this.#mayOvertake(responder)) {
+      if (request.op === 'renew' && this.#mayOvertake(responder) && propose(write.pending) === 'done') {
         this.#queuedBytes -= write.size;
-        propose(write.pending);
         continue;
       }
       if (request.op === 'renew') propose({ ...advanceRenewal(request, responder), until });

@@ -98,6 +98,18 @@ describe('the writes that wait to be logged', () => {
     ).to.equal('slow,slow,slow,slow,next,next,next,renew');
   });
 
+  it('a renewal that has to wait stays queued, and a copy without its session goes ahead', () => {
+    add({ op: 'renew', lease: 1, session: 1, seq: 1 });
+    const passed: WriteRequest[] = [];
+    queue.drain(({ request }) => {
+      if (request.session !== undefined) return 'wait';
+      passed.push(request);
+      return 'done';
+    });
+    expect(passed).to.deep.equal([{ op: 'renew', lease: 1 }]);
+    expect(drain()).to.deep.equal([{ op: 'renew', lease: 1, session: 1, seq: 1 }]);
+  });
+
   it('a write whose client has timed out is dropped, and no longer counts', () => {
     add(SET, { deadline: 100 });
     add(SET, { deadline: 101 });
