@@ -56,7 +56,7 @@ export class ReadyLoop {
     if (vote !== undefined || entries.length > 0) {
       debug('%s persists %j', raft.state.id, { vote, entries });
       host.persist({ vote, entries });
-      raft.onDurable(ready.mark);
+      raft.onDurable(ready.mark); // `mark` numbers the batches, for hosts that persist in the background
       this.schedule();
     }
 
