@@ -93,11 +93,11 @@ export async function readMembers(
   segments: readonly string[],
 ): Promise<Entry[] | undefined> {
   const wanted = new Set(
-    [OUTLINE_NAME, ...segments].filter(segment => segment !== '' && keyBytes(prefix + segment) <= LIMITS.key),
+    [OUTLINE_NAME, ...segments].filter(segment => keyBytes(prefix + (segment || '/')) <= LIMITS.key),
   );
-  // `0` follows the slash, so each range has a key and those below it.
+  // `0` follows the slash, so each range has a key and those below it. An empty segment names no key.
   let unread: KeyRange[] = [...wanted].map(segment => ({
-    key: prefix + segment,
+    key: prefix + (segment || '/'),
     to: `${prefix}${segment}0`,
   }));
   unread.sort((a, b) => byCodePoint(a.key, b.key));

@@ -100,7 +100,7 @@ export async function parseSettings(
   const stored = (isTyped && (await options.readStored?.(segments))) || new Map();
   const parseJson = await loadJsonParser();
   const flat = asSettingsError(() =>
-    flatten(layers, shape, { isExact, stored, prunes, hasEmptyStrings, parseJson }),
+    flatten(layers, shape, { isExact, stored, prunes, hasEmptyStrings, keptValue: KEPT_VALUE, parseJson }),
   );
   const { values: settings, omittedNulls, omittedBlanks, misfits, ambiguousLists } = flat;
   if (isTyped && !isExact && options.onLosses !== undefined) {

@@ -3,7 +3,7 @@
  * enough: outlines are merged member by member, and a value can hide the keys below it.
  */
 import { isPlaceholder } from './document.ts';
-import { directoryOutlinedBy, formatOutline, outlineKeyOf, parseOutline } from './outline.ts';
+import { directoryOutlinedBy, formatOutline, isObjectListed, outlineKeyOf, parseOutline } from './outline.ts';
 import { type ListedMember, OutlineIndex } from './outline-index.ts';
 import { jsonTypeOf, readValue } from './shape.ts';
 
@@ -110,12 +110,22 @@ class Resolver {
 
   /** A member has the type of the side that its value comes from. A value without an outline keeps the type, as with `set`. */
   #mergeMember(key: string): ListedMember | undefined {
-    const { removes, keeps } = this.#change;
+    const { base, removes, keeps } = this.#change;
     const [current, wanted] = [this.#current.members.get(key), this.#goal.members.get(key)];
     if (keeps(key)) return current;
+    if (!key.startsWith(base) && this.#goal.directories.has(`${key}/`)) return this.#outerMember(key);
     const replacesOutline = removes(outlineKeyOf((current ?? (wanted as ListedMember)).directory));
     if (replacesOutline || this.#goal.directories.has(`${key}/`)) return wanted;
     return (this.#isInGoal(key) ? this.#goal.isExactAt(key) : removes(key)) ? wanted : current;
+  }
+
+  /** The object whose members are changed keeps its name. A value in its place stays, and so keeps its type too. */
+  #outerMember(key: string): ListedMember | undefined {
+    const member = this.#current.members.get(key);
+    if (member === undefined || this.#result.values.has(key)) return member;
+    return isObjectListed(member.name, key.slice(member.directory.length))
+      ? { ...member, type: 'object' }
+      : undefined;
   }
 
   /** Whether a name is escaped depends on its siblings, so the two sides may store one member at different paths. */

@@ -15,6 +15,7 @@
  * `change.ts` removes such a placeholder when it adds a member, and otherwise reports it.
  */
 import { isObject } from '../wire/json.ts';
+import { byCodePoint } from '../wire/key-order.ts';
 import { flatten } from './flatten.ts';
 import {
   directoryOutlinedBy,
@@ -238,9 +239,12 @@ function leavesOf(object: object, text: string): Map<string, string> {
   return leaves;
 }
 
-function treeOfMembers({ members }: DocumentNode, depth: number, parseJson: JsonParser): ConfigMap {
+function treeOfMembers(parent: DocumentNode, depth: number, parseJson: JsonParser): ConfigMap {
+  const members = [...(parent.members ?? [])];
+  // Other members were added in the order of their keys, but a null has none.
+  if (parent.outline !== undefined) members.sort(([a], [b]) => byCodePoint(a, b));
   const tree: ConfigMap = new Map();
-  for (const [name, member] of members ?? []) {
+  for (const [name, member] of members) {
     const { text, shape } = member;
     if (member.isExact && member.visibleText !== undefined) {
       tree.set(name, member.valueTree(parseJson));

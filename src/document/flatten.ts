@@ -3,6 +3,7 @@ import { LIMITS } from '../wire/limits.ts';
 import { memberPathsOf } from './member-paths.ts';
 import {
   formatOutline,
+  isObjectListed,
   type Member,
   type MemberType,
   type OutlineLookup,
@@ -47,6 +48,8 @@ export interface Destination {
   readonly prunes?: boolean;
   /** Whether a YAML name without a value is always the empty string. */
   readonly hasEmptyStrings?: boolean;
+  /** The text that stands for a stored value. Inside a stored JSON object it is replaced here, since it gets no key. */
+  readonly keptValue?: string;
   readonly parseJson?: JsonParser;
 }
 
@@ -144,7 +147,7 @@ class Flattener {
     for (const [name, path] of memberPathsOf(object)) {
       this.#chargeChars(NAME_OVERHEAD_CHARS + prefix.length + path.length);
       const type = this.#addMember(object.get(name) ?? null, prefix, path, depth);
-      if (type !== 'object' || name !== path || name.includes('/')) outline.set(path, { name, type });
+      if (type !== 'object' || isObjectListed(name, path)) outline.set(path, { name, type });
     }
     this.#addValue(outlineKeyOf(prefix), formatOutline(outline));
   }
@@ -156,10 +159,29 @@ class Flattener {
       // Someone reads an object that is stored as one JSON value from that key, so it stays one.
       const stored = this.#storedObjectAt(prefix, memberPath);
       if (stored === undefined) this.#addExactly(node, `${path}/`, depth + 1);
-      else this.#addJson(this.#destination.prunes ? node : mergeMaps([stored, node]), path, depth);
+      else {
+        const object = this.#withKeptValues(node, stored, path, depth);
+        this.#addJson(this.#destination.prunes ? object : mergeMaps([stored, object]), path, depth);
+      }
     } else if (Array.isArray(node)) this.#addJson(node, path, depth);
     else this.#addValue(path, node instanceof Literal ? node.spelling : node);
     return memberTypeOf(node);
+  }
+
+  #withKeptValues(object: ConfigMap, stored: ConfigNode | undefined, path: string, depth: number): ConfigMap {
+    checkDepth(depth);
+    const result: ConfigMap = new Map();
+    for (const [name, node] of object) {
+      const memberPath = `${path}/${name}`;
+      this.#chargeChars(NAME_OVERHEAD_CHARS);
+      const old = stored instanceof Map ? stored.get(name) : undefined;
+      if (node instanceof Map) result.set(name, this.#withKeptValues(node, old, memberPath, depth + 1));
+      else if (node !== this.#destination.keptValue) result.set(name, node);
+      else if (old !== undefined) result.set(name, old);
+      else
+        throw new DocumentError('is masked, but has no stored value to keep; fill in its value', memberPath);
+    }
+    return result;
   }
 
   #storedObjectAt(prefix: string, memberPath: string): ConfigMap | undefined {

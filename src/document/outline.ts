@@ -30,6 +30,11 @@ export type OutlineLookup = (directory: string) => Outline | undefined;
 
 export const NO_OUTLINES: OutlineLookup = () => undefined;
 
+/** An object is listed only if its name cannot be read from its path. */
+export function isObjectListed(name: string, path: string): boolean {
+  return name !== path || name.includes('/');
+}
+
 export function outlineKeyOf(directory: string): string {
   return directory + OUTLINE_NAME;
 }

@@ -110,6 +110,49 @@ describe(
         expect(await exported()).to.deep.equal({ db: { host: 'a', pool: 9 } });
       });
 
+      long.it('keeps a masked member of such a value, and refuses one that is not stored', async () => {
+        await client.set('/p/db', '{"auth":{"password":"real"},"pool":5}');
+        const text = (name: string) => `db: {auth: {${name}: "${KEPT_VALUE}"}, pool: 9}`;
+        for (const flags of [[], ['--prune']]) {
+          expect(await importText(text('password'), '--exact', ...flags)).to.include({ status: 0 });
+          expect(await textAt('/p/db')).to.equal('{"auth":{"password":"real"},"pool":9}');
+        }
+        const { status, err } = await importText(text('token'), '--exact');
+        expect(status).to.equal(2);
+        expect(err).to.include('db/auth/token');
+      });
+
+      long.it('keeps the name of an object when only its members are changed', async () => {
+        await importText('routes: {/api: {port: 1}}\nexample.com/db: {port: 1}\n/user: null', '--exact');
+        const { rev } = await client.get('/p/routes/api/port');
+        const file = cluster.write('port.yaml', 'port: 2');
+        for (const prefix of ['/p/routes/api/', '/p/user/', '/staging/'])
+          await cluster.run('import', file, '--prefix', prefix, '--exact');
+        await cluster.run('promote', '/staging/', '/p/example.com/db/');
+        const expected = (port: number) => ({
+          routes: { '/api': { port } },
+          'example.com/db': { port: 2 },
+          '/user': { port: 2 },
+        });
+        expect(await exported()).to.deep.equal(expected(2));
+        await (await client.planRollback('/p/routes/api/', rev)).apply();
+        expect(await exported()).to.deep.equal(expected(1));
+      });
+
+      long.it('comes back from an export of all keys, also if some do not start with a slash', async () => {
+        await importText('a: 1', '--exact');
+        await client.set('other', '1');
+        const file = cluster.write('all.ndjson', (await cluster.run('export')).out);
+        await importText('a: "1"');
+        expect(await cluster.run('import', file)).to.include({ status: 0 });
+        expect(await exported()).to.deep.equal({ a: 1 });
+      });
+
+      long.it('is exported in the order of its names, nulls included', async () => {
+        await importText('c: null\nb: {z: null, y: 1}\na: 1', '--exact');
+        expect(JSON.stringify(await exported())).to.equal('{"a":1,"b":{"y":1,"z":null},"c":null}');
+      });
+
       long.it(
         'stays exact in a subtree, in a backup, and when it is moved into another document',
         async () => {
