@@ -1,8 +1,10 @@
 import { parseArgs } from 'node:util';
 import { simulateApplications } from './applications/simulate.ts';
+import { checkDocuments } from './checks/documents.ts';
 import type { Violation } from './checks/violation.ts';
 import { MUTANTS } from './mutants/mutants.ts';
 import { testMutants } from './mutants/mutation-testing.ts';
+import { describeCoverage, measureCoverage } from './runner/coverage.ts';
 import { CORES, runSeeds } from './runner/pool.ts';
 import { describeFinding, replayUrl, Summary, taskName } from './runner/summary.ts';
 import { playScenario, SCENARIOS } from './scenarios/scenarios.ts';
@@ -17,6 +19,7 @@ other checks what applications on the client library observe.
   (no flags)                 300 seeds, on all cores
   --seeds N [--from SEED]    N seeds, from SEED on (default 1)
   --seed N [--trace]         one seed; --trace prints everything that happens
+  --coverage [--seeds N]     60 or N seeds on one core; lists the code that they did not reach
   --scenarios                all scenarios (scripted fault schedules)
   --scenario NAME [--trace]  one scenario
   --planted                  injects known bugs (mutants) into the production code, and shows which test kills each
@@ -48,6 +51,18 @@ async function runMany(count: number, from: number): Promise<number> {
   });
   print(summary.text);
   print(`${((performance.now() - startedAt) / 1_000).toFixed(0)} s on ${CORES} cores`);
+  return summary.findings.length === 0 ? 0 : 1;
+}
+
+async function runWithCoverage(count: number, from: number): Promise<number> {
+  const summary = new Summary();
+  const seeds = Array.from({ length: count }, (_, index) => from + index);
+  const files = await measureCoverage(seeds, result => {
+    summary.add(result);
+    if (result.finding !== undefined) print(describeFinding(result));
+  });
+  print(summary.text);
+  print(describeCoverage(files));
   return summary.findings.length === 0 ? 0 : 1;
 }
 
@@ -87,6 +102,7 @@ async function main(): Promise<number> {
       seed: { type: 'string' },
       seeds: { type: 'string' },
       from: { type: 'string' },
+      coverage: { type: 'boolean' },
       trace: { type: 'boolean' },
       scenario: { type: 'string' },
       scenarios: { type: 'boolean' },
@@ -108,8 +124,10 @@ async function main(): Promise<number> {
     return status;
   }
   const seed = parseSeed(flags.seed);
-  if (seed === undefined) return runMany(parseSeed(flags.seeds) ?? 300, parseSeed(flags.from) ?? 1);
-  const run = simulate(seed, trace === undefined ? {} : { trace });
+  const [count, from = 1] = [parseSeed(flags.seeds), parseSeed(flags.from)];
+  if (flags.coverage) return runWithCoverage(seed === undefined ? (count ?? 60) : 1, seed ?? from);
+  if (seed === undefined) return runMany(count ?? 300, from);
+  const run = simulate(seed, { onWorld: checkDocuments, ...(trace && { trace }) });
   const status = report(`seed ${seed}`, run.violation);
   print(`see it: npm run site -- --serve, then ${replayUrl(seed, status === 0 ? 0 : run.seconds)}`);
   if (status !== 0) return status;

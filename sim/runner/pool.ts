@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { availableParallelism } from 'node:os';
 import { Worker, type WorkerOptions } from 'node:worker_threads';
-import type { Task, TaskResult } from './worker.ts';
+import type { Task, TaskResult } from './task.ts';
 
 const WORKER_URL = new URL('./worker.js', import.meta.url);
 
@@ -9,7 +9,7 @@ const WORKER_URL = new URL('./worker.js', import.meta.url);
 const TASK_TIMEOUT_MS = 600_000;
 
 /** A seed allocates many short-lived objects. With a larger young generation, fewer of them survive a collection. */
-const SEED_WORKER_OPTIONS: WorkerOptions = { resourceLimits: { maxYoungGenerationSizeMb: 192 } };
+export const SEED_WORKER_OPTIONS: WorkerOptions = { resourceLimits: { maxYoungGenerationSizeMb: 192 } };
 
 /** A worker thread that runs one task after another. */
 export class TaskWorker {

@@ -1,7 +1,7 @@
 import type { OutcomeCounts } from '../checks/history.ts';
 import { ALL_FAULTS } from '../world/fault-schedule.ts';
 import { ALL_OPERATOR_ACTIONS } from '../world/operator.ts';
-import type { Task, TaskResult } from './worker.ts';
+import type { Task, TaskResult } from './task.ts';
 
 /** The replay starts this long before the violation. */
 const REPLAY_LEAD_SECONDS = 1;
