@@ -1,9 +1,10 @@
 import { getEventListeners } from 'node:events';
-import { type Client, ClientError, connect } from '../../client/client.ts';
+import { type Client, ClientError } from '../../client/client.ts';
 import { onAbort } from '../../client/signals.ts';
 import { sleep } from '../../src/ports/clock.ts';
 import type { Address } from '../../src/wire/address.ts';
 import type { SimHost } from '../system/host.ts';
+import { APPLICATION_LOGIN } from './access.ts';
 import type { Run } from './run.ts';
 
 export const CLIENT_FAULTS = ['client pause', 'client close', 'client kill', 'reset', 'silence'] as const;
@@ -34,7 +35,9 @@ export class Application {
   readonly name: string;
   readonly host: SimHost;
   readonly client: Client;
-  readonly etcdAddresses: readonly Address[];
+  /** The etcd ports of the current members. */
+  readonly etcdAddresses: () => readonly Address[];
+  etcdToken: string | undefined;
   /** Outlives all calls, like the signal with which a server shuts down. It is never aborted. */
   readonly signal: AbortSignal = new AbortController().signal;
   /** The names of the workloads that are running. */
@@ -45,13 +48,13 @@ export class Application {
   #pauses = 0;
   #lastValue = 0;
 
-  constructor(run: Run, name: string, addresses: readonly string[], etcdAddresses: readonly Address[]) {
+  constructor(run: Run, name: string, addresses: readonly string[], etcdAddresses: () => readonly Address[]) {
     this.run = run;
     this.name = name;
     this.etcdAddresses = etcdAddresses;
     const onThrow = (error: unknown): void => run.fail(name, error);
     this.host = run.simulation.createHost(name, { clockRate: run.randomClockRate(), onThrow });
-    this.client = this.host.adopt(() => connect(addresses, { user: '', tls: false }));
+    this.client = this.host.adopt(() => run.connect(addresses, APPLICATION_LOGIN));
   }
 
   /** Whether the process can react to anything now. */

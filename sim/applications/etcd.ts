@@ -2,6 +2,7 @@ import { request } from 'node:http';
 import { json } from 'node:stream/consumers';
 import { localError } from '../../client/errors.ts';
 import type { Action, Result } from '../checks/register.ts';
+import { APPLICATION_LOGIN } from './access.ts';
 import type { Application, Workload } from './application.ts';
 import { Holders } from './holders.ts';
 import { useRegister } from './keys.ts';
@@ -22,6 +23,7 @@ interface Reply {
   readonly succeeded?: boolean;
   readonly responses?: readonly { readonly response_range: Reply }[];
   readonly key?: string;
+  readonly token?: string;
 }
 
 /** Calls of etcd's JSON gateway, each to a random node. */
@@ -76,17 +78,34 @@ async function callKv(application: Application, key: string, action: Action): Pr
   return { kind: 'ok', mod: Number(reply.header.revision) };
 }
 
+/** Logs in first, if necessary. */
+async function post(application: Application, path: string, body: object): Promise<Reply> {
+  if (application.run.hasAccessControl && application.etcdToken === undefined) {
+    const { user: name, password } = APPLICATION_LOGIN;
+    application.etcdToken = (await send(application, 'auth/authenticate', { name, password })).token;
+  }
+  return send(application, path, body);
+}
+
 /** The errors of etcd do not say whether a write was applied, so each rejection is indefinite. */
-function post({ host, run, etcdAddresses }: Application, path: string, body: object): Promise<Reply> {
-  const address = run.rng.pick(etcdAddresses);
+function send(
+  { host, run, etcdAddresses, etcdToken }: Application,
+  path: string,
+  body: object,
+): Promise<Reply> {
+  const address = run.rng.pick(etcdAddresses());
+  const headers = etcdToken === undefined ? {} : { authorization: etcdToken };
   return new Promise((resolve, reject) => {
     const fail = ({ message }: Error): void => reject(localError('LEADER_LOST', message, { op: path }));
     const createConnection = () => host.network.connect(address);
-    const call = request({ ...address, method: 'POST', path: `/v3/${path}`, createConnection }, response => {
-      const settle = (reply: unknown): void =>
-        response.statusCode === 200 ? resolve(reply as Reply) : fail(reply as Error);
-      json(response).then(settle, fail);
-    });
+    const call = request(
+      { ...address, method: 'POST', path: `/v3/${path}`, headers, createConnection },
+      response => {
+        const settle = (reply: unknown): void =>
+          response.statusCode === 200 ? resolve(reply as Reply) : fail(reply as Error);
+        json(response).then(settle, fail);
+      },
+    );
     const timer = host.clock.after(CALL_TIMEOUT_MS, () => call.destroy(new Error('no reply')));
     call.on('error', fail).on('close', () => timer.stop());
     call.end(JSON.stringify(body));

@@ -1,9 +1,12 @@
+import { Ledger } from '../../src/memory/ledger.ts';
+import { formatAddress } from '../../src/wire/address.ts';
 import { STAGES, type Stage } from '../../stages/stages.ts';
 import { SimDisk } from '../disk/sim-disk.ts';
 import { type HostedNode, type HostedNodeOptions, startHostedNode } from '../system/node.ts';
+import { SimHeap } from '../world/sim-heap.ts';
 import type { Run } from './run.ts';
 
-const PRODUCTION_STAGE = STAGES.at(-1) as Stage;
+export const PRODUCTION_STAGE = STAGES.at(-1) as Stage;
 
 export const NODE_FAULTS = [
   'node kill',
@@ -13,15 +16,22 @@ export const NODE_FAULTS = [
   'partition',
   'proxy outage',
   'slow link',
+  'dropped packets',
 ] as const;
+export type NodeFault = (typeof NODE_FAULTS)[number];
+
+/** The limit of a path with a wrong MTU. Heartbeats and votes are smaller. */
+export const MAX_PACKET_BYTES = 1_400;
 /** A large write of the workloads then takes longer than an election timeout. */
 const SLOW_LINK_BITS_PER_SECOND = 1_000_000;
+const MIB = 1_048_576;
 
 /** A machine with a disk and a node of the production server. */
 export class Machine {
   readonly options: HostedNodeOptions;
   readonly #run: Run;
   readonly #disk: SimDisk;
+  readonly #heapBytes: number | undefined;
   #node: HostedNode | undefined;
   /** Whether a fault lasts. A machine has one at a time. */
   isFaulty = false;
@@ -30,7 +40,16 @@ export class Machine {
     const { timeline } = run.simulation;
     this.#run = run;
     this.options = options;
+    this.#heapBytes = run.rng.pick([undefined, 128 * MIB]);
     this.#disk = new SimDisk({ rng: run.rng.fork(), after: timeline.after.bind(timeline), onDurable() {} });
+  }
+
+  get address(): string {
+    return formatAddress(this.options.listen);
+  }
+
+  get term(): number | undefined {
+    return this.#node?.inspector?.view()?.term;
   }
 
   get isLeader(): boolean {
@@ -42,6 +61,8 @@ export class Machine {
     this.#node = await startHostedNode(run.simulation, PRODUCTION_STAGE, {
       ...this.options,
       disk: this.#disk,
+      ledger: new Ledger(new SimHeap(this.#heapBytes)),
+      preemption: run.tuning.preemption,
       clockRate: run.randomClockRate(),
       onThrow: error => run.fail(this.options.id, error),
     });
@@ -51,8 +72,8 @@ export class Machine {
     await this.#node?.close();
   }
 
-  /** Resolves when the fault has been repaired. A fault of the network is between it and `others`. */
-  async suffer(fault: (typeof NODE_FAULTS)[number], durationMs: number, others: string[]): Promise<void> {
+  /** Resolves when the fault has been repaired, after `wait`. A fault of the network is between it and `others`. */
+  async suffer(fault: NodeFault, wait: () => Promise<void>, others: string[]): Promise<void> {
     const [run, node, { id }] = [this.#run, this.#node, this.options];
     if (node === undefined || this.isFaulty) return;
     const { network } = run.simulation;
@@ -62,6 +83,9 @@ export class Machine {
     const throttle = (bitsPerSecond: number): void => {
       for (const other of others) network.throttle(id, other, bitsPerSecond);
     };
+    const limitPackets = (maxBytes: number): void => {
+      for (const other of others) network.dropLargePackets(id, other, maxBytes);
+    };
     // In both directions, so that the peers take the running node for crashed.
     const refuse = (): void => {
       for (const other of others) {
@@ -70,6 +94,7 @@ export class Machine {
       }
     };
     if (fault === 'slow link') throttle(SLOW_LINK_BITS_PER_SECOND);
+    else if (fault === 'dropped packets') limitPackets(MAX_PACKET_BYTES);
     else if (fault === 'partition') network.partition([[id], others]);
     else if (fault === 'proxy outage') refuse();
     else if (fault === 'node pause') node.host.pause();
@@ -80,8 +105,9 @@ export class Machine {
       node.kill();
       this.#disk.losePower();
     }
-    await run.sleep(durationMs);
+    await wait();
     if (fault === 'slow link') throttle(Number.POSITIVE_INFINITY);
+    else if (fault === 'dropped packets') limitPackets(Number.POSITIVE_INFINITY);
     else if (fault === 'partition' || fault === 'proxy outage') network.heal();
     else if (fault === 'node pause') node.host.resume();
     else await this.start();
@@ -90,7 +116,10 @@ export class Machine {
   }
 }
 
-/** Small limits make a short run take snapshots, and discard history that a watch needs. */
+/**
+ * The three first members, and a spare machine that waits to be added. Small limits make a short run take snapshots, and
+ * discard history that a watch needs.
+ */
 export function createMachines(run: Run): Machine[] {
   const { rng } = run;
   const host = '127.0.0.1';
@@ -98,8 +127,15 @@ export function createMachines(run: Run): Machine[] {
   const nodes = ports.map((port, index) => ({ id: `n${index + 1}`, address: `${host}:${port}` }));
   const limits = { entries: rng.pick([150, 100_000]), tail: 10 };
   const history = { revisions: rng.pick([20, 10_000]), characters: 10_000_000 };
-  return ports.map((port, index) => {
+  return [...ports, 7004].map((port, index) => {
     const addresses = { listen: { host, port }, etcd: { host, port: port + 1_000 } };
-    return new Machine(run, { id: `n${index + 1}`, data: '/data', nodes, limits, history, ...addresses });
+    return new Machine(run, {
+      id: `n${index + 1}`,
+      data: '/data',
+      ...(ports.includes(port) && { nodes }),
+      limits,
+      history,
+      ...addresses,
+    });
   });
 }

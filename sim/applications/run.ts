@@ -1,8 +1,11 @@
+import { type Client, type ClientOptions, connect } from '../../client/client.ts';
 import type { Operation } from '../checks/register.ts';
 import { Violation, violationFromError } from '../checks/violation.ts';
 import type { Rng } from '../core/rng.ts';
 import { Simulation } from '../system/simulation.ts';
 import { MS } from '../world/event-loop.ts';
+import { chooseTuning, type Tuning } from '../world/tuning.ts';
+import { ROOT_LOGIN } from './access.ts';
 
 /** Every clock is at most this much fast or slow. Two of them then differ by less than the margin of a lease. */
 export const MAX_DRIFT = 0.04;
@@ -10,10 +13,15 @@ export const MAX_DRIFT = 0.04;
 /** The TTL of the leases of all workloads. */
 export const TTL_SECONDS = 2;
 
+/** The long ones outlast a TTL, and the timeout of a request. */
+export const FAULT_DURATIONS_MS = [50, 700, 2_500, 5_500];
+
 /** What the nodes, the applications and the checks of one run share. No application learns anything through it. */
 export class Run {
   readonly simulation: Simulation;
   readonly rng: Rng;
+  readonly tuning: Tuning;
+  hasAccessControl = false;
   /** The native and etcd calls that must be linearizable together. */
   readonly history: Operation[] = [];
   /** How often each fault was injected, and each workload was completed. */
@@ -26,7 +34,17 @@ export class Run {
   constructor(seed: number, trace: ((line: string) => void) | undefined) {
     this.simulation = new Simulation(seed);
     this.rng = this.simulation.rng.fork();
+    this.tuning = chooseTuning(this.rng.fork());
     this.#trace = trace;
+  }
+
+  /** A client with all permissions, unless the options name another user. */
+  connect(
+    addresses: readonly string[],
+    { user = ROOT_LOGIN.user, password = ROOT_LOGIN.password, ...options }: ClientOptions = {},
+  ): Client {
+    const login = this.hasAccessControl ? { user, password } : { user: '' };
+    return connect(addresses, { tls: false, ...login, ...options });
   }
 
   /** The true time in milliseconds. */

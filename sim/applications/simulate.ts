@@ -3,10 +3,12 @@
  * nodes while all of them have faults. Each violation is named after the promise in the documentation that it breaks.
  * The checks use only what an application can observe; `World` checks the inside of the nodes.
  */
-import { type Client, connect } from '../../client/client.ts';
+import type { Client } from '../../client/client.ts';
 import { addEventsListener } from '../../src/ports/events.ts';
+import { setThresholds } from '../../src/tuning/thresholds.ts';
 import { checkLinearizable } from '../checks/linearizability.ts';
 import type { Violation } from '../checks/violation.ts';
+import { changeAccess, enableAccessControl } from './access.ts';
 import {
   Application,
   CLIENT_FAULTS,
@@ -14,14 +16,16 @@ import {
   countReferences,
   type Workload,
 } from './application.ts';
+import { Cluster } from './cluster.ts';
 import { coordinationWorkloads, EXPIRY_MARGIN_MS, LEASED_PREFIXES } from './coordination.ts';
 import { Discovery } from './discovery.ts';
+import { documentWorkload } from './documents.ts';
 import { etcdWorkloads } from './etcd.ts';
 import { keyWorkloads, valuesAt } from './keys.ts';
 import { lockWorkloads } from './locks.ts';
-import { createMachines, type Machine, NODE_FAULTS } from './machine.ts';
 import { observePair } from './observers.ts';
-import { Run, TTL_SECONDS } from './run.ts';
+import { checkRestore } from './restore.ts';
+import { FAULT_DURATIONS_MS, Run, TTL_SECONDS } from './run.ts';
 import { transfer, Views } from './views.ts';
 
 const DEFAULT_FAULT_DURATION_MS = 8_000;
@@ -30,8 +34,6 @@ const RECOVERY_TIMEOUT_MS = 20_000;
 /** Service returns within three seconds of a repair. */
 const REPAIR_TIMEOUT_MS = 3_000;
 const EXPIRY_TIMEOUT_MS = TTL_SECONDS * 1_000 + EXPIRY_MARGIN_MS;
-/** The long ones outlast a TTL, and the timeout of a request. */
-const FAULT_DURATIONS_MS = [50, 700, 2_500, 5_500];
 const APPLICATIONS = 3;
 const CONCURRENT_WORKLOADS = 3;
 
@@ -57,6 +59,8 @@ export async function simulateApplications(
   // The library rightly warns of long outages.
   process.emitWarning = warning => run.trace(`warning: ${warning}`);
   const stopListening = addEventsListener(({ message }) => run.trace(message));
+  run.trace(`tuning: ${JSON.stringify(run.tuning)}`);
+  setThresholds(run.tuning.thresholds);
   run.simulation.start();
   try {
     await new Deployment(run).play(duration);
@@ -64,17 +68,17 @@ export async function simulateApplications(
     run.fail('the simulator', error);
   } finally {
     run.simulation.stop();
+    setThresholds();
     stopListening();
     process.emitWarning = emitWarning;
   }
   return { violation: run.violation, counts: run.counts };
 }
 
-/** The machines and applications of a run, and the schedule of their faults. */
+/** The cluster and the applications of a run, and the schedule of their faults. */
 class Deployment {
   readonly #run: Run;
-  readonly #machines: readonly Machine[];
-  readonly #addresses: readonly string[];
+  readonly #cluster: Cluster;
   /** All that were ever started, each with the number of transactions that its observers have seen. */
   readonly #applications = new Map<Application, () => number[]>();
   readonly #workloads: [string, Workload][];
@@ -88,8 +92,7 @@ class Deployment {
   constructor(run: Run) {
     const { rng } = run;
     this.#run = run;
-    this.#machines = createMachines(run);
-    this.#addresses = this.#machines[0]?.options.nodes?.map(({ address }) => address) ?? [];
+    this.#cluster = new Cluster(run);
     const workloads = {
       ...lockWorkloads(),
       ...coordinationWorkloads(),
@@ -105,23 +108,45 @@ class Deployment {
 
   async play(durationMs: number): Promise<void> {
     const run = this.#run;
-    for (const machine of this.#machines) await machine.start();
-    const auditor = connect(this.#addresses, { user: '', tls: false, timeout: RECOVERY_TIMEOUT_MS });
-    await auditor.set('/started', '');
-    const hasNodeFaults = run.rng.chance(0.7);
+    const { rng } = run;
+    const cluster = this.#cluster;
+    const auditor = await this.#setUp();
+    const hasNodeFaults = rng.chance(0.7);
+    if (rng.chance(0.35))
+      this.#inBackground('the operator', cluster.replaceMember(auditor, rng.below(durationMs)));
     for (
       const end = run.now + durationMs;
       run.now < end && run.violation === undefined;
       await run.sleep(250)
     ) {
       while (this.#living.length < APPLICATIONS) this.#startApplication();
-      if (hasNodeFaults && run.rng.chance(0.15)) this.#injectNodeFault();
+      if (hasNodeFaults && rng.chance(0.15))
+        this.#inBackground('a fault', cluster.injectFault(this.#living.map(({ name }) => name)));
+      if (run.hasAccessControl && rng.chance(0.1))
+        this.#inBackground('the administrator', changeAccess(run, auditor, cluster.addresses));
     }
     this.#isActive = false;
     await Promise.all(this.#faults);
     if (run.violation === undefined) await this.#checkRecovery(auditor);
+    if (run.violation === undefined && rng.chance(0.2))
+      await checkRestore(run, auditor, rng.pick(cluster.members));
     await auditor.close();
-    for (const machine of this.#machines) await machine.stop();
+    await cluster.stop();
+  }
+
+  /** Starts the cluster, with or without access control and a schema. Returns a client with all permissions. */
+  async #setUp(): Promise<Client> {
+    const run = this.#run;
+    const { addresses } = this.#cluster;
+    await this.#cluster.start();
+    const founder = run.connect(addresses, { timeout: RECOVERY_TIMEOUT_MS });
+    await founder.set('/started', '');
+    if (run.rng.chance(0.4)) this.#workloads.push(['document', await documentWorkload(run, founder)]);
+    if (run.rng.chance(0.6)) return founder;
+    await enableAccessControl(founder);
+    await founder.close();
+    run.hasAccessControl = true;
+    return run.connect(addresses, { timeout: RECOVERY_TIMEOUT_MS });
   }
 
   get #living(): Application[] {
@@ -129,11 +154,11 @@ class Deployment {
   }
 
   #startApplication(): void {
-    const etcdAddresses = this.#machines.flatMap(({ options }) => options.etcd ?? []);
+    const etcdAddresses = () => this.#cluster.members.flatMap(({ options }) => options.etcd ?? []);
     const application = new Application(
       this.#run,
       `a${this.#applications.size + 1}`,
-      this.#addresses,
+      this.#cluster.addresses,
       etcdAddresses,
     );
     this.#applications.set(application, observePair(application));
@@ -158,15 +183,8 @@ class Deployment {
     await application.suffer(rng.pick(this.#clientFaults), rng.pick(FAULT_DURATIONS_MS));
   }
 
-  #injectNodeFault(): void {
-    const { rng } = this.#run;
-    const leader = this.#machines.find(({ isLeader }) => isLeader);
-    const machine = leader !== undefined && rng.chance(0.6) ? leader : rng.pick(this.#machines);
-    // A partition separates a node from its peers, and from some of the applications.
-    const peers = this.#machines.filter(other => other !== machine).map(({ options }) => options.id);
-    const others = [...peers, ...this.#living.filter(() => rng.chance(0.3)).map(({ name }) => name)];
-    const fault = machine.suffer(rng.pick(NODE_FAULTS), rng.pick(FAULT_DURATIONS_MS), others);
-    this.#faults.push(fault.catch(error => this.#run.fail(machine.options.id, error)));
+  #inBackground(source: string, work: Promise<void>): void {
+    this.#faults.push(work.catch(error => this.#run.fail(source, error)));
   }
 
   /** Starts one more workload in each application, for which the earlier faults are no excuse. */
@@ -174,7 +192,7 @@ class Deployment {
     const run = this.#run;
     await run.sleep(REPAIR_TIMEOUT_MS);
     // Only a request reveals that a connection was silently dropped, whether it is between nodes or to one.
-    const probes = this.#addresses.map(address => connect(address, { user: '', tls: false }));
+    const probes = this.#cluster.addresses.map(address => run.connect([address]));
     const clients = [...probes, ...this.#living.map(({ client }) => client)];
     await Promise.all(clients.map(client => client.get('/started', { timeout: RECOVERY_TIMEOUT_MS })));
     await Promise.all(probes.map(probe => probe.close()));

@@ -50,8 +50,8 @@ export const APPLICATION_MUTANTS: readonly Mutant[] = [
   {
     name: 'a lease expires by the clock of the new leader',
     file: CLUSTER_TIME_FILE,
-    find: 'Math.floor(clock.now() + this.#offsetMs)',
-    replace: 'Math.floor(clock.now())',
+    find: 'Math.floor(clockTime + this.#offsetMs - this.#pausedMs(clockTime))',
+    replace: 'Math.floor(clockTime)',
     caughtBy: 'a lease expires on time under a new leader',
   },
   {
@@ -64,12 +64,9 @@ export const APPLICATION_MUTANTS: readonly Mutant[] = [
   {
     name: 'a follower applies entries before they are committed',
     file: 'src/replica/replica.js',
-    find: `if (ready.committed.length > 0)
-            this.#entriesToApply = ready.committed;`,
-    replace: `const early = this.#state.role === 'leader' ? [] : ready.entries;
-        const due = [...new Set([...ready.committed, ...early])].filter(({ index }) => index > this.#state.lastApplied);
-        if (due.length > 0)
-            this.#entriesToApply = due;`,
+    find: 'applier.add(ready.committed);',
+    replace: `const early = this.core.state.role === 'leader' ? [] : ready.entries;
+        applier.add([...new Set([...ready.committed, ...early])].filter(({ index }) => index > this.core.state.lastApplied));`,
     caughtBy: 'a watch at a follower receives only committed changes',
   },
 ];

@@ -2,7 +2,7 @@
  * Runs the whole system in one process and on simulated time: nodes with their real listeners and protocols, the client
  * library, and CLI commands. Time passes whenever all of them wait, so code simply awaits what it needs.
  *
- * `World` (../world.ts) shares the timeline, event loops, network paths and disks, but stays a separate cluster. It is
+ * `World` (../world/world.ts) shares the timeline, event loops, network paths and disks, but stays a separate cluster. It is
  * synchronous, so it checks Raft's invariants after every callback and replays in a browser, and it loses, duplicates and
  * reorders single messages, which a TCP stream cannot do.
  */
@@ -12,6 +12,7 @@ import type { Platform } from '../../src/ports/platform.ts';
 import { Rng } from '../core/rng.ts';
 import { Timeline } from '../core/timeline.ts';
 import { EventLoop } from '../world/event-loop.ts';
+import type { Preemption } from '../world/tuning.ts';
 import { SimHost } from './host.ts';
 import { SimNetwork } from './network.ts';
 
@@ -28,6 +29,7 @@ export interface HostOptions {
   readonly ip?: string;
   /** The speed of its monotonic clock; 1 by default. */
   readonly clockRate?: number;
+  readonly preemption?: Preemption | undefined;
   /** Receives an exception that would end the process. By default it is an uncaught exception of the real process. */
   readonly onThrow?: (error: unknown) => void;
 }
@@ -51,7 +53,7 @@ export class Simulation {
   /** Starts a process on the machine with this name. */
   createHost(
     name: string,
-    { ip = '127.0.0.1', clockRate = 1, onThrow = rethrow }: HostOptions = {},
+    { ip = '127.0.0.1', clockRate = 1, preemption, onThrow = rethrow }: HostOptions = {},
   ): SimHost {
     const { timeline, rng } = this;
     const loop = new EventLoop({
@@ -59,6 +61,7 @@ export class Simulation {
       rng: rng.fork(),
       rate: clockRate,
       startDate: START_DATE,
+      preemption,
       onThrow,
     });
     return new SimHost({ name, ip, loop }, this.network, rng.fork());

@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process';
-import { cpSync, rmSync } from 'node:fs';
+import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { expect } from 'chai';
@@ -38,7 +38,6 @@ describe('simulated applications', () => {
     const root = join(DIST_DIR, 'planted', `${process.pid}-mixing-view`);
     try {
       const tree = makeVariant(root, ['src', 'stages', 'sim', 'client'], [MIXING_VIEW]);
-      cpSync(join(DIST_DIR, '../proto/etcd'), join(root, 'proto/etcd'), { recursive: true });
       const variant = await import(pathToFileURL(join(tree, 'sim/applications/simulate.js')).href);
       let violation: Error | undefined;
       for (let seed = 1; seed <= 100 && violation === undefined; seed += 1)
