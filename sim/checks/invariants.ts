@@ -78,7 +78,7 @@ export class Invariants {
     // While a node loads a snapshot, it has applied nothing.
     if (state.lastApplied !== tracked.applied && state.lastApplied > 0) {
       tracked.applied = state.lastApplied;
-      this.#checkHash(node.id, state.lastApplied, replica.store.hash);
+      this.checkHash(node.id, state.lastApplied, replica.store.hash);
     }
   }
 
@@ -285,7 +285,7 @@ export class Invariants {
     );
   }
 
-  #checkHash(id: string, index: number, hash: string): void {
+  checkHash(id: string, index: number, hash: string): void {
     const expected = this.#hashes.get(index);
     if (expected === undefined) this.#hashes.set(index, hash);
     else if (expected !== hash)

@@ -1,5 +1,5 @@
 import { encodeEntryLine } from '../../src/disk/record.ts';
-import type { Entry } from '../../src/raft/log.ts';
+import type { Entry, Position } from '../../src/raft/log.ts';
 import type { Command } from '../../src/state/command-levels.ts';
 import type { LeaseId } from '../../src/wire/fields.ts';
 import type { Condition } from '../../src/wire/key-ops.ts';
@@ -29,9 +29,16 @@ export interface LedgerOptions {
   readonly maxClockRate: number;
 }
 
+/** A check that follows the committed commands. */
+export interface CommandObserver {
+  /** Called before the model applies a command. The function that it returns is called afterwards. */
+  onCommand(command: Command, position: Position): ((effect: Effect) => void) | undefined;
+}
+
 /** The sequence of committed entries that all nodes must agree on, and the effect of each on the store. */
 export class Ledger {
   readonly model = new Model();
+  readonly observers: CommandObserver[] = [];
   readonly #options: LedgerOptions;
   readonly #entries: CommittedEntry[] = [];
   /** The terms of committed entries. */
@@ -145,7 +152,9 @@ export class Ledger {
     // `put` exists only in the next version, as another name for `set`.
     const isPut = (command.op as string) === 'put';
     const leases = [...this.model.leases];
+    const checks = this.observers.map(observer => observer.onCommand(command, { index, term }));
     const effect = this.model.apply(isPut ? ({ ...command, op: 'set' } as Command) : command, appendedAtMs);
+    for (const check of checks) check?.(effect);
     this.#checkNoEarlyExpiry(appendedAtMs);
     const expiredAtMs = command.op === 'time' ? appendedAtMs : undefined;
     for (const [id, lease] of leases)

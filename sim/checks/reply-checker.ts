@@ -1,9 +1,11 @@
 import type { LeaseId } from '../../src/wire/fields.ts';
 import { isOfKind, OPS, type Request, type RequestOf, type WriteRequest } from '../../src/wire/ops.ts';
+import type { ReplyOf } from '../../src/wire/replies.ts';
 import type { Outcome, Success } from '../../src/wire/reply.ts';
 import { type KeyRead, MAX_PAYLOAD_BYTES, readKeys, repliesWithoutLeased } from '../model/reads.ts';
 import { abbreviate, matches } from '../model/replies.ts';
 import { type Ledger, markOf } from './ledger.ts';
+import { checkChanges } from './read-checks.ts';
 import { NO_EXCEPTION_PROPERTY, violated } from './violation.ts';
 
 /** Errors that only the store returns. Each proves that the write was in the log. */
@@ -50,6 +52,9 @@ export class ReplyChecker {
     if (!Object.hasOwn(OPS, request.op)) return 0;
     if (request.op === 'renew' && request.session === undefined && outcome.ok)
       return this.#checkRenewal(node, request, outcome, minRev, sentAt);
+    if ('isReadOnly' in request) return 0;
+    if (request.op === 'changes' && outcome.ok)
+      checkChanges(this.#ledger.model, request, outcome as ReplyOf<'changes'>);
     if (isOfKind(request, 'change')) return this.#checkWrite(node, request, outcome, minRev);
     const readsKeys = request.op === 'get' || request.op === 'list' || request.op === 'range';
     return readsKeys && outcome.ok ? this.#checkRead(node, request, outcome, minRev) : 0;

@@ -1,9 +1,12 @@
+import { OWNER_LOGIN } from '../../src/state/access.ts';
 import type { Request } from '../../src/wire/ops.ts';
 import type { Outcome } from '../../src/wire/reply.ts';
 import { markOf } from '../checks/ledger.ts';
+import { checkCurrentRead } from '../checks/read-checks.ts';
 import type { ReplyChecker } from '../checks/reply-checker.ts';
 import type { Rng } from '../core/rng.ts';
 import type { Timeline } from '../core/timeline.ts';
+import type { Model } from '../model/model.ts';
 import { MS } from '../world/event-loop.ts';
 import type { SimNode } from '../world/sim-node.ts';
 
@@ -11,7 +14,10 @@ export interface ClientContext {
   readonly timeline: Timeline;
   readonly rng: Rng;
   readonly nodes: readonly SimNode[];
+  readonly model: Model;
   readonly replyChecker: ReplyChecker;
+  /** Whether a node has applied every committed entry, so that it has the state of the model. */
+  readonly isCurrent: (node: SimNode) => boolean;
   /** Runs checks, and records a violation instead of throwing it. */
   readonly guard: (checks: () => void) => void;
   readonly trace: (text: () => string) => void;
@@ -59,7 +65,7 @@ export class Attempt {
       }
       const { incarnation } = this.#node;
       const request = this.#context.rewriteRequest(this.#request);
-      this.#node.request(request, outcome => this.#onReply(outcome), undefined, login);
+      this.#node.request(request, outcome => this.#onReply(outcome, login), undefined, login);
       this.#pollForCrash(incarnation);
     });
   }
@@ -78,11 +84,13 @@ export class Attempt {
     });
   }
 
-  #onReply(outcome: Outcome): void {
-    const { timeline, rng, replyChecker, guard, trace } = this.#context;
+  #onReply(outcome: Outcome, login = OWNER_LOGIN): void {
+    const { timeline, rng, model, replyChecker, isCurrent, guard, trace } = this.#context;
     let rev = 0;
     guard(() => {
       rev = replyChecker.checkReply(this.#node.id, this.#request, outcome, this.#minRev, this.#sentAt);
+      if (outcome.ok && outcome.rev === model.rev && isCurrent(this.#node))
+        checkCurrentRead(model, this.#request, login, outcome);
     });
     trace(() => `${this.#node.id} replies to ${describeRequest(this.#request)}: ${describeOutcome(outcome)}`);
     if (rng.chance(0.005)) return; // the connection breaks, and the reply is lost

@@ -1,5 +1,8 @@
+import { OWNER_LOGIN } from '../../src/state/access.ts';
 import { requiredFeatureLevel } from '../../src/state/command-levels.ts';
-import type { WriteRequest } from '../../src/wire/ops.ts';
+import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
+import type { Request, WriteRequest } from '../../src/wire/ops.ts';
+import { DOCUMENT_PREFIX, DocumentOperations } from '../generator/documents.ts';
 import { type GeneratorOptions, RequestGenerator } from '../generator/requests.ts';
 import type { Login } from '../model/accounts.ts';
 import type { Model } from '../model/model.ts';
@@ -11,10 +14,13 @@ export interface RandomClientOptions extends GeneratorOptions {
   readonly intervalMs: number;
   /** How often the client sends a burst of large writes. */
   readonly burstsPerMinute: number;
+  /** The share of writes that go to the document of `DocumentOperations`. */
+  readonly documentShare?: number;
 }
 
 const MAX_PENDING_REQUESTS = 4;
 const MAX_ATTEMPTS = 4;
+const CROWD_READS = 20;
 /** Together, the writes of a burst exceed one frame, so the leader must split them. */
 const WRITES_PER_BURST = 18;
 
@@ -27,13 +33,18 @@ export class RandomClient {
   readonly #world: ClientContext;
   readonly #model: Model;
   readonly #generator: RequestGenerator;
+  readonly #documents: DocumentOperations;
+  readonly #documentShare: number;
   /** The latest session that this client opened with each login. */
   readonly #sessions = new Map<Login, { readonly id: number; lastSeq: number }>();
 
-  constructor(world: ClientContext, model: Model, options: RandomClientOptions) {
+  constructor(world: ClientContext, options: RandomClientOptions) {
+    const { model } = world;
     this.#world = world;
     this.#model = model;
     this.#generator = new RequestGenerator(world.rng.fork(), model, options);
+    this.#documents = new DocumentOperations(world.rng.fork());
+    this.#documentShare = options.documentShare ?? 0;
     this.attempts = new RequestSender(world);
     this.attempts.repeat(options.intervalMs * MS, () => {
       if (this.attempts.size < MAX_PENDING_REQUESTS) this.#sendNext();
@@ -46,13 +57,15 @@ export class RandomClient {
     const { rng } = this.#world;
     const generator = this.#generator;
     const timeout = rng.pick([300, 1_000, 3_000]);
-    if (rng.chance(0.15)) {
-      const read = { ...generator.keyRead(), timeout, ...(rng.chance(0.3) && { read: 'stale' as const }) };
-      this.attempts.send(read, () => {}, { login: generator.login(read) });
+    if (rng.chance(0.3)) {
+      const read = { ...generator.anyRead(), timeout, ...(rng.chance(0.3) && { read: 'stale' as const }) };
+      this.#read(read as Request, rng.chance(0.1) ? CROWD_READS : 1);
       return;
     }
-    const write = { ...generator.write(), timeout };
-    const login = generator.login(write);
+    const isForDocument =
+      rng.chance(this.#documentShare) && this.#model.level >= FEATURE_LEVEL.standardSchemas;
+    const write = { ...(isForDocument ? this.#documentWrite() : generator.write()), timeout };
+    const login = isForDocument && rng.chance(0.8) ? OWNER_LOGIN : generator.login(write);
     const session = this.#sessions.get(login);
     if (session === undefined || rng.chance(0.3)) {
       this.#send(rng.chance(0.1) ? { op: 'session', ttl: 10, timeout } : write, login, 1);
@@ -65,6 +78,28 @@ export class RandomClient {
     const { timeout: _timeout, ...logged } = writeWithAck;
     const mayAcknowledge = writeWithAck.answered > 0 && requiredFeatureLevel(logged) <= this.#model.level;
     this.#send(mayAcknowledge && rng.chance(0.3) ? writeWithAck : sessionWrite, login, MAX_ATTEMPTS);
+  }
+
+  /** Sends a read as several users, with writes in between, so that nodes share its reply while it is valid. */
+  #read(read: Request, count: number): void {
+    const { rng, timeline } = this.#world;
+    this.attempts.send(read, () => {}, { login: this.#generator.login(read) });
+    if (count === 1) return;
+    timeline.after(rng.exponential(20 * MS), () => {
+      if (!this.attempts.isStopped) this.#read(read, count - 1);
+    });
+  }
+
+  #documentWrite(): WriteRequest {
+    const { schema, partial } = this.#model.policies.byPrefix.get(DOCUMENT_PREFIX) ?? {};
+    const hasSchema = schema !== undefined && !partial;
+    return this.#world.rng.chance(hasSchema ? 0.02 : 0.5) ? this.#setSchema() : this.#documents.write();
+  }
+
+  /** Other writes of this client may have made the document partial, which turns its rules off. */
+  #setSchema(): WriteRequest {
+    const isPartial = this.#model.policies.byPrefix.get(DOCUMENT_PREFIX)?.partial;
+    return { ...this.#documents.setSchema(), ...(isPartial && { partial: false }) };
   }
 
   /** Sends large writes whose bytes are mostly in conditions, so they enlarge the log but not the snapshots. */

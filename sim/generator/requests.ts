@@ -1,10 +1,12 @@
 import type { RoleLimits } from '../../src/wire/fields.ts';
+import type { KeyOp } from '../../src/wire/key-ops.ts';
 import { LIMITS, MAX_LEASE_TTL_SECONDS } from '../../src/wire/limits.ts';
-import type { RequestOf, WriteRequest } from '../../src/wire/ops.ts';
+import type { Request, RequestOf, WriteRequest } from '../../src/wire/ops.ts';
 import type { Rng } from '../core/rng.ts';
 import type { Login } from '../model/accounts.ts';
 import type { Model, ModelRead } from '../model/model.ts';
 import type { KeyRead } from '../model/reads.ts';
+import { DOCUMENT_PREFIX } from './documents.ts';
 import { KeyOperations, listOf, sometimes, weighted } from './key-operations.ts';
 import { PolicyOperations } from './policy-operations.ts';
 
@@ -17,6 +19,8 @@ export interface GeneratorOptions {
   readonly bulkShare?: number;
   /** The share of writes that are transactions near the work limit. Each takes about a second. */
   readonly heavyShare?: number;
+  /** An additional share of writes that change policies, so that many versions are kept. */
+  readonly policyShare?: number;
   /** Set if another client relies on access control staying on. */
   readonly keepsAccessOn?: boolean;
 }
@@ -26,6 +30,17 @@ const ROLES = ['dev', 'ops', 'web'];
 /** Access control requires a user with all permissions, so the generator rarely restricts this user. */
 const ADMIN = 'admin';
 const MAX_BATCHED_RENEWALS = 1_000;
+
+/** A transaction as the etcd port builds it from reads alone. It has no log entry. */
+function withoutWrites(txn: Extract<KeyOp, { op: 'txn' }>): typeof txn {
+  const readsOf = (ops: readonly KeyOp[] = []) =>
+    ops.flatMap((op): KeyOp[] => {
+      if (op.op === 'txn') return [withoutWrites(op)];
+      return op.op === 'get' || op.op === 'range' ? [op] : [];
+    });
+  // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+  return { ...txn, then: readsOf(txn.then), else: readsOf(txn.else) };
+}
 
 /** Generates valid requests of every kind that the feature level of the model allows. */
 export class RequestGenerator {
@@ -47,7 +62,7 @@ export class RequestGenerator {
   write(): WriteRequest {
     const rng = this.#rng;
     const keys = this.#keys;
-    const { largeShare = 0, bulkShare = 0, heavyShare = 0 } = this.#options;
+    const { largeShare = 0, bulkShare = 0, heavyShare = 0, policyShare = 0 } = this.#options;
     if (rng.chance(largeShare)) return this.largeWrite(0.2);
     if (heavyShare > 0 && rng.chance(heavyShare))
       return keys.retryUntilSupported(() => (rng.chance(0.9) ? keys.heaviestTxn() : keys.set()));
@@ -70,7 +85,7 @@ export class RequestGenerator {
         [3, () => ({ op: 'session', ...sometimes(rng, 0.9, () => ({ ttl: keys.ttl() })) })],
         [1, () => ({ op: 'compact', rev: keys.revision() })],
         [1, () => ({ op: 'note-backup' })],
-        [4, () => this.#policies.write()],
+        [4 + 100 * policyShare, () => this.#policies.write()],
         [this.#model.accounts.users.size < USERS.length ? 30 : 10, () => this.#accountChange()],
       ]),
     );
@@ -126,8 +141,36 @@ export class RequestGenerator {
     ]);
   }
 
+  /** Also the reads that the model cannot answer in full. */
+  anyRead(): Request {
+    const rng = this.#rng;
+    const keys = this.#keys;
+    const prefix = () => (rng.chance(0.4) ? rng.pick(['', DOCUMENT_PREFIX]) : keys.prefix());
+    const changes = (): Request => ({
+      op: 'changes',
+      ...(rng.chance(0.7) ? { prefix: prefix() } : { key: keys.key() }),
+      ...weighted<object>(rng, [
+        [3, () => ({ from: 1 + keys.revision() })],
+        // A simulation starts at the epoch.
+        [2, () => ({ since: new Date(rng.below(60_000)).toISOString() })],
+        [1, () => ({ after: `${keys.revision()}.${rng.below(2)}` })],
+      ]),
+      ...sometimes(rng, 0.3, () => ({ limit: rng.between(1, 5) })),
+    });
+    return weighted<Request>(rng, [
+      [12, () => this.read()],
+      [2, changes],
+      [
+        1,
+        () => ({ op: 'validate', prefix: prefix(), ...sometimes(rng, 0.2, () => ({ after: keys.key() })) }),
+      ],
+      [0.5, () => ({ op: 'validate', key: keys.key(), value: keys.set().value })],
+      [2, () => ({ ...withoutWrites(keys.txn()), isReadOnly: true })],
+    ]);
+  }
+
   /** Picks the login for a request: usually a restricted user's, and sometimes a revoked login. */
-  login(request: WriteRequest | ModelRead): Login {
+  login(request: Request): Login {
     const rng = this.#rng;
     const users = [...this.#model.accounts.users.values()];
     const needsAdmin = /user|role|access|compact|policy/.test(request.op);

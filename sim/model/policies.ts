@@ -58,9 +58,10 @@ export class Policies {
   checkValue(key: string, value: string, isSum: boolean): void {
     for (const { prefix, schema, isStandard = false } of this.byPrefix.values()) {
       if (schema === undefined) continue;
-      // That key holds the whole document, and no generated value is a JSON object.
-      if (isStandard && key === prefix.replace(/\/$/, '')) throw new Rejection('BAD_REQUEST', { key });
+      // No generated value is a JSON object, so the key `/app` is unrelated to the document of `/app/`.
       if (!key.startsWith(prefix)) continue;
+      // A prefix without a final slash names the key that holds the whole document.
+      if (isStandard && key === prefix && !prefix.endsWith('/')) throw new Rejection('BAD_REQUEST', { key });
       const hasSeparator = !prefix.endsWith('/') && key[prefix.length] === '/';
       const path = key.slice(prefix.length + (hasSeparator ? 1 : 0));
       if (!allows(JSON.parse(schema), path, { value, isSum, isStandard }))

@@ -54,8 +54,8 @@ export const DISK_MUTANTS: readonly Mutant[] = [
   {
     name: 'a node that starts does not sync the names of its segments',
     file: 'src/disk/journal-open.js',
-    find: 'files.fsyncNow(directoryFd);',
-    replace: '',
+    find: '[directory.path, directory.snapshots, directory.log]',
+    replace: '[directory.path, directory.snapshots]',
     caughtBy: 'nothing is lost in a segment that a killed process created',
   },
   {

@@ -1,4 +1,5 @@
 import { APPLICATION_MUTANTS } from './applications.ts';
+import { COMBINATION_MUTANTS } from './combinations.ts';
 import { CORE_MUTANTS } from './core.ts';
 import { DISK_MUTANTS } from './disks.ts';
 import { MEMBERSHIP_MUTANTS } from './members.ts';
@@ -14,4 +15,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...MEMBERSHIP_MUTANTS,
   ...APPLICATION_MUTANTS,
   ...STORE_MUTANTS,
+  ...COMBINATION_MUTANTS,
 ];

@@ -3,12 +3,13 @@ import { dirname, join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { NO_EXCEPTION_PROPERTY } from '../checks/violation.ts';
 import { CORES, forEachConcurrently, TaskWorker } from '../runner/pool.ts';
-import type { Finding, Task, TaskResult } from '../runner/worker.ts';
+import type { Finding, Task, TaskResult } from '../runner/task.ts';
 import { SCENARIOS } from '../scenarios/scenarios.ts';
 import type { Mutant } from './mutant.ts';
 import { DIST_DIR, makeVariant } from './variants.ts';
 
 const COPIED_DIRECTORIES = ['src', 'client', 'stages', 'sim', 'tools/shared', 'test/shared'];
+const MAX_SEARCHED_SEEDS = 200;
 
 export interface MutantResult {
   readonly mutant: Mutant;
@@ -24,16 +25,19 @@ async function withMutant<T>(mutant: Mutant, use: (tree: string) => Promise<T>):
   const root = join(DIST_DIR, 'planted', `${process.pid}-${mutant.name.replaceAll(/\W+/g, '-')}`);
   const { caughtBy } = mutant;
   const directories =
-    typeof caughtBy === 'string' ? COPIED_DIRECTORIES : [...COPIED_DIRECTORIES, dirname(caughtBy.file)];
+    typeof caughtBy === 'object' && 'file' in caughtBy
+      ? [...COPIED_DIRECTORIES, dirname(caughtBy.file)]
+      : COPIED_DIRECTORIES;
   try {
-    return await use(makeVariant(root, directories, [mutant]));
+    return await use(makeVariant(root, directories, [mutant, ...(mutant.morePatches ?? [])]));
   } finally {
     rmSync(root, { recursive: true, force: true });
   }
 }
 
-/** Whether a simulator check caught the mutant. A plain exception does not count, since it exercises no check. */
-function isKill({ finding }: TaskResult): boolean {
+/** Whether a simulator check caught the mutant. A plain exception counts only if it is the bug, since it exercises no check. */
+function isKill({ caughtBy }: Mutant, { finding }: TaskResult): boolean {
+  if (typeof caughtBy === 'object' && 'property' in caughtBy) return finding?.property === caughtBy.property;
   return finding !== undefined && finding.property !== NO_EXCEPTION_PROPERTY;
 }
 
@@ -67,7 +71,7 @@ function testMutant(
       for (const task of tasksFor(mutant, fallbackSeeds)) {
         runs += 1;
         const result = await worker.run(task);
-        if (!isKill(result)) continue;
+        if (!isKill(mutant, result)) continue;
         const elapsedMs = performance.now() - startedAt;
         if (skipsBaseline !== true) await assertPassesUnmutated(task);
         return { mutant, killedBy: task, finding: result.finding, elapsedMs, runs };
@@ -80,6 +84,11 @@ function testMutant(
 }
 
 function* tasksFor({ caughtBy }: Mutant, seeds: number | undefined): Generator<Task> {
+  if (typeof caughtBy === 'object' && 'fromSeed' in caughtBy) {
+    for (let seed = caughtBy.fromSeed; seed < caughtBy.fromSeed + MAX_SEARCHED_SEEDS; seed += 1)
+      yield { kind: 'seed', seed, only: caughtBy.run };
+    return;
+  }
   if (typeof caughtBy === 'string') yield { kind: 'scenario', name: caughtBy };
   else yield { kind: 'test', ...caughtBy };
   if (seeds === undefined) return;

@@ -12,7 +12,7 @@ export const STORE_MUTANTS: readonly Mutant[] = [
   {
     name: 'a lease is closed at its last logged renewal',
     file: 'src/replica/leases/renewals.js',
-    find: 'due.push([id, isInherited ? now : renewedAt])',
+    find: 'due.push(this.#closingOf(id, open, now))',
     replace: 'due.push([id, store.time])',
     caughtBy: 'a lease that is renewed in memory expires on time',
   },
@@ -35,7 +35,7 @@ export const STORE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the size of an entry does not count its conditions',
-    file: 'src/replica/writes/writes.js',
+    file: 'src/replica/writes/proposer.js',
     find: 'proposals.push(proposal);',
     replace: 'proposals.push({ ...proposal, size: JSON.stringify({ ...command, if: [] }).length });',
     caughtBy: 'a follower catches up on entries with large conditions',

@@ -1,4 +1,4 @@
-import { linkSync, mkdirSync, readdirSync, readFileSync, unlinkSync, writeFileSync } from 'node:fs';
+import { cpSync, linkSync, mkdirSync, readdirSync, readFileSync, unlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
@@ -40,6 +40,7 @@ export function makeVariant(root: string, directories: readonly string[], patche
   mkdirSync(join(root, 'proto'));
   for (const file of ['package.json', 'proto/raftline.proto'])
     linkSync(join(DIST_DIR, '..', file), join(root, file));
+  cpSync(join(DIST_DIR, '../proto/etcd'), join(root, 'proto/etcd'), { recursive: true });
   for (const patch of patches) {
     const file = join(tree, patch.file);
     const text = applyPatch(readFileSync(file, 'utf8'), patch);

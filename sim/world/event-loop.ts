@@ -1,9 +1,16 @@
 import type { Clock, Timer } from '../../src/ports/clock.ts';
 import type { Rng } from '../core/rng.ts';
 import type { Timeline } from '../core/timeline.ts';
+import type { Preemption } from './tuning.ts';
 
 /** One millisecond in microseconds. */
 export const MS = 1_000;
+
+/** Slices end early only while they have taken at most this share of the time, apart from a burst, so that work ends. */
+const MAX_BUSY_SHARE = 0.1;
+const MAX_BURST_US = 100 * MS;
+/** Work takes no simulated time, so without `preemption` a time slice is counted in steps. */
+const DEFAULT_STEPS_PER_SLICE = 16;
 
 export interface EventLoopOptions {
   readonly timeline: Timeline;
@@ -12,6 +19,7 @@ export interface EventLoopOptions {
   readonly rate: number;
   /** The wall-clock time at which the timeline starts; the epoch by default. */
   readonly startDate?: number;
+  readonly preemption?: Preemption | undefined;
   readonly onThrow: (error: unknown) => void;
   readonly afterCallback?: () => void;
 }
@@ -30,6 +38,10 @@ export class EventLoop {
   readonly #immediates: (() => void)[] = [];
   readonly #sends: (() => void)[] = [];
   #isCheckScheduled = false;
+  /** The time that the slices of this iteration have taken, and when the time of all slices will be made up for. */
+  #sliceUs = 0;
+  #restedAt = 0;
+  #steps = 0;
   #deferredTimers: (() => void)[] = [];
   #deferredIo: (() => void)[] = [];
 
@@ -43,7 +55,20 @@ export class EventLoop {
       sendSoon: run => this.#runSoon(this.#sends, run),
       after: (delayMs, run) => this.#startTimer(delayMs, run, false),
       every: (delayMs, run) => this.#startTimer(delayMs, run, true),
+      preempts: () => this.#preempts(),
     };
+  }
+
+  #preempts(): boolean {
+    const { preemption, rng, timeline } = this.#options;
+    this.#steps += 1;
+    if (preemption === undefined) return this.#steps % DEFAULT_STEPS_PER_SLICE === 0;
+    if (!rng.chance(preemption.probability)) return false;
+    if ((this.#restedAt - timeline.now) * MAX_BUSY_SHARE > MAX_BURST_US) return false;
+    const sliceUs = 100 + rng.exponential(preemption.meanSliceUs);
+    this.#restedAt = Math.max(this.#restedAt, timeline.now) + sliceUs / MAX_BUSY_SHARE;
+    this.#sliceUs += sliceUs;
+    return true;
   }
 
   runIoCallback(run: () => void): void {
@@ -102,7 +127,9 @@ export class EventLoop {
     if (this.#isCheckScheduled) return;
     this.#isCheckScheduled = true;
     const { timeline, rng } = this.#options;
-    timeline.after(20 + rng.exponential(60), () => {
+    const delayUs = this.#sliceUs + 20 + rng.exponential(60);
+    this.#sliceUs = 0;
+    timeline.after(delayUs, () => {
       if (!this.isPaused) this.#runImmediates();
     });
   }

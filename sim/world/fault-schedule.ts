@@ -24,8 +24,12 @@ const FAULT_WEIGHTS = {
   'stalled disk': 3,
   'failing disk': 1.5,
   'full disk': 2,
-  'hand over': 2,
+  'full heap': 2,
+  'hand over': 3,
 } as const;
+
+/** Long enough for the nodes to report a stall. */
+const LONG_FAULT_MS = 8_000;
 
 export type Fault = keyof typeof FAULT_WEIGHTS;
 export const ALL_FAULTS = Object.keys(FAULT_WEIGHTS) as Fault[];
@@ -43,11 +47,17 @@ export class FaultSchedule {
   readonly #meanIntervalMs: number;
   #isStopped = false;
 
-  constructor(world: World, rng: Rng) {
+  /** `faults`: the only faults to inject. */
+  constructor(world: World, rng: Rng, faults?: readonly Fault[]) {
     this.#world = world;
     this.#rng = rng;
     this.#meanIntervalMs = rng.pick([150, 400, 1_000, 2_500]);
-    const enabled = new Set(rng.shuffled(ALL_FAULTS).slice(0, rng.between(4, ALL_FAULTS.length)));
+    const enabled = new Set(
+      faults ??
+        rng
+          .shuffled(ALL_FAULTS)
+          .slice(0, rng.between(2, rng.pick([6, ALL_FAULTS.length, ALL_FAULTS.length]))),
+    );
     this.#weightedFaults = ALL_FAULTS.flatMap(fault =>
       Array<Fault>(enabled.has(fault) ? Math.round(FAULT_WEIGHTS[fault] * 10) : 0).fill(fault),
     );
@@ -63,7 +73,8 @@ export class FaultSchedule {
       link.heal();
     }
     for (const node of nodes) {
-      this.#repairDisk(node);
+      node.repairDisk();
+      node.heap.fill(0);
       node.process?.loop.resume();
       this.#world.start(node);
     }
@@ -98,7 +109,8 @@ export class FaultSchedule {
     const world = this.#world;
     const rng = this.#rng;
     const node = (rng.chance(0.5) ? world.leader : undefined) ?? rng.pick(world.nodes);
-    const durationMs = rng.pick([50, 200, 600, 1_500, 4_000]) + rng.exponential(100);
+    const durationMs =
+      (rng.chance(0.05) ? LONG_FAULT_MS : rng.pick([50, 200, 600, 1_500, 4_000])) + rng.exponential(100);
     world.report(`fault: ${fault} at ${node.id} for ${durationMs} ms`);
     switch (fault) {
       case 'kill':
@@ -131,15 +143,19 @@ export class FaultSchedule {
         return;
       case 'slow disk':
         node.disk.syncLatencyUs = rng.pick([5, 30, 200]) * MS;
-        this.#after(durationMs, () => this.#repairDisk(node));
+        this.#after(durationMs, () => node.repairDisk());
         return;
       case 'stalled disk':
         node.disk.stalls = () => true;
-        this.#after(durationMs, () => this.#repairDisk(node));
+        this.#after(durationMs, () => node.repairDisk());
         return;
       case 'full disk':
         node.disk.freeBytes = rng.below(1_000);
-        this.#after(durationMs, () => this.#repairDisk(node));
+        this.#after(durationMs, () => node.repairDisk());
+        return;
+      case 'full heap':
+        node.heap.fill(rng.pick([0.7, 0.8, 0.87, 0.94]));
+        this.#after(durationMs, () => node.heap.fill(0));
         return;
       case 'failing disk':
         node.disk.failsNextSync = true;
@@ -242,13 +258,6 @@ export class FaultSchedule {
 
   #startLater(node: SimNode, delayMs: number): void {
     this.#after(delayMs, () => this.#world.start(node));
-  }
-
-  #repairDisk({ disk }: SimNode): void {
-    disk.syncLatencyUs = 400;
-    disk.freeBytes = Number.POSITIVE_INFINITY;
-    disk.failsNextSync = false;
-    disk.unstall();
   }
 
   /** A node stops when its disk fails. Unsynced data may be lost, as after a power loss. */

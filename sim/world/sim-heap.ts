@@ -1,6 +1,6 @@
 import type { Heap } from '../../src/ports/memory.ts';
 
-/** A heap in which a scenario decides how much memory the runtime takes. */
+/** A heap in which a scenario or a fault decides how much memory the runtime takes. */
 export class SimHeap implements Heap {
   readonly capacityBytes: number;
   readonly #listeners = new Set<(usedBytes: number) => void>();
@@ -14,6 +14,12 @@ export class SimHeap implements Heap {
   fill(ratio: number): void {
     this.#usedBytes = ratio * this.capacityBytes;
     for (const listener of [...this.#listeners, ...this.#listeners]) listener(this.#usedBytes);
+  }
+
+  /** Called when the process ends. */
+  reset(): void {
+    this.#usedBytes = 0;
+    this.#listeners.clear();
   }
 
   observe(listener: (usedBytes: number) => void): () => void {

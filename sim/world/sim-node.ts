@@ -30,6 +30,7 @@ import { type LinkEnd, simCodec } from '../network/sim-link.ts';
 import { type Build, CURRENT_BUILD } from './builds.ts';
 import { EventLoop } from './event-loop.ts';
 import { SimHeap } from './sim-heap.ts';
+import type { Preemption } from './tuning.ts';
 
 const DATA_DIR = '/data';
 /** The same interval as in the production server. */
@@ -49,6 +50,9 @@ export interface NodeEvents {
   /** Called when the node reports that it must stop. */
   onFatal(node: SimNode, error: Error): void;
   onDurable(node: SimNode): void;
+  /** Called when a client's request reaches the node, and when its reply leaves. */
+  onRequest(request: Request): void;
+  onReply(node: SimNode, request: Request, outcome: Outcome): void;
 }
 
 /** The settings that all nodes of a run share. */
@@ -62,6 +66,11 @@ export interface NodeSettings {
   readonly history?: HistoryBounds | undefined;
   /** Heartbeat and election timing; the production values by default. */
   readonly timing?: Timing | undefined;
+  /** Where time slices end; after a fixed number of steps by default. */
+  readonly preemption?: Preemption | undefined;
+  readonly heapBytes?: number | undefined;
+  /** How long an fsync takes on a healthy disk. */
+  readonly syncLatencyUs?: number;
 }
 
 export interface SimNodeOptions extends NodeAddress, NodeSettings {
@@ -97,7 +106,9 @@ export class SimNode implements LinkEnd {
   readonly disk: SimDisk;
   /** The version of the production code that the node runs from its next start. */
   build = CURRENT_BUILD;
-  readonly heap = new SimHeap();
+  /** If set, the node takes its peers for versions with this feature level. */
+  peerLevel: number | undefined;
+  readonly heap: SimHeap;
   durable: DurableLog;
   lostDisk: DurableLog | undefined;
   process: SimProcess | undefined;
@@ -121,6 +132,16 @@ export class SimNode implements LinkEnd {
       },
     });
     this.durable = new DurableLog(this.disk, DATA_DIR);
+    this.heap = new SimHeap(options.heapBytes);
+    this.repairDisk();
+  }
+
+  repairDisk(): void {
+    const { disk } = this;
+    disk.syncLatencyUs = this.#options.syncLatencyUs ?? 400;
+    disk.freeBytes = Number.POSITIVE_INFINITY;
+    disk.failsNextSync = false;
+    disk.unstall();
   }
 
   /** The disk against which this node's votes and acknowledgements are checked: after a wipe, the old disk. */
@@ -175,6 +196,7 @@ export class SimNode implements LinkEnd {
       timeline,
       rng: rng.fork(),
       rate: clockRate,
+      preemption: this.#options.preemption,
       afterCallback: () => events.afterCallback(this),
       onThrow: error => events.onThrow(this, error),
     });
@@ -234,6 +256,7 @@ export class SimNode implements LinkEnd {
   /** Like `kill -9`: all file writes survive, synced or not. */
   kill(): void {
     this.process?.loop.end();
+    this.heap.reset();
     this.process = undefined;
   }
 
@@ -271,11 +294,13 @@ export class SimNode implements LinkEnd {
         certificateName: undefined,
         reply: (outcome, onSent) => {
           if (!process.pending.delete(pendingRequest) || this.process !== process) return;
+          this.#options.events.onReply(this, request, outcome);
           onReply(outcome);
           onSent?.();
         },
       };
       process.pending.add(pendingRequest);
+      this.#options.events.onRequest(request);
       try {
         if (Object.hasOwn(process.build.OPS, request.op))
           process.node.requests.execute(request, pendingRequest);
@@ -309,7 +334,10 @@ export class SimNode implements LinkEnd {
   ): { outcome: Outcome; session?: PeerSession } {
     const process = this.process;
     if (process === undefined) throw new Error(`${this.id} is down`);
-    const accepted = process.node.accept(handshake, connection);
+    const accepted = process.node.accept(
+      { ...handshake, level: this.peerLevel ?? handshake.level },
+      connection,
+    );
     if (accepted.session !== undefined) process.sessions.set(String(handshake.from), accepted.session);
     return accepted;
   }

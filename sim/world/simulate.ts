@@ -1,20 +1,28 @@
+import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
+import { setThresholds } from '../../src/tuning/thresholds.ts';
 import type { OutcomeCounts } from '../checks/history.ts';
 import { Violation } from '../checks/violation.ts';
 import { Rng } from '../core/rng.ts';
 import { MS } from './event-loop.ts';
 import { type Fault, FaultSchedule } from './fault-schedule.ts';
 import { Operator, type OperatorAction } from './operator.ts';
-import { RollingUpgrades } from './upgrades.ts';
+import { chooseTuning, type Tuning } from './tuning.ts';
+import { RollingUpgrades, startAtLevel } from './upgrades.ts';
 import { World } from './world.ts';
 
 /** The length of the fault phase, and the time limit for the recovery afterwards. */
 const DEFAULT_FAULT_DURATION_MS = 60_000;
 const RECOVERY_TIMEOUT_MS = 10_000;
+/** A busy cluster ends its fault phase early. More seeds try more combinations than a longer run of one does. */
+const MAX_FAULT_PHASE_CALLBACKS = 40_000;
+/** The faults that disturb cluster time without a restart, which would excuse a late expiry. */
+const CLOCK_FAULTS: readonly Fault[] = ['pause', 'hand over'];
+const MIB = 1_048_576;
 /** The random client deletes open-ended ranges, so its keys must sort after those of all other clients. */
 const RANDOM_CLIENT_PREFIX = '/z/';
 
 export interface SimulateOptions {
-  /** The length of the fault phase in milliseconds; a minute by default. */
+  /** The maximum length of the fault phase in milliseconds; a minute by default. */
   readonly duration?: number;
   readonly trace?: (line: string) => void;
   /** Called with the world before the simulation starts. */
@@ -41,11 +49,24 @@ export interface SeedResult {
 }
 
 /** Runs a seed: a cluster with faults, and then its recovery. */
-export function simulate(
-  seed: number,
-  { duration = DEFAULT_FAULT_DURATION_MS, trace, onWorld }: SimulateOptions = {},
-): SeedResult {
+export function simulate(seed: number, options: SimulateOptions = {}): SeedResult {
   const rng = new Rng(seed);
+  const tuning = chooseTuning(rng.fork());
+  options.trace?.(`tuning: ${JSON.stringify(tuning)}`);
+  setThresholds(tuning.thresholds);
+  try {
+    return play(seed, rng, tuning, options);
+  } finally {
+    setThresholds();
+  }
+}
+
+function play(
+  seed: number,
+  rng: Rng,
+  { preemption }: Tuning,
+  { duration = DEFAULT_FAULT_DURATION_MS, trace, onWorld }: SimulateOptions,
+): SeedResult {
   const world = new World({
     seed,
     size: rng.pick([3, 3, 3, 5, 5, 4, 2]),
@@ -55,45 +76,51 @@ export function simulate(
     voteFileBytes: rng.pick([200, 2_000]),
     limits: {
       entries: rng.pick([25, 80, 300, 100_000]),
-      bytes: 67_108_864,
       tail: rng.pick([0, 3, 40]),
       chunkBytes: rng.pick([300, 5_000, 131_072]),
       catchUp: rng.pick([0, 5_000, 1_000_000]),
     },
     history: { revisions: rng.pick([20, 60, 60, 250]), characters: 10_000_000 },
+    preemption,
+    heapBytes: rng.pick([undefined, undefined, 32 * MIB, 128 * MIB]),
+    syncLatencyUs: rng.pick([400, 400, 5 * MS, 30 * MS]),
     trace,
   });
   onWorld?.(world);
   for (const node of world.nodes) world.timeline.after(rng.below(500) * MS, () => world.start(node));
-  const keys = ['/a', '/b', '/c', '/d', '/e'].slice(0, rng.between(1, 5));
-  const meanPauseUs = rng.pick([30, 100, 300]) * MS;
-  const clients = rng.between(2, 5);
-  const largeShare = rng.chance(0.1) ? 0.2 : 0;
-  for (let client = 1; client <= clients; client += 1) {
-    world.addClient(`c${client}`, { keys, maxPending: rng.pick([1, 3, 8]), meanPauseUs, largeShare });
-  }
-  const orderedClients = rng.between(0, 2);
-  for (let client = 1; client <= orderedClients; client += 1) world.addOrderedClient(`o${client}`);
+  // Without other writes, leases are renewed without entries, and nodes become idle.
+  const isQuiet = rng.chance(0.2);
+  if (!isQuiet) addWriters(world, rng);
   const watchers = rng.between(0, 3);
   for (let watcher = 1; watcher <= watchers; watcher += 1) {
     world.addWatcher(`w${watcher}`, rng.pick(['/', '/a', RANDOM_CLIENT_PREFIX]));
   }
-  const hasRevokedUser = rng.chance(0.3);
-  if (hasRevokedUser) world.addRevokedUserClient('u');
-  const faultSchedule = new FaultSchedule(world, rng.fork());
+  const holders = rng.pick(isQuiet ? [1, 3, 8] : [0, 2, 6]);
+  // While no lease is within 20 seconds of its end, the leader logs the time less often.
+  const ttls = world.rng.pick([
+    [2, 3],
+    [2, 3, 5, 8, 30],
+    [40, 50],
+  ]);
+  for (let holder = 1; holder <= holders; holder += 1) world.addLeaseHolder(ttls);
+  if (rng.chance(0.6)) world.addAdministrator();
+  world.checkLeaseExpiry();
+  const faultSchedule = new FaultSchedule(
+    world,
+    rng.fork(),
+    isQuiet && world.rng.chance(0.4) ? CLOCK_FAULTS : undefined,
+  );
   const operator = rng.chance(0.5) ? new Operator(world, rng.fork()) : undefined;
   const upgrades = rng.chance(0.3) ? new RollingUpgrades(world, rng.fork()) : undefined;
-  world.addRandomClient({
-    root: RANDOM_CLIENT_PREFIX,
-    keepsAccessOn: hasRevokedUser,
-    intervalMs: rng.pick([80, 200]),
-    bulkShare: rng.chance(0.1) ? 0.02 : 0,
-    burstsPerMinute: rng.chance(0.12) ? 1 : 0,
-  });
-  const hasNoViolation = world.run(duration);
+  if (upgrades === undefined && rng.chance(0.4))
+    startAtLevel(world, rng.between(2, MAX_FEATURE_LEVEL - 1), rng.below(duration));
+  if (rng.chance(0.5)) world.addWatchOpener(RANDOM_CLIENT_PREFIX);
+  world.runUntil(() => world.callbacks >= MAX_FAULT_PHASE_CALLBACKS, duration);
   operator?.stop();
   upgrades?.finishUpgrade();
-  if (hasNoViolation) recover(world, faultSchedule);
+  // The recovery needs writes.
+  if (isQuiet) world.addClient('c', { keys: ['/a'], maxPending: 1, meanPauseUs: 100 * MS, largeShare: 0 });
+  if (world.violation === undefined) recover(world, faultSchedule);
   return {
     seed,
     violation: world.violation,
@@ -111,6 +138,29 @@ export function simulate(
     watchedRevisions: world.watchers.reduce((sum, { events }) => sum + events, 0),
     resumed: world.watchers.reduce((sum, { resumed }) => sum + resumed, 0),
   };
+}
+
+function addWriters(world: World, rng: Rng): void {
+  const keys = ['/a', '/b', '/c', '/d', '/e'].slice(0, rng.between(1, 5));
+  const meanPauseUs = rng.pick([30, 100, 300]) * MS;
+  const clients = rng.between(2, 5);
+  const largeShare = rng.chance(0.1) ? 0.2 : 0;
+  for (let client = 1; client <= clients; client += 1) {
+    world.addClient(`c${client}`, { keys, maxPending: rng.pick([1, 3, 8]), meanPauseUs, largeShare });
+  }
+  const orderedClients = rng.between(0, 2);
+  for (let client = 1; client <= orderedClients; client += 1) world.addOrderedClient(`o${client}`);
+  const hasRevokedUser = rng.chance(0.3);
+  if (hasRevokedUser) world.addRevokedUserClient('u');
+  world.addRandomClient({
+    root: RANDOM_CLIENT_PREFIX,
+    keepsAccessOn: hasRevokedUser,
+    intervalMs: rng.pick([30, 80, 200]),
+    bulkShare: rng.chance(0.1) ? 0.02 : 0,
+    burstsPerMinute: rng.chance(0.12) ? 1 : 0,
+    policyShare: rng.pick([0, 0.1]),
+    documentShare: rng.pick([0, 0.3, 0.7]),
+  });
 }
 
 /** After all faults are repaired, the cluster must accept writes within a time limit, and all nodes must converge. */

@@ -44,6 +44,19 @@ export class RollingUpgrades {
   }
 }
 
+/**
+ * Keeps a cluster at an earlier feature level for a while, as members of an earlier version would. All its features then
+ * run at that level, and through the upgrade.
+ */
+export function startAtLevel(world: World, level: number, durationMs: number): void {
+  for (const node of world.nodes) node.peerLevel = level;
+  world.timeline.after(durationMs * MS, () => {
+    world.report(`the nodes support levels above ${level}`);
+    for (const node of world.nodes) node.peerLevel = undefined;
+    for (const path of world.machines.paths) path.breakConnection();
+  });
+}
+
 /** Rewrites a `set` of `/a` to the next version's `put`. Session writes are left alone, because they may be retries. */
 function useNewOperation(request: Request): Request {
   const isNew = request.op === 'set' && request.key === '/a' && request.session === undefined;

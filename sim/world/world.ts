@@ -6,16 +6,20 @@ import type { Outcome } from '../../src/wire/reply.ts';
 import { checkState } from '../checks/check-state.ts';
 import { History, type OutcomeCounts } from '../checks/history.ts';
 import { Invariants } from '../checks/invariants.ts';
+import { EXPIRY_CHECK_INTERVAL_MS, LeaseExpiryChecker } from '../checks/lease-expiry.ts';
 import { Ledger } from '../checks/ledger.ts';
 import { MessageChecker } from '../checks/message-checker.ts';
 import { ReplyChecker } from '../checks/reply-checker.ts';
 import { messageOf, Violation, violationFromError } from '../checks/violation.ts';
+import { Administrator } from '../clients/administrator.ts';
 import type { ClientContext, RequestSender } from '../clients/attempt.ts';
+import { LeaseHolder } from '../clients/lease-holder.ts';
 import { OrderedClient, OrderedConnection } from '../clients/ordered-client.ts';
 import { RandomClient, type RandomClientOptions } from '../clients/random-client.ts';
 import { RevokedUserClient } from '../clients/revoked-user-client.ts';
 import { SimClient, type Workload } from '../clients/sim-client.ts';
 import { SimWatcher } from '../clients/sim-watcher.ts';
+import { WatchOpener } from '../clients/watch-opener.ts';
 import { Rng } from '../core/rng.ts';
 import { Timeline } from '../core/timeline.ts';
 import type { NetworkPath } from '../network/network-path.ts';
@@ -52,6 +56,8 @@ export class World {
   readonly replyChecker: ReplyChecker;
   readonly invariants: Invariants;
   readonly history = new History();
+  readonly #expiryChecker: LeaseExpiryChecker;
+  #administrator: Administrator | undefined;
   readonly tally: OutcomeCounts = { done: 0, conflict: 0, unknown: 0, rejected: 0, stale: 0 };
   callbacks = 0;
   /** The steps that the linearizability checker needed at the end. */
@@ -94,6 +100,8 @@ export class World {
     this.rng = new Rng(seed);
     this.ledger = new Ledger({ now: () => this.timeline.now, maxClockRate: 1 + drift });
     this.replyChecker = new ReplyChecker(this.ledger);
+    this.#expiryChecker = new LeaseExpiryChecker(this.ledger.model, 1 - drift);
+    this.ledger.observers.push(this.#expiryChecker);
     this.#trace = trace;
     this.machines = new Machines({
       timeline: this.timeline,
@@ -256,7 +264,26 @@ export class World {
   }
 
   addRandomClient(options: RandomClientOptions): void {
-    this.#clients.push(new RandomClient(this.#clientContext(), this.ledger.model, options).attempts);
+    this.#clients.push(new RandomClient(this.#clientContext(), options).attempts);
+  }
+
+  addLeaseHolder(ttls: readonly number[]): void {
+    this.#clients.push(new LeaseHolder(this.#clientContext(), ttls).attempts);
+  }
+
+  addWatchOpener(root: string): void {
+    this.#clients.push(new WatchOpener(this.#clientContext(), root).attempts);
+  }
+
+  addAdministrator(): void {
+    this.#administrator = new Administrator(this.#clientContext(), this.invariants);
+    this.#clients.push(this.#administrator.attempts);
+  }
+
+  /** Checks from now on that leases expire in time. */
+  checkLeaseExpiry(): void {
+    this.#guard(() => this.#expiryChecker.check(this.leader));
+    this.timeline.after(EXPIRY_CHECK_INTERVAL_MS * MS, () => this.checkLeaseExpiry());
   }
 
   addRevokedUserClient(name: string): void {
@@ -289,7 +316,10 @@ export class World {
     const guard = (checks: () => void) => this.#guard(checks);
     const trace = (text: () => string) => this.trace(text);
     const rewriteRequest = (request: Request) => this.rewriteRequest(request);
-    return { timeline, nodes, replyChecker, guard, trace, rewriteRequest, rng: this.rng.fork() };
+    const { model } = this.ledger;
+    const isCurrent = ({ raft }: SimNode) => raft?.state.lastApplied === this.ledger.lastIndex;
+    const rng = this.rng.fork();
+    return { timeline, nodes, model, replyChecker, isCurrent, guard, trace, rewriteRequest, rng };
   }
 
   stopClients(): void {
@@ -356,10 +386,17 @@ export class World {
   }
 
   readonly #events: NodeEvents = {
-    onStart: node => this.#guard(() => this.invariants.check(node)),
+    onStart: node => {
+      this.#expiryChecker.onStart(node);
+      this.#guard(() => this.invariants.check(node));
+    },
+    onRequest: request => this.#expiryChecker.onRequest(request),
+    onReply: (node, request, outcome) =>
+      this.#guard(() => this.#expiryChecker.onReply(node, request, outcome)),
     afterCallback: node => {
       this.callbacks += 1;
       this.#guard(() => this.invariants.check(node));
+      this.#administrator?.afterCallback(node);
     },
     onThrow: (node, error) => {
       // An uncaught exception terminates the process.
@@ -383,6 +420,7 @@ export class World {
 
   #onArrival(from: string, to: string, message: NodeMessage): boolean {
     if (!this.filter(from, to, message)) return false;
+    if (message.type === 'forward') this.#expiryChecker.onRequest(message.request);
     this.trace(() => `${to} <- ${from} ${describe(message)}`);
     return true;
   }

@@ -8,14 +8,15 @@ long.describe('mutants', () => {
   const testByMutant = new Map<string, string>();
 
   before(async function () {
-    this.timeout(300_000);
+    this.timeout(1_500_000);
     await testMutants(MUTANTS, { skipsBaseline: true }, ({ mutant, finding }) => {
       if (finding !== undefined) testByMutant.set(mutant.name, finding.property);
     });
   });
 
   for (const { name, caughtBy } of MUTANTS) {
-    const testTitle = typeof caughtBy === 'string' ? caughtBy : caughtBy.title;
+    const testTitle =
+      typeof caughtBy === 'string' ? caughtBy : 'title' in caughtBy ? caughtBy.title : caughtBy.property;
     it(`a mutant is caught: ${name}, by "${testTitle}"`, () => {
       expect(testByMutant.get(name)).to.be.a('string');
     });
@@ -24,7 +25,8 @@ long.describe('mutants', () => {
 
 describe('the patches of mutants', () => {
   it('every mutant can be applied to the current code', () => {
-    for (const mutant of MUTANTS) expect(patchedFile(mutant)).to.be.a('string');
+    for (const patch of MUTANTS.flatMap(mutant => [mutant, ...(mutant.morePatches ?? [])]))
+      expect(patchedFile(patch)).to.be.a('string');
   });
 
   it('a patch that matches no location or several is an error', () => {

@@ -1,10 +1,10 @@
 import { expect } from 'chai';
 import { runSeeds } from '../../sim/runner/pool.ts';
 import { describeFinding, Summary } from '../../sim/runner/summary.ts';
-import type { TaskResult } from '../../sim/runner/worker.ts';
+import type { TaskResult } from '../../sim/runner/task.ts';
 import { long } from '../shared/long.ts';
 
-/** The number of seeds, and the simulated seconds of fault injection per seed. Neither scales with machine speed. */
+/** The number of seeds, and the most simulated seconds of fault injection per seed. Neither scales with machine speed. */
 const SEED_COUNT = 60;
 const FAULT_SECONDS = 60;
 

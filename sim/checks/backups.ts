@@ -1,0 +1,36 @@
+import { isDeepStrictEqual } from 'node:util';
+import { ImageReader, serializeStore } from '../../src/state/image.ts';
+import { rebaseForNewCluster } from '../../src/state/new-cluster.ts';
+import type { Store } from '../../src/state/store.ts';
+import type { Model } from '../model/model.ts';
+import { abbreviate } from '../model/replies.ts';
+import { violated } from './violation.ts';
+
+/** Checks that a backup has the keys of its revision, and then restores it as `raftline restore` does. */
+export function checkBackup(name: string, backup: Store | undefined, rev: number, model: Model): void {
+  const expect = (subject: string, actual: unknown, expected: unknown): void => {
+    if (isDeepStrictEqual(actual, expected)) return;
+    const details = `${subject} of ${name}: ${abbreviate(actual)}, not ${abbreviate(expected)}`;
+    violated('a backup restores the state of its revision', details);
+  };
+  if (backup === undefined) violated('a backup restores the state of its revision', `${name} is incomplete`);
+  expect('the revision', backup.rev, rev);
+  const leases = [...backup.leases.entries()];
+  rebaseForNewCluster(backup);
+  const reader = new ImageReader();
+  for (const record of serializeStore(backup, true)) reader.addRecord(JSON.parse(JSON.stringify(record)));
+  const restored = reader.finish();
+  expect('the hash after a restart', restored.hash, backup.hash);
+  expect(
+    'the keys',
+    [...restored.entries('')].map(([key, entry]) => ({ key, ...entry })),
+    model.keys.select({}, rev),
+  );
+  expect(
+    'the leases',
+    [...restored.leases.entries()].map(({ id, deadline }) => [id, deadline]),
+    leases.map(({ id, ttl }) => [id, restored.time + ttl * 1_000]),
+  );
+  expect('the sessions', [...restored.sessions.entries()], []);
+  expect('whether the revision is new', restored.rev > model.rev, true);
+}

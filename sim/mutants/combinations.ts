@@ -1,0 +1,77 @@
+import type { Mutant } from './mutant.ts';
+
+const CLUSTER_TIME_FILE = 'src/replica/leases/cluster-time.js';
+const RENEWALS_FILE = 'src/replica/leases/renewals.js';
+const LATE_EXPIRY = 'no lease expires late';
+
+/** Bugs that show only where several features meet. No scenario aims at them: the seeds must find them. */
+export const COMBINATION_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'the log evicts entries that are handed out but not applied',
+    file: 'src/raft/state.js',
+    find: 'this.log.evictThrough(Math.min(this.lastApplied,',
+    replace: 'this.log.evictThrough(Math.min(this.#applyingIndex,',
+    morePatches: [
+      {
+        file: 'src/raft/state.js',
+        find: 'this.log.shrinkCache(this.lastApplied,',
+        replace: 'this.log.shrinkCache(this.#applyingIndex,',
+      },
+    ],
+    caughtBy: { run: 'world', property: "the node's own invariants", fromSeed: 1 },
+  },
+  {
+    name: 'heartbeats keep a leader whose entries do not arrive',
+    file: 'src/peers/stall-detector.js',
+    find: 'return this.#stalledMs >= MAIN_CONNECTION_STALL_MS;',
+    replace: 'return false;',
+    caughtBy: {
+      run: 'applications',
+      property: 'writes continue while one node loses large packets',
+      fromSeed: 1,
+    },
+  },
+  {
+    name: 'a follower subtracts its pauses from cluster time',
+    file: CLUSTER_TIME_FILE,
+    find: "this.#checkedAt = state.role === 'leader' ? clockTime : undefined;",
+    replace: 'this.#checkedAt = clockTime;',
+    morePatches: [
+      {
+        file: CLUSTER_TIME_FILE,
+        find: "this.#context.state.role !== 'leader' || this.#checkedAt",
+        replace: 'this.#checkedAt',
+      },
+      { file: CLUSTER_TIME_FILE, find: 'return isNeeded && ', replace: 'return false && ' },
+    ],
+    caughtBy: { run: 'world', property: LATE_EXPIRY, fromSeed: 1 },
+  },
+  {
+    name: 'rejected grants postpone the closing of a lease',
+    file: RENEWALS_FILE,
+    find: 'if (isDue && ',
+    replace: 'if (isDue && !this.#isPending(open.awaited) && ',
+    caughtBy: { run: 'world', property: LATE_EXPIRY, fromSeed: 1 },
+  },
+  {
+    name: 'the closing of a lease overrides a renewal in flight',
+    file: RENEWALS_FILE,
+    find: 'if (!this.#isPending(awaited))',
+    replace: 'if (true)',
+    caughtBy: { run: 'world', property: 'nothing expires early', fromSeed: 1 },
+  },
+  {
+    name: 'a registry that is over maxProperties accepts every leased key',
+    file: 'src/schema/document-validation.js',
+    find: '(includesLeased && hasGrown(earlier, finding))',
+    replace: 'false',
+    caughtBy: { run: 'world', property: 'no write breaks a schema', fromSeed: 1 },
+  },
+  {
+    name: 'a node replies to hash while it loads a snapshot',
+    file: 'src/node/client-requests.js',
+    find: "if (request.op === 'hash' && router !== undefined)",
+    replace: 'if (false)',
+    caughtBy: { run: 'world', property: 'equal hashes at equal indexes', fromSeed: 1 },
+  },
+];
