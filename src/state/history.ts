@@ -48,7 +48,7 @@ export const NO_HISTORY: HistoryBounds = { revisions: 0, characters: 0 };
 /** Revisions are stored in chunks. Copies of the history share full chunks, and a chunk is freed as a whole. */
 const REVISIONS_PER_CHUNK = 32;
 /** A revision above this size is freed as soon as it is compacted, without waiting for the rest of its chunk. */
-const LARGE_REVISION_BYTES = 65_536;
+const LARGE_REVISION_BYTES = 16_384;
 /** The fixed overhead of an event, counted against the history's size limit in addition to its key and value. */
 const EVENT_OVERHEAD_CHARACTERS = 64;
 
@@ -411,11 +411,13 @@ export class History {
       const { attributions, offsets, byteOffsets } = this.#chunks[0] as HistoryChunk;
       const index = this.#compactedRev - this.#firstRev;
       this.#compactedAttribution = attributions[index] as Attribution;
-      this.#removedCharacters = offsets[index] as number;
+      const characters = (offsets[index] as number) - this.#removedCharacters;
+      this.#removedCharacters += characters;
       const bytes = (byteOffsets[index] as number) - this.#removedBytes;
       this.#removedBytes += bytes;
       if (index + 1 < REVISIONS_PER_CHUNK) {
-        if (bytes > LARGE_REVISION_BYTES) this.#clearRevision(this.#compactedRev);
+        // Only `characters` includes the new values, which the store may have dropped since.
+        if (Math.max(bytes, characters) > LARGE_REVISION_BYTES) this.#clearRevision(this.#compactedRev);
         continue;
       }
       this.#chunks.shift();
