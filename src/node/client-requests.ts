@@ -396,9 +396,16 @@ export class ClientRequests implements RaftService {
   #whoami(login: number | undefined): Outcome {
     const { rev, access } = this.store;
     const description = access.describe(login);
-    const limit = this.#server().ledger.accounts.replies.maxBytes;
-    if (valueBytes(description) <= limit) return { ok: true, rev, ...description };
-    const message = `the permissions of this user exceed the ${limit} bytes that this node has for replies; list them with "roles"`;
+    const bytes = valueBytes(description);
+    const limit = bytes > LIMITS.value ? this.#maxReplyBytes : LIMITS.value;
+    if (bytes <= limit) return { ok: true, rev, ...description };
+    const message = `the permissions of this user exceed the ${limit} bytes that this node has memory for; list them with "roles"`;
     return failed(failure('TOO_LARGE', message, { limit }));
+  }
+
+  /** Half of the free heap, since JSON is built in parts and then copied into one string. */
+  get #maxReplyBytes(): number {
+    const heap = this.#node.replica?.report.healthMetrics.heap;
+    return heap === undefined ? Number.POSITIVE_INFINITY : Math.floor((heap.limit - heap.used) / 2);
   }
 }

@@ -55,6 +55,7 @@ class ScriptedNode {
   readonly id = 'n1';
   readonly stage = 8;
   isLoading = false;
+  heap = { used: 0, limit: 100_000_000 };
   readonly earlyRequests = new EarlyRequests(currentPlatform().clock, 2_000);
   readonly requests: ClientRequests;
   readonly routed: { request: Request; responder: Responder }[] = [];
@@ -92,6 +93,7 @@ class ScriptedNode {
     if (store === undefined) return undefined;
     return {
       store,
+      report: { healthMetrics: { heap: this.heap } },
       core: { state: { term: 7 }, membership: { isRemoved: this.isRemoved } },
       onFailedLogin: (user: string, address: string) => this.failedLogins.push(`${user}@${address}`),
       requests: {
@@ -226,6 +228,23 @@ long.describe(
         rev: node.store?.rev,
       });
       expect(node.routed).to.deep.equal([]);
+    });
+
+    it('whoami fails only if the heap has no room for the permissions of the user', async () => {
+      const prefixes = Array(LIMITS.conditions).fill('/'.repeat(LIMITS.key));
+      const roles = ['a', 'b', 'c', 'd', 'e'];
+      const changes = roles.map(role => ({
+        op: 'set-role',
+        role,
+        read: prefixes,
+        write: prefixes,
+        by: OWNER_LOGIN,
+      }));
+      const node = new ScriptedNode(write(storeWithUsers(), ...changes, setUser('bob', { roles })));
+      expect(await node.send({ op: 'whoami' }, node.as('bob'))).to.include({ ok: true });
+      node.heap.used = node.heap.limit - 2_000_000;
+      expect((await node.send({ op: 'whoami' }, node.as('bob'))).error?.code).to.equal('TOO_LARGE');
+      expect(await node.send({ op: 'whoami' }, node.as('root'))).to.include({ ok: true });
     });
 
     it('hello hides the node and its cluster only from anonymous clients under access control', async () => {
