@@ -11,16 +11,24 @@ import { PendingGrowth } from './pending-growth.ts';
 const PEAK_RATIO = 0.88;
 /** The fraction of the heap that may be in use while a write is applied. */
 export const LIMIT_RATIO = 0.95;
-/**
- * The leader admits large metadata up to this fraction of the heap. Above it, a follower drops entries that add data.
- * That happens if its heap is too small.
- */
+/** Above this fraction of the heap, a follower drops entries that add data. This happens if its heap is too small. */
 const EXHAUSTED_RATIO = 0.85;
-/** Small metadata is admitted for longer, so that clients can still open a session and remove something. */
-const SMALL_METADATA_RATIO = 0.9;
+/** The ceiling is the fraction of the heap that a node may hold for good. It is lower in a small heap. */
+const MAX_CEILING_RATIO = 0.93;
+const MIN_CEILING_RATIO = 0.75;
+/** The history, the caches and clients take this much above the ceiling, since each has a minimum share. */
+const MIN_SHARES_RATIO = 0.04;
+/**
+ * This much stays free besides, for the copies that no account shows. A value of 1 MB can take 2 MB, and
+ * exists as a line, as a parsed request, in the parts and the whole of its record, and as a previous value.
+ */
+const WORKING_BYTES = 12_000_000;
+/**
+ * Large metadata stops this far below the ceiling, so that clients can still open a session and remove
+ * something. This far above it, a node closes watches, and a follower drops entries with large metadata.
+ */
+const CEILING_MARGIN_RATIO = 0.02;
 export const SMALL_METADATA_BYTES = 4_096;
-/** Above this fraction of the heap, a node closes watches, and a follower also drops entries with large metadata. */
-const OVERLOADED_RATIO = 0.92;
 /** Loaded schemas are evicted above this fraction of the heap. */
 const CACHE_RATIO = 0.75;
 /** How much of the heap a collection may attribute to the runtime beyond a full memory before it is verified at once. */
@@ -54,6 +62,7 @@ export class Headroom {
   readonly pending = new PendingGrowth();
   readonly #ledger: Ledger;
   readonly #capacityBytes: number;
+  readonly #ceilingRatio: number;
   #state: 'available' | 'measuring' | 'full' = 'available';
   #nextMeasurementAt = 0;
   #measurementsInProgress = 0;
@@ -68,6 +77,8 @@ export class Headroom {
   constructor(ledger: Ledger) {
     this.#ledger = ledger;
     this.#capacityBytes = ledger.heap.capacityBytes;
+    const ratio = Math.max(MIN_CEILING_RATIO, 1 - MIN_SHARES_RATIO - WORKING_BYTES / this.#capacityBytes);
+    this.#ceilingRatio = Math.min(MAX_CEILING_RATIO, ratio);
     this.stop = ledger.heap.observe(usedBytes => this.#onMeasured(usedBytes));
   }
 
@@ -88,7 +99,7 @@ export class Headroom {
 
   /** Whether the state is larger than any leader with the same heap would have let it grow. */
   get isOverloaded(): boolean {
-    return this.#heldBytes > OVERLOADED_RATIO * this.#capacityBytes;
+    return this.#heldBytes > this.#overloadedBytes;
   }
 
   /**
@@ -96,8 +107,8 @@ export class Headroom {
    * Returns `unknown` while earlier writes or a measurement have yet to show whether it fits.
    */
   reserveMetadata(bytes: number, reservedBytes: number): 'reserved' | 'unknown' | 'no room' {
-    const ratio = bytes <= SMALL_METADATA_BYTES ? SMALL_METADATA_RATIO : EXHAUSTED_RATIO;
-    const maxBytes = Math.min(ratio * this.#capacityBytes, LIMIT_RATIO * this.#capacityBytes - reservedBytes);
+    const limitBytes = bytes <= SMALL_METADATA_BYTES ? this.#ceilingBytes : this.#largeCeilingBytes;
+    const maxBytes = Math.min(limitBytes, LIMIT_RATIO * this.#capacityBytes - reservedBytes);
     const spareBytes = maxBytes - this.#heldBytes;
     if (this.pending.bytes + bytes <= spareBytes) {
       this.pending.add(bytes);
@@ -109,9 +120,23 @@ export class Headroom {
     return 'unknown';
   }
 
+  get #ceilingBytes(): number {
+    return this.#ceilingRatio * this.#capacityBytes;
+  }
+
+  get #largeCeilingBytes(): number {
+    return (this.#ceilingRatio - CEILING_MARGIN_RATIO) * this.#capacityBytes;
+  }
+
+  get #overloadedBytes(): number {
+    return (this.#ceilingRatio + CEILING_MARGIN_RATIO) * this.#capacityBytes;
+  }
+
   /** Watches need not respect the reserve for removals, since they can be closed. */
   get hasRoomForWatcher(): boolean {
-    return this.#hasFewWatchers || this.#bytesBelowPeak > 0;
+    return (
+      this.#hasFewWatchers || this.#heldBytes + this.#ledger.accounts.watchers.bytes < this.#ceilingBytes
+    );
   }
 
   get #hasFewWatchers(): boolean {
@@ -134,20 +159,19 @@ export class Headroom {
     // Nor may the last few percent of the runtime, which includes garbage while the node is busy.
     const garbageBytes = Math.min(
       this.#runtimeBytes - MIN_RUNTIME_BYTES,
-      (LIMIT_RATIO - OVERLOADED_RATIO) * this.#capacityBytes,
+      CEILING_MARGIN_RATIO * this.#capacityBytes,
     );
-    const bytes = stateBytes + watchers.bytes - unmeasuredBytes - garbageBytes;
-    return bytes > OVERLOADED_RATIO * this.#capacityBytes;
+    return stateBytes + watchers.bytes - unmeasuredBytes - garbageBytes > this.#overloadedBytes;
   }
 
-  /** How much data can still be added; negative above the limits. History can be compacted, so it counts as free. */
+  /** How much data can still be added; negative above the limits. The history and watches yield, so they count as free. */
   get freeBytes(): number {
     return Math.min(FULL_MEMORY_RATIO * this.#capacityBytes - this.#stateBytes, this.reservableBytes);
   }
 
   /** How much more memory can be set aside for the temporary cost of removing keys (the `removals` account). */
   get reservableBytes(): number {
-    return this.#bytesBelowPeak - this.#ledger.accounts.removals.bytes;
+    return PEAK_RATIO * this.#capacityBytes - this.#heldBytes - this.#ledger.accounts.removals.bytes;
   }
 
   /** How much one write may allocate while it is applied. */
@@ -156,7 +180,8 @@ export class Headroom {
   }
 
   get maxHistoryBytes(): number {
-    return Math.max(MIN_SHARE_RATIO * this.#capacityBytes, this.freeBytes);
+    const spareBytes = Math.min(this.freeBytes, this.reservableBytes - this.#ledger.accounts.watchers.bytes);
+    return Math.max(MIN_SHARE_RATIO * this.#capacityBytes, spareBytes);
   }
 
   /** It is 0 before memory counts as full, since schemas may take more than their account shows. */
@@ -238,9 +263,9 @@ export class Headroom {
 
   /** The limits for clients assume a state of at most `FULL_MEMORY_RATIO`, which metadata may exceed. */
   #fitClientAccounts(): void {
-    const { calls, requests } = this.#ledger.accounts;
-    const leftBytes = this.#bytesBelowPeak + (LIMIT_RATIO - PEAK_RATIO) * this.#capacityBytes;
-    calls.fitTo(Math.max(MIN_CLIENT_BYTES, leftBytes));
+    const { calls, requests, watchers } = this.#ledger.accounts;
+    const leftBytes = this.#overloadedBytes - this.#heldBytes - watchers.bytes;
+    calls.fitTo(Math.max(Math.min(MIN_CLIENT_BYTES, MIN_SHARE_RATIO * this.#capacityBytes), leftBytes));
     requests.fitTo(Math.max(MIN_CLIENT_BYTES, leftBytes / 2));
   }
 

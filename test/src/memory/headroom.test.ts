@@ -11,8 +11,8 @@ class ScriptedHeap extends SimHeap {
   readonly ledger = new Ledger(this);
   readonly memory = new Headroom(this.ledger);
 
-  constructor() {
-    super(1_000 * MB);
+  constructor(megabytes = 1_000) {
+    super(megabytes * MB);
   }
 
   override measure(done: (usedBytes: number) => void): void {
@@ -140,6 +140,27 @@ describe('the memory that a node has left', () => {
     expect(memory).to.include({ freeBytes: 200 * MB, maxHistoryBytes: 200 * MB, usedBytes: 750 * MB });
     heap.hold({ keys: 700 });
     expect(memory.maxHistoryBytes).to.equal((1_000 * MB) / 64);
+  });
+
+  it('watches take the room of the history, but never make memory full', () => {
+    heap.hold({ keys: 442, watchers: 400 });
+    expect(memory).to.include({ freeBytes: 200 * MB, maxHistoryBytes: 30 * MB });
+    heap.hold({ watchers: 450 });
+    expect(memory).to.include({ freeBytes: 200 * MB, isMeasuring: false, hasRoomForWatcher: true });
+  });
+
+  it('metadata leaves 7% of a large heap free, and in a small one the room to handle the largest value', () => {
+    const fits = (heapMegabytes: number, megabytes: number) => {
+      const { ledger, memory: headroom } = new ScriptedHeap(heapMegabytes);
+      ledger.accounts.access.set(megabytes * MB - headroom.usedBytes);
+      return headroom.reserveMetadata(1, 0) === 'reserved';
+    };
+    expect([fits(1_000, 929), fits(1_000, 931), fits(64, 49), fits(64, 50)]).to.eql([
+      true,
+      false,
+      true,
+      false,
+    ]);
   });
 
   for (const account of ['removals', 'snapshots', 'watches'] as const)

@@ -141,16 +141,16 @@ describe('metadata in a full memory', () => {
 
   it('every kind is accepted for as long as it fits, and small ones for longer', () => {
     const all = [...LARGE, ...SMALL];
-    expect(acceptedOf(fullNodeWith(100_000, 0.85), all)).to.eql(all);
-    expect(acceptedOf(fullNodeWith(5_000, 0.85), all)).to.eql(SMALL);
-    expect(acceptedOf(fullNodeWith(0, 0.9), all)).to.eql([]);
-    expect(check(fullNodeWith(0, 0.9), LISTING)).to.match(
+    expect(acceptedOf(fullNodeWith(100_000, 0.91), all)).to.eql(all);
+    expect(acceptedOf(fullNodeWith(5_000, 0.91), all)).to.eql(SMALL);
+    expect(acceptedOf(fullNodeWith(0, 0.93), all)).to.eql([]);
+    expect(check(fullNodeWith(0, 0.93), LISTING)).to.match(
       /^the nodes have no memory left for what a session/,
     );
   });
 
   it('an overfull node accepts removals, and in a session too unless sessions are what fills it', () => {
-    const node = fullNodeWith(0, 0.93);
+    const node = fullNodeWith(0, 0.94);
     const removals = [REMOVE, { op: 'remove-role', role: 'web' }, { ...LISTING, session: undefined }];
     expect(acceptedOf(node, [...removals, ...SESSION_WRITES])).to.eql([...removals, ...SESSION_WRITES]);
     node.memory.pending.add(node.heap.capacityBytes / 64);
@@ -158,7 +158,7 @@ describe('metadata in a full memory', () => {
   });
 
   it('a write waits while those that are logged but not applied may take the rest', () => {
-    const node = fullNodeWith(20_000, 0.85);
+    const node = fullNodeWith(20_000, 0.91);
     expect([LISTING, LISTING].map(request => check(node, request))).to.eql(['ok', 'wait']);
     node.memory.pending.settle(6, 7);
     expect(check(node, LISTING)).to.equal('wait');
@@ -168,13 +168,13 @@ describe('metadata in a full memory', () => {
 
   it('a retry is accepted, and so is a write that acknowledges as much as it retains', () => {
     const first = { ...txn(1, { op: 'list', prefix: '/k/', values: true }), seq: 1, at: 0 };
-    const isAccepted = (request: object) => check(fullNodeWith(0, 0.85, first), request) === 'ok';
+    const isAccepted = (request: object) => check(fullNodeWith(0, 0.91, first), request) === 'ok';
     expect([first, LISTING, { ...LISTING, answered: 1 }].map(isAccepted)).to.eql([true, false, true]);
   });
 
   it('metadata leaves the memory that the expiry of a lease needs', () => {
-    const node = fullNodeWith(100_000, 0.85);
-    node.store.removalBytes = () => 0.1 * node.heap.capacityBytes + 95_000;
+    const node = fullNodeWith(100_000, 0.91);
+    node.store.removalBytes = () => 0.04 * node.heap.capacityBytes + 95_000;
     expect(acceptedOf(node, LARGE.slice(1))).to.eql([]);
   });
 
@@ -196,6 +196,6 @@ describe('metadata in a full memory', () => {
       const { memory, store } = fullNodeWith(0, ratio);
       return commands.filter(command => hasMemoryForEntries([{ command } as Entry], memory, store));
     };
-    expect([0.84, 0.91, 0.93].map(takenAt)).to.eql([commands, commands.slice(1), commands.slice(2)]);
+    expect([0.84, 0.94, 0.96].map(takenAt)).to.eql([commands, commands.slice(1), commands.slice(2)]);
   });
 });

@@ -54,12 +54,12 @@ describe('opening and closing watches', () => {
 
   it('a full node opens watches for as long as they fit', () => {
     node.ledger.accounts.watchers.set(node.heap.capacityBytes / 64);
-    node.ledger.accounts.keys.set(0.88 * node.heap.capacityBytes - node.memory.usedBytes - 1);
+    node.ledger.accounts.keys.set(0.93 * node.heap.capacityBytes - node.memory.usedBytes - 1);
     expect([node.watch(client).result, node.watch(client).result]).to.deep.equal(['ok', 'BUSY']);
   });
 
   it('a few watches are opened and stay open, however full the heap is', () => {
-    node.ledger.accounts.keys.set(0.94 * node.heap.capacityBytes);
+    node.ledger.accounts.keys.set(0.96 * node.heap.capacityBytes);
     node.watch(client);
     node.watches.afterReadyCycle();
     expect(node.watches.count).to.equal(1);
@@ -72,7 +72,7 @@ describe('opening and closing watches', () => {
     it(`only as many watches are closed as ${subject} needs the memory of`, () => {
       node.ledger.accounts.watchers.set(node.heap.capacityBytes / 64);
       for (const key of ['/a', '/b', '/c']) node.watch(client, { key });
-      node.ledger.accounts[account].set(0.92 * node.heap.capacityBytes - node.memory.usedBytes + 1);
+      node.ledger.accounts[account].set(0.95 * node.heap.capacityBytes - node.memory.usedBytes + 1);
       if (account === 'removals') {
         node.watches.afterReadyCycle();
         expect(node.watches.count, 'a reserve alone closes none').to.equal(3);
