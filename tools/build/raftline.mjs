@@ -453,7 +453,8 @@ async function check() {
   exitOnFailure(await run(process.execPath, [at('dist/tools/docs/main.js'), '--check']));
   // What the compiler does not check: the direction of imports, whether proto/ and PROTOCOL.md describe every operation,
   // whether its traits agree with its fields, whether an older node could get a command that it does not know, whether
-  // the simulator generates every command, and whether each mutant still applies.
+  // the simulator generates every command, whether the memory test covers every operation, and whether each mutant still
+  // applies.
   await tool(
     'mocha/bin/mocha.js',
     'dist/test/repository/layers.test.js',
@@ -462,6 +463,7 @@ async function check() {
     'dist/test/src/wire/ops.test.js',
     'dist/test/released/levels.test.js',
     'dist/test/sim/generator.test.js',
+    'dist/test/src/memory/workloads.test.js',
     'dist/test/sim/mutants.test.js',
   );
 }
