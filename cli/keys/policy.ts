@@ -7,6 +7,7 @@ import { runToCompletion } from '../../src/state/work.ts';
 import { describeJsonFault } from '../../src/text/json-fault.ts';
 import { parseJson } from '../../src/wire/json.ts';
 import { MAX_KEPT_VERSIONS } from '../../src/wire/limits.ts';
+import { recipientProblem } from '../../src/wire/recipients.ts';
 import { endsWithName } from '../../src/wire/text.ts';
 import { describeDiscarded, describeUnmasked } from '../changes/lost-protection.ts';
 import { parsePatterns } from '../changes/patterns.ts';
@@ -52,6 +53,24 @@ const SETTING_FLAGS: Readonly<Record<string, Flag>> = {
     about:
       'mask the values of the keys that match these globs, relative to PREFIX; the word none clears the list',
   },
+  encrypt: {
+    type: 'string',
+    value: 'GLOB[,GLOB…]',
+    isRepeatable: true,
+    about: 'reject plain text at the keys that match these globs; the word none clears the list',
+  },
+  recipient: {
+    type: 'string',
+    value: 'KEY[,KEY…]',
+    isRepeatable: true,
+    about: 'the age public keys (age1…) for which values are encrypted; the word none clears the list',
+  },
+  pinned: {
+    type: 'string',
+    value: 'GLOB[,GLOB…]',
+    isRepeatable: true,
+    about: 'promote never overwrites the keys that match these globs; the word none clears the list',
+  },
 };
 
 const PURGE_NOTE =
@@ -62,7 +81,7 @@ export const policy = commandGroup(
     name: 'policy',
     about: 'sets, removes or lists the policies of prefixes',
     usage:
-      'policy set PREFIX [--keep-versions N] [--keep-leased | --skip-leased] [--schema FILE] [--partial | --complete] [--sensitive GLOB[,GLOB…]] | policy remove PREFIX | policy list [PREFIX] | policy purge KEY|PREFIX',
+      'policy set PREFIX [--keep-versions N] [--keep-leased | --skip-leased] [--schema FILE] [--partial | --complete] [--sensitive GLOB[,GLOB…]] [--encrypt GLOB[,GLOB…]] [--recipient KEY[,KEY…]] [--pinned GLOB[,GLOB…]] | policy remove PREFIX | policy list [PREFIX] | policy purge KEY|PREFIX',
     details: `A policy applies to all keys under PREFIX; /app means /app/. "policy set" changes only the settings that it is given, and "none"
 removes one. If policies are nested, a key gets --keep-versions from the longest prefix that sets it, and is sensitive if any of them
 says so. With access control, "set", "remove" and "purge" require all permissions, and appear in the audit log.
@@ -79,10 +98,14 @@ ask for others. A JSON object in one key must still be complete, because it repl
 --sensitive replaces the list of globs. It only masks values on display, and is not encryption. Globs also match the members
 of a JSON object, and then mask the whole value: */password masks the key db while it holds {"password":"x"}.
 
+--encrypt takes the same globs, and needs a --recipient. Clients then encrypt these keys and members before they send them, and nodes
+reject plain text. Keys that are still plain are reported and left unchanged. --encrypt, --recipient and --pinned each replace their list.
+
   raftline policy set /production/ --keep-versions 50
   raftline policy set /production/ --schema schema.json
   raftline policy set /canary/ --schema schema.json --partial
   raftline policy set /production/ --sensitive 'db/password,tls/*'
+  raftline policy set /production/ --encrypt '*/password' --recipient age1…
   raftline policy list
   raftline policy purge /production/old/`,
     flags: { ...SETTING_FLAGS, yes: { type: 'boolean', about: 'allow policy purge for the whole store' } },
@@ -178,9 +201,16 @@ function parseSettings(invocation: Invocation): PolicyChange {
   const names = Object.keys(SETTING_FLAGS);
   if (names.every(name => flags[name] === undefined))
     throw new UsageError(`policy set: give at least one of ${names.map(name => `--${name}`).join(', ')}`);
-  const { 'keep-versions': count, sensitive, schema } = flags;
+  const { 'keep-versions': count, recipient, schema } = flags;
   const partial = parseSwitch(invocation, 'partial', 'complete');
   const keepLeased = parseSwitch(invocation, 'keep-leased', 'skip-leased');
+  const globs = (name: 'sensitive' | 'encrypt' | 'pinned') =>
+    flags[name] !== undefined && {
+      [name]:
+        flags[name] === 'none'
+          ? null
+          : parsePatterns(`policy set: --${name}`, String(flags[name]), args.slice(1)),
+    };
   return {
     ...(partial !== undefined && { partial }),
     ...(keepLeased !== undefined && { keepLeased }),
@@ -188,13 +218,23 @@ function parseSettings(invocation: Invocation): PolicyChange {
       schema: schema === 'none' ? null : readSchema(invocation, String(schema)),
     }),
     ...(count !== undefined && { keepVersions: count === 'none' ? null : parseVersionCount(String(count)) }),
-    ...(sensitive !== undefined && {
-      sensitive:
-        sensitive === 'none'
-          ? null
-          : parsePatterns('policy set: --sensitive', String(sensitive), args.slice(1)),
+    ...globs('sensitive'),
+    ...globs('encrypt'),
+    ...globs('pinned'),
+    ...(recipient !== undefined && {
+      recipients: recipient === 'none' ? null : parseRecipients(String(recipient)),
     }),
   };
+}
+
+function parseRecipients(text: string): string[] {
+  const recipients = text.split(',').map(recipient => recipient.trim());
+  for (const [index, recipient] of recipients.entries()) {
+    const problem = recipientProblem(recipient);
+    const position = recipients.length === 1 ? '' : ` number ${index + 1}`;
+    if (problem !== undefined) throw new UsageError(`policy set: --recipient${position} ${problem}`);
+  }
+  return [...new Set(recipients)];
 }
 
 /** The setting that two opposite flags choose; undefined if neither is given. */

@@ -1,4 +1,6 @@
+import { rejectField } from '../../src/wire/fields.ts';
 import { type ListedPolicy, POLICY_SETTINGS, type Violation } from '../../src/wire/policy-ops.ts';
+import { recipientProblem } from '../../src/wire/recipients.ts';
 import type { ReplyOf } from '../../src/wire/replies.ts';
 import type { Success } from '../../src/wire/reply.ts';
 import type { CallOptions } from '../options.ts';
@@ -19,10 +21,22 @@ export interface PolicyChange {
    * prefix lacks. Needs feature level 10.
    */
   readonly partial?: boolean | null;
+  /**
+   * Globs like `sensitive`, for the keys and JSON members whose values must be encrypted. The policy must also have
+   * `recipients`. Needs feature level 10.
+   */
+  readonly encrypt?: readonly string[] | null;
+  /** The age public keys (`age1…`) for which values are encrypted. Needs feature level 10. */
+  readonly recipients?: readonly string[] | null;
+  /** Globs, relative to the prefix, for the keys that a promotion never overwrites. Needs feature level 10. */
+  readonly pinned?: readonly string[] | null;
 }
 
 export interface SetPolicyReply extends Success {
-  /** If a schema was set, or `partial` was removed: the stored keys that violate a schema. They are not changed. */
+  /**
+   * If `schema` or `encrypt` was set, or `partial` was removed: the stored keys that violate a schema, or are still plain
+   * text (rule `encrypt`). They are not changed.
+   */
   readonly violations?: readonly Violation[];
 }
 
@@ -41,6 +55,12 @@ export async function setPolicy(
   change: PolicyChange,
   options?: CallOptions,
 ): Promise<SetPolicyReply> {
+  // The node checks this too, but a secret key must not leave this process.
+  for (const [index, recipient] of [change.recipients ?? []].flat().entries()) {
+    const problem = recipientProblem(recipient);
+    const field = `recipients[${index}]`;
+    if (problem !== undefined) rejectField(field, `"${field}" ${problem}`);
+  }
   const fields: Record<string, unknown> = { ...change, prefix: context.absoluteKey(prefix) };
   const isRemoval = (setting: unknown) =>
     setting === null || (Array.isArray(setting) && setting.length === 0);
@@ -53,7 +73,7 @@ export async function setPolicy(
     unset.length === 0 ? fields : { ...fields, unset },
     options,
   );
-  if (fields.schema === undefined) {
+  if (fields.schema === undefined && fields.encrypt === undefined) {
     // A prefix that is no longer partial may lack required keys.
     const isNowComplete = change.partial === false || change.partial === null;
     return isNowComplete ? { ...reply, violations: await validate(context, prefix, options) } : reply;

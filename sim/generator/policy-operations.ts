@@ -8,6 +8,7 @@ import { type KeyOperations, listOf, sometimes, weighted } from './key-operation
 const MESSAGES = ['', 'raise the page size', 'zwölf\n"😀"', '\u0001'.repeat(MAX_WRITE_MESSAGE_BYTES)];
 const PROPERTY_NAMES = ['a/1', 'a/2', 'a/count', 'b', 'n', '1', '2', 'count', 'x'];
 const GLOBS = ['*', 'db/password', 'tls/**', 'ü'];
+const RECIPIENT = 'age1e2tczyk2rw7u47kzxxee5g7ufkncdmlcz37yuu4espmcttlwfzas9vxmrv';
 
 /** Generates the requests about policies, and the messages of writes. */
 export class PolicyOperations {
@@ -58,6 +59,8 @@ export class PolicyOperations {
       ...sometimes(rng, 0.3, () => ({ sensitive: listOf(rng.between(1, 3), () => rng.pick(GLOBS)) })),
       ...sometimes(rng, 0.2, () => ({ keepLeased: rng.chance(0.7) })),
       ...sometimes(rng, 0.2, () => ({ partial: rng.chance(0.7) })),
+      ...sometimes(rng, 0.2, () => ({ encrypt: ['*/password'], recipients: [RECIPIENT] })),
+      ...sometimes(rng, 0.1, () => ({ pinned: [rng.pick(GLOBS)] })),
     };
     const unset = (['keepVersions', 'sensitive', 'schema', 'partial', 'keepLeased'] as const).filter(
       name => !(name in settings) && rng.chance(0.3),

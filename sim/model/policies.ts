@@ -10,6 +10,9 @@ interface ModelPolicy {
   schema?: string;
   partial?: true;
   keepLeased?: boolean;
+  encrypt?: readonly string[];
+  recipients?: readonly string[];
+  pinned?: readonly string[];
   /** The schema was set at level 9 or later. */
   isStandard?: boolean;
 }
@@ -33,9 +36,12 @@ export class Policies {
     if (request.schema !== undefined)
       Object.assign(policy, { schema: request.schema, isStandard: this.hasStandardSchemas });
     if (request.keepLeased !== undefined) policy.keepLeased = request.keepLeased;
+    for (const name of ['encrypt', 'recipients', 'pinned'] as const)
+      if (request[name] !== undefined) policy[name] = request[name];
     if (request.partial) policy.partial = true;
     else if (request.partial === false) delete policy.partial;
     for (const name of request.unset ?? []) delete policy[name];
+    if (policy.encrypt !== undefined && policy.recipients === undefined) throw new Rejection('BAD_REQUEST');
     this.byPrefix.set(prefix, policy);
   }
 

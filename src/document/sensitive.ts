@@ -5,12 +5,13 @@ import { isOutline } from './outline.ts';
 interface SensitivePatterns {
   readonly prefix: string;
   readonly sensitive?: readonly string[] | undefined;
+  readonly encrypt?: readonly string[] | undefined;
   /** In a namespace, the path from the policy's own prefix to `prefix`. */
   readonly base?: string | undefined;
 }
 
 /**
- * Whether a policy marks a key as sensitive, or a member of one of these values of the key. Pass all values that are
+ * Whether a policy marks a key as sensitive or encrypted, or a member of one of these values of the key. Pass all values that are
  * shown together, since a JSON object is masked as a whole.
  */
 export function isSensitive(
@@ -19,7 +20,8 @@ export function isSensitive(
   ...values: readonly (string | null | undefined)[]
 ): boolean {
   const relevant = policies.filter(
-    ({ prefix, sensitive }) => sensitive !== undefined && (key.startsWith(prefix) || prefix.startsWith(key)),
+    ({ prefix, sensitive, encrypt }) =>
+      (sensitive ?? encrypt) !== undefined && (key.startsWith(prefix) || prefix.startsWith(key)),
   );
   if (relevant.length === 0) return false;
   const members = values.flatMap(value =>
@@ -28,9 +30,14 @@ export function isSensitive(
   return [key, ...members].some(name => relevant.some(policy => marksAsSensitive(policy, name)));
 }
 
-function marksAsSensitive({ prefix, base = '', sensitive = [] }: SensitivePatterns, key: string): boolean {
+function marksAsSensitive(
+  { prefix, base = '', sensitive = [], encrypt = [] }: SensitivePatterns,
+  key: string,
+): boolean {
   if (!key.startsWith(prefix)) return false;
   const path = base + key.slice(prefix.length);
   // The value of `db` may hold `db/password` in a format other than JSON.
-  return sensitive.some(pattern => matchesKeyPattern(pattern, path) || reachesBelow(pattern, path));
+  return [...sensitive, ...encrypt].some(
+    pattern => matchesKeyPattern(pattern, path) || reachesBelow(pattern, path),
+  );
 }

@@ -105,11 +105,8 @@ export class RequestRouter {
       return;
     }
     if (isOfKind(request, 'change')) {
-      const setsSchema = request.op === 'set-policy' && request.schema !== undefined;
-      writes.submit(
-        request,
-        setsSchema ? withViolations(responder, request.prefix, reads, clock) : responder,
-      );
+      const setsRules = request.op === 'set-policy' && (request.schema ?? request.encrypt) !== undefined;
+      writes.submit(request, setsRules ? withViolations(responder, request.prefix, reads, clock) : responder);
       return;
     }
     if (isOfKind(request, 'watch')) {

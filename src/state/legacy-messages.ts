@@ -13,7 +13,12 @@ import { failed, type Outcome } from '../wire/reply.ts';
 /** The reasons that a session can retain at those levels. The others are temporary, or were added later. */
 type LegacyReason = Exclude<
   RejectionReason,
-  'clusterFull' | 'tooManyKeysScanned' | 'tooMuchValueWork' | 'unknownPolicy' | 'schemaViolation'
+  | 'clusterFull'
+  | 'tooManyKeysScanned'
+  | 'tooMuchValueWork'
+  | 'unknownPolicy'
+  | 'schemaViolation'
+  | 'noRecipients'
 >;
 
 const FIELD_PHRASES = {

@@ -46,6 +46,8 @@ export class Policies {
 
   /** The feature level that a cluster needs to enforce these policies. */
   get minFeatureLevel(): number {
+    if (this.all().some(({ recipients, pinned }) => recipients ?? pinned))
+      return FEATURE_LEVEL.encryptedValues;
     if (this.all().some(({ keepLeased }) => keepLeased !== undefined)) return FEATURE_LEVEL.keptLeasedKeys;
     if (this.all().some(({ partial }) => partial)) return FEATURE_LEVEL.partialDocuments;
     if ([...this.withSchemas()].some(({ isStandard }) => isStandard)) return FEATURE_LEVEL.standardSchemas;

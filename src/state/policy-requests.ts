@@ -20,6 +20,8 @@ export function* changePolicy(store: Store, request: PolicyRequest): Work<ApplyR
       return rejection('BAD_REQUEST', 'unknownPolicy', { prefix }, { field: 'prefix' });
     if (store.policies.size >= MAX_POLICIES) return clusterFull('policies', MAX_POLICIES);
   }
+  if (policy?.encrypt !== undefined && policy.recipients === undefined)
+    return rejection('BAD_REQUEST', 'noRecipients', { prefix }, { field: 'recipients' });
   const range = rangeOf({ prefix });
   const start = versionsKeptSince(store, range) ?? { rev: store.rev, date: store.attribution.date };
   store.policies = store.policies.with(prefix, policy);

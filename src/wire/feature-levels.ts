@@ -71,4 +71,6 @@ export const FEATURE_LEVEL = {
   describedSchemas: 10,
   /** A policy can keep the versions of leased keys again, as below `unkeptLeasedKeys`. */
   keptLeasedKeys: 10,
+  /** A policy can require ciphertext at some keys, and pin keys against promotions. */
+  encryptedValues: 10,
 } as const;

@@ -100,6 +100,10 @@ export const MAX_ROLES = 1_000;
 export const MAX_POLICIES = 1_000;
 /** Versions that a policy can keep of each key. Each write copies the key's list of versions, so it must stay short. */
 export const MAX_KEPT_VERSIONS = 1_000;
+/** Public keys for which a policy encrypts. Each adds to the size of every encrypted value. */
+export const MAX_RECIPIENTS = 32;
+/** The `encrypt` or `pinned` list of a policy, as JSON. The policy must fit on a line. */
+export const MAX_GLOB_LIST_BYTES = 16_384;
 /** The size of a schema, without its white space, titles, descriptions and comments. */
 export const MAX_SCHEMA_BYTES = 262_144;
 /** The whole text of a schema, as a JSON string. Its policy must fit on a line. */

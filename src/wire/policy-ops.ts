@@ -16,8 +16,9 @@ import {
   textPrefix,
   value,
 } from './fields.ts';
-import { isObject } from './json.ts';
-import { MAX_KEPT_VERSIONS, MAX_SCHEMA_TEXT_BYTES } from './limits.ts';
+import { isObject, jsonBytesOf } from './json.ts';
+import { MAX_GLOB_LIST_BYTES, MAX_KEPT_VERSIONS, MAX_SCHEMA_TEXT_BYTES } from './limits.ts';
+import { recipients } from './recipients.ts';
 
 /** What a policy can set for the keys with its prefix. */
 export interface PolicySettings {
@@ -25,12 +26,18 @@ export interface PolicySettings {
   readonly keepVersions?: number;
   /** Whether `keepVersions` also keeps the changes of keys that have a lease. The longest prefix that sets it decides. */
   readonly keepLeased?: boolean;
-  /** Globs, relative to the prefix, for the keys whose values tools should mask. Nodes only store them. */
+  /** Globs, relative to the prefix, for the keys whose values tools should mask. */
   readonly sensitive?: readonly string[];
   /** The text of a JSON Schema for the document that the keys below the prefix form. */
   readonly schema?: string;
   /** The prefix is a layer that others complete, so the schema of this policy does not ask for keys that it lacks. */
   readonly partial?: true;
+  /** Globs like `sensitive`, for the keys and JSON members that must be age files. Nodes reject plain text there. */
+  readonly encrypt?: readonly string[];
+  /** The age public keys for which clients encrypt. The longest prefix that sets them decides. */
+  readonly recipients?: readonly string[];
+  /** Globs, relative to the prefix, for the keys that a promotion never overwrites. Nodes only store them. */
+  readonly pinned?: readonly string[];
 }
 
 /** A policy in the reply to `policies`. */
@@ -40,12 +47,12 @@ export interface ListedPolicy extends PolicySettings {
   readonly legacySchema?: true;
 }
 
-/** A value that does not meet the schema of a policy. */
+/** A value that does not meet the schema of a policy, or is not encrypted. */
 export interface Violation {
   readonly key: string;
   /** The prefix of the policy. */
   readonly prefix: string;
-  /** A keyword of the schema, such as `maximum`. */
+  /** A keyword of the schema, such as `maximum`, or `encrypt` for plain text. */
   readonly rule: string;
   /** Such as `must be <= 500`. It does not contain the value. */
   readonly reason: string;
@@ -83,16 +90,30 @@ export const POLICY_SETTINGS = [
   'schema',
   'partial',
   'keepLeased',
+  'encrypt',
+  'recipients',
+  'pinned',
 ] as const satisfies (keyof PolicySettings)[];
 
 /** gRPC cannot distinguish an empty list from a missing one, so an empty list cannot mean "remove the setting". */
-const globList = listOf(key, 'a list of globs, such as ["db/*"]');
-const globs: Field<readonly string[]> = {
-  type: globList.type,
+function nonEmpty(list: Field<readonly string[]>): Field<readonly string[]> {
+  return {
+    type: list.type,
+    check: (input, name, stage) => {
+      const checked = list.check(input, name, stage);
+      if (checked.length > 0) return checked;
+      rejectField(name, `"${name}" must not be empty; to remove the setting, send "unset":["${name}"]`);
+    },
+  };
+}
+
+const globs = nonEmpty(listOf(key, 'a list of globs, such as ["db/*"]'));
+const boundedGlobs: Field<readonly string[]> = {
+  type: globs.type,
   check: (input, name, stage) => {
-    const checked = globList.check(input, name, stage);
-    if (checked.length > 0) return checked;
-    rejectField(name, `"${name}" must not be empty; to remove the setting, send "unset":["${name}"]`);
+    const checked = globs.check(input, name, stage);
+    if (jsonBytesOf(checked) <= MAX_GLOB_LIST_BYTES) return checked;
+    rejectField(name, `"${name}" is longer than ${MAX_GLOB_LIST_BYTES} bytes; use * to combine globs`);
   },
 };
 
@@ -115,7 +136,7 @@ export const POLICY_OPS = {
     writesValue: false,
     needsTime: false,
     about:
-      'set-policy prefix [keepVersions, keepLeased, schema, partial, sensitive, unset]: creates or updates the policy of a prefix; omitted settings stay unchanged',
+      'set-policy prefix [keepVersions, keepLeased, schema, partial, sensitive, encrypt, recipients, pinned, unset]: creates or updates the policy of a prefix; omitted settings stay unchanged',
     example: '{"op":"set-policy","prefix":"/app/","keepVersions":50}',
     required: { prefix: fromLevel(8, textPrefix) },
     optional: {
@@ -124,6 +145,9 @@ export const POLICY_OPS = {
       sensitive: fromLevel(8, globs),
       schema: fromLevel(8, schemaText),
       partial: fromLevel(10, flag),
+      encrypt: fromLevel(10, boundedGlobs),
+      recipients: fromLevel(10, nonEmpty(recipients)),
+      pinned: fromLevel(10, boundedGlobs),
       unset: fromLevel(8, settingNames),
       ...SESSION_FIELDS,
     },

@@ -77,6 +77,8 @@ export const REJECTION_MESSAGES: RejectionMessages = {
     `${excerpt(key, 200)} ${reason} (rule "${rule}" in the schema of ${excerpt(prefix)}); nothing was written`,
   unknownPolicy: ({ prefix }) =>
     `there is no policy for the prefix ${JSON.stringify(truncateText(prefix))}; raftline policy list lists all policies`,
+  noRecipients: ({ prefix }) =>
+    `the policy of ${excerpt(prefix)} would have "encrypt" without "recipients"; give it an age public key (--recipient age1…), or remove both settings`,
   noAdministrator: () =>
     'access control requires a user with all permissions and a password; create one with raftline user set NAME --all, or disable access control with raftline access off',
   quotaExceeded: ({ user, role, resource, limit }) => {

@@ -32,6 +32,7 @@ export interface RejectionFacts {
   accessChanged: { seen: number };
   unknownAccount: { kind: 'user' | 'role'; name: string };
   unknownPolicy: { prefix: string };
+  noRecipients: { prefix: string };
   noAdministrator: Record<string, never>;
   quotaExceeded: { user: string; role: string; resource: keyof RoleLimits; limit: number };
   clusterFull: { resource: 'leases' | 'sessions' | 'users' | 'roles' | 'policies'; limit: number };

@@ -37,7 +37,9 @@ export function metadataBytesOf(request: WriteRequest, store: Store): number {
 
 /** Lowering `keepVersions` frees memory, so it must always be possible. For raising it, see `reserveBytesOf`. */
 function changesOnlyKeptVersions(request: WriteRequest, store: Store): boolean {
-  if (request.op !== 'set-policy' || (request.schema ?? request.sensitive) !== undefined) return false;
+  if (request.op !== 'set-policy') return false;
+  const { schema, sensitive, encrypt, recipients, pinned } = request;
+  if ((schema ?? sensitive ?? encrypt ?? recipients ?? pinned) !== undefined) return false;
   return store.policies.get(request.prefix) !== undefined;
 }
 

@@ -3,7 +3,10 @@ import type { Outcome } from '../../wire/reply.ts';
 import type { ReplicaContext } from '../context.ts';
 import type { Reads } from '../reads/reads.ts';
 
-/** Adds the first page of keys that violate a new schema to the `set-policy` reply. Skipped for a forwarded request. */
+/**
+ * Adds the first page of keys that violate a new schema, or are not yet encrypted, to the `set-policy` reply. Skipped for
+ * a forwarded request.
+ */
 export function withViolations(
   responder: Responder,
   prefix: string,

@@ -88,6 +88,7 @@ const IS_VALID_BY_FIELD: Readonly<Record<string, (sample: string) => boolean>> =
     sensitive: isList,
     unset: isList,
   },
+  ...{ encrypt: isList, recipients: isList, pinned: isList },
   schema: sample => isString(sample) || isObject(sample),
   ...{
     if: sample => sample === '[]',

@@ -1,0 +1,139 @@
+/*
+ * What a policy encrypts. Clients encrypt exactly these parts of a value, and nodes reject a value in which one of them
+ * is plain text. Nothing here is cryptography: a node has no key, and sees only that a text has the form of an age file.
+ */
+import { isJsonObject, jsonMembersOf } from './json-members.ts';
+import { matchesKeyPattern, reachesBelow } from './key-pattern.ts';
+import { isOutline } from './outline.ts';
+
+export interface EncryptionPolicy {
+  readonly prefix: string;
+  readonly encrypt?: readonly string[] | undefined;
+  readonly recipients?: readonly string[] | undefined;
+  readonly pinned?: readonly string[] | undefined;
+  /** In a namespace, the path from the policy's own prefix to `prefix`. */
+  readonly base?: string | undefined;
+}
+
+/** A whole value, or a member of the JSON object in it. */
+export interface ValuePart {
+  /** For a member, the key that it would have if the object were stored as keys. */
+  readonly key: string;
+  /** What that key would hold: a string without its quotes, and any other member as JSON. */
+  readonly text: string;
+  /** The position of a member's JSON text in the value. Undefined for a whole value. */
+  readonly span?: readonly [start: number, end: number];
+}
+
+/** The base64 starts with `age-encryption.org/v1`. Like `age`, this allows CRLF, and white space around the file. */
+const AGE_FILE =
+  /^\s*-----BEGIN AGE ENCRYPTED FILE-----\r?\nYWdlLWVuY3J5cHRpb24ub3JnL3Yx[A-Za-z0-9+/]{36}\r?\n[A-Za-z0-9+/=\r\n]+\n-----END AGE ENCRYPTED FILE-----\s*$/;
+
+/** The keys of deeply nested members are far longer than their JSON. Beyond this total, a value is one part. */
+const MAX_MEMBER_KEY_CHARS = 16 * 1_048_576;
+
+/** Whether a text has the form of an ASCII-armoured age file. It may still be damaged. */
+export function isCiphertext(text: string): boolean {
+  return AGE_FILE.test(text);
+}
+
+/** Whether a pattern of `encrypt` matches a key or names something below it. A ciphertext there is a whole value. */
+export function encryptsKey(policies: readonly EncryptionPolicy[], key: string): boolean {
+  return (
+    matches(policies, 'encrypt', key, matchesKeyPattern) || matches(policies, 'encrypt', key, reachesBelow)
+  );
+}
+
+/** Whether a policy lists a key among those that a promotion never overwrites. */
+export function isPinned(policies: readonly EncryptionPolicy[], key: string): boolean {
+  return matches(policies, 'pinned', key, matchesKeyPattern);
+}
+
+function matches(
+  policies: readonly EncryptionPolicy[],
+  setting: 'encrypt' | 'pinned',
+  key: string,
+  test: (pattern: string, path: string) => boolean,
+): boolean {
+  return policies.some(
+    ({ prefix, base = '', [setting]: patterns }) =>
+      key.startsWith(prefix) && patterns?.some(pattern => test(pattern, base + key.slice(prefix.length))),
+  );
+}
+
+/** The public keys for which a key is encrypted: those of the longest prefix that has any. */
+export function recipientsOf(policies: readonly EncryptionPolicy[], key: string): readonly string[] {
+  // In a namespace, all enclosing policies have the same prefix, and the nearest has the shortest `base`.
+  const depthOf = ({ prefix, base = '' }: EncryptionPolicy) => prefix.length - base.length;
+  const [nearest] = policies
+    .filter(({ prefix, recipients }) => recipients !== undefined && key.startsWith(prefix))
+    .sort((a, b) => depthOf(b) - depthOf(a));
+  return nearest?.recipients ?? [];
+}
+
+/** The parts of a value that must be ciphertext, whether or not they are. */
+export function encryptedParts(
+  policies: readonly EncryptionPolicy[],
+  key: string,
+  value: string,
+): ValuePart[] {
+  const search = findEncryptedParts(policies, key, value);
+  for (let step = search.next(); ; step = search.next()) if (step.done) return step.value;
+}
+
+/** The parts of a value for which a node rejects it. */
+export function plainParts(policies: readonly EncryptionPolicy[], key: string, value: string): ValuePart[] {
+  return encryptedParts(policies, key, value).filter(({ text }) => !isCiphertext(text));
+}
+
+/**
+ * `encryptedParts`, with a pause after each member.
+ *
+ * - The value of a key that matches a pattern is one part.
+ * - Otherwise, each member of a JSON object is treated as the key that it stands for.
+ * - Any other value of `db` may hold `db/password` in an unknown format, so that pattern makes it one part.
+ * - `null`, `{}` and outlines only describe the structure of a document, and stay plain.
+ */
+export function* findEncryptedParts(
+  policies: readonly EncryptionPolicy[],
+  key: string,
+  value: string,
+): Generator<undefined, ValuePart[]> {
+  const relevant = policies.filter(
+    ({ prefix, encrypt }) =>
+      encrypt !== undefined && (key.startsWith(prefix) || prefix.startsWith(`${key}/`)),
+  );
+  if (relevant.length === 0 || value === 'null' || value === '{}' || isOutline(key, value)) return [];
+  const whole = [{ key, text: value }];
+  if (matches(relevant, 'encrypt', key, matchesKeyPattern)) return whole;
+  if (!isJsonObject(value)) return encryptsKey(relevant, key) ? whole : [];
+  const parts: ValuePart[] = [];
+  let keyChars = 0;
+  for (const { key: member, start, end } of jsonMembersOf(key, value)) {
+    keyChars += member.length;
+    if (keyChars > MAX_MEMBER_KEY_CHARS) return whole;
+    const json = value.slice(start, end);
+    if (json !== 'null' && encryptsKey(relevant, member))
+      parts.push({ key: member, text: json.startsWith('"') ? JSON.parse(json) : json, span: [start, end] });
+    yield;
+  }
+  return parts;
+}
+
+/**
+ * Replaces parts of a value, given in their order, and keeps the rest as it is spelled. A member becomes a JSON string,
+ * unless `isJson` says that its new text is JSON already.
+ */
+export function replaceParts(
+  value: string,
+  replacements: readonly (ValuePart & { readonly isJson?: boolean })[],
+): string {
+  let result = '';
+  let position = 0;
+  for (const { text, span, isJson } of replacements) {
+    if (span === undefined) return text;
+    result += value.slice(position, span[0]) + (isJson ? text : JSON.stringify(text));
+    position = span[1];
+  }
+  return result + value.slice(position);
+}
