@@ -20,6 +20,7 @@ import {
 import { noLeader, shuttingDown } from '../replica/cluster/leadership.ts';
 import type { Replica } from '../replica/replica.ts';
 import type { RequestRouter } from '../replica/request-router.ts';
+import { encryptedPrefixes } from '../state/queries.ts';
 import { estimateReplyBytes } from '../state/reply-size.ts';
 import { Store } from '../state/store.ts';
 import { type Failure, failure } from '../wire/errors.ts';
@@ -388,8 +389,10 @@ export class ClientRequests implements RaftService {
     const outcome = handleNodeRequest(request, this.#node.status, server);
     const isAnonymous = access.isOn && identity !== undefined && login === undefined;
     if (isAnonymous && request.op === 'hello') return redactHello(outcome);
-    const hidesHash = request.op === 'status' && access.checkPermission(login, { op: 'hash' }) !== undefined;
-    return hidesHash ? ({ ...outcome, hash: undefined } as Outcome) : outcome;
+    if (request.op !== 'status' || !outcome.ok) return outcome;
+    const hidesHash = access.checkPermission(login, { op: 'hash' }) !== undefined;
+    const encrypted = encryptedPrefixes(this.store, login);
+    return { ...outcome, ...(hidesHash && { hash: undefined }), ...(encrypted && { encrypted }) };
   }
 
   /** The reply lists the prefixes of all roles of the user, and has no pages. */

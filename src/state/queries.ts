@@ -154,6 +154,26 @@ function listRoles({ rev, access }: Store, query: RequestOf<'roles'>): ReplyOf<'
   return { ok: true, rev, roles, next };
 }
 
+function grantedPrefixes({ access }: Store, login: number | undefined): readonly string[] {
+  const permissions = access.isOn ? access.permissionsOf(login) : undefined;
+  return permissions?.all === false ? [...permissions.read, ...permissions.write] : [''];
+}
+
+/** `status` has no pages, so beyond this size one prefix stands for all. */
+const MAX_ENCRYPTED_PREFIX_BYTES = 65_536;
+
+/** The prefixes of the policies with `encrypt` that a user may see; undefined if there are none. */
+export function encryptedPrefixes(store: Store, login: number | undefined): string[] | undefined {
+  const { encrypting } = store.policies;
+  if (encrypting.length === 0) return undefined;
+  const granted = grantedPrefixes(store, login);
+  const prefixes = encrypting
+    .map(({ prefix }) => prefix)
+    .filter(prefix => granted.some(other => prefixesOverlap(other, prefix)));
+  if (prefixes.length === 0) return undefined;
+  return jsonBytesOf(prefixes) > MAX_ENCRYPTED_PREFIX_BYTES ? [''] : prefixes;
+}
+
 /** A page of the policies that apply to some key that has the requested prefix, and that the user may read. */
 function listPolicies(
   store: Store,
@@ -161,9 +181,7 @@ function listPolicies(
   login: number | undefined,
 ): ReplyOf<'policies'> {
   const { prefix = '', after } = query;
-  const permissions = store.access.isOn ? store.access.permissionsOf(login) : undefined;
-  const readable = permissions?.all === false ? [...permissions.read, ...permissions.write] : [''];
-  const visible = readable.filter(granted => prefixesOverlap(granted, prefix));
+  const visible = grantedPrefixes(store, login).filter(granted => prefixesOverlap(granted, prefix));
   const isListed = (name: string) =>
     (after === undefined || byCodePoint(name, after) > 0) &&
     prefixesOverlap(name, prefix) &&

@@ -220,6 +220,7 @@ const OMITTED_WHEN_UNSET: ReadonlySet<string> = new Set([
   'StatusReply.notices',
   'StatusReply.stalled',
   'StatusReply.ancestors',
+  'StatusReply.encrypted',
 ]);
 /** The message whose variants have no tag in JSON. */
 const UNTAGGED_MESSAGE = 'TxnResult';

@@ -46,6 +46,8 @@ export interface Status {
   readonly origin?: string;
   /** The origins of the clusters that this one was restored or recovered from, oldest first. Missing if there are none. */
   readonly ancestors?: readonly string[];
+  /** The prefixes of the policies with `encrypt` that the user may see. Missing if there are none. */
+  readonly encrypted?: readonly string[];
   /** From stage 4: the cluster's feature level. It rises once every member has been upgraded. */
   readonly level?: number;
   /**
