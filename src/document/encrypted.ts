@@ -86,6 +86,15 @@ export function plainParts(policies: readonly EncryptionPolicy[], key: string, v
   return encryptedParts(policies, key, value).filter(({ text }) => !isCiphertext(text));
 }
 
+/** The first of `plainParts`, in steps. */
+export function* findPlainPart(
+  policies: readonly EncryptionPolicy[],
+  key: string,
+  value: string,
+): Generator<undefined, ValuePart | undefined> {
+  return (yield* findEncryptedParts(policies, key, value)).find(({ text }) => !isCiphertext(text));
+}
+
 /**
  * `encryptedParts`, with a pause after each member.
  *
@@ -94,7 +103,7 @@ export function plainParts(policies: readonly EncryptionPolicy[], key: string, v
  * - Any other value of `db` may hold `db/password` in an unknown format, so that pattern makes it one part.
  * - `null`, `{}` and outlines only describe the structure of a document, and stay plain.
  */
-export function* findEncryptedParts(
+function* findEncryptedParts(
   policies: readonly EncryptionPolicy[],
   key: string,
   value: string,

@@ -5,7 +5,7 @@
  */
 import type { ErrorObject } from 'ajv/dist/2020.js';
 import { DocumentNode } from '../document/document.ts';
-import { ANY_SHAPE, allowsType, jsonTypeOf, readValue } from '../document/shape.ts';
+import { ANY_SHAPE, allowsType, jsonTypeOf, readValue, trimName } from '../document/shape.ts';
 import { isObject } from '../wire/json.ts';
 import { excerpt } from '../wire/text.ts';
 import { type Assertions, constantsOf, objectConstantsOf } from './assertions.ts';
@@ -35,6 +35,9 @@ export interface Finding extends BrokenRule {
   readonly missingName?: string | undefined;
 }
 
+/** Whether a text is the ciphertext of an encrypted key. The key is computed only for a text that has that form. */
+export type CiphertextTest = (key: () => string, text: string) => boolean;
+
 export interface EvaluationOptions {
   /**
    * `key`: the first rule that a document of one key breaks, leaving out those that span keys.
@@ -51,6 +54,8 @@ export interface EvaluationOptions {
    * only the rules that no further member could repair. A stored value replaces that of other layers, and is complete.
    */
   readonly isPartial?: boolean;
+  /** A ciphertext may stand for any value, so it meets every subschema but `false`, and decides no condition. */
+  readonly isEncrypted?: CiphertextTest | undefined;
 }
 
 /** A value in the document, and its location. */
@@ -91,6 +96,8 @@ export class Evaluation {
   /** The parsed text or the members of each node. */
   readonly #values = new Map<DocumentNode, unknown>();
   #depth = 0;
+  /** How often a ciphertext was assumed to meet a subschema. If this rises, a subschema that holds is undecided. */
+  #assumptions = 0;
 
   constructor(assertions: Assertions, meter: Meter, options: EvaluationOptions) {
     this.#assertions = assertions;
@@ -124,6 +131,10 @@ export class Evaluation {
     this.#meter.charge(WORK_PER_SUBSCHEMA);
     if (this.#meter.isDue) yield this.#meter.take();
     if (schema.isFalse) return this.#report(sink, place, notAllowed(place));
+    if (this.#isCiphertext(place)) {
+      this.#assumptions += 1;
+      return;
+    }
     if (place.isStoredAsKeys && !allowsType(schema.types, 'object'))
       return this.#report(sink, place, this.#options.subject === 'key' ? BELOW_A_VALUE : HAS_KEYS_BELOW);
     this.#depth += 1;
@@ -158,6 +169,21 @@ export class Evaluation {
 
     if (evaluated !== outer) for (const name of evaluated ?? []) outer?.add(name);
     this.#depth -= 1;
+  }
+
+  #isCiphertext(place: Place): boolean {
+    const { value } = place;
+    const { isEncrypted } = this.#options;
+    if (isEncrypted === undefined || typeof value !== 'string') return false;
+    this.#meter.charge(value.length / CHARACTERS_PER_UNIT);
+    return isEncrypted(() => keyOf(place), value) && couldBeKeys(place);
+  }
+
+  /** Like `#holds`, but undefined if the answer depends on what a ciphertext contains. */
+  *#decide(schema: Subschema, place: Place, outer?: Evaluated): Validation<boolean | undefined> {
+    const assumptions = this.#assumptions;
+    if (!(yield* this.#holds(schema, place, outer))) return false;
+    return assumptions === this.#assumptions ? true : undefined;
   }
 
   /** Whether a value meets a subschema. If so, the members that it evaluated are added to `outer`. */
@@ -200,11 +226,14 @@ export class Evaluation {
     // The members that an incomplete object lacks may yet rule out all branches but one.
     const isExclusive = rule === 'oneOf' && !this.#isIncomplete(place);
     let matches = 0;
+    let mayMatch = false;
     for (const branch of schema[rule] ?? []) {
-      if (yield* this.#holds(branch, place, evaluated)) matches += 1;
+      const holds = yield* this.#decide(branch, place, evaluated);
+      if (holds) matches += 1;
+      mayMatch ||= holds !== false;
       if (isExclusive ? matches > 1 : matches > 0 && evaluated === undefined) break;
     }
-    if (isExclusive ? matches === 1 : matches > 0) return;
+    if (mayMatch && !(isExclusive && matches > 1)) return;
     const reason = `must match ${rule === 'oneOf' ? 'exactly one' : 'a'} schema in ${rule}`;
     this.#report(sink, place, { rule, reason });
   }
@@ -212,13 +241,17 @@ export class Evaluation {
   *#applyConditions(schema: Subschema, place: Place, sink: Sink, evaluated: Evaluated): Validation<void> {
     if (this.#isIncomplete(place)) return yield* this.#applyOpenConditions(schema, place, sink, evaluated);
     const { not, condition, dependentSchemas = [] } = schema;
-    if (not !== undefined && !hasStopped(sink) && (yield* this.#holds(not, place)))
+    if (not !== undefined && !hasStopped(sink) && (yield* this.#decide(not, place)))
       this.#report(sink, place, { rule: 'not', reason: 'must NOT be valid' });
     if (condition !== undefined && !hasStopped(sink)) {
-      const branch = (yield* this.#holds(condition.test, place, evaluated))
-        ? condition.ifTrue
-        : condition.ifFalse;
-      if (branch !== undefined) yield* this.#apply(branch, place, sink, evaluated);
+      const { test, ifTrue, ifFalse } = condition;
+      const holds = yield* this.#decide(test, place, evaluated);
+      const branch = holds ? ifTrue : ifFalse;
+      if (holds === undefined) {
+        // `unevaluatedProperties` must allow the members that either branch declares.
+        for (const either of [ifTrue, ifFalse])
+          if (either && evaluated) yield* this.#holds(either, place, evaluated);
+      } else if (branch !== undefined) yield* this.#apply(branch, place, sink, evaluated);
     }
     if (!isObject(place.value)) return;
     this.#meter.charge(dependentSchemas.length);
@@ -434,6 +467,11 @@ function hasStopped({ findings, stopsAtFirst }: Sink): boolean {
 /** Whether an object in a JSON value could also be stored as separate keys. An object inside a list cannot. */
 function couldBeKeys({ node, parent, name }: Place): boolean {
   return parent === undefined ? node !== NO_KEY : typeof name === 'string' && couldBeKeys(parent);
+}
+
+/** The key of a value, or the one that it would have if the JSON object around it were stored as keys. */
+function keyOf({ node, parent, name }: Place): string {
+  return parent === undefined ? node.key : `${keyOf(parent)}/${trimName(String(name))}`;
 }
 
 function pointerOf({ parent, name }: Place): string {

@@ -14,7 +14,7 @@ import type { SchemaObject } from './keywords.ts';
 import { expand, isDirectory, type Schema, typesOf } from './legacy-subset.ts';
 import { Pattern } from './pattern.ts';
 import { readSchema } from './reader.ts';
-import { brokenRuleOf, type KeyRules } from './standard-schema.ts';
+import { brokenRuleOf, type KeyRules, type SchemaOptions } from './standard-schema.ts';
 import type { Subschema, Types } from './subschema.ts';
 import { CHARACTERS_PER_UNIT, Meter, TooExpensiveError, type Validation } from './work.ts';
 
@@ -48,14 +48,16 @@ export class LegacySchema implements KeyRules {
   readonly #assertions = new Assertions(this.meter);
   readonly #prefix: string;
   readonly #root: SchemaNode;
+  readonly #isEncrypted: SchemaOptions['isEncrypted'];
 
-  static *load(prefix: string, source: unknown): Validation<LegacySchema> {
-    const schema = new LegacySchema(prefix, nodeOf(expand(source), true));
+  static *load(prefix: string, source: unknown, options: SchemaOptions = {}): Validation<LegacySchema> {
+    const schema = new LegacySchema(prefix, nodeOf(expand(source), true), options);
     yield* schema.#assertions.load();
     return schema;
   }
 
-  private constructor(prefix: string, root: SchemaNode) {
+  private constructor(prefix: string, root: SchemaNode, { isEncrypted }: SchemaOptions) {
+    this.#isEncrypted = isEncrypted;
     this.#prefix = prefix;
     this.#root = root;
   }
@@ -65,6 +67,7 @@ export class LegacySchema implements KeyRules {
     for (const target of this.#targetsOf(key, text)) {
       const broken = yield* this.#check(
         target,
+        key,
         readValue(text, 'source' in target ? target.types : undefined),
       );
       if (broken !== undefined) return brokenRuleOf(broken);
@@ -110,8 +113,9 @@ export class LegacySchema implements KeyRules {
     return children.flatMap(([child, rest]) => this.#targetsAt(child, rest));
   }
 
-  *#check(target: Target, value: unknown): Validation<BrokenRule | undefined> {
+  *#check(target: Target, key: string, value: unknown): Validation<BrokenRule | undefined> {
     if ('rule' in target) return target;
+    if (typeof value === 'string' && this.#isEncrypted?.(() => key, value)) return undefined;
     if ('source' in target)
       return yield* Evaluation.checkValue(this.#assertions, this.meter, yield* subschemaOf(target), value);
     // A directory can also be stored as one JSON object, whose names are paths.
@@ -120,7 +124,7 @@ export class LegacySchema implements KeyRules {
       if (name.length > LIMITS.key) throw new TooExpensiveError();
       if (this.meter.isDue) yield this.meter.take();
       for (const child of this.#targetsAt(target, name)) {
-        const broken = yield* this.#check(child, member);
+        const broken = yield* this.#check(child, `${key}/${name}`, member);
         if (broken !== undefined) return { ...broken, reason: `at ${excerpt(name)} ${broken.reason}` };
       }
     }

@@ -1,15 +1,35 @@
 /* Loads the schema of a policy when it is first needed. The leader has checked it before it was stored. */
-import type { BrokenRule } from './evaluator.ts';
+
+import { type EncryptionPolicy, encryptsKey, isCiphertext } from '../document/encrypted.ts';
+import type { BrokenRule, CiphertextTest } from './evaluator.ts';
 import { LegacySchema } from './legacy-schema.ts';
 import { type KeyRules, StandardSchema } from './standard-schema.ts';
 import { TooExpensiveError, type Validation } from './work.ts';
 
-export interface SchemaPolicy {
-  readonly prefix: string;
+export interface SchemaPolicy extends EncryptionPolicy {
   readonly schema?: string | undefined;
   /** The schema was set at `FEATURE_LEVEL.standardSchemas` or later. */
   readonly isStandard?: boolean;
   readonly partial?: boolean;
+  /** The policies that encrypt keys of its document. By default, only the policy itself. */
+  readonly encryption?: readonly EncryptionPolicy[];
+}
+
+/** Adds `encryption` to a policy, unless the default is right. The same object keeps its loaded schema. */
+export function withEncryption<Policy extends SchemaPolicy>(
+  policy: Policy,
+  all: readonly EncryptionPolicy[],
+): Policy {
+  const encryption = all.filter(
+    ({ prefix, encrypt }) =>
+      encrypt !== undefined && (prefix.startsWith(policy.prefix) || policy.prefix.startsWith(prefix)),
+  );
+  return encryption.every(other => other === policy) ? policy : { ...policy, encryption };
+}
+
+function ciphertextTestOf(policy: SchemaPolicy): CiphertextTest | undefined {
+  const { encryption = policy.encrypt && [policy] } = policy;
+  return encryption && ((key, text) => isCiphertext(text) && encryptsKey(encryption, key()));
 }
 
 const TOO_EXPENSIVE: BrokenRule = {
@@ -87,7 +107,7 @@ export function* loadSchema(policy: SchemaPolicy): Validation<KeyRules> {
   const loading = (policy.isStandard ? StandardSchema : LegacySchema).load(
     policy.prefix,
     JSON.parse(policy.schema ?? '{}'),
-    policy.partial,
+    { isPartial: policy.partial === true, isEncrypted: ciphertextTestOf(policy) },
   );
   for (let step = loading.next(); ; step = loading.next()) {
     if (step.done) {

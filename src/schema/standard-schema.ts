@@ -28,6 +28,9 @@ export interface KeyRules {
   subschemasOf(key: string): Validation<Subschema[]>;
 }
 
+/** What a policy says about its schema. */
+export type SchemaOptions = Pick<EvaluationOptions, 'isPartial' | 'isEncrypted'>;
+
 const MAX_REASON_LENGTH = 200;
 const WORK_PER_KEY = 30;
 
@@ -40,16 +43,16 @@ export class StandardSchema implements KeyRules {
   readonly meter = new Meter();
   readonly #assertions = new Assertions(this.meter);
   readonly #root: Subschema;
-  readonly #isPartial: boolean;
+  readonly #options: SchemaOptions;
 
-  static *load(prefix: string, source: unknown, isPartial = false): Validation<StandardSchema> {
-    const schema = new StandardSchema(prefix, (yield* readSchema(source)).root, isPartial);
+  static *load(prefix: string, source: unknown, options: SchemaOptions = {}): Validation<StandardSchema> {
+    const schema = new StandardSchema(prefix, (yield* readSchema(source)).root, options);
     yield* schema.#assertions.load();
     return schema;
   }
 
-  private constructor(prefix: string, root: Subschema, isPartial: boolean) {
-    this.#isPartial = isPartial;
+  private constructor(prefix: string, root: Subschema, options: SchemaOptions) {
+    this.#options = options;
     this.prefix = prefix;
     // A prefix is an object, unless its schema says otherwise.
     const asObject = { types: typesNamed(['object']), assertions: { type: 'object' }, allOf: [root] };
@@ -89,7 +92,7 @@ export class StandardSchema implements KeyRules {
   /** The number 50 and the string "50" are stored as the same text, so a document is valid if either reading is. */
   *#evaluate(root: DocumentNode, subject: EvaluationOptions['subject']): Validation<Finding[]> {
     const evaluationOf = (reading: EvaluationOptions['reading']) =>
-      new Evaluation(this.#assertions, this.meter, { subject, reading, isPartial: this.#isPartial });
+      new Evaluation(this.#assertions, this.meter, { subject, reading, ...this.#options });
     const first = evaluationOf('shape');
     const findings = yield* first.run(this.#root, root);
     if (findings.length === 0 || !first.hasAmbiguousText) return findings;

@@ -72,6 +72,8 @@ interface CommandMetadata {
   readonly ticket?: string;
   /** Extends a `renew` by this many milliseconds, during which the leader can confirm renewals without logging them. */
   readonly ahead?: number;
+  /** The leader has emptied values that a schema violation keeps from being stored. */
+  readonly withheld?: true;
 }
 
 /** The payload of a log entry for the state machine. A write by an authenticated user carries the login. */
@@ -131,6 +133,7 @@ for (const [op, spec] of Object.entries<Op>(OPS)) {
   if (op === 'txn' || op === 'remove') levels.set('ticket', FEATURE_LEVEL.largeResults);
   if (op === 'renew') levels.set('ahead', unloggedRenewals);
   if (spec.writesValue) levels.set('violations', FEATURE_LEVEL.policies);
+  if (op === 'set' || op === 'txn') levels.set('withheld', FEATURE_LEVEL.withheldValues);
   if (spec.writesValue || spec.right === 'write')
     levels.set('documentViolation', FEATURE_LEVEL.standardSchemas);
   writeLevels.set(op, levels.set('epoch', auditLog).set('who', auditLog));

@@ -27,7 +27,7 @@ import { changePolicy, purge, visitsManyVersions } from './policy-requests.ts';
 import type { RetainedResult, Session, WriteResult } from './sessions.ts';
 import { Store } from './store.ts';
 import { processesValues, rangesIn, transact } from './transaction.ts';
-import { rejectionFor, type ValidatedWrite } from './violations.ts';
+import { rejectionFor, type ValidatedWrite, withoutValues } from './violations.ts';
 import { runToCompletion, type Work } from './work.ts';
 
 /**
@@ -223,6 +223,22 @@ function admitWrite(store: Store, command: WriteCommand): SessionWrite | Outcome
   return denial === undefined ? { session, seq, command } : failed(denial);
 }
 
+/**
+ * The outcome of a write that would not be executed: a denial, or what its session replies to a retry. The store is not
+ * changed.
+ */
+export function outcomeWithoutApplying(store: Store, command: Command): Outcome | undefined {
+  const admitted = admitWrite(new Store(store), command as WriteCommand);
+  return admitted !== undefined && 'ok' in admitted ? admitted : undefined;
+}
+
+/** Whether a session retains the result of this write, and the write was logged with all its values. */
+export function isRetryOfCompleteWrite(store: Store, command: Command): boolean {
+  const write = command as WriteCommand;
+  const retained = store.sessions.get(write.session ?? 0)?.resultOf(write.seq ?? 0);
+  return retained !== undefined && hasFingerprint(store, write, retained);
+}
+
 function authorizeWrite(store: Store, command: WriteCommand): Failure | undefined {
   const login = loginOf(command);
   const denial = store.access.checkPermission(login, command, store);
@@ -271,11 +287,20 @@ function isSmall(command: WriteCommand): boolean {
 }
 
 function payloadHashOf(command: WriteCommand, useFastHash: boolean): Hash {
-  return fingerprintOf(command, NON_PAYLOAD_BY_LOGIN_FIELD[loginField(command.op)], useFastHash);
+  // The leader may withhold other values of a retry, so the fingerprint of such a write covers no value.
+  const payload = command.withheld ? { ...command, ...withoutValues(command, () => true) } : command;
+  return fingerprintOf(payload, NON_PAYLOAD_BY_LOGIN_FIELD[loginField(command.op)], useFastHash);
+}
+
+function isSameWrite(store: Store, command: WriteCommand, retained: RetainedResult): boolean {
+  return (
+    hasFingerprint(store, command, retained) ||
+    hasFingerprint(store, { ...command, withheld: true }, retained)
+  );
 }
 
 /** Tries both hash algorithms, since the feature level may have risen between a write and its retry. */
-function isSameWrite(store: Store, command: WriteCommand, { fingerprint }: RetainedResult): boolean {
+function hasFingerprint(store: Store, command: WriteCommand, { fingerprint }: RetainedResult): boolean {
   return [store.usesFastHash, false].some(useFastHash => {
     const { high, low } = payloadHashOf(command, useFastHash);
     return high === fingerprint.high && low === fingerprint.low;

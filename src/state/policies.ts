@@ -1,5 +1,6 @@
 import { rootKeyOf } from '../document/paths.ts';
 import { OBJECT_BYTES } from '../memory/sizes.ts';
+import { withEncryption } from '../schema/policy-schemas.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import { jsonBytesOf } from '../wire/json.ts';
 import { byCodePoint } from '../wire/key-order.ts';
@@ -28,8 +29,13 @@ export class Policies {
   #bytes = 0;
   /** Sorted by prefix, in UTF-16 order. Built on first use. */
   #chains: readonly PolicyChain[] | undefined;
-  /** The policies with a schema whose prefix ends in a slash, keyed by the prefix without it. Built on first use. */
+  /** The policies with a schema, by prefix. Built on first use, like the fields below. */
+  #validating: ReadonlyMap<string, Policy> | undefined;
+  /** Those of them whose prefix ends in a slash, keyed by the prefix without it. */
   #byRootKey: ReadonlyMap<string, Policy> | undefined;
+  #encrypting: readonly Policy[] | undefined;
+  /** The prefixes of the policies with `sensitive` or `encrypt`. */
+  #secretPrefixes: readonly string[] | undefined;
 
   get size(): number {
     return this.#byPrefix.size;
@@ -95,9 +101,41 @@ export class Policies {
     return prefixes;
   }
 
+  /** The policies that have `encrypt`. */
+  get encrypting(): readonly Policy[] {
+    this.#encrypting ??= this.all().filter(({ encrypt }) => encrypt !== undefined);
+    return this.#encrypting;
+  }
+
+  /** Whether any policy has `sensitive` or `encrypt`. */
+  get hasSecrets(): boolean {
+    return this.#prefixesWithSecrets().length > 0;
+  }
+
+  /** Whether the globs of such a policy could apply to a key or its members. This is cheaper than matching them. */
+  mayBeSecret(key: string): boolean {
+    return this.#prefixesWithSecrets().some(prefix => key.startsWith(prefix) || prefix.startsWith(`${key}/`));
+  }
+
+  #prefixesWithSecrets(): readonly string[] {
+    this.#secretPrefixes ??= this.all().flatMap(({ prefix, sensitive, encrypt }) =>
+      (sensitive ?? encrypt) ? [prefix] : [],
+    );
+    return this.#secretPrefixes;
+  }
+
   /** The policies that have a schema. */
-  *withSchemas(): Generator<Policy> {
-    for (const policy of this.#byPrefix.values()) if (policy.schema !== undefined) yield policy;
+  withSchemas(): Iterable<Policy> {
+    return this.#schemasByPrefix().values();
+  }
+
+  #schemasByPrefix(): ReadonlyMap<string, Policy> {
+    this.#validating ??= new Map(
+      [...this.#byPrefix.values()]
+        .filter(({ schema }) => schema !== undefined)
+        .map(policy => [policy.prefix, withEncryption(policy, this.encrypting)]),
+    );
+    return this.#validating;
   }
 
   /** The policies with a schema that apply to a key, longest prefix first. The schema of `/app/` also covers `/app`. */
@@ -110,7 +148,8 @@ export class Policies {
     const own = this.#byRootKey.get(key);
     const policies = own === undefined ? [] : [own];
     for (let chain = this.matching(key); chain !== undefined; chain = chain.outer)
-      if (chain.policy.schema !== undefined) policies.push(chain.policy);
+      if (chain.policy.schema !== undefined)
+        policies.push(this.#schemasByPrefix().get(chain.policy.prefix) as Policy);
     return policies;
   }
 

@@ -1,4 +1,5 @@
-import type { OutlineLookup } from '../document/outline.ts';
+import { encryptsKey, findPlainPart } from '../document/encrypted.ts';
+import { directoriesOf, type OutlineLookup } from '../document/outline.ts';
 import { rootKeyOf } from '../document/paths.ts';
 import { rangeOf } from '../kv/key-range.ts';
 import { documentViolations, type KeyView, outlinesOf } from '../schema/document-validation.ts';
@@ -9,6 +10,7 @@ import { byCodePoint } from '../wire/key-order.ts';
 import type { RequestOf } from '../wire/ops.ts';
 import type { Violation } from '../wire/policy-ops.ts';
 import type { ReplyOf } from '../wire/replies.ts';
+import { excerpt } from '../wire/text.ts';
 import type { Store } from './store.ts';
 import type { Work } from './work.ts';
 
@@ -45,7 +47,7 @@ function* validatePage(
   { prefix = '', after }: RequestOf<'validate'>,
   login?: number,
 ): Validation<Page> {
-  const violations = after ? [] : yield* violationsOfRootKey(store, prefix, login);
+  const violations = after ? [] : yield* violationsAbove(store, prefix, login);
   const { from, to } = rangeOf({ prefix });
   const outlines = outlinesOf(store);
   let work = 0;
@@ -64,17 +66,35 @@ function* validatePage(
   return { violations: [...violations, ...(yield* violationsOfDocuments(store, prefix))], next: null };
 }
 
-/** Validates the key `/app`, which the schema of `/app/` also covers. Reading it needs a permission of its own. */
-function* violationsOfRootKey(
-  store: Store,
-  prefix: string,
-  login: number | undefined,
-): Validation<Violation[]> {
-  const key = rootKeyOf(prefix);
-  const [policy, entry] = [store.policies.get(prefix), store.get(key)];
-  if (key === prefix || policy?.schema === undefined || entry === undefined) return [];
-  if (store.access.checkPermission(login, { op: 'get', key }) !== undefined) return [];
-  return yield* violationsOf(store, key, entry.value, { workLeft: MAX_WORK_PER_REQUEST });
+/**
+ * Validates the key `/app`, which the schema of `/app/` also covers. A JSON object there, or further up, can also have
+ * members that must be encrypted. Reading these keys needs a permission of its own.
+ */
+function* violationsAbove(store: Store, prefix: string, login: number | undefined): Validation<Violation[]> {
+  const policy = store.policies.get(prefix);
+  const violations: Violation[] = [];
+  for (const directory of directoriesOf(prefix)) {
+    const key = rootKeyOf(directory);
+    const value = store.get(key)?.value;
+    if (value === undefined || store.access.checkPermission(login, { op: 'get', key }) !== undefined)
+      continue;
+    if (directory === prefix && policy?.schema !== undefined)
+      violations.push(...(yield* violationsOf(store, key, value, { workLeft: MAX_WORK_PER_REQUEST })));
+    else if (policy?.encrypt !== undefined) violations.push(...(yield* plainTextIn(store, key, value)));
+  }
+  return violations;
+}
+
+function* plainTextIn({ policies }: Store, key: string, value: string): Validation<Violation[]> {
+  const search = findPlainPart(policies.encrypting, key, value);
+  let step = search.next();
+  for (; !step.done; step = search.next()) yield WORK_PER_KEY;
+  const plainKey = step.value?.key;
+  if (plainKey === undefined) return [];
+  // A value with too many members is one part, which no single policy may encrypt.
+  const policy = policies.encrypting.findLast(policy => encryptsKey([policy], plainKey));
+  const member = plainKey === key ? '' : `at ${excerpt(plainKey.slice(key.length))} `;
+  return [{ key, prefix: policy?.prefix ?? '', rule: 'encrypt', reason: `${member}must be encrypted` }];
 }
 
 /** The violations of rules that involve several keys, limited to those reported for keys with this prefix. */
@@ -104,6 +124,8 @@ function* violationsOf(
   budget: Budget,
   outlines: OutlineLookup = outlinesOf(store),
 ): Validation<Violation[]> {
+  const plain = store.policies.encrypting.length === 0 ? [] : yield* plainTextIn(store, key, value);
+  if (plain.length > 0) return plain;
   for (const policy of store.policies.schemasOf(key)) {
     const found = yield* withinBudget(budget, checkValue(policy, key, value, outlines));
     if (found === undefined)

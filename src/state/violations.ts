@@ -2,7 +2,7 @@ import { rootKeyOf } from '../document/paths.ts';
 import { enclosingRange, type KeyRange, rangeOf, rangesOverlap } from '../kv/key-range.ts';
 import { maySpanKeys } from '../schema/policy-schemas.ts';
 import { storesValue, valueWritesOf } from '../schema/write-validation.ts';
-import { operationsOf } from '../wire/key-ops.ts';
+import { type KeyOp, operationsOf } from '../wire/key-ops.ts';
 import { prefixEnd } from '../wire/key-order.ts';
 import { OPS, type WriteRequest } from '../wire/ops.ts';
 import type { LoggedViolation, Violation } from '../wire/policy-ops.ts';
@@ -67,6 +67,15 @@ export function checkViolations(
 ): Rejection | undefined {
   const violation = violations?.find(({ from = sum, to = sum }) => from <= sum && sum <= to);
   return violation && rejectionFor(violation);
+}
+
+/** The fields that replace those of a write, so that some of its `set` operations have an empty value. */
+export function withoutValues(write: WriteRequest | KeyOp, isWithheld: (op: object) => boolean): object {
+  if (write.op === 'set') return isWithheld(write) ? { value: '' } : {};
+  if (write.op !== 'txn') return {};
+  const emptied = (ops: readonly KeyOp[]) => ops.map(op => ({ ...op, ...withoutValues(op, isWithheld) }));
+  // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+  return { then: emptied(write.then), ...(write.else && { else: emptied(write.else) }) };
 }
 
 export function rejectionFor({ key, prefix, rule, reason }: Violation): Rejection {

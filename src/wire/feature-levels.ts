@@ -73,4 +73,6 @@ export const FEATURE_LEVEL = {
   keptLeasedKeys: 10,
   /** A policy can require ciphertext at some keys, and pin keys against promotions. */
   encryptedValues: 10,
+  /** The log entry of a write that violates a schema lacks its secrets (see `replica/writes/withheld-values.ts`). */
+  withheldValues: 10,
 } as const;

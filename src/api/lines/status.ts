@@ -12,7 +12,7 @@ type ServerStatus = Pick<Status, 'connections' | 'uptime' | 'notices'>;
 
 /** All other fields of `status`, in the order of the reply. */
 export type NodeStatus = { readonly rev: number; readonly notices: readonly Notice[] } & AllFields<
-  Omit<Status, 'version' | 'notice' | keyof ServerStatus>
+  Omit<Status, 'version' | 'notice' | 'encrypted' | keyof ServerStatus>
 >;
 
 /** The status fields of nodes in the first stages, which have no log and no watches. */

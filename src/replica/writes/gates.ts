@@ -1,10 +1,11 @@
 /*
  * A committed entry must be applied, whatever it costs. So before the leader logs a write, the write passes a list of
- * gates, each of which guards one concern. `Writes` has the list, and the gate for schemas is in schema-gate.ts.
+ * gates, each of which guards one concern. `Writes` has the list, and the larger gates have their own files.
  */
 import type { Proposal } from '../../raft/log.ts';
 import type { Command } from '../../state/command-levels.ts';
 import type { Failure } from '../../wire/errors.ts';
+import type { Outcome } from '../../wire/reply.ts';
 import type { ClusterFeatureLevel } from '../cluster/cluster-level.ts';
 import type { ReplicaContext } from '../context.ts';
 import type { Renewals } from '../leases/renewals.ts';
@@ -19,6 +20,8 @@ export type Verdict =
   /** The write and all later ones stay queued. */
   | { readonly type: 'wait' }
   | { readonly type: 'reject'; readonly failure: Failure }
+  /** The outcome is known, and the write must not enter the log. */
+  | { readonly type: 'reply'; readonly outcome: Outcome }
   /** The gate replies itself, and the write needs no log entry. */
   | { readonly type: 'answered' };
 

@@ -22,13 +22,13 @@ type Context = Pick<
   'store' | 'core' | 'state' | 'storage' | 'ledger' | 'leaderTimeout' | 'scheduleReadyCycle'
 >;
 
-/** A batch that is being assembled, and the writes that it has rejected. */
+/** A batch that is being assembled, and the writes that it has left out. */
 interface OpenBatch extends Batch {
   readonly proposals: Proposal[];
   nextIndex: number;
   unappliedBytes: number;
   readonly accepted: LoggedWrite[];
-  readonly rejected: [Responder, Failure][];
+  readonly replies: [Responder, Outcome][];
 }
 
 /** The leader's side of a write: queues it, passes it through the gates, and appends it to the log. */
@@ -93,7 +93,7 @@ export class Proposer {
       nextIndex: state.log.last.index + 1,
       unappliedBytes: this.#queue.uncommittedBytes,
       accepted: [],
-      rejected: [],
+      replies: [],
     };
     for (const gate of this.#gates) gate.startBatch?.(batch);
     this.#queue.drain(write => this.#passGates(write, batch));
@@ -101,7 +101,7 @@ export class Proposer {
     // append.
     if (batch.proposals.length > 0) core.propose(batch.proposals);
     for (const write of batch.accepted) this.logged.add(write);
-    for (const [responder, rejection] of batch.rejected) responder.reply(failed(rejection));
+    for (const [responder, outcome] of batch.replies) responder.reply(outcome);
   }
 
   #passGates(write: PendingWrite, batch: OpenBatch): Proposed {
@@ -113,7 +113,10 @@ export class Proposer {
           if (verdict.fields !== undefined) addedFields = { ...addedFields, ...verdict.fields };
           break;
         case 'reject':
-          batch.rejected.push([write.responder, verdict.failure]);
+          batch.replies.push([write.responder, failed(verdict.failure)]);
+          return 'done';
+        case 'reply':
+          batch.replies.push([write.responder, verdict.outcome]);
           return 'done';
         case 'answered':
           return 'done';
@@ -137,7 +140,7 @@ export class Proposer {
     const proposal = storage.encode(index, term, command);
     const { size } = proposal;
     if (size > MAX_ENTRY_BYTES) {
-      batch.rejected.push([responder, entryTooLarge(request)]);
+      batch.replies.push([responder, failed(entryTooLarge(request))]);
       return;
     }
     if (timeOfDay !== undefined) this.#time.onLogged(timeOfDay);

@@ -19,14 +19,10 @@ import { commandOf } from './command.ts';
 import { type Batch, DEFER, type Gate, PASS, type Verdict, WAIT } from './gates.ts';
 import { type DryRun, Lookahead } from './lookahead.ts';
 import type { PendingWrite } from './proposal-queue.ts';
+import { NOT_VALIDATED, withheldFields } from './withheld-values.ts';
 
 type Context = Pick<ReplicaContext, 'store' | 'state' | 'scheduler' | 'scheduleReadyCycle'>;
 
-/** For a write that will be denied. The state machine checks permissions first, so no client sees this placeholder. */
-const NOT_VALIDATED: Verdict = {
-  type: 'pass',
-  fields: { violations: [{ key: '', prefix: '', rule: 'limit', reason: 'was not validated' }] },
-};
 /** A permission can depend on which keys exist when the write is applied. Assuming none is the most permissive. */
 const NO_KEYS = { isEmpty: () => true };
 
@@ -71,6 +67,8 @@ export class SchemaGate implements Gate {
   #policyChange: LogPosition = { term: 0, index: 0 };
   #accessChange: LogPosition = { term: 0, index: 0 };
   #outlineChange: LogPosition = { term: 0, index: 0 };
+  /** The entries with withheld values that are not applied yet, by `retryIdOf`. */
+  readonly #withheld = new Map<string, LogPosition>();
   readonly #unfinished = new WeakMap<WriteRequest, Unfinished>();
   readonly #schemasByTransaction = new WeakMap<
     WriteRequest,
@@ -99,10 +97,15 @@ export class SchemaGate implements Gate {
     this.#slice = undefined;
   }
 
+  get isPolicyChangePending(): boolean {
+    return this.#isPending(this.#policyChange);
+  }
+
   check(write: PendingWrite): Verdict {
     const { request } = write;
     if (request.op === 'renew') return PASS; // it writes no keys, and must not wait for anything
-    if (this.#isPending(this.#policyChange)) return WAIT;
+    if (this.isPolicyChangePending) return WAIT;
+    if (this.#withheld.size > 0 && this.#awaitsFirstAttempt(request)) return DEFER;
     const schemas = this.#schemasOf(request);
     if (schemas.length === 0 && (request.op !== 'set-policy' || request.schema === undefined)) return PASS;
     const mustWait = this.#slicesLeft === 0 || schemas.some(schema => this.#busySchemas.has(schema));
@@ -111,7 +114,16 @@ export class SchemaGate implements Gate {
       if (verdict === DEFER) this.#busySchemas.add(schema);
       else if (verdict !== WAIT) this.#verdictCounts.set(schema, (this.#verdictCounts.get(schema) ?? 0) + 1);
     }
-    return verdict;
+    const { store } = this.#context;
+    if (verdict.type !== 'pass' || !store.policies.hasSecrets) return verdict;
+    const command = () => commandOf(write, store, this.#time.now());
+    return { type: 'pass', fields: withheldFields(store, request, verdict.fields, command) };
+  }
+
+  /** A retry is known as one, and has its values withheld too, only once the first attempt is applied. */
+  #awaitsFirstAttempt(request: WriteRequest): boolean {
+    const first = this.#withheld.get(retryIdOf(request));
+    return first !== undefined && this.#isPending(first);
   }
 
   /** The schemas that a write affects. Cached for transactions, which can be large and are rechecked while deferred. */
@@ -150,10 +162,12 @@ export class SchemaGate implements Gate {
     return this.#isInDryRun ? WAIT : DEFER;
   }
 
-  onProposed({ request, responder }: PendingWrite, _command: Command, index: number): void {
+  onProposed({ request, responder }: PendingWrite, command: Command, index: number): void {
     const { op } = request;
     if (op !== 'renew') this.#lookahead.onProposed();
     if (writesOutline(request)) this.#outlineChange = { term: this.#context.state.term, index };
+    if ('withheld' in command && request.session !== undefined)
+      this.#withheld.set(retryIdOf(request), { term: this.#context.state.term, index });
     if (op === 'set') return;
     const change = RULE_CHANGES[op];
     if (change === undefined || this.#willBeDenied(request, responder.login)) return;
@@ -165,6 +179,12 @@ export class SchemaGate implements Gate {
   onApplied(index: number): void {
     this.#lookahead.onApplied(index);
     if (index === this.#policyChange.index) this.#context.scheduleReadyCycle();
+    if (this.#withheld.size === 0) return;
+    for (const [id, position] of this.#withheld) {
+      if (position.index > index) break;
+      this.#withheld.delete(id);
+      this.#context.scheduleReadyCycle();
+    }
   }
 
   #isPending({ term, index }: LogPosition): boolean {
@@ -192,7 +212,8 @@ export class SchemaGate implements Gate {
       return { type: 'reject', failure: failure('BAD_REQUEST', message, { field: 'schema' }) };
     }
     // The entry is still logged, since it may be the retry of a write whose result a session retains.
-    if (this.#willBeDenied(request, responder.login)) return request.op === 'remove' ? PASS : NOT_VALIDATED;
+    if (this.#willBeDenied(request, responder.login))
+      return request.op === 'remove' ? PASS : { type: 'pass', fields: NOT_VALIDATED };
     // Under an outline, single keys too are checked on the result of the dry run. The store lacks a pending outline.
     const isExact = this.#isPending(this.#outlineChange) || involvesOutline(request, schemas, store);
     const checksKeysLater = (policy: Policy) => isExact && policy.isStandard === true;
@@ -249,6 +270,10 @@ export class SchemaGate implements Gate {
       yield;
     }
   }
+}
+
+function retryIdOf({ session, seq }: WriteRequest): string {
+  return `${session} ${seq}`;
 }
 
 function haveSameEffect(first: Revision, second: Revision): boolean {

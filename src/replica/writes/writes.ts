@@ -16,6 +16,7 @@ import {
 import type { ReplicaContext } from '../context.ts';
 import type { ClusterTime } from '../leases/cluster-time.ts';
 import type { Renewals } from '../leases/renewals.ts';
+import { EncryptionGate } from './encryption-gate.ts';
 import { WriteForwarder } from './forwarder.ts';
 import { FeatureLevelGate, MemoryGate, RenewalGate } from './gates.ts';
 import type { PendingWrite } from './proposal-queue.ts';
@@ -42,11 +43,13 @@ export class Writes {
 
   constructor(context: ReplicaContext, { forwarding, time, featureLevel, renewals }: Dependencies) {
     this.#context = context;
+    const schemaGate = new SchemaGate(context, time);
     this.#proposer = new Proposer(context, time, [
       new FeatureLevelGate(featureLevel),
       new MemoryGate(context),
       new RenewalGate(renewals),
-      new SchemaGate(context, time),
+      new EncryptionGate(context, schemaGate),
+      schemaGate,
     ]);
     this.#forwarder = new WriteForwarder(context, forwarding, featureLevel, {
       route: write => this.#route(write),

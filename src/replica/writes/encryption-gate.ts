@@ -1,0 +1,125 @@
+import { type EncryptionPolicy, encryptsKey, findPlainPart, isCiphertext } from '../../document/encrypted.ts';
+import { rangeOf, rangesOverlap } from '../../kv/key-range.ts';
+import { storesValue } from '../../schema/write-validation.ts';
+import { outcomeWithoutApplying } from '../../state/commands.ts';
+import type { Policies } from '../../state/policies.ts';
+import type { Work } from '../../state/work.ts';
+import { type Failure, failure } from '../../wire/errors.ts';
+import { type Condition, type KeyOp, operationsOf } from '../../wire/key-ops.ts';
+import type { WriteRequest } from '../../wire/ops.ts';
+import { excerpt } from '../../wire/text.ts';
+import type { ReplicaContext } from '../context.ts';
+import type { Slice } from '../scheduler.ts';
+import { commandOf } from './command.ts';
+import { type Batch, DEFER, type Gate, PASS, type Verdict, WAIT } from './gates.ts';
+import type { PendingWrite } from './proposal-queue.ts';
+import type { SchemaGate } from './schema-gate.ts';
+
+type Context = Pick<ReplicaContext, 'store' | 'scheduler' | 'scheduleReadyCycle'>;
+
+/** The search for plain text in one write. It starts over if the policies change. */
+interface Search {
+  readonly policies: Policies;
+  readonly steps: Work<Failure | undefined>;
+  isClean: boolean;
+}
+
+/**
+ * Keeps plain text for encrypted keys out of the log. It rejects the whole write, whatever its conditions say, since the
+ * log would also store a branch that does not run.
+ *
+ * The applied policies are those in force at the write's index: a new leader proposes nothing before it has applied its
+ * no-op, and writes wait while a policy change of this term is not applied.
+ */
+export class EncryptionGate implements Gate {
+  readonly #context: Context;
+  readonly #schemas: Pick<SchemaGate, 'isPolicyChangePending'>;
+  readonly #searches = new WeakMap<WriteRequest, Search>();
+  #slice: Slice | undefined;
+
+  constructor(context: Context, schemas: Pick<SchemaGate, 'isPolicyChangePending'>) {
+    this.#context = context;
+    this.#schemas = schemas;
+  }
+
+  startBatch(): void {
+    this.#slice = undefined;
+  }
+
+  check(write: PendingWrite, { clusterTime }: Batch): Verdict {
+    const { request } = write;
+    const { store, scheduler, scheduleReadyCycle } = this.#context;
+    const { policies } = store;
+    if (policies.encrypting.length === 0 || request.op === 'renew') return PASS;
+    if (this.#schemas.isPolicyChangePending) return WAIT;
+    const known = this.#searches.get(request);
+    const search =
+      known?.policies === policies
+        ? known
+        : { policies, steps: findPlainText(policies.encrypting, request), isClean: false };
+    if (search.isClean) return PASS;
+    this.#slice ??= scheduler.startSlice('validation');
+    const step = this.#slice.advance(search.steps);
+    if (!step.done) {
+      this.#searches.set(request, search);
+      scheduleReadyCycle();
+      return DEFER;
+    }
+    if (step.value === undefined) {
+      search.isClean = true; // a long search is not repeated when a later gate defers the write
+      return PASS;
+    }
+    this.#searches.delete(request);
+    // This may be the retry of a write that was applied before the policy was set.
+    const outcome = outcomeWithoutApplying(store, commandOf(write, store, clusterTime));
+    return outcome === undefined ? { type: 'reject', failure: step.value } : { type: 'reply', outcome };
+  }
+}
+
+function* findPlainText(
+  policies: readonly EncryptionPolicy[],
+  write: WriteRequest,
+): Work<Failure | undefined> {
+  const ops: readonly (WriteRequest | KeyOp)[] =
+    write.op === 'txn' ? [write, ...operationsOf(write)] : [write];
+  for (const op of ops) {
+    if (op !== write) yield;
+    if (storesValue(op)) {
+      const plain =
+        op.op === 'set'
+          ? (yield* findPlainPart(policies, op.key, op.value))?.key
+          : encryptsKey(policies, op.key) && op.key;
+      if (plain) return mustBeEncrypted(op.key, plain);
+    }
+    for (const condition of ('if' in op && op.if) || []) {
+      const key = condition.key ?? ('key' in op ? op.key : undefined) ?? '';
+      if (yield* comparesPlainText(policies, key, condition)) return mustNotBeCompared(key);
+    }
+  }
+  return undefined;
+}
+
+function* comparesPlainText(
+  policies: readonly EncryptionPolicy[],
+  key: string,
+  { value, to }: Condition,
+): Work<boolean> {
+  // Clients of etcd compare with the empty string to test whether a key exists.
+  if (value === undefined || value === '' || isCiphertext(value)) return false;
+  yield;
+  if ((yield* findPlainPart(policies, key, value)) !== undefined) return true;
+  if (to === undefined) return false;
+  // The value may be meant for any key in the range.
+  return policies.some(({ prefix }) => rangesOverlap(rangeOf({ key, to }), rangeOf({ prefix })));
+}
+
+function mustBeEncrypted(key: string, plainKey: string): Failure {
+  const member = plainKey === key ? '' : ` at ${excerpt(plainKey.slice(key.length))}`;
+  const message = `${excerpt(key, 200)}${member} must be encrypted; nothing was written. Write it with raftline 0.7.0 or later, or send an ASCII-armoured age file for the recipients of its policy`;
+  return failure('BAD_REQUEST', message, { field: 'value', key, rule: 'encrypt' });
+}
+
+function mustNotBeCompared(key: string): Failure {
+  const message = `the condition on ${excerpt(key, 200)} has plain text for an encrypted key; nothing was written. Compare the mod revision instead`;
+  return failure('BAD_REQUEST', message, { field: 'if', key, rule: 'encrypt' });
+}
