@@ -1,5 +1,5 @@
 import type { Client } from '../../client/client.ts';
-import type { PolicyChange } from '../../client/recipes/policies.ts';
+import type { Policy, PolicyChange } from '../../client/recipes/policies.ts';
 import { readSmallFile } from '../../src/files/small-file.ts';
 import { decodeTextFile } from '../../src/files/text-file.ts';
 import { checkSchemaText } from '../../src/schema/schema-text.ts';
@@ -7,6 +7,7 @@ import { runToCompletion } from '../../src/state/work.ts';
 import { describeJsonFault } from '../../src/text/json-fault.ts';
 import { parseJson } from '../../src/wire/json.ts';
 import { MAX_KEPT_VERSIONS } from '../../src/wire/limits.ts';
+import type { Violation } from '../../src/wire/policy-ops.ts';
 import { recipientProblem } from '../../src/wire/recipients.ts';
 import { endsWithName } from '../../src/wire/text.ts';
 import { describeDiscarded, describeUnmasked } from '../changes/lost-protection.ts';
@@ -76,6 +77,9 @@ const SETTING_FLAGS: Readonly<Record<string, Flag>> = {
 const PURGE_NOTE =
   'policy purge: this does not erase the values. The current ones stay, and the recent history shows old ones, also in new backups, until later writes or a "compact" request displace them. Earlier backups and the files of the nodes may keep them, so replace a secret that has leaked';
 
+const PLAIN_TEXT_NOTE =
+  'policy set: the old values remain in the history and the kept versions, in the log and snapshots of every node, and in backups and cache files. Encrypting does not erase them, so replace these secrets';
+
 export const policy = commandGroup(
   {
     name: 'policy',
@@ -123,11 +127,12 @@ reject plain text. Keys that are still plain are reported and left unchanged. --
           invocation,
           'policy set: --partial has no effect until this policy has a --schema of its own',
         );
+      if (invocation.flags.json) return 0;
       const { violations = [] } = reply;
-      if (violations.length === 0 || invocation.flags.json) return 0;
-      printViolations('policy set', violations);
-      printError(
-        `policy set: the schema rejects the current value of ${formatCount(violations.length, 'key')}, which stays until you write or remove it`,
+      reportInvalidKeys(violations.filter(({ rule }) => rule !== 'encrypt'));
+      reportPlainKeys(
+        prefix,
+        violations.filter(({ rule }) => rule === 'encrypt'),
       );
       return 0;
     },
@@ -166,15 +171,59 @@ reject plain text. Keys that are still plain are reported and left unchanged. --
           sensitive?.map(glob => quoteIfNeeded(glob)).join(',') ?? '',
           schema === undefined ? '' : partial ? 'partial' : 'yes',
         ]);
-        if (!invocation.flags.json)
-          await printTable(['PREFIX', 'KEEP VERSIONS', 'SENSITIVE', 'SCHEMA'], rows);
+        if (invocation.flags.json) continue;
+        await printTable(['PREFIX', 'KEEP VERSIONS', 'SENSITIVE', 'SCHEMA'], rows);
+        // Scripts rely on the columns of the table, so these settings are notes.
+        for (const note of policies.flatMap(describeEncryption))
+          printNote(invocation, `policy list: ${note}`);
       }
       return 0;
     },
   },
 );
 
-/** Changes the policy of a prefix, and says if that has discarded versions or removed masks. */
+function reportInvalidKeys(violations: readonly Violation[]): void {
+  if (violations.length === 0) return;
+  printViolations('policy set', violations);
+  printError(
+    `policy set: the schema rejects the current value of ${formatCount(violations.length, 'key')}, which stays until you write or remove it`,
+  );
+}
+
+function reportPlainKeys(prefix: string, violations: readonly Violation[]): void {
+  if (violations.length === 0) return;
+  for (const { key } of violations) printError(`policy set: ${quoteIfNeeded(key)} is still plain text`);
+  printError(
+    `policy set: to encrypt ${formatCount(violations.length, 'key')}, run raftline secrets rotate ${quoteIfNeeded(prefix)}`,
+  );
+  printError(PLAIN_TEXT_NOTE);
+}
+
+function describeEncryption({ prefix, encrypt, recipients, pinned }: Policy): string[] {
+  return Object.entries({ encrypt, recipient: recipients, pinned }).flatMap(([flag, list]) =>
+    list === undefined
+      ? []
+      : [`${quoteIfNeeded(prefix)} has --${flag} ${list.map(item => quoteIfNeeded(item)).join(',')}`],
+  );
+}
+
+/** `--encrypt` and `--pinned` replace their whole list, so a typo can leave a secret unprotected. */
+function describeRemovedGlobs(prefix: string, before: readonly Policy[], after: readonly Policy[]): string[] {
+  const [old, current] = [before, after].map(policies => policies.find(policy => policy.prefix === prefix));
+  return (
+    [
+      ['encrypt', 'encrypts'],
+      ['pinned', 'pins'],
+    ] as const
+  ).flatMap(([setting, verb]) => {
+    const removed = old?.[setting]?.filter(glob => !current?.[setting]?.includes(glob)) ?? [];
+    return removed.length === 0
+      ? []
+      : [`the policy no longer ${verb} ${removed.map(glob => JSON.stringify(glob)).join(', ')}`];
+  });
+}
+
+/** Changes the policy of a prefix, and says if that has discarded versions or removed globs. */
 async function notingLosses<Reply>(
   invocation: Invocation,
   client: Client,
@@ -184,7 +233,11 @@ async function notingLosses<Reply>(
   const before = await policiesOf(client);
   const reply = await change();
   const after = await policiesOf(client);
-  for (const loss of [describeDiscarded(prefix, before, after), describeUnmasked(prefix, before, after)])
+  for (const loss of [
+    describeDiscarded(prefix, before, after),
+    describeUnmasked(prefix, before, after),
+    ...describeRemovedGlobs(prefix, before, after),
+  ])
     if (loss !== undefined) printNote(invocation, `policy ${invocation.args[0]}: ${loss}`);
   return reply;
 }

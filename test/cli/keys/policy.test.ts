@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { type Client, connect } from '../../../client/client.ts';
+import { OTHER_RECIPIENT, RECIPIENT } from '../../shared/age-samples.ts';
 import { long } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -19,6 +20,45 @@ describe(
       expect(status, err).to.equal(0);
       return out;
     }
+
+    it('policy set --encrypt names the keys that are still plain, and other changes keep the encryption', async () => {
+      await admin.set('/app/db/password', 'hunter2');
+      const recipients = ['--recipient', RECIPIENT, '--recipient', OTHER_RECIPIENT];
+      const set = await cluster.run('policy', 'set', '/app', '--encrypt', '*/password', ...recipients);
+      expect(set).to.include({ status: 0, out: 'the policy of /app/ is set\n' });
+      expect(set.err)
+        .to.include('/app/db/password is still plain text')
+        .and.include('backups')
+        .and.not.include('hunter2');
+      await run('policy', 'set', '/app', '--keep-versions', '5', '--pinned', 'url');
+      expect(await admin.policies()).to.deep.equal([
+        {
+          prefix: '/app/',
+          keepVersions: 5,
+          encrypt: ['*/password'],
+          recipients: [RECIPIENT, OTHER_RECIPIENT],
+          pinned: ['url'],
+        },
+      ]);
+      const list = await cluster.run('policy', 'list');
+      expect(list.out).to.equal('/app/\t5\t\t\n');
+      expect(list.err).to.include('has --encrypt */password');
+      expect((await cluster.run('policy', 'remove', '/app')).err).to.include(
+        'no longer encrypts "*/password"',
+      );
+    });
+
+    it('policy set rejects a secret key as a recipient, and does not print it', async () => {
+      const { status, err } = await cluster.run(
+        'policy',
+        'set',
+        '/app',
+        '--recipient',
+        'AGE-SECRET-KEY-1QQQ',
+      );
+      expect(status).to.equal(2);
+      expect(err).to.include('is a secret key').and.not.include('1QQQ');
+    });
 
     it('policy set keeps the settings that it is not given, and none removes one', async () => {
       await run('policy', 'set', '/app', '--keep-versions', '50');
