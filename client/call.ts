@@ -89,12 +89,15 @@ export interface CallRequest {
   readonly wantsLine?: boolean;
   /** The client makes this request for itself, as when it opens its session. */
   readonly isInternal?: boolean;
+  /** Its values are encrypted as far as the policies ask for it. */
+  readonly isEncrypted?: boolean;
 }
 
 /** A pending request, across all its attempts. */
 export class Call {
   readonly op: string;
   readonly isInternal: boolean;
+  readonly isEncrypted: boolean;
   readonly #traits: OpTraits;
   readonly needsSessionStamp: boolean;
   /** The caller manages its own session, and has set `session` and `seq`. */
@@ -128,7 +131,15 @@ export class Call {
   /** Throws BAD_REQUEST or LINE_TOO_LONG for a request that no node would accept. */
   constructor(
     clock: Clock,
-    { op, fields, timeout, sentTimeout, wantsLine = false, isInternal = false }: CallRequest,
+    {
+      op,
+      fields,
+      timeout,
+      sentTimeout,
+      wantsLine = false,
+      isInternal = false,
+      isEncrypted = false,
+    }: CallRequest,
     resolve: (value: Success | string) => void = () => {},
     reject: (error: ClientError) => void = () => {},
   ) {
@@ -137,6 +148,7 @@ export class Call {
     }
     this.op = op;
     this.isInternal = isInternal;
+    this.isEncrypted = isEncrypted;
     this.#traits = traitsOf(op);
     const isNumbered = fields.session !== undefined || fields.seq !== undefined;
     this.needsSessionStamp = !isNumbered && this.#traits.takesSeq;

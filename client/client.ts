@@ -5,7 +5,7 @@ import type { OpName, ReadRequest, WriteRequest } from '../src/wire/ops.ts';
 import type { Violation } from '../src/wire/policy-ops.ts';
 import type { Success } from '../src/wire/reply.ts';
 import type { Fields, ReplyTo } from './call.ts';
-import { ClientError, hasCode } from './errors.ts';
+import { ClientError, errorAfterWrite, hasCode } from './errors.ts';
 import type { ClientEvents } from './monitor.ts';
 import { Namespace } from './namespace.ts';
 import {
@@ -226,7 +226,7 @@ export class Client implements StoreMethods {
   set(key: string, value: string, options: SetOptions<LeaseId> = {}): Promise<SetReply> {
     const { if: conditions, prev, lease, keep, ttl, message, ...rest } = options;
     const fields = { key, value, if: conditions, prev, lease, keep, message };
-    if (ttl !== undefined) return setWithTtl(this.#context, fields, ttl, rest);
+    if (ttl !== undefined) return this.#decrypt(setWithTtl(this.#context, fields, ttl, rest), key);
     return this.#send('set', fields, rest);
   }
 
@@ -364,7 +364,8 @@ export class Client implements StoreMethods {
     checkOptions('watch', options);
     const target = typeof keyOrPrefix === 'string' ? { prefix: keyOrPrefix } : { key: keyOrPrefix.key };
     const failsOnTimeout = () => this.#root.hasExplicitTimeout;
-    return this.#iterateUntilClosed(watch(this.#context, target, options, { timesOut: failsOnTimeout }));
+    const updates = watch(this.#context, target, options, { timesOut: failsOnTimeout });
+    return this.#iterateUntilClosed(this.#decryptEach(updates));
   }
 
   /**
@@ -380,7 +381,7 @@ export class Client implements StoreMethods {
    * revision is no longer retained, and with FUTURE_REV if the store has not reached it.
    */
   getAt(key: string, rev: number, options?: CallOptions): Promise<Entry> {
-    return getAt(this.#context, key, rev, options);
+    return this.#decrypt(getAt(this.#context, key, rev, options));
   }
 
   /**
@@ -408,7 +409,7 @@ export class Client implements StoreMethods {
    *     for await (const { key, value } of client.listAt('/app/', new Date('2026-12-22T18:00'))) …
    */
   listAt(prefix: string, when: number | Date, options: CallOptions = {}): AsyncGenerator<Entry, void, void> {
-    return listAt(this.#context, prefix, when, options);
+    return this.#decryptEach(listAt(this.#context, prefix, when, options));
   }
 
   /**
@@ -719,7 +720,27 @@ export class Client implements StoreMethods {
 
   /** A typed `request`. It goes through the public method, which a subclass may override. */
   #send<Op extends OpName>(op: Op, fields: Fields, options?: CallOptions): Promise<ReplyTo<Op>> {
-    return this.request(op, fields, options) as Promise<ReplyTo<Op>>;
+    return this.#decrypt(
+      this.request(op, fields, options),
+      fields.key,
+      op === 'txn' || op === 'remove',
+    ) as Promise<ReplyTo<Op>>;
+  }
+
+  #decrypt<Reply extends object>(reply: Promise<Reply>, key?: unknown, hasWritten = false): Promise<Reply> {
+    const identity = this.#root.ageIdentity;
+    if (identity === undefined) return reply;
+    return reply.then(result =>
+      identity.decryptAll(result, key as string | undefined).catch(error => {
+        throw hasWritten && error instanceof ClientError ? errorAfterWrite(error) : error;
+      }),
+    );
+  }
+
+  #decryptEach<Item extends object>(
+    items: AsyncGenerator<Item, void, void>,
+  ): AsyncGenerator<Item, void, void> {
+    return this.#root.ageIdentity?.decryptEach(items) ?? items;
   }
 
   /** Like `request`, but resolves with the reply as the line of JSON that the node sent. */

@@ -202,6 +202,12 @@ export function noClusterError(call: PendingRequest, address: string, isUninitia
   return localError('NO_LEADER', `${address} has not heard from its cluster yet; try again`, errorContext);
 }
 
+/** For an error in handling the reply to a request that has succeeded. */
+export function errorAfterWrite(error: ClientError): ClientError {
+  const message = `${error.message}; any writes of the request were applied`;
+  return new ClientError({ ...error.failure, message, definite: false }, { op: error.op });
+}
+
 export function closedError(op: string, address?: string): ClientError {
   return localError('SHUTTING_DOWN', 'this client is closed', { op, address }, { retry: false });
 }

@@ -6,6 +6,7 @@ import { backoffMs } from './backoff.ts';
 import type { Call, Fields } from './call.ts';
 import type { ClusterConflict } from './cluster-check.ts';
 import { type ClusterId, ClusterIdentity, type ClusterVerdict } from './cluster-identity.ts';
+import type { EncryptedPrefixes } from './encryption/encrypted-prefixes.ts';
 import {
   abortError,
   type ClientError,
@@ -83,6 +84,7 @@ export interface ExchangeOptions {
   readonly find?: Lookup;
   readonly shuffle?: boolean;
   readonly monitor?: ConnectionMonitor;
+  readonly encrypted?: EncryptedPrefixes;
 }
 
 /**
@@ -101,6 +103,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
   readonly #session: Session | undefined;
   readonly #streams: Streams;
   readonly #monitor: ConnectionMonitor;
+  readonly #encrypted: EncryptedPrefixes | undefined;
   readonly #cluster = new ClusterIdentity();
   readonly #verifier: NodeVerifier;
   readonly #outbox = new Outbox();
@@ -116,6 +119,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
     this.#clock = platform.clock;
     this.#random = platform.random;
     this.#monitor = monitor;
+    this.#encrypted = options.encrypted;
     this.#streams = new Streams(this.#clock, this);
     this.#addresses = new AddressList(addresses, options);
     this.#dial = dial;
@@ -250,6 +254,16 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
     }
     link.inFlight.clear();
     this.#session?.advance();
+  }
+
+  /** Rejects the unsent requests with plain text as the node would, so that the client encrypts them first. */
+  onEncryptedPrefixes(prefixes: readonly string[]): void {
+    this.#encrypted?.add(prefixes);
+    for (const call of [...(this.#session?.waitingCalls ?? []), ...this.#outbox.calls]) {
+      const { op, fields, isSettled, isEncrypted, attempts } = call;
+      if (!isSettled && !isEncrypted && attempts === 0 && this.#encrypted?.concerns(op, fields))
+        call.fail(localError('BAD_REQUEST', 'the request must be encrypted', { op }, { rule: 'encrypt' }));
+    }
   }
 
   onVerdict(link: Link, verdict: ClusterVerdict): void {

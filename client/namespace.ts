@@ -48,6 +48,14 @@ export class Namespace implements ClientContext {
     return this.#parent.identity;
   }
 
+  get ageIdentity(): ClientContext['ageIdentity'] {
+    return this.#parent.ageIdentity;
+  }
+
+  mayEncrypt(key: string): boolean {
+    return this.#parent.mayEncrypt?.(this.#addPrefix(key)) === true;
+  }
+
   get clusterLevel(): number {
     return this.#parent.clusterLevel;
   }

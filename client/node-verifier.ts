@@ -26,6 +26,8 @@ interface HeldReply {
 }
 
 export interface VerifierOwner {
+  /** The node has said which prefixes are encrypted. No write has been sent to it yet, if the connection is new. */
+  onEncryptedPrefixes(prefixes: readonly string[]): void;
   /** The node has answered a probe. The owner must now call `takeHeldReplies`. */
   onVerdict(link: Link, verdict: ClusterVerdict): void;
   /** The client's addresses lead to two clusters, and this node must not be used. */
@@ -81,7 +83,8 @@ export class NodeVerifier {
    * Requests are pipelined with the probe, except that these wait for its reply:
    * - a write that cannot be retried, since the connection may be dead;
    * - a request with revisions, leases or a session, since the cluster may have been replaced;
-   * - any write, while another address may still lead to a second cluster.
+   * - any write, while another address may still lead to a second cluster;
+   * - a value to validate, since the reply says whether it must be encrypted.
    */
   admitQueuedCalls(link: Link): boolean {
     if (this.isSurveying) return false;
@@ -94,7 +97,7 @@ export class NodeVerifier {
     else this.#state = { is: 'probing', probe };
     if (this.#cluster.isKnown && !outbox.isClusterIndependent) return false;
     if (this.#clusterCheck.isPending && !outbox.isDiscardable) return false;
-    return !mayBeDead || outbox.isRepeatable;
+    return !mayBeDead || (outbox.isRepeatable && !outbox.hasValueToValidate);
   }
 
   /** Refreshes the feature level, which rises after bootstrap or an upgrade while the connection stays open. */
@@ -125,6 +128,7 @@ export class NodeVerifier {
   }
 
   #checkCluster(link: Link, status: Reply): void {
+    if (status.ok && Array.isArray(status.encrypted)) this.#owner.onEncryptedPrefixes(status.encrypted);
     const knownCluster = () => this.#cluster.current;
     this.#clusterCheck.run(link, status, knownCluster, this.#outbox.calls, conflict => {
       if (conflict !== undefined) return this.#owner.onConflict(link, conflict);

@@ -71,6 +71,11 @@ export interface ClientOptions {
    * before stage 6, or while the session limit is reached), a write whose reply was lost fails with `definite: false`.
    */
   readonly session?: boolean | { readonly ttl: number };
+  /**
+   * The path or the text of an age identity file. With it, reads, watches, transactions, `cached` and `settings` decrypt
+   * encrypted values. `history`, `changes`, diffs and `request` never do. Writing needs no identity.
+   */
+  readonly identity?: string | undefined;
 }
 
 export interface CallOptions {
@@ -344,6 +349,7 @@ const OPTION_NAMES: Readonly<Record<keyof AnyOptions, true>> = {
   desc: true,
   failFast: true,
   from: true,
+  identity: true,
   if: true,
   initial: true,
   keep: true,

@@ -37,6 +37,10 @@ export class Outbox {
     return this.#queue.every(call => !call.isClusterBound || call.isSettled);
   }
 
+  get hasValueToValidate(): boolean {
+    return this.#queue.some(({ op, fields }) => op === 'validate' && fields.value !== undefined);
+  }
+
   get isDiscardable(): boolean {
     return this.#queue.every(call => isDiscardable(call) || call.isSettled);
   }

@@ -1,11 +1,15 @@
 import { type Clock, sleep } from '../src/ports/clock.ts';
 import { formatAddress } from '../src/wire/address.ts';
 import { DEFAULT_REQUEST_TIMEOUT_MS, defaultTimeoutMs } from '../src/wire/limits.ts';
+import type { ListedPolicy } from '../src/wire/policy-ops.ts';
 import { excerpt } from '../src/wire/text.ts';
 import { parseTargets } from './addresses.ts';
 import { AwakeClock } from './awake-clock.ts';
 import { Call, type Fields, type ReplyTo } from './call.ts';
-import { type ClientError, closedError, localError, rethrowWithCallerStack } from './errors.ts';
+import { encryptRequest } from './encryption/encrypt-request.ts';
+import { EncryptedPrefixes } from './encryption/encrypted-prefixes.ts';
+import { Identity } from './encryption/identity.ts';
+import { type ClientError, closedError, hasCode, localError, rethrowWithCallerStack } from './errors.ts';
 import { Exchange } from './exchange.ts';
 import { resolveAnchors } from './guards.ts';
 import type { Stream, StreamListener } from './link.ts';
@@ -28,6 +32,8 @@ export class RootContext implements ClientContext {
   readonly timeout: number;
   readonly #explicitTimeout: number | undefined;
   readonly failFast: boolean;
+  readonly ageIdentity: Identity | undefined;
+  readonly #encrypted = new EncryptedPrefixes();
   readonly #exchange: Exchange;
   readonly #monitor: ConnectionMonitor;
   readonly #scheme: string;
@@ -51,6 +57,7 @@ export class RootContext implements ClientContext {
     this.timeout = timeout ?? DEFAULT_REQUEST_TIMEOUT_MS;
     this.#explicitTimeout = timeout;
     this.failFast = failFast;
+    this.ageIdentity = options.identity === undefined ? undefined : new Identity(options.identity);
     const targets = parseTargets(addresses, options, platform);
     this.#addresses = targets.addresses.map(formatAddress);
     this.#user = targets.login?.user ?? '';
@@ -63,6 +70,7 @@ export class RootContext implements ClientContext {
       ...(lookup && { find: lookup }),
       shuffle,
       monitor: this.#monitor,
+      encrypted: this.#encrypted,
       session: session === true ? {} : session === false ? undefined : session,
     });
   }
@@ -124,12 +132,31 @@ export class RootContext implements ClientContext {
     return this.#submit(op, fields, options, true) as Promise<string>;
   }
 
-  #submit(op: string, fields: Fields, options: CallOptions, wantsLine: boolean): Promise<unknown> {
+  mayEncrypt(key: string): boolean {
+    return this.#encrypted.covers(key);
+  }
+
+  #submit(
+    op: string,
+    rawFields: Fields,
+    options: CallOptions,
+    wantsLine: boolean,
+    isEncrypted = false,
+  ): Promise<unknown> {
     return new Promise(resolve => {
       checkOptions(op, options);
+      const fields = resolveAnchors(rawFields);
+      const encrypt = () => resolve(this.#submitEncrypted(op, fields, options, wantsLine));
+      if (!isEncrypted && this.#encrypted.concerns(op, fields)) return encrypt();
+      if (op === 'set-policy' && fields.encrypt !== undefined) this.#encrypted.add([String(fields.prefix)]);
+      const succeed =
+        op === 'policies' && !wantsLine ? (page: unknown) => resolve(this.#notePolicies(page)) : resolve;
       const { timeout = this.#explicitTimeout, signal } = options;
       const callSite = this.#monitor.isDebugEnabled ? new Error() : undefined;
-      const fail = (error: Error) => resolve(rethrowWithCallerStack(error, callSite));
+      const fail = (error: ClientError) =>
+        !isEncrypted && error.failure.rule === 'encrypt' && error.definite
+          ? encrypt()
+          : resolve(rethrowWithCallerStack(error, callSite));
       const defaultTimeout = defaultTimeoutMs(op);
       const sentTimeout =
         timeout === undefined && defaultTimeout > DEFAULT_REQUEST_TIMEOUT_MS ? defaultTimeout : undefined;
@@ -137,16 +164,49 @@ export class RootContext implements ClientContext {
         this.awakeClock,
         {
           op,
-          fields: resolveAnchors(fields),
+          fields,
           timeout: timeout ?? DEFAULT_REQUEST_TIMEOUT_MS,
           sentTimeout,
           wantsLine,
+          isEncrypted,
         },
-        resolve,
+        succeed,
         fail,
       );
       this.#exchange.submit(call, signal);
     });
+  }
+
+  async #submitEncrypted(
+    op: string,
+    plainFields: Fields,
+    options: CallOptions,
+    wantsLine: boolean,
+  ): Promise<unknown> {
+    const { fields, violations } = await encryptRequest(this, op, plainFields, options);
+    const [violation] = violations;
+    if (violation === undefined)
+      return this.#submit(op, fields, options, wantsLine, true).catch(error => {
+        if (!hasCode(error, 'LINE_TOO_LONG')) throw error;
+        const message = 'the request is too large once its values are encrypted; split it up';
+        throw localError('TOO_LARGE', message, { op, cause: error }, { limit: error.failure.limit });
+      });
+    if (op === 'validate') {
+      const reply = {
+        ...((await this.#submit(op, fields, options, false, true)) as object),
+        violations: [violation],
+      };
+      return wantsLine ? JSON.stringify(reply) : reply;
+    }
+    const { key, prefix, rule, reason } = violation;
+    const message = `${excerpt(key)} ${reason} (rule "${rule}" of the schema of ${excerpt(prefix)}); nothing was written`;
+    throw localError('BAD_REQUEST', message, { op }, { key, prefix, rule });
+  }
+
+  #notePolicies(page: unknown): unknown {
+    const { policies = [] } = page as { readonly policies?: readonly ListedPolicy[] };
+    this.#encrypted.add(policies.flatMap(({ prefix, encrypt }) => (encrypt === undefined ? [] : prefix)));
+    return page;
   }
 
   open(op: string, fields: Fields, listener: StreamListener): Stream {

@@ -3,13 +3,16 @@
  * differences in one transaction, on the condition that the target is still as it was read. Rollback, promotion and
  * update differ only in where that state comes from.
  */
+
 import { type HiddenKey, resolveChange } from '../../src/document/change.ts';
 import { isOutline } from '../../src/document/outline.ts';
 import { copyOuterOutlines, OutlineIndex } from '../../src/document/outline-index.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import { endsWithName } from '../../src/wire/text.ts';
-import { ClientError, localError } from '../errors.ts';
+import { Identity } from '../encryption/identity.ts';
+import { PlanProtection, type ProtectionRules } from '../encryption/plan-protection.ts';
+import { ClientError, ignoreUnsupported, localError } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
 import { type ClientContext, warn } from './context.ts';
 import { type Comparable, compareStates, type Diff, type Difference } from './diff.ts';
@@ -19,6 +22,7 @@ import { baseOf, isSelected, type KeySelection } from './key-selection.ts';
 import { type KeyState, readPastState, readState } from './key-state.ts';
 import { type SelectionOptions, selectScopes } from './name-neighbours.ts';
 import { checkFitsOneRevision, dryRun, transactionOf, writeOf } from './one-revision.ts';
+import { listPolicies } from './policies.ts';
 import { describeHiddenKeys, readOuterOutlines, readSurroundings, textsOf } from './surroundings.ts';
 import { TargetGuard } from './target-guard.ts';
 
@@ -43,6 +47,10 @@ export interface PromotePlan extends ChangePlan {
 export interface ReviewablePlan extends PromotePlan {
   /** The paths that differ but are left alone, because their JSON values differ in an excluded member. */
   readonly withheld: readonly string[];
+  /** The paths that differ but are left alone, because a policy encrypts them or a member of their JSON values. */
+  readonly encrypted?: readonly string[];
+  /** The paths that differ but are left alone, because a policy of the target pins them or such a member. */
+  readonly pinned?: readonly string[];
   /** The keys that applications would not see after the change, each with the key that hides it. */
   readonly hidden?: readonly HiddenKey[];
   /**
@@ -70,6 +78,10 @@ export interface PlanOptions extends SelectionOptions {
    * Default: emit a process warning.
    */
   readonly onHidden?: (hidden: readonly HiddenKey[]) => void;
+  /** Also promote or roll back the keys that a policy encrypts. Copying an encrypted value needs an identity. */
+  readonly includeEncrypted?: boolean;
+  /** The path or the text of an age identity file, to compare and copy encrypted values. Default: that of the client. */
+  readonly identity?: string | undefined;
 }
 
 export interface PromoteOptions extends PlanOptions {
@@ -91,7 +103,7 @@ export async function planRollback(
   context: ClientContext,
   keys: KeySelection,
   when: number | Date,
-  { exclude, onHidden, plainPrefix, ...options }: PlanOptions = {},
+  { exclude, onHidden, plainPrefix, includeEncrypted, identity, ...options }: PlanOptions = {},
 ): Promise<ReviewablePlan> {
   if (typeof when !== 'number' && !(when instanceof Date))
     throw localError('BAD_REQUEST', 'a rollback needs a revision or a Date', { op: 'range' });
@@ -104,7 +116,7 @@ export async function planRollback(
     context,
     target,
     { ...past, outerOutlines, removes: () => true },
-    { exclusion, onHidden, options },
+    { exclusion, onHidden, options, identity, encryptedBases: includeEncrypted ? [] : [target.base] },
   );
 }
 
@@ -112,7 +124,15 @@ export async function planPromote(
   context: ClientContext,
   sourceKeys: KeySelection,
   targetKeys: KeySelection,
-  { exclude, onHidden, plainPrefix, prune = false, ...options }: PromoteOptions = {},
+  {
+    exclude,
+    onHidden,
+    plainPrefix,
+    includeEncrypted,
+    identity,
+    prune = false,
+    ...options
+  }: PromoteOptions = {},
 ): Promise<ReviewablePlan> {
   const exclusion = new Exclusion(exclude);
   const [from, to] = await selectScopes(context, [sourceKeys, targetKeys], plainPrefix, options);
@@ -133,7 +153,14 @@ export async function planPromote(
     context,
     target,
     { entries, outerOutlines, removes: () => prune },
-    { exclusion, onHidden, options },
+    {
+      exclusion,
+      onHidden,
+      options,
+      identity,
+      encryptedBases: includeEncrypted ? [] : [target.base, source.base],
+      keepsPinned: true,
+    },
   );
 }
 
@@ -141,7 +168,15 @@ export async function planUpdate(
   context: ClientContext,
   prefix: string,
   values: ReadonlyMap<string, string | null>,
-  { exclude, onHidden, plainPrefix, prune = false, ...options }: PromoteOptions = {},
+  {
+    exclude,
+    onHidden,
+    plainPrefix,
+    includeEncrypted: _,
+    identity,
+    prune = false,
+    ...options
+  }: PromoteOptions = {},
 ): Promise<ReviewablePlan> {
   const isValid = ([path, value]: readonly unknown[]) =>
     typeof path === 'string' && (typeof value === 'string' || value === null);
@@ -158,7 +193,7 @@ export async function planUpdate(
     context,
     target,
     { entries, removes: path => prune || values.has(path) },
-    { exclusion, onHidden, options },
+    { exclusion, onHidden, options, identity },
   );
 }
 
@@ -179,7 +214,8 @@ async function outerOutlinesOf(
   );
 }
 
-interface PlanSettings {
+interface PlanSettings extends Partial<Pick<ProtectionRules, 'encryptedBases' | 'keepsPinned'>> {
+  readonly identity: PlanOptions['identity'];
   readonly exclusion: Exclusion;
   readonly onHidden: PlanOptions['onHidden'];
   readonly options: CallOptions;
@@ -188,20 +224,46 @@ interface PlanSettings {
 async function planOf(
   context: ClientContext,
   target: KeyState,
-  goal: Goal,
-  { exclusion, onHidden = warnOfHiddenKeys, options }: PlanSettings,
+  requested: Goal,
+  {
+    exclusion,
+    onHidden = warnOfHiddenKeys,
+    options,
+    identity,
+    encryptedBases = [],
+    keepsPinned = false,
+  }: PlanSettings,
 ): Promise<ReviewablePlan> {
   const { base } = target;
+  const protection = new PlanProtection(context, target, {
+    policies: (await listPolicies(context, options).catch(ignoreUnsupported)) ?? [],
+    identity: identity === undefined ? context.ageIdentity : new Identity(identity),
+    encryptedBases,
+    keepsPinned,
+  });
+  const goal = { ...requested, entries: await protection.withoutReencryptions(requested.entries) };
   const isWanted = (path: string) =>
     (goal.entries.has(path) || goal.removes(path)) && !exclusion.covers(path);
   const diff = compareStates(target, goal);
-  const withheld = diff.differences
-    .filter(
-      ({ path, before, after }) =>
-        isWanted(path) && !isOutline(path, after ?? before) && exclusion.isChangedBy(path, before, after),
-    )
-    .map(({ path }) => path);
-  const skipped = new Set([...withheld, ...diff.leased]);
+  const skipped = new Set(diff.leased);
+  const skip = (test: (path: string, before: string | null, after: string | null) => boolean) => {
+    const paths = diff.differences
+      .filter(
+        ({ path, before, after }) =>
+          isWanted(path) &&
+          !skipped.has(path) &&
+          !isOutline(path, after ?? before) &&
+          test(path, before, after),
+      )
+      .map(({ path }) => path);
+    for (const path of paths) skipped.add(path);
+    return paths;
+  };
+  const withheld = skip((...change) => exclusion.isChangedBy(...change));
+  const pinned = skip(
+    (...change) => protection.isPinned(change[0]) || protection.changesPinnedMember(...change),
+  );
+  const encrypted = skip((...change) => protection.isEncrypted(...change));
   const pathOf = (key: string) => (isSelected(target.keys, key) ? key.slice(base.length) : undefined);
   const ofPath = (test: (path: string) => boolean) => (key: string) =>
     isSelected(target.keys, key) && test(key.slice(base.length));
@@ -218,7 +280,7 @@ async function planOf(
     current: new Map(textsIn(stored)),
     goal: new Map([...(goal.outerOutlines ?? []), ...textsIn(wanted)]),
     removes: ofPath(goal.removes),
-    keeps: ofPath(path => skipped.has(path) || exclusion.covers(path)),
+    keeps: ofPath(path => skipped.has(path) || exclusion.covers(path) || protection.isPinned(path)),
   });
   const replacements = [...writes]
     .sort(([a], [b]) => byCodePoint(a, b))
@@ -227,12 +289,19 @@ async function planOf(
       before: stored.get(key),
       after: value === null ? undefined : wanted.get(key)?.value === value ? wanted.get(key) : { value },
     }));
-  const actions = actionsOf(context, target, replacements, new TargetGuard(context, target, exclusion));
+  const actions = actionsOf(
+    context,
+    target,
+    await protection.decryptCopies(replacements),
+    new TargetGuard(context, target, exclusion),
+  );
   if (hidden.length > 0) onHidden(hidden);
   return {
     differences: replacements.map(change => differenceOf(change, pathOf(change.key))),
     leased: diff.leased.filter(isWanted),
     withheld,
+    ...(encrypted.length > 0 && { encrypted }),
+    ...(pinned.length > 0 && { pinned }),
     hidden,
     unmatchedPatterns: exclusion.unmatchedIn([
       ...knownPathsOf(target),

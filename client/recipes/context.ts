@@ -1,6 +1,7 @@
 import { type Clock, sleep } from '../../src/ports/clock.ts';
 import { backoffMs } from '../backoff.ts';
 import type { Fields, ReplyTo } from '../call.ts';
+import type { Identity } from '../encryption/identity.ts';
 import { ClientError, localError } from '../errors.ts';
 import type { Stream, StreamListener } from '../link.ts';
 import type { CallOptions } from '../options.ts';
@@ -42,6 +43,10 @@ export interface ClientContext {
   /** A key with the prefixes of all namespaces. */
   absoluteKey(key: string): string;
   readonly identity: ClientIdentity;
+  /** Decrypts values, if the client has the option `identity`. */
+  readonly ageIdentity?: Identity | undefined;
+  /** Whether a policy may encrypt the value of a key. */
+  mayEncrypt?(key: string): boolean;
   /** A lower bound for the cluster's feature level. */
   readonly clusterLevel: number;
   /**

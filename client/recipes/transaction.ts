@@ -243,11 +243,16 @@ class Attempt implements Transaction {
   }
 
   async #fetchKey(key: string): Promise<RecordedRead> {
-    const speculated = await this.#speculativeReads?.read(key);
+    // A speculative read is checked by its value, which would reveal the plain text.
+    const speculated = this.#context.mayEncrypt?.(key) ? undefined : await this.#speculativeReads?.read(key);
     if (speculated === null) return { value: speculated, condition: { key, absent: true } };
     if (speculated !== undefined) return { value: speculated, condition: { key, value: speculated } };
     const { value, mod } = await this.#context.request('get', { key }, this.#options());
-    return { value, condition: { key, mod } };
+    const { ageIdentity } = this.#context;
+    return {
+      value: value && ageIdentity ? await ageIdentity.decrypt(key, value) : value,
+      condition: { key, mod },
+    };
   }
 
   get keys(): readonly string[] {

@@ -1,4 +1,5 @@
 import { sleep } from '../../src/ports/clock.ts';
+import { type Identity, mayHoldCiphertext } from '../encryption/identity.ts';
 import { type ClientError, isQuotaExceeded } from '../errors.ts';
 import type { Entry, EventsUpdate, WatchEvent, WatchUpdate } from '../results.ts';
 import type { ClientContext } from './context.ts';
@@ -29,6 +30,8 @@ export interface FeedOwner {
   /** An attempt has failed. The feed retries until it is stopped. */
   onRetry(error: ClientError): void;
   onFailure(error: Error): void;
+  /** A new value of a loaded feed cannot be decrypted, so its key stays as it was. */
+  onUndecryptable(error: Error): void;
 }
 
 /**
@@ -41,6 +44,8 @@ export class Feed {
   readonly target: WatchTarget;
   /** The published entries. The map is updated in place. */
   readonly entries = new Map<string, Entry>();
+  /** The same entries as the cluster stores them, which differ only if the feed decrypts. */
+  readonly storedEntries: Map<string, Entry>;
   isLoaded = false;
   /** The feed knows every change up to this revision. */
   rev = UNREAD_REV;
@@ -52,6 +57,9 @@ export class Feed {
   refusal: ClientError | undefined;
   readonly #context: ClientContext;
   readonly #owner: FeedOwner;
+  readonly #identity: Identity | undefined;
+  /** Decryption is asynchronous and publishing is not, so entries and events are decrypted when they arrive. */
+  readonly #plainTexts = new WeakMap<Entry | WatchEvent, string | Error>();
   #stopController = new AbortController();
   #held: EventsUpdate | undefined;
   /** Unpublished changes, where undefined is a removal. If `isComplete`, all other keys are removed too. */
@@ -61,10 +69,12 @@ export class Feed {
   #requestProgress: (() => void) | undefined;
   #requestedRev = UNREAD_REV;
 
-  constructor(context: ClientContext, target: WatchTarget, owner: FeedOwner) {
+  constructor(context: ClientContext, target: WatchTarget, owner: FeedOwner, identity?: Identity) {
     this.#context = context;
     this.target = target;
     this.#owner = owner;
+    this.#identity = identity;
+    this.storedEntries = identity === undefined ? this.entries : new Map();
   }
 
   get isRead(): boolean {
@@ -125,6 +135,7 @@ export class Feed {
     };
     const options = { initial: true, progress: true, signal };
     for await (const update of watch(this.#context, this.target, options, hooks)) {
+      if (this.#identity !== undefined) await this.#decrypt(this.#identity, update);
       if (signal.aborted) return;
       if (update.rev < this.rev) return this.#owner.onRewind();
       this.#receive(update, lastPageRev);
@@ -133,6 +144,16 @@ export class Feed {
         this.#owner.onUpdate();
       });
       if (signal.aborted) return;
+    }
+  }
+
+  /** Rejects if a value cannot be decrypted at the start. Later, one bad value must not stop all updates. */
+  async #decrypt(identity: Identity, update: WatchUpdate): Promise<void> {
+    for (const item of update.type === 'reset' ? update.entries : update.events) {
+      if (!('value' in item && mayHoldCiphertext(item.value))) continue;
+      const text = await identity.decrypt(item.key, item.value).catch((error: Error) => error);
+      if (text instanceof Error && !this.isLoaded) throw text;
+      this.#plainTexts.set(item, text);
     }
   }
 
@@ -164,7 +185,10 @@ export class Feed {
     this.#requestedRev = rev;
   }
 
-  stageAll(entries: readonly Entry[]): void {
+  /** `decrypted` has those of the entries, by key, that come from the cache file and were decrypted. */
+  stageAll(entries: readonly Entry[], decrypted?: ReadonlyMap<string, Entry>): void {
+    for (const entry of this.#identity && decrypted ? entries : [])
+      this.#plainTexts.set(entry, decrypted?.get(entry.key)?.value ?? '');
     this.#staged = { changes: new Map(entries.map(entry => [entry.key, entry])), isComplete: true };
   }
 
@@ -172,8 +196,12 @@ export class Feed {
     if (this.#held === undefined || this.#held.rev > rev) return;
     this.#staged ??= { changes: new Map(), isComplete: false };
     const { changes } = this.#staged;
-    for (const event of this.#held.events)
-      changes.set(event.key, entryAfter(event, changes.get(event.key) ?? this.entries.get(event.key)));
+    for (const event of this.#held.events) {
+      const entry = entryAfter(event, changes.get(event.key) ?? this.entries.get(event.key));
+      const text = this.#plainTexts.get(event);
+      if (entry !== undefined && text !== undefined) this.#plainTexts.set(entry, text);
+      changes.set(event.key, entry);
+    }
     this.dueRev = Math.max(this.dueRev, this.#held.rev);
     this.#held = undefined;
   }
@@ -186,15 +214,26 @@ export class Feed {
     this.isLoaded = true;
     if (isComplete) for (const key of this.entries.keys()) if (!changes.has(key)) changes.set(key, undefined);
     const published: CacheChange[] = [];
-    for (const [key, entry] of changes) {
+    for (const [key, stored] of changes) {
+      if (isSameEntry(this.storedEntries.get(key), stored)) continue;
+      const text = stored && this.#plainTexts.get(stored);
+      if (text instanceof Error) {
+        this.#owner.onUndecryptable(text);
+        continue;
+      }
       const before = this.entries.get(key);
-      if (isSameEntry(before, entry)) continue;
-      if (entry === undefined) this.entries.delete(key);
-      else this.entries.set(key, entry);
+      const entry = stored && text !== undefined ? { ...stored, value: text } : stored;
+      setOrDelete(this.storedEntries, key, stored);
+      setOrDelete(this.entries, key, entry);
       published.push({ key, entry, before, rev });
     }
     return published;
   }
+}
+
+function setOrDelete(entries: Map<string, Entry>, key: string, entry: Entry | undefined): void {
+  if (entry === undefined) entries.delete(key);
+  else entries.set(key, entry);
 }
 
 function entryAfter(event: WatchEvent, before: Entry | undefined): Entry | undefined {

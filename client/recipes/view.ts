@@ -1,9 +1,10 @@
 import { formatAge, formatIsoTime } from '../../src/text/time.ts';
 import { backoffMs } from '../backoff.ts';
+import type { Identity } from '../encryption/identity.ts';
 import { type ClientError, localError } from '../errors.ts';
 import type { Entry } from '../results.ts';
 import { onAbort } from '../signals.ts';
-import { CacheFile, hasTargets, type ReaderNotes, type SavedSection } from './cache-file.ts';
+import { CacheFile, hasTargets, type ReaderNotes, type SavedSection, type SavedView } from './cache-file.ts';
 import { type ClientContext, notifyListeners, SlowStartWarning, warn } from './context.ts';
 import { type CacheChange, Feed, type FeedOwner } from './view-feed.ts';
 import { idOfTarget, type WatchTarget } from './watch.ts';
@@ -14,7 +15,8 @@ const MAX_REREADS_AT_START = 20;
 export interface CacheOptions {
   /**
    * A file in which to keep a copy of the keys. If the cluster is unavailable at the start, for the `timeout` of the
-   * client, that copy is used until the cluster is back. The file holds the values in plain text, with mode 0600.
+   * client, that copy is used until the cluster is back. The file has mode 0600, and holds the values as the cluster
+   * does: in plain text, unless they are encrypted there.
    */
   readonly cacheFile?: string | undefined;
 }
@@ -40,6 +42,8 @@ export interface ViewOptions extends CacheOptions {
   readonly timesOut?: () => boolean;
   /** Reports the use and the problems of the cache file. Default: a process warning. */
   readonly onWarning?: (message: string) => void;
+  /** Default: that of the client. */
+  readonly identity?: Identity | undefined;
 }
 
 /** Returns the entries of a key or prefix; undefined if the view has not loaded them. */
@@ -64,6 +68,7 @@ export class View {
   readonly #context: ClientContext;
   readonly #options: ViewOptions;
   readonly #file: CacheFile | undefined;
+  readonly #identity: Identity | undefined;
   readonly #feeds = new Map<string, Feed>();
   readonly #listeners = new Set<(changes: readonly CacheChange[]) => void>();
   readonly #stopController = new AbortController();
@@ -89,6 +94,7 @@ export class View {
     const { subject, cacheFile, onWarning = warn } = options;
     this.#context = context;
     this.#options = options;
+    this.#identity = options.identity ?? context.ageIdentity;
     this.#file = cacheFile === undefined ? undefined : new CacheFile(context, cacheFile, onWarning);
     this.#slowStartWarning = new SlowStartWarning(context, `the watch of ${subject}`);
     const unregister = context.endOnClose(async () => this.close());
@@ -172,7 +178,10 @@ export class View {
     if (file === undefined || confirmation === undefined) return () => {};
     const sections =
       content.sections ??
-      [...this.#feeds.values()].map(({ target, entries }) => ({ target, entries: [...entries.values()] }));
+      [...this.#feeds.values()].map(({ target, storedEntries }) => ({
+        target,
+        entries: [...storedEntries.values()],
+      }));
     return (notes = content.notes) => {
       Object.assign(content, { sections, notes });
       file.save({ ...confirmation, sections, notes });
@@ -199,7 +208,7 @@ export class View {
     }
     for (const [id, target] of targets) {
       if (this.#feeds.has(id)) continue;
-      const feed = new Feed(this.#context, target, this.#feedOwner);
+      const feed = new Feed(this.#context, target, this.#feedOwner, this.#identity);
       this.#feeds.set(id, feed);
       feed.start();
     }
@@ -217,6 +226,8 @@ export class View {
     onRewind: () => this.#restart(),
     onRetry: error => this.#handleRetry(error),
     onFailure: error => this.#fail(error),
+    onUndecryptable: ({ message }) =>
+      (this.#options.onWarning ?? warn)(`${message}; this change of the key is ignored`),
   };
 
   #fail(error: Error): void {
@@ -296,25 +307,35 @@ export class View {
   // ---- Starting without the cluster ----
 
   #handleRetry(error: ClientError): void {
-    const warning = this.#slowStartWarning;
-    if (warning === undefined) return;
+    if (this.#slowStartWarning === undefined) return;
     // The cache file is for outages, and an exceeded quota or rate limit is not one.
-    if (error.code !== 'LIMIT_REACHED' && this.#startFromFile(error)) return;
-    if (this.#context.failFast || this.#options.timesOut?.()) this.#fail(error);
-    else warning.recordFailure(error);
+    const saved = error.code === 'LIMIT_REACHED' ? undefined : this.#file?.load();
+    const isStarting = () => this.#slowStartWarning !== undefined && !this.#stopController.signal.aborted;
+    const start = (decrypted = saved?.sections ?? []) => {
+      if (!isStarting() || (saved !== undefined && this.#startFromFile(saved, decrypted, error))) return;
+      if (this.#context.failFast || this.#options.timesOut?.()) this.#fail(error);
+      else this.#slowStartWarning?.recordFailure(error);
+    };
+    const identity = this.#identity;
+    if (saved === undefined || identity === undefined) start();
+    else
+      Promise.all(saved.sections.map(section => identity.decryptAll(section)))
+        .then(start)
+        .catch(failure => isStarting() && this.#fail(failure));
   }
 
-  /** Returns false if there is no usable file. */
-  #startFromFile(cause: ClientError): boolean {
-    const file = this.#file;
-    const saved = file?.load();
-    if (file === undefined || saved === undefined) return false;
+  /** Returns false if the file is for other keys. */
+  #startFromFile(saved: SavedView, decrypted: readonly SavedSection[], cause: ClientError): boolean {
+    const file = this.#file as CacheFile;
     const { sections, notes, ...confirmation } = saved;
     const entriesById = new Map(sections.map(({ target, entries }) => [idOfTarget(target), entries]));
-    const { targets } = traceLookups(this.#reader, id => {
-      const entries = entriesById.get(id);
-      return entries && new Map(entries.map(entry => [entry.key, entry]));
-    });
+    const decryptedById = new Map(
+      decrypted.map(({ target, entries }) => [
+        idOfTarget(target),
+        new Map(entries.map(entry => [entry.key, entry])),
+      ]),
+    );
+    const { targets } = traceLookups(this.#reader, id => decryptedById.get(id));
     if (!hasTargets(saved, [...targets.values()])) {
       file.warnOfOtherTargets();
       return false;
@@ -323,7 +344,7 @@ export class View {
     this.#slowStartWarning = undefined;
     this.#select(targets);
     this.#restart();
-    for (const [id, feed] of this.#feeds) feed.stageAll(entriesById.get(id) ?? []);
+    for (const [id, feed] of this.#feeds) feed.stageAll(entriesById.get(id) ?? [], decryptedById.get(id));
     this.#confirmation = confirmation;
     this.#isFromFile = true;
     this.notesFromFile = notes;

@@ -9,6 +9,7 @@ import {
   readFileSync,
   rmSync,
   statSync,
+  symlinkSync,
   writeFileSync,
 } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -17,6 +18,7 @@ import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { connect } from '../../client/client.ts';
+import { generateKeyPair } from '../../client/encryption/age.ts';
 import { startStore } from '../../client/testing.ts';
 import { callConsole, urlOf } from '../cli/console/console-requests.ts';
 import { eventually, startCluster } from '../shared/cluster.ts';
@@ -167,7 +169,7 @@ long.describe('the package', function () {
     const expected =
       /^(package\.json|LICENSE|[A-Z]+\.md|docs\/.+\.(md|webp)|examples\/.+|stages\/[^/]+\/README\.md|proto\/.*\.proto)$/;
     const builtPattern =
-      /^dist\/((client|src\/(collections|document|files|ports|text|wire))\/.*\.(js|js\.map|cjs|d\.c?ts)|(raftline|client|program)\.cjs(\.map)?|raftline\.1)$/;
+      /^dist\/((client|src\/(collections|document|files|memory|ports|schema|text|tuning|wire))\/.*\.(js|js\.map|cjs|d\.c?ts)|(raftline|client|program)\.cjs(\.map)?|raftline\.1)$/;
     const page = /^dist\/(page|console)\/.*\.(js|js\.map|html|css|txt|json)$/;
     const others = files.filter(file => ![expected, builtPattern, page].some(pattern => pattern.test(file)));
     expect(others).to.deep.equal([]);
@@ -509,6 +511,15 @@ describe('the client-only package', function () {
     try {
       expect(runProgram(store.address)).to.include({ status: 0, stdout: 'pg\n' });
       expect(runProgram(`grpc://${store.address}`).stdout).to.contain('npm install @grpc/grpc-js');
+      const client = connect(store.address, { timeout: 60_000 });
+      const recipients = [(await generateKeyPair()).recipient];
+      await client.setPolicy('/app/', { encrypt: ['db'], recipients });
+      expect(runProgram(store.address).stdout).to.contain('npm install age-encryption');
+      await client.setPolicy('/app/', { schema: {} }).finally(() => client.close());
+      expect(runProgram(store.address).stdout).to.contain('npm install ajv');
+      for (const name of ['age-encryption', 'ajv', 'ajv-formats', 're2js'])
+        symlinkSync(join(root, 'node_modules', name), join(directory, 'node_modules', name));
+      expect(runProgram(store.address).stdout).to.match(/^-----BEGIN AGE/);
     } finally {
       await store.close();
     }

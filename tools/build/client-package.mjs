@@ -75,9 +75,9 @@ function writePackage(root, directory) {
     const text = readFileSync(join(root, file), 'utf8')
       // The source maps are larger than everything else, and are in the package `raftline`.
       .replace(/^\/\/# sourceMappingURL=.*\n?/m, '')
-      // gRPC is an optional dependency. Bundlers fail on a missing module, but do not resolve an expression.
+      // gRPC and age are optional dependencies. Bundlers fail on a missing module, but do not resolve an expression.
       .replace(
-        /\bimport\(('[^']*grpc[^']*')\)/,
+        /\bimport\(('[^']*grpc[^']*'|'age-encryption')\)/,
         'import(/* webpackIgnore: true */ /* @vite-ignore */ $1.trim())',
       );
     // Editors show the comments of the declarations, so those of the code are left out.
@@ -94,7 +94,7 @@ function writePackage(root, directory) {
 }
 
 /**
- * Packages that are only imported dynamically (gRPC) become optional peer dependencies.
+ * Packages that are only imported dynamically (gRPC and age) become optional peer dependencies.
  * @param {Record<'version' | 'license' | 'type', string> & Record<'engines' | 'exports' | 'dependencies', Record<string, unknown>>} manifest
  * @param {{ needed: string[], onDemand: string[] }} packages
  */

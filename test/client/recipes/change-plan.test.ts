@@ -38,7 +38,7 @@ describe(
       const server = await startScriptedServer(({ id, op, key }, socket) => {
         const entries = key === '/s/' ? [{ key: '/s/a', value: '1' }] : [];
         const unknownCondition = rejection('BAD_REQUEST', true, false, { field: 'if[0]' });
-        reply(socket, id, op === 'txn' ? unknownCondition : { ok: true, rev: 1, entries });
+        reply(socket, id, op === 'txn' ? unknownCondition : { ok: true, rev: 1, entries, policies: [] });
       });
       const oldClient = connect(server.address);
       try {

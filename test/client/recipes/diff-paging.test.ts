@@ -83,8 +83,10 @@ long.describe(
       const plan = outcomeOf(planPromote(context, '/a/', '/b/', options));
       await read(source);
       await read(target);
-      // The outline around each prefix, and the value at the path of the target.
-      for (const key of ['/.raftline-outline', '/.raftline-outline', '/b']) await read([], { key });
+      await read([], { key: '/.raftline-outline' });
+      await context.answer('policies', { policies: [], next: null });
+      // The outline around the target, and the value at its path.
+      for (const key of ['/.raftline-outline', '/b']) await read([], { key });
       return plan;
     }
 

@@ -1,0 +1,63 @@
+/* Encrypts and decrypts single texts with the `age-encryption` package, which is loaded on first use. */
+import { decodeBinaryValue, encodeBinaryValue } from '../../src/wire/binary-value.ts';
+import { type ClientError, localError } from '../errors.ts';
+
+async function loadAge() {
+  try {
+    return await import('age-encryption');
+  } catch (cause) {
+    throw missingPackagesError('encrypted values need', 'age-encryption', cause);
+  }
+}
+
+/** The client-only package has no dependencies, so the application must install these. */
+export function missingPackagesError(purpose: string, packages: string, cause: unknown): ClientError {
+  const advice = `run npm install ${packages}, and if a bundler has built this program, make raftline an external package there`;
+  const message = `${purpose} a package that could not be loaded; ${advice}`;
+  return localError('BAD_REQUEST', message, { op: 'encrypt', cause });
+}
+
+/** Returns an armoured age file. A binary value is encrypted as its bytes, so that `age -d` prints those. */
+export async function encryptText(text: string, recipients: readonly string[]): Promise<string> {
+  const { Encrypter, armor } = await loadAge();
+  const encrypter = new Encrypter();
+  for (const recipient of recipients) encrypter.addRecipient(recipient);
+  return armor.encode(await encrypter.encrypt(decodeBinaryValue(text)));
+}
+
+/** The errors of the package are not passed on, since they may quote a secret key. */
+export async function decryptText(
+  file: string,
+  secretKeys: readonly string[],
+): Promise<{ readonly text: string } | { readonly problem: string }> {
+  const { Decrypter, armor } = await loadAge();
+  const decrypter = new Decrypter();
+  try {
+    for (const secretKey of secretKeys) decrypter.addIdentity(secretKey);
+  } catch {
+    return { problem: 'the identity has a secret key that is mistyped or damaged' };
+  }
+  // Identities are tried in order, so this last one is reached only if none of the others is a recipient.
+  let isForOthers = false;
+  decrypter.addIdentity({
+    unwrapFileKey() {
+      isForOthers = true;
+      return null;
+    },
+  });
+  try {
+    return { text: encodeBinaryValue(Buffer.from(await decrypter.decrypt(armor.decode(file)))) };
+  } catch {
+    return {
+      problem: isForOthers
+        ? 'it is not encrypted for this identity; use that of one of its recipients'
+        : 'its value is damaged; set it again, or restore an earlier version',
+    };
+  }
+}
+
+export async function generateKeyPair(): Promise<{ readonly secretKey: string; readonly recipient: string }> {
+  const { generateX25519Identity, identityToRecipient } = await loadAge();
+  const secretKey = await generateX25519Identity();
+  return { secretKey, recipient: await identityToRecipient(secretKey) };
+}

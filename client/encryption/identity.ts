@@ -1,0 +1,154 @@
+import {
+  type EncryptionPolicy,
+  encryptedParts,
+  isCiphertext,
+  replaceParts,
+  type ValuePart,
+} from '../../src/document/encrypted.ts';
+import { isJsonObject, jsonMembersOf } from '../../src/document/json-members.ts';
+import { readSmallFile } from '../../src/files/small-file.ts';
+import { describeSystemError, isSystemError } from '../../src/files/system-errors.ts';
+import { decodeTextFile } from '../../src/files/text-file.ts';
+import { isObject, parseJson } from '../../src/wire/json.ts';
+import { excerpt } from '../../src/wire/text.ts';
+import { type ClientError, hasCode, localError } from '../errors.ts';
+import { decryptText } from './age.ts';
+
+const SECRET_KEY_START = 'AGE-SECRET-KEY-';
+const ARMOUR_START = '-----BEGIN AGE ENCRYPTED FILE-----';
+
+/** The fields of replies and watch updates that hold further entries. */
+const NESTED_FIELDS = ['entries', 'events', 'results'];
+
+/** The secret keys of an age identity file. It decrypts a value by its form, since a cache file has no policies. */
+export class Identity {
+  readonly #secretKeys: readonly string[];
+
+  /** `source` is the path of the file, or its text. */
+  constructor(source: string) {
+    if (typeof source !== 'string' || source === '')
+      throw identityError('the identity must be the path or the text of an age identity file');
+    const isText = source.toUpperCase().includes(SECRET_KEY_START);
+    this.#secretKeys = (isText ? source : readIdentityFile(source))
+      .split('\n')
+      .map(line => line.trim())
+      .filter(line => line.startsWith(SECRET_KEY_START));
+    if (this.#secretKeys.length > 0) return;
+    const name = isText ? 'the identity' : excerpt(source);
+    throw identityError(
+      `${name} has no line that starts with ${SECRET_KEY_START}; create an identity with raftline secrets keygen`,
+    );
+  }
+
+  /** Decrypts a value, or the encrypted members of a JSON object. Other values are returned as they are. */
+  async decrypt(key: string, value: string): Promise<string> {
+    return mayHoldCiphertext(value) ? this.#decryptParts(key, value, partsOf(key, value)) : value;
+  }
+
+  /** Decrypts only what these policies will encrypt again when the value of `source` is written to `key`. */
+  decryptForWriting(
+    policies: readonly EncryptionPolicy[],
+    key: string,
+    value: string,
+    source = key,
+  ): Promise<string> {
+    return this.#decryptParts(source, value, encryptedParts(policies, key, value));
+  }
+
+  /**
+   * Whether a key already stores a value, properly encrypted. Each encryption gives another ciphertext, so the plain texts
+   * are compared. A value that cannot be decrypted differs, so that it can be replaced.
+   */
+  async isStored(
+    policies: readonly EncryptionPolicy[],
+    key: string,
+    stored: string,
+    value: string,
+  ): Promise<boolean> {
+    const parts = encryptedParts(policies, key, stored);
+    if (parts.length === 0 || !parts.every(({ text }) => isCiphertext(text))) return false;
+    try {
+      return (await this.#decryptParts(key, stored, parts)) === (await this.decrypt(key, value));
+    } catch (error) {
+      if (isDecryptionError(error)) return false;
+      throw error;
+    }
+  }
+
+  /** Decrypts every value in a reply, an entry or a watch update. `key` is that of the request. */
+  async decryptAll<Reply extends object>(reply: Reply, key = ''): Promise<Reply> {
+    const copy = { ...reply } as Record<string, unknown>;
+    const ownKey = typeof copy.key === 'string' ? copy.key : key;
+    if (typeof copy.value === 'string') copy.value = await this.decrypt(ownKey, copy.value);
+    for (const name of NESTED_FIELDS) {
+      const nested = copy[name];
+      if (Array.isArray(nested))
+        copy[name] = await Promise.all(nested.map(item => this.decryptAll(item, ownKey)));
+    }
+    // An error would hide that the write has succeeded, so a previous value that cannot be decrypted stays as it is.
+    const { prev } = copy;
+    if (isObject(prev)) copy.prev = await this.decryptAll(prev, ownKey).catch(() => prev);
+    return copy as Reply;
+  }
+
+  async *decryptEach<Item extends object>(items: AsyncIterable<Item>): AsyncGenerator<Item, void, void> {
+    for await (const item of items) yield await this.decryptAll(item);
+  }
+
+  async #decryptParts(key: string, value: string, parts: readonly ValuePart[]): Promise<string> {
+    const replacements = [];
+    for (const part of parts) {
+      if (!mayHoldCiphertext(part.text) || (part.span !== undefined && !isArmoured(part.text))) continue;
+      // An object keeps its encrypted members when a later policy encrypts it as a whole.
+      const outer = isArmoured(part.text) ? await this.#decryptFile(key, part) : part.text;
+      const text = isJsonObject(outer) && part.span === undefined ? await this.decrypt(key, outer) : outer;
+      replacements.push({ ...part, text, isJson: part.span !== undefined && parseJson(text) !== undefined });
+    }
+    return replaceParts(value, replacements);
+  }
+
+  async #decryptFile(key: string, part: ValuePart): Promise<string> {
+    const result = await decryptText(part.text, this.#secretKeys);
+    if ('text' in result) return result.text;
+    const name =
+      part.span === undefined ? excerpt(key) : `the member ${excerpt(part.key)} of ${excerpt(key)}`;
+    const message = `${name} cannot be decrypted: ${result.problem}`;
+    throw localError('BAD_REQUEST', message, { op: 'decrypt' }, { key });
+  }
+}
+
+export function mayHoldCiphertext(value: string | null): value is string {
+  return value?.includes(ARMOUR_START) === true;
+}
+
+function isDecryptionError(error: unknown): boolean {
+  return hasCode(error, 'BAD_REQUEST') && error.op === 'decrypt';
+}
+
+/** Looser than `isCiphertext`, so that a truncated file is an error, and is not taken for a password. */
+function isArmoured(text: string): boolean {
+  return text.trimStart().startsWith(ARMOUR_START);
+}
+
+/** The armoured parts of a value. */
+function partsOf(key: string, value: string): ValuePart[] {
+  if (!isJsonObject(value)) return isArmoured(value) ? [{ key, text: value }] : [];
+  return [...jsonMembersOf(key, value)].flatMap(({ key: member, start, end }) =>
+    value[start] === '"'
+      ? { key: member, text: JSON.parse(value.slice(start, end)), span: [start, end] }
+      : [],
+  );
+}
+
+function readIdentityFile(path: string): string {
+  try {
+    return decodeTextFile(readSmallFile(path), path);
+  } catch (error) {
+    if (!isSystemError(error)) throw error;
+    throw identityError(`the identity cannot be read: ${describeSystemError(error, path)}`);
+  }
+}
+
+function identityError(message: string): ClientError {
+  return localError('BAD_REQUEST', message, { op: 'connect' }, { field: 'identity' });
+}

@@ -1,0 +1,38 @@
+import type { Fields } from '../call.ts';
+
+/** A value in a request: one to store or validate, or one that a condition compares. */
+export interface ValueField {
+  readonly key: string;
+  readonly value: string;
+  readonly isCondition: boolean;
+  /** The request, operation or condition that has this `value`. */
+  readonly owner: Fields;
+}
+
+/** The values in a request. It may be malformed, which the node will report. */
+export function valueFieldsOf(op: unknown, fields: Fields): ValueField[] {
+  const fieldOf = (owner: Fields, isCondition: boolean) => {
+    const { key = fields.key, value } = owner;
+    return typeof key === 'string' && typeof value === 'string' ? [{ key, value, isCondition, owner }] : [];
+  };
+  const keepsValue = fields.keep === 'value' || fields.keep === 'both';
+  return [
+    ...((op === 'set' && !keepsValue) || op === 'validate' ? fieldOf(fields, false) : []),
+    ...objectsIn(fields.if).flatMap(condition => fieldOf(condition, true)),
+    ...[...objectsIn(fields.then), ...objectsIn(fields.else)].flatMap(step => valueFieldsOf(step.op, step)),
+  ];
+}
+
+/** A copy of a request in which some operations, or the request itself, have new values. */
+export function withValues(fields: Fields, values: ReadonlyMap<Fields, string>): Fields {
+  const copy: Record<string, unknown> = { ...fields, value: values.get(fields) ?? fields.value };
+  for (const branch of ['then', 'else']) {
+    const steps = fields[branch];
+    if (Array.isArray(steps)) copy[branch] = steps.map(step => step && withValues(step, values));
+  }
+  return copy;
+}
+
+function objectsIn(field: unknown): Fields[] {
+  return [field].flat().filter(item => typeof item === 'object' && item !== null) as Fields[];
+}

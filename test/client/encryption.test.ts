@@ -1,0 +1,221 @@
+import { once } from 'node:events';
+import { type AddressInfo, connect as connectSocket, createServer } from 'node:net';
+import { expect } from 'chai';
+import { type Client, type ClientError, type ClientOptions, connect } from '../../client/client.ts';
+import { generateKeyPair } from '../../client/encryption/age.ts';
+import { parseAddress } from '../../src/wire/address.ts';
+import { freeAddress } from '../../tools/shared/free-ports.ts';
+import { eventually } from '../shared/cluster.ts';
+import { long } from '../shared/long.ts';
+import { cheapHash } from '../shared/passwords.ts';
+import { TestCluster } from '../shared/test-cluster.ts';
+import { collectProcessWarnings } from '../shared/warnings.ts';
+
+const failureOf = (promise: Promise<unknown>) =>
+  promise.then(
+    () => expect.fail('it succeeded'),
+    (error: ClientError) => error,
+  );
+
+// On real time, since a simulation does not wait for Web Crypto.
+describe('a client with encrypted values', function () {
+  this.timeout(60_000);
+  const cluster = TestCluster.forSuite({ nodes: 1 });
+  let identity: string;
+  let recipient: string;
+  const encrypt = (prefix = '/app/') =>
+    cluster.client().setPolicy(prefix, { encrypt: ['password', '*/password'], recipients: [recipient] });
+  const reader = () => connect(cluster.addresses, { identity });
+
+  before(async () => {
+    ({ secretKey: identity, recipient } = await generateKeyPair());
+  });
+  afterEach(async () => {
+    const client = cluster.client();
+    for (const { prefix } of await client.policies()) await client.removePolicy(prefix);
+    await client.remove({ prefix: '/' });
+    await client.close();
+  });
+
+  async function using(client: Client, work: (client: Client) => Promise<unknown>): Promise<void> {
+    await work(client).finally(() => client.close());
+  }
+
+  /** Everything that a new client sends to the node during `work`. */
+  async function sentBy(
+    options: ClientOptions,
+    work: (client: Client) => Promise<unknown>,
+    address = cluster.address('n1'),
+  ): Promise<string> {
+    let sent = '';
+    const proxy = createServer(socket => {
+      const node = connectSocket(parseAddress(address));
+      socket.on('data', data => {
+        sent += data;
+      });
+      for (const [from, to] of [
+        [socket, node],
+        [node, socket],
+      ] as const)
+        from.on('error', () => to.destroy()).pipe(to);
+    });
+    await once(proxy.listen(0, '127.0.0.1'), 'listening');
+    await using(connect(`127.0.0.1:${(proxy.address() as AddressInfo).port}`, options), work).finally(() =>
+      once(proxy.close(), 'close'),
+    );
+    return sent;
+  }
+
+  it('sends no plain text, even in its first request, and no extra request for other keys', async () => {
+    const opsOf = async (session: boolean) =>
+      (await sentBy({ session }, client => client.set('/other', 'x'))).match(/"op":"\w+"/g);
+    const before = [await opsOf(true), await opsOf(false)];
+    await encrypt();
+    expect([await opsOf(true), await opsOf(false)]).to.deep.equal(before);
+    for (const session of [true, false]) {
+      const sent = await sentBy({ session }, client =>
+        Promise.all([
+          client.set('/app/password', 'hunter2'),
+          client.validate({ key: '/app', value: '{"password":"hunter2"}' }),
+        ]),
+      );
+      expect(sent).to.include('AGE ENCRYPTED').and.not.include('hunter2');
+    }
+  });
+
+  long.it('sends no plain text from transactions, namespaces, leased keys or conditions', async () => {
+    await encrypt();
+    const sent = await sentBy({ identity }, async client => {
+      const app = client.namespace('/app/');
+      await app.set('password', 'hunter', { ttl: 600 });
+      const append = () =>
+        app.transaction(async tx => tx.set('password', `${await tx.get('password')}!`), { timeout: 50_000 });
+      await Promise.all([append(), append(), append()]);
+      expect(await app.get('password')).to.include({ value: 'hunter!!!' });
+      const { message } = await failureOf(app.set('password', 'x', { if: { value: 'hunter!!!' } }));
+      expect(message).to.include('compare its mod revision');
+    });
+    expect(sent).to.not.include('hunter');
+  });
+
+  long.it(
+    'encrypts after a policy that was set while it was connected, for the current recipients',
+    async () => {
+      await using(reader(), async client => {
+        await client.set('/other', 'x');
+        await encrypt();
+        await client.set('/app/password', 'hunter2');
+        expect(await client.get('/app/password')).to.include({ value: 'hunter2' });
+        await cluster.client().setPolicy('/app/', { recipients: [(await generateKeyPair()).recipient] });
+        await client.set('/app/password', 'hunter3');
+        expect((await failureOf(client.get('/app/password'))).failure).to.include({ key: '/app/password' });
+      });
+    },
+  );
+
+  long.it('returns each JSON member with its type and spelling', async () => {
+    await encrypt();
+    const members = [
+      '"x"',
+      '"1234"',
+      '1.10',
+      '""',
+      '"\\"q\\""',
+      '"\\u00e9"',
+      '"\\ud800"',
+      '"null"',
+      'true',
+      '[1, "a"]',
+      '{"a": 1}',
+    ];
+    await using(reader(), async client => {
+      for (const member of members) {
+        const value = `{ "big": 12345678901234567890,\n "password": ${member} }`;
+        await client.set('/app/db', value);
+        expect((await cluster.client().get('/app/db')).value)
+          .to.include('AGE ENCRYPTED')
+          .and.include('12345678901234567890');
+        expect(await client.get('/app/db')).to.include({ value });
+      }
+    });
+  });
+
+  long.it('checks the plain text against the schema, as the type that the schema asks for', async () => {
+    await encrypt();
+    const client = cluster.client();
+    await client.setPolicy('/app/', {
+      schema: { properties: { password: { type: 'integer', minimum: 1000 } } },
+    });
+    const { failure, message } = await failureOf(client.set('/app/password', '987'));
+    expect(failure).to.include({ key: '/app/password', rule: 'minimum', definite: true });
+    expect(message).to.not.include('987');
+    expect(await client.validate({ key: '/app/password', value: '987' })).to.have.length(1);
+    await client.set('/app/password', '9876');
+  });
+
+  long.it('decrypts reads and watches, but not the history', async () => {
+    await encrypt();
+    await using(reader(), async client => {
+      const { rev } = await client.set('/app/password', 'hunter2');
+      const results = [
+        await client.getAt('/app/password', rev),
+        await client.range('/app/password'),
+        await client.list('/app/', { values: true }).next(),
+        await client.listAt('/app/', rev).next(),
+        await client.watch('/app/', { from: rev }).next(),
+        await client.set('/app/password', 'next', { prev: true }),
+      ];
+      for (const result of results) expect(JSON.stringify(result)).to.include('"hunter2"');
+      expect(JSON.stringify(await client.history('/app/password'))).to.not.include('hunter2');
+    });
+  });
+
+  long.it('encrypts for a user who may only write, on lines and over gRPC', async () => {
+    const [secured, grpcAddress] = [new TestCluster(), await freeAddress()];
+    await secured.bootstrap({ nodes: 1, grpcListen: parseAddress(grpcAddress) });
+    try {
+      for (const request of [
+        { op: 'set-policy', prefix: '/app/', encrypt: ['*/password'], recipients: [recipient], schema: '{}' },
+        { op: 'set-role', role: 'db', write: ['/app/db/'] },
+        { op: 'set-user', user: 'root', hash: cheapHash('root'), all: true },
+        { op: 'set-user', user: 'db', hash: cheapHash('db'), roles: ['db'] },
+        { op: 'access', on: true },
+      ])
+        expect(await secured.request('n1', request)).to.include({ ok: true });
+      const options = { user: 'db', password: 'db', timeout: 50_000 };
+      const write = (client: Client) => client.set('/app/db/password', 'hunter2');
+      expect(await sentBy(options, write, secured.address('n1'))).to.not.include('hunter2');
+      await using(connect(`grpc://${grpcAddress}`, options), write);
+      const root = secured.client(['n1'], { user: 'root', password: 'root', identity });
+      expect(await root.get('/app/db/password')).to.include({ value: 'hunter2', version: 2 });
+    } finally {
+      await secured.close();
+    }
+  });
+
+  describe('and a damaged value', () => {
+    collectProcessWarnings(/cannot be decrypted/);
+
+    long.it(
+      'running settings keep their last value and go on, and a new cache fails with the key',
+      async () => {
+        await encrypt();
+        const writer = cluster.client();
+        await writer.set('/app/password', 'first');
+        await using(reader(), async client => {
+          const settings = client.settings('/app/', { password: '', size: 0 });
+          await settings.$ready;
+          await writer.set('/app/password', 'second');
+          const stored = (await writer.get('/app/password')).value ?? '';
+          await writer.set('/app/password', stored.replace(/\n.*\n(.*\n-----END)/, '\n$1'));
+          await writer.set('/app/size', '1');
+          await eventually('the last write arrives', () => settings.size === 1);
+          expect(settings.password).to.equal('second');
+          expect((await failureOf(client.cached('/app/').ready)).message).to.include(
+            '"/app/password" cannot be decrypted: its value is damaged',
+          );
+        });
+      },
+    );
+  });
+});
