@@ -3,6 +3,7 @@ import { hasCode } from '../../client/errors.ts';
 import { DIFF_ID_LENGTH } from '../../client/recipes/diff-id.ts';
 import { baseOf } from '../../client/recipes/key-selection.ts';
 import { describeHiddenKeys } from '../../client/recipes/surroundings.ts';
+import { IDENTITY_FLAG, identityOptionOf } from '../keys/identity.ts';
 import { containsName } from '../keys/prefix.ts';
 import {
   type CommandContext,
@@ -26,6 +27,11 @@ export const PLAN_FLAGS: Readonly<Record<string, Flag>> = {
     isRepeatable: true,
     about: 'do not write or remove the keys that match these patterns',
   },
+  'include-encrypted': {
+    type: 'boolean',
+    about: 'also change the keys that a policy encrypts; needs --identity',
+  },
+  ...IDENTITY_FLAG,
   ...MESSAGE_FLAG,
   'dry-run': { type: 'boolean', about: 'show the diff and its id, and write nothing' },
   'diff-id': {
@@ -46,19 +52,27 @@ A key that matches --exclude is neither written nor removed, and changing it is 
 for any characters, including slashes, and a pattern also covers the keys below it. A JSON value is left alone as a whole if an
 excluded member of it would change. That causes a warning, as does a pattern that matches nothing.
 
+Keys that a policy encrypts are left alone with a warning, unless you pass --include-encrypted. A promotion never changes the keys
+that the policy of its target pins.
+
 --dry-run also checks schemas and quotas, and prints the id of the diff on standard error. With --diff-id, nothing is written and the
 exit status is 1 unless the diff still has that id. The id does not reveal sensitive values.`;
 
 export function planOptionsOf(
   command: string,
-  { args, flags }: Invocation,
+  invocation: Invocation,
   { signal }: CommandContext,
 ): PlanOptions {
+  const { args, flags } = invocation;
   checkDiffId(command, flags['diff-id']);
   const exclude =
     flags.exclude === undefined ? [] : parsePatterns(`${command}: --exclude`, String(flags.exclude), args);
+  const encryption = {
+    includeEncrypted: flags['include-encrypted'] === true,
+    ...identityOptionOf(invocation),
+  };
   // `applyPlan` prints these warnings after the diff.
-  return { exclude, onHidden() {}, ...(signal && { signal }) };
+  return { exclude, ...encryption, onHidden() {}, ...(signal && { signal }) };
 }
 
 /** Shows a plan, asks for confirmation and applies it. Resolves with the exit status. */
@@ -94,8 +108,9 @@ export async function applyPlan(
     return status;
   }
   if (isDryRun) await checkIfPermitted(command, invocation, plan, options);
+  const state = (plan.encrypted ?? plan.pinned) ? 'has no other differences' : 'is up to date';
   if (plan.differences.length === 0)
-    await printConfirmation(invocation, `${quoteIfNeeded(target)} is up to date, and nothing was written`);
+    await printConfirmation(invocation, `${quoteIfNeeded(target)} ${state}, and nothing was written`);
   else if (isDryRun) await printConfirmation(invocation, `${summary} (dry run: nothing was written)`);
   else {
     if (!yes && approvedId === undefined && !(await confirm(command, target, summary, context)))
@@ -121,7 +136,7 @@ export function reportChangedDiff(command: string, invocation: Invocation): numb
 }
 
 function warningsOf(
-  { unmatchedPatterns, withheld, hidden = [] }: ReviewablePlan,
+  { unmatchedPatterns, withheld, encrypted = [], pinned = [], hidden = [] }: ReviewablePlan,
   source: string,
   target: string,
 ): string[] {
@@ -132,6 +147,11 @@ function warningsOf(
       path =>
         `${quoteIfNeeded(target + path)} is left alone as a whole, because an excluded member of its JSON value would change`,
     ),
+    ...encrypted.map(
+      path =>
+        `${quoteIfNeeded(target + path)} is left alone, because it is encrypted (--include-encrypted changes it)`,
+    ),
+    ...pinned.map(path => `${quoteIfNeeded(target + path)} is left alone, because a policy pins it`),
     ...describeHiddenKeys(hidden),
   ];
 }

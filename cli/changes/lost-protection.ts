@@ -1,5 +1,7 @@
 /* Warnings for keys that lose a schema, masking or kept versions, because their policy changes or they are copied. */
+
 import type { Policy } from '../../client/client.ts';
+import { encryptedParts } from '../../src/document/encrypted.ts';
 import { isSensitive } from '../../src/document/sensitive.ts';
 import { isInDocument } from '../../src/schema/document-validation.ts';
 import { formatCount, quoteIfNeeded } from '../program/output.ts';
@@ -22,6 +24,10 @@ const PROTECTIONS = new Map<
 >([
   ['no schema checks the values (--schema)', hasSchema],
   ['sensitive values are not masked (--sensitive)', isSensitive],
+  [
+    'new values are not encrypted (--encrypt)',
+    (policies, key, value) => encryptedParts(policies, key, value ?? '').length > 0,
+  ],
   ['no versions are kept (--keep-versions)', (policies, key) => keptVersionsOf(policies, key) > 0],
 ]);
 
@@ -73,8 +79,10 @@ export async function describeUnprotected(
 /** Sample keys that the policies cover. A glob matches its own text, so each glob is used as a key. */
 function samplesOf({ prefix: base, policies }: Place): Copied[] {
   return policies
-    .flatMap(({ prefix, sensitive = [] }) =>
-      ['*', ...sensitive].flatMap(pattern => [prefix, base].map(start => start + pattern.replace(/^\//, ''))),
+    .flatMap(({ prefix, sensitive = [], encrypt = [] }) =>
+      ['*', ...sensitive, ...encrypt].flatMap(pattern =>
+        [prefix, base].map(start => start + pattern.replace(/^\//, '')),
+      ),
     )
     .filter(key => key.startsWith(base))
     .map(key => ({ key }));

@@ -1,7 +1,7 @@
 import type { Client } from '../../client/client.ts';
 import { ignoreUnsupported } from '../../client/errors.ts';
 import type { Policy } from '../../client/recipes/policies.ts';
-import type { SchemaPolicy } from '../../src/schema/policy-schemas.ts';
+import { type SchemaPolicy, withEncryption } from '../../src/schema/policy-schemas.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { hasFeatureLevel } from '../program/library.ts';
 
@@ -9,7 +9,10 @@ import { hasFeatureLevel } from '../program/library.ts';
 export type ClusterPolicy = Policy & SchemaPolicy;
 
 export async function policiesOf(client: Client): Promise<ClusterPolicy[]> {
-  const policies = (await client.policies().catch(ignoreUnsupported)) ?? [];
+  const listed = (await client.policies().catch(ignoreUnsupported)) ?? [];
+  const policies = listed.map(policy =>
+    policy.schema === undefined ? policy : withEncryption(policy, listed),
+  );
   const mayBeStandard = ({ schema, legacySchema }: Policy) => schema !== undefined && !legacySchema;
   // A node of version 0.5.0 has only legacy schemas, but does not mark them with `legacySchema`.
   if (!policies.some(mayBeStandard) || !(await hasFeatureLevel(client, FEATURE_LEVEL.standardSchemas)))

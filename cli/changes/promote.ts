@@ -49,7 +49,7 @@ async function warnOfLostMasks(
   from: string,
   to: string,
 ): Promise<void> {
-  const policies = all.map(({ prefix, sensitive = [] }) => ({ prefix, sensitive }));
+  const policies = all.map(({ prefix, sensitive = [], encrypt = [] }) => ({ prefix, sensitive, encrypt }));
   const copied = plan.differences.flatMap(({ path, after }) =>
     typeof after === 'string' ? [{ key: from + path, value: after }] : [],
   );

@@ -1,4 +1,5 @@
 import type { Client, HistoryEvent, Policy } from '../../client/client.ts';
+import { mayHoldCiphertext } from '../../client/encryption/identity.ts';
 import { isSensitive } from '../../src/document/sensitive.ts';
 import type { Flag, Invocation } from '../program/command-spec.ts';
 import { policiesOf } from './policies.ts';
@@ -14,6 +15,15 @@ export type Masking = (key: string, ...values: (string | null | undefined)[]) =>
 
 export function maskingOf(policies: readonly Policy[]): Masking {
   return (key, ...values) => isSensitive(policies, key, ...values);
+}
+
+/**
+ * Whoever passes an identity asks for the encrypted values, but not for others that are marked as sensitive. Ciphertext
+ * is never revealed in a document: importing it would turn an encrypted number or list into a string.
+ */
+export function documentMaskingOf(policies: readonly Policy[], reveals: boolean, decrypts: boolean): Masking {
+  if (reveals) return (key, value = null) => mayHoldCiphertext(value) && isSensitive(policies, key, value);
+  return maskingOf(decrypts ? policies.map(({ encrypt: _, ...policy }) => policy) : policies);
 }
 
 export async function loadMasking({ flags }: Invocation, client: Client): Promise<Masking> {

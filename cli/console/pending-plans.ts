@@ -127,6 +127,8 @@ function warningsOf({ plan, target, warnings = [] }: LocatedPlan, exposedCount: 
       path =>
         `${target + path} is left alone as a whole, because an excluded member of its JSON value would change.`,
     ),
+    ...(plan.encrypted ?? []).map(path => `${target + path} is left alone, because it is encrypted.`),
+    ...(plan.pinned ?? []).map(path => `${target + path} is left alone, because a policy pins it.`),
     ...describeHiddenKeys(plan.hidden ?? []).map(warning => `${warning}.`),
   ].map(escapeInvisible);
 }

@@ -55,9 +55,10 @@ export async function reviewPolicy(client: Client, edit: PolicyEdit): Promise<Po
  * an untouched legacy schema keeps its meaning, and a concurrent change of another setting is never undone.
  */
 export async function savePolicy(client: Client, edit: PolicyEdit): Promise<{ rev: number }> {
-  const { edited, changed, problems } = await readEdit(client, edit);
+  const { stored, edited, changed, problems } = await readEdit(client, edit);
   if (problems.length > 0) rejectRequest('BAD_REQUEST', problems.join('; '));
-  if (EDITED_SETTINGS.every(setting => edited[setting] === undefined))
+  const hasOtherSettings = (stored?.encrypt ?? stored?.recipients ?? stored?.pinned) !== undefined;
+  if (!hasOtherSettings && EDITED_SETTINGS.every(setting => edited[setting] === undefined))
     return { rev: (await client.removePolicy(edit.prefix)).rev };
   const change: PolicyChange = Object.fromEntries(changed.map(setting => [setting, edited[setting] ?? null]));
   return { rev: (await client.setPolicy(edit.prefix, change)).rev };

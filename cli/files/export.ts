@@ -1,6 +1,7 @@
 import { once } from 'node:events';
 import { Transform } from 'node:stream';
 import ndjson from 'ndjson';
+import { mayHoldCiphertext } from '../../client/encryption/identity.ts';
 import { hasCode } from '../../client/errors.ts';
 import { describeMissingHistory, type MissingHistory } from '../../client/recipes/history.ts';
 import { loadBackup } from '../../src/disk/backup-file.ts';
@@ -11,7 +12,8 @@ import { escapeControls, escapeInvisible } from '../../src/wire/text.ts';
 import { resolvePast } from '../changes/past.ts';
 import { type ClusterPolicy, policiesOf } from '../changes/policies.ts';
 import { shapeOfPrefix } from '../changes/schemas.ts';
-import { maskingOf, REVEAL_FLAG } from '../changes/sensitive.ts';
+import { documentMaskingOf, REVEAL_FLAG } from '../changes/sensitive.ts';
+import { IDENTITY_FLAG, identityOf } from '../keys/identity.ts';
 import { directoryPrefix, joinKey, keyPrefix } from '../keys/prefix.ts';
 import { clientCommand, printConfirmation, printNote } from '../program/command-context.ts';
 import { type Command, type Invocation, UsageError } from '../program/command-spec.ts';
@@ -65,6 +67,8 @@ a warning. With --bytes, every file gets the exact bytes of its value, and impor
 time, such as "2026-12-22 18:00", 18:00, yesterday or "yesterday 18:00"; 2h means two hours ago. All keys under PREFIX must fit in
 memory. If the history does not reach back to that point, nothing is exported and the exit status is 1.
 
+With --identity, encrypted values are exported as plain text. Otherwise they stay encrypted, or are masked in a document.
+
 --from reads the keys from a backup file, without contacting a node.
 
   raftline export /app/ > app.ndjson
@@ -79,6 +83,7 @@ memory. If the history does not reach back to that point, nothing is exported an
     as: { type: 'string', value: 'PREFIX', about: 'print the keys under this prefix instead of their own' },
     format: { type: 'string', value: 'FORMAT', about: 'print one document, as yaml or json' },
     ...REVEAL_FLAG,
+    ...IDENTITY_FLAG,
     rev: { type: 'integer', value: 'REV', about: 'export the keys as of this revision' },
     at: { type: 'time', about: 'export the keys as of this time' },
     from: { type: 'string', value: 'BACKUP', about: 'read from this backup file (- for standard input)' },
@@ -145,9 +150,11 @@ type PolicyReader = () => Promise<readonly ClusterPolicy[]>;
 
 async function exportAll(
   invocation: Invocation,
-  read: EntryReader,
+  readStored: EntryReader,
   readPolicies: PolicyReader,
 ): Promise<number> {
+  const identity = identityOf(invocation);
+  const read: EntryReader = prefix => identity?.decryptEach(readStored(prefix)) ?? readStored(prefix);
   const { to } = invocation.flags;
   for (const name of ['bytes', 'prune'])
     if (invocation.flags[name] && to === undefined) throw new UsageError(`export: --${name} requires --to`);
@@ -181,14 +188,19 @@ async function exportDocument(
     escapeControls(process.platform === 'win32' ? escapeNonAscii(line) : line);
   const escapeLine = process.stdout.isTTY ? escapeInvisible : escapeForPipe;
   const policies = await readPolicies();
-  const isMasked = maskingOf(invocation.flags.reveal ? [] : policies);
+  const { reveal, identity } = invocation.flags;
+  const isMasked = documentMaskingOf(policies, reveal === true, identity !== undefined);
   const view = { format, shape: shapeOfPrefix(policies, prefix), isMasked, escapeLine };
   const document = await documentOf(prefix, entries, view);
   const { text, masked } = document;
   await write(text);
   const notes = describeOmissions(document);
   if (entries.length === 0) notes.push(`no key starts with ${quoteIfNeeded(prefix)}`);
-  if (masked.length > 0) notes.push(`${formatCount(masked.length, 'value')} masked (--reveal prints them)`);
+  const hasCiphertext = entries.some(({ key, value }) => mayHoldCiphertext(value) && isMasked(key, value));
+  const advice = hasCiphertext
+    ? '--identity prints the encrypted ones, and --reveal any others'
+    : '--reveal prints them';
+  if (masked.length > 0) notes.push(`${formatCount(masked.length, 'value')} masked (${advice})`);
   if (text.length > MAX_SETTINGS_CHARS)
     notes.push('the document is too large for import; leave out --format');
   else if (format === 'json' && !(await isDetectedAsSettings(text)))

@@ -41,6 +41,8 @@ export interface ImportGoal {
   /** The plan updates these, and then calls `onProgress`. */
   readonly counts: ImportCounts;
   onProgress(): void;
+  /** Whether a stored ciphertext stands for a value. */
+  readonly isStored?: ((key: string, stored: string, value: string) => Promise<boolean>) | undefined;
 }
 
 export class ImportPlan {
@@ -140,7 +142,7 @@ export class ImportPlan {
   }
 
   async *#readChanges(): AsyncGenerator<ImportedChange> {
-    const { keys, counts, onProgress } = this.#goal;
+    const { keys, counts, onProgress, isStored } = this.#goal;
     for await (const batch of batchesOf(keys, ({ key, value }) => [{ op: 'set', key, value }])) {
       const entries = await readEntries(
         this.#client,
@@ -148,8 +150,10 @@ export class ImportPlan {
       );
       for (const [index, { key, value, ...merge }] of batch.entries()) {
         const before = entries[index];
+        const isSame =
+          before?.value === value || (before && isStored && (await isStored(key, before.value ?? '', value)));
         // A key with a lease must be rewritten even if its value matches, or it would expire.
-        if (before?.value === value && before.lease === undefined) counts.unchanged += 1;
+        if (isSame && before?.lease === undefined) counts.unchanged += 1;
         else yield { key, before, after: { value }, ...merge };
       }
       onProgress();

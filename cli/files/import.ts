@@ -13,6 +13,7 @@ import { type ClusterPolicy, policiesOf } from '../changes/policies.ts';
 import { rejectsEmptyValues, shapeOfPrefix } from '../changes/schemas.ts';
 import { loadMasking, MASK, REVEAL_FLAG } from '../changes/sensitive.ts';
 import { findViolations, type PlannedWrite, rejectViolations } from '../changes/violations.ts';
+import { identityOf } from '../keys/identity.ts';
 import { containsName, keyPrefix } from '../keys/prefix.ts';
 import {
   type ClientCommand,
@@ -118,6 +119,11 @@ cluster, and its value in the source.
     },
     'diff-id': { type: 'string', value: 'ID', about: 'import only if the diff has this id from --dry-run' },
     ...REVEAL_FLAG,
+    identity: {
+      type: 'string',
+      value: 'FILE',
+      about: 'the age identity to compare encrypted values, which are otherwise written again',
+    },
     yes: { type: 'boolean', about: 'allow --prune for the whole store, as with the prefix /' },
     'allow-empty': { type: 'boolean', about: 'accept an input of zero bytes' },
     ...MESSAGE_FLAG,
@@ -136,6 +142,7 @@ cluster, and its value in the source.
     if (flags.compare && (flags['dry-run'] || flags['diff-id'] !== undefined))
       throw new UsageError('import: --compare cannot be combined with --dry-run or --diff-id');
     checkDiffId('import', flags['diff-id']);
+    const identity = identityOf(invocation);
     const progress = new ProgressReporter(flags.progress === true);
     const source = await withNothingWrittenNote(
       openSource(from, {
@@ -198,7 +205,8 @@ cluster, and its value in the source.
       };
       const onProgress = () => isDryRun || progress.update(describeProgress);
       const keys = effect.keys();
-      const plan = await ImportPlan.read(client, { keys, removals, isGuarded, counts, onProgress });
+      const isStored = identity?.isStored.bind(identity, policies);
+      const plan = await ImportPlan.read(client, { keys, removals, isGuarded, counts, onProgress, isStored });
       const approvedId = flags['diff-id'];
       if (approvedId !== undefined && !(await hasDiffId(plan, String(approvedId)))) {
         progress.end();

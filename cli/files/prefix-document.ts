@@ -1,6 +1,8 @@
 /* A prefix as the text of one YAML or JSON document, and back. `export`, `edit` and the console share it. */
+
 import { createHash } from 'node:crypto';
 import type { Client, ReviewablePlan, Violation } from '../../client/client.ts';
+import { Identity } from '../../client/encryption/identity.ts';
 import { readState } from '../../client/recipes/key-state.ts';
 import { textsOf } from '../../client/recipes/surroundings.ts';
 import { resolveChange } from '../../src/document/change.ts';
@@ -11,7 +13,7 @@ import { rejectRequest } from '../../src/wire/errors.ts';
 import { escapeControls, excerpt } from '../../src/wire/text.ts';
 import { policiesOf } from '../changes/policies.ts';
 import { shapeOfPrefix } from '../changes/schemas.ts';
-import { type Masking, maskingOf } from '../changes/sensitive.ts';
+import { documentMaskingOf, type Masking } from '../changes/sensitive.ts';
 import { findViolations, plannedWritesOf } from '../changes/violations.ts';
 import { keyPrefix } from '../keys/prefix.ts';
 import { type Invocation, UsageError } from '../program/command-spec.ts';
@@ -121,7 +123,11 @@ export function describeOmissions({ leased, unnamed, hidden }: DocumentText): st
 export async function readDocument(
   client: Client,
   name: string,
-  { format, reveal = false }: { readonly format: DocumentFormat; readonly reveal?: boolean },
+  {
+    format,
+    reveal = false,
+    identity,
+  }: { readonly format: DocumentFormat; readonly reveal?: boolean; readonly identity?: string },
 ): Promise<DocumentText & DocumentOrigin> {
   const prefix = keyPrefix(name);
   const { entries, version } = await readPrefix(client, prefix);
@@ -129,9 +135,17 @@ export async function readDocument(
   const view = {
     format,
     shape: shapeOfPrefix(policies, prefix),
-    isMasked: maskingOf(reveal ? [] : policies),
+    isMasked: documentMaskingOf(policies, reveal, identity !== undefined),
   };
-  return { ...(await documentOf(prefix, entries, view)), prefix, format, version };
+  const decrypter = identity === undefined ? undefined : new Identity(identity);
+  const shown: StoredEntry[] = [];
+  for (const entry of entries)
+    shown.push(
+      decrypter
+        ? { ...entry, value: await decrypter.decryptForWriting(policies, entry.key, entry.value ?? '') }
+        : entry,
+    );
+  return { ...(await documentOf(prefix, shown, view)), prefix, format, version };
 }
 
 /**
@@ -142,6 +156,7 @@ export async function planDocument(
   client: Client,
   origin: DocumentOrigin,
   text: string,
+  identity?: string,
 ): Promise<DocumentPlan> {
   const { prefix, format } = origin;
   const warnings: string[] = [];
@@ -170,7 +185,10 @@ export async function planDocument(
     stored.size > settings.size
   )
     rejectRequest('BAD_REQUEST', 'the document is empty; to remove all keys, use raftline remove --prefix');
-  const plan = await client.planUpdate(prefix, editedValues(prefix, stored, settings), { onHidden() {} });
+  const plan = await client.planUpdate(prefix, editedValues(prefix, stored, settings), {
+    identity,
+    onHidden() {},
+  });
   // The plan detects only conflicts after its own revision, so check for changes between the two reads.
   if (plan.rev !== rev) await readUnchanged(client, origin);
   const [leased] = plan.leased;

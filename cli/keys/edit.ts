@@ -10,6 +10,7 @@ import { describeHiddenKeys } from '../../client/recipes/surroundings.ts';
 import { decodeTextFile } from '../../src/files/text-file.ts';
 import { decodeBinaryValue, encodeBinaryValue } from '../../src/wire/binary-value.ts';
 import { summarise } from '../changes/diff-output.ts';
+import { policiesOf } from '../changes/policies.ts';
 import { REVEAL_FLAG } from '../changes/sensitive.ts';
 import { rejectViolations } from '../changes/violations.ts';
 import {
@@ -24,6 +25,7 @@ import { KEPT_VALUE } from '../files/settings.ts';
 import { clientCommand, printConfirmation, printNote } from '../program/command-context.ts';
 import { type Invocation, MESSAGE_FLAG, messageOf, UsageError } from '../program/command-spec.ts';
 import { printError, quoteIfNeeded } from '../program/output.ts';
+import { IDENTITY_FLAG, identityOf, identityOptionOf } from './identity.ts';
 
 export const edit = clientCommand({
   name: 'edit',
@@ -45,6 +47,8 @@ validated and committed in one revision. If the text is invalid, or any key of t
 is written, and the error names the file with your edits. A sensitive value appears as "${KEPT_VALUE}": leave that
 text to keep the value, or replace it. Keys with a lease are left alone. Comments are not stored.
 
+With --identity, the editor and its temporary file get encrypted values as plain text. They are encrypted again when they are written.
+
   raftline edit /nginx/site.conf
   raftline edit /app/ --format yaml -m 'move to the new database'`,
   flags: {
@@ -56,6 +60,7 @@ text to keep the value, or replace it. Keys with a lease are left alone. Comment
       about: 'edit all keys of PREFIX as one document, in yaml or json',
     },
     ...REVEAL_FLAG,
+    ...IDENTITY_FLAG,
     ...MESSAGE_FLAG,
   },
   arity: [1, 1],
@@ -68,7 +73,9 @@ text to keep the value, or replace it. Keys with a lease are left alone. Comment
 async function editKey(invocation: Invocation, client: Client): Promise<number> {
   const [key = ''] = invocation.args;
   const { value, mod, lease } = await client.get(key);
-  const original = value ?? '';
+  const stored = value ?? '';
+  const original =
+    (await identityOf(invocation)?.decryptForWriting(await policiesOf(client), key, stored)) ?? stored;
   const isBinary = invocation.flags.bytes === true;
   const initialBytes = Buffer.from(
     isBinary ? decodeBinaryValue(original) : lacksFinalNewline(original) ? `${original}\n` : original,
@@ -104,7 +111,12 @@ async function editDocument(invocation: Invocation, client: Client, format: Docu
   const { args, flags } = invocation;
   for (const name of ['bytes', 'keep-lease'])
     if (flags[name]) throw new UsageError(`edit: --${name} and --format are mutually exclusive`);
-  const document = await readDocument(client, args[0] ?? '', { format, reveal: flags.reveal === true });
+  const option = identityOptionOf(invocation);
+  const document = await readDocument(client, args[0] ?? '', {
+    format,
+    reveal: flags.reveal === true,
+    ...option,
+  });
   checkDocumentSize(document.text);
   for (const note of describeOmissions(document)) printNote(invocation, `edit: ${note}`);
   const name = quoteIfNeeded(document.prefix);
@@ -114,7 +126,7 @@ async function editDocument(invocation: Invocation, client: Client, format: Docu
       plan,
       violations = [],
       warnings = [],
-    } = text === document.text ? {} : await planDocument(client, document, text);
+    } = text === document.text ? {} : await planDocument(client, document, text, option.identity);
     for (const warning of warnings) printNote(invocation, `edit: ${warning}`);
     for (const warning of describeHiddenKeys(plan?.hidden ?? [])) printError(`edit: warning: ${warning}`);
     if (violations.length > 0) return rejectViolations('edit', violations);

@@ -11,6 +11,7 @@ import { type LeaseId, parseLeaseId } from '../../src/wire/fields.ts';
 import { isObject, parseJson } from '../../src/wire/json.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
+import { policiesOf } from '../changes/policies.ts';
 import {
   type CommandContext,
   clientCommand,
@@ -32,6 +33,7 @@ import {
   write,
 } from '../program/output.ts';
 import { strippedQuotesHint } from '../program/windows.ts';
+import { IDENTITY_FLAG, identityOf } from './identity.ts';
 import { containsName, directoryPrefix } from './prefix.ts';
 
 const MAX_UNCONFIRMED_REMOVALS = 10;
@@ -48,7 +50,7 @@ function readMode(isStale: unknown): string | undefined {
 export const get = clientCommand({
   name: 'get',
   about: 'prints the value of a key',
-  usage: 'get KEY [--raw | --bytes] [--default VALUE] [--rev REV | --stale]',
+  usage: 'get KEY [--raw | --bytes] [--default VALUE] [--rev REV | --stale] [--identity FILE]',
   details: `Prints the value and a newline. If the key does not exist, prints nothing and exits with 1, or with --default prints that
 VALUE and exits with 0. An unreachable cluster is an error even with --default.
 
@@ -68,6 +70,7 @@ A binary value is printed as a data URL. --bytes writes the original bytes that 
     default: { type: 'string', value: 'VALUE', about: 'the value to print if the key does not exist' },
     rev: { type: 'integer', value: 'REV', about: 'read at this revision', min: 1 },
     stale: STALE_FLAG,
+    ...IDENTITY_FLAG,
   },
   arity: [1, 1],
   async perform(invocation, context) {
@@ -77,11 +80,13 @@ A binary value is printed as a data URL. --bytes writes the original bytes that 
     if (stale && rev !== undefined) throw new UsageError('get: --rev and --stale are mutually exclusive');
     if (json && fallback !== undefined)
       throw new UsageError('get: --json and --default are mutually exclusive');
-    let entry: Entry;
-    if (typeof rev === 'number') {
-      entry = await client.getAt(key, rev, signal && { signal });
-      if (json) await print(JSON.stringify(entry));
-    } else entry = await sendRequest(context, 'get', { key, read: readMode(stale) });
+    const identity = identityOf(invocation);
+    const printsReply = context.isJson && rev === undefined && identity === undefined;
+    const stored: Entry = await (typeof rev === 'number'
+      ? client.getAt(key, rev, signal && { signal })
+      : sendRequest({ ...context, isJson: printsReply }, 'get', { key, read: readMode(stale) }));
+    const entry = (await identity?.decryptAll(stored, key)) ?? stored;
+    if (json && !printsReply) await print(JSON.stringify(entry));
     const value = entry.value ?? fallback;
     if (value === undefined) {
       const notFoundMessage =
@@ -151,6 +156,11 @@ With --ttl, the key expires after that time unless it is set again.
     bytes: { type: 'boolean', about: 'read binary data from standard input' },
     ttl: { type: 'seconds', about: 'expire the key after this time', min: 1 },
     lease: { type: 'string', value: 'ID', about: 'attach the key to this lease' },
+    identity: {
+      type: 'string',
+      value: 'FILE',
+      about: 'with --if-changed: the age identity to compare an encrypted value',
+    },
     ...MESSAGE_FLAG,
   },
   arity: [1, 2],
@@ -168,8 +178,16 @@ With --ttl, the key expires after that time unless it is set again.
     if (ifChanged) {
       // An extra read is cheaper than a redundant write.
       const entry = await context.client.get(key);
+      const isSame =
+        entry.value === value ||
+        (await identityOf(invocation)?.isStored(
+          await policiesOf(context.client),
+          key,
+          entry.value ?? '',
+          value,
+        ));
       // Skip the write only if the lease is the same too, because a different lease changes when the key expires.
-      if (entry.value === value && entry.lease === lease && ttl === undefined) {
+      if (isSame && entry.lease === lease && ttl === undefined) {
         if (json) await print(JSON.stringify(entry));
         await printConfirmation(invocation, `${quoteIfNeeded(key)} has this value already`);
         return 0;

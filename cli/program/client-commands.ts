@@ -17,6 +17,7 @@ export const CLIENT_COMMANDS: Readonly<Record<string, () => Promise<ClientComman
   history: async () => (await import('../watching/watch.ts')).history,
   changes: async () => (await import('../watching/changes.ts')).changes,
   policy: async () => (await import('../keys/policy.ts')).policy,
+  secrets: async () => (await import('../keys/secrets.ts')).secrets,
   diff: async () => (await import('../changes/diff.ts')).diff,
   rollback: async () => (await import('../changes/rollback.ts')).rollback,
   promote: async () => (await import('../changes/promote.ts')).promote,

@@ -12,7 +12,7 @@ const COMMAND_GROUPS: readonly (readonly [title: string, names: readonly string[
   ['Application configuration', ['env', 'render']],
   ['Coordination', ['lock', 'elect', 'register', 'services', 'lease']],
   ['Backup and migration', ['backup', 'restore', 'import', 'export', 'mirror']],
-  ['Security', ['user', 'users', 'role', 'roles', 'access', 'whoami', 'reset-user', 'certs']],
+  ['Security', ['user', 'users', 'role', 'roles', 'access', 'whoami', 'reset-user', 'certs', 'secrets']],
   [
     'Cluster management',
     [

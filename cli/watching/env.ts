@@ -15,7 +15,7 @@ import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { print, printError, printTable, quoteIfNeeded } from '../program/output.ts';
 import { ChangeTracker, SETTLE_FLAG, settlePolicyOf, waitForBulkWrites } from './change-tracker.ts';
 import { hasInterpolation, quoteForDotenv, quoteForShell } from './env-quoting.ts';
-import { CACHE_FILE_FLAG, openView } from './open-view.ts';
+import { openView, VIEW_FLAGS } from './open-view.ts';
 import { warnWhenStale } from './stale-warning.ts';
 
 /** Variables that a key must not override by accident, because most programs depend on them. */
@@ -80,7 +80,7 @@ so that several machines do not restart at once. Without --settle, a restart wai
     splay: { type: 'duration', about: 'the maximum random delay before a restart', min: 0 },
     format: { type: 'string', value: 'FORMAT', about: 'how to quote the printed variables: shell or dotenv' },
     sources: { type: 'boolean', about: 'print which layer and key each variable comes from' },
-    ...CACHE_FILE_FLAG,
+    ...VIEW_FLAGS,
     json: { type: 'boolean', about: 'print the variables as one JSON object' },
   },
   arity: [1, Number.POSITIVE_INFINITY],

@@ -1,10 +1,12 @@
 import type { Client } from '../../client/client.ts';
 import { type ClientContext, contextsByClient } from '../../client/recipes/context.ts';
 import { View } from '../../client/recipes/view.ts';
+import { IDENTITY_FLAG, identityOf } from '../keys/identity.ts';
 import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { printError } from '../program/output.ts';
 
-export const CACHE_FILE_FLAG = {
+export const VIEW_FLAGS = {
+  ...IDENTITY_FLAG,
   'cache-file': {
     type: 'string',
     value: 'FILE',
@@ -13,12 +15,14 @@ export const CACHE_FILE_FLAG = {
 } as const;
 
 /** The view of `env` or `render`. It follows changes only with `--watch`. `subject` names its keys in warnings. */
-export function openView(commandName: string, subject: string, { flags }: Invocation, client: Client): View {
+export function openView(commandName: string, subject: string, invocation: Invocation, client: Client): View {
+  const { flags } = invocation;
   const cacheFile = flags['cache-file'] as string | undefined;
   if (cacheFile === '') throw new UsageError(`${commandName}: --cache-file needs the path of a file`);
   return new View(contextsByClient.get(client) as ClientContext, {
     subject,
     cacheFile,
+    identity: identityOf(invocation),
     isLive: flags.watch === true,
     onWarning: message => printError(`${commandName}: ${message}`),
   });

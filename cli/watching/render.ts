@@ -14,7 +14,7 @@ import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { printError, quoteIfNeeded, write } from '../program/output.ts';
 import { ChangeTracker, SETTLE_FLAG, settlePolicyOf } from './change-tracker.ts';
 import { DocumentRenderer, renderedFormatOf } from './document-renderer.ts';
-import { CACHE_FILE_FLAG, openView } from './open-view.ts';
+import { openView, VIEW_FLAGS } from './open-view.ts';
 import type { Renderer, Rendering } from './renderer.ts';
 import { warnWhenStale } from './stale-warning.ts';
 import { TemplateRenderer } from './template-renderer.ts';
@@ -77,7 +77,7 @@ permission is still an error.
     bytes: { type: 'boolean', about: 'write binary values as raw bytes' },
     check: { type: 'string', value: 'COMMAND', about: 'write the file only if this command accepts it' },
     then: { type: 'string', value: 'COMMAND', about: 'run this command after the file has changed' },
-    ...CACHE_FILE_FLAG,
+    ...VIEW_FLAGS,
     json: { type: 'boolean', about: 'has no effect' },
   },
   arity: [1, Number.POSITIVE_INFINITY],
