@@ -60,6 +60,12 @@ function combine(shapes: readonly Shape[], inner: readonly SchemaPolicy[], key: 
         child,
       );
     },
+    item: index =>
+      combine(
+        shapes.flatMap(shape => shape.item?.(index) ?? []),
+        [],
+        key,
+      ),
     whenEmpty(type) {
       const treatments = shapes.map(shape => shape.whenEmpty(type));
       return (['reject', 'store'] as const).find(treatment => treatments.includes(treatment)) ?? 'omit';

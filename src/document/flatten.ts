@@ -58,6 +58,9 @@ export interface Misfit {
   readonly expected: Shape['types'];
 }
 
+/** The names and indexes that lead to a value inside a list or an object. */
+type Place = readonly (string | number)[];
+
 /** Alias expansion and repeated parent paths can make the result far larger than the file. */
 const MAX_RESULT_CHARS = 64 * 1_048_576;
 /** Charged per name, so that the size limit also bounds the number of keys. */
@@ -124,7 +127,7 @@ class Flattener {
       else if (this.#isNullBlank(node) && shapeAt(path, this.#shape).types?.has('null')) {
         this.#addEmpty(path, 'null');
         if (this.omittedNulls.at(-1) === path) this.omittedBlanks.push(path);
-      } else if (Array.isArray(node)) this.#addValue(path, serialise(node, path, depth, textInList));
+      } else if (Array.isArray(node)) this.#addList(node, path, depth);
       else this.#addValue(path, node instanceof Literal ? this.#textOf(node, path) : node);
     }
   }
@@ -139,6 +142,17 @@ class Flattener {
     if (text === spelling || dependsOnParser(literal)) return spelling;
     const { types } = shapeAt(path, this.#shape);
     return !allowsType(types, 'string') && allowsType(types, jsonTypeOf(JSON.parse(text))) ? text : spelling;
+  }
+
+  /** A number that is not JSON, such as `007`, is a string and so keeps its digits. So is `True` if the shape says so. */
+  #addList(list: ConfigNode, path: string, depth: number): void {
+    const textOf = (literal: Literal, place: Place): string => {
+      const { text, spelling } = literal;
+      const shapeOfValue = () => place.reduce(shapeOfChild, shapeAt(path, this.#shape));
+      const isJson = text === spelling || (isBoolean(literal) && allowsType(shapeOfValue().types, 'boolean'));
+      return isJson ? text : JSON.stringify(spelling);
+    };
+    this.#addValue(path, serialise(list, path, depth, textOf));
   }
 
   #addExactly(object: ConfigMap, prefix: string, depth: number): void {
@@ -255,11 +269,8 @@ function isBoolean({ text }: Literal): boolean {
   return text === 'true' || text === 'false';
 }
 
-/** Outside an exact import, a number that is not JSON, such as `007`, is a string and so keeps its digits. */
-function textInList(literal: Literal): string {
-  return literal.text === literal.spelling || isBoolean(literal)
-    ? literal.text
-    : JSON.stringify(literal.spelling);
+function shapeOfChild(shape: Shape, name: string | number): Shape {
+  return typeof name === 'string' ? shape.member(name) : (shape.item?.(name) ?? ANY_SHAPE);
 }
 
 /** Serialises a list or an object as JSON. Numbers keep their digits, as in `1.0`. */
@@ -267,9 +278,10 @@ function serialise(
   root: ConfigNode,
   path: string,
   rootDepth: number,
-  textOf: (literal: Literal) => string,
+  textOf: (literal: Literal, place: Place) => string,
 ): string {
   const parts: string[] = [];
+  const place: (string | number)[] = [];
   let chars = 0;
   function append(part: string): void {
     parts.push(part);
@@ -282,7 +294,7 @@ function serialise(
   }
   function write(node: ConfigNode, depth: number): void {
     checkDepth(depth);
-    if (node instanceof Literal) append(textOf(node) || 'null');
+    if (node instanceof Literal) append(textOf(node, place) || 'null');
     else if (node === null || typeof node === 'string') append(JSON.stringify(node));
     else {
       append(Array.isArray(node) ? '[' : '{');
@@ -291,7 +303,9 @@ function serialise(
         if (!isFirst) append(',');
         isFirst = false;
         if (typeof name === 'string') append(`${JSON.stringify(name)}:`);
+        place.push(name);
         write(child, depth + 1);
+        place.pop();
       }
       append(Array.isArray(node) ? ']' : '}');
     }

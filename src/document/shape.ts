@@ -16,6 +16,8 @@ export interface Shape {
    */
   declaredName(trimmedName: string): string | undefined;
   member(name: string): Shape;
+  /** Missing if nothing is known about the items of a list. */
+  item?(index: number): Shape;
   /**
    * How to store a null or an empty object here. It needs a key only if a rule distinguishes it from a missing member.
    */

@@ -103,6 +103,17 @@ export class SchemaShape implements Shape {
     return member;
   }
 
+  item(index: number): SchemaShape {
+    const schemasIn = (parents: readonly Subschema[]) =>
+      parents.flatMap(({ prefixItems, items }) => prefixItems?.[index] ?? items ?? []);
+    const { certain, possible } = this.#sources;
+    return new SchemaShape(this.#context, {
+      certain: schemasIn(this.subschemas),
+      possible: schemasIn(this.#closureOf([...certain, ...possible], inPlaceSubschemasOf)),
+      isPresenceTested: false,
+    });
+  }
+
   whenEmpty(type: 'null' | 'object'): 'omit' | 'store' | 'reject' {
     if (!allowsType(this.certainTypes, type)) return 'reject';
     const { isPresenceTested, possible } = this.#sources;

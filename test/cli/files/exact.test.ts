@@ -224,6 +224,15 @@ describe(
         },
       );
 
+      long.it('True stays a string in a list where the schema expects one', async () => {
+        const variable = { properties: { value: { type: 'string' } } };
+        const properties = { env: { items: { allOf: [variable] } }, modes: { items: { enum: ['True'] } } };
+        await client.setPolicy('/p/', { schema: { properties } });
+        await importText('env: [{value: True, on: True}]\nmodes: [True]');
+        const texts = await Promise.all(['env', 'modes'].map(path => textAt(`/p/${path}`)));
+        expect(texts).to.deep.equal(['[{"value":"True","on":true}]', '["True"]']);
+      });
+
       long.it(
         'warns if a name without a value becomes null, unless --empty-strings makes it a string',
         async () => {
