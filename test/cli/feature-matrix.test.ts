@@ -66,6 +66,7 @@ const COMMANDS = {
   'promote {p}a {p}c': [0, '1 key added'],
   'policy set {p} --keep-versions 5': [0, 'is set'],
   'policy list': [0],
+  'secrets keygen {dir}/new.key': [0, 'age1'],
   'watch {p} -- sh {dir}/stop.sh': [127],
   'env {p} --format dotenv': [0, 'B=2\n'],
   'env {p} -- sh {dir}/exit-b.sh': [2],

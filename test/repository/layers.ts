@@ -101,6 +101,8 @@ function mayImport(file: string, imported: string): boolean {
       if (adapterOf(file) && adapterOf(imported)) return adapterOf(file) === adapterOf(imported);
       return to === 'src' && (fromModule === toModule || isBelow(toModule, fromModule));
     case 'client':
+      // No node can check the plain text of an encrypted value, so the client loads the validator on demand.
+      if (fromModule === 'encryption' && imported.startsWith('src/schema/')) return true;
       return to === 'client' || SHARED.some(module => imported.startsWith(module));
     case 'stages':
       // The stage lists import every stage.
