@@ -1,7 +1,6 @@
 import { type Client, ClientError, connect } from '../../client/client.ts';
-import type { Run } from './run.ts';
+import { ROOT_LOGIN, type Run } from './run.ts';
 
-export const ROOT_LOGIN = { user: 'root', password: 'the password of root' };
 export const APPLICATION_LOGIN = { user: 'app', password: 'the password of the applications' };
 const GUEST_LOGIN = { user: 'guest', password: 'the password of the guest' };
 

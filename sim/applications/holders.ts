@@ -49,7 +49,6 @@ export class Holders {
       by: 'create',
       limit: 1,
     } as const;
-    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
     const reply = await client.txn({ if: guard, then: [write, readHead] });
     if (!reply.succeeded) return false;
     const [{ prev }, { entries }] = reply.results;

@@ -6,9 +6,9 @@ import { streamBackup } from '../../client/backup.ts';
 import type { Client } from '../../client/client.ts';
 import { restore } from '../../src/disk/restore.ts';
 import { startHostedNode } from '../system/node.ts';
-import { ROOT_LOGIN } from './access.ts';
 import { type Machine, PRODUCTION_STAGE } from './machine.ts';
 import type { Run } from './run.ts';
+import { ROOT_LOGIN } from './run.ts';
 
 const BACKUP_TIMEOUT_MS = 20_000;
 

@@ -5,7 +5,8 @@ import type { Rng } from '../core/rng.ts';
 import { Simulation } from '../system/simulation.ts';
 import { MS } from '../world/event-loop.ts';
 import { chooseTuning, type Tuning } from '../world/tuning.ts';
-import { ROOT_LOGIN } from './access.ts';
+
+export const ROOT_LOGIN = { user: 'root', password: 'the password of root' };
 
 /** Every clock is at most this much fast or slow. Two of them then differ by less than the margin of a lease. */
 export const MAX_DRIFT = 0.04;

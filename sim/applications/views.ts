@@ -26,7 +26,6 @@ export async function transfer(application: Application): Promise<void> {
       key: keyOf(accounts[index] ?? ''),
       by,
     }));
-    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
     await client.txn({ then: writes });
   }
 }

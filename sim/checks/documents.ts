@@ -56,7 +56,8 @@ class DocumentChecker implements CommandObserver {
       Record<'dryRun' | 'documentViolation' | 'session', unknown>
     >;
     const hasNoEffect = (dryRun === true || documentViolation !== undefined) && session === undefined;
-    const tried = hasNoEffect ? tryOut(model, command as KeyOp, select) : undefined;
+    const tried =
+      hasNoEffect && !('withheld' in command) ? tryOut(model, command as KeyOp, select) : undefined;
     return ({ reply }) => {
       const after = tried ?? (model.rev === rev ? before : select());
       if (command.op === 'time' && after.length < before.length) this.#lastExpiryAt = model.time;

@@ -4,8 +4,9 @@ import type { Command } from '../../src/state/command-levels.ts';
 import type { LeaseId } from '../../src/wire/fields.ts';
 import type { Condition } from '../../src/wire/key-ops.ts';
 import type { WriteRequest } from '../../src/wire/ops.ts';
-import { type Effect, Model, payloadOf } from '../model/model.ts';
+import { type Effect, Model, payloadOf, payloadsOf } from '../model/model.ts';
 import type { Expiring } from '../model/sessions.ts';
+import { SecretChecker } from './secrets.ts';
 import { violated } from './violation.ts';
 
 /** A committed entry: its term, its record checksum, and the current term of the first node to learn of the commit. */
@@ -38,7 +39,7 @@ export interface CommandObserver {
 /** The sequence of committed entries that all nodes must agree on, and the effect of each on the store. */
 export class Ledger {
   readonly model = new Model();
-  readonly observers: CommandObserver[] = [];
+  readonly observers: CommandObserver[] = [new SecretChecker(this.model)];
   readonly #options: LedgerOptions;
   readonly #entries: CommittedEntry[] = [];
   /** The terms of committed entries. */
@@ -81,7 +82,8 @@ export class Ledger {
   /** The effects of all entries that may belong to a write, matched by its mark, or else by its payload. */
   candidatesFor(write: WriteRequest): readonly CommittedWrite[] {
     const mark = markOf(write);
-    return mark === undefined ? (this.#writesByPayload.get(payloadOf(write)) ?? []) : this.commitsOf(mark);
+    if (mark !== undefined) return this.commitsOf(mark);
+    return payloadsOf(write).flatMap(payload => this.#writesByPayload.get(payload) ?? []);
   }
 
   /** Records a definite error: the write must never be committed. */
@@ -166,7 +168,8 @@ export class Ledger {
     if (mark !== undefined) this.#recordWrite(mark, index, effect, command.session !== undefined);
     else {
       const committedWrite = { index, effect, at: this.#options.now() };
-      this.#writesByPayload.set(payloadOf(command), [...this.candidatesFor(command), committedWrite]);
+      const payload = payloadOf(command);
+      this.#writesByPayload.set(payload, [...(this.#writesByPayload.get(payload) ?? []), committedWrite]);
     }
   }
 

@@ -1,7 +1,10 @@
+import type { Failure } from '../../src/wire/errors.ts';
 import type { LeaseId } from '../../src/wire/fields.ts';
+import type { KeyOp } from '../../src/wire/key-ops.ts';
 import { isOfKind, OPS, type Request, type RequestOf, type WriteRequest } from '../../src/wire/ops.ts';
 import type { ReplyOf } from '../../src/wire/replies.ts';
 import type { Outcome, Success } from '../../src/wire/reply.ts';
+import { PASSWORD_KEY } from '../generator/secrets.ts';
 import { type KeyRead, MAX_PAYLOAD_BYTES, readKeys, repliesWithoutLeased } from '../model/reads.ts';
 import { abbreviate, matches } from '../model/replies.ts';
 import { type Ledger, markOf } from './ledger.ts';
@@ -124,6 +127,7 @@ export class ReplyChecker {
       if (isFinal && mark !== undefined) this.#ledger.forbid(mark, outcome.error.code);
       return 0;
     }
+    if (!outcome.ok && this.#mayBeUnlogged(request, outcome.error)) return 0;
     const name = mark ?? abbreviate(request);
     const candidates = this.#ledger.candidatesFor(request);
     if (candidates.length === 0) {
@@ -149,6 +153,14 @@ export class ReplyChecker {
     return rev;
   }
 
+  /** The leader keeps plain text for encrypted keys out of the log. It then also finds the errors of a session itself. */
+  #mayBeUnlogged(request: WriteRequest, { code, field, rule }: Failure): boolean {
+    if (!this.#ledger.model.policies.hasEverEncrypted) return false;
+    if (rule === 'encrypt') return true;
+    const isOfSession = code === 'SESSION_EXPIRED' || field === 'seq';
+    return (isOfSession || code === 'LEASE_NOT_FOUND') && mayHavePlainText(request);
+  }
+
   /** Requests for a lease or a session can have equal payloads. Each must still get a unique id. */
   #checkAssignedId(node: string, request: WriteRequest, outcome: Success): void {
     if (request.op !== 'session' && (request.op !== 'grant' || request.lease !== undefined)) return;
@@ -156,4 +168,12 @@ export class ReplyChecker {
     if (this.#assignedIds.has(id)) violated('ids are unique', `${node} assigned ${id} twice`);
     this.#assignedIds.add(id);
   }
+}
+
+/** A condition on a range may compare an encrypted key with its value. */
+function mayHavePlainText(write: WriteRequest | KeyOp): boolean {
+  if (write.op === 'set') return write.key === PASSWORD_KEY;
+  if (write.op !== 'txn') return false;
+  const comparesRange = write.if?.some(({ to, value }) => to !== undefined && value !== undefined);
+  return comparesRange || [...write.then, ...(write.else ?? [])].some(mayHavePlainText);
 }

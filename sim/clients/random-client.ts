@@ -4,6 +4,7 @@ import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import type { Request, WriteRequest } from '../../src/wire/ops.ts';
 import { DOCUMENT_PREFIX, DocumentOperations } from '../generator/documents.ts';
 import { type GeneratorOptions, RequestGenerator } from '../generator/requests.ts';
+import { SecretOperations } from '../generator/secrets.ts';
 import type { Login } from '../model/accounts.ts';
 import type { Model } from '../model/model.ts';
 import { MS } from '../world/event-loop.ts';
@@ -16,6 +17,8 @@ export interface RandomClientOptions extends GeneratorOptions {
   readonly burstsPerMinute: number;
   /** The share of writes that go to the document of `DocumentOperations`. */
   readonly documentShare?: number;
+  /** The share of the other writes that come from `SecretOperations`. */
+  readonly secretShare?: number;
 }
 
 const MAX_PENDING_REQUESTS = 4;
@@ -35,6 +38,8 @@ export class RandomClient {
   readonly #generator: RequestGenerator;
   readonly #documents: DocumentOperations;
   readonly #documentShare: number;
+  readonly #secrets: SecretOperations;
+  readonly #secretShare: number;
   /** The latest session that this client opened with each login. */
   readonly #sessions = new Map<Login, { readonly id: number; lastSeq: number }>();
 
@@ -45,6 +50,8 @@ export class RandomClient {
     this.#generator = new RequestGenerator(world.rng.fork(), model, options);
     this.#documents = new DocumentOperations(world.rng.fork());
     this.#documentShare = options.documentShare ?? 0;
+    this.#secrets = new SecretOperations(world.rng.fork());
+    this.#secretShare = options.secretShare ?? 0;
     this.attempts = new RequestSender(world);
     this.attempts.repeat(options.intervalMs * MS, () => {
       if (this.attempts.size < MAX_PENDING_REQUESTS) this.#sendNext();
@@ -62,10 +69,9 @@ export class RandomClient {
       this.#read(read as Request, rng.chance(0.1) ? CROWD_READS : 1);
       return;
     }
-    const isForDocument =
-      rng.chance(this.#documentShare) && this.#model.level >= FEATURE_LEVEL.standardSchemas;
-    const write = { ...(isForDocument ? this.#documentWrite() : generator.write()), timeout };
-    const login = isForDocument && rng.chance(0.8) ? OWNER_LOGIN : generator.login(write);
+    const aimedWrite = this.#aimedWrite();
+    const write = { ...(aimedWrite ?? generator.write()), timeout };
+    const login = aimedWrite !== undefined && rng.chance(0.8) ? OWNER_LOGIN : generator.login(write);
     const session = this.#sessions.get(login);
     if (session === undefined || rng.chance(0.3)) {
       this.#send(rng.chance(0.1) ? { op: 'session', ttl: 10, timeout } : write, login, 1);
@@ -88,6 +94,16 @@ export class RandomClient {
     timeline.after(rng.exponential(20 * MS), () => {
       if (!this.attempts.isStopped) this.#read(read, count - 1);
     });
+  }
+
+  /** Sometimes a write for rules that random keys would rarely meet. */
+  #aimedWrite(): WriteRequest | undefined {
+    const { rng } = this.#world;
+    const { level } = this.#model;
+    if (rng.chance(this.#documentShare) && level >= FEATURE_LEVEL.standardSchemas)
+      return this.#documentWrite();
+    if (rng.chance(this.#secretShare) && level >= FEATURE_LEVEL.encryptedValues) return this.#secrets.write();
+    return undefined;
   }
 
   #documentWrite(): WriteRequest {

@@ -53,7 +53,6 @@ export class DocumentOperations {
       { anyOf: [{ required: ['mode'] }, { required: ['members'] }] },
       { not: { required: ['pools', 'tls'] } },
       { maxProperties: 4 },
-      // biome-ignore lint/suspicious/noThenProperty: a keyword of JSON Schema
       { if: { properties: { mode: { const: 'y' } }, required: ['mode'] }, then: { required: ['tls'] } },
     );
     return { op: 'set-policy', prefix: DOCUMENT_PREFIX, schema: JSON.stringify(schema) };
@@ -73,7 +72,6 @@ export class DocumentOperations {
   #import(): WriteRequest {
     const paths = [...TEXT_PATHS, ...NUMBER_PATHS].filter(() => this.#rng.chance(0.7));
     const clear = { op: 'remove', prefix: DOCUMENT_PREFIX } as const;
-    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
     return { op: 'txn', then: [clear, ...paths.map(path => this.#set(path))] };
   }
 
@@ -84,7 +82,6 @@ export class DocumentOperations {
     return {
       op: 'txn',
       ...sometimes(rng, 0.5, () => ({ if: [this.#condition()] })),
-      // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
       then: operations(),
       else: operations(),
     };

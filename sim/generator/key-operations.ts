@@ -196,7 +196,6 @@ export class KeyOperations {
     return {
       op: 'txn',
       ...sometimes(rng, 0.6, () => ({ if: listOf(rng.pick([1, 1, 2]), () => this.#txnCondition()) })),
-      // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
       then: operations(),
       ...sometimes(rng, 0.7, () => ({ else: operations() })),
     };
@@ -215,7 +214,6 @@ export class KeyOperations {
         ...lease,
       };
     });
-    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
     return { op: 'txn', if: listOf(LIMITS.conditions, () => this.#txnCondition()), then: sets, else: sets };
   }
 
@@ -233,17 +231,14 @@ export class KeyOperations {
       [1, () => [...sets(1, large), ...repeat(671, { op: 'set', key: `${key}0`, value: '', keep: 'value' })]],
     ]);
     const nested: KeyOp[] = [];
-    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
     while (ops.length > 0) nested.push({ op: 'txn', then: ops.splice(0, LIMITS.operations) });
     const clear = { op: 'remove', prefix: key } as const;
-    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
     return { op: 'txn', then: [clear, ...nested, clear] };
   }
 
   /** Transactions nested to the maximum depth that the protocol allows. */
   deepestTxn(depth = 1, maxDepth = MAX_TXN_DEPTH): OpOf<'txn'> {
     const inner = depth === maxDepth ? this.set() : this.deepestTxn(depth + 1, maxDepth);
-    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
     return { op: 'txn', then: depth > MAX_TXN_DEPTH ? [inner] : [this.#operation(MAX_TXN_DEPTH), inner] };
   }
 

@@ -1,3 +1,4 @@
+import { neverStored } from '../../src/replica/writes/withheld-values.ts';
 import { isInDocument } from '../../src/schema/document-validation.ts';
 import { findViolations } from '../../src/schema/write-validation.ts';
 import {
@@ -8,6 +9,7 @@ import {
   requiredFeatureLevel,
 } from '../../src/state/command-levels.ts';
 import { needsTime } from '../../src/state/commands.ts';
+import { type Findings, withoutValues } from '../../src/state/violations.ts';
 import { runToCompletion } from '../../src/state/work.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import type { LeaseId } from '../../src/wire/fields.ts';
@@ -101,15 +103,25 @@ export class LogGenerator {
     const { accounts } = this.#model;
     return {
       ...write,
-      ...this.#violationsField(write),
+      ...this.#validationFields(write),
       ...(login !== undefined && accounts.users.size > 0 && { [loginField(write.op)]: login }),
       ...sometimes(rng, 0.1, () => ({ who: 'certificate.example' })),
       ...sometimes(rng, needsTime(write) ? 1 : 0.3, () => this.#timestamp()),
     } as Command;
   }
 
+  /** Any key counts as a secret, since the store does not ask why a value was withheld. */
+  #validationFields(write: WriteRequest): object | undefined {
+    const findings = this.#validate(write);
+    if (findings === undefined || this.#model.level < FEATURE_LEVEL.withheldValues || this.#rng.chance(0.5))
+      return findings;
+    const secrets = new Set<object>(neverStored(write, findings).filter(({ op }) => op === 'set'));
+    if (secrets.size === 0) return findings;
+    return { ...findings, ...withoutValues(write, op => secrets.has(op)), withheld: true };
+  }
+
   /** Runs the leader's validation. The model ignores its result, and validates the write itself. */
-  #violationsField(write: WriteRequest): object | undefined {
+  #validate(write: WriteRequest): Findings | undefined {
     const policies = [...this.#model.policies.byPrefix.values()].filter(({ schema }) => schema !== undefined);
     const violations = runToCompletion(
       findViolations(key => policies.filter(policy => isInDocument(policy, key)), write),
@@ -117,7 +129,7 @@ export class LogGenerator {
     if (violations.length > 0) return { violations };
     // The model takes the leader's word for a rule that spans keys.
     const mayViolate = this.#model.level >= FEATURE_LEVEL.standardSchemas && KEY_WRITES.includes(write.op);
-    return sometimes(this.#rng, mayViolate ? 0.01 : 0, () => ({
+    return sometimes(this.#rng, mayViolate ? 0.03 : 0, () => ({
       documentViolation: { key: '/ü', prefix: '/', rule: 'required', reason: 'is required' },
     }));
   }

@@ -4,11 +4,11 @@ import type { Rng } from '../core/rng.ts';
 import type { Model } from '../model/model.ts';
 import type { ModelSchema } from '../model/schemas.ts';
 import { type KeyOperations, listOf, sometimes, weighted } from './key-operations.ts';
+import { ENCRYPTED_GLOB, RECIPIENT } from './secrets.ts';
 
 const MESSAGES = ['', 'raise the page size', 'zwölf\n"😀"', '\u0001'.repeat(MAX_WRITE_MESSAGE_BYTES)];
 const PROPERTY_NAMES = ['a/1', 'a/2', 'a/count', 'b', 'n', '1', '2', 'count', 'x'];
 const GLOBS = ['*', 'db/password', 'tls/**', 'ü'];
-const RECIPIENT = 'age1e2tczyk2rw7u47kzxxee5g7ufkncdmlcz37yuu4espmcttlwfzas9vxmrv';
 
 /** Generates the requests about policies, and the messages of writes. */
 export class PolicyOperations {
@@ -59,7 +59,7 @@ export class PolicyOperations {
       ...sometimes(rng, 0.3, () => ({ sensitive: listOf(rng.between(1, 3), () => rng.pick(GLOBS)) })),
       ...sometimes(rng, 0.2, () => ({ keepLeased: rng.chance(0.7) })),
       ...sometimes(rng, 0.2, () => ({ partial: rng.chance(0.7) })),
-      ...sometimes(rng, 0.2, () => ({ encrypt: ['*/password'], recipients: [RECIPIENT] })),
+      ...sometimes(rng, 0.2, () => ({ encrypt: [ENCRYPTED_GLOB], recipients: [RECIPIENT] })),
       ...sometimes(rng, 0.1, () => ({ pinned: [rng.pick(GLOBS)] })),
     };
     const unset = (['keepVersions', 'sensitive', 'schema', 'partial', 'keepLeased'] as const).filter(

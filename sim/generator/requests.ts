@@ -38,7 +38,6 @@ function withoutWrites(txn: Extract<KeyOp, { op: 'txn' }>): typeof txn {
       if (op.op === 'txn') return [withoutWrites(op)];
       return op.op === 'get' || op.op === 'range' ? [op] : [];
     });
-  // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
   return { ...txn, then: readsOf(txn.then), else: readsOf(txn.else) };
 }
 

@@ -21,7 +21,7 @@ export interface WriteContext {
   readonly work: WorkBudget;
   readonly sizes: ResultSizes;
   readonly hasLease: (id: LeaseId) => boolean;
-  readonly checkValue: (key: string, value: string, isSum: boolean) => void;
+  readonly checkValue: (op: OpOf<'set' | 'add'>, value: string) => void;
   readonly grant: (ttl: number) => LeaseId;
 }
 
@@ -73,7 +73,7 @@ function chargeRange({ keys, work }: WriteContext, op: OpOf<'range'>): void {
 function set({ keys, owner, work, hasLease, grant, checkValue }: WriteContext, op: OpOf<'set'>): Fields {
   const { key, keep, lease } = op;
   checkConditions(keys, op.if, key);
-  if (keep === undefined || keep === 'lease') checkValue(key, op.value, false);
+  if (keep === undefined || keep === 'lease') checkValue(op, op.value);
   if (lease !== undefined && !hasLease(lease)) throw new Rejection('LEASE_NOT_FOUND', { lease });
   const before = keys.get(key);
   if (keep !== undefined && before.value === null) throw new Rejection('KEY_NOT_FOUND', { key });
@@ -97,7 +97,7 @@ function add({ keys, owner, grant, checkValue }: WriteContext, op: OpOf<'add'>):
     throw new Rejection('BAD_REQUEST', { field: 'key', key });
   const sum = BigInt(digits) + BigInt(by);
   if (!isSafeInteger(sum)) throw new Rejection('TOO_LARGE', { field: 'by', key });
-  checkValue(key, `${sum}`, true);
+  checkValue(op, `${sum}`);
   let { lease } = before;
   if (before.value === null && ttl !== undefined) lease = grant(ttl);
   if (lease === undefined && window !== undefined) lease = grant(window);

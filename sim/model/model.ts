@@ -5,13 +5,14 @@ import type { ReadRequest, RequestOf, WriteRequest } from '../../src/wire/ops.ts
 import { type AccountChange, Accounts, type Login } from './accounts.ts';
 import { compareLeaseIds } from './conditions.ts';
 import { KeptVersions } from './kept-versions.ts';
-import { execute } from './key-writes.ts';
+import { execute, type WriteContext } from './key-writes.ts';
 import { type KeyEntry, VersionedKeys } from './keys.ts';
 import { Policies } from './policies.ts';
 import { MAX_PAYLOAD_BYTES, range, readKeys } from './reads.ts';
 import { atIndex, type ExpectedReply, type Fields, Rejection, replyOf } from './replies.ts';
 import { ResultSizes } from './result-sizes.ts';
 import { type Expiring, ReplyCache } from './sessions.ts';
+import { checkVerdict, type Withholding, withoutAnyValue } from './withheld.ts';
 import { WorkBudget } from './work.ts';
 
 export interface Effect {
@@ -56,7 +57,14 @@ const ENVELOPE_FIELDS = [
 export function payloadOf(write: WriteRequest): string {
   // Ignore the password hash, whose salt is random. Ignore `by` too, which holds the login, except in an `add`.
   const ignored = [...ENVELOPE_FIELDS, 'session', 'seq', 'answered', 'hash', write.op === 'add' ? '' : 'by'];
-  return JSON.stringify(Object.entries(write).filter(([name]) => !ignored.includes(name)));
+  const { withheld, ...fields } = write as WriteRequest & Withholding;
+  const content = withheld ? withoutAnyValue(fields as WriteRequest) : fields;
+  return JSON.stringify(Object.entries(content).filter(([name]) => !ignored.includes(name)));
+}
+
+/** The payloads that an entry for this write may have: with its values, or with some of them withheld. */
+export function payloadsOf(write: WriteRequest): string[] {
+  return [payloadOf(write), payloadOf(withoutAnyValue(write))];
 }
 
 /**
@@ -107,10 +115,14 @@ export class Model {
 
   /** The reply to a read of the current state, at a node that retains all history that was not compacted. */
   read(request: ModelRead, login: Login): ExpectedReply {
-    return replyOf(() => {
+    const reply = replyOf(() => {
       this.accounts.authorize(login, request);
       return { rev: this.rev, ...this.#read(request, login) };
     });
+    const isBeyondHistory = request.op === 'range' && (request.rev ?? this.rev) < this.compacted;
+    if (reply.code !== undefined || !isBeyondHistory || !this.kept.ignoresLeased) return reply;
+    // A node does not know what it has left out, so it may also mark a reply that lacks nothing.
+    return { ...reply, alternative: { fields: { ...reply.fields, omitsLeased: true } } };
   }
 
   #read(request: ModelRead, login: Login): Fields {
@@ -186,15 +198,14 @@ export class Model {
     if (session === undefined || !this.accounts.canUse(login, session.owner))
       return { code: 'SESSION_EXPIRED', fields: {} };
     const { cache } = session;
-    const payload = payloadOf(write);
     cache.evictThrough(answered);
-    const cached = cache.replay(seq, payload);
+    const cached = cache.replay(seq, payloadsOf(write));
     // A denied write is not cached: it can succeed once the user has the permission.
     if (cached === undefined && rejection !== undefined) return rejection;
     this.#renew(session);
     if (cached !== undefined) return cached;
     const reply = this.#applyAtomically(write, login);
-    cache.add(seq, payload, reply);
+    cache.add(seq, payloadOf(write), reply);
     return reply;
   }
 
@@ -295,7 +306,10 @@ export class Model {
     }
   }
 
-  #writeKeys(op: KeyOp & { readonly documentViolation?: { readonly key: string } }, login: Login): Fields {
+  #writeKeys(
+    op: KeyOp & Withholding & { readonly documentViolation?: { readonly key: string } },
+    login: Login,
+  ): Fields {
     if (op.documentViolation !== undefined)
       throw new Rejection('BAD_REQUEST', { key: op.documentViolation.key });
     const { keys } = this;
@@ -305,7 +319,10 @@ export class Model {
     const isImplicit = this.level >= FEATURE_LEVEL.implicitLeases;
     const grant = (ttl: number): LeaseId => this.#grant(ttl, login, undefined, isImplicit);
     const sizes = new ResultSizes('ticket' in op);
-    const checkValue = this.policies.checkValue.bind(this.policies);
+    const checkValue: WriteContext['checkValue'] = (inner, value) =>
+      op.withheld && value === ''
+        ? checkVerdict(op, inner)
+        : this.policies.checkValue(inner.key, value, inner.op === 'add');
     const context = { checkValue, keys, owner, work, sizes, hasLease, grant };
     if (owner === undefined) return execute(context, op);
     const before = this.#usageOf(owner);

@@ -23,6 +23,7 @@ const DEFAULT_PAGE_LIMIT = 1_000;
 export class Policies {
   readonly byPrefix = new Map<string, ModelPolicy>();
   hasStandardSchemas = false;
+  hasEverEncrypted = false;
 
   change(request: RequestOf<'set-policy'> | RequestOf<'remove-policy'>): void {
     const { prefix } = request;
@@ -42,6 +43,7 @@ export class Policies {
     else if (request.partial === false) delete policy.partial;
     for (const name of request.unset ?? []) delete policy[name];
     if (policy.encrypt !== undefined && policy.recipients === undefined) throw new Rejection('BAD_REQUEST');
+    this.hasEverEncrypted ||= policy.encrypt !== undefined;
     this.byPrefix.set(prefix, policy);
   }
 

@@ -37,10 +37,12 @@ export class ReplyCache {
   }
 
   /** Returns the reply to a repeated `seq`, or undefined if the `seq` is new. */
-  replay(seq: number, payload: string): ExpectedReply | undefined {
+  replay(seq: number, payloads: readonly string[]): ExpectedReply | undefined {
     const cached = this.replies.get(seq);
     if (cached === undefined) return seq <= this.floor ? { code: 'SESSION_EXPIRED', fields: {} } : undefined;
-    return cached.payload === payload ? cached.reply : { code: 'BAD_REQUEST', fields: { field: 'seq' } };
+    return payloads.includes(cached.payload)
+      ? cached.reply
+      : { code: 'BAD_REQUEST', fields: { field: 'seq' } };
   }
 
   add(seq: number, payload: string, reply: ExpectedReply): void {

@@ -68,6 +68,13 @@ export const COMBINATION_MUTANTS: readonly Mutant[] = [
     caughtBy: { run: 'world', property: 'no write breaks a schema', fromSeed: 1 },
   },
   {
+    name: 'a sensitive value that its schema rejects is logged',
+    file: 'src/replica/writes/withheld-values.js',
+    find: 'if (level < FEATURE_LEVEL.withheldValues)',
+    replace: 'if (true)',
+    caughtBy: { run: 'world', property: 'no secret is logged', fromSeed: 1 },
+  },
+  {
     name: 'a node replies to hash while it loads a snapshot',
     file: 'src/node/client-requests.js',
     find: "if (request.op === 'hash' && router !== undefined)",

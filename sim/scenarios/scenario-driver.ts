@@ -190,7 +190,6 @@ export class ScenarioDriver {
   }
 
   transact(node: SimNode, steps: readonly KeyOp[]): RequestHandle {
-    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
     return this.request(node, { op: 'txn', if: [this.#nextMark()], then: steps });
   }
 

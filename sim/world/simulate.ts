@@ -160,6 +160,7 @@ function addWriters(world: World, rng: Rng): void {
     burstsPerMinute: rng.chance(0.12) ? 1 : 0,
     policyShare: rng.pick([0, 0.1]),
     documentShare: rng.pick([0, 0.3, 0.7]),
+    secretShare: rng.pick([0, 0, 0.4]),
   });
 }
 

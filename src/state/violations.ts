@@ -74,7 +74,6 @@ export function withoutValues(write: WriteRequest | KeyOp, isWithheld: (op: obje
   if (write.op === 'set') return isWithheld(write) ? { value: '' } : {};
   if (write.op !== 'txn') return {};
   const emptied = (ops: readonly KeyOp[]) => ops.map(op => ({ ...op, ...withoutValues(op, isWithheld) }));
-  // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
   return { then: emptied(write.then), ...(write.else && { else: emptied(write.else) }) };
 }
 

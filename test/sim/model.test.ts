@@ -24,9 +24,10 @@ function compareWithModel(workload: Workload): Set<string> {
         const { code, resource, limit } = outcome.error;
         codes.add(code).add(`${code} ${resource ?? limit}`);
       }
-      const hasNoOtherFields =
-        !outcome.ok || Object.keys(outcome).length === Object.keys(expected.fields).length + 1;
-      if (matches(outcome, expected) && hasNoOtherFields) return;
+      const hasNoOtherFields = ({ fields }: ExpectedReply) =>
+        !outcome.ok || Object.keys(outcome).length === Object.keys(fields).length + 1;
+      const allowed = [expected, expected.alternative ?? expected];
+      if (allowed.some(reply => matches(outcome, reply) && hasNoOtherFields(reply))) return;
       expect.fail(
         `${context}: ${abbreviate(request)}\nstore: ${abbreviate(outcome)}\nmodel: ${abbreviate(expected)}`,
       );

@@ -42,7 +42,10 @@ export function withheldFields(
 }
 
 /** The operations whose values have no effect: those in a branch that is certain to fail if it runs. */
-function neverStored(write: WriteRequest, { violations = [], documentViolation }: Findings): Operation[] {
+export function neverStored(
+  write: WriteRequest,
+  { violations = [], documentViolation }: Findings,
+): Operation[] {
   const writes = valueWritesOf(write);
   if (documentViolation !== undefined || violations.some(({ index }) => index === undefined))
     return [...writes];

@@ -1,9 +1,11 @@
 import { expect } from 'chai';
 import { type Client, connect } from '../../../client/client.ts';
-import { OTHER_RECIPIENT, RECIPIENT } from '../../shared/age-samples.ts';
+import { RECIPIENT } from '../../../sim/generator/secrets.ts';
 import { long } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
+
+const OTHER_RECIPIENT = 'age18c37s9sq89v55vuffajkfcd3xj9m67sq3r2zcjktw0h2a4vuqzwsfh4ujx';
 
 describe(
   'raftline policy',

@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { CIPHERTEXT } from '../../../sim/generator/secrets.ts';
 import {
   encryptedParts,
   isCiphertext,
@@ -7,7 +8,6 @@ import {
   replaceParts,
 } from '../../../src/document/encrypted.ts';
 import { isSensitive } from '../../../src/document/sensitive.ts';
-import { CIPHERTEXT } from '../../shared/age-samples.ts';
 
 describe('the encrypted parts of a value', () => {
   const policies = [{ prefix: '/p/', encrypt: ['*/password', 'tls', 'api/token'] }];

@@ -62,7 +62,6 @@ export const FIXTURE = {
 } as const;
 
 export function txn(ops: readonly object[]): object {
-  // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
   return { op: 'txn', then: ops };
 }
 

@@ -1,8 +1,7 @@
-// biome-ignore-all lint/suspicious/noThenProperty: a field of txn
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { CIPHERTEXT, RECIPIENT } from '../../../shared/age-samples.ts';
+import { CIPHERTEXT, RECIPIENT } from '../../../../sim/generator/secrets.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { ANY_PORT, TestCluster } from '../../../shared/test-cluster.ts';
 import { EtcdClient } from '../../api/etcd/etcd-client.ts';
