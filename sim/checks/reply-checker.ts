@@ -146,19 +146,22 @@ export class ReplyChecker {
     }
     if (mark === undefined && outcome.ok) this.#checkAssignedId(node, request, outcome);
     const rev = Math.max(...matching.map(({ effect }) => effect.rev));
-    if (rev < minRev) {
+    const mayBeUnloggedRetry = request.session !== undefined && this.#mayHavePlainText(request);
+    if (rev < minRev && !mayBeUnloggedRetry) {
       const message = `${name} took effect at revision ${rev}, when ${minRev} had been shown before`;
       violated('linearizable writes', message);
     }
     return rev;
   }
 
-  /** The leader keeps plain text for encrypted keys out of the log. It then also finds the errors of a session itself. */
+  /** The leader keeps plain text for encrypted keys out of the log. It then replies for the session too. */
   #mayBeUnlogged(request: WriteRequest, { code, field, rule }: Failure): boolean {
-    if (!this.#ledger.model.policies.hasEverEncrypted) return false;
-    if (rule === 'encrypt') return true;
-    const isOfSession = code === 'SESSION_EXPIRED' || field === 'seq';
-    return (isOfSession || code === 'LEASE_NOT_FOUND') && mayHavePlainText(request);
+    const isFoundByLeader = code === 'SESSION_EXPIRED' || code === 'LEASE_NOT_FOUND' || field === 'seq';
+    return (rule === 'encrypt' || isFoundByLeader) && this.#mayHavePlainText(request);
+  }
+
+  #mayHavePlainText(request: WriteRequest): boolean {
+    return this.#ledger.model.policies.hasEverEncrypted && mayConcernEncryptedKey(request);
   }
 
   /** Requests for a lease or a session can have equal payloads. Each must still get a unique id. */
@@ -171,9 +174,9 @@ export class ReplyChecker {
 }
 
 /** A condition on a range may compare an encrypted key with its value. */
-function mayHavePlainText(write: WriteRequest | KeyOp): boolean {
-  if (write.op === 'set') return write.key === PASSWORD_KEY;
-  if (write.op !== 'txn') return false;
-  const comparesRange = write.if?.some(({ to, value }) => to !== undefined && value !== undefined);
-  return comparesRange || [...write.then, ...(write.else ?? [])].some(mayHavePlainText);
+function mayConcernEncryptedKey(write: WriteRequest | KeyOp): boolean {
+  const conditions = ('if' in write && write.if) || [];
+  if (conditions.some(({ to, value }) => to !== undefined && value !== undefined)) return true;
+  if (write.op === 'txn') return [...write.then, ...(write.else ?? [])].some(mayConcernEncryptedKey);
+  return write.op === 'set' && write.key === PASSWORD_KEY;
 }

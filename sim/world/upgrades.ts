@@ -49,9 +49,12 @@ export class RollingUpgrades {
  * run at that level, and through the upgrade.
  */
 export function startAtLevel(world: World, level: number, durationMs: number): void {
-  for (const node of world.nodes) node.peerLevel = level;
+  world.beforeStart = node => {
+    node.peerLevel = level;
+  };
   world.timeline.after(durationMs * MS, () => {
     world.report(`the nodes support levels above ${level}`);
+    world.beforeStart = () => {};
     for (const node of world.nodes) node.peerLevel = undefined;
     for (const path of world.machines.paths) path.breakConnection();
   });
