@@ -2,8 +2,8 @@
  * Tries to fill a small real heap with every operation and every etcd method (see docs/design/memory.md).
  *
  * Every load, which is an operation at one size, is repeated on a node that other loads have filled. Filling a node of
- * its own takes a load many seconds, so `SEED` chooses which do that, alone and in pairs. `ALONE` and `PAIRS` say how
- * many, or `all`. `HEAP_MIB` sets the heap.
+ * its own takes a load many seconds, and so does running at the very limit. `SEED` chooses which loads do that: `ALONE`,
+ * `PAIRS` and `AT_LIMIT` say how many, or `all`. `HEAP_MIB` sets the heap.
  */
 import { expect } from 'chai';
 import { Rng } from '../../../sim/core/rng.ts';
@@ -12,7 +12,7 @@ import { allLoads, describeLoad, type Load, repeatWhileGrowing, sendOnce } from 
 import { ProbedNode, TIMEOUT_MS } from './workloads/probed-node.ts';
 import { isRefusal, type Result } from './workloads/senders.ts';
 
-const { SEED = 1, ALONE = 1, PAIRS = 1 } = process.env;
+const { SEED = 1, ALONE = 1, PAIRS = 1, AT_LIMIT = 6 } = process.env;
 /** A garbage collection costs more than a round of requests that retain nothing, so these share one. */
 const LOADS_PER_MEASUREMENT = 6;
 
@@ -42,7 +42,7 @@ async function expectSurvival(node: ProbedNode, installsFirst: boolean): Promise
 }
 
 long.describe('every operation on a small heap', function () {
-  this.timeout(3 * TIMEOUT_MS);
+  this.timeout(AT_LIMIT === 'all' ? 0 : 3 * TIMEOUT_MS);
   const rng = new Rng(Number(SEED));
   const loads = allLoads();
   const harmless = loads.filter(({ retains }) => retains === 'nothing');
@@ -74,17 +74,17 @@ long.describe('every operation on a small heap', function () {
     await node.removeAddedKeys();
   });
 
-  const shuffled = [rng.shuffled(retaining), rng.shuffled(harmless)];
+  const choose = <T>(items: readonly T[], count: string | number) =>
+    count === 'all' ? items : rng.shuffled(items).slice(0, Number(count));
+  const atLimit = [choose(retaining, AT_LIMIT), choose(harmless, AT_LIMIT)];
 
-  it('a node that is full of data and metadata survives every operation', async () => {
+  it('a node that is full of data and metadata survives further operations', async () => {
     await node.fillWithData();
     await node.fillWithMetadata();
-    for (const each of shuffled) await repeatEach(node, each);
+    for (const each of atLimit) await repeatEach(node, each);
     await expectSurvival(node, true);
   });
 
-  const choose = <T>(items: readonly T[], count: string | number) =>
-    count === 'all' ? items : rng.shuffled(items).slice(0, Number(count));
   const singles = retaining.map(load => [load]);
   const pairs = retaining.flatMap((load, index) =>
     [...retaining.slice(index + 1), ...harmless].map(other => [load, other]),
