@@ -42,7 +42,7 @@ export const MESSAGE_FIELDS: {
   },
   'heartbeat-answer': {
     numbers: ['term', 'round'],
-    optional: { full: 'boolean', at: 'number', hash: 'string', refused: 'string' },
+    optional: { full: 'boolean', at: 'number', hash: 'string', refused: 'string', sent: 'number' },
   },
   'read-index': { numbers: ['term', 'number'] },
   'read-index-answer': { numbers: ['term', 'number', 'index'] },
@@ -51,11 +51,14 @@ export const MESSAGE_FIELDS: {
     flags: ['pre', 'transfer'],
     optional: { sent: 'number' },
   },
-  vote: { numbers: ['term'], flags: ['pre', 'granted'] },
+  vote: { numbers: ['term'], flags: ['pre', 'granted'], optional: { sent: 'number' } },
   'timeout-now': { numbers: ['term'] },
   install: { numbers: ['term', 'lastIndex', 'lastTerm', 'offset', 'bytes'], strings: ['hash'] },
   installed: { numbers: ['term', 'lastIndex', 'lastTerm', 'offset'] },
 };
+
+/** The messages that win or keep a leadership. */
+const STALL_PROBES: ReadonlySet<string> = new Set(['heartbeat', 'heartbeat-answer', 'request-vote', 'vote']);
 
 /**
  * Encodes messages as frames. Log entries and snapshot chunks travel in their on-disk record format: the leader
@@ -68,8 +71,8 @@ export const raftCodec: Codec<NodeMessage> = {
       return { header, lines };
     }
     if (message.type !== 'append') {
-      const claimsLeadership = message.type === 'heartbeat' || message.type === 'request-vote';
-      return { header: headerOf(message), lines: [], isControl: isControl(message), claimsLeadership };
+      const probesStall = STALL_PROBES.has(message.type);
+      return { header: headerOf(message), lines: [], isControl: isControl(message), probesStall };
     }
     const { entries, ...header } = message;
     // An empty AppendEntries mainly carries the commit index.

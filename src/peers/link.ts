@@ -160,7 +160,7 @@ class Link<Encoded> implements PeerLink {
 
   /** Lets the peer find out whether the main connection has stalled (see `StallDetector`). */
   #withFrameCount(frame: Frame): Frame {
-    if (frame.claimsLeadership !== true) return frame;
+    if (frame.probesStall !== true) return frame;
     return { ...frame, header: { ...frame.header, sent: this.#outbox.frameCount } };
   }
 

@@ -270,7 +270,7 @@ export class Peers<Message> implements Transport<Message> {
   get notices(): readonly Notice[] {
     const { id, clock } = this.#options;
     const stalled = [...this.#stallDetectors].filter(
-      ([, detector]) => clock && detector.isReported(clock.now()),
+      ([, detector]) => clock && detector.isStalled(clock.now()),
     );
     return [
       ...[...new Set(this.#rejections.values())].map(message => notice('peer-rejected', message)),
@@ -341,10 +341,13 @@ export class Peers<Message> implements Transport<Message> {
   }
 
   /** Whether a control message has overtaken frames that are stuck. Versions before 0.7.0 do not send `sent`. */
-  #isAheadOfStall(from: string, main: InboundConnection, { header: { sent } }: ReceivedFrame): boolean {
+  #isAheadOfStall(from: string, main: InboundConnection, { header: { type, sent } }: ReceivedFrame): boolean {
     const { clock } = this.#options;
+    if (clock === undefined) return false;
+    // Acknowledgements are too frequent to carry the count, but they would satisfy CheckQuorum too.
+    if (type === 'appended') return this.#stallDetectors.get(from)?.isStalled(clock.now()) === true;
     const { bytesReceived } = main.connection;
-    if (typeof sent !== 'number' || clock === undefined || bytesReceived === undefined) return false;
+    if (typeof sent !== 'number' || bytesReceived === undefined) return false;
     const detector = this.#stallDetectors.get(from) ?? new StallDetector();
     this.#stallDetectors.set(from, detector);
     return detector.check({ isBehind: main.frameCount < sent, bytesReceived }, clock.now());
@@ -441,7 +444,7 @@ function disconnect(inbound: InboundConnection | undefined): void {
 }
 
 function describeStall(peer: string, id: string): string {
-  return `small messages from ${peer} reach ${id}, but its log entries do not, so ${id} does not accept it as leader: check whether the network from ${peer} drops large packets (MTU)`;
+  return `small messages from ${peer} reach ${id}, but its log entries or forwarded writes do not, so ${id} counts it as unreachable: check whether the network from ${peer} drops large packets (MTU)`;
 }
 
 function noMainConnection(from: string): Failure {

@@ -2,7 +2,7 @@
 export const MAIN_CONNECTION_STALL_MS = 1_000;
 /** Caps the time that one check adds, so that a pause of either process is not taken for a stall. */
 const MAX_CHECK_INTERVAL_MS = 250;
-/** How long a stall is reported after the last message that showed it. */
+/** How long a stall is assumed to last after the last message that showed it. */
 const REPORT_MS = 5_000;
 
 /** The state of a peer's main connection when a message arrives on its control connection. */
@@ -17,9 +17,10 @@ export interface MainConnectionSample {
  * Detects that a peer's main connection has stalled while its control connection works. That happens on a path that
  * drops large packets, typically because of a wrong MTU.
  *
- * Such a leader cannot replicate, but its heartbeats would keep it in office. So heartbeats and vote requests state how
- * many frames the main connection has carried, and are ignored while it is stalled. The followers then elect another
- * leader, and the old one steps down (CheckQuorum), as they would if there were only one connection.
+ * Such a leader can neither replicate nor receive forwarded writes, but its heartbeats would keep it in office. So
+ * heartbeats, vote requests and their answers state how many frames the main connection has carried, and are ignored
+ * while it is stalled. The followers then elect another leader, and the old one steps down (CheckQuorum), as they would
+ * if there were only one connection.
  *
  * Any byte counts as progress, so a slow link does not stall, however large the entry.
  */
@@ -45,7 +46,7 @@ export class StallDetector {
   }
 
   /** Whether a recent check found a stall. A peer that has stopped leading and campaigning causes no more checks. */
-  isReported(now: number): boolean {
+  isStalled(now: number): boolean {
     return this.#stalledMs >= MAIN_CONNECTION_STALL_MS && now - this.#checkedAt < REPORT_MS;
   }
 }

@@ -39,8 +39,8 @@ export interface Frame {
   readonly payloadKind?: 'entries' | 'commit';
   /** Set on a small message that may overtake earlier ones, and must not wait for them. */
   readonly isControl?: boolean;
-  /** Set on a control message that must not count while the earlier messages are stuck (see `StallDetector`). */
-  readonly claimsLeadership?: boolean;
+  /** Set on a control message that lets the peer check whether the earlier messages are stuck (see `StallDetector`). */
+  readonly probesStall?: boolean;
 }
 
 /** Encodes messages for a transport, and decodes them. */

@@ -122,6 +122,18 @@ describe(
         },
       );
 
+    long.it('the leader is also replaced if the large writes come from its followers', async () => {
+      limitPackets(leader, MTU_BYTES);
+      const stuckWrites = [follower, other].map(id => cluster.set(id, '/a', LARGE_VALUE));
+      for (let count = 0; count < 25; count += 1) {
+        void cluster.set(leader, '/b', 'small');
+        await advance(200);
+      }
+      await Promise.all(stuckWrites);
+      for (const id of [follower, other])
+        expect(await cluster.set(id, '/b', LARGE_VALUE)).to.include({ ok: true });
+    });
+
     long.it('small writes commit again even if every link drops large packets', async () => {
       for (const id of cluster.ids) limitPackets(id, MTU_BYTES);
       await cluster.set(leader, '/a', LARGE_VALUE);
