@@ -102,8 +102,7 @@ class Connection implements Client {
   push(notifications: readonly Notification[], id?: number): void {
     const { rng, timeline, guard } = this.#context;
     const watch = this.#watches.get(id);
-    if (watch !== undefined)
-      for (const { json } of notifications) guard(() => this.#check(watch, json));
+    if (watch !== undefined) for (const { json } of notifications) guard(() => this.#check(watch, json));
     if (this.isFull || rng.chance(0.98)) return;
     this.isFull = true;
     timeline.after(rng.exponential(1_000 * MS), () => {

@@ -161,7 +161,12 @@ export class ProbedNode {
   /** Small metadata is accepted for longer, so small roles follow the large ones. */
   async fillWithMetadata(): Promise<void> {
     for (const read of [FILLER_PREFIXES, FILLER_PREFIXES.slice(0, 2)])
-      await this.#fill(n => ({ op: 'set-role', role: `filler${read.length}-${n}`, read, write: read.slice(1) }));
+      await this.#fill(n => ({
+        op: 'set-role',
+        role: `filler${read.length}-${n}`,
+        read,
+        write: read.slice(1),
+      }));
   }
 
   async #fill(requestOf: (n: number) => object): Promise<void> {
