@@ -40,7 +40,7 @@ export interface ConsoleApi {
   /** How the stored keys of a prefix violate their schemas. */
   violations(request: { prefix: string }): Promise<{ violations: readonly string[] }>;
   reviewPolicy(request: PolicyEdit): Promise<PolicyReview>;
-  /** Removes the policy if all its settings are empty. */
+  /** Removes the policy if all fields are empty and it has no other settings. */
   savePolicy(request: PolicyEdit): Promise<{ rev: number }>;
 }
 
@@ -85,6 +85,8 @@ export interface PolicyView {
   readonly schema: string | undefined;
   readonly partial: true | undefined;
   readonly hasLegacySchema: boolean;
+  /** It has settings that the form cannot change, such as `encrypt`, so an empty form does not remove it. */
+  readonly hasOtherSettings: boolean;
   /** Changes whenever the settings do, so that a concurrent edit is detected. */
   readonly etag: string;
 }

@@ -6,6 +6,7 @@ import { runToCompletion } from '../../src/state/work.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import { MAX_KEPT_VERSIONS } from '../../src/wire/limits.ts';
+import { POLICY_SETTINGS } from '../../src/wire/policy-ops.ts';
 import { describeDiscarded } from '../changes/lost-protection.ts';
 import { policiesOf } from '../changes/policies.ts';
 import type { PolicyEdit, PolicyReview, PolicyView } from './api.ts';
@@ -13,8 +14,18 @@ import { diffOf } from './diffs.ts';
 import { policyTextsOf } from './policy-texts.ts';
 import { parsePatternField } from './request-fields.ts';
 
-/** The form shows `partial`, and leaves it as it is. */
 const EDITED_SETTINGS = ['keepVersions', 'sensitive', 'schema'] as const;
+
+/** The settings of a policy that the form has no field for, and so must leave as they are. */
+function otherSettingsOf(policy: Policy | undefined): string[] {
+  return POLICY_SETTINGS.filter(
+    setting => policy?.[setting] !== undefined && !EDITED_SETTINGS.some(edited => edited === setting),
+  );
+}
+
+function isBlank(edited: Policy): boolean {
+  return EDITED_SETTINGS.every(setting => edited[setting] === undefined);
+}
 
 export function viewOf(policy: Policy): PolicyView {
   const { prefix, keepVersions, sensitive = [], schema, legacySchema = false, partial } = policy;
@@ -25,6 +36,7 @@ export function viewOf(policy: Policy): PolicyView {
     schema,
     partial,
     hasLegacySchema: legacySchema,
+    hasOtherSettings: otherSettingsOf(policy).length > 0,
     etag: etagOf(policy),
   };
 }
@@ -42,7 +54,10 @@ export async function reviewPolicy(client: Client, edit: PolicyEdit): Promise<Po
   const newPolicies = [...others, edited].sort((a, b) => byCodePoint(a.prefix, b.prefix));
   const discarded = describeDiscarded(prefix, policies, newPolicies);
   const isUpgraded = stored?.legacySchema && changed.includes('schema') && edited.schema !== undefined;
+  const remaining = isBlank(edited) ? otherSettingsOf(stored) : [];
   const warnings = [
+    remaining.length > 0 &&
+      `The policy keeps its other settings: ${remaining.join(', ')}. To remove them too, use raftline policy remove.`,
     discarded !== undefined && `If you save this, ${discarded}.`,
     isUpgraded && 'The schema was set by version 0.5.0. The new one has the standard meaning of JSON Schema.',
     ignored.length > 0 && `These keywords have no effect: ${ignored.join(', ')}.`,
@@ -57,8 +72,7 @@ export async function reviewPolicy(client: Client, edit: PolicyEdit): Promise<Po
 export async function savePolicy(client: Client, edit: PolicyEdit): Promise<{ rev: number }> {
   const { stored, edited, changed, problems } = await readEdit(client, edit);
   if (problems.length > 0) rejectRequest('BAD_REQUEST', problems.join('; '));
-  const hasOtherSettings = (stored?.encrypt ?? stored?.recipients ?? stored?.pinned) !== undefined;
-  if (!hasOtherSettings && EDITED_SETTINGS.every(setting => edited[setting] === undefined))
+  if (isBlank(edited) && otherSettingsOf(stored).length === 0)
     return { rev: (await client.removePolicy(edit.prefix)).rev };
   const change: PolicyChange = Object.fromEntries(changed.map(setting => [setting, edited[setting] ?? null]));
   return { rev: (await client.setPolicy(edit.prefix, change)).rev };

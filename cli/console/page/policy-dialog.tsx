@@ -16,17 +16,19 @@ const CONFLICT_MESSAGE = 'Someone else has changed this policy.';
 /** Shows the settings that an edit changes, and what is lost by that. */
 export function PolicyDialog({
   edit,
+  isRemovable,
   onSaved,
   onClose,
 }: {
   edit: PolicyEdit;
+  isRemovable: boolean;
   onSaved(): void;
   onClose(): void;
 }) {
   const { announce, reloadSession } = useConsole();
   const { data: review, error } = useQuery('reviewPolicy', edit);
   const { changes = [], warnings = [], rejections = [] } = review ?? {};
-  const isRemoval = edit.etag !== '' && (edit.keepVersions + edit.sensitive + edit.schema).trim() === '';
+  const isRemoval = isRemovable && (edit.keepVersions + edit.sensitive + edit.schema).trim() === '';
   const action = isRemoval ? 'Remove' : 'Save';
   const write = async () => {
     const { rev } = await call('savePolicy', edit).finally(reloadSession);

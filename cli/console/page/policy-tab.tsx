@@ -180,6 +180,7 @@ function PolicyForm({ prefix, policy }: { prefix: string; policy: PolicyView | u
       {reviewed && (
         <PolicyDialog
           edit={reviewed}
+          isRemovable={reviewed.etag !== '' && !policy?.hasOtherSettings}
           onSaved={() => clearSubmitted(draft)}
           onClose={() => setReviewed(undefined)}
         />

@@ -322,6 +322,19 @@ describe(
         expect(await policyOf('/pol/')).to.equal(undefined);
       });
 
+      it('an empty form keeps the settings that it has no field for, and says so', async () => {
+        for (const other of [{ keepLeased: false }, { partial: true }, { pinned: ['a'] }]) {
+          await admin.setPolicy('/rest/', { keepVersions: 5, ...other });
+          const edit = await policyEdit('/rest/', policyTextsOf());
+          expect((await call('reviewPolicy', edit)).warnings.join()).to.contain(
+            `keeps its other settings: ${Object.keys(other)}.`,
+          );
+          await call('savePolicy', edit);
+          expect(await policyOf('/rest/')).to.deep.equal({ prefix: '/rest/', ...other });
+          await admin.removePolicy('/rest/');
+        }
+      });
+
       it('a faulty form is not saved, and all problems of its schema are reported with their lines', async () => {
         const faulty = await policyEdit('/faulty/', {
           keepVersions: '0',
