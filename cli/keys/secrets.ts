@@ -5,6 +5,7 @@ import { mayHoldCiphertext } from '../../client/encryption/identity.ts';
 import { resolveScopes } from '../../client/recipes/key-selection.ts';
 import { readState } from '../../client/recipes/key-state.ts';
 import { checkFitsOneRevision, transactionOf } from '../../client/recipes/one-revision.ts';
+import { readSurroundings } from '../../client/recipes/surroundings.ts';
 import { encryptedParts } from '../../src/document/encrypted.ts';
 import { policiesOf } from '../changes/policies.ts';
 import { readInput } from '../program/arguments.ts';
@@ -63,9 +64,15 @@ async function rotate(invocation: Invocation, { client, signal }: CommandContext
   const [scope] = await resolveScopes(context, [name], options);
   const { entries } = await readState(context, scope, options);
   const policies = await policiesOf(client);
+  // A JSON object in `/app`, or further up, can have encrypted members under `/app/`.
+  const outer = (await readSurroundings(context, scope.base, options)).filter(
+    ({ key, value }) =>
+      !key.startsWith(scope.base) &&
+      encryptedParts(policies, key, value ?? '').some(part => part.key.startsWith(scope.base)),
+  );
   const writes: TxnOp[] = [];
   const uncovered: string[] = [];
-  for (const { key, value: stored, mod, lease } of entries.values()) {
+  for (const { key, value: stored, mod, lease } of [...outer, ...entries.values()]) {
     const parts = encryptedParts(policies, key, stored ?? '');
     if (identity === undefined && parts.some(({ text }) => mayHoldCiphertext(text)))
       throw new UsageError(

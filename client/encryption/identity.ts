@@ -46,13 +46,26 @@ export class Identity {
   }
 
   /** Decrypts only what these policies will encrypt again when the value of `source` is written to `key`. */
-  decryptForWriting(
+  async decryptForWriting(
     policies: readonly EncryptionPolicy[],
     key: string,
     value: string,
     source = key,
   ): Promise<string> {
-    return this.#decryptParts(source, value, encryptedParts(policies, key, value));
+    const parts = encryptedParts(policies, key, value);
+    const text = await this.#decryptParts(source, value, parts);
+    // The pattern `db/password` accepts a ciphertext at `db`, but of a JSON object there it encrypts only that member.
+    if (
+      isWhole(parts) &&
+      isJsonObject(text) &&
+      text !== '{}' &&
+      !isWhole(encryptedParts(policies, key, text))
+    ) {
+      const problem = `${excerpt(source)} is a JSON object that is encrypted as a whole, but the policy of ${excerpt(key)} would encrypt only some of its members`;
+      const message = `${problem}; add the key itself to the encrypted patterns, or set its value again`;
+      throw localError('BAD_REQUEST', message, { op: 'encrypt' }, { key: source });
+    }
+    return text;
   }
 
   /**
@@ -119,6 +132,10 @@ export class Identity {
 
 export function mayHoldCiphertext(value: string | null): value is string {
   return value?.includes(ARMOUR_START) === true;
+}
+
+function isWhole(parts: readonly ValuePart[]): boolean {
+  return parts.some(({ span }) => span === undefined);
 }
 
 function isDecryptionError(error: unknown): boolean {

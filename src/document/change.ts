@@ -3,6 +3,7 @@
  * enough: outlines are merged member by member, and a value can hide the keys below it.
  */
 import { isPlaceholder } from './document.ts';
+import { isCiphertext } from './encrypted.ts';
 import { directoryOutlinedBy, formatOutline, isObjectListed, outlineKeyOf, parseOutline } from './outline.ts';
 import { type ListedMember, OutlineIndex } from './outline-index.ts';
 import { jsonTypeOf, readValue } from './shape.ts';
@@ -175,7 +176,10 @@ class Resolver {
   #givesWayTo(key: string, parent: string): boolean {
     const text = this.#result.values.get(parent);
     if (text === undefined || !this.#isWritten(key) || this.#isInGoal(parent)) return false;
-    const isString = this.#current.members.get(parent)?.type === 'string';
+    const type = this.#current.members.get(parent)?.type;
+    const isString = type === 'string';
+    // Unless an outline says otherwise, a ciphertext may stand for a JSON object.
+    if (isCiphertext(text) && (type === undefined || type === 'object')) return false;
     if (isPlaceholder(text) && !isString) return true;
     return this.#goal.directories.has(`${parent}/`) && (isString || !isJsonObject(text));
   }

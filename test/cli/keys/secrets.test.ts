@@ -257,6 +257,45 @@ describe('encrypted values in commands', function () {
     expect(await client.get('/prod/tls')).to.include({ lease });
   });
 
+  long.it('rotate includes a JSON object above the prefix that has encrypted members under it', async () => {
+    await run('set', '/prod', '{"db":{"password":"hunter2"}}');
+    await run('set', '/prod/tls', 'key');
+    await run('policy', 'set', '/prod/', '--recipient', otherRecipient);
+    expect(await run('secrets', 'rotate', '/prod/', '--identity', key)).to.include('2 keys');
+    expect(await decrypted('/prod', otherKey)).to.equal('{"db":{"password":"hunter2"}}');
+  });
+
+  long.it(
+    'an object that is encrypted as a whole is never copied or rotated with plain members',
+    async () => {
+      const client = cluster.client();
+      await client.setPolicy('/stage/', { encrypt: ['db'], recipients: [recipient] });
+      await client.set('/stage/db', '{"password":"a","token":"hunter2"}');
+      for (const prefix of ['/stage/', '/prod/'])
+        await client.setPolicy(prefix, { encrypt: ['db/password'] });
+      const rev = await revision();
+      for (const args of [
+        ['promote', '/stage/', '/prod/', '--include-encrypted'],
+        ['secrets', 'rotate', '/stage/'],
+      ]) {
+        const { err } = await cluster.run(...args, '--identity', key);
+        expect(await revision()).to.equal(rev);
+        expect(err).to.include('"/stage/db" is a JSON object that is encrypted as a whole');
+      }
+    },
+  );
+
+  long.it(
+    'an exact import of one member does not remove an object that is encrypted as a whole',
+    async () => {
+      await run('set', '/prod/tls', '{"key":"hunter2","port":1}');
+      const source = file('tls.yaml', 'tls: {port: 2}');
+      const { err } = await cluster.run('import', source, '--prefix', '/prod/', '--exact');
+      expect(await decrypted('/prod/tls')).to.equal('{"key":"hunter2","port":1}');
+      expect(err).to.match(/warning: .*\/prod\/tls.* hides/);
+    },
+  );
+
   long.it('the console encrypts what it saves, and its policy form keeps the encryption', async () => {
     const client = cluster.client();
     const backend = createBackend(() => client);
