@@ -174,7 +174,8 @@ export class ProbedNode {
     for (let n = 0; ; n += 1) {
       const { error } = await client.request({ ...requestOf(n), timeout: TIMEOUT_MS }, TIMEOUT_MS);
       if (error === undefined) continue;
-      expect(error.code, error.message).to.equal('NO_SPACE');
+      // Small roles may reach the limit on their number first.
+      expect(error.message).to.match(/memory|limit of 1000 roles/);
       return;
     }
   }
