@@ -1,5 +1,6 @@
 import type { Client } from '../../client/client.ts';
 import { describeHiddenKeys } from '../../client/recipes/surroundings.ts';
+import { isJsonObject } from '../../src/document/json-members.ts';
 import { isOutline } from '../../src/document/outline.ts';
 import { hashOfText } from '../../src/state/digest.ts';
 import { isBinaryKey, prefixesOverlap } from '../../src/wire/binary-key.ts';
@@ -144,6 +145,7 @@ cluster, and its value in the source.
     checkDiffId('import', flags['diff-id']);
     const identity = identityOf(invocation);
     const progress = new ProgressReporter(flags.progress === true);
+    const objectMods = new Map<string, number>();
     const source = await withNothingWrittenNote(
       openSource(from, {
         prefix: flags.prefix as string | undefined,
@@ -156,6 +158,10 @@ cluster, and its value in the source.
         hasEmptyStrings: flags['empty-strings'] === true,
         async readStored(prefix, segments) {
           const entries = (await readMembers(client, prefix, segments)) ?? [];
+          // In an exact document, the file's members are merged into a stored JSON object.
+          if (flags.exact || entries.some(({ key, value }) => isOutline(key, value)))
+            for (const { key, value, mod } of entries)
+              if (isJsonObject(value ?? '')) objectMods.set(key, mod);
           return new Map(entries.map(({ key, value }) => [key.slice(prefix.length), value ?? '']));
         },
       }),
@@ -204,7 +210,7 @@ cluster, and its value in the source.
         return `${done} of ${formatCount(scan.count, 'key')} imported`;
       };
       const onProgress = () => isDryRun || progress.update(describeProgress);
-      const keys = effect.keys();
+      const keys = withMergeConditions(effect.keys(), objectMods);
       const isStored = identity?.isStored.bind(identity, policies);
       const plan = await ImportPlan.read(client, { keys, removals, isGuarded, counts, onProgress, isStored });
       const approvedId = flags['diff-id'];
@@ -417,6 +423,17 @@ async function* keysToWrite(source: KeySource, { repeated }: SourceScan): AsyncG
         `import: ${quoteIfNeeded(key)} changed during the import and cannot be read; run the import again`,
       );
     yield { key, value };
+  }
+}
+
+/** Makes each merged JSON object conditional on the revision that it was merged with, so that no concurrent write is lost. */
+async function* withMergeConditions(
+  keys: AsyncIterable<ImportedKey>,
+  objectMods: ReadonlyMap<string, number>,
+): AsyncGenerator<ImportedKey> {
+  for await (const imported of keys) {
+    const mergedWith = objectMods.get(imported.key);
+    yield mergedWith !== undefined && isJsonObject(imported.value) ? { mergedWith, ...imported } : imported;
   }
 }
 

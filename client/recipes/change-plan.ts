@@ -246,24 +246,25 @@ async function planOf(
     (goal.entries.has(path) || goal.removes(path)) && !exclusion.covers(path);
   const diff = compareStates(target, goal);
   const skipped = new Set(diff.leased);
-  const skip = (test: (path: string, before: string | null, after: string | null) => boolean) => {
-    const paths = diff.differences
-      .filter(
-        ({ path, before, after }) =>
-          isWanted(path) &&
-          !skipped.has(path) &&
-          !isOutline(path, after ?? before) &&
-          test(path, before, after),
-      )
-      .map(({ path }) => path);
-    for (const path of paths) skipped.add(path);
-    return paths;
+  const [withheld, pinned, encrypted]: [string[], string[], string[]] = [[], [], []];
+  const reasonToSkip = ({ path, before, after }: Difference) => {
+    if (exclusion.isChangedBy(path, before, after)) return withheld;
+    if (protection.isPinned(path) || protection.changesPinnedMember(path, before, after)) return pinned;
+    return protection.isEncrypted(path, before, after) ? encrypted : undefined;
   };
-  const withheld = skip((...change) => exclusion.isChangedBy(...change));
-  const pinned = skip(
-    (...change) => protection.isPinned(change[0]) || protection.changesPinnedMember(...change),
-  );
-  const encrypted = skip((...change) => protection.isEncrypted(...change));
+  /** Returns whether it has skipped any path. */
+  const skipProtected = (isChanged: (path: string) => boolean) => {
+    const { size } = skipped;
+    for (const difference of diff.differences) {
+      const { path, before, after } = difference;
+      if (!isChanged(path) || skipped.has(path) || isOutline(path, after ?? before)) continue;
+      const paths = reasonToSkip(difference);
+      paths?.push(path);
+      if (paths !== undefined) skipped.add(path);
+    }
+    return skipped.size > size;
+  };
+  skipProtected(isWanted);
   const pathOf = (key: string) => (isSelected(target.keys, key) ? key.slice(base.length) : undefined);
   const ofPath = (test: (path: string) => boolean) => (key: string) =>
     isSelected(target.keys, key) && test(key.slice(base.length));
@@ -275,13 +276,17 @@ async function planOf(
   const wanted = unleasedByKey(base, goal.entries);
   const textsIn = (entries: Comparable['entries']) =>
     [...entries].map(([key, { value }]) => [key, value ?? ''] as const);
-  const { writes, hidden } = resolveChange({
-    base,
-    current: new Map(textsIn(stored)),
-    goal: new Map([...(goal.outerOutlines ?? []), ...textsIn(wanted)]),
-    removes: ofPath(goal.removes),
-    keeps: ofPath(path => skipped.has(path) || exclusion.covers(path) || protection.isPinned(path)),
-  });
+  const resolve = () =>
+    resolveChange({
+      base,
+      current: new Map(textsIn(stored)),
+      goal: new Map([...(goal.outerOutlines ?? []), ...textsIn(wanted)]),
+      removes: ofPath(goal.removes),
+      keeps: ofPath(path => skipped.has(path) || exclusion.covers(path) || protection.isPinned(path)),
+    });
+  let { writes, hidden } = resolve();
+  // A null or a value of an exact document also removes keys that the goal does not name.
+  while (skipProtected(path => writes.has(base + path))) ({ writes, hidden } = resolve());
   const replacements = [...writes]
     .sort(([a], [b]) => byCodePoint(a, b))
     .map(([key, value]) => ({

@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { parse as parseYaml } from 'yaml';
+import { ImportPlan } from '../../../cli/files/import-plan.ts';
 import { planDocument, readDocument } from '../../../cli/files/prefix-document.ts';
 import { KEPT_VALUE } from '../../../cli/files/settings.ts';
 import type { Client } from '../../../client/client.ts';
@@ -108,6 +109,21 @@ describe(
         expect(await importText('db: {pool: 9}', '--exact')).to.include({ err: '' });
         expect(await textAt('/p/db')).to.equal('{"host":"a","pool":9}');
         expect(await exported()).to.deep.equal({ db: { host: 'a', pool: 9 } });
+      });
+
+      long.it('writes nothing if such a value changes after it was merged', async () => {
+        await client.set('/p/db', '{"host":"a","pool":5}');
+        const { read } = ImportPlan;
+        ImportPlan.read = async (...args) => {
+          await client.set('/p/db', '{"host":"b","pool":5}');
+          return read(...args);
+        };
+        const { status, err } = await importText('db: {pool: 9}', '--exact').finally(() => {
+          ImportPlan.read = read;
+        });
+        expect(await textAt('/p/db')).to.equal('{"host":"b","pool":5}');
+        expect(status).to.equal(1);
+        expect(err).to.include('/p/db');
       });
 
       long.it('keeps a masked member of such a value, and refuses one that is not stored', async () => {

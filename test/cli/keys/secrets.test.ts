@@ -229,6 +229,24 @@ describe('encrypted values in commands', function () {
     },
   );
 
+  long.it('a null in the source of a promotion removes no encrypted key or pinned member', async () => {
+    await run('policy', 'set', '/prod/', '--pinned', 'mail/host');
+    await run('set', '/prod/db/password', 'hunter2');
+    await run('set', '/prod/mail', '{"host":"prod"}');
+    for (const db of ['{"password":null}', 'null']) {
+      const source = file('stage.json', `{"db":${db},"mail":null}`);
+      await run('import', source, '--prefix', '/stage/', '--exact', '--prune');
+      const { err } = await cluster.run('promote', '/stage/', '/prod/');
+      expect(await decrypted('/prod/db/password')).to.equal('hunter2');
+      expect(await stored('/prod/mail')).to.equal('{"host":"prod"}');
+      expect(err).to.include('/prod/db/password is left alone').and.include('/prod/mail is left alone');
+    }
+    expect(JSON.parse(await run('export', '/prod/', '--format', 'json', '--identity', key))).to.deep.equal({
+      db: { password: 'hunter2' },
+      mail: { host: 'prod' },
+    });
+  });
+
   long.it('a promotion to a prefix without a policy never stores the plain text', async () => {
     await run('set', '/prod/db/password', 'hunter2');
     const { err } = await cluster.run('promote', '/prod/', '/dev/', '--include-encrypted', '--identity', key);
