@@ -5,7 +5,7 @@ import {
   replaceParts,
   type ValuePart,
 } from '../../src/document/encrypted.ts';
-import { isJsonObject, jsonMembersOf } from '../../src/document/json-members.ts';
+import { isJsonList, isJsonObject, jsonMembersOf } from '../../src/document/json-members.ts';
 import { readSmallFile } from '../../src/files/small-file.ts';
 import { describeSystemError, isSystemError } from '../../src/files/system-errors.ts';
 import { decodeTextFile } from '../../src/files/text-file.ts';
@@ -114,7 +114,8 @@ export class Identity {
       if (!mayHoldCiphertext(part.text) || (part.span !== undefined && !isArmoured(part.text))) continue;
       // An object keeps its encrypted members when a later policy encrypts it as a whole.
       const outer = isArmoured(part.text) ? await this.#decryptFile(key, part) : part.text;
-      const text = isJsonObject(outer) && part.span === undefined ? await this.decrypt(key, outer) : outer;
+      const hasMembers = part.span === undefined && (isJsonObject(outer) || isJsonList(outer));
+      const text = hasMembers ? await this.decrypt(key, outer) : outer;
       replacements.push({ ...part, text, isJson: part.span !== undefined && parseJson(text) !== undefined });
     }
     return replaceParts(value, replacements);
@@ -149,7 +150,7 @@ function isArmoured(text: string): boolean {
 
 /** The armoured parts of a value. */
 function partsOf(key: string, value: string): ValuePart[] {
-  if (!isJsonObject(value)) return isArmoured(value) ? [{ key, text: value }] : [];
+  if (!isJsonObject(value) && !isJsonList(value)) return isArmoured(value) ? [{ key, text: value }] : [];
   return [...jsonMembersOf(key, value)].flatMap(({ key: member, start, end }) =>
     value[start] === '"'
       ? { key: member, text: JSON.parse(value.slice(start, end)), span: [start, end] }

@@ -2,7 +2,7 @@
  * What a policy encrypts. Clients encrypt exactly these parts of a value, and nodes reject a value in which one of them
  * is plain text. Nothing here is cryptography: a node has no key, and sees only that a text has the form of an age file.
  */
-import { isJsonObject, jsonMembersOf } from './json-members.ts';
+import { isJsonList, isJsonObject, jsonMembersOf } from './json-members.ts';
 import { matchesKeyPattern, reachesBelow } from './key-pattern.ts';
 import { isOutline } from './outline.ts';
 
@@ -15,7 +15,7 @@ export interface EncryptionPolicy {
   readonly base?: string | undefined;
 }
 
-/** A whole value, or a member of the JSON object in it. */
+/** A whole value, or a member of the JSON object or list in it. */
 export interface ValuePart {
   /** For a member, the key that it would have if the object were stored as keys. */
   readonly key: string;
@@ -99,7 +99,7 @@ export function* findPlainPart(
  * `encryptedParts`, with a pause after each member.
  *
  * - The value of a key that matches a pattern is one part.
- * - Otherwise, each member of a JSON object is treated as the key that it stands for.
+ * - Otherwise, each member of a JSON object or list is treated as the key that it stands for, such as `users/0/password`.
  * - Any other value of `db` may hold `db/password` in an unknown format, so that pattern makes it one part.
  * - `null`, `{}` and outlines only describe the structure of a document, and stay plain.
  */
@@ -115,14 +115,21 @@ function* findEncryptedParts(
   if (relevant.length === 0 || value === 'null' || value === '{}' || isOutline(key, value)) return [];
   const whole = [{ key, text: value }];
   if (matches(relevant, 'encrypt', key, matchesKeyPattern)) return whole;
-  if (!isJsonObject(value)) return encryptsKey(relevant, key) ? whole : [];
+  if (!isJsonObject(value)) {
+    if (encryptsKey(relevant, key)) return whole;
+    if (!isJsonList(value)) return [];
+  }
   const parts: ValuePart[] = [];
   let keyChars = 0;
-  for (const { key: member, start, end } of jsonMembersOf(key, value)) {
+  const isEncrypted = (member: string): boolean => {
     keyChars += member.length;
+    return keyChars > MAX_MEMBER_KEY_CHARS || encryptsKey(relevant, member);
+  };
+  for (const { key: member, start, end } of jsonMembersOf(key, value, isEncrypted)) {
+    const isPart = isEncrypted(member);
     if (keyChars > MAX_MEMBER_KEY_CHARS) return whole;
     const json = value.slice(start, end);
-    if (json !== 'null' && encryptsKey(relevant, member))
+    if (json !== 'null' && isPart)
       parts.push({ key: member, text: json.startsWith('"') ? JSON.parse(json) : json, span: [start, end] });
     yield;
   }

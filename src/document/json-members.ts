@@ -1,41 +1,66 @@
 import { isObject, parseJson } from '../wire/json.ts';
 import { trimName } from './shape.ts';
 
-/** A member of a JSON object that is not itself an object. A list is one member, as it is one key in a document. */
+/** A value inside a JSON object or list that is not searched further. */
 export interface JsonMember {
-  /** The key that the member would have if the object were stored as keys. */
+  /** The key that the member would have if everything were stored as keys. An item of a list is named by its index. */
   readonly key: string;
   /** The position of its JSON text. */
   readonly start: number;
   readonly end: number;
 }
 
+/** An object or a list whose end has not been reached. */
+interface Container {
+  readonly key: string;
+  /** Undefined for an object. */
+  nextIndex: number | undefined;
+}
+
 export function isJsonObject(text: string): boolean {
   return /^\s*\{/.test(text) && isObject(parseJson(text));
 }
 
+export function isJsonList(text: string): boolean {
+  return /^\s*\[/.test(text) && Array.isArray(parseJson(text));
+}
+
 /**
- * The members of the JSON object in a key, in the order of the text, which must be valid. Unlike `JSON.parse`, this
- * also finds a member whose name is repeated later.
+ * The members of the JSON object or list in a key, in the order of the text, which must be valid. Unlike `JSON.parse`,
+ * this also finds a member whose name is repeated later. A list for which `isWhole` holds is one member.
  */
-export function* jsonMembersOf(key: string, text: string): Generator<JsonMember> {
-  const parents: string[] = [];
+export function* jsonMembersOf(
+  key: string,
+  text: string,
+  isWhole: (key: string) => boolean = () => false,
+): Generator<JsonMember> {
+  const parents: Container[] = [];
   let current = key;
-  for (let at = text.indexOf('{'); at !== -1; ) {
-    const char = text[at];
-    if (char === '{') parents.push(current);
-    else if (char === '}') parents.pop();
-    if (char !== '"') {
-      at = search(text, /["}]/g, at + 1);
-      continue;
+  let at = search(text, /\S/g, 0);
+  for (;;) {
+    if (text[at] === '{' || (text[at] === '[' && !isWhole(current))) {
+      parents.push({ key: current, nextIndex: text[at] === '[' ? 0 : undefined });
+      at += 1;
+    } else {
+      const start = at;
+      at = endOfValue(text, start);
+      yield { key: current, start, end: at };
     }
-    const nameEnd = endOfString(text, at);
-    current = `${parents.at(-1)}/${trimName(JSON.parse(text.slice(at, nameEnd)))}`;
-    at = search(text, /[^\s:]/g, nameEnd);
-    if (text[at] === '{') continue;
-    const end = endOfValue(text, at);
-    yield { key: current, start: at, end };
-    at = search(text, /["}]/g, end);
+    at = search(text, /[^\s,]/g, at);
+    while (text[at] === '}' || text[at] === ']') {
+      parents.pop();
+      at = search(text, /[^\s,]/g, at + 1);
+    }
+    const parent = parents.at(-1);
+    if (parent === undefined) return;
+    if (parent.nextIndex === undefined) {
+      const nameEnd = endOfString(text, at);
+      current = `${parent.key}/${trimName(JSON.parse(text.slice(at, nameEnd)))}`;
+      at = search(text, /[^\s:]/g, nameEnd);
+    } else {
+      current = `${parent.key}/${parent.nextIndex}`;
+      parent.nextIndex += 1;
+    }
   }
 }
 
@@ -52,7 +77,7 @@ function endOfString(text: string, start: number): number {
 
 function endOfValue(text: string, start: number): number {
   if (text[start] === '"') return endOfString(text, start);
-  if (text[start] !== '[') return search(text, /[\s,}]/g, start);
+  if (text[start] !== '[') return search(text, /[\s,}\]]/g, start);
   let at = start + 1;
   for (let depth = 1; depth > 0; ) {
     if (text[at] === '[') depth += 1;

@@ -1,4 +1,5 @@
 import { expandValue } from './document.ts';
+import { encryptedParts } from './encrypted.ts';
 import { matchesKeyPattern, reachesBelow } from './key-pattern.ts';
 import { isOutline } from './outline.ts';
 
@@ -24,6 +25,8 @@ export function isSensitive(
       (sensitive ?? encrypt) !== undefined && (key.startsWith(prefix) || prefix.startsWith(key)),
   );
   if (relevant.length === 0) return false;
+  // Unlike `sensitive`, `encrypt` also applies inside lists.
+  if (values.some(value => value && encryptedParts(relevant, key, value).length > 0)) return true;
   const members = values.flatMap(value =>
     value && !isOutline(key, value) ? [...expandValue(key, value).keys()] : [],
   );

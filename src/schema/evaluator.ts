@@ -176,7 +176,7 @@ export class Evaluation {
     const { isEncrypted } = this.#options;
     if (isEncrypted === undefined || typeof value !== 'string') return false;
     this.#meter.charge(value.length / CHARACTERS_PER_UNIT);
-    return isEncrypted(() => keyOf(place), value) && couldBeKeys(place);
+    return isEncrypted(() => keyOf(place), value);
   }
 
   /** Like `#holds`, but undefined if the answer depends on what a ciphertext contains. */

@@ -66,6 +66,22 @@ describe('a client with encrypted values', function () {
     return sent;
   }
 
+  long.it('a member inside a list is checked against the schema, encrypted and decrypted', async () => {
+    await encrypt();
+    const password = { type: 'string', maxLength: 7 };
+    const schema = { properties: { users: { items: { properties: { password } } } } };
+    await cluster.client().setPolicy('/app/', { schema });
+    const users = (secret: string) => JSON.stringify([{ name: 'ann', password: secret }]);
+    await using(reader(), async client => {
+      expect((await failureOf(client.set('/app/users', users('too long')))).message).to.include('maxLength');
+      await client.set('/app/users', users('hunter2'));
+      expect((await client.get('/app/users')).value).to.equal(users('hunter2'));
+    });
+    expect((await cluster.client().get('/app/users')).value)
+      .to.include('ann')
+      .and.not.include('hunter2');
+  });
+
   it('sends no plain text, even in its first request, and no extra request for other keys', async () => {
     const opsOf = async (session: boolean) =>
       (await sentBy({ session }, client => client.set('/other', 'x'))).match(/"op":"\w+"/g);

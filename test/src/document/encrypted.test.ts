@@ -46,8 +46,20 @@ describe('the encrypted parts of a value', () => {
   it('members are found however they are spelled, also if their name is repeated', () => {
     const value = `{ "a": {"pass\\u0077ord" : "x\\"}", "password": ${JSON.stringify(CIPHERTEXT)}}, "e": {},
       "l": ["]", {"password": 1}], "/b/password": 1.0, "tls": {"n": null, "keys": [[1]]}}`;
-    expect(plain('/p', value)).to.deep.equal(['/p/a/password=x"}', '/p/b/password=1.0', '/p/tls/keys=[[1]]']);
+    expect(plain('/p', value)).to.deep.equal([
+      '/p/a/password=x"}',
+      '/p/l/1/password=1',
+      '/p/b/password=1.0',
+      '/p/tls/keys=[[1]]',
+    ]);
     expect(plain('', '{"p":{"tls":true}}')).to.deep.equal(['/p/tls=true']);
+  });
+
+  it('members are found inside lists, which are then masked', () => {
+    const users = ' [[], {}, [{"password":"a"}, 1], {"name":"b", "password":["c"]}] ';
+    expect(plain('/p/users', users)).to.deep.equal(['/p/users/2/0/password=a', '/p/users/3/password=["c"]']);
+    expect(isSensitive(policies, '/p/users', users)).to.equal(true);
+    expect(plain('/p/api', '[1]')).to.deep.equal(['/p/api=[1]']);
   });
 
   it('replacing the members keeps the rest of the text', () => {
