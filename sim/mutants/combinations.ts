@@ -2,9 +2,8 @@ import type { Mutant } from './mutant.ts';
 
 const CLUSTER_TIME_FILE = 'src/replica/leases/cluster-time.js';
 const RENEWALS_FILE = 'src/replica/leases/renewals.js';
-const LATE_EXPIRY = 'no lease expires late';
 
-/** Bugs that show only where several features meet. No scenario aims at them: the seeds must find them. */
+/** Bugs that show only where several features meet. No scenario aims at them, and seeds find all but two. */
 export const COMBINATION_MUTANTS: readonly Mutant[] = [
   {
     name: 'the log evicts entries that are handed out but not applied',
@@ -18,7 +17,7 @@ export const COMBINATION_MUTANTS: readonly Mutant[] = [
         replace: 'this.log.shrinkCache(this.#applyingIndex,',
       },
     ],
-    caughtBy: { run: 'world', property: "the node's own invariants", fromSeed: 1 },
+    caughtBy: { run: 'world', property: "the node's own invariants", fromSeed: 64 },
   },
   {
     name: 'heartbeats keep a leader whose entries do not arrive',
@@ -28,7 +27,7 @@ export const COMBINATION_MUTANTS: readonly Mutant[] = [
     caughtBy: {
       run: 'applications',
       property: 'writes continue while one node loses large packets',
-      fromSeed: 1,
+      fromSeed: 22,
     },
   },
   {
@@ -44,21 +43,27 @@ export const COMBINATION_MUTANTS: readonly Mutant[] = [
       },
       { file: CLUSTER_TIME_FILE, find: 'return isNeeded && ', replace: 'return false && ' },
     ],
-    caughtBy: { run: 'world', property: LATE_EXPIRY, fromSeed: 1 },
+    caughtBy: {
+      file: 'test/src/replica/leases/cluster-time.test.js',
+      title: 'the pause of a follower does not set its cluster time back',
+    },
   },
   {
     name: 'rejected grants postpone the closing of a lease',
     file: RENEWALS_FILE,
     find: 'if (isDue && ',
     replace: 'if (isDue && !this.#isPending(open.awaited) && ',
-    caughtBy: { run: 'world', property: LATE_EXPIRY, fromSeed: 1 },
+    caughtBy: {
+      file: 'test/src/replica/leases/renewals.test.js',
+      title: 'does not wait for a request that will be rejected, at feature level 10',
+    },
   },
   {
     name: 'the closing of a lease overrides a renewal in flight',
     file: RENEWALS_FILE,
     find: 'if (!this.#isPending(awaited))',
     replace: 'if (true)',
-    caughtBy: { run: 'world', property: 'nothing expires early', fromSeed: 1 },
+    caughtBy: { run: 'world', property: 'nothing expires early', fromSeed: 85 },
   },
   {
     name: 'a registry that is over maxProperties accepts every leased key',
@@ -72,13 +77,13 @@ export const COMBINATION_MUTANTS: readonly Mutant[] = [
     file: 'src/replica/writes/withheld-values.js',
     find: 'if (level < FEATURE_LEVEL.withheldValues)',
     replace: 'if (true)',
-    caughtBy: { run: 'world', property: 'no secret is logged', fromSeed: 1 },
+    caughtBy: { run: 'world', property: 'no secret is logged', fromSeed: 9 },
   },
   {
     name: 'a node replies to hash while it loads a snapshot',
     file: 'src/node/client-requests.js',
     find: "if (request.op === 'hash' && router !== undefined)",
     replace: 'if (false)',
-    caughtBy: { run: 'world', property: 'equal hashes at equal indexes', fromSeed: 1 },
+    caughtBy: { run: 'world', property: 'equal hashes at equal indexes', fromSeed: 6 },
   },
 ];
