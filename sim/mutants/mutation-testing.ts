@@ -20,13 +20,18 @@ export interface MutantResult {
   readonly runs: number;
 }
 
+/** The directory of a test and its helpers, such as `test/src/replica`. */
+function moduleOf(testFile: string): string {
+  return dirname(testFile).split('/').slice(0, 3).join('/');
+}
+
 /** Calls `use` with a temporary copy of the compiled code that has the mutant applied. */
 async function withMutant<T>(mutant: Mutant, use: (tree: string) => Promise<T>): Promise<T> {
   const root = join(DIST_DIR, 'planted', `${process.pid}-${mutant.name.replaceAll(/\W+/g, '-')}`);
   const { caughtBy } = mutant;
   const directories =
     typeof caughtBy === 'object' && 'file' in caughtBy
-      ? [...COPIED_DIRECTORIES, dirname(caughtBy.file)]
+      ? [...COPIED_DIRECTORIES, moduleOf(caughtBy.file)]
       : COPIED_DIRECTORIES;
   try {
     return await use(makeVariant(root, directories, [mutant, ...(mutant.morePatches ?? [])]));
