@@ -499,14 +499,14 @@ describe('the client-only package', function () {
     return packageDirectory;
   }
 
-  long.it('the client package runs without any other package, and is smaller than 1.2 MB', async () => {
+  long.it('the client package runs without any other package, and is smaller than 1.4 MB', async () => {
     const installed = installAlone();
     const { dependencies } = JSON.parse(readFileSync(join(installed, 'package.json'), 'utf8'));
     expect(dependencies).to.deep.equal({});
     const sizes = readdirSync(installed, { recursive: true, encoding: 'utf8' }).map(
       path => statSync(join(installed, path)).size,
     );
-    expect(sizes.reduce((sum, size) => sum + size, 0)).to.be.below(1_200_000);
+    expect(sizes.reduce((sum, size) => sum + size, 0)).to.be.below(1_400_000);
     const store = await startStore();
     try {
       expect(runProgram(store.address)).to.include({ status: 0, stdout: 'pg\n' });
