@@ -17,7 +17,9 @@ describe(
     const move = (...args: string[]) => cluster.run('move', ...args);
     async function entries(): Promise<Record<string, string | null>> {
       const found: Record<string, string | null> = {};
-      for await (const { key, value } of client.list('', { values: true })) found[key] = value;
+      // All pages are of one revision, since the last write of a killed move may still be on its way.
+      const { rev } = await client.get('/');
+      for await (const { key, value } of client.listAt('', rev)) found[key] = value;
       return found;
     }
 
