@@ -1,5 +1,7 @@
+import { collectIfNearLimit } from '../../memory/floating-garbage.ts';
 import { Account } from '../../memory/ledger.ts';
 import { stringBytes } from '../../memory/sizes.ts';
+import { type Heap, UNLIMITED_HEAP } from '../../ports/memory.ts';
 import { Notification } from '../../ports/requests.ts';
 import { fieldsOfAttribution, fieldsOfEvent } from '../../state/change-list.ts';
 import type { Attribution, KeyEvent, Revision } from '../../state/history.ts';
@@ -41,14 +43,16 @@ interface Part {
  */
 export class EventSerializer {
   readonly #account: Account;
+  readonly #heap: Heap;
   /** Events as JSON, with and without the previous value. */
   readonly #events = { with: new Map<KeyEvent, string>(), without: new Map<KeyEvent, string>() };
   #eventBytes = 0;
   #parts = new WeakMap<Part, string>();
 
   /** `account` limits the caches. */
-  constructor(account = new Account(Number.POSITIVE_INFINITY)) {
+  constructor(account = new Account(Number.POSITIVE_INFINITY), heap = UNLIMITED_HEAP) {
     this.#account = account;
+    this.#heap = heap;
   }
 
   /** The notification with these events of a revision. `attribution` is set if the notification should include it. */
@@ -136,6 +140,7 @@ export class EventSerializer {
   #charge(bytes: number): void {
     if (this.#account.reserve(bytes)) return;
     this.clear();
+    collectIfNearLimit(this.#heap);
     this.#account.charge(bytes);
   }
 

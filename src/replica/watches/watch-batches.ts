@@ -33,7 +33,7 @@ export class WatchBatches {
 
   constructor(context: Context) {
     this.#context = context;
-    this.#serializer = new EventSerializer(context.ledger.accounts.notifications);
+    this.#serializer = new EventSerializer(context.ledger.accounts.notifications, context.ledger.heap);
   }
 
   /** The batch of a watcher that is catching up. Undefined if `firstRev` is compacted. */

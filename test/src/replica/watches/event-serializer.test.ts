@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { Account } from '../../../../src/memory/ledger.ts';
+import { UNLIMITED_HEAP } from '../../../../src/ports/memory.ts';
 import { bytesOfEvents, EventSerializer } from '../../../../src/replica/watches/event-serializer.ts';
 import type { KeyEvent } from '../../../../src/state/history.ts';
 import { runToCompletion } from '../../../../src/state/work.ts';
@@ -19,6 +20,20 @@ describe('the serialisation of watch events', () => {
   const countedEvent = () => eventOf({ toJSON: () => serialized++ });
   const serialize = (events: readonly KeyEvent[], withPrev = false) =>
     runToCompletion(serializer.notificationOf(7, events, withPrev));
+
+  it('garbage is collected near the heap limit whenever the cached parts are dropped', () => {
+    const limits: number[] = [];
+    const heap = {
+      ...UNLIMITED_HEAP,
+      capacityBytes: 1_000,
+      exceeds: (bytes: number) => limits.push(bytes) < 0,
+    };
+    serializer = new EventSerializer(new Account(10_000), heap);
+    serialize([eventOf('small')]);
+    expect(limits).to.deep.equal([]);
+    serialize([eventOf('x'.repeat(20_000))]);
+    expect(limits).to.include(750);
+  });
 
   it('the JSON of a notification equals its fields, with or without previous values and author', () => {
     const events = [eventOf('new', 'old'), eventOf('next')];
