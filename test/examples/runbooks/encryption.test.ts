@@ -86,7 +86,7 @@ long.describe('the guide to encrypted values', function () {
         expect(await password('production.key')).to.equal(`${SECRET}-1`);
       });
       await Runbook.follow(['encryption', 'Rotate a key'], async steps => {
-        await sh(steps.next({ RECIPIENT: await sh(steps.next()) }));
+        await sh(steps.next({ NEW_RECIPIENT: await sh(steps.next()) }));
         await sh(steps.next());
       });
       await sh('raftline get /production/db/password --identity production.key', 2);
