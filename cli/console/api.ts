@@ -134,6 +134,8 @@ export interface EntryView {
   /** null if the key does not exist (`mod` is 0), or if it is sensitive and was not asked for. */
   readonly value: string | null;
   readonly isSensitive: boolean;
+  /** The value, or a member of it, is a ciphertext. */
+  readonly isEncrypted?: boolean;
   /** Set if an outline says that the value is a string, whatever it looks like. */
   readonly isString?: boolean;
   readonly create: number;

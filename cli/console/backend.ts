@@ -1,4 +1,5 @@
 import type { Client, HistoryEvent } from '../../client/client.ts';
+import { mayHoldCiphertext } from '../../client/encryption/identity.ts';
 import { describePosition, findJsonFault } from '../../src/text/json-fault.ts';
 import { encodeBinaryValue } from '../../src/wire/binary-value.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
@@ -68,7 +69,18 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
       const isSensitive = (await sensitivity())(key, value);
       const shown = isSensitive && !reveal ? null : value;
       const type = (await isListedAsString(currentClient(), key)) && { isString: true };
-      return { rev, value: shown, isSensitive, ...type, create, mod, version, lease: lease?.toString() };
+      const encryption = mayHoldCiphertext(value) && { isEncrypted: true };
+      return {
+        rev,
+        value: shown,
+        isSensitive,
+        ...encryption,
+        ...type,
+        create,
+        mod,
+        version,
+        lease: lease?.toString(),
+      };
     },
 
     rules: async ({ key }) =>

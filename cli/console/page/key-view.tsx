@@ -110,7 +110,7 @@ function Facts({ entry, canWrite }: { entry: EntryView; canWrite: boolean }) {
       <li>Modified in revision {entry.mod}</li>
       <li>Created in revision {entry.create}</li>
       {entry.lease !== undefined && <li class="tag">Expires with lease {entry.lease}</li>}
-      {entry.isSensitive && <li class="tag">Sensitive</li>}
+      {entry.isSensitive && <li class="tag">{entry.isEncrypted ? 'Encrypted' : 'Sensitive'}</li>}
       {!canWrite && <li class="tag">Read-only</li>}
     </ul>
   );

@@ -5,6 +5,7 @@ import type { KeyFeedEvent } from '../../../cli/console/api.ts';
 import { createBackend } from '../../../cli/console/backend.ts';
 import { ConsoleServer } from '../../../cli/console/server.ts';
 import type { Client } from '../../../client/client.ts';
+import { CIPHERTEXT } from '../../../sim/generator/secrets.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { clientAs, logIn } from '../../shared/features.ts';
 import { long } from '../../shared/long.ts';
@@ -156,6 +157,11 @@ describe(
       client = clientAs(cluster, 'app');
       const entry = await call('entry', { key: '/shared/token', reveal: false });
       expect(entry).to.include({ value: null, isSensitive: true });
+    });
+
+    it('a key whose value is a ciphertext is shown as encrypted', async () => {
+      await set('/shared/token', CIPHERTEXT);
+      expect(await call('entry', { key: '/shared/token', reveal: false })).to.include({ isEncrypted: true });
     });
 
     it('the console has the permissions of its user, and no others', async () => {
