@@ -4,9 +4,9 @@
  */
 import { isPlaceholder } from './document.ts';
 import { isCiphertext } from './encrypted.ts';
+import { isJsonObject } from './json-members.ts';
 import { directoryOutlinedBy, formatOutline, isObjectListed, outlineKeyOf, parseOutline } from './outline.ts';
 import { type ListedMember, OutlineIndex } from './outline-index.ts';
-import { jsonTypeOf, readValue } from './shape.ts';
 
 export interface Change {
   /** What the changed keys begin with. Outside it, only the outlines that list those keys are written. */
@@ -216,8 +216,4 @@ function nullsOf(index: OutlineIndex): Set<string> {
   if (nulls.size > 0)
     for (const key of keysOf(index)) for (const name of [key, ...index.parentsOf(key)]) nulls.delete(name);
   return nulls;
-}
-
-function isJsonObject(text: string): boolean {
-  return jsonTypeOf(readValue(text, undefined)) === 'object';
 }
