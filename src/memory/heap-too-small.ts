@@ -5,6 +5,13 @@ import { LIMIT_RATIO } from './headroom.ts';
 
 const MEBIBYTE = 1_048_576;
 const HEAP_STEP_MEBIBYTES = 64;
+/**
+ * V8 limits the pages of the heap, which are about 3 MiB larger than the objects in them even in a small heap. Once no
+ * page can be added, it may collect garbage forever instead of aborting. So at least this much must stay free.
+ */
+const MIN_FREE_BYTES = 7 * MEBIBYTE;
+/** A tiny heap keeps only this fraction free, so that the data of a full node still opens. */
+const MAX_FREE_RATIO = 0.15;
 
 export class HeapTooSmallError extends Error {
   /** `stateBytes`: an estimate for everything that the node has to hold. The advice leaves room for new writes. */
@@ -21,5 +28,7 @@ export class HeapTooSmallError extends Error {
 
 /** Whether the heap has no room for further state. See `Heap.exceeds` for the cost. */
 export function isAboutToAbort(heap: Heap): boolean {
-  return heap.exceeds?.(LIMIT_RATIO * heap.capacityBytes) === true;
+  const { capacityBytes } = heap;
+  const minFreeBytes = Math.min(MIN_FREE_BYTES, MAX_FREE_RATIO * capacityBytes);
+  return heap.exceeds?.(Math.min(LIMIT_RATIO * capacityBytes, capacityBytes - minFreeBytes)) === true;
 }

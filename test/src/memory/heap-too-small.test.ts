@@ -1,0 +1,25 @@
+import { expect } from 'chai';
+import { isAboutToAbort } from '../../../src/memory/heap-too-small.ts';
+import { UNLIMITED_HEAP } from '../../../src/ports/memory.ts';
+
+describe('a heap that has no room for further state', () => {
+  const MEBIBYTE = 1_048_576;
+
+  function isFullAt(usedMebibytes: number, capacityMebibytes: number): boolean {
+    return isAboutToAbort({
+      ...UNLIMITED_HEAP,
+      capacityBytes: capacityMebibytes * MEBIBYTE,
+      exceeds: bytes => usedMebibytes * MEBIBYTE > bytes,
+    });
+  }
+
+  it('a small heap counts as full while V8 can still add pages to it', () => {
+    expect(isFullAt(72, 80)).to.equal(false);
+    expect(isFullAt(74, 80)).to.equal(true);
+  });
+
+  it('a large heap can be used up to 95%, and a tiny one up to 85%', () => {
+    expect([isFullAt(949, 1_000), isFullAt(951, 1_000)]).to.deep.equal([false, true]);
+    expect([isFullAt(27, 32), isFullAt(28, 32)]).to.deep.equal([false, true]);
+  });
+});
