@@ -26,9 +26,12 @@ export class HeapTooSmallError extends Error {
   }
 }
 
-/** Whether the heap has no room for further state. See `Heap.exceeds` for the cost. */
-export function isAboutToAbort(heap: Heap): boolean {
+/**
+ * Whether the heap has no room for further state. See `Heap.exceeds` for the cost. `isAdmissible`: a leader with this
+ * heap would have admitted the state, so it grows no further than the peak that the leader planned for.
+ */
+export function isAboutToAbort(heap: Heap, isAdmissible = false): boolean {
   const { capacityBytes } = heap;
-  const minFreeBytes = Math.min(MIN_FREE_BYTES, MAX_FREE_RATIO * capacityBytes);
+  const minFreeBytes = isAdmissible ? 0 : Math.min(MIN_FREE_BYTES, MAX_FREE_RATIO * capacityBytes);
   return heap.exceeds?.(Math.min(LIMIT_RATIO * capacityBytes, capacityBytes - minFreeBytes)) === true;
 }

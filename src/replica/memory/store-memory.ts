@@ -67,7 +67,7 @@ export class StoreMemory {
     const { store, state, memory, ledger } = this.#context;
     const { lastApplied, commitIndex, log } = state;
     const isAtRisk = lastApplied < commitIndex && (lastApplied < this.#recoveredIndex || memory.isOverloaded);
-    if (!isAtRisk || !isAboutToAbort(ledger.heap)) return;
+    if (!isAtRisk || !isAboutToAbort(ledger.heap, !memory.isOverloaded)) return;
     let bytes = ledger.heap.capacityBytes + store.removalBytes();
     for (const entry of log.range(Math.max(lastApplied + 1, log.firstCachedIndex), log.last.index)) {
       const write = writeOf(entry);

@@ -5,17 +5,22 @@ import { UNLIMITED_HEAP } from '../../../src/ports/memory.ts';
 describe('a heap that has no room for further state', () => {
   const MEBIBYTE = 1_048_576;
 
-  function isFullAt(usedMebibytes: number, capacityMebibytes: number): boolean {
-    return isAboutToAbort({
+  function isFullAt(usedMebibytes: number, capacityMebibytes: number, isAdmissible = false): boolean {
+    const heap = {
       ...UNLIMITED_HEAP,
       capacityBytes: capacityMebibytes * MEBIBYTE,
-      exceeds: bytes => usedMebibytes * MEBIBYTE > bytes,
-    });
+      exceeds: (bytes: number) => usedMebibytes * MEBIBYTE > bytes,
+    };
+    return isAboutToAbort(heap, isAdmissible);
   }
 
   it('a small heap counts as full while V8 can still add pages to it', () => {
     expect(isFullAt(72, 80)).to.equal(false);
     expect(isFullAt(74, 80)).to.equal(true);
+  });
+
+  it('a state that a leader would have admitted may use 95% of a small heap', () => {
+    expect([isFullAt(75, 80, true), isFullAt(77, 80, true)]).to.deep.equal([false, true]);
   });
 
   it('a large heap can be used up to 95%, and a tiny one up to 85%', () => {
