@@ -10,7 +10,8 @@ const FAULT_SECONDS = 60;
 
 describe('random simulations', () => {
   long.it('simulated clusters keep every invariant through random faults, and recover', async function () {
-    this.timeout(1_500_000).slow(60_000);
+    // The workers yield the CPU to other tests, so their total time means nothing. The pool ends a seed that hangs.
+    this.timeout(0).slow(60_000);
     const summary = new Summary();
     const onResult = (result: TaskResult) => {
       summary.add(result);
