@@ -274,7 +274,7 @@ export class Cluster implements LabCluster {
     if (joinAddresses.length === 0)
       throw new Error('no running node can add a member: restart or resume one');
     const address = formatAddress({ host: '127.0.0.1', port: await this.#freePort() });
-    this.#switchboard.register(id, address);
+    await this.#switchboard.register(id, address);
     const member = { id, address };
     const etcd = await etcdFlags(member, this.stage, this.#options);
     const clusterFlags = ['--join', joinAddresses.join(','), ...etcd];
@@ -365,7 +365,7 @@ export async function* reserveLayouts(
     const nodes = ports
       .slice(0, size)
       .map((port, index) => ({ id: `n${index + 1}`, address: `127.0.0.1:${port}` }));
-    for (const { id, address } of nodes) switchboard.register(id, address);
+    for (const { id, address } of nodes) await switchboard.register(id, address);
     if (await arePortsFree(ports)) yield { nodes, sparePorts: ports.slice(size), switchboard };
     else await switchboard.close();
   }

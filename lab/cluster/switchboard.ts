@@ -66,7 +66,9 @@ export class Switchboard {
   readonly #pendingConnects = new Set<PendingConnect>();
   #pace = 1;
   readonly #tunnels = new Set<Tunnel>();
-  readonly #routes: TcpServer[] = [];
+  /** The listeners of the routes, and of the nodes' proxy ports. */
+  readonly #listeners: TcpServer[] = [];
+  readonly #proxyPorts = new Map<string, number>();
 
   constructor() {
     this.#server = createServer((_request, response) => {
@@ -88,9 +90,25 @@ export class Switchboard {
     await once(this.#server.listen(port, '127.0.0.1'), 'listening');
   }
 
-  /** Registers a node. The proxy only connects registered nodes. */
-  register(id: string, address: string): void {
+  /**
+   * Registers a node. The proxy only connects registered nodes.
+   *
+   * Each gets a proxy port of its own, since libuv accepts one connection per listener and turn of the event loop. On a
+   * busy machine a shared port would fall behind the nodes' retries, and then serve only attempts that have timed out.
+   */
+  async register(id: string, address: string): Promise<void> {
     this.#idsByAddress.set(formatAddress(parseAddress(address)), id);
+    const listener = createTcpServer({ allowHalfOpen: true, noDelay: true }, socket =>
+      this.#server.emit('connection', socket),
+    );
+    this.#proxyPorts.set(id, await this.#listen(listener));
+  }
+
+  /** Resolves with the port. */
+  async #listen(listener: TcpServer): Promise<number> {
+    this.#listeners.push(listener);
+    await once(listener.listen(0, '127.0.0.1'), 'listening');
+    return (listener.address() as AddressInfo).port;
   }
 
   /** Removes a node. Later connections to it are rejected. */
@@ -107,7 +125,7 @@ export class Switchboard {
 
   /** The value for the `--peer-proxy` of a node. */
   proxyOf(id: string): string {
-    const { port } = this.#server.address() as AddressInfo;
+    const port = this.#proxyPorts.get(id) ?? (this.#server.address() as AddressInfo).port;
     return `http://${id}@127.0.0.1:${port}`;
   }
 
@@ -119,9 +137,7 @@ export class Switchboard {
       this.#pendingConnects.add({ from, to, socket, early: [], due: 0, isRouted: true });
       this.#connectPending();
     });
-    this.#routes.push(route);
-    await once(route.listen(0, '127.0.0.1'), 'listening');
-    return formatAddress({ host: '127.0.0.1', port: (route.address() as AddressInfo).port });
+    return formatAddress({ host: '127.0.0.1', port: await this.#listen(route) });
   }
 
   /** The link from one node to another. A connection needs the links of both directions. */
@@ -247,7 +263,7 @@ export class Switchboard {
   }
 
   async close(): Promise<void> {
-    const closed = [this.#server, ...this.#routes].map(
+    const closed = [this.#server, ...this.#listeners].map(
       server => new Promise(resolve => server.close(resolve)),
     );
     for (const socket of this.#sockets) socket.destroy();

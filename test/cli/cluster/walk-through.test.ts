@@ -125,12 +125,12 @@ describe('raftline serve in a cluster that changes', function () {
     const board = new Switchboard();
     await board.open();
     try {
-      board.register('n2', addressAt(1));
-      board.register('n3', addressAt(2));
+      await board.register('n2', addressAt(1));
+      await board.register('n3', addressAt(2));
       const second = await serve('n2', 1, '--join', addressAt(0), '--peer-proxy', board.proxyOf('n2'));
       await second.waitForOutput(/n2 cannot join yet, and will retry: .*the proxy responded with status 404/);
       expect(await roles()).to.deep.equal({ n1: 'voter' });
-      board.register('n1', addressAt(0));
+      await board.register('n1', addressAt(0));
       await second.waitForOutput(/n2 is a voter now/);
       const root = { op: 'set-user', user: 'root', hash: cheapHash('secret'), all: true };
       for (const request of [root, { op: 'access', on: true }])

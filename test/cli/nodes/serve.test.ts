@@ -301,8 +301,8 @@ describe('raftline serve', () => {
       await board.open();
       try {
         const [first, second] = (await freePorts(2)).map(port => `127.0.0.1:${port}`) as [string, string];
-        board.register('n1', first);
-        board.register('n2', second);
+        await board.register('n1', first);
+        await board.register('n2', second);
         board.partition([['n1'], ['n2']]);
         const start = async (id: string) => {
           const nodeFlags = ['--id', id, '--data', join(directory, id), '--peer-proxy', board.proxyOf(id)];

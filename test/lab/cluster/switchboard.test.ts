@@ -48,9 +48,9 @@ describe('the switchboard between nodes', () => {
     dialled = [];
     board = new Switchboard();
     await board.open();
-    board.register('a', await a.listen());
+    await board.register('a', await a.listen());
     addressOfB = await b.listen();
-    board.register('b', addressOfB);
+    await board.register('b', addressOfB);
     b.received = '';
     b.sockets.length = 0;
   });
@@ -98,6 +98,14 @@ describe('the switchboard between nodes', () => {
     await setTimeout(150);
     for (let turn = 0; turn < 10; turn += 1) await setImmediate();
   }
+
+  it("the connections of one node do not wait in line behind another's", async () => {
+    let answered = 0;
+    const backlog = Array.from({ length: 30 }, () => dial('a').then(() => (answered += 1)));
+    const { status } = await dial('b', '127.0.0.1:1');
+    expect([status, answered < backlog.length / 2]).to.deep.equal([404, true]);
+    await Promise.all(backlog);
+  });
 
   describe('a route', () => {
     async function dialRoute(address: string): Promise<Socket> {
