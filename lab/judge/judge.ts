@@ -4,7 +4,7 @@ import { Rng } from '../../sim/core/rng.ts';
 import { CHECKS, PING } from './checks/catalog.ts';
 import type { Check } from './checks/check.ts';
 import { Clients } from './clients.ts';
-import { watchForStalls } from './deadline.ts';
+import { slowdownFactor, watchForStalls } from './deadline.ts';
 import { type ClusterShape, type Program, ProgramCluster } from './program-cluster.ts';
 import type { Recording } from './recording.ts';
 import { RoleMonitor } from './role-monitor.ts';
@@ -12,6 +12,8 @@ import { Violation } from './violation.ts';
 
 /** Checks mostly wait for timeouts, so several clusters run at once even on a small machine. */
 const MAX_CONCURRENT_CLUSTERS = 4;
+/** On a machine that is more than this many times slower than an idle one, fewer run at once. */
+const TOLERATED_SLOWDOWN = 2;
 const DEFAULT_START_TIMEOUT_MS = 20_000;
 const HELLO_TIMEOUT_MS = 5_000;
 const FIRST_STAGE_WITH = { peers: 2, log: 4, linearizableReads: 5, elections: 6 } as const;
@@ -54,6 +56,11 @@ export function runJudge(options: JudgeOptions): Promise<CheckResult[]> {
   const run = new Run(options);
   const stopWatching = watchForStalls();
   return run.execute().finally(stopWatching);
+}
+
+/** The judge's own timeouts grow with the load, but those of the judged program do not. So it must not add to an overload. */
+export function maxClustersAt(slowdown: number): number {
+  return Math.ceil(MAX_CONCURRENT_CLUSTERS * Math.min(1, TOLERATED_SLOWDOWN / slowdown));
 }
 
 /** Checks that use one cluster, one after the other. */
@@ -108,18 +115,21 @@ class Run {
     signal?.throwIfAborted();
     const cancelAll = () => this.#cancelFrom(0);
     signal?.addEventListener('abort', cancelAll);
-    const queue = [...this.#groups];
-    const work = async (count: number) => {
-      for (let done = 0; done < count && queue.length > 0; done += 1)
-        await this.#runGroup(queue.shift() as Group);
-    };
     const errors: unknown[] = [];
     const onError = (error: unknown) => {
       errors.push(error);
       cancelAll();
     };
-    await work(1).catch(onError);
-    await Promise.all(Array.from({ length: MAX_CONCURRENT_CLUSTERS }, () => work(Infinity).catch(onError)));
+    const running = new Set<Promise<unknown>>();
+    for (const group of this.#groups) {
+      while (running.size >= maxClustersAt(slowdownFactor())) await Promise.race(running);
+      const run = this.#runGroup(group)
+        .catch(onError)
+        .finally(() => running.delete(run));
+      running.add(run);
+      if (group.checks.includes(this.#ping)) await run;
+    }
+    await Promise.all(running);
     signal?.removeEventListener('abort', cancelAll);
     signal?.throwIfAborted();
     if (errors.length > 0) throw errors[0];

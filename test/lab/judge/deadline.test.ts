@@ -1,8 +1,13 @@
 import { expect } from 'chai';
 import { Deadline, stalledMs, watchForStalls } from '../../../lab/judge/deadline.ts';
+import { maxClustersAt } from '../../../lab/judge/judge.ts';
 import { long } from '../../shared/long.ts';
 
 describe("the judge's deadlines", () => {
+  it('the busier the machine is, the fewer clusters run at once', () => {
+    expect([1, 2, 3, 4, 8, 100].map(maxClustersAt)).to.deep.equal([4, 4, 3, 2, 1, 1]);
+  });
+
   long.it('a stall of the judge does not use up a deadline', () => {
     const stopWatching = watchForStalls();
     const deadline = new Deadline(1_000);
