@@ -14,6 +14,8 @@ export interface ClientContext {
   readonly timeline: Timeline;
   readonly rng: Rng;
   readonly nodes: readonly SimNode[];
+  /** The nodes that single requests are sent to. */
+  readonly targets: () => readonly SimNode[];
   readonly model: Model;
   readonly replyChecker: ReplyChecker;
   /** Whether a node has applied every committed entry, so that it has the state of the model. */
@@ -48,7 +50,7 @@ export class Attempt {
   ) {
     this.#context = context;
     this.#request = request;
-    this.#node = context.rng.pick(context.nodes);
+    this.#node = context.rng.pick(context.targets());
     this.#minRev = minRev;
     this.#sentAt = context.timeline.now;
     this.#onResult = onResult;

@@ -9,6 +9,13 @@ const MISSED_RENEWAL_MS = 1_000;
 const GRANT_RETRY_INTERVAL_MS = 15;
 const TAKEOVER_TIMEOUT_MS = 6_000;
 
+export interface LeaseHolderOptions {
+  /** The TTLs of its leases in seconds. */
+  readonly ttls: readonly number[];
+  /** The share of its shortest leases whose id it asks for again after it has abandoned them. */
+  readonly takeoverShare: number;
+}
+
 /**
  * A client that renews a lease at irregular intervals, abandons it, and takes another. The checks of the ledger and of
  * `LeaseExpiryChecker` hold each lease to its TTL.
@@ -16,11 +23,10 @@ const TAKEOVER_TIMEOUT_MS = 6_000;
 export class LeaseHolder {
   readonly attempts: RequestSender;
   readonly #context: ClientContext;
-  readonly #ttls: readonly number[];
+  readonly #options: LeaseHolderOptions;
 
-  /** `ttls`: the TTLs of its leases in seconds. */
-  constructor(context: ClientContext, ttls: readonly number[]) {
-    this.#ttls = ttls;
+  constructor(context: ClientContext, options: LeaseHolderOptions) {
+    this.#options = options;
     this.#context = context;
     this.attempts = new RequestSender(context);
     this.#after(context.rng.exponential(1_000), () => this.#grant());
@@ -35,7 +41,7 @@ export class LeaseHolder {
 
   #grant(): void {
     const { rng } = this.#context;
-    const ttl = rng.pick(this.#ttls);
+    const ttl = rng.pick(this.#options.ttls);
     this.attempts.send({ op: 'grant', ttl, timeout: 1_000 }, ({ outcome }) => {
       if (outcome?.ok === true && rng.chance(ttl > 20 ? 0.3 : 0.9))
         this.#renewLater(outcome.lease as LeaseId, ttl, 0);
@@ -62,7 +68,7 @@ export class LeaseHolder {
     this.#after(intervalMs, () => {
       this.#send({ op: 'renew', lease });
       if (rng.chance(isLate ? 0.4 : 0.85)) this.#renewLater(lease, ttl, intervalMs);
-      else if (rng.chance(0.85) || ttl > 2) this.#grant();
+      else if (rng.chance(1 - this.#options.takeoverShare) || ttl > 2) this.#grant();
       else this.#takeOver(lease, ttl, this.#context.timeline.now + TAKEOVER_TIMEOUT_MS * MS);
     });
   }

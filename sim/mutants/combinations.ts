@@ -3,7 +3,7 @@ import type { Mutant } from './mutant.ts';
 const CLUSTER_TIME_FILE = 'src/replica/leases/cluster-time.js';
 const RENEWALS_FILE = 'src/replica/leases/renewals.js';
 
-/** Bugs that show only where several features meet. No scenario aims at them, and seeds find all but two. */
+/** Bugs that show only where several features meet. No scenario aims at them: seeds find them all. */
 export const COMBINATION_MUTANTS: readonly Mutant[] = [
   {
     name: 'the log evicts entries that are handed out but not applied',
@@ -43,20 +43,14 @@ export const COMBINATION_MUTANTS: readonly Mutant[] = [
       },
       { file: CLUSTER_TIME_FILE, find: 'return isNeeded && ', replace: 'return false && ' },
     ],
-    caughtBy: {
-      file: 'test/src/replica/leases/cluster-time.test.js',
-      title: 'the pause of a follower does not set its cluster time back',
-    },
+    caughtBy: { run: 'world', property: 'no lease expires late', fromSeed: 807 },
   },
   {
     name: 'rejected grants postpone the closing of a lease',
     file: RENEWALS_FILE,
     find: 'if (isDue && ',
     replace: 'if (isDue && !this.#isPending(open.awaited) && ',
-    caughtBy: {
-      file: 'test/src/replica/leases/renewals.test.js',
-      title: 'does not wait for a request that will be rejected, at feature level 10',
-    },
+    caughtBy: { run: 'world', property: 'no lease expires late', fromSeed: 3187 },
   },
   {
     name: 'the closing of a lease overrides a renewal in flight',

@@ -34,6 +34,21 @@ const LONG_FAULT_MS = 8_000;
 export type Fault = keyof typeof FAULT_WEIGHTS;
 export const ALL_FAULTS = Object.keys(FAULT_WEIGHTS) as Fault[];
 
+export interface FaultMix {
+  readonly faults: readonly Fault[];
+  /** The mean interval between two faults of a burst. */
+  readonly meanIntervalMs: number;
+  /** The share of faults that last `LONG_FAULT_MS`. */
+  readonly longShare: number;
+}
+
+function randomMix(rng: Rng): FaultMix {
+  const meanIntervalMs = rng.pick([150, 400, 1_000, 2_500]);
+  const shuffled = rng.shuffled(ALL_FAULTS);
+  const count = rng.between(2, rng.pick([6, ALL_FAULTS.length, ALL_FAULTS.length]));
+  return { faults: shuffled.slice(0, count), meanIntervalMs, longShare: 0.05 };
+}
+
 /**
  * Injects faults in bursts, with quiet periods in between. Half of the faults target the leader. Each seed has its
  * own mix of faults.
@@ -43,23 +58,15 @@ export class FaultSchedule {
   readonly #world: World;
   readonly #rng: Rng;
   readonly #weightedFaults: readonly Fault[];
-  /** The mean interval between two faults of a burst. */
-  readonly #meanIntervalMs: number;
+  readonly #mix: FaultMix;
   #isStopped = false;
 
-  /** `faults`: the only faults to inject. */
-  constructor(world: World, rng: Rng, faults?: readonly Fault[]) {
+  constructor(world: World, rng: Rng, mix: FaultMix = randomMix(rng)) {
     this.#world = world;
     this.#rng = rng;
-    this.#meanIntervalMs = rng.pick([150, 400, 1_000, 2_500]);
-    const enabled = new Set(
-      faults ??
-        rng
-          .shuffled(ALL_FAULTS)
-          .slice(0, rng.between(2, rng.pick([6, ALL_FAULTS.length, ALL_FAULTS.length]))),
-    );
+    this.#mix = mix;
     this.#weightedFaults = ALL_FAULTS.flatMap(fault =>
-      Array<Fault>(enabled.has(fault) ? Math.round(FAULT_WEIGHTS[fault] * 10) : 0).fill(fault),
+      Array<Fault>(mix.faults.includes(fault) ? Math.round(FAULT_WEIGHTS[fault] * 10) : 0).fill(fault),
     );
     world.onFatal = node => this.#onFatal(node);
     this.#scheduleQuietPeriod();
@@ -93,7 +100,7 @@ export class FaultSchedule {
   }
 
   #injectUntil(until: number): void {
-    this.#after(this.#rng.exponential(this.#meanIntervalMs) + 1, () => {
+    this.#after(this.#rng.exponential(this.#mix.meanIntervalMs) + 1, () => {
       if (this.#world.timeline.now > until) {
         this.#scheduleQuietPeriod();
         return;
@@ -110,7 +117,8 @@ export class FaultSchedule {
     const rng = this.#rng;
     const node = (rng.chance(0.5) ? world.leader : undefined) ?? rng.pick(world.nodes);
     const durationMs =
-      (rng.chance(0.05) ? LONG_FAULT_MS : rng.pick([50, 200, 600, 1_500, 4_000])) + rng.exponential(100);
+      (rng.chance(this.#mix.longShare) ? LONG_FAULT_MS : rng.pick([50, 200, 600, 1_500, 4_000])) +
+      rng.exponential(100);
     world.report(`fault: ${fault} at ${node.id} for ${durationMs} ms`);
     switch (fault) {
       case 'kill':

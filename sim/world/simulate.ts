@@ -4,10 +4,10 @@ import type { OutcomeCounts } from '../checks/history.ts';
 import { Violation } from '../checks/violation.ts';
 import { Rng } from '../core/rng.ts';
 import { MS } from './event-loop.ts';
-import { type Fault, FaultSchedule } from './fault-schedule.ts';
+import { type Fault, type FaultMix, FaultSchedule } from './fault-schedule.ts';
 import { Operator, type OperatorAction } from './operator.ts';
 import { chooseTuning, type Tuning } from './tuning.ts';
-import { RollingUpgrades, startAtLevel } from './upgrades.ts';
+import { EarlierLevel, RollingUpgrades } from './upgrades.ts';
 import { World } from './world.ts';
 
 /** The length of the fault phase, and the time limit for the recovery afterwards. */
@@ -15,8 +15,18 @@ const DEFAULT_FAULT_DURATION_MS = 60_000;
 const RECOVERY_TIMEOUT_MS = 10_000;
 /** A busy cluster ends its fault phase early. More seeds try more combinations than a longer run of one does. */
 const MAX_FAULT_PHASE_CALLBACKS = 40_000;
-/** The faults that disturb cluster time without a restart, which would excuse a late expiry. */
-const CLOCK_FAULTS: readonly Fault[] = ['pause', 'hand over'];
+/**
+ * The faults that disturb cluster time without a restart, which would excuse a late expiry. They are long and rare, so
+ * that the cluster goes on serving while a clock falls behind by more than a lease may be late.
+ */
+const CLOCK_FAULTS: FaultMix = { faults: ['pause', 'hand over'], meanIntervalMs: 2_500, longShare: 0.5 };
+const LEASE_TTLS = [
+  [2, 3],
+  [2, 3, 5, 8, 30],
+  [40, 50],
+];
+/** While no lease is within 20 seconds of its end, the leader rarely logs the time. With these, that lasts a whole run. */
+const LONG_LEASE_TTLS = [90, 300];
 const MIB = 1_048_576;
 /** The random client deletes open-ended ranges, so its keys must sort after those of all other clients. */
 const RANDOM_CLIENT_PREFIX = '/z/';
@@ -96,13 +106,9 @@ function play(
     world.addWatcher(`w${watcher}`, rng.pick(['/', '/a', RANDOM_CLIENT_PREFIX]));
   }
   const holders = rng.pick(isQuiet ? [1, 3, 8] : [0, 2, 6]);
-  // While no lease is within 20 seconds of its end, the leader logs the time less often.
-  const ttls = world.rng.pick([
-    [2, 3],
-    [2, 3, 5, 8, 30],
-    [40, 50],
-  ]);
-  for (let holder = 1; holder <= holders; holder += 1) world.addLeaseHolder(ttls);
+  const ttls = world.rng.pick(isQuiet ? [...LEASE_TTLS, LONG_LEASE_TTLS] : LEASE_TTLS);
+  const takeoverShare = isQuiet ? world.rng.pick([0.15, 0.8]) : 0.15;
+  for (let holder = 1; holder <= holders; holder += 1) world.addLeaseHolder({ ttls, takeoverShare });
   if (rng.chance(0.6)) world.addAdministrator();
   world.checkLeaseExpiry();
   const faultSchedule = new FaultSchedule(
@@ -111,9 +117,7 @@ function play(
     isQuiet && world.rng.chance(0.4) ? CLOCK_FAULTS : undefined,
   );
   const operator = rng.chance(0.5) ? new Operator(world, rng.fork()) : undefined;
-  const upgrades = rng.chance(0.3) ? new RollingUpgrades(world, rng.fork()) : undefined;
-  if (upgrades === undefined && rng.chance(0.4))
-    startAtLevel(world, rng.between(2, MAX_FEATURE_LEVEL - 1), rng.below(duration));
+  const upgrades = chooseUpgrades(world, rng, duration);
   if (rng.chance(0.5)) world.addWatchOpener(RANDOM_CLIENT_PREFIX);
   world.runUntil(() => world.callbacks >= MAX_FAULT_PHASE_CALLBACKS, duration);
   operator?.stop();
@@ -138,6 +142,16 @@ function play(
     watchedRevisions: world.watchers.reduce((sum, { events }) => sum + events, 0),
     resumed: world.watchers.reduce((sum, { resumed }) => sum + resumed, 0),
   };
+}
+
+function chooseUpgrades(
+  world: World,
+  rng: Rng,
+  durationMs: number,
+): RollingUpgrades | EarlierLevel | undefined {
+  if (rng.chance(0.3)) return new RollingUpgrades(world, rng.fork());
+  if (!rng.chance(0.4)) return undefined;
+  return new EarlierLevel(world, rng.between(2, MAX_FEATURE_LEVEL - 1), rng.below(durationMs));
 }
 
 function addWriters(world: World, rng: Rng): void {
@@ -167,7 +181,7 @@ function addWriters(world: World, rng: Rng): void {
 /** After all faults are repaired, the cluster must accept writes within a time limit, and all nodes must converge. */
 function recover(world: World, faultSchedule: FaultSchedule): void {
   faultSchedule.stopAndHeal();
-  for (const watcher of world.watchers) watcher.restrictTo(() => world.members);
+  world.restrictClientsToMembers();
   const { lastIndex } = world.ledger;
   const areWatchersCaughtUp = () => world.watchers.every(({ isCaughtUp }) => isCaughtUp);
   const isRecovered = () =>

@@ -48,16 +48,28 @@ export class RollingUpgrades {
  * Keeps a cluster at an earlier feature level for a while, as members of an earlier version would. All its features then
  * run at that level, and through the upgrade.
  */
-export function startAtLevel(world: World, level: number, durationMs: number): void {
-  world.beforeStart = node => {
-    node.peerLevel = level;
-  };
-  world.timeline.after(durationMs * MS, () => {
-    world.report(`the nodes support levels above ${level}`);
+export class EarlierLevel {
+  readonly #world: World;
+  #isFinished = false;
+
+  constructor(world: World, level: number, durationMs: number) {
+    this.#world = world;
+    world.beforeStart = node => {
+      node.peerLevel = level;
+    };
+    world.timeline.after(durationMs * MS, () => this.finishUpgrade());
+  }
+
+  /** A recovery needs this: a leader without peers has raised the level by itself, and rejects earlier versions. */
+  finishUpgrade(): void {
+    if (this.#isFinished) return;
+    this.#isFinished = true;
+    const world = this.#world;
+    world.report('the nodes support all feature levels');
     world.beforeStart = () => {};
     for (const node of world.nodes) node.peerLevel = undefined;
     for (const path of world.machines.paths) path.breakConnection();
-  });
+  }
 }
 
 /** Rewrites a `set` of `/a` to the next version's `put`. Session writes are left alone, because they may be retries. */

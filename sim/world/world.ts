@@ -13,7 +13,7 @@ import { ReplyChecker } from '../checks/reply-checker.ts';
 import { messageOf, Violation, violationFromError } from '../checks/violation.ts';
 import { Administrator } from '../clients/administrator.ts';
 import type { ClientContext, RequestSender } from '../clients/attempt.ts';
-import { LeaseHolder } from '../clients/lease-holder.ts';
+import { LeaseHolder, type LeaseHolderOptions } from '../clients/lease-holder.ts';
 import { OrderedClient, OrderedConnection } from '../clients/ordered-client.ts';
 import { RandomClient, type RandomClientOptions } from '../clients/random-client.ts';
 import { RevokedUserClient } from '../clients/revoked-user-client.ts';
@@ -85,6 +85,7 @@ export class World {
   #violation: Violation | undefined;
   readonly watchers: SimWatcher[] = [];
   readonly #clients: (RequestSender | OrderedClient)[] = [];
+  #usesOnlyMembers = false;
   readonly #orderedClients: (OrderedClient | OrderedConnection)[] = [];
   readonly #trace: ((line: string) => void) | undefined;
 
@@ -267,8 +268,8 @@ export class World {
     this.#clients.push(new RandomClient(this.#clientContext(), options).attempts);
   }
 
-  addLeaseHolder(ttls: readonly number[]): void {
-    this.#clients.push(new LeaseHolder(this.#clientContext(), ttls).attempts);
+  addLeaseHolder(options: LeaseHolderOptions): void {
+    this.#clients.push(new LeaseHolder(this.#clientContext(), options).attempts);
   }
 
   addWatchOpener(root: string): void {
@@ -319,7 +320,14 @@ export class World {
     const { model } = this.ledger;
     const isCurrent = ({ raft }: SimNode) => raft?.state.lastApplied === this.ledger.lastIndex;
     const rng = this.rng.fork();
-    return { timeline, nodes, model, replyChecker, isCurrent, guard, trace, rewriteRequest, rng };
+    const targets = () => (this.#usesOnlyMembers && this.members.length > 0 ? this.members : nodes);
+    return { timeline, nodes, targets, model, replyChecker, isCurrent, guard, trace, rewriteRequest, rng };
+  }
+
+  /** Lets the clients avoid the machines that have left the cluster, which may be nearly all of them. */
+  restrictClientsToMembers(): void {
+    this.#usesOnlyMembers = true;
+    for (const watcher of this.watchers) watcher.restrictTo(() => this.members);
   }
 
   stopClients(): void {
