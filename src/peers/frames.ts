@@ -80,7 +80,13 @@ export class FrameReader {
   #readHeader(line: string): void {
     const parsed: unknown = JSON.parse(line);
     if (typeof parsed !== 'object' || parsed === null) throw new Error('frame header must be an object');
-    const { lines = 0, ...fields } = parsed as Readonly<Record<string, unknown>>;
+    // Most frames are only a header, which then needs no copy.
+    if (!('lines' in parsed)) {
+      this.#expectedLines = 0;
+      this.#header = parsed as Frame['header'];
+      return;
+    }
+    const { lines, ...fields } = parsed;
     this.#expectedLines = Number(lines);
     if (!(this.#expectedLines >= 0 && this.#expectedLines <= MAX_FRAME_LINES))
       throw new Error('too many lines in frame');

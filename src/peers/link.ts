@@ -161,7 +161,12 @@ class Link<Encoded> implements PeerLink {
   /** Lets the peer find out whether the main connection has stalled (see `StallDetector`). */
   #withFrameCount(frame: Frame): Frame {
     if (frame.probesStall !== true) return frame;
-    return { ...frame, header: { ...frame.header, sent: this.#outbox.frameCount } };
+    // Each linearizable read comes here, and V8 is slow to add a field after a spread.
+    return {
+      header: { sent: this.#outbox.frameCount, ...frame.header },
+      lines: frame.lines,
+      isControl: true,
+    };
   }
 
   redial(): void {
