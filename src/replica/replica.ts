@@ -260,7 +260,9 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     watches.afterReadyCycle();
 
     // A small heap can fill between two sweeps. Reads add no data, so a cycle of only reads leaves this to the sweep.
-    const hasOnlyReads = ready.reads.length > 0 && ready.entries.length === 0 && !isChangingStore;
+    const hasReads = ready.reads.length > 0 || reads.isWaiting;
+    const hasOnlyReads =
+      hasReads && ready.entries.length + ready.snapshotChunks.length === 0 && !isChangingStore;
     if (!hasOnlyReads) this.#updateMemory();
     const changes = clusterStatus.takeChanges();
     incomingSnapshot.afterReadyCycle();
