@@ -66,9 +66,9 @@ export class Switchboard {
   readonly #pendingConnects = new Set<PendingConnect>();
   #pace = 1;
   readonly #tunnels = new Set<Tunnel>();
-  /** The listeners of the routes, and of the nodes' proxy ports. */
-  readonly #listeners: TcpServer[] = [];
-  readonly #proxyPorts = new Map<string, number>();
+  readonly #routes: TcpServer[] = [];
+  /** The proxy port of each registered node. */
+  readonly #proxyListeners = new Map<string, TcpServer>();
 
   constructor() {
     this.#server = createServer((_request, response) => {
@@ -85,7 +85,10 @@ export class Switchboard {
     socket.on('close', () => this.#sockets.delete(socket));
   }
 
-  /** Listens on the given loopback port, or on any free port by default. Rejects if the port is in use. */
+  /**
+   * Listens on the given loopback port, or on any free port by default. Rejects if the port is in use, which lets a lab
+   * claim a block of ports. Registered nodes use ports of their own.
+   */
   async open(port = 0): Promise<void> {
     await once(this.#server.listen(port, '127.0.0.1'), 'listening');
   }
@@ -93,7 +96,7 @@ export class Switchboard {
   /**
    * Registers a node. The proxy only connects registered nodes.
    *
-   * Each gets a proxy port of its own, since libuv accepts one connection per listener and turn of the event loop. On a
+   * Each node gets a proxy port of its own, since libuv accepts one connection per listener and turn of the event loop. On a
    * busy machine a shared port would fall behind the nodes' retries, and then serve only attempts that have timed out.
    */
   async register(id: string, address: string): Promise<void> {
@@ -101,14 +104,8 @@ export class Switchboard {
     const listener = createTcpServer({ allowHalfOpen: true, noDelay: true }, socket =>
       this.#server.emit('connection', socket),
     );
-    this.#proxyPorts.set(id, await this.#listen(listener));
-  }
-
-  /** Resolves with the port. */
-  async #listen(listener: TcpServer): Promise<number> {
-    this.#listeners.push(listener);
+    this.#proxyListeners.set(id, listener);
     await once(listener.listen(0, '127.0.0.1'), 'listening');
-    return (listener.address() as AddressInfo).port;
   }
 
   /** Removes a node. Later connections to it are rejected. */
@@ -116,6 +113,8 @@ export class Switchboard {
     for (const [address, other] of this.#idsByAddress) if (other === id) this.#idsByAddress.delete(address);
     for (const [name, { from, to }] of this.#links) if (from === id || to === id) this.#links.delete(name);
     this.#delays.delete(id);
+    this.#proxyListeners.get(id)?.close();
+    this.#proxyListeners.delete(id);
     for (const pending of this.#pendingConnects) {
       if (pending.from !== id && pending.to !== id) continue;
       this.#pendingConnects.delete(pending);
@@ -125,7 +124,7 @@ export class Switchboard {
 
   /** The value for the `--peer-proxy` of a node. */
   proxyOf(id: string): string {
-    const port = this.#proxyPorts.get(id) ?? (this.#server.address() as AddressInfo).port;
+    const { port } = (this.#proxyListeners.get(id) ?? this.#server).address() as AddressInfo;
     return `http://${id}@127.0.0.1:${port}`;
   }
 
@@ -137,7 +136,9 @@ export class Switchboard {
       this.#pendingConnects.add({ from, to, socket, early: [], due: 0, isRouted: true });
       this.#connectPending();
     });
-    return formatAddress({ host: '127.0.0.1', port: await this.#listen(route) });
+    this.#routes.push(route);
+    await once(route.listen(0, '127.0.0.1'), 'listening');
+    return formatAddress({ host: '127.0.0.1', port: (route.address() as AddressInfo).port });
   }
 
   /** The link from one node to another. A connection needs the links of both directions. */
@@ -263,7 +264,7 @@ export class Switchboard {
   }
 
   async close(): Promise<void> {
-    const closed = [this.#server, ...this.#listeners].map(
+    const closed = [this.#server, ...this.#routes, ...this.#proxyListeners.values()].map(
       server => new Promise(resolve => server.close(resolve)),
     );
     for (const socket of this.#sockets) socket.destroy();

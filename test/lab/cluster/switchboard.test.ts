@@ -247,6 +247,13 @@ describe('the switchboard between nodes', () => {
     expect((await call).status).to.equal(404);
   });
 
+  it('closes the proxy port of a node that was removed', async () => {
+    const { port } = new URL(board.proxyOf('b'));
+    board.unregister('b');
+    const [error] = await once(connect(Number(port), '127.0.0.1'), 'error');
+    expect(error.code).to.equal('ECONNREFUSED');
+  });
+
   it('a cut can affect one direction only', async () => {
     const local = await tunnel();
     board.cut('a', 'b');
