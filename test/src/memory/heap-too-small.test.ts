@@ -1,5 +1,7 @@
 import { expect } from 'chai';
+import { snapshotLimitsOf } from '../../../src/memory/headroom.ts';
 import { isAboutToAbort } from '../../../src/memory/heap-too-small.ts';
+import { Ledger } from '../../../src/memory/ledger.ts';
 import { UNLIMITED_HEAP } from '../../../src/ports/memory.ts';
 
 describe('a heap that has no room for further state', () => {
@@ -21,6 +23,18 @@ describe('a heap that has no room for further state', () => {
 
   it('a state that a leader would have admitted may use 95% of a small heap', () => {
     expect([isFullAt(75, 80, true), isFullAt(77, 80, true)]).to.deep.equal([false, true]);
+  });
+
+  it('a follower accepts no snapshot that it could not load at its next start', () => {
+    const runtimeMebibytes = 7.6;
+    for (const mebibytes of [32, 64, 80, 128, 1_000]) {
+      const { stateBytes } = snapshotLimitsOf(
+        new Ledger({ ...UNLIMITED_HEAP, capacityBytes: mebibytes * MEBIBYTE }),
+      );
+      expect(isFullAt(stateBytes / MEBIBYTE + runtimeMebibytes, mebibytes), `${mebibytes} MiB`).to.equal(
+        false,
+      );
+    }
   });
 
   it('a large heap can be used up to 95%, and a tiny one up to 85%', () => {
