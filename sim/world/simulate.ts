@@ -25,7 +25,7 @@ const LEASE_TTLS = [
   [2, 3, 5, 8, 30],
   [40, 50],
 ];
-/** While no lease is within 20 seconds of its end, the leader rarely logs the time. With these, that lasts a whole run. */
+/** These TTLs keep every lease more than 20 seconds from its end for a whole run, so the leader rarely logs the time. */
 const LONG_LEASE_TTLS = [90, 300];
 const MIB = 1_048_576;
 /** The random client deletes open-ended ranges, so its keys must sort after those of all other clients. */

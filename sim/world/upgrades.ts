@@ -50,20 +50,29 @@ export class RollingUpgrades {
  */
 export class EarlierLevel {
   readonly #world: World;
-  #isFinished = false;
+  readonly #level: number;
+  #isOver = false;
 
   constructor(world: World, level: number, durationMs: number) {
     this.#world = world;
+    this.#level = level;
     world.beforeStart = node => {
       node.peerLevel = level;
     };
-    world.timeline.after(durationMs * MS, () => this.finishUpgrade());
+    world.timeline.after(durationMs * MS, () => this.#end());
   }
 
-  /** A recovery needs this: a leader without peers has raised the level by itself, and rejects earlier versions. */
+  /**
+   * A leader without peers may have raised the level by itself, and then rejects earlier versions. Otherwise the
+   * recovery needs no upgrade, whose reconnects would hide a link that is stuck.
+   */
   finishUpgrade(): void {
-    if (this.#isFinished) return;
-    this.#isFinished = true;
+    if (this.#world.ledger.model.level > this.#level) this.#end();
+  }
+
+  #end(): void {
+    if (this.#isOver) return;
+    this.#isOver = true;
     const world = this.#world;
     world.report('the nodes support all feature levels');
     world.beforeStart = () => {};

@@ -324,7 +324,7 @@ export class World {
     return { timeline, nodes, targets, model, replyChecker, isCurrent, guard, trace, rewriteRequest, rng };
   }
 
-  /** Lets the clients avoid the machines that have left the cluster, which may be nearly all of them. */
+  /** Keeps single requests and watchers away from the machines that have left the cluster, which may be nearly all. */
   restrictClientsToMembers(): void {
     this.#usesOnlyMembers = true;
     for (const watcher of this.watchers) watcher.restrictTo(() => this.members);
