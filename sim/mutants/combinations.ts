@@ -3,7 +3,10 @@ import type { Mutant } from './mutant.ts';
 const CLUSTER_TIME_FILE = 'src/replica/leases/cluster-time.js';
 const RENEWALS_FILE = 'src/replica/leases/renewals.js';
 
-/** Bugs that show only where several features meet. No scenario aims at them: seeds find them all. */
+/**
+ * Bugs that show only where several features meet. No scenario aims at them, and seeds find them all. The two that name a
+ * unit test take hundreds or thousands of seeds ("no lease expires late"), which is too many for each run.
+ */
 export const COMBINATION_MUTANTS: readonly Mutant[] = [
   {
     name: 'the log evicts entries that are handed out but not applied',
@@ -43,21 +46,27 @@ export const COMBINATION_MUTANTS: readonly Mutant[] = [
       },
       { file: CLUSTER_TIME_FILE, find: 'return isNeeded && ', replace: 'return false && ' },
     ],
-    caughtBy: { run: 'world', property: 'no lease expires late', fromSeed: 807 },
+    caughtBy: {
+      file: 'test/src/replica/leases/cluster-time.test.js',
+      title: 'the pause of a follower does not set its cluster time back',
+    },
   },
   {
     name: 'rejected grants postpone the closing of a lease',
     file: RENEWALS_FILE,
     find: 'if (isDue && ',
     replace: 'if (isDue && !this.#isPending(open.awaited) && ',
-    caughtBy: { run: 'world', property: 'no lease expires late', fromSeed: 3187 },
+    caughtBy: {
+      file: 'test/src/replica/leases/renewals.test.js',
+      title: 'does not wait for a request that will be rejected, at feature level 10',
+    },
   },
   {
     name: 'the closing of a lease overrides a renewal in flight',
     file: RENEWALS_FILE,
     find: 'if (!this.#isPending(awaited))',
     replace: 'if (true)',
-    caughtBy: { run: 'world', property: 'nothing expires early', fromSeed: 85 },
+    caughtBy: { run: 'world', property: 'nothing expires early', fromSeed: 464 },
   },
   {
     name: 'a registry that is over maxProperties accepts every leased key',
