@@ -57,7 +57,10 @@ function includes(actual: unknown, expected: unknown): boolean {
   return Object.entries(expected).every(([name, value]) => includes((actual as Fields)[name], value));
 }
 
-/** A page of `changes` has only changes that happened. If it is the only page, it lacks none without a lease. */
+/**
+ * A page of `changes` has only changes that happened. If it is the only page, it lacks only those that kept versions may
+ * omit: changes of leased keys, and of keys that one transaction created and removed.
+ */
 export function checkChanges(
   { keys }: Model,
   request: RequestOf<'changes'>,
@@ -82,7 +85,8 @@ export function checkChanges(
   for (let rev = reply.before.rev + 1; rev <= reply.rev; rev += 1)
     for (const change of keys.changesOf(rev)) {
       const isLeased = (change.before.lease ?? change.after.lease) !== undefined;
-      if (isRequested(change.key) && !isLeased && !listed.has(change))
+      const hadValue = (change.before.value ?? change.after.value) !== null;
+      if (isRequested(change.key) && hadValue && !isLeased && !listed.has(change))
         violated('the history shows what happened', `${abbreviate(request)} lacks ${change.key} at ${rev}`);
     }
 }
