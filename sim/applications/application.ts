@@ -45,6 +45,7 @@ export class Application {
   state: 'running' | 'closed' | 'killed' = 'running';
   readonly #killListeners: (() => void)[] = [];
   readonly #closeController = new AbortController();
+  #hasConnected = false;
   #pauses = 0;
   #lastValue = 0;
 
@@ -55,6 +56,9 @@ export class Application {
     const onThrow = (error: unknown): void => run.fail(name, error);
     this.host = run.simulation.createHost(name, { clockRate: run.randomClockRate(), onThrow });
     this.client = this.host.adopt(() => run.connect(addresses, APPLICATION_LOGIN));
+    this.client.on('connected', () => {
+      this.#hasConnected = true;
+    });
   }
 
   /** Whether the process can react to anything now. */
@@ -112,6 +116,7 @@ export class Application {
     if (controller) void this.idle(run.rng.pick([5, 300])).then(() => controller.abort());
     const signal = controller?.signal ?? this.signal;
     const hadFault = this.trackFaults();
+    const mustLogIn = run.hasAccessControl && !this.#hasConnected;
     try {
       await workload(this, signal);
       run.count(name, this.name);
@@ -119,7 +124,9 @@ export class Application {
       if (error instanceof ClientError) {
         const details = `${this.name} fails in ${name} with ${error.code}: ${error.message}`;
         run.trace(details);
-        const isExplained = this.#isExplained(error, name, signal, hadFault());
+        // A node hashes one password at a time, so a login can use up a short `wait` for a lock.
+        const isSlowLogin = mustLogIn && error.code === 'TIMEOUT' && error.op === 'lock';
+        const isExplained = isSlowLogin || this.#isExplained(error, name, signal, hadFault());
         run.check('a call fails only with an error that a fault explains', isExplained, details);
       } else if (!(error instanceof CallbackError)) run.fail(`${this.name} in ${name}`, error);
     }
