@@ -62,7 +62,7 @@ function includes(actual: unknown, expected: unknown): boolean {
  * omit: changes of leased keys, and of keys that one transaction created and removed.
  */
 export function checkChanges(
-  { keys }: Model,
+  { keys, policies }: Model,
   request: RequestOf<'changes'>,
   reply: ReplyOf<'changes'>,
 ): void {
@@ -85,8 +85,9 @@ export function checkChanges(
   for (let rev = reply.before.rev + 1; rev <= reply.rev; rev += 1)
     for (const change of keys.changesOf(rev)) {
       const isLeased = (change.before.lease ?? change.after.lease) !== undefined;
-      const hadValue = (change.before.value ?? change.after.value) !== null;
-      if (isRequested(change.key) && hadValue && !isLeased && !listed.has(change))
+      const mayNotBeKept =
+        policies.hasEverKeptVersions && (change.before.value ?? change.after.value) === null;
+      if (isRequested(change.key) && !mayNotBeKept && !isLeased && !listed.has(change))
         violated('the history shows what happened', `${abbreviate(request)} lacks ${change.key} at ${rev}`);
     }
 }

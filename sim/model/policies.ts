@@ -24,6 +24,7 @@ export class Policies {
   readonly byPrefix = new Map<string, ModelPolicy>();
   hasStandardSchemas = false;
   hasEverEncrypted = false;
+  hasEverKeptVersions = false;
 
   change(request: RequestOf<'set-policy'> | RequestOf<'remove-policy'>): void {
     const { prefix } = request;
@@ -43,6 +44,7 @@ export class Policies {
     else if (request.partial === false) delete policy.partial;
     for (const name of request.unset ?? []) delete policy[name];
     if (policy.encrypt !== undefined && policy.recipients === undefined) throw new Rejection('BAD_REQUEST');
+    this.hasEverKeptVersions ||= policy.keepVersions !== undefined;
     this.hasEverEncrypted ||= policy.encrypt !== undefined;
     this.byPrefix.set(prefix, policy);
   }
