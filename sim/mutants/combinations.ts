@@ -55,7 +55,7 @@ export const COMBINATION_MUTANTS: readonly Mutant[] = [
     name: 'rejected grants postpone the closing of a lease',
     file: RENEWALS_FILE,
     find: 'if (isDue && ',
-    replace: 'if (isDue && !this.#isPending(open.awaited) && ',
+    replace: 'if (isDue && !isInFlight(this.#context.state, open.awaited) && ',
     caughtBy: {
       file: 'test/src/replica/leases/renewals.test.js',
       title: 'does not wait for a request that will be rejected, at feature level 10',
@@ -64,7 +64,7 @@ export const COMBINATION_MUTANTS: readonly Mutant[] = [
   {
     name: 'the closing of a lease overrides a renewal in flight',
     file: RENEWALS_FILE,
-    find: 'if (!this.#isPending(awaited))',
+    find: 'if (!isInFlight(this.#context.state, awaited))',
     replace: 'if (true)',
     caughtBy: { run: 'world', property: 'nothing expires early', fromSeed: 464 },
   },

@@ -2,6 +2,7 @@ import { getOwn } from '../../collections/get-own.ts';
 import { removedNodeMessage } from '../../peers/handshake.ts';
 import type { Responder } from '../../ports/requests.ts';
 import type { Core, Timing } from '../../raft/core.ts';
+import type { Position } from '../../raft/log.ts';
 import type { State } from '../../raft/state.ts';
 import type { NodeAddress } from '../../wire/address.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
@@ -45,6 +46,14 @@ export function noQuorum(): Failure {
 /** Whether a request has waited long enough for a leader. A removed node will never know one. */
 export function isLeaderWaitOver({ state, membership }: Core, until: number, now: number): boolean {
   return state.leader === null && (membership.isRemoved || now > until);
+}
+
+/** A position that is never in flight. */
+export const NO_ENTRY: Position = { term: 0, index: 0 };
+
+/** Whether an entry that this node proposed is yet to be applied. Once the term has changed, it may never be. */
+export function isInFlight(state: State, { term, index }: Position): boolean {
+  return index > state.lastApplied && term === state.term;
 }
 
 /** The role of this node, as `status` names it. */

@@ -12,7 +12,7 @@ import { parseJson } from '../../wire/json.ts';
 import type { RequestOf } from '../../wire/ops.ts';
 import type { ReplyOf } from '../../wire/replies.ts';
 import { failed, type Outcome } from '../../wire/reply.ts';
-import { leaderOf } from '../cluster/leadership.ts';
+import { isInFlight, leaderOf, NO_ENTRY } from '../cluster/leadership.ts';
 import type { ReplicaContext } from '../context.ts';
 import type { Reads } from '../reads/reads.ts';
 import type { ClusterTime } from './cluster-time.ts';
@@ -42,8 +42,6 @@ interface OpenLease {
 
 type Context = Pick<ReplicaContext, 'store' | 'state' | 'clock'>;
 
-const NOWHERE: Position = { index: 0, term: 0 };
-
 /**
  * Keeps most lease renewals out of the log, where each would cost every node an fsync.
  *
@@ -63,7 +61,7 @@ export class Renewals {
   /** Leader only: the latest run of consecutive renewals in the log. */
   #run = { term: 0, from: 0, to: 0 };
   /** Leader only: how many leases the entries up to `until` are about to open. */
-  #opening = { count: 0, until: NOWHERE };
+  #opening = { count: 0, until: NO_ENTRY };
   /** Leader only: the leases that were renewed in memory, and that no heartbeat has reported yet. */
   readonly #unannounced = new Set<LeaseId>();
   /** Leader only: the renewed leases that the current round of heartbeats reports to the followers. */
@@ -90,7 +88,7 @@ export class Renewals {
           windowEndsAt: 0,
           renewedAt: time,
           closesAt: 0,
-          awaited: NOWHERE,
+          awaited: NO_ENTRY,
         });
   }
 
@@ -117,7 +115,8 @@ export class Renewals {
       const lease = store.leases.get(id);
       const open = this.#findOpen(lease);
       if (lease === undefined || open?.term !== state.term || clockTime > open.windowEndsAt) return false;
-      if (this.#isPending(open.awaited) || checkLeaseUse(store, responder.login, id)) return false;
+      if (isInFlight(this.#context.state, open.awaited) || checkLeaseUse(store, responder.login, id))
+        return false;
       renewed.push([lease, open]);
     }
     for (const [lease, open] of renewed) {
@@ -159,7 +158,7 @@ export class Renewals {
   /** The `ahead` field for a logged renewal, which lets later ones skip the log; undefined if renewals are rare. */
   aheadField(request: RequestOf<'renew'>, index: number, now: number): { ahead: number } | undefined {
     if (!this.#maySkipLog(request, index)) return undefined;
-    if (!this.#isPending(this.#opening.until)) this.#opening.count = 0;
+    if (!isInFlight(this.#context.state, this.#opening.until)) this.#opening.count = 0;
     const ids = leasesOf(request);
     if (this.#open.size + this.#opening.count + ids.length > MAX_OPEN_LEASES) return undefined;
     const isFrequent = (id: LeaseId) => now - this.#lastRenewalOf(id) <= RENEWAL_WINDOW_MS;
@@ -187,7 +186,7 @@ export class Renewals {
   #closingOf(id: LeaseId, { term, renewedAt, loggedRenewal, awaited }: OpenLease, now: number): LastRenewal {
     const { store, state } = this.#context;
     if (term !== state.term) return [id, now];
-    if (!this.#isPending(awaited)) return [id, renewedAt];
+    if (!isInFlight(this.#context.state, awaited)) return [id, renewedAt];
     return store.level >= FEATURE_LEVEL.conditionalClosing ? [id, renewedAt, loggedRenewal] : [id, now];
   }
 
@@ -214,11 +213,6 @@ export class Renewals {
     else this.#run = { term, from: index, to: index };
     if (command.ahead !== undefined)
       this.#opening = { count: this.#opening.count + ids.length, until: { index, term } };
-  }
-
-  #isPending({ index, term }: Position): boolean {
-    const { state } = this.#context;
-    return term === state.term && index > state.lastApplied;
   }
 
   /** Adds the cluster time and the latest renewals. Followers need those only to report the time that a lease has left. */

@@ -11,9 +11,8 @@ import { excerpt } from '../../wire/text.ts';
 import type { ReplicaContext } from '../context.ts';
 import type { Slice } from '../scheduler.ts';
 import { commandOf } from './command.ts';
-import { type Batch, DEFER, type Gate, PASS, type Verdict, WAIT } from './gates.ts';
+import { type Batch, DEFER, type Gate, PASS, type Verdict } from './gates.ts';
 import type { PendingWrite } from './proposal-queue.ts';
-import type { SchemaGate } from './schema-gate.ts';
 
 type Context = Pick<ReplicaContext, 'store' | 'scheduler' | 'scheduleReadyCycle'>;
 
@@ -29,17 +28,15 @@ interface Search {
  * log would also store a branch that does not run.
  *
  * The applied policies are those in force at the write's index: a new leader proposes nothing before it has applied its
- * no-op, and writes wait while a policy change of this term is not applied.
+ * no-op, and `RuleChangeGate` holds writes while a policy change of this term is not applied.
  */
 export class EncryptionGate implements Gate {
   readonly #context: Context;
-  readonly #schemas: Pick<SchemaGate, 'isPolicyChangePending'>;
   readonly #searches = new WeakMap<WriteRequest, Search>();
   #slice: Slice | undefined;
 
-  constructor(context: Context, schemas: Pick<SchemaGate, 'isPolicyChangePending'>) {
+  constructor(context: Context) {
     this.#context = context;
-    this.#schemas = schemas;
   }
 
   startBatch(): void {
@@ -51,7 +48,6 @@ export class EncryptionGate implements Gate {
     const { store, scheduler, scheduleReadyCycle } = this.#context;
     const { policies } = store;
     if (policies.encrypting.length === 0 || request.op === 'renew') return PASS;
-    if (this.#schemas.isPolicyChangePending) return WAIT;
     const known = this.#searches.get(request);
     const search =
       known?.policies === policies

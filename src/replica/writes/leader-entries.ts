@@ -3,6 +3,7 @@ import type { FailedLoginsCommand, TimeCommand, TokenKeyCommand } from '../../st
 import { THRESHOLDS } from '../../tuning/thresholds.ts';
 import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
 import type { ClusterFeatureLevel } from '../cluster/cluster-level.ts';
+import { isInFlight, NO_ENTRY } from '../cluster/leadership.ts';
 import type { ReplicaContext } from '../context.ts';
 import type { ClusterTime } from '../leases/cluster-time.ts';
 import type { Renewals } from '../leases/renewals.ts';
@@ -19,7 +20,7 @@ export class LeaderEntries {
   readonly #renewals: Renewals;
   readonly #newTokenKey: (() => string) | undefined;
   /** The last entry proposed here. Within a term, no further entry is proposed until this one is applied. */
-  #lastProposed: Position = { index: 0, term: 0 };
+  #lastProposed: Position = NO_ENTRY;
 
   constructor(
     context: Context,
@@ -41,9 +42,7 @@ export class LeaderEntries {
   propose(): void {
     const { core, state, storage, scheduleReadyCycle } = this.#context;
     const clusterTime = this.#time.dueTime(this.#renewals.openCount);
-    const { index, term } = this.#lastProposed;
-    const isInFlight = term === state.term && state.lastApplied < index;
-    if (!this.#time.canPropose || isInFlight || storage.isFull) return;
+    if (!this.#time.canPropose || isInFlight(state, this.#lastProposed) || storage.isFull) return;
     const command =
       this.#featureLevel.proposeUpgrade() ??
       this.#tokenKeyCommand() ??

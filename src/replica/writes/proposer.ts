@@ -37,6 +37,8 @@ export class Proposer {
   readonly #context: Context;
   readonly #time: ClusterTime;
   readonly #gates: readonly Gate[];
+  /** Every node calls these for every entry, so the gates without `onApplied` are left out. */
+  readonly #applyingGates: readonly Gate[];
   readonly #queue: ProposalQueue;
   readonly #maxUncommittedBytes: number;
 
@@ -44,6 +46,7 @@ export class Proposer {
     this.#context = context;
     this.#time = time;
     this.#gates = gates;
+    this.#applyingGates = gates.filter(gate => gate.onApplied !== undefined);
     this.#maxUncommittedBytes = context.ledger.accounts.log.maxBytes;
     this.#queue = new ProposalQueue(context.leaderTimeout / 4, this.#maxUncommittedBytes);
     this.logged = new LoggedWrites(context, ({ size, loggedAt }) => {
@@ -153,7 +156,7 @@ export class Proposer {
   }
 
   onApplied(entry: Position, outcome: Outcome | undefined): void {
-    for (const gate of this.#gates) gate.onApplied?.(entry.index);
+    for (const gate of this.#applyingGates) gate.onApplied?.(entry.index);
     this.logged.onApplied(entry, outcome);
   }
 

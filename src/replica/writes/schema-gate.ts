@@ -1,17 +1,18 @@
+import type { Position } from '../../raft/log.ts';
 import { addedViolations, isInDocument } from '../../schema/document-validation.ts';
 import { exactViolations, involvesOutline, writesOutline } from '../../schema/exact-validation.ts';
 import { maySpanKeys } from '../../schema/policy-schemas.ts';
 import { checkSchema, findViolations } from '../../schema/write-validation.ts';
-import type { AccessRequest } from '../../state/access.ts';
 import type { Command } from '../../state/command-levels.ts';
 import type { Revision } from '../../state/history.ts';
-import type { Policies, Policy, PolicyRequest } from '../../state/policies.ts';
+import type { Policies, Policy } from '../../state/policies.ts';
 import { keyViewOf } from '../../state/validate.ts';
 import { type Findings, schemasAffectedBy } from '../../state/violations.ts';
 import type { Work } from '../../state/work.ts';
 import { failure } from '../../wire/errors.ts';
-import type { OpName, WriteRequest } from '../../wire/ops.ts';
+import type { WriteRequest } from '../../wire/ops.ts';
 import type { Violation } from '../../wire/policy-ops.ts';
+import { isInFlight, NO_ENTRY } from '../cluster/leadership.ts';
 import type { ReplicaContext } from '../context.ts';
 import type { ClusterTime } from '../leases/cluster-time.ts';
 import type { Slice } from '../scheduler.ts';
@@ -19,31 +20,13 @@ import { commandOf } from './command.ts';
 import { type Batch, DEFER, type Gate, PASS, type Verdict, WAIT } from './gates.ts';
 import { type DryRun, Lookahead } from './lookahead.ts';
 import type { PendingWrite } from './proposal-queue.ts';
+import type { RuleChangeGate } from './rule-change-gate.ts';
 import { NOT_VALIDATED, withheldFields } from './withheld-values.ts';
 
 type Context = Pick<ReplicaContext, 'store' | 'state' | 'scheduler' | 'scheduleReadyCycle'>;
 
-/** A permission can depend on which keys exist when the write is applied. Assuming none is the most permissive. */
-const NO_KEYS = { isEmpty: () => true };
-
 /** The time slice of a Ready cycle is divided into this many, so that one slow schema does not starve the others. */
 const SLICES_PER_CYCLE = 4;
-
-/** The writes that change how later writes are validated. */
-const RULE_CHANGES: Readonly<Partial<Record<OpName, 'access' | 'policy'>>> = {
-  'set-user': 'access',
-  'remove-user': 'access',
-  'set-role': 'access',
-  'remove-role': 'access',
-  access: 'access',
-  'set-policy': 'policy',
-  'remove-policy': 'policy',
-} satisfies Record<AccessRequest['op'], 'access'> & Record<PolicyRequest['op'], 'policy'>;
-
-interface LogPosition {
-  readonly term: number;
-  readonly index: number;
-}
 
 /** A validation that takes several cycles. It starts over if any of the other fields has changed. */
 interface Unfinished {
@@ -56,19 +39,15 @@ interface Unfinished {
 /**
  * Validates the leader's writes against the schemas before they enter the log. Writes under the same schema are
  * validated one at a time, and unrelated writes may overtake them.
- *
- * A write must meet the schemas that are in force at its own index, so after a policy change the leader proposes nothing
- * until it has applied that change. A request that is going to be denied delays nothing.
  */
 export class SchemaGate implements Gate {
   readonly #context: Context;
   readonly #time: Pick<ClusterTime, 'now'>;
+  readonly #rules: Pick<RuleChangeGate, 'willBeDenied'>;
   readonly #lookahead: Lookahead;
-  #policyChange: LogPosition = { term: 0, index: 0 };
-  #accessChange: LogPosition = { term: 0, index: 0 };
-  #outlineChange: LogPosition = { term: 0, index: 0 };
+  #outlineChange: Position = NO_ENTRY;
   /** The entries with withheld values that are not applied yet, by `retryIdOf`. */
-  readonly #withheld = new Map<string, LogPosition>();
+  readonly #withheld = new Map<string, Position>();
   readonly #unfinished = new WeakMap<WriteRequest, Unfinished>();
   readonly #schemasByTransaction = new WeakMap<
     WriteRequest,
@@ -84,9 +63,10 @@ export class SchemaGate implements Gate {
   /** Whether the last step of a validation was part of a dry run. */
   #isInDryRun = false;
 
-  constructor(context: Context, time: Pick<ClusterTime, 'now'>) {
+  constructor(context: Context, time: Pick<ClusterTime, 'now'>, rules: Pick<RuleChangeGate, 'willBeDenied'>) {
     this.#context = context;
     this.#time = time;
+    this.#rules = rules;
     this.#lookahead = new Lookahead(context);
   }
 
@@ -97,14 +77,9 @@ export class SchemaGate implements Gate {
     this.#slice = undefined;
   }
 
-  get isPolicyChangePending(): boolean {
-    return this.#isPending(this.#policyChange);
-  }
-
   check(write: PendingWrite): Verdict {
     const { request } = write;
     if (request.op === 'renew') return PASS; // it writes no keys, and must not wait for anything
-    if (this.isPolicyChangePending) return WAIT;
     if (this.#withheld.size > 0 && this.#awaitsFirstAttempt(request)) return DEFER;
     const schemas = this.#schemasOf(request);
     if (schemas.length === 0 && (request.op !== 'set-policy' || request.schema === undefined)) return PASS;
@@ -123,7 +98,7 @@ export class SchemaGate implements Gate {
   /** A retry is known as one, and has its values withheld too, only once the first attempt is applied. */
   #awaitsFirstAttempt(request: WriteRequest): boolean {
     const first = this.#withheld.get(retryIdOf(request));
-    return first !== undefined && this.#isPending(first);
+    return first !== undefined && isInFlight(this.#context.state, first);
   }
 
   /** The schemas that a write affects. Cached for transactions, which can be large and are rechecked while deferred. */
@@ -162,40 +137,21 @@ export class SchemaGate implements Gate {
     return this.#isInDryRun ? WAIT : DEFER;
   }
 
-  onProposed({ request, responder }: PendingWrite, command: Command, index: number): void {
-    const { op } = request;
-    if (op !== 'renew') this.#lookahead.onProposed();
+  onProposed({ request }: PendingWrite, command: Command, index: number): void {
+    if (request.op !== 'renew') this.#lookahead.onProposed();
     if (writesOutline(request)) this.#outlineChange = { term: this.#context.state.term, index };
     if ('withheld' in command && request.session !== undefined)
       this.#withheld.set(retryIdOf(request), { term: this.#context.state.term, index });
-    if (op === 'set') return;
-    const change = RULE_CHANGES[op];
-    if (change === undefined || this.#willBeDenied(request, responder.login)) return;
-    const position = { term: this.#context.state.term, index };
-    if (change === 'policy') this.#policyChange = position;
-    else this.#accessChange = position;
   }
 
   onApplied(index: number): void {
     this.#lookahead.onApplied(index);
-    if (index === this.#policyChange.index) this.#context.scheduleReadyCycle();
     if (this.#withheld.size === 0) return;
     for (const [id, position] of this.#withheld) {
       if (position.index > index) break;
       this.#withheld.delete(id);
       this.#context.scheduleReadyCycle();
     }
-  }
-
-  #isPending({ term, index }: LogPosition): boolean {
-    const { state } = this.#context;
-    return index > state.lastApplied && term === state.term;
-  }
-
-  /** Whether a write is certain to fail its permission check. False while a permission change is not applied yet. */
-  #willBeDenied(request: WriteRequest, login: number | undefined): boolean {
-    if (this.#isPending(this.#accessChange)) return false;
-    return this.#context.store.access.checkPermission(login, request, NO_KEYS) !== undefined;
   }
 
   *#validate(write: PendingWrite, schemas: readonly Policy[]): Work<Verdict> {
@@ -212,10 +168,11 @@ export class SchemaGate implements Gate {
       return { type: 'reject', failure: failure('BAD_REQUEST', message, { field: 'schema' }) };
     }
     // The entry is still logged, since it may be the retry of a write whose result a session retains.
-    if (this.#willBeDenied(request, responder.login))
+    if (this.#rules.willBeDenied(request, responder.login))
       return request.op === 'remove' ? PASS : { type: 'pass', fields: NOT_VALIDATED };
     // Under an outline, single keys too are checked on the result of the dry run. The store lacks a pending outline.
-    const isExact = this.#isPending(this.#outlineChange) || involvesOutline(request, schemas, store);
+    const isExact =
+      isInFlight(this.#context.state, this.#outlineChange) || involvesOutline(request, schemas, store);
     const checksKeysLater = (policy: Policy) => isExact && policy.isStandard === true;
     const schemasOf = (key: string) => policies.schemasOf(key).filter(policy => !checksKeysLater(policy));
     const violations = yield* findViolations(schemasOf, request);

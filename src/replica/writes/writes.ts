@@ -21,6 +21,7 @@ import { WriteForwarder } from './forwarder.ts';
 import { FeatureLevelGate, MemoryGate, RenewalGate } from './gates.ts';
 import type { PendingWrite } from './proposal-queue.ts';
 import { Proposer } from './proposer.ts';
+import { RuleChangeGate } from './rule-change-gate.ts';
 import { SchemaGate } from './schema-gate.ts';
 
 interface Dependencies {
@@ -43,13 +44,14 @@ export class Writes {
 
   constructor(context: ReplicaContext, { forwarding, time, featureLevel, renewals }: Dependencies) {
     this.#context = context;
-    const schemaGate = new SchemaGate(context, time);
+    const ruleChanges = new RuleChangeGate(context);
     this.#proposer = new Proposer(context, time, [
       new FeatureLevelGate(featureLevel),
       new MemoryGate(context),
       new RenewalGate(renewals),
-      new EncryptionGate(context, schemaGate),
-      schemaGate,
+      ruleChanges,
+      new EncryptionGate(context),
+      new SchemaGate(context, time, ruleChanges),
     ]);
     this.#forwarder = new WriteForwarder(context, forwarding, featureLevel, {
       route: write => this.#route(write),

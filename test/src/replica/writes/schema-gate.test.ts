@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import type { Proposal } from '../../../../src/raft/log.ts';
+import { RuleChangeGate } from '../../../../src/replica/writes/rule-change-gate.ts';
 import { SchemaGate } from '../../../../src/replica/writes/schema-gate.ts';
 import type { Command } from '../../../../src/state/command-levels.ts';
 import { apply } from '../../../../src/state/commands.ts';
@@ -23,6 +24,7 @@ const writeOf = (request: object, login?: number) => ({
 
 describe('the validation of proposals under access control', () => {
   let store: Store;
+  let rules: RuleChangeGate;
   let gate: SchemaGate;
 
   beforeEach(() => {
@@ -36,7 +38,8 @@ describe('the validation of proposals under access control', () => {
     ])
       expect(apply(store, command as Command).ok).to.equal(true);
     const context = { store, state: { term: 1, lastApplied: 10 }, scheduler: new FakeNode().scheduler };
-    gate = new SchemaGate(context as never, { now: () => 0 });
+    rules = new RuleChangeGate(context as never);
+    gate = new SchemaGate(context as never, { now: () => 0 }, rules);
   });
 
   function violationsOf(login: number) {
@@ -55,18 +58,18 @@ describe('the validation of proposals under access control', () => {
   });
 
   it('a policy change delays later writes only if its user may make it', () => {
-    gate.onProposed(writeOf(GRANT, ANN), NO_COMMAND, 11);
-    gate.onProposed(writeOf(REMOVE_POLICY, ANN), NO_COMMAND, 12);
-    expect(violationsOf(ROOT)[0]).to.include({ rule: 'additionalProperties' });
-    gate.onProposed(writeOf(REMOVE_POLICY, ROOT), NO_COMMAND, 13);
-    expect(gate.check(writeOf(WRITE, ROOT)).type).to.equal('wait');
+    rules.onProposed(writeOf(GRANT, ANN), NO_COMMAND, 11);
+    rules.onProposed(writeOf(REMOVE_POLICY, ANN), NO_COMMAND, 12);
+    expect(rules.check(writeOf(WRITE, ROOT)).type).to.equal('pass');
+    rules.onProposed(writeOf(REMOVE_POLICY, ROOT), NO_COMMAND, 13);
+    expect(rules.check(writeOf(WRITE, ROOT)).type).to.equal('wait');
   });
 
   it('no denial is assumed while a change of permissions is in the log', () => {
-    gate.onProposed(writeOf(GRANT, ROOT), NO_COMMAND, 11);
+    rules.onProposed(writeOf(GRANT, ROOT), NO_COMMAND, 11);
     expect(violationsOf(ANN)[0]).to.include({ rule: 'additionalProperties' });
-    gate.onProposed(writeOf(REMOVE_POLICY, ANN), NO_COMMAND, 12);
-    expect(gate.check(writeOf(WRITE, ROOT)).type).to.equal('wait');
+    rules.onProposed(writeOf(REMOVE_POLICY, ANN), NO_COMMAND, 12);
+    expect(rules.check(writeOf(WRITE, ROOT)).type).to.equal('wait');
   });
 });
 
@@ -78,7 +81,7 @@ describe('the time that the validation of proposals takes', () => {
   beforeEach(() => {
     node = new FakeNode();
     node.apply({ op: 'set-policy', prefix: '/p/', schema: SCHEMA });
-    gate = new SchemaGate(node.context, { now: () => 0 });
+    gate = new SchemaGate(node.context, { now: () => 0 }, new RuleChangeGate(node.context));
   });
 
   function verdictOf(request: object): string {
@@ -124,13 +127,17 @@ describe('the time that the validation of proposals takes', () => {
   });
 
   it('writes wait for a policy change until it is applied, or its term is over', () => {
-    gate.onProposed(writeOf({ op: 'remove', key: '/a' }), NO_COMMAND, 11);
-    expect(verdictOf(REMOVE_POLICY)).to.equal('valid');
-    gate.onProposed(writeOf(REMOVE_POLICY), NO_COMMAND, 11);
-    gate.onApplied(10);
-    expect([verdictOf(REMOVE_POLICY), node.takeCycle()]).to.deep.equal(['wait', false]);
+    const rules = new RuleChangeGate(node.context);
+    const typeOf = (request: object) => rules.check(writeOf(request)).type;
+    rules.onProposed(writeOf({ op: 'remove', key: '/a' }), NO_COMMAND, 11);
+    expect(typeOf(REMOVE_POLICY)).to.equal('pass');
+    rules.onProposed(writeOf(REMOVE_POLICY), NO_COMMAND, 11);
+    rules.onApplied(10);
+    expect([typeOf(WRITE), typeOf({ op: 'renew' }), node.takeCycle()]).to.deep.equal(['wait', 'pass', false]);
+    rules.onApplied(11);
+    expect(node.takeCycle()).to.equal(true);
     node.lead();
-    expect(verdictOf({ op: 'set-policy', prefix: '/q/' })).to.equal('valid');
+    expect(typeOf(WRITE)).to.equal('pass');
   });
 
   it('the schema of a user without permission is not compiled', () => {
@@ -162,7 +169,7 @@ describe('the validation of a document at the end of the log', () => {
     });
     const keys = Array.from({ length: 100 }, (_, index) => set(`/p/${index}`));
     node.apply(set('/p/a'), set('/p/b'), ...keys, { op: 'set-policy', prefix: '/p/', schema });
-    gate = new SchemaGate(node.context, { now: () => 0 });
+    gate = new SchemaGate(node.context, { now: () => 0 }, new RuleChangeGate(node.context));
     batch = [];
   });
 
