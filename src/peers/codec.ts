@@ -110,6 +110,10 @@ export const raftCodec: Codec<NodeMessage> = {
       const { most: hasMajority, ...others } = header;
       return { ...others, hasMajority } as unknown as ExtendedHeartbeat;
     }
+    if (type === 'heartbeat-answer' && header.refused !== undefined) {
+      const { refused, ...others } = header;
+      return { ...others, failedLogins: JSON.parse(refused as string) } as ExtendedHeartbeatResponse;
+    }
     if (type !== 'append') return header as unknown as NodeMessage;
     const { term, prevIndex, prevTerm, commit } = header as unknown as AppendEntries;
     const entries = lines.map((line, offset) => parseEntryAt(line, bytes[offset], prevIndex + 1 + offset));
@@ -120,6 +124,10 @@ export const raftCodec: Codec<NodeMessage> = {
 /** Released versions fix the names in the peer protocol. Where the code has a better one, it is translated here. */
 function headerOf(message: NodeMessage): Frame['header'] {
   if (message.type === 'forward' || message.type === 'forwarded') return encodeForwardMessage(message);
+  if ('failedLogins' in message) {
+    const { failedLogins, ...others } = message;
+    return { ...others, refused: JSON.stringify(failedLogins) };
+  }
   if (!('hasMajority' in message)) return { ...message };
   const { hasMajority, ...others } = message;
   return { ...others, most: hasMajority };

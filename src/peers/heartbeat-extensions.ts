@@ -1,4 +1,5 @@
 import type { Heartbeat, HeartbeatResponse } from '../raft/messages.ts';
+import type { FailedLogins } from '../state/access-log.ts';
 
 /*
  * Fields that replicas piggyback on Raft's heartbeats. The Raft core neither sets nor reads them, and earlier versions
@@ -30,6 +31,6 @@ export interface ExtendedHeartbeat extends Heartbeat, Partial<StateHashCheck> {
 export interface ExtendedHeartbeatResponse
   extends HeartbeatResponse,
     Partial<Omit<StateHashCheck, 'hasMajority'>> {
-  /** Failed logins at the follower, as JSON (see `FailedLoginReports`). */
-  readonly refused?: string;
+  /** Failed logins at the follower (see `FailedLoginReports`). */
+  readonly failedLogins?: FailedLogins;
 }

@@ -79,6 +79,6 @@ export class Messenger {
     if (message.type === 'heartbeat') {
       health.onHeartbeat(message);
       renewals.onHeartbeat(message);
-    } else if (message.refused !== undefined) failedLogins.receive(message.refused);
+    } else if (message.failedLogins !== undefined) failedLogins.receive(message.failedLogins);
   }
 }

@@ -43,7 +43,7 @@ export class FailedLoginReports {
   }
 
   /** At the leader: the command for the log, if one is due. */
-  get dueCommand(): Pick<FailedLoginsCommand, 'op' | 'logins'> | undefined {
+  takeDueCommand(): Pick<FailedLoginsCommand, 'op' | 'logins'> | undefined {
     const logins = this.#takeReport();
     return logins && { op: 'refused', logins };
   }
@@ -51,11 +51,11 @@ export class FailedLoginReports {
   /** At a follower: adds the report to a response to the leader, if one is due. */
   annotate<HeartbeatReply extends object>(response: HeartbeatReply): HeartbeatReply {
     const logins = this.#takeReport();
-    return logins === undefined ? response : { ...response, refused: JSON.stringify(logins) };
+    return logins === undefined ? response : { ...response, failedLogins: logins };
   }
 
   /** Leader only: merges a follower's report. */
-  receive(report: string): void {
-    for (const [user, count, address] of JSON.parse(report) as FailedLogins) this.add(user, count, address);
+  receive(report: FailedLogins): void {
+    for (const [user, count, address] of report) this.add(user, count, address);
   }
 }

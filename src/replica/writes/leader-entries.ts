@@ -69,7 +69,7 @@ export class LeaderEntries {
   }
 
   #failedLoginsCommand(): FailedLoginsCommand | undefined {
-    const report = this.#context.state.hasQuorum ? this.#failedLogins.dueCommand : undefined;
+    const report = this.#context.state.hasQuorum ? this.#failedLogins.takeDueCommand() : undefined;
     const clusterTime = this.#time.now();
     return report && { ...report, at: clusterTime, ...this.#time.timeOfDay(clusterTime) };
   }

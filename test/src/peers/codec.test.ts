@@ -50,11 +50,13 @@ describe('the peer message codec', () => {
     const messages = [
       { type: 'forward', number: 1, timeoutMs: 50, request, certificateName: 'web' },
       { type: 'heartbeat', term: 1, commit: 2, round: 3, at: 4, hash: 'h', hasMajority: true },
+      { type: 'heartbeat-answer', term: 1, round: 3, failedLogins: [['ann', 2, 'host']] },
     ] as const;
     const headers = messages.map(message => JSON.parse(frameText(raftCodec.encode(message))));
     expect(headers).to.deep.equal([
       { type: 'forward', number: 1, patience: 50, request, who: 'web' },
       { type: 'heartbeat', term: 1, commit: 2, round: 3, at: 4, hash: 'h', most: true },
+      { type: 'heartbeat-answer', term: 1, round: 3, refused: '[["ann",2,"host"]]' },
     ]);
     for (const [index, message] of messages.entries())
       expect(raftCodec.decode(headers[index], [])).to.deep.include(message);

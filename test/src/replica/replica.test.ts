@@ -315,15 +315,15 @@ describe('the Ready cycle of a replica', () => {
     node.replica.onFailedLogin('ann', 'host');
     node.cycle(node.commit(SET));
     node.cycle({ messages: [envelope('append-answer'), envelope('heartbeat-answer')] });
-    const refused = '[["ann",1,"host"]]';
+    const failedLogins = [['ann', 1, 'host']];
     expect(node.sent).to.deep.equal([
       { type: 'append-answer' },
-      { type: 'heartbeat-answer', at: 11, hash: node.store.hash, refused },
+      { type: 'heartbeat-answer', at: 11, hash: node.store.hash, failedLogins },
     ]);
     node.lead();
     node.state.log.last.index = 11;
     node.receive({ type: 'heartbeat-answer' });
-    node.receive({ type: 'heartbeat-answer', refused });
+    node.receive({ type: 'heartbeat-answer', failedLogins });
     node.clock.advance(6_000);
     expect(node.proposed[0]?.command).to.deep.include({ op: 'refused', logins: [['ann', 1, 'host']] });
     node.cycle({ messages: [envelope('heartbeat')] });

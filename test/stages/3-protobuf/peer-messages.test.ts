@@ -15,6 +15,12 @@ import { checkRequest } from '../../../src/wire/request.ts';
 /** The peer messages besides those of the Raft core: the handshake, forwarding, and those of stage 2. */
 const OTHER_MESSAGE_TYPES = ['greeting', 'welcome', 'forward', 'forwarded', 'replicate', 'replicated'];
 
+/** The fields that the codec translates, by their names in a frame. */
+const TRANSLATED_SAMPLES: Record<string, [string, unknown]> = {
+  most: ['hasMajority', true],
+  refused: ['failedLogins', [['ö', 1, 'host']]],
+};
+
 /** The message after encoding and decoding. */
 function roundTrip(message: NodeMessage): NodeMessage {
   const bytes = CONVERSE_METHOD.requestSerialize({ messages: [encodeFrame(raftCodec.encode(message))] });
@@ -49,10 +55,9 @@ describe('peer messages in protobuf', () => {
           ...texts.map(name => [name, 'é']),
           ...(number === 0
             ? []
-            : Object.entries(optional).map(([name, kind]) => [
-                name === 'most' ? 'hasMajority' : name,
-                samples[kind],
-              ])),
+            : Object.entries(optional).map(
+                ([name, kind]) => TRANSLATED_SAMPLES[name] ?? [name, samples[kind]],
+              )),
         ];
         const lists = { append: { entries: [] }, install: { chunk: ['ü', ''] } };
         const message = { type, ...Object.fromEntries(content), ...lists[type as keyof typeof lists] };

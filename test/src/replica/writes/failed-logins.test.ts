@@ -8,10 +8,10 @@ describe('reports of failed logins', () => {
     const reports = new FailedLoginReports(node.context);
     const reportAt = (time: number) => {
       node.clock.time = time;
-      return reports.dueCommand?.logins;
+      return reports.takeDueCommand()?.logins;
     };
     reports.add('ann', 1, 'old');
-    reports.receive('[["ann",2,"new"]]');
+    reports.receive([['ann', 2, 'new']]);
     expect(reportAt(1_000)).to.equal(undefined);
     node.store.raiseFeatureLevel(4);
     expect(reportAt(1_000)).to.deep.equal([['ann', 3, 'new']]);
@@ -24,7 +24,7 @@ describe('reports of failed logins', () => {
     const reports = new FailedLoginReports(new FakeNode().context);
     for (let user = 0; user < 70; user += 1) reports.add(`u${user}`, 1, 'host');
     reports.add('u0', 1, 'host');
-    const logins = reports.dueCommand?.logins ?? [];
+    const logins = reports.takeDueCommand()?.logins ?? [];
     expect([logins.length, logins[0], logins[64]]).to.deep.equal([65, ['u0', 2, 'host'], ['', 6, 'host']]);
   });
 });
