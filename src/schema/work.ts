@@ -7,6 +7,7 @@ import { createRequire } from 'node:module';
 import type { Context, Script } from 'node:vm';
 import { THRESHOLDS } from '../tuning/thresholds.ts';
 
+/** A `Work` whose steps say how much they have done, so the scheduler runs it like any other. */
 export type Validation<Result> = Generator<number, Result, void>;
 
 /** The units of work that one request may still use. */

@@ -26,11 +26,8 @@ export function* validate(
   query: RequestOf<'validate'>,
   login?: number,
 ): Work<ReplyOf<'validate'>> {
-  const validation = query.key === undefined ? validatePage(store, query, login) : validateKey(store, query);
-  for (let step = validation.next(); ; step = validation.next()) {
-    if (step.done) return { ok: true, rev: store.rev, ...step.value };
-    yield;
-  }
+  const page = yield* query.key === undefined ? validatePage(store, query, login) : validateKey(store, query);
+  return { ok: true, rev: store.rev, ...page };
 }
 
 type Page = Pick<ReplyOf<'validate'>, 'violations' | 'next'>;
