@@ -1,3 +1,6 @@
+import { readdirSync, readFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { syncDirectory, writeFileAtomically } from '../../src/disk/file-system.ts';
 import { Ledger } from '../../src/memory/ledger.ts';
 import { formatAddress } from '../../src/wire/address.ts';
 import { STAGES, type Stage } from '../../stages/stages.ts';
@@ -24,6 +27,7 @@ export type NodeFault = (typeof NODE_FAULTS)[number];
 export const MAX_PACKET_BYTES = 1_400;
 /** A large write of the workloads then takes longer than an election timeout. */
 const SLOW_LINK_BITS_PER_SECOND = 1_000_000;
+const DATA_DIRECTORY = '/data';
 const MIB = 1_048_576;
 
 /** A machine with a disk and a node of the production server. */
@@ -70,6 +74,22 @@ export class Machine {
 
   async stop(): Promise<void> {
     await this.#node?.close();
+  }
+
+  /** Replaces the data of the stopped node with a copy of a real directory. */
+  replaceData(source: string): void {
+    this.#disk.wipe();
+    const files = this.#disk.filesFor(run => run());
+    const copy = (from: string, to: string): void => {
+      files.makeDirectory(to);
+      syncDirectory(files, dirname(to));
+      for (const entry of readdirSync(from, { withFileTypes: true })) {
+        const [path, target] = [join(from, entry.name), join(to, entry.name)];
+        if (entry.isDirectory()) copy(path, target);
+        else if (entry.isFile()) writeFileAtomically(files, target, [readFileSync(path)]);
+      }
+    };
+    copy(source, DATA_DIRECTORY);
   }
 
   /** Resolves when the fault has been repaired, after `wait`. A fault of the network is between it and `others`. */
@@ -131,7 +151,7 @@ export function createMachines(run: Run): Machine[] {
     const addresses = { listen: { host, port }, etcd: { host, port: port + 1_000 } };
     return new Machine(run, {
       id: `n${index + 1}`,
-      data: '/data',
+      data: DATA_DIRECTORY,
       ...(ports.includes(port) && { nodes }),
       limits,
       history,

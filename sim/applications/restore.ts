@@ -13,18 +13,11 @@ import { ROOT_LOGIN } from './run.ts';
 const BACKUP_TIMEOUT_MS = 20_000;
 
 /** Takes a backup of a cluster without writes, restores it as a new cluster, and compares their keys. */
-export async function checkRestore(run: Run, original: Client, { options }: Machine): Promise<void> {
-  const login = run.hasAccessControl && { user: ROOT_LOGIN.user, password: () => ROOT_LOGIN.password };
+export async function checkRestore(run: Run, original: Client, machine: Machine): Promise<void> {
   const expected = await original.range('/', { to: '0' });
-  let text = '';
-  for await (const chunk of streamBackup(options.listen, BACKUP_TIMEOUT_MS, login ? { login } : {}))
-    text += chunk;
-  const directory = mkdtempSync(join(tmpdir(), 'raftline-sim-'));
-  try {
-    const [backup, data] = [join(directory, 'backup'), join(directory, 'data')];
+  await withBackup(run, machine, async (backup, directory) => {
     const [id, listen, address] = ['restored', { host: '127.0.0.1', port: 7_100 }, '127.0.0.1:7100'];
-    const nodes = [{ id, address }];
-    writeFileSync(backup, text);
+    const [data, nodes] = [join(directory, id), [{ id, address }]];
     await run.simulation.holdClock(restore({ backup, data, id, nodes }));
     const onThrow = (error: unknown) => run.fail(id, error);
     const node = await startHostedNode(run.simulation, PRODUCTION_STAGE, {
@@ -41,8 +34,43 @@ export async function checkRestore(run: Run, original: Client, { options }: Mach
     // A key with a lease may have expired in between.
     const [before, after] = [expected, restored].map(({ entries }) => entries?.filter(({ lease }) => !lease));
     const isRestored = isDeepStrictEqual(before, after) && restored.rev > expected.rev;
-    run.check('a backup restores the state of its revision', isRestored, `${options.id} at ${expected.rev}`);
+    const details = `${machine.options.id} at ${expected.rev}`;
+    run.check('a backup restores the state of its revision', isRestored, details);
     run.count('restore', id);
+  });
+}
+
+/** Replaces a cluster with a new one on the same machines, restored from its backup. */
+export async function restoreInPlace(run: Run, members: readonly Machine[]): Promise<void> {
+  const nodes = members.map(({ options: { id }, address }) => ({ id, address }));
+  await withBackup(run, run.rng.pick(members), async (backup, directory) => {
+    for (const machine of members) await machine.stop();
+    for (const machine of members) {
+      const { id } = machine.options;
+      const data = join(directory, id);
+      await run.simulation.holdClock(restore({ backup, data, id, nodes }));
+      machine.replaceData(data);
+    }
+  });
+  for (const machine of members) await machine.start();
+  run.count('start from a backup', 'the operator');
+}
+
+/** `restore` works on real files, so the backup is saved in a temporary directory, which `use` may write to as well. */
+async function withBackup(
+  run: Run,
+  { options }: Machine,
+  use: (backup: string, directory: string) => Promise<void>,
+): Promise<void> {
+  const login = run.hasAccessControl && { user: ROOT_LOGIN.user, password: () => ROOT_LOGIN.password };
+  let text = '';
+  for await (const chunk of streamBackup(options.listen, BACKUP_TIMEOUT_MS, login ? { login } : {}))
+    text += chunk;
+  const directory = mkdtempSync(join(tmpdir(), 'raftline-sim-'));
+  try {
+    const backup = join(directory, 'backup');
+    writeFileSync(backup, text);
+    await use(backup, directory);
   } finally {
     rmSync(directory, { recursive: true, force: true });
   }

@@ -22,6 +22,8 @@ export class Run {
   readonly simulation: Simulation;
   readonly rng: Rng;
   readonly tuning: Tuning;
+  /** Whether the applications use a cluster that was restored from a backup. */
+  readonly startsFromBackup: boolean;
   hasAccessControl = false;
   /** The native and etcd calls that must be linearizable together. */
   readonly history: Operation[] = [];
@@ -35,7 +37,9 @@ export class Run {
   constructor(seed: number, trace: ((line: string) => void) | undefined) {
     this.simulation = new Simulation(seed);
     this.rng = this.simulation.rng.fork();
-    this.tuning = chooseTuning(this.rng.fork());
+    const choices = this.rng.fork();
+    this.tuning = chooseTuning(choices);
+    this.startsFromBackup = choices.chance(0.25);
     this.#trace = trace;
   }
 

@@ -24,7 +24,7 @@ import { etcdWorkloads } from './etcd.ts';
 import { keyWorkloads, valuesAt } from './keys.ts';
 import { lockWorkloads } from './locks.ts';
 import { observePair } from './observers.ts';
-import { checkRestore } from './restore.ts';
+import { checkRestore, restoreInPlace } from './restore.ts';
 import { FAULT_DURATIONS_MS, Run, TTL_SECONDS } from './run.ts';
 import { transfer, Views } from './views.ts';
 
@@ -134,7 +134,7 @@ class Deployment {
     await cluster.stop();
   }
 
-  /** Starts the cluster, with or without access control and a schema. Returns a client with all permissions. */
+  /** Starts the cluster, with or without access control, a schema and a restore. Returns a client with all permissions. */
   async #setUp(): Promise<Client> {
     const run = this.#run;
     const { addresses } = this.#cluster;
@@ -142,11 +142,15 @@ class Deployment {
     const founder = run.connect(addresses, { timeout: RECOVERY_TIMEOUT_MS });
     await founder.set('/started', '');
     if (run.rng.chance(0.4)) this.#workloads.push(['document', await documentWorkload(run, founder)]);
-    if (run.rng.chance(0.6)) return founder;
-    await enableAccessControl(founder);
+    run.hasAccessControl = !run.rng.chance(0.6);
+    if (!run.hasAccessControl && !run.startsFromBackup) return founder;
+    if (run.hasAccessControl) await enableAccessControl(founder);
     await founder.close();
-    run.hasAccessControl = true;
-    return run.connect(addresses, { timeout: RECOVERY_TIMEOUT_MS });
+    if (run.startsFromBackup) await restoreInPlace(run, this.#cluster.members);
+    const administrator = run.connect(addresses, { timeout: RECOVERY_TIMEOUT_MS });
+    // The applications expect a leader.
+    if (run.startsFromBackup) await administrator.set('/started', '');
+    return administrator;
   }
 
   get #living(): Application[] {
