@@ -16,6 +16,7 @@ export function commandOf(write: PendingWrite, store: Store, clusterTime: number
   // Once users exist, the feature level guarantees that every member supports the login field.
   if (login !== undefined && store.access.lastId > 0) command[loginField(request.op)] = login;
   if (certificateName !== undefined && store.level >= FEATURE_LEVEL.auditLog) command.who = certificateName;
+  // The leader needs no ticket to find its own request, so the field then only lifts the limit on the result.
   if (allowsLargeResult(write, store)) command.ticket = origin.is === 'peer' ? origin.ticket : '';
   if (needsTime(request)) command.at = clusterTime;
   return command as unknown as Command;
