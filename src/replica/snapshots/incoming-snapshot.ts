@@ -16,8 +16,11 @@ import type { Compaction } from './compaction.ts';
 
 const log = logger('snapshots');
 
-/** Limits the buffered chunks. The limit exceeds a leader's in-flight window, so normally no chunk is dropped. */
-const MAX_BUFFERED_BYTES = 8_388_608;
+/**
+ * A chunk is buffered if it starts within this many bytes of the next one to append. As in TCP, the limit is on offsets,
+ * so that later chunks never take the room of a missing one. It exceeds a leader's in-flight window.
+ */
+const RECEIVE_WINDOW_BYTES = 8_388_608;
 
 type Context = Pick<
   ReplicaContext,
@@ -37,7 +40,6 @@ export class IncomingSnapshot {
   #incoming: SnapshotReceiver | undefined;
   #lastChunkAt = 0;
   readonly #chunks = new Map<number, readonly string[]>();
-  #bufferedBytes = 0;
 
   constructor(
     { core, state, storage, clock, scheduler, ledger, scheduleReadyCycle }: Context,
@@ -64,11 +66,9 @@ export class IncomingSnapshot {
     const incoming = this.#receiverFor(position, hash);
     if (incoming === undefined) return; // the leader sends it again
     this.#lastChunkAt = this.#clock.now();
-    const isNew = chunk.length > 0 && offset >= incoming.size && !this.#chunks.has(offset);
-    if (isNew && !incoming.isSaving && this.#bufferedBytes < MAX_BUFFERED_BYTES) {
-      this.#chunks.set(offset, chunk);
-      this.#bufferedBytes += sizeOf(chunk);
-    }
+    const isNew = chunk.length > 0 && !this.#chunks.has(offset);
+    const isInWindow = offset >= incoming.size && offset < incoming.size + RECEIVE_WINDOW_BYTES;
+    if (isNew && isInWindow && !incoming.isSaving) this.#chunks.set(offset, chunk);
     // If the next chunk is missing, the leader has to know where to continue.
     if (!this.#chunks.has(incoming.size)) this.#core.acknowledgeChunks(position, incoming.size);
     this.#scheduleReadyCycle();
@@ -81,7 +81,7 @@ export class IncomingSnapshot {
     if (current?.hash === hash && current.position.index === index && current.position.term === term)
       return current;
     if (current?.isSaving === true) return undefined;
-    this.#clearChunks();
+    this.#chunks.clear();
     this.#incoming = this.#snapshots.receive(position, hash);
     return this.#incoming;
   }
@@ -109,11 +109,7 @@ export class IncomingSnapshot {
       if (chunk === undefined || this.isTooLarge) return;
       this.#scheduleReadyCycle();
       if (!this.#appendChunk(incoming, chunk)) return;
-      for (const [offset, consumed] of this.#chunks) {
-        if (offset >= incoming.size) continue;
-        this.#chunks.delete(offset);
-        this.#bufferedBytes -= sizeOf(consumed);
-      }
+      for (const offset of this.#chunks.keys()) if (offset < incoming.size) this.#chunks.delete(offset);
       this.#core.acknowledgeChunks(incoming.position, incoming.size);
       yield;
     }
@@ -143,23 +139,14 @@ export class IncomingSnapshot {
       return;
     this.#snapshots.save(incoming, snapshotInfo => {
       this.#incoming = undefined;
-      this.#clearChunks();
+      this.#chunks.clear();
       this.#compaction.install(snapshotInfo, header);
     });
   }
 
   #discard(): void {
     this.#incoming = undefined;
-    this.#clearChunks();
+    this.#chunks.clear();
     this.#snapshots.discard();
   }
-
-  #clearChunks(): void {
-    this.#chunks.clear();
-    this.#bufferedBytes = 0;
-  }
-}
-
-function sizeOf(lines: readonly string[]): number {
-  return lines.reduce((sum, line) => sum + Buffer.byteLength(line), 0);
 }

@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { Rng } from '../../../../sim/core/rng.ts';
 import type { Position } from '../../../../src/raft/log.ts';
 import type { InstallSnapshot } from '../../../../src/raft/messages.ts';
 import { IncomingSnapshot } from '../../../../src/replica/snapshots/incoming-snapshot.ts';
@@ -170,5 +171,23 @@ describe('receiving a snapshot', () => {
       return node.text.length / 4_194_304;
     };
     expect([receiveAt(0, 1, 2), receiveAt(0, 2, 2, 3, 4)]).to.deep.equal([2, 4]);
+  });
+
+  it('the missing chunk is accepted, whichever others have arrived before it', () => {
+    const chunkBytes = 1_000_000;
+    const chunk = ['x'.repeat(chunkBytes)];
+    for (let seed = 1; seed <= 20; seed += 1) {
+      const rng = new Rng(seed);
+      node = new ReceivingNode();
+      for (let round = 0; round < 5; round += 1) {
+        for (let count = rng.below(30); count > 0; count -= 1)
+          node.receive(rng.below(40) * chunkBytes, chunk);
+        node.cycle();
+        const missingOffset = node.text.length;
+        node.receive(missingOffset, chunk);
+        node.cycle();
+        expect(node.text.length, `seed ${seed}`).to.be.above(missingOffset);
+      }
+    }
   });
 });
