@@ -64,6 +64,7 @@ export const DEFAULT_THRESHOLDS = {
 
   // ---- Snapshots ----
 
+  /** How much of a snapshot a follower gets per Ready cycle, in chunks of the usual size. */
   snapshotChunksPerCycle: 8,
   backupChunkBytes: 64 * KIB,
 };

@@ -290,6 +290,8 @@ export class Compaction {
   readChunks(to: string, message: InstallSnapshot): readonly InstallSnapshot[] {
     const { lastIndex: index, lastTerm: term, offset } = message;
     const chunks: InstallSnapshot[] = [];
+    // A chunk has whole records, so a large value makes it several times as long.
+    const maxBytes = THRESHOLDS.snapshotChunksPerCycle * this.#limits.chunkBytes;
     for (let nextOffset = offset; ; ) {
       const result = this.#snapshots.readChunk({ index, term }, nextOffset, this.#limits.chunkBytes);
       if (result === undefined) {
@@ -300,7 +302,7 @@ export class Compaction {
       const { lines: chunk, end, bytes, hash } = result;
       chunks.push({ ...message, offset: nextOffset, chunk, bytes, hash });
       nextOffset = end;
-      if (end < bytes && chunks.length < THRESHOLDS.snapshotChunksPerCycle) continue;
+      if (end < bytes && end - offset < maxBytes) continue;
       this.#core.onChunksSent(to, index, end < bytes ? end : undefined);
       return chunks;
     }

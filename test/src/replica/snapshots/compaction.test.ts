@@ -20,8 +20,10 @@ class CompactingNode extends FakeNode {
   heldIndex = Number.POSITIVE_INFINITY;
   inFlight: Position[] = [];
   logContinues = true;
-  /** The size of the snapshot file in chunks of one byte; undefined if it is corrupt. */
+  /** The size of the snapshot file; undefined if it is corrupt. */
   fileBytes: number | undefined;
+  /** The size of each record in that file. A chunk has one record. */
+  recordBytes = 1;
 
   constructor(limits: CompactionLimits, latest?: SnapshotInfo) {
     super();
@@ -45,7 +47,12 @@ class CompactingNode extends FakeNode {
         prune: () => record('prune')(),
         cancelWrite: record('cancel'),
         readChunk: (_: Position, offset: number) =>
-          this.fileBytes && { lines: ['x'], end: offset + 1, bytes: this.fileBytes, hash: 'h' },
+          this.fileBytes && {
+            lines: ['x'],
+            end: offset + this.recordBytes,
+            bytes: this.fileBytes,
+            hash: 'h',
+          },
       },
     });
     const snapshots = {
@@ -220,12 +227,19 @@ describe('the snapshots that a replica takes', () => {
   });
 
   it('a follower is sent at most eight chunks in a cycle', () => {
-    const node = new CompactingNode({});
+    const node = new CompactingNode({ chunkBytes: 1 });
     node.fileBytes = 4;
     expect(node.read(5)).to.deep.equal([2, 3]);
     node.fileBytes = 100;
     expect(node.read(5)).to.have.length(8);
     expect(node.actions).to.deep.equal(['sent n2 5', 'sent n2 5 10']);
+  });
+
+  it('a follower is sent fewer chunks in a cycle if large values make them longer', () => {
+    const node = new CompactingNode({});
+    node.fileBytes = 50_000_000;
+    node.recordBytes = 1_000_000;
+    expect(node.read(5)).to.have.length(2);
   });
 
   it('the newest snapshot is replaced once if it is corrupt, even if nothing has changed', () => {
