@@ -10,8 +10,12 @@ const MAX_BATCH_BYTES = 1_048_576;
 /** An upper estimate for the header of a frame that has lines. */
 const ESTIMATED_HEADER_BYTES = 256;
 
-/** How long a commit-index update may wait to be piggybacked on the next entries. */
-const COMMIT_UPDATE_DELAY_MS = 2;
+/**
+ * How long a commit-index update may wait to be piggybacked on the next entries. After a large batch those take longer,
+ * since the leader first applies it, replies, and parses the next requests. The wait delays the watches and stale reads
+ * of a follower, but not its linearizable reads, whose read index implies the update.
+ */
+const COMMIT_UPDATE_DELAY_MS = { min: 2, perEntry: 1 / 8, max: 10 };
 
 const log = logger('peers');
 
@@ -41,6 +45,7 @@ export class Outbox<Encoded> {
   #heldCommitUpdate: Frame | undefined;
   #commitUpdateTimer: Timer | undefined;
   #commitUpdateAt = Number.NEGATIVE_INFINITY;
+  #commitUpdateDelayMs = COMMIT_UPDATE_DELAY_MS.min;
   /** The latest entries closely followed a commit-index update, so the next ones probably will too. */
   #expectsMoreEntries = false;
 
@@ -103,7 +108,8 @@ export class Outbox<Encoded> {
     const hasEntries = frame.payloadKind === 'entries';
     if (hasEntries) {
       this.#heldCommitUpdate = undefined;
-      this.#expectsMoreEntries = this.#clock.now() - this.#commitUpdateAt < COMMIT_UPDATE_DELAY_MS;
+      this.#commitUpdateDelayMs = commitUpdateDelayAfter(frame);
+      this.#expectsMoreEntries = this.#clock.now() - this.#commitUpdateAt < this.#commitUpdateDelayMs;
     } else this.#releaseCommitUpdate();
     const isQueued = this.#enqueue(frame);
     if (hasEntries) this.#flush();
@@ -116,7 +122,7 @@ export class Outbox<Encoded> {
     this.#heldCommitUpdate = commitUpdate;
     this.#commitUpdateAt = this.#clock.now();
     if (this.#expectsMoreEntries)
-      this.#commitUpdateTimer ??= this.#clock.after(COMMIT_UPDATE_DELAY_MS, this.#releaseCommitUpdate);
+      this.#commitUpdateTimer ??= this.#clock.after(this.#commitUpdateDelayMs, this.#releaseCommitUpdate);
     else this.#releaseCommitUpdate();
   }
 
@@ -169,6 +175,12 @@ export class Outbox<Encoded> {
   #writeBatch(write: WriteBatch<Encoded>, messages: Encoded[], size: number): void {
     write(messages, () => this.#release(size));
   }
+}
+
+function commitUpdateDelayAfter(entries: Frame): number {
+  const { min, perEntry, max } = COMMIT_UPDATE_DELAY_MS;
+  const count = (entries.bytes ?? entries.lines).length;
+  return Math.min(max, min + Math.floor(perEntry * count));
 }
 
 /** The size of a frame in bytes. A frame without lines, such as a forwarded request, has its payload in the header. */

@@ -277,6 +277,25 @@ describe(
       expect(writes[4]).to.deep.equal(['commit 5']);
     });
 
+    it('a commit index waits longer after a larger batch, but at most 10 ms', async () => {
+      for (const [entries, delayMs] of [
+        [1, 2],
+        [32, 6],
+        [5_000, 10],
+      ] as const) {
+        const sent: string[] = [];
+        const outbox = newOutbox();
+        outbox.open(messages => sent.push(...messages));
+        outbox.send({ ...frame('commit 1'), payloadKind: 'commit' });
+        outbox.send({ ...frame('entries'), lines: Array(entries).fill('entry'), payloadKind: 'entries' });
+        outbox.send({ ...frame('commit 2'), payloadKind: 'commit' });
+        await advance(delayMs - 1);
+        expect(sent).not.to.include('commit 2');
+        await advance(2);
+        expect(sent).to.include('commit 2');
+      }
+    });
+
     it('entries sent before the connection opens count as queued, so that their loss is detected', () => {
       const outbox = newOutbox();
       expect(outbox.isEmpty).to.equal(true);
