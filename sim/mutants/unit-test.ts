@@ -9,6 +9,7 @@ export interface UnitTest {
 
 /** Runs one test. Returns its error message if it fails. */
 export async function runUnitTest({ file, title }: UnitTest): Promise<string | undefined> {
+  process.env.RAFTLINE_TEST = 'all'; // a long test is declared only then
   const mocha = new Mocha({ fgrep: title, reporter: Mocha.reporters.Base });
   mocha.addFile(fileURLToPath(new URL(`../../${file}`, import.meta.url)));
   await mocha.loadFilesAsync();
