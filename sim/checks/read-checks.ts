@@ -86,7 +86,8 @@ export function checkChanges(
     for (const change of keys.changesOf(rev)) {
       const isLeased = (change.before.lease ?? change.after.lease) !== undefined;
       const mayNotBeKept =
-        policies.hasEverKeptVersions && (change.before.value ?? change.after.value) === null;
+        (change.before.value ?? change.after.value) === null &&
+        [...policies.keptPrefixes].some(prefix => startsWithBytes(change.key, prefix));
       if (isRequested(change.key) && !mayNotBeKept && !isLeased && !listed.has(change))
         violated('the history shows what happened', `${abbreviate(request)} lacks ${change.key} at ${rev}`);
     }

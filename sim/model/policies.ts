@@ -24,7 +24,8 @@ export class Policies {
   readonly byPrefix = new Map<string, ModelPolicy>();
   hasStandardSchemas = false;
   hasEverEncrypted = false;
-  hasEverKeptVersions = false;
+  /** The prefixes that have ever kept versions. */
+  readonly keptPrefixes = new Set<string>();
 
   change(request: RequestOf<'set-policy'> | RequestOf<'remove-policy'>): void {
     const { prefix } = request;
@@ -44,7 +45,7 @@ export class Policies {
     else if (request.partial === false) delete policy.partial;
     for (const name of request.unset ?? []) delete policy[name];
     if (policy.encrypt !== undefined && policy.recipients === undefined) throw new Rejection('BAD_REQUEST');
-    this.hasEverKeptVersions ||= policy.keepVersions !== undefined;
+    if (policy.keepVersions !== undefined) this.keptPrefixes.add(prefix);
     this.hasEverEncrypted ||= policy.encrypt !== undefined;
     this.byPrefix.set(prefix, policy);
   }
