@@ -26,7 +26,7 @@ const RULE_CHANGES: Readonly<Partial<Record<OpName, 'access' | 'policy'>>> = {
 
 /**
  * A write must meet the policies that are in force at its own index, but the later gates see only the applied ones. So
- * after a policy change the leader proposes nothing until it has applied that change. A request that is going to be
+ * after a policy change other writes wait until the leader has applied that change. A request that is going to be
  * denied delays nothing.
  */
 export class RuleChangeGate implements Gate {
