@@ -44,6 +44,8 @@ export const DEFAULT_THRESHOLDS = {
   removalsPerStep: 256,
   /** How many keys or events a step visits. */
   visitsPerStep: 1_024,
+  /** How many watch events a step serialises. */
+  serializedEventsPerStep: 64,
   /** How many units of work a step of a validation does. */
   validationWorkPerStep: 2_000,
   /** A long read that has run for this long lets the other clients go first, and then continues. */
@@ -59,6 +61,19 @@ export const DEFAULT_THRESHOLDS = {
   readAheadWatchers: 64,
   /** The events of consecutive revisions that a watcher gets at once. A longer revision is a batch of its own. */
   watchBatchBytes: 64 * KIB,
+  /** A revision that would take a batch beyond this many scanned events starts the next batch. */
+  watchBatchScannedEvents: 1_024,
+  /** Batches are cached for the other watchers of a group: ordinary ones up to a size, and long ones up to a number. */
+  watchBatchCacheBytes: 2 * MIB,
+  cachedLongWatchBatches: 16,
+  /** The cache of events is emptied as a whole when it reaches this size. Deleting the oldest items of a `Map` is slow. */
+  eventCacheBytes: 8 * MIB,
+  /** A revision above either of these sizes is large: encoding it at once would block the node. */
+  largeRevisionEvents: 20_000,
+  largeRevisionBytes: 8 * MIB,
+  /** A chunk of a large revision, which a protocol encodes in one step, ends at either of these sizes. */
+  revisionChunkEvents: 1_024,
+  revisionChunkBytes: MIB,
   /** A longer notification is serialised in parts of about this length, as its client reads them. */
   notificationPartCharacters: 64 * KIB,
 

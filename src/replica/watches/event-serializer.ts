@@ -9,17 +9,8 @@ import type { Work } from '../../state/work.ts';
 import { THRESHOLDS } from '../../tuning/thresholds.ts';
 import { MAX_NOTIFICATION_CHARACTERS } from '../../wire/limits.ts';
 
-const EVENTS_PER_STEP = 64;
-/** The cache of events is emptied as a whole when it reaches this size. Deleting the oldest items of a `Map` is slow. */
-const MAX_CACHED_BYTES = 8_388_608;
 /** Each cached event counts at least this much, so that small ones are evicted before reaching V8's old generation. */
 const MIN_CACHED_EVENT_BYTES = 1_024;
-/** A revision above either of these sizes is large: encoding it at once would block the node. */
-const MAX_EVENTS_PER_ITERATION = 20_000;
-const MAX_BYTES_PER_ITERATION = 8_388_608;
-/** A chunk of a large revision, which a protocol encodes in one step, ends at either of these sizes. */
-const EVENTS_PER_CHUNK = 1_024;
-const CHUNK_BYTES = 1_048_576;
 
 /** The size of the strings that a watch receives of an event. */
 export function bytesOfEvent({ key, entry, prev }: KeyEvent, withPrev: boolean): number {
@@ -69,7 +60,7 @@ export class EventSerializer {
       for (const chunk of splitIntoChunks(events, withPrev)) yield fieldsOf(chunk);
     }
     const bytes = bytesOfEvents(events, withPrev);
-    const isLarge = events.length > MAX_EVENTS_PER_ITERATION || bytes > MAX_BYTES_PER_ITERATION;
+    const isLarge = events.length > THRESHOLDS.largeRevisionEvents || bytes > THRESHOLDS.largeRevisionBytes;
     const toNotification = (json: string | Iterable<string>, characters: number) =>
       new Notification(() => fieldsOf(events), json, { rev, isLarge, bytes, characters, chunks });
 
@@ -88,7 +79,7 @@ export class EventSerializer {
         this.#cachePart(part, json);
         [start, json] = [part.end, ''];
         if (!isLastOfMany) yield;
-      } else if (index % EVENTS_PER_STEP === EVENTS_PER_STEP - 1) yield;
+      } else if (index % THRESHOLDS.serializedEventsPerStep === THRESHOLDS.serializedEventsPerStep - 1) yield;
     }
     if (parts.length === 0) return toNotification(`${head}${json}]`, characters + json.length);
     return toNotification({ [Symbol.iterator]: () => this.#read(head, parts, events, withPrev) }, characters);
@@ -116,7 +107,7 @@ export class EventSerializer {
   #itemAt(events: Revision, index: number, withPrev: boolean): string {
     const event = events[index] as KeyEvent;
     // Do not cache a revision with many events, since it would evict everything else.
-    const isCacheable = events.length <= EVENTS_PER_CHUNK;
+    const isCacheable = events.length <= THRESHOLDS.revisionChunkEvents;
     const json = isCacheable
       ? this.#serializeEvent(event, withPrev)
       : JSON.stringify(fieldsOfEvent(event, withPrev));
@@ -127,7 +118,7 @@ export class EventSerializer {
     const cache = withPrev ? this.#events.with : this.#events.without;
     let json = cache.get(event);
     if (json !== undefined) return json;
-    if (this.#eventBytes >= MAX_CACHED_BYTES) this.#clearEvents();
+    if (this.#eventBytes >= THRESHOLDS.eventCacheBytes) this.#clearEvents();
     json = JSON.stringify(fieldsOfEvent(event, withPrev));
     // The event keeps its previous value alive, even if the JSON omits it.
     const bytes = Math.max(stringBytes(json) + (event.prev?.value.length ?? 0), MIN_CACHED_EVENT_BYTES);
@@ -160,8 +151,8 @@ export class EventSerializer {
 
 function* splitIntoChunks(events: Revision, withPrev: boolean): Generator<Revision> {
   for (let start = 0, end = 0; start < events.length; start = end) {
-    const maxEnd = Math.min(start + EVENTS_PER_CHUNK, events.length);
-    for (let bytes = 0; end < maxEnd && bytes < CHUNK_BYTES; end += 1)
+    const maxEnd = Math.min(start + THRESHOLDS.revisionChunkEvents, events.length);
+    for (let bytes = 0; end < maxEnd && bytes < THRESHOLDS.revisionChunkBytes; end += 1)
       bytes += bytesOfEvent(events[end] as KeyEvent, withPrev);
     yield events.slice(start, end);
   }

@@ -6,10 +6,6 @@ import type { ReplicaContext } from '../context.ts';
 import { bytesOfEvents, EventSerializer } from './event-serializer.ts';
 import type { WatchBatch, WatchGroup } from './watcher.ts';
 
-/** A revision that would take a batch beyond this many scanned events starts the next batch. */
-const MAX_SCANNED_EVENTS = 1_024;
-const MAX_CACHED_BYTES = 2_097_152;
-const MAX_LONG_BATCHES = 16;
 const CACHE_TTL_MS = 5_000;
 
 type Context = Pick<ReplicaContext, 'store' | 'clock' | 'ledger'>;
@@ -49,10 +45,10 @@ export class WatchBatches {
     if (cached !== undefined || revision === undefined) return cached;
     const batch = yield* this.build(group, firstRev, yield* group.select(revision), store.rev);
     if (batch.bytes > THRESHOLDS.watchBatchBytes) {
-      if (this.#longBatches.size >= MAX_LONG_BATCHES) this.#longBatches.clear();
+      if (this.#longBatches.size >= THRESHOLDS.cachedLongWatchBatches) this.#longBatches.clear();
       this.#longBatches.set(group, { batch, usedAt: clock.now() });
     } else if (group.watchers.size > 1) {
-      if (this.#cachedBytes >= MAX_CACHED_BYTES) this.#clearCache();
+      if (this.#cachedBytes >= THRESHOLDS.watchBatchCacheBytes) this.#clearCache();
       this.#cachedBytes += batch.bytes;
       this.#cache.set(group, (this.#cache.get(group) ?? new Map()).set(firstRev, batch));
     }
@@ -70,7 +66,7 @@ export class WatchBatches {
       const revision = rev === firstRev ? firstEvents : history.at(rev);
       if (revision === undefined) break;
       scannedEvents += revision.length;
-      if (rev > firstRev && scannedEvents > MAX_SCANNED_EVENTS) break;
+      if (rev > firstRev && scannedEvents > THRESHOLDS.watchBatchScannedEvents) break;
       const events = rev === firstRev ? revision : revision.filter(({ key }) => group.includes(key));
       if (events.length === 0) continue;
       const total = bytes + bytesOfEvents(events, prev);
