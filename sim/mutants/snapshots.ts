@@ -47,4 +47,24 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     replace: 'configuration: this.#state.configuration',
     caughtBy: 'a snapshot stores the configuration of its last entry, not a later one',
   },
+  {
+    name: 'later chunks take the room of the missing one',
+    file: 'src/replica/snapshots/incoming-snapshot.js',
+    find: 'offset < incoming.size + RECEIVE_WINDOW_BYTES',
+    replace: "[...this.#chunks.values()].join('').length < RECEIVE_WINDOW_BYTES",
+    caughtBy: {
+      file: 'test/src/replica/snapshots/incoming-snapshot.test.js',
+      title: 'the missing chunk is accepted, whichever others have arrived before it',
+    },
+  },
+  {
+    name: 'a batch of chunks is limited by their number',
+    file: COMPACTION_FILE,
+    find: 'end - offset < maxBytes',
+    replace: 'chunks.length < THRESHOLDS.snapshotChunksPerCycle',
+    caughtBy: {
+      file: 'test/src/replica/snapshots/compaction.test.js',
+      title: 'a follower is sent fewer chunks in a cycle if large values make them longer',
+    },
+  },
 ];
