@@ -10,7 +10,8 @@ export interface UnitTest {
 /** Runs one test. Returns its error message if it fails. */
 export async function runUnitTest({ file, title }: UnitTest): Promise<string | undefined> {
   process.env.RAFTLINE_TEST = 'all'; // a long test is declared only then
-  const mocha = new Mocha({ fgrep: title, reporter: Mocha.reporters.Base });
+  // With a timeout, a slow machine would count as a kill. `TaskWorker` ends a test that hangs.
+  const mocha = new Mocha({ fgrep: title, timeout: 0, reporter: Mocha.reporters.Base });
   mocha.addFile(fileURLToPath(new URL(`../../${file}`, import.meta.url)));
   await mocha.loadFilesAsync();
   return new Promise((resolve, reject) => {
