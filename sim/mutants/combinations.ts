@@ -30,7 +30,7 @@ export const COMBINATION_MUTANTS: readonly Mutant[] = [
     caughtBy: {
       run: 'applications',
       property: 'writes continue while one node loses large packets',
-      fromSeed: 22,
+      fromSeed: 66,
     },
   },
   {
