@@ -77,6 +77,7 @@ function runScenarios(): number {
 
 async function runMutants(nameFilter: string): Promise<number> {
   const mutants = MUTANTS.filter(mutant => mutant.name.includes(nameFilter));
+  if (mutants.length === 0) print('no mutant has these words in its name; sim/mutants lists them');
   let survivors = 0;
   await testMutants(
     mutants,
@@ -84,7 +85,8 @@ async function runMutants(nameFilter: string): Promise<number> {
     ({ mutant, killedBy, finding, elapsedMs, runs }) => {
       if (killedBy === undefined) survivors += 1;
       const killer = killedBy === undefined ? `NOT CAUGHT in ${runs} runs` : taskName(killedBy);
-      print(`${mutant.name}\n  ${(elapsedMs / 1_000).toFixed(1)} s  ${killer}: ${finding?.property ?? ''}`);
+      const property = finding === undefined || killedBy?.kind === 'test' ? '' : `: ${finding.property}`;
+      print(`${mutant.name}\n  ${(elapsedMs / 1_000).toFixed(1)} s  ${killer}${property}`);
     },
   );
   print(`${mutants.length - survivors} of ${mutants.length} mutants killed`);
