@@ -360,15 +360,19 @@ export class Model {
     return { session: this.#lastSession, ttl };
   }
 
+  /** The id that a new lease gets if its client chooses none. */
+  nextLeaseId(after = this.#lastLease): number {
+    let id = after + 1;
+    while (this.leases.has(id)) id += 1;
+    return id;
+  }
+
   #grant(ttl: number, login: Login, chosen?: LeaseId, isImplicit = false): LeaseId {
     if (chosen !== undefined && this.leases.has(chosen))
       throw new Rejection('LEASE_EXISTS', { lease: chosen });
     const lease = { ...this.#newExpiring(ttl, login), isImplicit };
     if (!isImplicit) this.accounts.checkQuota(login, 'leases', countOwned(this.leases, lease.owner) + 1);
-    if (chosen === undefined) {
-      do this.#lastLease += 1;
-      while (this.leases.has(this.#lastLease));
-    }
+    if (chosen === undefined) this.#lastLease = this.nextLeaseId();
     this.leases.set(chosen ?? this.#lastLease, lease);
     return chosen ?? this.#lastLease;
   }

@@ -3,6 +3,7 @@ import { expect } from 'chai';
 import { checkState } from '../../sim/checks/check-state.ts';
 import { compareStrings } from '../../sim/model/keys.ts';
 import { abbreviate, type ExpectedReply, matches } from '../../sim/model/replies.ts';
+import { tryOut } from '../../sim/model/trial.ts';
 import { UNBOUNDED_HISTORY } from '../../src/state/history.ts';
 import { readStore } from '../../src/state/queries.ts';
 import { Store } from '../../src/state/store.ts';
@@ -99,6 +100,16 @@ describe('the store compared with a reference model', () => {
       missing = missing.filter(code => !codes.has(code));
     }
     expect(missing).to.deep.equal([]);
+  });
+
+  it('a trial gives a key with a TTL the lease that it would get, and grants none', () => {
+    const { model } = startLog({ seed: 1, length: 0 });
+    const then = [
+      { op: 'set', key: '/a', value: '', ttl: 2 },
+      { op: 'set', key: '/b', value: '', ttl: 2, if: [{ key: '/a', lease: 1 }] },
+    ] as const;
+    expect(tryOut(model, { op: 'txn', then }, () => model.keys.get('/b').lease)).to.equal(2);
+    expect(model.nextLeaseId()).to.equal(1);
   });
 
   long.it('the store agrees with the model for additional random seeds', function () {
