@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import { HeapTooSmallError, isAboutToAbort } from '../memory/heap-too-small.ts';
+import { admitWithoutMargin, isAboutToAbort } from '../memory/heap-too-small.ts';
 import { type Heap, UNLIMITED_HEAP } from '../ports/memory.ts';
 import type { SnapshotHeader, SnapshotStream } from '../ports/storage.ts';
 import { isConfiguration } from '../raft/configuration.ts';
@@ -7,7 +7,7 @@ import { isNonNegativeInteger, type Position } from '../raft/log.ts';
 import { FutureFormatError, MAX_FEATURE_LEVEL } from '../state/command-levels.ts';
 import { featureLevelOfImage, ImageReader, ImageSizer } from '../state/image.ts';
 import type { Store } from '../state/store.ts';
-import type { Work } from '../state/work.ts';
+import { runToCompletion, type Work } from '../state/work.ts';
 import { LONG_STRING_LENGTH, parseJson, stringifyLong } from '../wire/json.ts';
 import { DataDirectoryError } from './disk-errors.ts';
 import { type FileSystem, withFile } from './file-system.ts';
@@ -225,18 +225,22 @@ export function loadSnapshot(
   heap: Heap = UNLIMITED_HEAP,
 ): SnapshotLoadResult {
   return withFile(files, path, 'r', fd => {
-    const load = (verifiesEachLine: boolean) =>
-      runWithinHeap(loadInSteps(files, fd, path, verifiesEachLine, maxStoreBytes), heap);
+    const load = (verifiesEachLine: boolean): SnapshotLoadResult => {
+      const steps = () => loadInSteps(files, fd, path, verifiesEachLine, maxStoreBytes);
+      const file = runWithinHeap(steps, heap);
+      if (file !== undefined) return file;
+      admitWithoutMargin(heap, estimateStateBytes(files, fd, path));
+      return runToCompletion(steps());
+    };
     // Skip the checksums of the lines at first. If the file is corrupt, read it again with them to locate the fault.
-    let file = load(false);
-    if (file !== undefined && 'fault' in file) file = load(true);
-    if (file === undefined) throw new HeapTooSmallError(heap, estimateStateBytes(files, fd, path));
-    return file;
+    const file = load(false);
+    return 'fault' in file ? load(true) : file;
   });
 }
 
-/** Returns undefined if the result would not fit in the heap. */
-function runWithinHeap<Result>(work: Work<Result>, heap: Heap): Result | undefined {
+/** Returns undefined if the heap is about to run out. The work starts here, so that no caller keeps its partial result. */
+function runWithinHeap<Result>(start: () => Work<Result>, heap: Heap): Result | undefined {
+  const work = start();
   for (let step = work.next(); ; step = work.next()) {
     if (step.done) return step.value;
     if (isAboutToAbort(heap)) return undefined;

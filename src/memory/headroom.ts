@@ -39,14 +39,7 @@ const SESSION_GROWTH_RATIO = 0.01;
 const RECOVERY_RATIO = 0.02;
 /** The history, schemas and watches each keep this fraction of the heap however full it is, so that they work. */
 const MIN_SHARE_RATIO = 1 / 64;
-const MIN_RUNTIME_BYTES = 8_000_000;
-/**
- * V8 limits the pages of the heap, which are about 3 MiB larger than the objects in them even in a small heap. Once no
- * page can be added, it may collect garbage forever instead of aborting. So at least this much must stay free.
- */
-const MIN_FREE_BYTES = 7 * 1_048_576;
-/** A tiny heap keeps only this fraction free, so that the data of a full node still opens. */
-const MAX_FREE_RATIO = 0.15;
+export const MIN_RUNTIME_BYTES = 8_000_000;
 /** However full the heap is, the largest request can be received. */
 const MIN_CLIENT_BYTES = LARGE_LIMITS.line + 65_536;
 /** While memory is full, measurements are 1 ms apart per this many bytes of heap, to use a few percent of a core. */
@@ -55,16 +48,10 @@ const HEAP_BYTES_PER_MEASUREMENT_MS = 100_000;
 /** The bytes of each account, and under `runtime` those that the heap holds beyond all accounts. */
 export type MemoryUsage = Readonly<Record<AccountName | 'runtime', number>>;
 
-/** The most that a heap may hold while it loads state that no leader has admitted for it. */
-export function maxLoadedBytesOf(capacityBytes: number): number {
-  const minFreeBytes = Math.min(MIN_FREE_BYTES, MAX_FREE_RATIO * capacityBytes);
-  return Math.min(LIMIT_RATIO * capacityBytes, capacityBytes - minFreeBytes);
-}
-
 /** The largest snapshot that fits in the heap: `stateBytes` without its history, and `storeBytes` with it. */
 export function snapshotLimitsOf({ heap }: Ledger): { stateBytes: number; storeBytes: number } {
   return {
-    stateBytes: maxLoadedBytesOf(heap.capacityBytes) - MIN_RUNTIME_BYTES,
+    stateBytes: LIMIT_RATIO * heap.capacityBytes - MIN_RUNTIME_BYTES,
     storeBytes: FULL_MEMORY_RATIO * heap.capacityBytes - MIN_RUNTIME_BYTES,
   };
 }

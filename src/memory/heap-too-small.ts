@@ -1,22 +1,37 @@
-/* A node whose stored data does not fit in its heap stops before V8 aborts it, and says how much it needs. */
+/*
+ * A node whose stored data does not fit in its heap stops before V8 aborts it, and says how much it needs.
+ * It takes both a measurement and an estimate to stop a node, since data that only just fits must still open.
+ */
+import { emitEvent } from '../ports/events.ts';
 import type { Heap } from '../ports/memory.ts';
 import { FULL_MEMORY_RATIO } from '../wire/limits.ts';
-import { LIMIT_RATIO, maxLoadedBytesOf } from './headroom.ts';
+import { LIMIT_RATIO, MIN_RUNTIME_BYTES } from './headroom.ts';
 
 const MEBIBYTE = 1_048_576;
 const HEAP_STEP_MEBIBYTES = 64;
+/**
+ * V8 limits the pages of the heap, which are about 3 MiB larger than the objects in them even in a small heap. Once no
+ * page can be added, it may collect garbage forever instead of aborting. So at least this much must stay free.
+ */
+const MIN_FREE_BYTES = 7 * MEBIBYTE;
+/** A tiny heap keeps only this fraction free, so that the data of a full node still opens. */
+const MAX_FREE_RATIO = 0.15;
 
 export class HeapTooSmallError extends Error {
-  /** `stateBytes`: an estimate for everything that the node has to hold. The advice leaves room for new writes. */
-  constructor({ capacityBytes }: Heap, stateBytes: number) {
-    const neededMebibytes = Math.max(stateBytes, capacityBytes) / FULL_MEMORY_RATIO / MEBIBYTE;
-    const advice = Math.ceil(neededMebibytes / HEAP_STEP_MEBIBYTES) * HEAP_STEP_MEBIBYTES;
-    super(
-      `the data of this node does not fit in its heap of ${Math.round(capacityBytes / MEBIBYTE)} MiB. Nothing is ` +
-        `lost: it needs about ${advice} MiB, so start it with NODE_OPTIONS=--max-old-space-size=${advice}`,
-    );
+  constructor(heap: Heap, stateBytes: number) {
+    super(`the data of this node does not fit in ${describeShortage(heap, stateBytes)}`);
     this.name = 'HeapTooSmallError';
   }
+}
+
+/** `stateBytes`: an estimate for everything that the node has to hold. The advice leaves room for new writes. */
+function describeShortage({ capacityBytes }: Heap, stateBytes: number): string {
+  const neededMebibytes = Math.max(stateBytes, capacityBytes) / FULL_MEMORY_RATIO / MEBIBYTE;
+  const advice = Math.ceil(neededMebibytes / HEAP_STEP_MEBIBYTES) * HEAP_STEP_MEBIBYTES;
+  return (
+    `its heap of ${Math.round(capacityBytes / MEBIBYTE)} MiB. Nothing is lost: it needs about ${advice} MiB, ` +
+    `so start it with NODE_OPTIONS=--max-old-space-size=${advice}`
+  );
 }
 
 /**
@@ -24,8 +39,21 @@ export class HeapTooSmallError extends Error {
  * heap would have admitted the state, so it grows no further than the peak that the leader planned for.
  */
 export function isAboutToAbort(heap: Heap, isAdmissible = false): boolean {
-  const { capacityBytes } = heap;
-  return (
-    heap.exceeds?.(isAdmissible ? LIMIT_RATIO * capacityBytes : maxLoadedBytesOf(capacityBytes)) === true
-  );
+  return heap.exceeds?.(heap.capacityBytes - marginBytesOf(heap, isAdmissible)) === true;
+}
+
+/** The most that is still free once `isAboutToAbort` holds. */
+export function marginBytesOf({ capacityBytes }: Heap, isAdmissible = false): number {
+  const minFreeBytes = isAdmissible ? 0 : Math.min(MIN_FREE_BYTES, MAX_FREE_RATIO * capacityBytes);
+  return Math.max((1 - LIMIT_RATIO) * capacityBytes, minFreeBytes);
+}
+
+/**
+ * For a snapshot that needs that margin too. Throws if its estimated size exceeds the heap. Otherwise the node tries,
+ * and gives the advice beforehand, since V8 may abort it.
+ */
+export function admitWithoutMargin(heap: Heap, stateBytes: number): void {
+  if (stateBytes + MIN_RUNTIME_BYTES > heap.capacityBytes) throw new HeapTooSmallError(heap, stateBytes);
+  const message = `the data of this node may not fit in ${describeShortage(heap, stateBytes)}`;
+  emitEvent({ event: 'disk', level: 'warn', message });
 }

@@ -1,4 +1,4 @@
-import { HeapTooSmallError, isAboutToAbort } from '../../memory/heap-too-small.ts';
+import { HeapTooSmallError, isAboutToAbort, marginBytesOf } from '../../memory/heap-too-small.ts';
 import { DECODED_TO_ENCODED_RATIO } from '../../memory/sizes.ts';
 import { evictSchemas, schemaCacheVersion } from '../../schema/policy-schemas.ts';
 import { pinnedBytes } from '../../state/frozen-store.ts';
@@ -67,13 +67,15 @@ export class StoreMemory {
     const { store, state, memory, ledger } = this.#context;
     const { lastApplied, commitIndex, log } = state;
     const isAtRisk = lastApplied < commitIndex && (lastApplied < this.#recoveredIndex || memory.isOverloaded);
-    if (!isAtRisk || !isAboutToAbort(ledger.heap, !memory.isOverloaded)) return;
-    let bytes = ledger.heap.capacityBytes + store.removalBytes();
+    const { heap } = ledger;
+    if (!isAtRisk || !isAboutToAbort(heap, !memory.isOverloaded)) return;
+    let unappliedBytes = 0;
     for (const entry of log.range(Math.max(lastApplied + 1, log.firstCachedIndex), log.last.index)) {
       const write = writeOf(entry);
-      if (write !== undefined) bytes += dataBytesOf(write) + metadataBytesOf(write, store);
+      if (write !== undefined) unappliedBytes += dataBytesOf(write) + metadataBytesOf(write, store);
     }
-    throw new HeapTooSmallError(ledger.heap, bytes);
+    if (unappliedBytes > marginBytesOf(heap, !memory.isOverloaded))
+      throw new HeapTooSmallError(heap, heap.capacityBytes + store.removalBytes() + unappliedBytes);
   }
 
   #fitSchemas(): void {

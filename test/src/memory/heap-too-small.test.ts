@@ -1,7 +1,8 @@
 import { expect } from 'chai';
 import { snapshotLimitsOf } from '../../../src/memory/headroom.ts';
-import { isAboutToAbort } from '../../../src/memory/heap-too-small.ts';
+import { admitWithoutMargin, HeapTooSmallError, isAboutToAbort } from '../../../src/memory/heap-too-small.ts';
 import { Ledger } from '../../../src/memory/ledger.ts';
+import { addEventsListener } from '../../../src/ports/events.ts';
 import { UNLIMITED_HEAP } from '../../../src/ports/memory.ts';
 
 describe('a heap that has no room for further state', () => {
@@ -25,15 +26,18 @@ describe('a heap that has no room for further state', () => {
     expect([isFullAt(75, 80, true), isFullAt(77, 80, true)]).to.deep.equal([false, true]);
   });
 
-  it('a follower accepts no snapshot that it could not load at its next start', () => {
-    const runtimeMebibytes = 7.6;
+  it('the largest snapshot that a follower accepts gets a warning at its next start, and no refusal', () => {
     for (const mebibytes of [32, 64, 80, 128, 1_000]) {
-      const { stateBytes } = snapshotLimitsOf(
-        new Ledger({ ...UNLIMITED_HEAP, capacityBytes: mebibytes * MEBIBYTE }),
-      );
-      expect(isFullAt(stateBytes / MEBIBYTE + runtimeMebibytes, mebibytes), `${mebibytes} MiB`).to.equal(
-        false,
-      );
+      const heap = { ...UNLIMITED_HEAP, capacityBytes: mebibytes * MEBIBYTE };
+      const warnings: string[] = [];
+      const removeListener = addEventsListener(({ message }) => warnings.push(message));
+      try {
+        admitWithoutMargin(heap, snapshotLimitsOf(new Ledger(heap)).stateBytes);
+      } finally {
+        removeListener();
+      }
+      expect(warnings.join()).to.match(/may not fit .*--max-old-space-size=\d+$/);
+      expect(() => admitWithoutMargin(heap, heap.capacityBytes)).to.throw(HeapTooSmallError);
     }
   });
 

@@ -177,6 +177,20 @@ long.describe('a node with little memory', function () {
     expect((await send({ op: 'get', key: '/last' })).value).to.equal('kept');
   });
 
+  it('a node opens a snapshot that only just fits', async () => {
+    await node.kill();
+    nodeFlags[0] = '--max-old-space-size=512';
+    await node.start();
+    const value = 'x'.repeat(1_000_000);
+    for (let n = 0; n < 70; n += 1) await send({ op: 'set', key: `/${n}`, value });
+    await send({ op: 'set', key: '/last', value: 'kept' });
+    expect(await send({ op: 'snapshot' })).to.include({ ok: true });
+    await node.kill();
+    nodeFlags[0] = `--max-old-space-size=${HEAP_MEGABYTES}`;
+    await node.start();
+    expect((await send({ op: 'get', key: '/last' })).value).to.equal('kept');
+  });
+
   it('a node replays a log that is larger than its heap', async () => {
     await send({ op: 'set', key: '/config', value: VALUE });
     const { term } = await send({ op: 'status' });
