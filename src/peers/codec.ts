@@ -78,7 +78,15 @@ export const raftCodec: Codec<NodeMessage> = {
     // An empty AppendEntries mainly carries the commit index.
     if (entries.length === 0) return { header, lines: [], payloadKind: 'commit' };
     if (hasLongEntry(entries)) return new LazyAppendFrame(header, entries);
-    return { header, ...encodeEntries(entries), size: totalBytes(entries), payloadKind: 'entries' };
+    const { lines, text } = encodeEntries(entries);
+    return {
+      header,
+      lines,
+      text,
+      size: totalBytes(entries),
+      entryCount: entries.length,
+      payloadKind: 'entries',
+    };
   },
 
   decode(header, lines, bytes = []) {
@@ -160,6 +168,10 @@ class LazyAppendFrame implements Frame {
 
   get bytes(): readonly Uint8Array[] {
     return this.#entries.map(encodeEntryBytes);
+  }
+
+  get entryCount(): number {
+    return this.#entries.length;
   }
 
   get size(): number {

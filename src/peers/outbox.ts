@@ -177,10 +177,9 @@ export class Outbox<Encoded> {
   }
 }
 
-function commitUpdateDelayAfter(entries: Frame): number {
+function commitUpdateDelayAfter({ entryCount = 1 }: Frame): number {
   const { min, perEntry, max } = COMMIT_UPDATE_DELAY_MS;
-  const count = (entries.bytes ?? entries.lines).length;
-  return Math.min(max, min + Math.floor(perEntry * count));
+  return Math.min(max, min + Math.floor(perEntry * entryCount));
 }
 
 /** The size of a frame in bytes. A frame without lines, such as a forwarded request, has its payload in the header. */

@@ -35,6 +35,8 @@ export interface Frame {
   readonly bytes?: readonly Uint8Array[];
   /** The bytes of all lines, if the sender knows them. */
   readonly size?: number;
+  /** The number of lines of an `entries` frame, which is known without encoding them. */
+  readonly entryCount?: number;
   /** `entries` is sent urgently, since clients wait. `commit` is only a commit index, superseded by the next append. */
   readonly payloadKind?: 'entries' | 'commit';
   /** Set on a small message that may overtake earlier ones, and must not wait for them. */

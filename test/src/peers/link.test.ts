@@ -287,7 +287,7 @@ describe(
         const outbox = newOutbox();
         outbox.open(messages => sent.push(...messages));
         outbox.send({ ...frame('commit 1'), payloadKind: 'commit' });
-        outbox.send({ ...frame('entries'), lines: Array(entries).fill('entry'), payloadKind: 'entries' });
+        outbox.send({ ...frame('entries'), entryCount: entries, payloadKind: 'entries' });
         outbox.send({ ...frame('commit 2'), payloadKind: 'commit' });
         await advance(delayMs - 1);
         expect(sent).not.to.include('commit 2');
