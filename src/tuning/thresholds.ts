@@ -71,7 +71,10 @@ export const DEFAULT_THRESHOLDS = {
   /** A revision above either of these sizes is large: encoding it at once would block the node. */
   largeRevisionEvents: 20_000,
   largeRevisionBytes: 8 * MIB,
-  /** A chunk of a large revision, which a protocol encodes in one step, ends at either of these sizes. */
+  /**
+   * A chunk of a large revision, which a protocol encodes in one step, ends at either of these sizes. The events of a
+   * revision are cached only if there are no more than in one chunk.
+   */
   revisionChunkEvents: 1_024,
   revisionChunkBytes: MIB,
   /** A longer notification is serialised in parts of about this length, as its client reads them. */

@@ -59,6 +59,9 @@ export class WatchBatches {
   *build(group: WatchGroup, firstRev: number, firstEvents: Revision, lastRev: number): Work<WatchBatch> {
     const { prev = false, who = false } = group.selection;
     const { history } = this.#context.store;
+    // The protocols rely on getting a large revision on its own.
+    const maxEvents = Math.min(THRESHOLDS.watchBatchScannedEvents, THRESHOLDS.largeRevisionEvents);
+    const maxBytes = Math.min(THRESHOLDS.watchBatchBytes, THRESHOLDS.largeRevisionBytes);
     // Collect all events before the first `yield`, since the history may be compacted while this generator is paused.
     const matches = [];
     let [rev, bytes, scannedEvents] = [firstRev, 0, 0];
@@ -66,11 +69,11 @@ export class WatchBatches {
       const revision = rev === firstRev ? firstEvents : history.at(rev);
       if (revision === undefined) break;
       scannedEvents += revision.length;
-      if (rev > firstRev && scannedEvents > THRESHOLDS.watchBatchScannedEvents) break;
+      if (rev > firstRev && scannedEvents > maxEvents) break;
       const events = rev === firstRev ? revision : revision.filter(({ key }) => group.includes(key));
       if (events.length === 0) continue;
       const total = bytes + bytesOfEvents(events, prev);
-      if (rev > firstRev && total > THRESHOLDS.watchBatchBytes) break;
+      if (rev > firstRev && total > maxBytes) break;
       matches.push({ rev, events, author: who ? history.attributionOf(rev) : undefined });
       bytes = total;
     }

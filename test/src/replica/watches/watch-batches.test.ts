@@ -6,6 +6,7 @@ import { WatchBatches } from '../../../../src/replica/watches/watch-batches.ts';
 import { WatchGroup } from '../../../../src/replica/watches/watcher.ts';
 import { History, type KeyEvent, UNBOUNDED_HISTORY } from '../../../../src/state/history.ts';
 import { runToCompletion } from '../../../../src/state/work.ts';
+import { setThresholds } from '../../../../src/tuning/thresholds.ts';
 import { ManualClock } from '../fake-node.ts';
 
 /** An event whose key and value take this many bytes, which are at most 4,096. */
@@ -29,6 +30,16 @@ function batchesOf(revisions: readonly KeyEvent[][], watchers = 1) {
 }
 
 describe('batches of revisions for watches', () => {
+  afterEach(() => setThresholds());
+
+  it('a large revision is alone in its batch, whatever the thresholds', () => {
+    for (const thresholds of [{ largeRevisionEvents: 2 }, { largeRevisionBytes: 8_192 }]) {
+      setThresholds(thresholds);
+      const read = batchesOf([4, 12, 4, 4].map(revisionOf));
+      expect([1, 2, 3].map(from => read(from)?.nextRev)).to.deep.equal([2, 3, 5]);
+    }
+  });
+
   it('a batch has the matching revisions up to the end of the history', () => {
     const read = batchesOf(['/b', '/a', '/b', '/a', '/b'].map(key => [event(key)]));
     expect(read(1)?.notifications.map(({ fields }) => fields.rev)).to.deep.equal([2, 4]);
