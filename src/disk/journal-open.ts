@@ -35,7 +35,7 @@ export interface JournalOptions {
   readonly voteFileBytes?: number;
   /** A snapshot's oldest revisions are dropped on loading if the store would exceed this size; unlimited by default. */
   readonly maxStoreBytes?: number;
-  /** If it is given, a snapshot that does not fit in it causes a `HeapTooSmallError`. */
+  /** If it is given, a snapshot that does not fit in it causes a warning or a `HeapTooSmallError`. */
   readonly heap?: Heap;
   /** The memory for decoded log entries at startup; unlimited by default. */
   readonly maxDecodedBytes?: number;

@@ -1,5 +1,5 @@
 /*
- * A node whose stored data does not fit in its heap stops before V8 aborts it, and says how much it needs.
+ * A node whose stored data does not fit in its heap says how much it needs, before V8 aborts it.
  * It takes both a measurement and an estimate to stop a node, since data that only just fits must still open.
  */
 import { emitEvent } from '../ports/events.ts';
@@ -11,7 +11,7 @@ const MEBIBYTE = 1_048_576;
 const HEAP_STEP_MEBIBYTES = 64;
 /**
  * V8 limits the pages of the heap, which are about 3 MiB larger than the objects in them even in a small heap. Once no
- * page can be added, it may collect garbage forever instead of aborting. So at least this much must stay free.
+ * page can be added, it may collect garbage forever instead of aborting. So a node with less than this free is at risk.
  */
 const MIN_FREE_BYTES = 7 * MEBIBYTE;
 /** A tiny heap keeps only this fraction free, so that the data of a full node still opens. */
@@ -49,11 +49,15 @@ export function marginBytesOf({ capacityBytes }: Heap, isAdmissible = false): nu
 }
 
 /**
- * For a snapshot that needs that margin too. Throws if its estimated size exceeds the heap. Otherwise the node tries,
- * and gives the advice beforehand, since V8 may abort it.
+ * For a snapshot that needs that margin too. Throws if its estimated size exceeds the heap. Otherwise the node tries.
  */
 export function admitWithoutMargin(heap: Heap, stateBytes: number): void {
   if (stateBytes + MIN_RUNTIME_BYTES > heap.capacityBytes) throw new HeapTooSmallError(heap, stateBytes);
+  warnOfTightHeap(heap, stateBytes);
+}
+
+/** Gives the advice before the node goes on, since V8 may abort it. */
+export function warnOfTightHeap(heap: Heap, stateBytes: number): void {
   const message = `the data of this node may not fit in ${describeShortage(heap, stateBytes)}`;
   emitEvent({ event: 'disk', level: 'warn', message });
 }

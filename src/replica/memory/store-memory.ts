@@ -1,4 +1,9 @@
-import { HeapTooSmallError, isAboutToAbort, marginBytesOf } from '../../memory/heap-too-small.ts';
+import {
+  HeapTooSmallError,
+  isAboutToAbort,
+  marginBytesOf,
+  warnOfTightHeap,
+} from '../../memory/heap-too-small.ts';
 import { DECODED_TO_ENCODED_RATIO } from '../../memory/sizes.ts';
 import { evictSchemas, schemaCacheVersion } from '../../schema/policy-schemas.ts';
 import { pinnedBytes } from '../../state/frozen-store.ts';
@@ -18,6 +23,7 @@ export class StoreMemory {
   readonly #context: Context;
   /** The last entry that this node found on its disk. */
   readonly #recoveredIndex: number;
+  #hasWarnedOfTightHeap = false;
   #earlyCompactions = 0;
   /** Until this time, the history may reach back less than its retention time. */
   #shortUntil = Number.NEGATIVE_INFINITY;
@@ -74,8 +80,11 @@ export class StoreMemory {
       const write = writeOf(entry);
       if (write !== undefined) unappliedBytes += dataBytesOf(write) + metadataBytesOf(write, store);
     }
+    const neededBytes = heap.capacityBytes + store.removalBytes() + unappliedBytes;
     if (unappliedBytes > marginBytesOf(heap, !memory.isOverloaded))
-      throw new HeapTooSmallError(heap, heap.capacityBytes + store.removalBytes() + unappliedBytes);
+      throw new HeapTooSmallError(heap, neededBytes);
+    if (!this.#hasWarnedOfTightHeap) warnOfTightHeap(heap, neededBytes);
+    this.#hasWarnedOfTightHeap = true;
   }
 
   #fitSchemas(): void {

@@ -26,7 +26,7 @@ describe('a heap that has no room for further state', () => {
     expect([isFullAt(75, 80, true), isFullAt(77, 80, true)]).to.deep.equal([false, true]);
   });
 
-  it('the largest snapshot that a follower accepts gets a warning at its next start, and no refusal', () => {
+  it('the largest snapshot that a follower accepts may use the margin, with a warning', () => {
     for (const mebibytes of [32, 64, 80, 128, 1_000]) {
       const heap = { ...UNLIMITED_HEAP, capacityBytes: mebibytes * MEBIBYTE };
       const warnings: string[] = [];

@@ -1,4 +1,6 @@
 import { expect } from 'chai';
+import { HeapTooSmallError } from '../../../../src/memory/heap-too-small.ts';
+import { addEventsListener } from '../../../../src/ports/events.ts';
 import { StoreMemory } from '../../../../src/replica/memory/store-memory.ts';
 import { apply } from '../../../../src/state/commands.ts';
 import type { HistoryBounds } from '../../../../src/state/history.ts';
@@ -100,5 +102,30 @@ describe('the extended history of a node with an etcd port', () => {
       expect(rev - history.compacted).to.equal(revisions);
       expect(history.at(history.compacted + 1)).to.deep.equal(store.history.at(history.compacted + 1));
     }
+  });
+});
+
+describe('committed entries on a nearly full heap', () => {
+  function nodeWithUnapplied(shareOfHeap: number): StoreMemory {
+    const node = new FakeNode();
+    const command = { op: 'set', key: '/a', value: 'x'.repeat(shareOfHeap * node.heap.capacityBytes) };
+    Object.assign(node.heap, { exceeds: () => true });
+    Object.assign(node.state, { lastApplied: 0, commitIndex: 1 });
+    Object.assign(node.state.log, { last: { index: 1, term: 1 }, range: () => [{ command }] });
+    return new StoreMemory(node.context);
+  }
+
+  it('entries that may fit cause one warning, and larger ones stop the node', () => {
+    const warnings: string[] = [];
+    const removeListener = addEventsListener(({ message }) => warnings.push(message));
+    try {
+      const memory = nodeWithUnapplied(0.001);
+      memory.update();
+      memory.update();
+    } finally {
+      removeListener();
+    }
+    expect(warnings).to.have.length(1);
+    expect(() => nodeWithUnapplied(0.06).update()).to.throw(HeapTooSmallError);
   });
 });
