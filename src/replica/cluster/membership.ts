@@ -136,12 +136,23 @@ export class MembershipChanges {
     const timeout = Math.min(STATUS_TIMEOUT_MS, Math.max(1, remainingMs / 2));
     this.#admission.queryStatus(node, timeout, status => {
       this.#replyOnError(responder, () => {
-        const instance = this.#validateJoiningNode(node, status);
+        const next = this.#isRetryWithoutStatus(node, status)
+          ? this.#configuration
+          : this.#withNode(node, this.#validateJoiningNode(node, status));
         // Another change may have started meanwhile, or this node may no longer lead.
         this.#assertChangeAllowed();
-        this.#startChange(this.#withNode(node, instance), false, received);
+        this.#startChange(next, false, received);
       });
     });
+  }
+
+  /**
+   * Once a node has joined, it enforces access control, and refuses its status to a leader without peer credentials. A
+   * retry of the request that added it changes nothing, and so needs no status.
+   */
+  #isRetryWithoutStatus({ id, address }: NodeAddress, status: Outcome): boolean {
+    const isRefused = !status.ok && status.error.code === 'UNAUTHENTICATED';
+    return isRefused && getOwn(this.#configuration.nodes, id) === address;
   }
 
   /** Returns the configuration with a new learner, or with an existing member's new address. */

@@ -205,21 +205,27 @@ describe(
       },
     );
 
-    long.it('with access control on, a node that cannot authenticate cannot be added', async () => {
-      const leader = await cluster.leader();
-      const id = leader === 'n1' ? 'n2' : 'n1';
-      const client = await LineClient.connect(cluster.address(leader));
-      client.send(
-        { op: 'set-user', user: 'root', hash: cheapHash('root'), all: true },
-        { op: 'access', on: true },
-        { op: 'auth', user: 'root', password: 'root' },
+    long.it(
+      'with access control on, a member that cannot authenticate can be added again, but not moved',
+      async () => {
+        const leader = await cluster.leader();
+        const id = leader === 'n1' ? 'n2' : 'n1';
+        const client = await LineClient.connect(cluster.address(leader));
+        client.send(
+          { op: 'set-user', user: 'root', hash: cheapHash('root'), all: true },
+          { op: 'access', on: true },
+          { op: 'auth', user: 'root', password: 'root' },
+          { op: 'add-learner', node: { id, address: cluster.address(id) } },
+        );
+        const [, , , retry] = await client.readReplies(4);
+        expect(retry).to.include({ ok: true });
         // Adding an existing member again is how its address is updated after a move.
-        { op: 'add-learner', node: { id, address: cluster.address(id) } },
-      );
-      const [, , , { error } = {}] = await client.readReplies(4);
-      expect(error?.code).to.equal('UNAUTHENTICATED');
-      expect(error?.message).to.contain(`${id} at ${cluster.address(id)} requires peer authentication`);
-      await client.close();
-    });
+        const address = cluster.address(id).replace('127.0.0.1', 'localhost');
+        const { error } = await client.request({ op: 'add-learner', node: { id, address } });
+        expect(error?.code).to.equal('UNAUTHENTICATED');
+        expect(error?.message).to.contain(`${id} at ${address} requires peer authentication`);
+        await client.close();
+      },
+    );
   }),
 );
