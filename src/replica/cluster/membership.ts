@@ -148,11 +148,12 @@ export class MembershipChanges {
 
   /**
    * Once a node has joined, it enforces access control, and refuses its status to a leader without peer credentials. A
-   * retry of the request that added it changes nothing, and so needs no status.
+   * retry of the request that added it changes nothing, and a member that responds to heartbeats is the right node.
    */
   #isRetryWithoutStatus({ id, address }: NodeAddress, status: Outcome): boolean {
     const isRefused = !status.ok && status.error.code === 'UNAUTHENTICATED';
-    return isRefused && getOwn(this.#configuration.nodes, id) === address;
+    const member = this.#status.members.find(other => other.id === id);
+    return isRefused && member?.address === address && member.active === true;
   }
 
   /** Returns the configuration with a new learner, or with an existing member's new address. */

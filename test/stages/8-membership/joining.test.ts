@@ -227,5 +227,24 @@ describe(
         await client.close();
       },
     );
+
+    long.it('a member is not added again while another cluster refuses requests at its address', async () => {
+      const otherCluster = { data: cluster.path('other') };
+      await cluster.start('n3', otherCluster);
+      await cluster.initialise('n3');
+      await cluster.request('n3', { op: 'set-user', user: 'root', hash: cheapHash('root'), all: true });
+      expect(await cluster.request('n3', { op: 'access', on: true })).to.include({ ok: true });
+      await cluster.stop('n3');
+      await cluster.start('n3');
+      expect(await cluster.addLearner('n3', 'n1')).to.include({ ok: true });
+      await cluster.stop('n3');
+      await cluster.start('n3', otherCluster);
+      const leader = await cluster.leader('n1', 'n2');
+      await eventually(
+        'n3 is inactive',
+        async () => (await cluster.status(leader)).members[2].active === false,
+      );
+      expect((await cluster.addLearner('n3', leader)).error?.code).to.equal('UNAUTHENTICATED');
+    });
   }),
 );
