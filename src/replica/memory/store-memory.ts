@@ -8,6 +8,7 @@ import { DECODED_TO_ENCODED_RATIO } from '../../memory/sizes.ts';
 import { evictSchemas, schemaCacheVersion } from '../../schema/policy-schemas.ts';
 import { pinnedBytes } from '../../state/frozen-store.ts';
 import type { Policies } from '../../state/policies.ts';
+import type { Store } from '../../state/store.ts';
 import { type Notice, notice } from '../../wire/notice.ts';
 import type { ReplicaContext } from '../context.ts';
 import { MORE_MEMORY_HINT } from './full-memory.ts';
@@ -17,12 +18,15 @@ type Context = Pick<ReplicaContext, 'store' | 'state' | 'clock' | 'memory' | 'le
 
 /** The applied entries that a leader caches for lagging followers take at most this fraction of the log's account. */
 const LOG_CACHE_RATIO = 1 / 8;
+/** The state counts as growing once it has gained this fraction of the heap since the node started. */
+const GROWTH_RATIO = 0.01;
 
 /** Records the store and the log in the ledger, and fits the history and the caches to the memory that is left. */
 export class StoreMemory {
   readonly #context: Context;
   /** The last entry that this node found on its disk. */
   readonly #recoveredIndex: number;
+  readonly #initialStateBytes: number;
   #hasWarnedOfTightHeap = false;
   #earlyCompactions = 0;
   /** Until this time, the history may reach back less than its retention time. */
@@ -34,6 +38,7 @@ export class StoreMemory {
   constructor(context: Context) {
     this.#context = context;
     this.#recoveredIndex = context.state.log.last.index;
+    this.#initialStateBytes = stateBytesOf(context.store);
   }
 
   /** Called in each sweep, and in each Ready cycle that does more than serve reads. */
@@ -81,7 +86,9 @@ export class StoreMemory {
       if (write !== undefined) unappliedBytes += dataBytesOf(write) + metadataBytesOf(write, store);
     }
     const neededBytes = heap.capacityBytes + store.removalBytes() + unappliedBytes;
-    if (unappliedBytes > marginBytesOf(heap, !memory.isOverloaded))
+    // The estimate charges an overwrite like a new key, so it says nothing about a state that keeps its size.
+    const isGrowing = stateBytesOf(store) - this.#initialStateBytes > GROWTH_RATIO * heap.capacityBytes;
+    if (isGrowing && unappliedBytes > marginBytesOf(heap, !memory.isOverloaded))
       throw new HeapTooSmallError(heap, neededBytes);
     if (!this.#hasWarnedOfTightHeap) warnOfTightHeap(heap, neededBytes);
     this.#hasWarnedOfTightHeap = true;
@@ -107,4 +114,9 @@ export class StoreMemory {
     const problem = `${state.id} lacks the memory for ${seconds} seconds of history, so paged lists and resumed watches may fail as compacted`;
     return [notice('short-history', `${problem}: shorten --history-time, or ${MORE_MEMORY_HINT}`)];
   }
+}
+
+/** The part of the store that cannot be dropped to make room, which is all but its history. */
+function stateBytesOf({ memory, access }: Store): number {
+  return memory.keys + memory.versions + memory.leases + memory.sessions + access.bytes;
 }

@@ -177,7 +177,7 @@ long.describe('a node with little memory', function () {
     expect((await send({ op: 'get', key: '/last' })).value).to.equal('kept');
   });
 
-  it('a node opens a snapshot that only just fits', async () => {
+  it('a node opens a snapshot that only just fits, and a log that adds nothing to it', async () => {
     await node.kill();
     nodeFlags[0] = '--max-old-space-size=512';
     await node.start();
@@ -185,7 +185,10 @@ long.describe('a node with little memory', function () {
     for (let n = 0; n < 70; n += 1) await send({ op: 'set', key: `/${n}`, value });
     await send({ op: 'set', key: '/last', value: 'kept' });
     expect(await send({ op: 'snapshot' })).to.include({ ok: true });
+    const { term } = await send({ op: 'status' });
     await node.kill();
+    const then = Array.from({ length: 100 }, (_, n) => ({ op: 'set', key: `/small/${n}`, value: '' }));
+    appendToLog(term, Array(100).fill({ op: 'txn', then }));
     nodeFlags[0] = `--max-old-space-size=${HEAP_MEGABYTES}`;
     await node.start();
     expect((await send({ op: 'get', key: '/last' })).value).to.equal('kept');

@@ -106,26 +106,31 @@ describe('the extended history of a node with an etcd port', () => {
 });
 
 describe('committed entries on a nearly full heap', () => {
-  function nodeWithUnapplied(shareOfHeap: number): StoreMemory {
+  function nodeWithUnapplied(shareOfHeap: number, isGrowing = true): StoreMemory {
     const node = new FakeNode();
     const command = { op: 'set', key: '/a', value: 'x'.repeat(shareOfHeap * node.heap.capacityBytes) };
     Object.assign(node.heap, { exceeds: () => true });
     Object.assign(node.state, { lastApplied: 0, commitIndex: 1 });
     Object.assign(node.state.log, { last: { index: 1, term: 1 }, range: () => [{ command }] });
-    return new StoreMemory(node.context);
+    const memory = new StoreMemory(node.context);
+    if (isGrowing)
+      apply(node.store, { op: 'set', key: '/b', value: 'x'.repeat(node.heap.capacityBytes / 50), at: 0 });
+    return memory;
   }
 
-  it('entries that may fit cause one warning, and larger ones stop the node', () => {
+  it('entries that may fit cause one warning, and larger ones stop a node whose state grows', () => {
     const warnings: string[] = [];
     const removeListener = addEventsListener(({ message }) => warnings.push(message));
     try {
       const memory = nodeWithUnapplied(0.001);
       memory.update();
       memory.update();
+      expect(warnings).to.have.length(1);
+      nodeWithUnapplied(0.06, false).update();
     } finally {
       removeListener();
     }
-    expect(warnings).to.have.length(1);
+    expect(warnings).to.have.length(2);
     expect(() => nodeWithUnapplied(0.06).update()).to.throw(HeapTooSmallError);
   });
 });
