@@ -35,7 +35,7 @@ function describeShortage({ capacityBytes }: Heap, stateBytes: number): string {
 }
 
 /**
- * Whether the heap has no room for further state. See `Heap.exceeds` for the cost. `isAdmissible`: a leader with this
+ * Whether only the margin of the heap is left. See `Heap.exceeds` for the cost. `isAdmissible`: a leader with this
  * heap would have admitted the state, so it grows no further than the peak that the leader planned for.
  */
 export function isAboutToAbort(heap: Heap, isAdmissible = false): boolean {
@@ -56,8 +56,13 @@ export function admitWithoutMargin(heap: Heap, stateBytes: number): void {
   warnOfTightHeap(heap, stateBytes);
 }
 
+/** Whether a state of this estimated size would leave less than the margin free. */
+export function needsMargin(heap: Heap, stateBytes: number): boolean {
+  return stateBytes + MIN_RUNTIME_BYTES > heap.capacityBytes - marginBytesOf(heap);
+}
+
 /** Gives the advice before the node goes on, since V8 may abort it. */
 export function warnOfTightHeap(heap: Heap, stateBytes: number): void {
   const message = `the data of this node may not fit in ${describeShortage(heap, stateBytes)}`;
-  emitEvent({ event: 'disk', level: 'warn', message });
+  emitEvent({ event: 'memory', level: 'warn', message });
 }

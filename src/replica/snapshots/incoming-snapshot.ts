@@ -1,6 +1,8 @@
 import { snapshotLimitsOf } from '../../memory/headroom.ts';
+import { needsMargin, warnOfTightHeap } from '../../memory/heap-too-small.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { logger } from '../../ports/events.ts';
+import type { Heap } from '../../ports/memory.ts';
 import type { SnapshotReceiver, SnapshotStorage } from '../../ports/storage.ts';
 import type { SnapshotCore } from '../../raft/core.ts';
 import type { Position } from '../../raft/log.ts';
@@ -36,6 +38,7 @@ export class IncomingSnapshot {
   readonly #clock: Clock;
   readonly #scheduler: Scheduler;
   readonly #compaction: Pick<Compaction, 'install'>;
+  readonly #heap: Heap;
   readonly #maxStateBytes: number;
   #incoming: SnapshotReceiver | undefined;
   #lastChunkAt = 0;
@@ -52,6 +55,7 @@ export class IncomingSnapshot {
     this.#clock = clock;
     this.#scheduler = scheduler;
     this.#compaction = compaction;
+    this.#heap = ledger.heap;
     this.#maxStateBytes = snapshotLimitsOf(ledger).stateBytes;
   }
 
@@ -137,6 +141,7 @@ export class IncomingSnapshot {
     const header = incoming?.header;
     if (incoming === undefined || header === undefined || incoming.isSaving || !this.#state.isVoteDurable)
       return;
+    if (needsMargin(this.#heap, incoming.stateBytes)) warnOfTightHeap(this.#heap, incoming.stateBytes);
     this.#snapshots.save(incoming, snapshotInfo => {
       this.#incoming = undefined;
       this.#chunks.clear();

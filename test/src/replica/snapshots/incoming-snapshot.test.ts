@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { Rng } from '../../../../sim/core/rng.ts';
+import { addEventsListener } from '../../../../src/ports/events.ts';
 import type { Position } from '../../../../src/raft/log.ts';
 import type { InstallSnapshot } from '../../../../src/raft/messages.ts';
 import { IncomingSnapshot } from '../../../../src/replica/snapshots/incoming-snapshot.ts';
@@ -144,6 +145,20 @@ describe('receiving a snapshot', () => {
     for (const [offset, line] of ['a', '.', 'b'].entries()) node.receive(offset, [line]);
     node.cycle();
     expect([node.text, node.saves.length, node.incoming.isTooLarge]).to.deep.equal(['a.', 0, true]);
+  });
+
+  it('a snapshot that only just fits is saved, with a warning', () => {
+    Object.assign(node.heap, { capacityBytes: 64 * 2 ** 20 });
+    node.bytesPerCharacter = 55_000_000;
+    const events: string[] = [];
+    const removeListener = addEventsListener(({ event }) => events.push(event));
+    try {
+      node.receive(0, ['.']);
+      node.cycle();
+    } finally {
+      removeListener();
+    }
+    expect([node.saves.length, events]).to.deep.equal([1, ['memory']]);
   });
 
   it('an invalid chunk restarts the transfer, while a later format stops the node', () => {
