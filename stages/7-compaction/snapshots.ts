@@ -59,6 +59,21 @@ export class Snapshots {
     );
   }
 
+  /**
+   * After a reconnect, the chunks in flight may be lost, or only their acknowledgements. So a transfer pauses, and an
+   * empty AppendEntries follows the chunks. Its rejection resumes the transfer. Returns false if there is no transfer.
+   */
+  onLinkUp(peer: string): boolean {
+    const { log, term, commitIndex: commit } = this.#state;
+    const progress = this.#state.progress.get(peer);
+    if (progress?.mode !== 'snapshot') return false;
+    progress.onStalled();
+    progress.isWaiting = true;
+    const { index: prevIndex, term: prevTerm } = log.last;
+    this.#state.send(peer, { type: 'append', term, prevIndex, prevTerm, commit, entries: [] });
+    return true;
+  }
+
   /** Leader only: the snapshots being sent, whose files must not be deleted. */
   get inFlight(): readonly Position[] {
     return [...this.#state.progress.values()].flatMap(({ mode, pendingSnapshot: pending }) =>

@@ -68,7 +68,7 @@ export class Raft {
   }
 
   onLinkUp(peer: string): void {
-    this.#replication.restartProbe(peer);
+    if (!this.snapshots.onLinkUp(peer)) this.#replication.restartProbe(peer);
   }
 
   onDurable(mark: number): void {

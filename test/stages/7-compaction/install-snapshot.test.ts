@@ -46,6 +46,7 @@ function acknowledgeOffset(node: Node, offset: number, lastIndex = FIRST_SNAPSHO
 /** Restarts the transfer to n3, as a timeout or a new connection does, and returns the chunks that follow. */
 function retryTransfer(node: Node): string[] {
   node.raft.onLinkUp('n3');
+  node.receive('n3', { type: 'append-refused', prevIndex: 5, hint: 0, hintTerm: 0 });
   return chunks(node);
 }
 
@@ -177,6 +178,17 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
       expect(chunks(node)).to.deep.equal([]);
       node.receive('n3', { type: 'append-refused', prevIndex: 5, hint: 0, hintTerm: 0 });
       expect(chunks(node)).to.deep.equal(['5 from 50']);
+    });
+
+    it('a reconnect sends an empty AppendEntries instead of the chunks, and again if that is lost', () => {
+      const node = sendingLeader();
+      node.raft.snapshots.startSending(progressOfN3(node));
+      node.raft.onLinkUp('n3');
+      expect(node.sent('append', 'n3').map(({ entries }) => entries)).to.deep.equal([[]]);
+      expect(chunks(node)).to.deep.equal([]);
+      node.tick(DEFAULT_TIMING.electionTicks - 1, ['n2', 'n3']);
+      node.raft.tick();
+      expect(node.sent('append', 'n3')).to.have.length(1);
     });
 
     it('a transfer of the newest snapshot resumes at the acknowledged offset, however often it stalls', () => {
