@@ -2,7 +2,7 @@ import { TransientMap } from '../collections/transient-map.ts';
 import { valueBytes } from '../memory/sizes.ts';
 import type { RaftService } from '../net/raft-service.ts';
 import type { Clock } from '../ports/clock.ts';
-import { type Responder, timeoutOutcome } from '../ports/requests.ts';
+import { type Responder, timeoutOutcome, UNKNOWN_PIPELINE } from '../ports/requests.ts';
 import type { Transport } from '../ports/transport.ts';
 import { isLargerThan } from '../state/result-budget.ts';
 import { THRESHOLDS } from '../tuning/thresholds.ts';
@@ -181,7 +181,7 @@ export class RequestForwarder {
         term: term === 0 ? undefined : term,
         ticket,
         isOrdered: message.overtakes !== true,
-        pipeline: message.pipeline ?? -1,
+        pipeline: message.pipeline ?? UNKNOWN_PIPELINE,
       },
       login,
       certificateName,

@@ -56,6 +56,9 @@ export interface Pipeline {
   readonly rev: number;
 }
 
+/** A follower names no pipelines below `FEATURE_LEVEL.forwardedPipelines`, so its write may belong to any of them. */
+export const UNKNOWN_PIPELINE = -1;
+
 /** Receives the outcome of a request. Only the first outcome counts. */
 export interface Responder {
   /** The deadline of the request, in milliseconds of `performance.now()`. */
@@ -104,7 +107,7 @@ export interface PeerOrigin {
   readonly ticket: string | undefined;
   /** Whether the write must take effect after the earlier ones from its node. */
   readonly isOrdered: boolean;
-  /** Identifies the `Pipeline` of the write at the node that forwarded it; 0 if the write has none. */
+  /** Identifies the `Pipeline` of the write at the node that forwarded it; 0 if it has none, or `UNKNOWN_PIPELINE`. */
   readonly pipeline: number;
 }
 

@@ -1,4 +1,4 @@
-import { ownResponder, type Pipeline, type Responder } from '../../ports/requests.ts';
+import { ownResponder, type Pipeline, type Responder, UNKNOWN_PIPELINE } from '../../ports/requests.ts';
 import { THRESHOLDS } from '../../tuning/thresholds.ts';
 import type { RequestOf, WriteRequest } from '../../wire/ops.ts';
 import type { PendingRequest } from '../cluster/leadership.ts';
@@ -146,16 +146,28 @@ export class ProposalQueue {
 class HeldSequences {
   readonly #pipelines = new Set<Pipeline | number | undefined>();
   readonly #sessions = new Set<number | undefined>();
+  #hasForwardedPipeline = false;
 
   add({ request: { session }, responder }: PendingWrite): void {
     const pipeline = pipelineOf(responder);
     if (pipeline) this.#pipelines.add(pipeline);
+    this.#hasForwardedPipeline ||= isForwarded(pipeline);
     if (session !== undefined) this.#sessions.add(session);
   }
 
   has({ request, responder }: PendingWrite): boolean {
-    return this.#pipelines.has(pipelineOf(responder)) || this.#sessions.has(request.session);
+    return this.#hasPipeline(pipelineOf(responder)) || this.#sessions.has(request.session);
   }
+
+  /** A follower's feature level may change between two writes, so an unknown pipeline matches every forwarded one. */
+  #hasPipeline(pipeline: Pipeline | number | undefined): boolean {
+    if (pipeline === UNKNOWN_PIPELINE) return this.#hasForwardedPipeline;
+    return this.#pipelines.has(pipeline) || (isForwarded(pipeline) && this.#pipelines.has(UNKNOWN_PIPELINE));
+  }
+}
+
+function isForwarded(pipeline: Pipeline | number | undefined): boolean {
+  return typeof pipeline === 'number' && pipeline !== 0;
 }
 
 function pipelineOf({ origin }: Responder): Pipeline | number | undefined {

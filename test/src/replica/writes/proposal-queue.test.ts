@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { UNKNOWN_PIPELINE } from '../../../../src/ports/requests.ts';
 import { type PendingWrite, ProposalQueue } from '../../../../src/replica/writes/proposal-queue.ts';
 import type { WriteRequest } from '../../../../src/wire/ops.ts';
 import { type ResponderFields, responderOf } from '../../../shared/responders.ts';
@@ -96,6 +97,23 @@ describe('the writes that wait to be logged', () => {
         .map(({ request }) => ('key' in request ? request.key : request.op))
         .join(),
     ).to.equal('slow,slow,slow,slow,next,next,next,renew');
+  });
+
+  it('a pipeline keeps its order if the follower names it for only some of its writes', () => {
+    for (const [first, second] of [
+      [UNKNOWN_PIPELINE, 7],
+      [7, UNKNOWN_PIPELINE],
+    ] as const) {
+      add({ ...SET, key: 'slow' }, { peer: { pipeline: first } });
+      add({ ...SET, key: 'next' }, { peer: { pipeline: second } });
+      add(SET, { peer: { pipeline: 0 } });
+      add(SET, { pipeline: { rev: 0 } });
+      queue.drain(({ request }) => ('key' in request && request.key === 'slow' ? 'defer' : 'done'));
+      expect(queue.takeAll().map(({ request }) => 'key' in request && request.key)).to.deep.equal([
+        'slow',
+        'next',
+      ]);
+    }
   });
 
   it('a renewal that has to wait stays queued, and a copy without its session goes ahead', () => {
