@@ -118,6 +118,8 @@ scenario('a node does not install a snapshot that it already has', driver => {
   driver.dropMessages(sentBy(node, 'appended'));
   driver.world.start(node);
   driver.waitUntil(() => node.raft?.state.snapshot.index === index, 'the snapshot is installed');
+  // With a later entry, the node rejects the empty AppendEntries that follows a reconnect.
+  writeKeys(driver, leader, 1);
   const firstTransferChunks = chunks.length;
   driver.world.machines.closeConnectionsOf(node);
   driver.waitUntil(() => chunks.length > firstTransferChunks, 'a new connection resumes the transfer');
