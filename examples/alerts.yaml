@@ -47,7 +47,7 @@ groups:
           description: It does not count towards the majority. Read its log, and do not restart another node meanwhile.
 
       - alert: RaftlineMemberUnresponsive
-        # A frozen process keeps its connections. For a member without any, RaftlineMemberAway fires.
+        # A frozen process keeps its idle connections. For a member without any, RaftlineMemberAway fires.
         expr: >-
           max by (job, member) (raftline_member_active) == 0
           unless max by (job, member) (raftline_member_connected) == 0

@@ -4,12 +4,14 @@ import { request } from 'node:http';
 import { request as httpsRequest } from 'node:https';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { poll } from '../../lab/cluster/poll.ts';
 import { Security } from '../../src/net/security.ts';
 import type { NodeOptions, RunningNode } from '../../src/node/options.ts';
 import { parseAddress } from '../../src/wire/address.ts';
+import { PEER_RECEIPT_TIMEOUT_MS } from '../../src/wire/limits.ts';
 import { Verdicts } from '../../tools/chaos/verdicts.ts';
 import { World } from '../../tools/chaos/world.ts';
 import { freePorts } from '../../tools/shared/free-ports.ts';
@@ -276,6 +278,8 @@ long.describe('examples/alerts.yaml', function () {
 
     it('a paused follower fires RaftlineMemberUnresponsive', async () => {
       const [pausedId] = await findFollowers();
+      // The followers may have exchanged votes. If the receipt for one is missing, their connection is closed too.
+      await sleep(PEER_RECEIPT_TIMEOUT_MS / 2);
       world.node(pausedId).pause();
       const samples = [`raftline_member_active{member="${pausedId}"} 0`];
       expectOnly(await metricsWith(samples), ['RaftlineMemberUnresponsive']);
