@@ -1,7 +1,9 @@
 import { isClientCommand, runProgram } from '../cli/program/program.ts';
+import { printLibraryWarnings } from '../cli/program/warnings.ts';
 
 /** Runs the CLI. Client commands start quickly, because they load neither the server nor the lab. */
 export async function run(args: readonly string[]): Promise<number> {
-  if (isClientCommand(args)) return runProgram(args, {});
-  return (await import('./commands.ts')).run(args);
+  if (!isClientCommand(args)) return (await import('./commands.ts')).run(args);
+  printLibraryWarnings();
+  return runProgram(args, {});
 }

@@ -1,4 +1,5 @@
 import { type CommandLoaders, runProgram } from '../cli/program/program.ts';
+import { printLibraryWarnings } from '../cli/program/warnings.ts';
 
 /** The server and the lab are large, so each of these commands is loaded on demand. */
 export const STANDALONE_COMMANDS: CommandLoaders = {
@@ -23,5 +24,6 @@ export const STANDALONE_COMMANDS: CommandLoaders = {
 
 /** Runs the CLI with all commands, and resolves with its exit status. */
 export function run(args: readonly string[]): Promise<number> {
+  printLibraryWarnings();
   return runProgram(args, STANDALONE_COMMANDS);
 }

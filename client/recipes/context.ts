@@ -152,8 +152,10 @@ export function notifyListeners<Payload>(
   }
 }
 
+export const WARNING_NAME = 'RaftlineWarning';
+
 export function warn(message: string): void {
-  process.emitWarning(message, 'RaftlineWarning');
+  process.emitWarning(message, WARNING_NAME);
 }
 
 /** The AbortError for a signal that was aborted while no write was in flight, so that the outcome is definite. */

@@ -9,7 +9,7 @@ const LAYERS: readonly (readonly string[])[] = [
   ['collections', 'text', 'tuning'],
   ['wire', 'raft'],
   ['document', 'files', 'ports'],
-  ['kv', 'memory', 'schema'],
+  ['config', 'kv', 'memory', 'schema'],
   ['state'],
   ['disk', 'net'],
   ['peers'],
@@ -18,7 +18,9 @@ const LAYERS: readonly (readonly string[])[] = [
 ];
 
 /** The modules of `src` that run outside a node too. The client library ships with them, so they have no dependencies. */
-const SHARED = ['collections', 'text', 'wire', 'document', 'files', 'ports'].map(module => `src/${module}/`);
+const SHARED = ['collections', 'text', 'wire', 'document', 'config', 'files', 'ports'].map(
+  module => `src/${module}/`,
+);
 
 /** The lab's command language. It uses no processes or sockets, so the page can import it. */
 const LAB_COMMANDS: readonly string[] = ['lab/cluster/commands.ts', 'lab/cluster/session.ts'];

@@ -1,0 +1,28 @@
+/* How the CLI prints the findings of the configuration engine, and the warnings of the client library. */
+import { WARNING_NAME } from '../../client/recipes/context.ts';
+import { describeFindings, type Finding, ReportedFindings } from '../../src/config/findings.ts';
+import { printError } from './output.ts';
+
+export type FindingPrinter = (findings: Iterable<Finding>) => void;
+
+/**
+ * Returns a function that prints findings on standard error, also with `--quiet`. A command creates one, which prints
+ * each finding once, however often the command reads or plans.
+ */
+export function findingPrinter(command: string): FindingPrinter {
+  const reported = new ReportedFindings();
+  return findings => {
+    for (const text of describeFindings(reported.add(findings), 'cli'))
+      printError(`${command}: warning: ${text}`);
+  };
+}
+
+/** Prints the library's warnings like the CLI's own. Node.js still prints all others, and none with `--no-warnings`. */
+export function printLibraryWarnings(): void {
+  const printers = process.listeners('warning');
+  if (printers.length === 0) return;
+  process.removeAllListeners('warning').on('warning', warning => {
+    if (warning.name === WARNING_NAME) printError(`warning: ${warning.message}`);
+    else for (const print of printers) print(warning);
+  });
+}

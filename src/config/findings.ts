@@ -1,0 +1,54 @@
+/* A finding is something that succeeds but is probably not what the user wants. It is data until it is reported. */
+import { PLAN_DESCRIBERS, type PlanFinding } from './plan-findings.ts';
+import { READ_DESCRIBERS, type ReadFinding } from './read-findings.ts';
+import type { Audience, Describers } from './wording.ts';
+
+/** Every finding has a `code` and the `keys` that it concerns. Its other members are facts, and never values. */
+export type Finding = ReadFinding | PlanFinding;
+
+const DESCRIBERS: Describers<Finding> = { ...READ_DESCRIBERS, ...PLAN_DESCRIBERS };
+
+export function describeFinding(finding: Finding, audience: Audience): string {
+  const describe = DESCRIBERS[finding.code] as (finding: Finding, audience: Audience) => string;
+  return describe(finding, audience);
+}
+
+/** One text for all findings that differ only in their keys, in the order of their first occurrence. */
+export function describeFindings(findings: Iterable<Finding>, audience: Audience): string[] {
+  const groups = new Map<string, { readonly first: Finding; readonly keys: Set<string> }>();
+  for (const finding of findings) {
+    const kind = kindOf(finding);
+    const group = groups.get(kind) ?? { first: finding, keys: new Set() };
+    groups.set(kind, group);
+    for (const key of finding.keys) group.keys.add(key);
+  }
+  return [...groups.values()].map(({ first, keys }) =>
+    describeFinding({ ...first, keys: [...keys] }, audience),
+  );
+}
+
+/** Remembers what was reported, so that a command or a reader that sees a finding again stays quiet. */
+export class ReportedFindings {
+  readonly #keysByKind = new Map<string, Set<string>>();
+
+  /** Records the findings, and returns them without the keys that were recorded before. */
+  add(findings: Iterable<Finding>): Finding[] {
+    const added: Finding[] = [];
+    for (const finding of findings) {
+      const kind = kindOf(finding);
+      const known = this.#keysByKind.get(kind);
+      const keys = finding.keys.filter(key => !known?.has(key));
+      if (known !== undefined && keys.length === 0) continue;
+      const recorded = known ?? new Set();
+      this.#keysByKind.set(kind, recorded);
+      for (const key of keys) recorded.add(key);
+      added.push({ ...finding, keys });
+    }
+    return added;
+  }
+}
+
+/** The code and the facts of a finding. */
+function kindOf({ keys: _, ...codeAndFacts }: Finding): string {
+  return JSON.stringify(codeAndFacts);
+}
