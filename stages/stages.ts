@@ -21,15 +21,10 @@ export const FIRST_STAGE_WITH_DATA = 4;
 
 /** The stages, in order; the last one is the default. */
 export const STAGES: readonly Stage[] = [
-  { number: 0, title: 'a key-value server', hasPeers: false, load: () => import('./0-kv/node.ts') },
-  { number: 1, title: 'a client', hasPeers: false, load: () => import('./1-client/node.ts') },
-  {
-    number: 2,
-    title: 'naive replication',
-    hasPeers: true,
-    load: () => import('./2-naive-replication/node.ts'),
-  },
-  { number: 3, title: 'protobuf and gRPC', hasPeers: true, load: () => import('./3-protobuf/node.ts') },
+  { number: 0, title: 'a key-value server', hasPeers: false, load: () => loadSingle(0) },
+  { number: 1, title: 'a client', hasPeers: false, load: () => loadSingle(1) },
+  { number: 2, title: 'naive replication', hasPeers: true, load: () => loadNaive(2) },
+  { number: 3, title: 'protobuf and gRPC', hasPeers: true, load: () => loadNaive(3, { transport: 'grpc' }) },
   ...RAFT_STAGES.map(({ number: stageNumber, title, make: coreFactoryFor }) => ({
     number: stageNumber,
     title,
@@ -37,6 +32,19 @@ export const STAGES: readonly Stage[] = [
     load: () => loadRaft(stageNumber, coreFactoryFor),
   })),
 ];
+
+async function loadSingle(stageNumber: number): ReturnType<Stage['load']> {
+  const { startSingleNode } = await import('./production/single-node.ts');
+  return { start: options => startSingleNode(options, stageNumber) };
+}
+
+async function loadNaive(
+  stageNumber: number,
+  fixedOptions: Partial<NodeOptions> = {},
+): ReturnType<Stage['load']> {
+  const { startNaiveNode } = await import('./production/naive-node.ts');
+  return { start: options => startNaiveNode({ ...options, ...fixedOptions }, stageNumber) };
+}
 
 /** The server of a stage from 4 on. */
 async function loadRaft(

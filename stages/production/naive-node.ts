@@ -25,7 +25,7 @@ import { rejectRequest } from '../../src/wire/errors.ts';
 import { isKeyWrite, type KeyWrite, type Request } from '../../src/wire/ops.ts';
 import { failed } from '../../src/wire/reply.ts';
 import { checkRequest } from '../../src/wire/request.ts';
-import { type NaiveMessage, NaiveReplication } from './naive-replication.ts';
+import { type NaiveMessage, NaiveReplication } from '../2-naive-replication/naive-replication.ts';
 
 type Message = NaiveMessage | ForwardMessage;
 
@@ -187,8 +187,8 @@ class NaiveNode implements Service, TransportListener<Message> {
   }
 }
 
-/** Starts a node of stage 2. The first of `nodes` leads. Stage 3 adds only a transport, and runs the same node. */
-export async function start(options: NodeOptions, stage = 2): Promise<RunningNode> {
+/** Starts a node of stage 2 or 3. The first of `nodes` leads. Stage 3 adds only a transport, and runs the same node. */
+export async function startNaiveNode(options: NodeOptions, stage: number): Promise<RunningNode> {
   const { id, nodes } = options;
   if (nodes === undefined)
     rejectRequest('BAD_REQUEST', `stage ${stage} needs --nodes: every node of the cluster, the leader first`);

@@ -54,7 +54,7 @@ class SingleNode implements Service {
   }
 }
 
-/** Starts a node of stage 0. Stage 1 adds only the client, and runs the same server. */
-export function start(options: NodeOptions, stage = 0): Promise<RunningNode> {
+/** Starts a node of stage 0 or 1. Stage 1 adds only the client, and runs the same server. */
+export function startSingleNode(options: NodeOptions, stage: number): Promise<RunningNode> {
   return new SingleNode(options, stage).start(options);
 }
