@@ -8,14 +8,7 @@ import type {
 } from '../../src/raft/messages.ts';
 import { Progress } from '../../src/raft/progress.ts';
 import type { State } from '../../src/raft/state.ts';
-import { THRESHOLDS } from '../../src/tuning/thresholds.ts';
-
-/** Flow control: the limits for unacknowledged messages to one follower. */
-const MAX_INFLIGHT_MESSAGES = 128;
-const MAX_INFLIGHT_BYTES = 4 * 1_048_576;
-/** Probes are small, since they may well be rejected. */
-const MAX_PROBE_BYTES = 4_096;
-const MAX_ENTRIES_PER_DISK_READ = 4_096;
+import { isAppendDue, sendLossCheck, takeBatch, withStoredRange } from './flow-control.ts';
 
 export interface ReplicationOptions {
   /**
@@ -42,6 +35,8 @@ export interface ReplicationOptions {
  * durable on a majority is committed: it can no longer be lost or replaced, and may be applied.
  *
  * This is correct only if each term has one leader, and if followers acknowledge entries only once they are durable.
+ *
+ * The methods follow Figure 2 of the paper. How much is sent at a time is an optimisation, in flow-control.ts.
  */
 export class Replication {
   readonly #state: State;
@@ -52,16 +47,6 @@ export class Replication {
     this.#state = state;
     this.#hasFixedLeader = hasFixedLeader;
     this.#onSnapshotNeeded = onSnapshotNeeded;
-  }
-
-  /** The followers' logs are unknown to a new leader, so probing starts at the end of its own. */
-  becomeLeader(): void {
-    const { log, progress, peers } = this.#state;
-    this.#state.termStartIndex = log.last.index;
-    progress.clear();
-    for (const id of peers) progress.set(id, new Progress(log.last.index + 1));
-    // In a single-node cluster, durable entries are already committed, and no response will trigger the check.
-    this.advanceCommitIndex();
   }
 
   /** Handles the messages of this chapter, and ignores all others. */
@@ -76,6 +61,52 @@ export class Replication {
       case 'append-refused':
         this.#onAppendRejected(from, message);
     }
+  }
+
+  // Figure 2, "AppendEntries RPC": the receiver.
+
+  /** Step 1, the comparison of terms, is `checkTerm` in stage 6. Until then there is only one term. */
+  #onAppendEntries(from: string, request: AppendEntries): void {
+    const { prevIndex, prevTerm, entries, commit: leaderCommit } = request;
+    const state = this.#state;
+    const { log, term } = state;
+    this.#checkCommittedEntries(from, request);
+    // A stale message about entries that stage 7 has compacted. The logs are known to match up to the commit index.
+    if (prevIndex < log.base.index) {
+      state.sendWhenDurable(from, { type: 'appended', term, match: state.commitIndex });
+      return;
+    }
+    // Step 2: the consistency check. The hint lets the leader skip a whole term with each rejection (§5.3).
+    if (log.termAt(prevIndex) !== prevTerm) {
+      const hint = log.findConflictByTerm(prevIndex, prevTerm);
+      const hintTerm = log.termAt(hint) ?? 0;
+      state.sendWhenDurable(from, { type: 'append-refused', term, prevIndex, hint, hintTerm });
+      return;
+    }
+    // Steps 3 and 4: truncate only at a conflict, and append what is new. Otherwise a delayed message could remove
+    // newer entries (§5.3).
+    const firstNewOffset = entries.findIndex(entry => log.termAt(entry.index) !== entry.term);
+    if (firstNewOffset !== -1) {
+      state.truncate(prevIndex + 1 + firstNewOffset);
+      state.append(entries.slice(firstNewOffset));
+    }
+    const matchIndex = prevIndex + entries.length;
+    // Step 5: follow the leader's commit index. Entries beyond this message are unverified: they may come from an
+    // earlier leader.
+    state.commitTo(Math.min(leaderCommit, matchIndex));
+    state.sendWhenDurable(from, { type: 'appended', term, match: matchIndex });
+  }
+
+  // Figure 2, "Rules for Servers": leaders.
+
+  /** The followers' logs are unknown to a new leader, so probing starts at the end of its own. */
+  becomeLeader(): void {
+    const { log, progress, peers } = this.#state;
+    this.#state.termStartIndex = log.last.index;
+    progress.clear();
+    for (const id of peers) progress.set(id, new Progress(log.last.index + 1));
+    // In a single-node cluster, durable entries are already committed, and no response will trigger the check.
+    this.advanceCommitIndex();
   }
 
   /** Leader only: appends commands to the log and returns the index of the first. */
@@ -97,151 +128,33 @@ export class Replication {
     return firstIndex;
   }
 
-  /** Sends new entries to all followers. Called once per Ready cycle, which batches the proposals of that cycle. */
+  /** Sends each follower what it lacks. Called once per Ready cycle, which batches the proposals of that cycle. */
   broadcast(): void {
-    for (const [id, progress] of this.#state.progress) {
-      if (progress.mode === 'probe') this.#probe(id, progress);
-      else if (progress.mode === 'stream') this.#stream(id, progress);
+    const { progress: progressByNode, commitIndex } = this.#state;
+    for (const [id, progress] of progressByNode) {
+      while (isAppendDue(progress, this.#lastSendableIndex, commitIndex)) this.#sendEntries(id, progress);
     }
-  }
-
-  /** Probes a follower again after a reconnect, or when messages to it may have been lost. */
-  restartProbe(id: string): void {
-    const progress = this.#state.progress.get(id);
-    // While probing, `matchIndex` may still be 0. Restarting there would resend the whole log after a brief outage.
-    progress?.becomeProbe(progress.mode === 'probe' ? progress.nextIndex : progress.matchIndex + 1);
   }
 
   /**
-   * Called when a follower has acknowledged nothing for a while. If it is alive, its messages may be slow rather than
-   * lost, and sending them again would only slow them further. So an empty AppendEntries follows them, and its response
-   * shows where to continue.
+   * Sends one AppendEntries, with entries from the follower's `nextIndex` on. Even an empty one runs the consistency
+   * check and carries the commit index.
    */
-  checkForLoss(id: string, progress: Progress): void {
-    const { log, term, commitIndex: commit } = this.#state;
-    const prevIndex = progress.mode === 'snapshot' ? log.last.index : progress.nextIndex - 1;
-    const prevTerm = log.termAt(prevIndex);
-    if (!progress.isReachable || prevTerm === undefined) {
-      this.restartProbe(id);
-      return;
-    }
-    progress.onStalled();
-    this.#state.send(id, { type: 'append', term, prevIndex, prevTerm, commit, entries: [] });
-  }
-
-  /** Searches for the last common entry, with one message at a time. */
-  #probe(id: string, progress: Progress): void {
-    if (progress.isWaiting) return;
-    progress.isWaiting = true;
-    this.#sendEntries(id, progress);
-  }
-
-  /** The last entry that this leader may send. */
-  get #lastSendableIndex(): number {
-    const { log, durableIndex } = this.#state;
-    return this.#hasFixedLeader ? durableIndex : log.last.index;
-  }
-
-  #stream(id: string, progress: Progress): void {
-    const { commitIndex } = this.#state;
-    while (
-      progress.mode === 'stream' &&
-      progress.nextIndex <= this.#lastSendableIndex &&
-      progress.inFlight < MAX_INFLIGHT_MESSAGES &&
-      progress.inFlightBytes < MAX_INFLIGHT_BYTES &&
-      !progress.isWaiting
-    ) {
-      this.#sendEntries(id, progress);
-    }
-    // A new commit index is piggybacked on the next entries. If there are none, it needs an empty AppendEntries.
-    if (
-      progress.mode === 'stream' &&
-      progress.inFlight === 0 &&
-      progress.sentCommitIndex < Math.min(commitIndex, progress.matchIndex)
-    ) {
-      this.#sendEntries(id, progress);
-    }
-  }
-
-  /** Sends one AppendEntries. Even an empty one runs the consistency check and carries the commit index. */
   #sendEntries(id: string, progress: Progress): void {
-    const { log, term, commitIndex } = this.#state;
-    const { nextIndex } = progress;
-    const prevIndex = nextIndex - 1;
+    const { log, term, commitIndex: commit } = this.#state;
+    const prevIndex = progress.nextIndex - 1;
     const prevTerm = log.termAt(prevIndex);
     if (prevTerm === undefined) {
       this.#onSnapshotNeeded(progress);
       return;
     }
-    progress.sentCommitIndex = commitIndex;
-    if (progress.mode === 'stream' && nextIndex <= log.last.index && nextIndex < log.firstCachedIndex) {
-      // The entries are no longer in memory. The core's caller reads them from disk, then calls `onStoredEntriesSent`.
-      progress.isWaiting = true;
-      const to = Math.min(log.firstCachedIndex - 1, nextIndex + MAX_ENTRIES_PER_DISK_READ - 1);
-      const stored = { from: nextIndex, to };
-      this.#state.send(id, {
-        type: 'append',
-        term,
-        prevIndex,
-        prevTerm,
-        commit: commitIndex,
-        entries: [],
-        stored,
-      });
-      return;
-    }
-    const isProbe = progress.mode === 'probe';
-    const entries = log.cachedEntries(
-      nextIndex,
-      this.#lastSendableIndex,
-      isProbe ? MAX_PROBE_BYTES : THRESHOLDS.appendBatchBytes,
-    );
-    const lastEntry = entries.at(-1);
-    if (lastEntry !== undefined && !isProbe) {
-      progress.onEntriesSent(
-        lastEntry.index,
-        entries.reduce((sum, entry) => sum + entry.size, 0),
-      );
-    }
-    this.#state.send(id, { type: 'append', term, prevIndex, prevTerm, commit: commitIndex, entries });
+    progress.sentCommitIndex = commit;
+    const entries = takeBatch(log, progress, this.#lastSendableIndex);
+    const request: AppendEntries = { type: 'append', term, prevIndex, prevTerm, commit, entries };
+    this.#state.send(id, withStoredRange(request, log, progress));
   }
 
-  /** Figure 2, "AppendEntries RPC, receiver implementation". */
-  #onAppendEntries(
-    from: string,
-    { prevIndex, prevTerm, entries, commit: leaderCommit }: AppendEntries,
-  ): void {
-    const state = this.#state;
-    const { log, term } = state;
-    // A correct leader never contradicts a committed entry. If this one does, stop rather than overwrite it.
-    state.checkCommitted(from, { index: prevIndex, term: prevTerm });
-    for (const entry of entries) {
-      if (entry.index > state.commitIndex) break;
-      state.checkCommitted(from, entry);
-    }
-    // A stale message about compacted entries. The logs are known to match up to the commit index.
-    if (prevIndex < log.base.index) {
-      state.sendWhenDurable(from, { type: 'appended', term, match: state.commitIndex });
-      return;
-    }
-    if (log.termAt(prevIndex) !== prevTerm) {
-      const hint = log.findConflictByTerm(prevIndex, prevTerm);
-      const hintTerm = log.termAt(hint) ?? 0;
-      state.sendWhenDurable(from, { type: 'append-refused', term, prevIndex, hint, hintTerm });
-      return;
-    }
-    // Truncate only at a conflict. Otherwise a delayed message could remove newer entries (§5.3).
-    const firstNewOffset = entries.findIndex(entry => log.termAt(entry.index) !== entry.term);
-    if (firstNewOffset !== -1) {
-      state.truncate(prevIndex + 1 + firstNewOffset);
-      state.append(entries.slice(firstNewOffset));
-    }
-    const matchIndex = prevIndex + entries.length;
-    // Entries beyond this message are unverified: they may come from an earlier leader.
-    state.commitTo(Math.min(leaderCommit, matchIndex));
-    state.sendWhenDurable(from, { type: 'appended', term, match: matchIndex });
-  }
-
+  /** Raises the follower's `matchIndex` and `nextIndex`. */
   #onAppendAccepted(from: string, { match: matchIndex }: AppendEntriesAccepted): void {
     const progress = this.#state.progress.get(from);
     if (progress === undefined) return;
@@ -252,6 +165,7 @@ export class Replication {
     this.advanceCommitIndex();
   }
 
+  /** Moves the follower's `nextIndex` back, so that the next `broadcast` retries with earlier entries. */
   #onAppendRejected(from: string, { prevIndex, hint, hintTerm }: AppendEntriesRejected): void {
     const progress = this.#state.progress.get(from);
     if (progress === undefined || prevIndex <= progress.matchIndex) return; // stale response
@@ -272,6 +186,36 @@ export class Replication {
     // Only entries of the current term are committed by counting replicas; earlier ones follow (§5.4.2, Figure 8).
     if (index <= state.commitIndex || log.termAt(index) !== state.term) return;
     state.commitTo(index);
+  }
+
+  // Beyond Figure 2: a leader that is not elected, lost messages, and lost disks.
+
+  /** The last entry that this leader may send. */
+  get #lastSendableIndex(): number {
+    const { log, durableIndex } = this.#state;
+    return this.#hasFixedLeader ? durableIndex : log.last.index;
+  }
+
+  /** Probes a follower again after a reconnect, or when messages to it may have been lost. */
+  restartProbe(id: string): void {
+    const progress = this.#state.progress.get(id);
+    // While probing, `matchIndex` may still be 0. Restarting there would resend the whole log after a brief outage.
+    progress?.becomeProbe(progress.mode === 'probe' ? progress.nextIndex : progress.matchIndex + 1);
+  }
+
+  /** Called when a follower has acknowledged nothing for a while. */
+  checkForLoss(id: string, progress: Progress): void {
+    if (!progress.isReachable || !sendLossCheck(this.#state, id, progress)) this.restartProbe(id);
+  }
+
+  /** A correct leader never contradicts a committed entry. If this one does, stop rather than overwrite it. */
+  #checkCommittedEntries(leader: string, { prevIndex, prevTerm, entries }: AppendEntries): void {
+    const state = this.#state;
+    state.checkCommitted(leader, { index: prevIndex, term: prevTerm });
+    for (const entry of entries) {
+      if (entry.index > state.commitIndex) break;
+      state.checkCommitted(leader, entry);
+    }
   }
 }
 

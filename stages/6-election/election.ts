@@ -27,6 +27,9 @@ export interface ElectionOptions {
  *
  * This is correct only if a vote is durable before it is sent. Otherwise a node could restart and vote twice.
  *
+ * The methods follow Figure 2 of the paper. On a first reading, take `pre` and `transfer` to be false. They belong to
+ * the extensions at the end of the class.
+ *
  * Three extensions improve availability. A node checks that it could win before it increments its term (PreVote,
  * thesis §9.6). A leader that loses contact with a majority steps down (CheckQuorum, thesis §6.2). And a node that
  * has recently heard from its leader ignores RequestVote (leader stickiness, thesis §4.2.3).
@@ -55,28 +58,48 @@ export class Election {
     this.#restartTimer();
   }
 
-  /** The election timer, in ticks. */
-  get timer(): { readonly elapsed: number; readonly timeout: number } {
-    return { elapsed: this.#electionElapsed, timeout: this.#electionTimeout };
+  /** Handles the messages of this chapter, and ignores all others. */
+  step(from: string, message: Message): void {
+    switch (message.type) {
+      case 'request-vote':
+        this.#onRequestVote(from, message);
+        return;
+      case 'vote':
+        this.#onVote(from, message);
+        return;
+      case 'timeout-now':
+        this.#onTimeoutNow(from);
+    }
   }
 
-  tick(): void {
-    if (this.#state.role === 'leader') {
-      this.#tickTransfer();
+  // Figure 2, "RequestVote RPC": the receiver.
+
+  /** Step 1, the rejection of an earlier term, is in `checkTerm`. This is step 2. */
+  #onRequestVote(from: string, { term, pre, lastIndex, lastTerm }: RequestVote): void {
+    const state = this.#state;
+    const { last: lastEntry } = state.log;
+    // One vote in a term (§5.2), and none when the term has a leader.
+    const canVote = pre
+      ? term > state.term
+      : state.votedFor === from || (state.votedFor === null && state.leader === null);
+    // The log whose last entry has the later term is more up to date. With equal terms it is the longer log (§5.4.1).
+    const isUpToDate =
+      lastTerm > lastEntry.term || (lastTerm === lastEntry.term && lastIndex >= lastEntry.index);
+    const granted = canVote && isUpToDate;
+    if (!granted) {
+      state.send(from, { type: 'vote', term: state.term, pre, granted });
       return;
     }
-    this.#electionElapsed += 1;
-    if (this.#electionElapsed < this.#electionTimeout && !this.#isSoleVoter) return;
-    if (this.#mayCampaign()) this.requestPreVotes();
-    // A node that cannot campaign must still stop redirecting clients to a silent leader.
-    else this.#state.leader = null;
+    if (pre) {
+      state.send(from, { type: 'vote', term, pre, granted });
+      return;
+    }
+    state.setTermAndVote(term, from);
+    this.#electionElapsed = 0;
+    state.sendWhenDurable(from, { type: 'vote', term, pre, granted });
   }
 
-  /** A leaderless node that is a majority by itself need not wait for the election timeout. */
-  get #isSoleVoter(): boolean {
-    const { role, leader, quorum, id } = this.#state;
-    return role === 'follower' && leader === null && quorum.hasMajority(voter => voter === id);
-  }
+  // Figure 2, "Rules for Servers": all servers.
 
   /** Applies the term rules of §5.1 before a message is handled. Returns false if the message must be dropped. */
   checkTerm(from: string, message: Message): boolean {
@@ -120,31 +143,6 @@ export class Election {
     }
   }
 
-  /** Handles the messages of this chapter, and ignores all others. */
-  step(from: string, message: Message): void {
-    switch (message.type) {
-      case 'request-vote':
-        this.#onRequestVote(from, message);
-        return;
-      case 'vote':
-        this.#onVote(from, message);
-        return;
-      case 'timeout-now':
-        this.#onTimeoutNow(from);
-    }
-  }
-
-  #hasRecentLeader(): boolean {
-    return this.#state.leader !== null && this.#electionElapsed < this.#timing.electionTicks;
-  }
-
-  #acceptLeader(leader: string): void {
-    if (this.#state.role === 'leader') throw new TwoLeadersError(this.#state.id, leader, this.#state.term);
-    this.#state.role = 'follower';
-    this.#state.leader = leader;
-    this.#electionElapsed = 0;
-  }
-
   /** Becomes a follower that does not know its leader yet. */
   #becomeFollower(term: number): void {
     if (term > this.#state.term) this.#state.setTermAndVote(term, null);
@@ -156,9 +154,19 @@ export class Election {
     this.#state.hasQuorum = true;
   }
 
-  /** Becomes a follower without a leader, for example after losing the quorum (CheckQuorum, thesis §6.2). */
-  stepDown(): void {
-    this.#becomeFollower(this.#state.term);
+  // Figure 2, "Rules for Servers": followers.
+
+  /** A follower or a candidate starts an election when its timer runs out. PreVote comes first, and then `#campaign`. */
+  tick(): void {
+    if (this.#state.role === 'leader') {
+      this.#tickTransfer();
+      return;
+    }
+    this.#electionElapsed += 1;
+    if (this.#electionElapsed < this.#electionTimeout && !this.#isSoleVoter) return;
+    if (this.#mayCampaign()) this.requestPreVotes();
+    // A node that cannot campaign must still stop redirecting clients to a silent leader.
+    else this.#state.leader = null;
   }
 
   #restartTimer(): void {
@@ -167,10 +175,15 @@ export class Election {
     this.#electionTimeout = electionTicks + Math.floor(this.#random() * (electionTicks + 1));
   }
 
-  /** Asks the voters whether this node could win. If so, it starts an election. */
-  requestPreVotes(): void {
-    this.#campaign(true, false);
+  /** A message from the leader of this term restarts the timer, and ends a campaign. */
+  #acceptLeader(leader: string): void {
+    if (this.#state.role === 'leader') throw new TwoLeadersError(this.#state.id, leader, this.#state.term);
+    this.#state.role = 'follower';
+    this.#state.leader = leader;
+    this.#electionElapsed = 0;
   }
+
+  // Figure 2, "Rules for Servers": candidates.
 
   /** Starts an election, or with `pre` only the PreVote phase. */
   #campaign(pre: boolean, transfer: boolean): void {
@@ -199,30 +212,6 @@ export class Election {
     if (role === 'candidate' && isVoteDurable && !this.#votes.has(id)) this.#recordVote(id, true);
   }
 
-  #onRequestVote(from: string, { term, pre, lastIndex, lastTerm }: RequestVote): void {
-    const state = this.#state;
-    const { last: lastEntry } = state.log;
-    // One vote in a term (§5.2), and none when the term has a leader.
-    const canVote = pre
-      ? term > state.term
-      : state.votedFor === from || (state.votedFor === null && state.leader === null);
-    // The log whose last entry has the later term is more up to date. With equal terms it is the longer log (§5.4.1).
-    const isUpToDate =
-      lastTerm > lastEntry.term || (lastTerm === lastEntry.term && lastIndex >= lastEntry.index);
-    const granted = canVote && isUpToDate;
-    if (!granted) {
-      state.send(from, { type: 'vote', term: state.term, pre, granted });
-      return;
-    }
-    if (pre) {
-      state.send(from, { type: 'vote', term, pre, granted });
-      return;
-    }
-    state.setTermAndVote(term, from);
-    this.#electionElapsed = 0;
-    state.sendWhenDurable(from, { type: 'vote', term, pre, granted });
-  }
-
   #onVote(from: string, { term, pre, granted }: RequestVoteResponse): void {
     const { role, term: currentTerm } = this.#state;
     const isCampaigning = pre ? role === 'pre-candidate' : role === 'candidate';
@@ -241,6 +230,7 @@ export class Election {
     }
   }
 
+  /** `onElected` starts the rules for leaders, which are in the chapters of stages 4 and 5. */
   #becomeLeader(): void {
     this.#state.role = 'leader';
     this.#state.leader = this.#state.id;
@@ -248,6 +238,36 @@ export class Election {
     this.#electionElapsed = 0;
     this.#onElected();
   }
+
+  // Beyond Figure 2: PreVote, CheckQuorum and leader stickiness.
+
+  /** Asks the voters whether this node could win. If so, it starts an election. */
+  requestPreVotes(): void {
+    this.#campaign(true, false);
+  }
+
+  /** Becomes a follower without a leader, for example after losing the quorum (CheckQuorum, thesis §6.2). */
+  stepDown(): void {
+    this.#becomeFollower(this.#state.term);
+  }
+
+  /** Leader stickiness: such a node ignores candidates (thesis §4.2.3). */
+  #hasRecentLeader(): boolean {
+    return this.#state.leader !== null && this.#electionElapsed < this.#timing.electionTicks;
+  }
+
+  /** A leaderless node that is a majority by itself need not wait for the election timeout. */
+  get #isSoleVoter(): boolean {
+    const { role, leader, quorum, id } = this.#state;
+    return role === 'follower' && leader === null && quorum.hasMajority(voter => voter === id);
+  }
+
+  /** The election timer, in ticks, as the lab's page shows it. */
+  get timer(): { readonly elapsed: number; readonly timeout: number } {
+    return { elapsed: this.#electionElapsed, timeout: this.#electionTimeout };
+  }
+
+  // Beyond Figure 2: leadership transfer.
 
   /** Starts a leadership transfer (thesis §3.10). `advanceTransfer` completes it once the target has caught up. */
   transferLeadership(to: string): void {

@@ -8,6 +8,7 @@ import type {
 } from '../../src/raft/messages.ts';
 import type { LogRetention, Progress } from '../../src/raft/progress.ts';
 import type { State } from '../../src/raft/state.ts';
+import { sendLossCheck } from '../4-log-replication/flow-control.ts';
 
 /** How many election timeouts a transfer may stall before the leader switches to a newer snapshot. */
 const MAX_SNAPSHOT_RETRIES = 20;
@@ -64,14 +65,10 @@ export class Snapshots {
    * empty AppendEntries follows the chunks. Its rejection resumes the transfer. Returns false if there is no transfer.
    */
   onLinkUp(peer: string): boolean {
-    const { log, term, commitIndex: commit } = this.#state;
     const progress = this.#state.progress.get(peer);
     if (progress?.mode !== 'snapshot') return false;
-    progress.onStalled();
     progress.isWaiting = true;
-    const { index: prevIndex, term: prevTerm } = log.last;
-    this.#state.send(peer, { type: 'append', term, prevIndex, prevTerm, commit, entries: [] });
-    return true;
+    return sendLossCheck(this.#state, peer, progress);
   }
 
   /** Leader only: the snapshots being sent, whose files must not be deleted. */
