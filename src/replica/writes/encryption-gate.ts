@@ -47,7 +47,7 @@ export class EncryptionGate implements Gate {
     const { request } = write;
     const { store, scheduler, scheduleReadyCycle } = this.#context;
     const { policies } = store;
-    if (policies.encrypting.length === 0 || request.op === 'renew') return PASS;
+    if (policies.encrypting.length === 0) return PASS;
     const known = this.#searches.get(request);
     const search =
       known?.policies === policies

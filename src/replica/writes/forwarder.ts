@@ -2,20 +2,19 @@ import { getOwn } from '../../collections/get-own.ts';
 import type { RequestForwarder } from '../../peers/forwarding.ts';
 import { clientOriginOf, type Pipeline, type Responder, withReply } from '../../ports/requests.ts';
 import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
-import type { WriteRequest } from '../../wire/ops.ts';
 import { failed } from '../../wire/reply.ts';
 import type { ClusterFeatureLevel } from '../cluster/cluster-level.ts';
 import type { ReplicaContext } from '../context.ts';
 import { allowsLargeResult } from './command.ts';
-import { advanceRenewal, type PendingWrite } from './proposal-queue.ts';
+import { copyToSendAhead, type Lane, type WriteInLane } from './lanes.ts';
 
 type Context = Pick<ReplicaContext, 'store' | 'state' | 'clock' | 'levelOf'>;
 
 /** Where a write goes when it has to be sent again. */
 interface Router {
-  route(write: PendingWrite): void;
+  route(write: WriteInLane): void;
   /** The writes that are routed again at the next leader change or sweep. */
-  readonly awaitingLeader: PendingWrite[];
+  readonly awaitingLeader: WriteInLane[];
 }
 
 /** The writes of one pipeline that were forwarded to the leader of one term, and those queued behind them. */
@@ -26,10 +25,10 @@ interface ForwardQueue {
   term: number;
   /** Forwarded writes without a reply. */
   inFlight: number;
-  /** The writes in flight are lease renewals on the control connection, so other writes must wait to stay in order. */
+  /** The writes in flight are urgent ones on the control connection, so other writes must wait to stay in order. */
   isOvertaking: boolean;
   /** Writes that the leader rejected, or that could not be sent yet. */
-  readonly held: { readonly sequence: number; readonly write: PendingWrite }[];
+  readonly held: { readonly sequence: number; readonly write: WriteInLane }[];
   hasRejection: boolean;
 }
 
@@ -73,24 +72,24 @@ export class WriteForwarder {
   }
 
   /** Holds a write back if it could otherwise overtake a forwarded write of its pipeline. Returns whether it did. */
-  holdForOrder(write: PendingWrite): boolean {
+  holdForOrder(write: WriteInLane): boolean {
     const queue = this.#inFlight === 0 ? undefined : this.#queueOf(write.responder);
-    if (queue === undefined || this.#canSendNow(queue, write.request)) return false;
+    if (queue === undefined || this.#canSendNow(queue, write.lane)) return false;
     this.#hold(queue, this.#nextSequence(), write);
     return true;
   }
 
   /** Whether the next write of a pipeline can be sent without waiting for the earlier replies. */
-  #canSendNow({ inFlight, isOvertaking, held, leader, term }: ForwardQueue, { op }: WriteRequest): boolean {
+  #canSendNow({ inFlight, isOvertaking, held, leader, term }: ForwardQueue, lane: Lane): boolean {
     const { state } = this.#context;
     if (inFlight === 0) return true;
-    if (isOvertaking && op !== 'renew') return false;
+    if (isOvertaking && !lane.isUrgent) return false;
     // Joining `awaitingLeader` now would put this write ahead of in-flight writes that are later rejected.
     if (held.length > 0 || this.#router.awaitingLeader.length > 0) return false;
     return leader === state.leader && term === state.term;
   }
 
-  forward(write: PendingWrite, leader: string): void {
+  forward(write: WriteInLane, leader: string): void {
     const { store, state, levelOf } = this.#context;
     const { request, responder } = write;
     const { configuration, term } = state;
@@ -100,13 +99,13 @@ export class WriteForwarder {
       return;
     }
     const to = { id: leader, address: getOwn(configuration.nodes, leader) ?? 'an unknown address' };
-    // A lease could expire while its renewal waits behind large writes, so the renewal or a copy of it goes ahead.
+    // An urgent write must not wait behind large ones on the main connection, so it or a copy of it goes ahead.
     let overtakes = false;
-    if (request.op === 'renew' && (levelOf(leader) ?? 0) >= FEATURE_LEVEL.overtakingRenewals) {
+    if (write.lane.isUrgent && (levelOf(leader) ?? 0) >= FEATURE_LEVEL.overtakingRenewals) {
       const earlier = this.#queueOf(responder);
       overtakes = earlier === undefined || earlier.inFlight === 0 || earlier.isOvertaking;
       if (!overtakes) {
-        const copy = advanceRenewal(request, responder);
+        const copy = copyToSendAhead(write);
         this.#forwarding.forward(copy.request, copy.responder, to, { term, overtakes: true });
       }
     }
@@ -120,7 +119,7 @@ export class WriteForwarder {
   }
 
   /** Relays the reply to a forwarded write, or queues the write for a retry if its target was not the leader. */
-  #retryingResponder(write: PendingWrite, queue: ForwardQueue | undefined): Responder {
+  #retryingResponder(write: WriteInLane, queue: ForwardQueue | undefined): Responder {
     const sequence = this.#nextSequence();
     return withReply(write.responder, outcome => {
       const hasNoLeader =
@@ -179,7 +178,7 @@ export class WriteForwarder {
     }
   }
 
-  takeHeldWrites(): PendingWrite[] {
+  takeHeldWrites(): WriteInLane[] {
     const held = [...this.#blockedQueues].flatMap(queue => queue.held.splice(0));
     this.#blockedQueues.clear();
     return held.map(({ write }) => write);
@@ -190,7 +189,7 @@ export class WriteForwarder {
     return pipeline === undefined ? undefined : this.#queues.get(pipeline);
   }
 
-  #hold(queue: ForwardQueue, sequence: number, write: PendingWrite): void {
+  #hold(queue: ForwardQueue, sequence: number, write: WriteInLane): void {
     queue.held.push({ sequence, write });
     this.#blockedQueues.add(queue);
   }

@@ -1,12 +1,14 @@
 /*
  * A committed entry must be applied, whatever it costs. So before the leader logs a write, the write passes a list of
- * gates, each of which guards one concern. `Writes` has the list, and the larger gates have their own files.
+ * gates, each of which guards one concern. `Writes` has the list of each lane, and the larger gates have their own files.
  */
 import type { Proposal } from '../../raft/log.ts';
 import type { Command } from '../../state/command-levels.ts';
 import type { Failure } from '../../wire/errors.ts';
+import type { RequestOf } from '../../wire/ops.ts';
 import type { Outcome } from '../../wire/reply.ts';
 import type { ClusterFeatureLevel } from '../cluster/cluster-level.ts';
+import type { PendingRequest } from '../cluster/leadership.ts';
 import type { ReplicaContext } from '../context.ts';
 import type { Renewals } from '../leases/renewals.ts';
 import { checkMemory, isMemoryFull } from '../memory/full-memory.ts';
@@ -42,9 +44,9 @@ export interface Batch {
 
 export interface Gate {
   startBatch?(batch: Batch): void;
-  /** A write that is deferred or has to wait is checked again in a later cycle, by all gates. */
+  /** A write that is deferred or has to wait is checked again in a later cycle, by all gates of its lane. */
   check(write: PendingWrite, batch: Batch): Verdict;
-  /** Called when a write has passed all gates, and is added to the batch. */
+  /** Called when a write of this gate's lane has passed all gates, and is added to the batch. */
   onProposed?(write: PendingWrite, command: Command, index: number): void;
   /** Called for every entry that this node applies. */
   onApplied?(index: number): void;
@@ -95,13 +97,11 @@ export class RenewalGate implements Gate {
     this.#renewals = renewals;
   }
 
-  check({ request, responder }: PendingWrite, { nextIndex, clusterTime }: Batch): Verdict {
-    if (request.op !== 'renew') return PASS;
+  check(
+    { request, responder }: PendingRequest<RequestOf<'renew'>>,
+    { nextIndex, clusterTime }: Batch,
+  ): Verdict {
     if (this.#renewals.renewInMemory(request, responder, nextIndex, clusterTime)) return ANSWERED;
     return { type: 'pass', fields: this.#renewals.aheadField(request, nextIndex, clusterTime) };
-  }
-
-  onProposed(_write: PendingWrite, command: Command, index: number): void {
-    this.#renewals.onProposed(command, index);
   }
 }

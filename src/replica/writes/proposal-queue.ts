@@ -1,7 +1,8 @@
-import { ownResponder, type Pipeline, type Responder, UNKNOWN_PIPELINE } from '../../ports/requests.ts';
+import { type Pipeline, type Responder, UNKNOWN_PIPELINE } from '../../ports/requests.ts';
 import { THRESHOLDS } from '../../tuning/thresholds.ts';
-import type { RequestOf, WriteRequest } from '../../wire/ops.ts';
+import type { WriteRequest } from '../../wire/ops.ts';
 import type { PendingRequest } from '../cluster/leadership.ts';
+import { copyToSendAhead, type WriteInLane } from './lanes.ts';
 
 export type PendingWrite = PendingRequest<WriteRequest>;
 
@@ -9,7 +10,7 @@ export type PendingWrite = PendingRequest<WriteRequest>;
 export type Proposed = 'done' | 'defer' | 'wait';
 
 interface QueuedWrite {
-  readonly pending: PendingWrite;
+  readonly pending: WriteInLane;
   readonly size: number;
 }
 
@@ -18,7 +19,7 @@ interface QueuedWrite {
  * uncommitted entries fill the flow-control window. An urgent write cannot overtake entries in the log, so the window
  * is limited to about what the cluster can commit in `targetMs`.
  *
- * Lease renewals skip the queue, since a lease could otherwise expire while its renewal waits.
+ * The writes of an urgent lane skip the queue.
  */
 export class ProposalQueue {
   readonly #targetMs: number;
@@ -51,22 +52,22 @@ export class ProposalQueue {
     return this.#queuedBytes + this.#uncommittedBytes;
   }
 
-  add(pending: PendingWrite, size: number): void {
+  add(pending: WriteInLane, size: number): void {
     this.#writes.push({ pending, size });
     this.#queuedBytes += size;
   }
 
-  takeAll(): PendingWrite[] {
+  takeAll(): WriteInLane[] {
     const writes = this.#writes.map(({ pending }) => pending);
     this.#retain([]);
     return writes;
   }
 
   /**
-   * Passes writes to `propose` until the window is full or one must wait. Lease renewals further back are passed
+   * Passes writes to `propose` until the window is full or one must wait. Urgent writes further back are passed
    * anyway. A deferred write blocks only later writes of the same pipeline or session.
    */
-  drain(propose: (pending: PendingWrite) => Proposed): void {
+  drain(propose: (pending: WriteInLane) => Proposed): void {
     const windowBytes = Math.min(THRESHOLDS.minProposalWindowBytes + this.#recentBytes, this.#maxWindowBytes);
     const deferred: QueuedWrite[] = [];
     let held: HeldSequences | undefined;
@@ -81,9 +82,7 @@ export class ProposalQueue {
         deferred.push(write);
         held ??= new HeldSequences();
         held.add(pending);
-        const { request, responder, until } = pending;
-        if (request.op === 'renew' && count >= this.#waitingCount)
-          propose({ ...advanceRenewal(request, responder), until });
+        if (pending.lane.isUrgent && count >= this.#waitingCount) propose(copyToSendAhead(pending));
       }
       count += 1;
     }
@@ -91,15 +90,18 @@ export class ProposalQueue {
     this.#writes.splice(0, count);
     if (deferred.length > 0) this.#writes = deferred.concat(this.#writes);
     for (const write of arrivals) {
-      const { request, responder, until } = write.pending;
-      if (request.op === 'renew' && this.#mayOvertake(responder) && propose(write.pending) === 'done') {
+      if (write.pending.lane.isUrgent && this.#sendAhead(write.pending, propose))
         this.#queuedBytes -= write.size;
-        continue;
-      }
-      if (request.op === 'renew') propose({ ...advanceRenewal(request, responder), until });
-      this.#writes.push(write);
+      else this.#writes.push(write);
     }
     this.#waitingCount = this.#writes.length;
+  }
+
+  /** Proposes an urgent write before those that wait, or else a copy of it. Returns whether the write itself is done. */
+  #sendAhead(pending: WriteInLane, propose: (pending: WriteInLane) => Proposed): boolean {
+    if (this.#mayOvertake(pending.responder) && propose(pending) === 'done') return true;
+    propose(copyToSendAhead(pending));
+    return false;
   }
 
   #mayOvertake(responder: Responder): boolean {
@@ -172,15 +174,4 @@ function isForwarded(pipeline: Pipeline | number | undefined): boolean {
 
 function pipelineOf({ origin }: Responder): Pipeline | number | undefined {
   return origin.is === 'node' ? undefined : origin.pipeline;
-}
-
-/**
- * Copies a lease renewal that has to stay queued behind earlier writes. The copy skips the queue and keeps the leases
- * alive meanwhile. Its reply is discarded.
- */
-export function advanceRenewal(
-  { session, seq, answered, ...request }: RequestOf<'renew'>,
-  { deadline, login, certificateName }: Responder,
-): Omit<PendingWrite, 'until'> {
-  return { request, responder: ownResponder({ deadline, login, certificateName, reply: () => {} }) };
 }

@@ -9,10 +9,12 @@ import { failed, type Outcome } from '../../wire/reply.ts';
 import { noQuorum } from '../cluster/leadership.ts';
 import type { ReplicaContext } from '../context.ts';
 import type { ClusterTime } from '../leases/cluster-time.ts';
+import type { Renewals } from '../leases/renewals.ts';
 import { commandOf } from './command.ts';
 import type { Batch, Gate } from './gates.ts';
+import type { Lane, WriteInLane } from './lanes.ts';
 import { type LoggedWrite, LoggedWrites } from './logged-writes.ts';
-import { type PendingWrite, ProposalQueue, type Proposed } from './proposal-queue.ts';
+import { ProposalQueue, type Proposed } from './proposal-queue.ts';
 
 /** The largest write, with room for what the leader adds. Every version since 0.5.0 can replicate this much. */
 const MAX_ENTRY_BYTES = LARGE_LIMITS.entry + 32_768;
@@ -31,22 +33,30 @@ interface OpenBatch extends Batch {
   readonly replies: [Responder, Outcome][];
 }
 
-/** The leader's side of a write: queues it, passes it through the gates, and appends it to the log. */
+/** The leader's side of a write: queues it, passes it through the gates of its lane, and appends it to the log. */
 export class Proposer {
   readonly logged: LoggedWrites;
   readonly #context: Context;
   readonly #time: ClusterTime;
+  readonly #renewals: Pick<Renewals, 'onProposed'>;
+  /** The gates of all lanes. */
   readonly #gates: readonly Gate[];
   /** Every node calls these for every entry, so the gates without `onApplied` are left out. */
   readonly #applyingGates: readonly Gate[];
   readonly #queue: ProposalQueue;
   readonly #maxUncommittedBytes: number;
 
-  constructor(context: Context, time: ClusterTime, gates: readonly Gate[]) {
+  constructor(
+    context: Context,
+    time: ClusterTime,
+    renewals: Pick<Renewals, 'onProposed'>,
+    lanes: readonly Lane[],
+  ) {
     this.#context = context;
     this.#time = time;
-    this.#gates = gates;
-    this.#applyingGates = gates.filter(gate => gate.onApplied !== undefined);
+    this.#renewals = renewals;
+    this.#gates = [...new Set(lanes.flatMap(({ gates }) => gates))];
+    this.#applyingGates = this.#gates.filter(gate => gate.onApplied !== undefined);
     this.#maxUncommittedBytes = context.ledger.accounts.log.maxBytes;
     this.#queue = new ProposalQueue(context.leaderTimeout / 4, this.#maxUncommittedBytes);
     this.logged = new LoggedWrites(context, ({ size, loggedAt }) => {
@@ -59,14 +69,14 @@ export class Proposer {
     return !this.#queue.isEmpty;
   }
 
-  takeQueuedWrites(): PendingWrite[] {
+  takeQueuedWrites(): WriteInLane[] {
     return this.#queue.takeAll();
   }
 
   /** Queues a write for the next Ready cycle, or rejects it. */
-  accept(write: PendingWrite): void {
+  accept(write: WriteInLane): void {
     const size = valueBytes(write.request);
-    const rejection = this.#checkAdmission(write.request, size);
+    const rejection = this.#checkAdmission(write.lane, size);
     if (rejection === undefined) {
       this.#queue.add(write, size);
       this.#context.scheduleReadyCycle();
@@ -74,14 +84,13 @@ export class Proposer {
   }
 
   /** Why this leader cannot even queue a write; undefined if it can. */
-  #checkAdmission(request: WriteRequest, size: number): Failure | undefined {
+  #checkAdmission(lane: Lane, size: number): Failure | undefined {
     const { storage, state } = this.#context;
     if (storage.isFull) return diskFull("the leader's disk");
     if (!state.hasQuorum) return noQuorum();
     const { bytes } = this.#queue;
-    // One write always fits. Renewals have extra room, so that other writes cannot make a lease expire.
-    const maxBytes = this.#maxUncommittedBytes * (request.op === 'renew' ? 1.25 : 1);
-    if (bytes === 0 || bytes + size <= maxBytes) return undefined;
+    // One write always fits.
+    if (bytes === 0 || bytes + size <= this.#maxUncommittedBytes * lane.maxQueueRatio) return undefined;
     return failure('BUSY', 'the leader has too many uncommitted writes; retry in a moment');
   }
 
@@ -107,9 +116,9 @@ export class Proposer {
     for (const [responder, outcome] of batch.replies) responder.reply(outcome);
   }
 
-  #passGates(write: PendingWrite, batch: OpenBatch): Proposed {
+  #passGates(write: WriteInLane, batch: OpenBatch): Proposed {
     let addedFields: object | undefined;
-    for (const gate of this.#gates) {
+    for (const gate of write.lane.gates) {
       const verdict = gate.check(write, batch);
       switch (verdict.type) {
         case 'pass':
@@ -132,10 +141,10 @@ export class Proposer {
   }
 
   /** Encodes a write as the next entry of the batch. Only then is its final size known, which may still reject it. */
-  #add(write: PendingWrite, batch: OpenBatch, addedFields: object | undefined): void {
+  #add(write: WriteInLane, batch: OpenBatch, addedFields: object | undefined): void {
     const { store, state, storage } = this.#context;
     const { clusterTime, nextIndex: index, proposals } = batch;
-    const { request, responder, until } = write;
+    const { request, responder, until, lane } = write;
     const { term } = state;
     const command = commandOf(write, store, clusterTime);
     const timeOfDay = proposals.length === 0 ? this.#time.peekTimeOfDay(clusterTime) : undefined;
@@ -147,7 +156,8 @@ export class Proposer {
       return;
     }
     if (timeOfDay !== undefined) this.#time.onLogged(timeOfDay);
-    for (const gate of this.#gates) gate.onProposed?.(write, command, index);
+    for (const gate of lane.gates) gate.onProposed?.(write, command, index);
+    this.#renewals.onProposed(command, index);
     this.#queue.onLogged(size);
     proposals.push(proposal);
     batch.nextIndex += 1;

@@ -38,9 +38,8 @@ export class RuleChangeGate implements Gate {
     this.#context = context;
   }
 
-  check({ request }: PendingWrite): Verdict {
-    // A renewal writes no keys, and must not wait for anything.
-    return isInFlight(this.#context.state, this.#policyChange) && request.op !== 'renew' ? WAIT : PASS;
+  check(): Verdict {
+    return isInFlight(this.#context.state, this.#policyChange) ? WAIT : PASS;
   }
 
   onProposed({ request, responder }: PendingWrite, _command: Command, index: number): void {

@@ -79,7 +79,6 @@ export class SchemaGate implements Gate {
 
   check(write: PendingWrite): Verdict {
     const { request } = write;
-    if (request.op === 'renew') return PASS; // it writes no keys, and must not wait for anything
     if (this.#withheld.size > 0 && this.#awaitsFirstAttempt(request)) return DEFER;
     const schemas = this.#schemasOf(request);
     if (schemas.length === 0 && (request.op !== 'set-policy' || request.schema === undefined)) return PASS;
@@ -138,7 +137,7 @@ export class SchemaGate implements Gate {
   }
 
   onProposed({ request }: PendingWrite, command: Command, index: number): void {
-    if (request.op !== 'renew') this.#lookahead.onProposed();
+    this.#lookahead.onProposed();
     if (writesOutline(request)) this.#outlineChange = { term: this.#context.state.term, index };
     if ('withheld' in command && request.session !== undefined)
       this.#withheld.set(retryIdOf(request), { term: this.#context.state.term, index });

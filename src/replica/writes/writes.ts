@@ -19,7 +19,7 @@ import type { Renewals } from '../leases/renewals.ts';
 import { EncryptionGate } from './encryption-gate.ts';
 import { WriteForwarder } from './forwarder.ts';
 import { FeatureLevelGate, MemoryGate, RenewalGate } from './gates.ts';
-import type { PendingWrite } from './proposal-queue.ts';
+import { type Lane, ordinaryLane, urgentLane, type WriteInLane } from './lanes.ts';
 import { Proposer } from './proposer.ts';
 import { RuleChangeGate } from './rule-change-gate.ts';
 import { SchemaGate } from './schema-gate.ts';
@@ -37,22 +37,26 @@ interface Dependencies {
  */
 export class Writes {
   readonly #context: ReplicaContext;
+  readonly #ordinaryLane: Lane;
+  readonly #renewalLane: Lane;
   readonly #proposer: Proposer;
   readonly #forwarder: WriteForwarder;
   /** Writes that are waiting for a leader, or for a leadership transfer to finish. */
-  readonly #awaitingLeader: PendingWrite[] = [];
+  readonly #awaitingLeader: WriteInLane[] = [];
 
   constructor(context: ReplicaContext, { forwarding, time, featureLevel, renewals }: Dependencies) {
     this.#context = context;
     const ruleChanges = new RuleChangeGate(context);
-    this.#proposer = new Proposer(context, time, [
-      new FeatureLevelGate(featureLevel),
-      new MemoryGate(context),
-      new RenewalGate(renewals),
+    const commonGates = [new FeatureLevelGate(featureLevel), new MemoryGate(context)];
+    this.#ordinaryLane = ordinaryLane([
+      ...commonGates,
       ruleChanges,
       new EncryptionGate(context),
       new SchemaGate(context, time, ruleChanges),
     ]);
+    // A renewal writes no keys, so no policy concerns it.
+    this.#renewalLane = urgentLane([...commonGates, new RenewalGate(renewals)]);
+    this.#proposer = new Proposer(context, time, renewals, [this.#ordinaryLane, this.#renewalLane]);
     this.#forwarder = new WriteForwarder(context, forwarding, featureLevel, {
       route: write => this.#route(write),
       awaitingLeader: this.#awaitingLeader,
@@ -68,11 +72,12 @@ export class Writes {
     }
     const { clock, leaderTimeout } = this.#context;
     const until = leaderWaitDeadline(responder.deadline, clock.now(), leaderTimeout);
+    const lane = request.op === 'renew' ? this.#renewalLane : this.#ordinaryLane;
     this.#rerouteIfNotLeading();
-    this.#route({ request, responder, until });
+    this.#route({ request, responder, until, lane });
   }
 
-  #route(write: PendingWrite): void {
+  #route(write: WriteInLane): void {
     if (this.#forwarder.holdForOrder(write)) return;
     const { core, state, clock } = this.#context;
     const { request, responder, until } = write;

@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { UNKNOWN_PIPELINE } from '../../../../src/ports/requests.ts';
+import { ordinaryLane, urgentLane } from '../../../../src/replica/writes/lanes.ts';
 import { type PendingWrite, ProposalQueue } from '../../../../src/replica/writes/proposal-queue.ts';
 import type { WriteRequest } from '../../../../src/wire/ops.ts';
 import { type ResponderFields, responderOf } from '../../../shared/responders.ts';
@@ -16,7 +17,8 @@ describe('the writes that wait to be logged', () => {
   });
 
   function add(request: object, responder: ResponderFields = {}): void {
-    const pending = { request: request as WriteRequest, until: 0 };
+    const lane = (request as WriteRequest).op === 'renew' ? urgentLane([]) : ordinaryLane([]);
+    const pending = { request: request as WriteRequest, until: 0, lane };
     queue.add(
       { ...pending, responder: responderOf({ deadline: 60_000, reply: () => {}, ...responder }) },
       SIZE,

@@ -60,16 +60,16 @@ describe('the validation of proposals under access control', () => {
   it('a policy change delays later writes only if its user may make it', () => {
     rules.onProposed(writeOf(GRANT, ANN), NO_COMMAND, 11);
     rules.onProposed(writeOf(REMOVE_POLICY, ANN), NO_COMMAND, 12);
-    expect(rules.check(writeOf(WRITE, ROOT)).type).to.equal('pass');
+    expect(rules.check().type).to.equal('pass');
     rules.onProposed(writeOf(REMOVE_POLICY, ROOT), NO_COMMAND, 13);
-    expect(rules.check(writeOf(WRITE, ROOT)).type).to.equal('wait');
+    expect(rules.check().type).to.equal('wait');
   });
 
   it('no denial is assumed while a change of permissions is in the log', () => {
     rules.onProposed(writeOf(GRANT, ROOT), NO_COMMAND, 11);
     expect(violationsOf(ANN)[0]).to.include({ rule: 'additionalProperties' });
     rules.onProposed(writeOf(REMOVE_POLICY, ANN), NO_COMMAND, 12);
-    expect(rules.check(writeOf(WRITE, ROOT)).type).to.equal('wait');
+    expect(rules.check().type).to.equal('wait');
   });
 });
 
@@ -128,16 +128,16 @@ describe('the time that the validation of proposals takes', () => {
 
   it('writes wait for a policy change until it is applied, or its term is over', () => {
     const rules = new RuleChangeGate(node.context);
-    const typeOf = (request: object) => rules.check(writeOf(request)).type;
     rules.onProposed(writeOf({ op: 'remove', key: '/a' }), NO_COMMAND, 11);
-    expect(typeOf(REMOVE_POLICY)).to.equal('pass');
+    expect(rules.check().type).to.equal('pass');
     rules.onProposed(writeOf(REMOVE_POLICY), NO_COMMAND, 11);
     rules.onApplied(10);
-    expect([typeOf(WRITE), typeOf({ op: 'renew' }), node.takeCycle()]).to.deep.equal(['wait', 'pass', false]);
+    expect(rules.check().type).to.equal('wait');
+    expect(node.takeCycle()).to.equal(false);
     rules.onApplied(11);
     expect(node.takeCycle()).to.equal(true);
     node.lead();
-    expect(typeOf(WRITE)).to.equal('pass');
+    expect(rules.check().type).to.equal('pass');
   });
 
   it('the schema of a user without permission is not compiled', () => {
