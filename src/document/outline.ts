@@ -7,6 +7,9 @@
  *     /app/.raftline-outline   {"api/search":{"name":"/api/search","type":"number"},"python":"string","user":"null"}
  *
  * A null has no key. Nor has an object, which is listed only if its name needs that, since it has an outline itself.
+ *
+ * An outline may also record the order of a file. Each member, even an object, then has a position, which clients and
+ * nodes of 0.7.0 ignore: {"admin":{"name":"admin","type":"string","position":0}}
  */
 import { isObject, parseJson } from '../wire/json.ts';
 import { byCodePoint } from '../wire/key-order.ts';
@@ -20,6 +23,8 @@ export type MemberType = (typeof MEMBER_TYPES)[number];
 export interface Member {
   readonly name: string;
   readonly type: MemberType;
+  /** Its place among its siblings, if the order is recorded. Members without a position follow those that have one. */
+  readonly position?: number;
 }
 
 /** The members of an object, by the path at which each is stored below it. */
@@ -56,12 +61,13 @@ export function parseOutline(text: string | null | undefined): Outline | undefin
   const outline = new Map<string, Member>();
   const names = new Set<string>();
   for (const [path, entry] of Object.entries(entries)) {
-    const { name, type } = isObject(entry) ? (entry as Record<string, unknown>) : { name: path, type: entry };
+    const fields = isObject(entry) ? entry : { name: path, type: entry };
+    const { name, type, position } = fields as Record<string, unknown>;
     const knownType = MEMBER_TYPES.find(known => known === type);
     if (path === '' || typeof name !== 'string' || names.has(name) || knownType === undefined)
       return undefined;
     names.add(name);
-    outline.set(path, { name, type: knownType });
+    outline.set(path, { name, type: knownType, ...(typeof position === 'number' && { position }) });
   }
   return outline;
 }
@@ -70,8 +76,37 @@ export function parseOutline(text: string | null | undefined): Outline | undefin
 export function formatOutline(outline: Outline): string {
   const entries = [...outline]
     .sort(([a], [b]) => byCodePoint(a, b))
-    .map(([path, { name, type }]) => [path, name === path ? type : { name, type }]);
+    .map(([path, { name, type, position }]) => [
+      path,
+      name === path && position === undefined ? type : { name, type, position },
+    ]);
   return JSON.stringify(Object.fromEntries(entries));
+}
+
+/** The names that have a position, in that order. */
+export function recordedOrderOf(members: Iterable<Member>): string[] {
+  return [...members]
+    .flatMap(({ name, position }) => (position === undefined ? [] : { name, position }))
+    .sort((a, b) => a.position - b.position || byCodePoint(a.name, b.name))
+    .map(({ name }) => name);
+}
+
+/**
+ * Applies the order of `upper` to that of `lower`. A name that only `lower` has keeps its place. A new name goes before
+ * the next one that both have, or else last, so `[x, any]` over `[a, any]` gives `[a, x, any]`.
+ */
+export function mergeOrders(lower: readonly string[], upper: readonly string[]): string[] {
+  const [inLower, inUpper] = [new Set(lower), new Set(upper)];
+  const merged: string[] = [];
+  let next = 0;
+  for (const name of lower) {
+    if (!inUpper.has(name)) merged.push(name);
+    else {
+      do merged.push(upper[next] as string);
+      while (!inLower.has(upper[next++] as string));
+    }
+  }
+  return merged.concat(upper.slice(next));
 }
 
 /** A lookup that reads and parses each outline once. */
