@@ -43,16 +43,26 @@ export const APPLICATION_MUTANTS: readonly Mutant[] = [
   {
     name: "a new leader's time is ahead of the last one's, and leases expire early",
     file: CLUSTER_TIME_FILE,
-    find: 'this.#offsetMs = clusterTime - clock.now();',
-    replace: 'this.#offsetMs = clusterTime - clock.now() + 3_000;',
+    find: 'this.#offsetMs = clusterTime - this.#servedAt;',
+    replace: 'this.#offsetMs = clusterTime - this.#servedAt + 3_000;',
     caughtBy: 'a lease expires on time under a new leader',
   },
   {
     name: 'a lease expires by the clock of the new leader',
     file: CLUSTER_TIME_FILE,
-    find: 'Math.floor(clockTime + this.#offsetMs - this.#pausedMs(clockTime))',
+    find: 'Math.floor(clockTime + this.#offsetMs - outageMs)',
     replace: 'Math.floor(clockTime)',
     caughtBy: 'a lease expires on time under a new leader',
+  },
+  {
+    name: 'cluster time counts an outage',
+    file: CLUSTER_TIME_FILE,
+    find: 'this.#offsetMs -= this.#outageMs(clockTime);',
+    replace: '',
+    caughtBy: {
+      file: 'test/src/replica/leases/cluster-time.test.js',
+      title: 'the time of a leader stands still while it has no quorum',
+    },
   },
   {
     name: 'a watch that resumes at another node misses what happened meanwhile',

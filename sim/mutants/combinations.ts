@@ -1,6 +1,5 @@
 import type { Mutant } from './mutant.ts';
 
-const CLUSTER_TIME_FILE = 'src/replica/leases/cluster-time.js';
 const RENEWALS_FILE = 'src/replica/leases/renewals.js';
 
 /**
@@ -34,21 +33,13 @@ export const COMBINATION_MUTANTS: readonly Mutant[] = [
     },
   },
   {
-    name: 'a follower subtracts its pauses from cluster time',
-    file: CLUSTER_TIME_FILE,
-    find: "this.#checkedAt = state.role === 'leader' ? clockTime : undefined;",
-    replace: 'this.#checkedAt = clockTime;',
-    morePatches: [
-      {
-        file: CLUSTER_TIME_FILE,
-        find: "this.#context.state.role !== 'leader' || this.#checkedAt",
-        replace: 'this.#checkedAt',
-      },
-      { file: CLUSTER_TIME_FILE, find: 'return isNeeded && ', replace: 'return false && ' },
-    ],
+    name: 'a new leader does not catch up with the cluster time of its voters',
+    file: 'src/replica/leases/cluster-time.js',
+    find: 'if (!isSuperseded && !isKnown)',
+    replace: 'if (false)',
     caughtBy: {
       file: 'test/src/replica/leases/cluster-time.test.js',
-      title: 'the pause of a follower does not set its cluster time back',
+      title: 'a candidate catches up with the latest timestamp of its voters',
     },
   },
   {

@@ -51,7 +51,11 @@ export const MESSAGE_FIELDS: {
     flags: ['pre', 'transfer'],
     optional: { sent: 'number' },
   },
-  vote: { numbers: ['term'], flags: ['pre', 'granted'], optional: { sent: 'number' } },
+  vote: {
+    numbers: ['term'],
+    flags: ['pre', 'granted'],
+    optional: { sent: 'number', time: 'number', timeTerm: 'number' },
+  },
   'timeout-now': { numbers: ['term'] },
   install: { numbers: ['term', 'lastIndex', 'lastTerm', 'offset', 'bytes'], strings: ['hash'] },
   installed: { numbers: ['term', 'lastIndex', 'lastTerm', 'offset'] },

@@ -1,9 +1,9 @@
-import type { Heartbeat, HeartbeatResponse } from '../raft/messages.ts';
+import type { Heartbeat, HeartbeatResponse, RequestVoteResponse } from '../raft/messages.ts';
 import type { FailedLogins } from '../state/access-log.ts';
 
 /*
- * Fields that replicas piggyback on Raft's heartbeats. The Raft core neither sets nor reads them, and earlier versions
- * omit them. Their names are part of the peer protocol, unless `raftCodec` translates them.
+ * Fields that replicas piggyback on Raft's heartbeats and votes. The Raft core neither sets nor reads them, and earlier
+ * versions omit them. Their names are part of the peer protocol, unless `raftCodec` translates them.
  */
 
 /**
@@ -33,4 +33,10 @@ export interface ExtendedHeartbeatResponse
     Partial<Omit<StateHashCheck, 'hasMajority'>> {
   /** Failed logins at the follower (see `FailedLoginReports`). */
   readonly failedLogins?: FailedLogins;
+}
+
+export interface ExtendedVote extends RequestVoteResponse {
+  /** The latest cluster time that the voter has from a leader, and that leader's term (see `ClusterTime`). */
+  readonly time?: number;
+  readonly timeTerm?: number;
 }

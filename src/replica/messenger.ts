@@ -6,7 +6,10 @@ import type { Components } from './components.ts';
 import type { ReplicaContext } from './context.ts';
 
 type Context = Pick<ReplicaContext, 'state' | 'storage' | 'transport' | 'scheduleReadyCycle'>;
-type Dependencies = Pick<Components, 'compaction' | 'consistency' | 'failedLogins' | 'health' | 'renewals'>;
+type Dependencies = Pick<
+  Components,
+  'compaction' | 'consistency' | 'failedLogins' | 'health' | 'renewals' | 'time'
+>;
 
 export function isHeartbeat(message: Message): message is ExtendedHeartbeat | ExtendedHeartbeatResponse {
   return message.type === 'heartbeat' || message.type === 'heartbeat-answer';
@@ -14,7 +17,7 @@ export function isHeartbeat(message: Message): message is ExtendedHeartbeat | Ex
 
 /**
  * Sends the core's messages to other nodes, and completes them first. It reads old entries and snapshots from disk, and
- * lets other components exchange their own fields on heartbeats, which the core knows nothing about.
+ * lets other components exchange their own fields on heartbeats and votes, which the core knows nothing about.
  */
 export class Messenger {
   readonly #context: Context;
@@ -64,6 +67,7 @@ export class Messenger {
   }
 
   #annotate(to: string, message: Message): Message {
+    if (message.type === 'vote') return this.#dependencies.time.annotateVote(message);
     if (!isHeartbeat(message)) return message;
     const { consistency, failedLogins, health, renewals } = this.#dependencies;
     const annotated = consistency.annotate(to, message);

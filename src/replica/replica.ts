@@ -140,6 +140,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     if (message.type === 'forward' || message.type === 'forwarded')
       this.#components.forwarding.step(from, message);
     else if (!this.#isStopped && this.#hasMemoryFor(message)) {
+      if (message.type === 'vote') this.#components.time.onVote(message);
       this.core.step(from, message);
       if (isHeartbeat(message)) {
         this.#messenger.onHeartbeat(from, message);
@@ -327,6 +328,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
   }
 
   #onSweepTimer(): void {
+    this.#components.time.tick();
     if (this.#idleness.countSweep()) {
       if (this.#idleness.isIdle) this.#scheduleRoutineCycle();
       this.#sweep();

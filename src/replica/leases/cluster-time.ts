@@ -1,3 +1,5 @@
+import type { ExtendedVote } from '../../peers/heartbeat-extensions.ts';
+import type { RequestVoteResponse } from '../../raft/messages.ts';
 import { TIMESTAMP_RESOLUTION_MS } from '../../state/store.ts';
 import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
 import type { ReplicaContext } from '../context.ts';
@@ -9,8 +11,8 @@ const SOON_MS = 20_000;
 const LEASE_TIME_ENTRY_INTERVAL_MS = 15_000;
 /** How often the leader logs the time if there are only sessions and leases renewed in memory (see `Renewals`). */
 const SESSION_TIME_ENTRY_INTERVAL_MS = 30_000;
-/** A longer gap between two calls of `dueTime` means that the process was paused, and the excess does not count. */
-const PAUSE_THRESHOLD_MS = 500;
+/** How long cluster time keeps running after the last sign of a working leader. The rest of an outage does not count. */
+const MAX_COUNTED_OUTAGE_MS = 500;
 
 /**
  * How far the leader's wall clock may drift from the logged epoch before a new one is logged. Well below the 100 ms
@@ -27,6 +29,13 @@ interface TimeOfDay {
   readonly epoch?: number;
 }
 
+/** The last timestamp that this node logged, and the epoch that then applied. */
+interface LoggedTimeOfDay {
+  readonly term: number;
+  readonly at: number;
+  readonly epoch: number | undefined;
+}
+
 /** A reading of a leader's cluster time. Within a term, a higher time was read later. */
 interface Timestamp {
   readonly term: number;
@@ -40,14 +49,18 @@ type Context = Pick<ReplicaContext, 'store' | 'state' | 'clock'>;
  * advances with the leader's monotonic clock, so it never jumps.
  *
  * A follower anchors the leader's latest timestamp to its own clock and counts from there. A timestamp arrives only
- * after the leader took it, so a new leader's cluster time is never ahead of the old leader's, and no lease expires
- * early. An entry may be applied seconds late, after a pause, a restart or a partition. So heartbeats carry the time
- * too, and a new leader lags only by the delay of the last one.
+ * after the leader took it, so no lease expires early under a new leader. An entry may be applied seconds late, after a
+ * pause, a restart or a partition, so heartbeats carry the time too.
  *
- * A paused leader is harmless too. Expiring a lease takes a log entry, which commits only if the node is still the
- * leader, in which case no other leader can have renewed the lease. Most of a pause is subtracted from cluster time,
- * because no client could renew during the pause. A small part still counts, or leases would never expire under a
- * leader that is always slow. The pause of a follower is not subtracted, since it has kept nobody from renewing.
+ * Cluster time stands still during an outage, because no client can renew then. A node counts time only while it leads
+ * a majority or receives a leader's heartbeats. The start of an outage still counts, or leases would never expire under
+ * a leader that is always slow.
+ *
+ * A node that was paused or cut off cannot tell an outage from its own absence, so it assumes an outage. If a leader was
+ * serving meanwhile, a majority has its timestamps. Votes carry those, so the winner of an election catches up.
+ *
+ * A deposed leader is harmless. Expiring a lease takes a log entry, which commits only if the node is still the leader,
+ * in which case no other leader can have renewed the lease.
  *
  * For the audit log, the leader also logs the wall-clock time of cluster time 0 (`epoch`). It logs a new epoch when an
  * election, a restart or a clock correction has changed the value. Leases do not depend on the epoch.
@@ -56,17 +69,14 @@ export class ClusterTime {
   readonly #context: Context;
   /** Cluster time minus this node's clock, as of the latest timestamp. */
   #offsetMs = 0;
-  /** The timestamp of the latest heartbeat, unless an entry or a snapshot has superseded it. */
-  #heard: Timestamp | undefined;
-  /** When `dueTime` was last called, if this node was the leader then. */
-  #checkedAt: number | undefined;
+  /** The latest timestamp from a heartbeat, an entry or a vote, or from this node as the leader. */
+  #latest: Timestamp | undefined;
+  /** When this node last had a sign of a working leader, on its own clock. */
+  #servedAt = 0;
   #lastExpiryTime = Number.NEGATIVE_INFINITY;
   /** The last revision that has a timestamp in the history. */
   #timestampedRev = 0;
-  /** The last timestamp that this node logged, and in which term. */
-  #loggedTerm = 0;
-  #loggedTime = 0;
-  #loggedEpoch: number | undefined;
+  #logged: LoggedTimeOfDay | undefined;
   /** This node or a peer may have restarted, which sets its cluster time back to the last time entry. */
   #mayHaveLostTime = true;
 
@@ -83,33 +93,77 @@ export class ClusterTime {
       this.#mayHaveLostTime = false;
       return; // this node wrote the entry: keep the offset
     }
-    if (!this.#hasHeardLater(term, clusterTime)) this.#anchor(clusterTime);
+    if (!this.#knowsLater(term, clusterTime)) this.#adopt({ term, time: clusterTime });
   }
 
-  /** Called with the time in a heartbeat of the current term. */
-  onHeartbeat(term: number, time: number): void {
+  /** Called for each heartbeat of the current term. It has no time if nothing can expire, or before version 0.7.0. */
+  onHeartbeat(term: number, time: number | undefined): void {
+    this.#recordService();
     // A heartbeat that the network has delayed may be older than an entry.
-    if (time < this.#context.store.time || this.#hasHeardLater(term, time)) return;
-    this.#anchor(time);
-    this.#heard = { term, time };
+    if (time === undefined || time < this.#context.store.time || this.#knowsLater(term, time)) return;
+    this.#adopt({ term, time });
   }
 
-  #hasHeardLater(term: number, time: number): boolean {
-    const heard = this.#heard;
-    return heard !== undefined && (heard.term === term ? heard.time > time : heard.term > term);
+  /** Adds this node's latest timestamp, which the candidate may have missed. */
+  annotateVote(vote: RequestVoteResponse): ExtendedVote {
+    const latest = this.#latest;
+    return latest === undefined ? vote : { ...vote, time: latest.time, timeTerm: latest.term };
+  }
+
+  /** Called before the vote is counted. Once this node leads, a jump would shorten the leases that it has renewed. */
+  onVote({ time, timeTerm: term }: ExtendedVote): void {
+    const { state, store } = this.#context;
+    if (time === undefined || term === undefined || state.role === 'leader') return;
+    // A deposed leader may have counted further than its successor, under which leases were renewed since.
+    const isSuperseded = term < (state.log.termAt(state.lastApplied) ?? 0) || time < store.time;
+    const isKnown =
+      this.#knowsLater(term, time) || (this.#latest?.term === term && this.#latest.time === time);
+    if (!isSuperseded && !isKnown) this.#adopt({ term, time });
+  }
+
+  #knowsLater(term: number, time: number): boolean {
+    const latest = this.#latest;
+    return latest !== undefined && (latest.term === term ? latest.time > time : latest.term > term);
   }
 
   /** Always uses the latest timestamp: if the leader's clock runs slower, an older offset would put this node ahead. */
+  #adopt(timestamp: Timestamp): void {
+    this.#anchor(timestamp.time);
+    this.#latest = timestamp;
+  }
+
   #anchor(clusterTime: number): void {
-    const { clock } = this.#context;
-    this.#offsetMs = clusterTime - clock.now();
-    this.#heard = undefined;
+    this.#servedAt = this.#context.clock.now();
+    this.#offsetMs = clusterTime - this.#servedAt;
   }
 
   /** Called when a snapshot replaces the state. Cluster time resumes from the snapshot's time. */
   reset(): void {
     const { store, state } = this.#context;
-    if (!this.#hasHeardLater(state.term, store.time)) this.#anchor(store.time);
+    if (this.#knowsLater(state.term, store.time)) return;
+    this.#anchor(store.time);
+    this.#latest = undefined;
+  }
+
+  /** Called periodically. A leader's cluster time stands still without these calls, as it should during a pause. */
+  tick(): void {
+    const { role, term, hasQuorum, lastApplied, termStartIndex } = this.#context.state;
+    if (role !== 'leader' || !hasQuorum || lastApplied < termStartIndex) return;
+    this.#recordService();
+    const time = this.heartbeatTime;
+    if (time !== undefined) this.#latest = { term, time };
+  }
+
+  /** Notes that a leader is working now, and subtracts the outage that this ends, if any. */
+  #recordService(): void {
+    const clockTime = this.#context.clock.now();
+    this.#offsetMs -= this.#outageMs(clockTime);
+    this.#servedAt = clockTime;
+  }
+
+  /** The part of the current outage that does not count. */
+  #outageMs(clockTime: number): number {
+    return Math.max(0, clockTime - this.#servedAt - MAX_COUNTED_OUTAGE_MS);
   }
 
   onPeerConnected(): void {
@@ -130,20 +184,15 @@ export class ClusterTime {
     return this.canPropose && (this.#context.store.leases.nextExpiry ?? NEVER) <= this.#lastExpiryTime;
   }
 
-  /** The current cluster time. Only an estimate unless `canPropose`. */
-  now(): number {
-    const { store, clock } = this.#context;
-    const clockTime = clock.now();
-    return Math.max(store.time, Math.floor(clockTime + this.#offsetMs - this.#pausedMs(clockTime)));
-  }
-
   /**
-   * The part of a leader's pause that `dueTime` has yet to subtract. `now` leaves it out already, so that the time does
-   * not go back then.
+   * The current cluster time. Only an estimate unless `canPropose`. A follower uses it to report the time that a lease
+   * has left, and must not promise too much, so its estimate assumes that a leader is serving.
    */
-  #pausedMs(clockTime: number): number {
-    if (this.#context.state.role !== 'leader' || this.#checkedAt === undefined) return 0;
-    return Math.max(0, clockTime - this.#checkedAt - PAUSE_THRESHOLD_MS);
+  now(): number {
+    const { store, state, clock } = this.#context;
+    const clockTime = clock.now();
+    const outageMs = state.role === 'leader' ? this.#outageMs(clockTime) : 0;
+    return Math.max(store.time, Math.floor(clockTime + this.#offsetMs - outageMs));
   }
 
   /** Leader only: the time for a heartbeat; undefined if nothing can expire, or earlier entries may still change it. */
@@ -153,43 +202,40 @@ export class ClusterTime {
     return isNeeded && state.lastApplied >= state.termStartIndex ? this.now() : undefined;
   }
 
-  /** Like `peekTimeOfDay`, but also records the timestamp as logged. The caller must propose the entry. */
-  timeOfDay(clusterTime: number): TimeOfDay | undefined {
-    const timeOfDay = this.peekTimeOfDay(clusterTime);
-    if (timeOfDay !== undefined) this.onLogged(timeOfDay);
-    return timeOfDay;
-  }
-
   /** The timestamp for the next entry; undefined if a recent one is precise enough. Call only while `canPropose`. */
-  peekTimeOfDay(clusterTime: number): TimeOfDay | undefined {
-    const { store, state, clock } = this.#context;
+  timeOfDay(clusterTime: number): TimeOfDay | undefined {
+    const { store, clock } = this.#context;
     if (store.level < FEATURE_LEVEL.auditLog) return undefined;
-    if (this.#loggedTerm !== state.term) {
-      this.#loggedTerm = state.term;
-      this.#loggedTime = Number.NEGATIVE_INFINITY;
-      this.#loggedEpoch = store.epoch;
-    }
+    const logged = this.#loggedInTerm;
     const epoch = clock.date() - clusterTime;
-    const isEpochCurrent =
-      this.#loggedEpoch !== undefined && Math.abs(epoch - this.#loggedEpoch) <= MAX_EPOCH_DRIFT_MS;
-    if (isEpochCurrent && clusterTime - this.#loggedTime < TIMESTAMP_RESOLUTION_MS) return undefined;
+    const isEpochCurrent = logged.epoch !== undefined && Math.abs(epoch - logged.epoch) <= MAX_EPOCH_DRIFT_MS;
+    if (isEpochCurrent && clusterTime - logged.at < TIMESTAMP_RESOLUTION_MS) return undefined;
     return isEpochCurrent ? { at: clusterTime } : { at: clusterTime, epoch };
   }
 
-  onLogged({ at, epoch = this.#loggedEpoch }: TimeOfDay): void {
-    this.#loggedTime = at;
-    this.#loggedEpoch = epoch;
+  /** Called with the result of `timeOfDay` when its entry is proposed. */
+  onLogged({ at, epoch = this.#loggedInTerm.epoch }: TimeOfDay): void {
+    this.#logged = { term: this.#context.state.term, at, epoch };
+  }
+
+  /** What an earlier term has logged may have been lost, so a new leader goes by the store. */
+  get #loggedInTerm(): LoggedTimeOfDay {
+    const { store, state } = this.#context;
+    if (this.#logged?.term === state.term) return this.#logged;
+    return { term: state.term, at: Number.NEGATIVE_INFINITY, epoch: store.epoch };
+  }
+
+  /** Called when a `time` command is proposed. */
+  onTimeEntryProposed(): void {
+    this.#timestampedRev = this.#context.store.rev;
   }
 
   /**
-   * The time to log if a lease or session has expired or the last time entry is old. Called periodically. Leases that
+   * The time to log if a lease or session has expired or the last time entry is old. Leases that
    * are renewed in memory (`openLeases`, see `Renewals`) need no time entries, since a new leader restarts their TTL.
    */
   dueTime(openLeases = 0): number | undefined {
-    const { store, state, clock } = this.#context;
-    const clockTime = clock.now();
-    this.#offsetMs -= this.#pausedMs(clockTime);
-    this.#checkedAt = state.role === 'leader' ? clockTime : undefined;
+    const { store, state } = this.#context;
     if (!this.canPropose || !state.hasQuorum) return undefined;
     const { leases, sessions, history, rev, time } = store;
     const nextExpiry = Math.min(leases.nextExpiry ?? NEVER, sessions.nextExpiry ?? NEVER);
@@ -198,9 +244,7 @@ export class ClusterTime {
     if (nextExpiry === NEVER && !needsTimestamp) return undefined;
     const now = this.now();
     const intervalMs = needsTimestamp ? SHORT_TIME_ENTRY_INTERVAL_MS : this.#intervalMs(now, openLeases);
-    if (nextExpiry > now && now - time < intervalMs) return undefined;
-    this.#timestampedRev = rev;
-    return now;
+    return nextExpiry > now && now - time < intervalMs ? undefined : now;
   }
 
   #intervalMs(now: number, openLeases: number): number {

@@ -234,7 +234,7 @@ export class Renewals {
 
   onHeartbeat({ term, time, renewed }: ExtendedHeartbeat): void {
     if (term !== this.#context.state.term) return;
-    if (time !== undefined) this.#time.onHeartbeat(term, time);
+    this.#time.onHeartbeat(term, time);
     const ids = renewed === undefined ? undefined : parseJson(renewed);
     if (!Array.isArray(ids)) return;
     const now = this.#time.now();

@@ -64,28 +64,36 @@ export class LeaderEntries {
       op: 'token-key',
       key: this.#newTokenKey(),
       at: clusterTime,
-      ...this.#time.timeOfDay(clusterTime),
+      ...this.#takeTimeOfDay(clusterTime),
     };
   }
 
   #failedLoginsCommand(): FailedLoginsCommand | undefined {
     const report = this.#context.state.hasQuorum ? this.#failedLogins.takeDueCommand() : undefined;
     const clusterTime = this.#time.now();
-    return report && { ...report, at: clusterTime, ...this.#time.timeOfDay(clusterTime) };
+    return report && { ...report, at: clusterTime, ...this.#takeTimeOfDay(clusterTime) };
   }
 
   #timeCommand(dueTime: number | undefined): TimeCommand | undefined {
     const renewed = this.#renewals.dueRenewals();
     if (dueTime === undefined && renewed.length === 0) return undefined;
     const clusterTime = dueTime ?? this.#time.now();
+    this.#time.onTimeEntryProposed();
     const expiryLimit =
       this.#context.store.level < FEATURE_LEVEL.batchedExpiry ? {} : { most: THRESHOLDS.expiriesPerEntry };
     return {
       op: 'time',
       at: clusterTime,
-      ...this.#time.timeOfDay(clusterTime),
+      ...this.#takeTimeOfDay(clusterTime),
       ...expiryLimit,
       ...(renewed.length > 0 && { renewed }),
     };
+  }
+
+  /** The timestamp for an entry that is about to be proposed. */
+  #takeTimeOfDay(clusterTime: number): ReturnType<ClusterTime['timeOfDay']> {
+    const timeOfDay = this.#time.timeOfDay(clusterTime);
+    if (timeOfDay !== undefined) this.#time.onLogged(timeOfDay);
+    return timeOfDay;
   }
 }

@@ -147,7 +147,7 @@ export class Proposer {
     const { request, responder, until, lane } = write;
     const { term } = state;
     const command = commandOf(write, store, clusterTime);
-    const timeOfDay = proposals.length === 0 ? this.#time.peekTimeOfDay(clusterTime) : undefined;
+    const timeOfDay = proposals.length === 0 ? this.#time.timeOfDay(clusterTime) : undefined;
     if (addedFields !== undefined || timeOfDay !== undefined) Object.assign(command, addedFields, timeOfDay);
     const proposal = storage.encode(index, term, command);
     const { size } = proposal;

@@ -87,6 +87,30 @@ describe(
         expect(await lifetimeMs()).to.be.within(TTL_MS, TTL_MS + MAX_LATENESS_MS);
       });
 
+    long.it('expires on time under a leader that was cut off until its predecessor failed', async () => {
+      // Either follower may win the election, so repeat until the absent one does.
+      for (let round = 0; round < 20; round += 1) {
+        const other = cluster.ids.find(id => id !== leader && id !== follower) ?? '';
+        const lease = await grant();
+        await advance(1_500);
+        cluster.partition([[follower]]);
+        await advance(PAUSE_MS);
+        cluster.partition([[leader]]);
+        const failedAt = now();
+        const winner = await cluster.leader(follower, other);
+        const outageMs = now() - failedAt;
+        leader = winner;
+        if (winner === follower) {
+          expect(await lifetimeMs()).to.be.within(TTL_MS, TTL_MS + outageMs + MAX_LATENESS_MS);
+          return;
+        }
+        cluster.heal();
+        await cluster.request(leader, { op: 'revoke', lease });
+        await advance(3_000);
+      }
+      expect.fail('the follower that was cut off never won');
+    });
+
     long.it('expires on time although grants of its id are rejected all the time', async () => {
       const lease = await grant(3_000);
       for (let count = 0; count < 3; count += 1) {
@@ -104,5 +128,39 @@ describe(
       await Promise.all([0, 20, 40].map(grantUntilAccepted));
       expect((expiredAt ?? now()) - grantedAt).to.be.within(3_000, 3_000 + MAX_LATENESS_MS);
     });
+  }),
+);
+
+describe(
+  'a lease that nobody could renew for longer than its TTL',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest({ nodes: 3 });
+    const FROZEN_MS = 12_000;
+    /** Long enough for the nodes that have resumed to elect a leader. */
+    const RESUME_INTERVAL_MS = 1_500;
+    /** The frozen nodes in the order in which they resume. 0 is the leader. */
+    const ORDERS = ['120', '102', '012', '12', '10', '01'];
+
+    for (const order of ORDERS) {
+      const names = [...order].map(position => (position === '0' ? 'the leader' : 'a follower'));
+      (order === '120' ? it : long.it)(
+        `survives if the frozen nodes resume as: ${names.join(', ')}`,
+        async () => {
+          const ids = await cluster.idsFromLeader();
+          const [leader = ''] = ids;
+          const frozen = [...order].map(position => cluster.node(ids[Number(position)] ?? ''));
+          const { lease } = await cluster.request(leader, { op: 'grant', ttl: 10 });
+          await advance(1_000);
+          for (const node of frozen) node.pause();
+          await advance(FROZEN_MS);
+          for (const node of frozen) {
+            node.resume();
+            await advance(RESUME_INTERVAL_MS);
+          }
+          const { error } = await cluster.request(await cluster.leader(), { op: 'renew', lease });
+          expect(error).to.equal(undefined);
+        },
+      );
+    }
   }),
 );

@@ -6,11 +6,19 @@ import { Store, TIMESTAMP_RESOLUTION_MS } from '../../../../src/state/store.ts';
 import { FakeNode } from '../fake-node.ts';
 
 const NOON = Date.UTC(2026, 11, 22, 12);
+const VOTE = { type: 'vote', term: 9, pre: false, granted: true } as const;
 
 /** A node with a manual clock that has applied its whole log. */
 class TestLeaderClock {
   clock = 0;
-  readonly state = { role: 'follower', term: 1, termStartIndex: 1, lastApplied: 1, hasQuorum: true };
+  readonly state = {
+    role: 'follower',
+    term: 1,
+    termStartIndex: 1,
+    lastApplied: 1,
+    hasQuorum: true,
+    log: { termAt: () => 1 },
+  };
   readonly time: ClusterTime;
 
   constructor(store = new Store()) {
@@ -22,6 +30,16 @@ class TestLeaderClock {
   lead(): void {
     this.state.role = 'leader';
     this.state.term += 1;
+  }
+
+  /** Does what the replica does periodically, and returns the time that is due to be logged. */
+  sweep(): number | undefined {
+    this.time.tick();
+    return this.time.dueTime();
+  }
+
+  receiveVote(timeTerm: number, time: number): void {
+    this.time.onVote({ ...VOTE, timeTerm, time });
   }
 }
 
@@ -38,22 +56,55 @@ describe('cluster time', () => {
     expect(follower.time.now()).to.equal(1_000_500);
   });
 
-  it('a new leader continues cluster time from the previous leader’s last message', () => {
+  it('a new leader continues cluster time from half a second after the previous leader’s last message', () => {
     const follower = new TestLeaderClock();
     follower.clock = 5_000;
     follower.time.onTimeApplied(1, 90_000);
     follower.clock = 8_000;
+    expect(follower.time.now(), 'as a follower').to.equal(93_000);
     follower.lead();
-    expect(follower.time.now()).to.equal(93_000);
+    expect(follower.time.now()).to.equal(90_500);
   });
 
-  it('the pause of a follower does not set its cluster time back', () => {
+  it('heartbeats without a time keep the time of a follower running', () => {
     const follower = new TestLeaderClock();
-    follower.time.dueTime();
-    follower.clock = 3_300;
-    follower.time.dueTime();
+    for (; follower.clock < 5_000; follower.clock += 100) follower.time.onHeartbeat(1, undefined);
     follower.lead();
-    expect(follower.time.now()).to.equal(3_300);
+    expect(follower.time.now()).to.equal(5_000);
+  });
+
+  it('a candidate catches up with the latest timestamp of its voters', () => {
+    const [candidate, voter] = [new TestLeaderClock(), new TestLeaderClock()];
+    candidate.time.onHeartbeat(1, 1_000);
+    voter.time.onHeartbeat(1, 9_000);
+    candidate.time.onVote(voter.time.annotateVote(VOTE));
+    candidate.receiveVote(1, 4_000);
+    candidate.lead();
+    expect(candidate.time.now()).to.equal(9_000);
+  });
+
+  it('a vote does not advance the time of a node that already leads', () => {
+    const leader = new TestLeaderClock();
+    leader.lead();
+    leader.receiveVote(1, 9_000);
+    expect(leader.time.now()).to.equal(0);
+  });
+
+  it('a vote does not bring back the time of a leader whose successor is in the snapshot', () => {
+    const candidate = new TestLeaderClock();
+    candidate.state.log.termAt = () => 2;
+    candidate.receiveVote(1, 9_000);
+    expect(candidate.time.now()).to.equal(0);
+  });
+
+  it('the time of a leader stands still while it has no quorum', () => {
+    const leader = new TestLeaderClock();
+    leader.lead();
+    leader.state.hasQuorum = false;
+    for (; leader.clock < 5_000; leader.clock += 100) leader.sweep();
+    leader.state.hasQuorum = true;
+    leader.sweep();
+    expect(leader.time.now()).to.equal(500);
   });
 
   it('a follower counts from the leader’s latest timestamp, whether a heartbeat or an entry has it', () => {
@@ -75,10 +126,10 @@ describe('cluster time', () => {
   it('the time of a leader never goes back, even if it is read before the pause is noticed', () => {
     const leader = new TestLeaderClock();
     leader.lead();
-    leader.time.dueTime();
+    leader.sweep();
     leader.clock = 5_000;
     const before = leader.time.now();
-    leader.time.dueTime();
+    leader.sweep();
     expect([before, leader.time.now()]).to.deep.equal([500, 500]);
   });
 
@@ -89,9 +140,10 @@ describe('cluster time', () => {
     const timeEntries = () => {
       const times: number[] = [];
       for (const end = leader.clock + 5_000; leader.clock < end; leader.clock += 100) {
-        const dueTime = leader.time.dueTime();
+        const dueTime = leader.sweep();
         if (dueTime === undefined) continue;
         times.push(dueTime);
+        leader.time.onTimeEntryProposed();
         store.advanceTime(dueTime);
       }
       return times.length;
@@ -121,7 +173,7 @@ describe('cluster time', () => {
     const leader = new TestLeaderClock(store);
     leader.lead();
     const run = (until: number) => {
-      for (; leader.clock < until; leader.clock += 100) store.advanceTime(leader.time.dueTime() ?? 0);
+      for (; leader.clock < until; leader.clock += 100) store.advanceTime(leader.sweep() ?? 0);
     };
     run(9_000);
     leader.clock += 60_000;
@@ -137,9 +189,9 @@ describe('cluster time', () => {
     const leader = new TestLeaderClock(store);
     leader.lead();
     for (const pause of [100, 550, 700, 740, 2_000]) {
-      for (let heartbeats = 0; heartbeats < 10; heartbeats += 1, leader.clock += 100) leader.time.dueTime();
+      for (let heartbeats = 0; heartbeats < 10; heartbeats += 1, leader.clock += 100) leader.sweep();
       leader.clock += pause;
-      leader.time.dueTime();
+      leader.sweep();
       const now = leader.time.now();
       store.epoch = leader.time.timeOfDay(now)?.epoch ?? store.epoch;
       const error = (store.epoch ?? 0) + now - (NOON + leader.clock);
@@ -152,7 +204,7 @@ describe('cluster time', () => {
     store.leases.grant(10, 0);
     const leader = new TestLeaderClock(store);
     leader.lead();
-    for (; leader.clock < 30_000; leader.clock += 700) store.advanceTime(leader.time.dueTime() ?? 0);
+    for (; leader.clock < 30_000; leader.clock += 700) store.advanceTime(leader.sweep() ?? 0);
     expect(store.time).to.be.at.least(10_000);
   });
 
@@ -173,7 +225,9 @@ describe('the times that a leader logs', () => {
     const time = new ClusterTime(node.context);
     const stampAt = (clusterTime: number, drift = 0) => {
       node.clock.time = clusterTime + drift;
-      return time.timeOfDay(clusterTime);
+      const timeOfDay = time.timeOfDay(clusterTime);
+      if (timeOfDay !== undefined) time.onLogged(timeOfDay);
+      return timeOfDay;
     };
     const next = 500 + TIMESTAMP_RESOLUTION_MS;
     expect(stampAt(500)).to.deep.equal({ at: 500, epoch: 1_000_000 });
@@ -209,6 +263,7 @@ describe('the times that a leader logs', () => {
       const expiry = node.store.leases.nextExpiry ?? node.store.sessions.nextExpiry ?? 0;
       const logged: number[] = [];
       for (; node.clock.time < 80_000; node.clock.time += 50) {
+        time.tick();
         const at = time.dueTime();
         if (at === undefined) continue;
         logged.push(at);
@@ -226,6 +281,8 @@ describe('the times that a leader logs', () => {
       if (node.clock.time === 4_000) node.follow(null);
       if (node.clock.time === 5_000) time.onPeerConnected();
       if (node.clock.time === 6_000) node.lead();
+      if (node.state.role !== 'leader') time.onHeartbeat(node.state.term, undefined);
+      time.tick();
       const at = time.dueTime();
       if (at === undefined) continue;
       logged.push(at);
@@ -240,6 +297,7 @@ describe('the times that a leader logs', () => {
       const node = new FakeNode();
       node.apply({ op: 'grant', ttl: 1, at: 0 });
       const time = new ClusterTime(node.context);
+      for (; node.clock.time < 1_000; node.clock.time += 100) time.tick();
       node.clock.time = 1_000.5;
       Object.assign(node.state, state);
       return time.dueTime();

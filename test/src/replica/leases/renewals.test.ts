@@ -19,9 +19,16 @@ class NodeWithOpenLease extends FakeNode {
     super(level);
     this.log({ op: 'grant', lease: LEASE, ttl: 3, at: 0 });
     this.applyAll();
-    this.clock.time = 1_000;
+    this.runUntil(1_000);
     this.log({ op: 'renew', lease: LEASE, ahead: 40_000, at: 1_000 });
     this.applyAll();
+  }
+
+  runUntil(time: number): void {
+    while (this.clock.time < time) {
+      this.clock.time += 100;
+      this.time.tick();
+    }
   }
 
   log(command: Command): void {
@@ -63,12 +70,12 @@ describe('the closing of a lease', () => {
     for (const [what, commands] of Object.entries(IN_FLIGHT))
       it(`never overrides ${what} that is in flight, at feature level ${level}`, () => {
         const node = new NodeWithOpenLease(level);
-        node.clock.time = 2_900;
+        node.runUntil(2_900);
         for (const command of commands) node.log(command);
-        node.clock.time = 3_000;
+        node.runUntil(3_000);
         node.logClosing();
         node.applyAll();
-        node.clock.time = 5_900;
+        node.runUntil(5_900);
         node.logClosing();
         node.applyAll();
         expect(node.deadline).to.be.within(2_900 + TTL_MS, 3_000 + TTL_MS);
@@ -84,7 +91,7 @@ describe('the closing of a lease', () => {
         1_000,
       );
     expect(renewInMemory()).to.equal(true);
-    node.clock.time = 3_000;
+    node.runUntil(3_000);
     node.logClosing();
     expect(renewInMemory()).to.equal(false);
   });
@@ -95,7 +102,7 @@ describe('the closing of a lease', () => {
   ])
     it(`does not wait for a request that will be rejected, at feature level ${level}`, () => {
       const node = new NodeWithOpenLease(level);
-      node.clock.time = 3_000;
+      node.runUntil(3_000);
       node.log({ op: 'grant', lease: LEASE, ttl: 60, at: 3_000 });
       node.logClosing();
       node.applyAll();

@@ -11,12 +11,15 @@ class ProposingNode extends FakeNode {
   readonly logins = new FailedLoginReports(this.context);
   readonly #entries: LeaderEntries;
 
+  readonly time: ClusterTime;
+
   /** All members support exactly this level. */
   constructor(level: number, newTokenKey?: () => string) {
     super(level);
     Object.assign(this.levels, { n2: level, n3: level });
     const { context, logins } = this;
     const time = new ClusterTime(context);
+    this.time = time;
     this.#entries = new LeaderEntries(
       context,
       time,
@@ -68,7 +71,7 @@ describe('the entries that a leader proposes by itself', () => {
     const commandAt = (level: number) => {
       const node = new ProposingNode(level);
       node.apply({ op: 'grant', ttl: 5, at: 0 });
-      node.clock.time = 1_000;
+      for (; node.clock.time < 1_000; node.clock.time += 100) node.time.tick();
       return node.next();
     };
     expect([3, 4].map(commandAt)).to.deep.equal([
