@@ -1,21 +1,6 @@
 /* Encrypts and decrypts single texts with the `age-encryption` package, which is loaded on first use. */
 import { decodeBinaryValue, encodeBinaryValue } from '../../src/wire/binary-value.ts';
-import { type ClientError, localError } from '../errors.ts';
-
-async function loadAge() {
-  try {
-    return await import('age-encryption');
-  } catch (cause) {
-    throw missingPackagesError('encrypted values need', 'age-encryption', cause);
-  }
-}
-
-/** The client-only package has no dependencies, so the application must install these. */
-export function missingPackagesError(purpose: string, packages: string, cause: unknown): ClientError {
-  const advice = `run npm install ${packages}, and if a bundler has built this program, make raftline an external package there`;
-  const message = `${purpose} a package that could not be loaded; ${advice}`;
-  return localError('BAD_REQUEST', message, { op: 'encrypt', cause });
-}
+import { loadAge } from './packages.ts';
 
 /** Returns an armoured age file. A binary value is encrypted as its bytes, so that `age -d` prints those. */
 export async function encryptText(text: string, recipients: readonly string[]): Promise<string> {

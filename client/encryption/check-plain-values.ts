@@ -5,11 +5,8 @@ import type { CallOptions } from '../options.ts';
 import type { ClientContext } from '../recipes/context.ts';
 import type { Policy } from '../recipes/policies.ts';
 import { readOuterOutlines, textsOf } from '../recipes/surroundings.ts';
-import { missingPackagesError } from './age.ts';
+import { loadValidator } from './packages.ts';
 import type { ValueField } from './value-fields.ts';
-
-/** The validator loads these on first use, and would report a missing one as a value that cannot be validated. */
-const VALIDATOR_PACKAGES = ['ajv', 'ajv-formats', 're2js'];
 
 /** Checks values against their schemas before they are encrypted. The outlines in `writes` replace the stored ones. */
 export async function checkPlainValues(
@@ -38,18 +35,4 @@ export async function checkPlainValues(
     }
   }
   return violations;
-}
-
-async function loadValidator() {
-  try {
-    const { resolve } = process.getBuiltinModule('node:module').createRequire(import.meta.url);
-    for (const name of VALIDATOR_PACKAGES) resolve(name);
-  } catch (cause) {
-    throw missingPackagesError(
-      'checking a value against its schema needs',
-      VALIDATOR_PACKAGES.join(' '),
-      cause,
-    );
-  }
-  return import('../../src/schema/write-validation.ts');
 }

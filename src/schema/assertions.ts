@@ -1,8 +1,8 @@
 /* The keywords that look at one value and have no subschemas. Ajv checks them. */
-import { createRequire } from 'node:module';
 import type { Ajv2020, ErrorObject, KeywordDefinition, Options, ValidateFunction } from 'ajv/dist/2020.js';
 import { isObject } from '../wire/json.ts';
 import type { SchemaObject } from './keywords.ts';
+import { library, loadAjvParts } from './libraries.ts';
 import { CHARACTERS_PER_UNIT, type Meter, type Validation } from './work.ts';
 
 export const ASSERTION_KEYWORDS: ReadonlySet<string> = new Set([
@@ -23,8 +23,6 @@ interface Compiled {
 const MIN_LOOPED_ITEMS = 8;
 const WORK_PER_UNIQUE_CHARACTER = 4;
 const WORK_PER_COMPILATION = 5_000;
-/** Loading Ajv takes about 100 ms. These parts of it are loaded first, each in a step of its own. */
-const AJV_PARTS = ['ajv/dist/compile/validate/index.js', 'ajv/dist/compile/index.js', 'ajv/dist/core.js'];
 
 /** Compiles the assertions of one schema on first use. Each schema has its own Ajv, which never frees compiled code. */
 export class Assertions {
@@ -97,18 +95,15 @@ export function objectConstantsOf(assertions: SchemaObject): object[] {
   return constantsOf(assertions).filter(isObject);
 }
 
-/** Loads Ajv in steps. It is loaded on demand, so a node without schemas never pays for it. */
+/** Loads Ajv in steps. */
 export function* loadAjv(): Validation<void> {
-  for (const part of AJV_PARTS) {
-    createRequire(import.meta.url)(part);
-    yield WORK_PER_COMPILATION;
-  }
+  for (const _ of loadAjvParts()) yield WORK_PER_COMPILATION;
 }
 
 export function createAjv(options: Options): Ajv2020 {
-  const library = createRequire(import.meta.url)('ajv/dist/2020.js') as typeof import('ajv/dist/2020.js');
+  const ajv = library('ajv/dist/2020.js');
   const loops = { loopEnum: MIN_LOOPED_ITEMS, loopRequired: MIN_LOOPED_ITEMS };
-  return new library.Ajv2020({ ...options, ...loops, ownProperties: true, logger: false });
+  return new ajv.Ajv2020({ ...options, ...loops, ownProperties: true, logger: false });
 }
 
 export function isKnownFormat(name: string): boolean {
@@ -116,7 +111,7 @@ export function isKnownFormat(name: string): boolean {
 }
 
 function formats(): typeof import('ajv-formats/dist/formats.js').fullFormats {
-  return createRequire(import.meta.url)('ajv-formats/dist/formats.js').fullFormats;
+  return library('ajv-formats/dist/formats.js').fullFormats;
 }
 
 const REPLACED_KEYWORDS: readonly KeywordDefinition[] = [

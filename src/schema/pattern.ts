@@ -1,5 +1,5 @@
-import { createRequire } from 'node:module';
 import type { RE2JS } from 're2js';
+import { library } from './libraries.ts';
 import { MAX_WORK_PER_OPERATION, type Meter } from './work.ts';
 
 /** RE2 takes too long to compile a longer pattern, and too much memory for a larger program. */
@@ -61,7 +61,7 @@ export class Pattern {
 /** Undefined if the pattern is too large, or needs backtracking. */
 export function compileLinear(source: string, translated = source): RE2JS | undefined {
   if (source.length > MAX_LINEAR_LENGTH) return undefined;
-  const re2 = createRequire(import.meta.url)('re2js') as typeof import('re2js');
+  const re2 = library('re2js');
   try {
     const program = re2.RE2JS.compile(re2.RE2JS.translateRegExp(translated));
     return program.programSize() <= MAX_PROGRAM_SIZE ? program : undefined;

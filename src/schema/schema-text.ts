@@ -1,5 +1,4 @@
 /* Checks the text of a schema before it is stored, and says on which line each remark applies. */
-import { createRequire } from 'node:module';
 import type { Node } from 'jsonc-parser';
 import { partitionPoint } from '../collections/partition-point.ts';
 import { describeJsonFault } from '../text/json-fault.ts';
@@ -7,6 +6,7 @@ import { isObject, parseJson } from '../wire/json.ts';
 import { MAX_SCHEMA_BYTES } from '../wire/limits.ts';
 import { escapeInvisible, excerpt, isLongerThan, truncateText } from '../wire/text.ts';
 import { KEYWORDS, NAMING_KEYWORDS } from './keywords.ts';
+import { library } from './libraries.ts';
 import { type Remark, readSchema } from './reader.ts';
 import { type Location, namesOf } from './references.ts';
 import type { Validation } from './work.ts';
@@ -81,7 +81,7 @@ class SourceText {
   readonly #children = new Map<Node, ReadonlyMap<string, Node>>();
 
   constructor(text: string) {
-    const { parseTree } = createRequire(import.meta.url)('jsonc-parser') as typeof import('jsonc-parser');
+    const { parseTree } = library('jsonc-parser');
     this.#text = text;
     this.#root = parseTree(text) as Node;
     this.#lineStarts = [0, ...[...text.matchAll(/\r\n?|\n/g)].map(({ index }) => index + 1)];

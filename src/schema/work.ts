@@ -3,7 +3,6 @@
  * runs it in time slices, and ends it when a budget is used up. One unit of work takes up to 100 ns.
  */
 
-import { createRequire } from 'node:module';
 import type { Context, Script } from 'node:vm';
 import { THRESHOLDS } from '../tuning/thresholds.ts';
 
@@ -80,7 +79,7 @@ let sandbox: { readonly script: Script; readonly context: Context } | undefined;
 function attempt(run: () => boolean, timeout: number): boolean | undefined {
   if (sandbox === undefined) {
     // The web page imports this module, and has no `vm`.
-    const vm = createRequire(import.meta.url)('node:vm') as typeof import('node:vm');
+    const vm = process.getBuiltinModule('node:vm');
     sandbox = { script: new vm.Script('run()'), context: vm.createContext() };
   }
   let result: boolean | undefined;

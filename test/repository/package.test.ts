@@ -23,16 +23,12 @@ import { startStore } from '../../client/testing.ts';
 import { callConsole, urlOf } from '../cli/console/console-requests.ts';
 import { eventually, startCluster } from '../shared/cluster.ts';
 import { long } from '../shared/long.ts';
+import { installPackages, NPM_INSTALL_FLAGS } from '../shared/npm.ts';
 import { LabProgram } from '../shared/program.ts';
 import { skip } from '../shared/skip.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
 
 const root = fileURLToPath(new URL('../../../', import.meta.url));
-/** npm's messages for a network failure, as opposed to a fault of the package. */
-const NPM_NETWORK_ERROR =
-  /ENOTFOUND|EAI_AGAIN|ECONNREFUSED|ECONNRESET|ENETUNREACH|ETIMEDOUT|ENOTCACHED|network/;
-/** The npm flags that avoid unnecessary registry requests. */
-const NPM_INSTALL_FLAGS = ['--prefer-offline', '--no-audit', '--no-fund', '--fetch-retries=0'];
 /** The other packages that the examples and the documentation use. They are installed together to save time. */
 const EXAMPLE_DEPENDENCIES = [
   'vitest@5.1.2',
@@ -155,10 +151,7 @@ long.describe('the package', function () {
     files = tarball.files.map((file: { path: string }) => file.path);
     writeFileSync(join(project, 'package.json'), '{"name":"project","private":true,"type":"module"}');
     archive = join(project, tarball.filename);
-    const installed = run('npm', ['install', ...NPM_INSTALL_FLAGS, archive], project);
-    if (installed.status !== 0 && NPM_NETWORK_ERROR.test(installed.stderr))
-      skip(this, 'needs the npm registry');
-    expect(installed.status, installed.stderr).to.equal(0);
+    installPackages(this, project, [archive]);
   });
 
   after(() => {
@@ -169,7 +162,7 @@ long.describe('the package', function () {
     const expected =
       /^(package\.json|LICENSE|[A-Z]+\.md|docs\/.+\.(md|webp)|examples\/.+|stages\/[^/]+\/README\.md|proto\/.*\.proto)$/;
     const builtPattern =
-      /^dist\/((client|src\/(collections|document|files|memory|ports|schema|text|tuning|wire))\/.*\.(js|js\.map|cjs|d\.c?ts)|(raftline|client|program)\.cjs(\.map)?|raftline\.1)$/;
+      /^dist\/((client|src\/(collections|config|document|files|memory|ports|schema|text|tuning|wire))\/.*\.(js|js\.map|cjs|d\.c?ts)|(raftline|client|program)\.cjs(\.map)?|raftline\.1)$/;
     const page = /^dist\/(page|console)\/.*\.(js|js\.map|html|css|txt|json)$/;
     const others = files.filter(file => ![expected, builtPattern, page].some(pattern => pattern.test(file)));
     expect(others).to.deep.equal([]);
@@ -650,14 +643,7 @@ describe('the client-only package', function () {
       } finally {
         process.env = before;
       }
-      const installed = run(
-        'npm',
-        ['install', ...NPM_INSTALL_FLAGS, `git+file://${repository}#client`],
-        directory,
-      );
-      if (installed.status !== 0 && NPM_NETWORK_ERROR.test(installed.stderr))
-        skip(this, 'needs the npm registry');
-      expect(installed.status, installed.stderr).to.equal(0);
+      installPackages(this, directory, [`git+file://${repository}#client`]);
       const packages = readdirSync(join(directory, 'node_modules')).filter(name => !name.startsWith('.'));
       expect(packages).to.deep.equal(['raftline-client']);
       const store = await startStore();
@@ -698,11 +684,7 @@ long.describe('an installation from a git repository', function () {
       const project = join(directory, 'project');
       mkdirSync(project);
       writeFileSync(join(project, 'package.json'), '{"private":true}');
-      const args = ['install', ...NPM_INSTALL_FLAGS, `git+file://${source}`];
-      const installed = spawnSync('npm', args, { cwd: project, encoding: 'utf8' });
-      if (installed.status !== 0 && NPM_NETWORK_ERROR.test(installed.stderr))
-        skip(this, 'needs the npm registry');
-      expect(installed.status, installed.stderr).to.equal(0);
+      installPackages(this, project, [`git+file://${source}`]);
       const program = join(project, 'node_modules', '.bin', 'raftline');
       const { status, stdout, stderr } = run(program, ['--version'], project);
       expect(status, stderr).to.equal(0);

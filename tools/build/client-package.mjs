@@ -8,6 +8,8 @@ import { transformSync } from 'esbuild';
 const NAME = 'raftline-client';
 const ENTRY = 'dist/client/client';
 const PROTO = 'proto/raftline.proto';
+/** These are optional too, but as peer dependencies they would conflict with an application that uses Ajv 6. */
+const UNDECLARED_PACKAGES = ['ajv', 'ajv-formats', 're2js'];
 
 /**
  * Packs the client package, and returns the path of the tarball.
@@ -72,14 +74,9 @@ function writePackage(root, directory) {
   const commonJs = [`${ENTRY}.cjs`, `${ENTRY}.d.cts`];
   for (const file of [...code.files, ...types.files, ...commonJs]) {
     mkdirSync(dirname(join(directory, file)), { recursive: true });
-    const text = readFileSync(join(root, file), 'utf8')
-      // The source maps are larger than everything else, and are in the package `raftline`.
-      .replace(/^\/\/# sourceMappingURL=.*\n?/m, '')
-      // gRPC and age are optional dependencies. Bundlers fail on a missing module, but do not resolve an expression.
-      .replace(
-        /\bimport\(('[^']*grpc[^']*'|'age-encryption')\)/,
-        'import(/* webpackIgnore: true */ /* @vite-ignore */ $1.trim())',
-      );
+    // The source maps are larger than everything else, and are in the package `raftline`.
+    const built = readFileSync(join(root, file), 'utf8').replace(/^\/\/# sourceMappingURL=.*\n?/m, '');
+    const text = /\.c?js$/.test(file) ? hideOptionalImports(built) : built;
     // Editors show the comments of the declarations, so those of the code are left out.
     writeFileSync(join(directory, file), file.endsWith('.js') ? transformSync(text).code : text);
   }
@@ -94,12 +91,29 @@ function writePackage(root, directory) {
 }
 
 /**
+ * Bundlers fail on a package that is not installed, so all optional ones are left to Node.js, which loads them at run
+ * time. webpack and Turbopack read the comment, and the others do not resolve an expression.
+ * @param {string} code
+ */
+function hideOptionalImports(code) {
+  return code
+    .replace(
+      /\bimport\(('\.\/grpc-calls\.js'|'(?!node:)[^.'][^']*')\)/g,
+      'import(/* webpackIgnore: true */ /* @vite-ignore */ $1.trim())',
+    )
+    .replace(
+      /\brequire\(("(?!node:)[^."][^"]*")\)/g,
+      'process.getBuiltinModule("node:module").createRequire(__filename)($1)',
+    );
+}
+
+/**
  * Packages that are only imported dynamically (gRPC and age) become optional peer dependencies.
  * @param {Record<'version' | 'license' | 'type', string> & Record<'engines' | 'exports' | 'dependencies', Record<string, unknown>>} manifest
  * @param {{ needed: string[], onDemand: string[] }} packages
  */
 function manifestOf({ version, license, type, engines, exports, dependencies }, { needed, onDemand }) {
-  const optional = onDemand.filter(name => !needed.includes(name));
+  const optional = onDemand.filter(name => !needed.includes(name) && !UNDECLARED_PACKAGES.includes(name));
   return {
     name: NAME,
     version,
