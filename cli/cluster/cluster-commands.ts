@@ -1,14 +1,11 @@
 import { ADDRESS_SEPARATORS } from '../../client/addresses.ts';
 import type { Fields } from '../../client/client.ts';
-import { hasCode } from '../../client/errors.ts';
 import { parseNodes } from '../../src/wire/address.ts';
 import { readInput } from '../program/arguments.ts';
 import { monotonicNow } from '../program/clock.ts';
 import {
   type CommandContext,
   clientCommand,
-  commandGroup,
-  printConfirmation,
   sendRequest,
 } from '../program/command-context.ts';
 import { type Flag, type Invocation, UsageError } from '../program/command-spec.ts';
@@ -81,40 +78,6 @@ over. If that takes longer than an election timeout, the transfer is aborted and
     return 0;
   },
 });
-
-export const holdLevel = commandGroup(
-  {
-    name: 'hold-level',
-    about: 'holds the feature level, so that an upgrade can be rolled back',
-    usage: 'hold-level on | hold-level off',
-    details: `When the last node is upgraded, the cluster raises its feature level, and older versions can no longer open its data. To keep
-a rollback possible, upgrade the first node and send this command to it. The hold is replicated and survives restarts. Until it is
-released, any node can be downgraded, and raftline status lists the features that are blocked.
-
-  raftline hold-level on
-  raftline hold-level off            finalises the upgrade; this cannot be undone
-
-A single node is upgraded in one step, so start it with RAFTLINE_HOLD_LEVEL=yes.`,
-    arity: [1, 1],
-  },
-  {
-    on: (invocation, context) => setLevelHold(true, invocation, context),
-    off: (invocation, context) => setLevelHold(false, invocation, context),
-  },
-);
-
-async function setLevelHold(isOn: boolean, invocation: Invocation, context: CommandContext): Promise<number> {
-  const { level } = await sendRequest(context, 'hold-level', { on: isOn }).catch((error: unknown) => {
-    if (!hasCode(error, 'UNKNOWN_OP')) throw error;
-    const message = `${context.client.address} runs an earlier version`;
-    throw new UsageError(`hold-level: ${message}: send this to an upgraded node (--address)`);
-  });
-  const message = isOn
-    ? `is held at ${level}: raftline hold-level off releases it`
-    : `is ${level}, and nobody holds it`;
-  await printConfirmation(invocation, `the level of the cluster ${message}`);
-  return 0;
-}
 
 /** This timeout is long because a new voter must catch up with the log first. */
 const MEMBERSHIP_CHANGE_TIMEOUT_MS = 60_000;

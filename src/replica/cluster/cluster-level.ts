@@ -118,14 +118,18 @@ export class ClusterFeatureLevel {
     responder: Responder,
     { reads, forwarding }: { readonly reads: Reads; readonly forwarding: RequestForwarder },
   ): void {
-    const { store, state, holds } = this.#context;
+    const { store, state, holds, levelOf } = this.#context;
     const { id: selfId, role, term, configuration } = state;
     const isUpgradeInFlight =
       role === 'leader' &&
       term === this.#lastProposedUpgrade.term &&
       store.level < this.#lastProposedUpgrade.level;
-    // Store a forwarded hold (`forward: false`) even at `MAX_FEATURE_LEVEL`: the sender may support a higher level.
-    if (isUpgradeInFlight || (store.level >= MAX_FEATURE_LEVEL && forward !== false)) {
+    // Even at `MAX_FEATURE_LEVEL`, a peer may support a higher level. So may the sender of a forwarded hold.
+    const canLevelRise =
+      store.level < MAX_FEATURE_LEVEL ||
+      forward === false ||
+      Object.keys(configuration.nodes).some(id => (levelOf(id) ?? 0) > store.level);
+    if (isUpgradeInFlight || !canLevelRise) {
       responder.reply(
         failed(alreadyUpgraded(isUpgradeInFlight ? this.#lastProposedUpgrade.level : store.level)),
       );
@@ -230,7 +234,8 @@ export class ClusterFeatureLevel {
 
 function alreadyUpgraded(level: number): Failure {
   const message = `the cluster is already at feature level ${level}, so there is nothing to hold`;
-  const hint = 'to go back to an earlier version, restore a backup from before the upgrade';
+  const hint =
+    'any version that supports this level opens the data; to go back further, restore a backup from before the upgrade';
   return failure('BAD_REQUEST', `${message}; ${hint}`);
 }
 

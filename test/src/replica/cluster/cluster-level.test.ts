@@ -129,6 +129,14 @@ describe('the feature level of a cluster', () => {
     expect([level.hold?.level, forwarded.size]).to.deep.equal([MAX, 0]);
   });
 
+  it('a node at its highest level passes a hold on if another member supports a higher one', () => {
+    node.store.raiseFeatureLevel(MAX);
+    node.levels.n3 = MAX + 1;
+    hold();
+    expect(level.hold).to.include({ level: MAX });
+    expect([...forwarded.keys()]).to.include('n3');
+  });
+
   it('a full disk fails a new hold, but not one that is already stored', () => {
     node.storage.isFull = true;
     expect(hold({ forward: false }).result).to.equal('NO_SPACE');
