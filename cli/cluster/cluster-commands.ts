@@ -3,11 +3,7 @@ import type { Fields } from '../../client/client.ts';
 import { parseNodes } from '../../src/wire/address.ts';
 import { readInput } from '../program/arguments.ts';
 import { monotonicNow } from '../program/clock.ts';
-import {
-  type CommandContext,
-  clientCommand,
-  sendRequest,
-} from '../program/command-context.ts';
+import { type CommandContext, clientCommand, sendRequest } from '../program/command-context.ts';
 import { type Flag, type Invocation, UsageError } from '../program/command-spec.ts';
 import { print, printTable } from '../program/output.ts';
 

@@ -12,8 +12,8 @@
 
 name: raftline
 
+# Compose gives each service's image its own tag. With one shared `image`, the three builds would race to write it.
 x-node: &node
-  image: raftline
   build:
     context: ../..
     dockerfile: examples/deploy/Dockerfile

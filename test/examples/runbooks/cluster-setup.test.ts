@@ -143,13 +143,18 @@ long.describe(
       await site.machine(1).run(new Runbook('backup-and-restore', 'Take a backup').next());
       const steps = new Runbook('backup-and-restore', 'Restore a cluster');
       steps.next();
-      const restore = steps.next({ REV: '1' }).replace(/^docker compose run .*? n1 /, 'raftline ');
+      const status = steps.next();
+      await site.machine(1).run(steps.next());
+      const compose = 'docker compose --file examples/deploy/compose.yaml';
+      expect(steps.next()).to.equal(`${compose} down --volumes`);
+      const restore = steps.next({ REV: '1' }).replace(`${compose} run --rm -T n1 `, 'raftline ');
       for (const machine of site.founders) await machine.wipe('/data');
       for (const machine of site.founders) {
         await machine.run(restore.replace('--id n1', `--id ${machine.env.RAFTLINE_ID}`));
         await machine.start();
       }
       await site.expectCluster([1, 2, 3]);
+      await site.machine(1).run(status);
     });
 
     it('the StatefulSet forms a cluster, which a pod with a new volume rejoins', async () => {
