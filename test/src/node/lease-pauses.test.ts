@@ -95,6 +95,7 @@ describe(
         await advance(1_500);
         cluster.partition([[follower]]);
         await advance(PAUSE_MS);
+        cluster.resetConnections(leader, follower);
         cluster.partition([[leader]]);
         const failedAt = now();
         const winner = await cluster.leader(follower, other);
