@@ -305,7 +305,7 @@ export interface KeepOptions {
 export interface LockOptions extends KeepOptions {
   /**
    * Seconds to wait for a held lock before rejecting with CONFLICT, which names the holder. 0 means do not wait.
-   * The error is TIMEOUT if no node has named a holder by then. Default: no limit.
+   * A free lock is acquired even if the requests for it take longer. Default: no limit.
    */
   readonly wait?: number;
   /** Identifies this client to others as a holder or waiter. Default: host name and process id. */

@@ -1,8 +1,7 @@
-import type { Clock } from '../../src/ports/clock.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import type { Condition } from '../../src/wire/key-ops.ts';
 import { excerpt } from '../../src/wire/text.ts';
-import { closedError, hasCode, localError } from '../errors.ts';
+import { ClientError, closedError, hasCode, localError } from '../errors.ts';
 import { anchor } from '../guards.ts';
 import type { CallOptions, KeepOptions, LockOptions } from '../options.ts';
 import type { Entry } from '../results.ts';
@@ -73,7 +72,7 @@ export async function lock(context: ClientContext, name: string, options: LockOp
 function waitForLock(context: ClientContext, name: string, options: LockOptions): Promise<QueueEntry> {
   const { value = context.processName(), ...rest } = options;
   const queue = new LockQueue(context, queuePrefix(LOCKS_PREFIX, name));
-  return waitForTurn(context.awakeClock, queue, `the lock ${excerpt(name)}`, value, rest);
+  return waitForTurn(context, queue, `the lock ${excerpt(name)}`, value, rest);
 }
 
 function toLock(context: ClientContext, name: string, queueEntry: QueueEntry): Lock {
@@ -111,7 +110,7 @@ export async function elect(
   const subject = `the election ${excerpt(name)}`;
   // A candidate waits indefinitely, so ignore `wait` in options that are shared with a lock.
   const { wait: _, ...rest }: LockOptions = options;
-  const campaign = () => waitForTurn(context.awakeClock, queue, subject, value, rest);
+  const campaign = () => waitForTurn(context, queue, subject, value, rest);
   // Once a candidate has reached the cluster, it keeps retrying through later outages.
   const mayTimeOut = (): boolean => failsOnTimeout && !queue.hasEnqueued;
   const candidate = `a candidate in ${subject}`;
@@ -119,9 +118,14 @@ export async function elect(
   return Object.assign(toHandle(context, queueEntry), { name, value, resign: () => queueEntry.release() });
 }
 
-/** Waits until this client is first in the queue. If the wait ends earlier, the error names the holder. */
+/**
+ * Waits until this client is first in the queue. If the wait ends earlier, the error names the holder.
+ *
+ * `wait` limits the wait for a holder, not for the network. If no holder is known by then, the lock may be free, so the
+ * attempt gets one more request timeout to find out.
+ */
 async function waitForTurn(
-  clock: Clock,
+  { awakeClock, timeout }: ClientContext,
   queue: LockQueue,
   subject: string,
   value: string,
@@ -130,13 +134,18 @@ async function waitForTurn(
   if (wait !== undefined && !(wait >= 0))
     throw localError('BAD_REQUEST', `"wait" must be a non-negative number of seconds`, { op: 'lock' });
   const waitController = new AbortController();
-  const timer = wait ? clock.after(wait * 1_000, () => waitController.abort()) : undefined;
   let holder: string | undefined;
+  let isWaitOver = wait === 0;
+  const onWaitOver = () => {
+    isWaitOver = true;
+    if (holder === undefined) timer = awakeClock.after(timeout, () => waitController.abort());
+    else waitController.abort();
+  };
+  let timer = wait ? awakeClock.after(wait * 1_000, onWaitOver) : undefined;
   const onWait = (first: Leader) => {
     holder = first.value;
     options.onWait?.(first);
-    // With `wait: 0`, give up unless the first reply shows that this client is the holder.
-    if (wait === 0) waitController.abort();
+    if (isWaitOver) waitController.abort();
   };
   const { signal } = options;
   try {
@@ -147,7 +156,8 @@ async function waitForTurn(
     const holderNote = holder === undefined ? '' : `: ${excerpt(holder)} has it`;
     if (signal?.aborted)
       throw interruptedError('lock', signal, `the wait for ${subject} was interrupted${holderNote}`);
-    if (!waitController.signal.aborted) throw error;
+    const isUnanswered = wait !== 0 && isWaitOver && error instanceof ClientError && error.retry;
+    if (!waitController.signal.aborted && !isUnanswered) throw error;
     const details = { definite: true, retry: true, holder };
     if (holder === undefined)
       throw localError('TIMEOUT', `no node granted ${subject} within ${wait} s`, { op: 'lock' }, details);

@@ -29,9 +29,6 @@ const CONTENTION_CODES: Readonly<Record<string, readonly string[]>> = {
 /** The second of `close`, with a margin for a slow clock. */
 const CLOSE_TIMEOUT_MS = 1_100;
 
-/** Longer than the hash of one password. */
-const SLOW_LOGIN_MS = 250;
-
 /** A process that uses the client library. */
 export class Application {
   readonly run: Run;
@@ -48,8 +45,6 @@ export class Application {
   state: 'running' | 'closed' | 'killed' = 'running';
   readonly #killListeners: (() => void)[] = [];
   readonly #closeController = new AbortController();
-  /** When the client first connected, which includes its login. */
-  #connectedAt = Number.POSITIVE_INFINITY;
   #pauses = 0;
   #lastValue = 0;
 
@@ -60,9 +55,6 @@ export class Application {
     const onThrow = (error: unknown): void => run.fail(name, error);
     this.host = run.simulation.createHost(name, { clockRate: run.randomClockRate(), onThrow });
     this.client = this.host.adopt(() => run.connect(addresses, APPLICATION_LOGIN));
-    this.client.on('connected', () => {
-      this.#connectedAt = Math.min(this.#connectedAt, run.now);
-    });
   }
 
   /** Whether the process can react to anything now. */
@@ -120,7 +112,6 @@ export class Application {
     if (controller) void this.idle(run.rng.pick([5, 300])).then(() => controller.abort());
     const signal = controller?.signal ?? this.signal;
     const hadFault = this.trackFaults();
-    const startedAt = run.now;
     try {
       await workload(this, signal);
       run.count(name, this.name);
@@ -128,28 +119,19 @@ export class Application {
       if (error instanceof ClientError) {
         const details = `${this.name} fails in ${name} with ${error.code}: ${error.message}`;
         run.trace(details);
-        const isExplained = this.#isExplained(error, name, signal, hadFault(), startedAt);
+        const isExplained = this.#isExplained(error, name, signal, hadFault());
         run.check('a call fails only with an error that a fault explains', isExplained, details);
       } else if (!(error instanceof CallbackError)) run.fail(`${this.name} in ${name}`, error);
     }
     this.pending.splice(this.pending.indexOf(name), 1);
   }
 
-  #isExplained(
-    error: ClientError,
-    workload: string,
-    signal: AbortSignal,
-    hadFault: boolean,
-    startedAt: number,
-  ): boolean {
+  #isExplained(error: ClientError, workload: string, signal: AbortSignal, hadFault: boolean): boolean {
     const { code, op, address } = error;
     if (error.name === 'AbortError') return signal.aborted && error.cause === signal.reason;
     if (CONTENTION_CODES[workload]?.includes(code)) return true;
     // The timeout of a transaction includes the time that its callback takes.
     if (code === 'TIMEOUT' && op === 'txn' && address === undefined) return true;
-    // A node hashes one password at a time, so a login can use up a short `wait` for a lock.
-    const wasLoggingIn = this.run.hasAccessControl && this.#connectedAt > startedAt + SLOW_LOGIN_MS;
-    if (code === 'TIMEOUT' && op === 'lock' && wasLoggingIn) return true;
     // The caller of etcd's Lock gives up after a while, and does not renew its lease.
     if (workload.startsWith('etcd')) return hadFault || workload === 'etcd lock';
     // The other recipes replace a lease that has expired.

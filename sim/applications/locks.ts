@@ -1,5 +1,6 @@
 import { ClientError, type Lock, type LockOptions } from '../../client/client.ts';
 import { onAbort, withAnySignal } from '../../client/signals.ts';
+import { DEFAULT_REQUEST_TIMEOUT_MS } from '../../src/wire/limits.ts';
 import type { Application, Workload } from './application.ts';
 import { Holders } from './holders.ts';
 import { TTL_SECONDS } from './run.ts';
@@ -88,13 +89,17 @@ async function checkWait(
   const ahead = [...waiters].filter(({ isQueued }) => isQueued);
   const wait = run.rng.chance(0.4) ? run.rng.pick([0, 0.5, 1]) : undefined;
   const deadline = host.clock.now() + (wait ?? Number.POSITIVE_INFINITY) * 1_000;
+  let holderNamedAt = Number.POSITIVE_INFINITY;
   const onWait = (): void => {
     waiter.isQueued = true;
     if (wait === 0) application.expectSoon('`wait: 0` tries once', () => !waiters.has(waiter));
+    holderNamedAt = Math.min(holderNamedAt, host.clock.now());
   };
   const onEnd = (): void => {
     if (!waiters.delete(waiter) || !wait || wasPaused()) return;
-    run.check('`wait` limits the wait', host.clock.now() < deadline + TIMER_MARGIN_MS, name);
+    // Until a node has named a holder, the lock may be free, and the attempt may take one more request timeout.
+    const endsBy = Math.max(deadline, Math.min(holderNamedAt, deadline + DEFAULT_REQUEST_TIMEOUT_MS));
+    run.check('`wait` limits the wait', host.clock.now() < endsBy + TIMER_MARGIN_MS, name);
   };
   const onAcquired = (lock: Lock): void => {
     onEnd();

@@ -4,10 +4,11 @@ import type { Client, ClientError, Entry } from '../../../client/client.ts';
 import type { CallOptions } from '../../../client/options.ts';
 import { LockQueue, type QueueEntry } from '../../../client/recipes/lock.ts';
 import { RootContext } from '../../../client/root.ts';
+import { DEFAULT_REQUEST_TIMEOUT_MS } from '../../../src/wire/limits.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { collect, failureOf } from '../../shared/scripted-server.ts';
-import { date, now, simulated } from '../../shared/simulated.ts';
+import { date, now, simulated, simulation } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
 describe(
@@ -132,6 +133,38 @@ describe(
       await lock.release();
       await (await second.lock('taken', { wait: 0 })).release();
       expect(await failureOf(second.lock('taken', { wait: -1 }))).to.include({ code: 'BAD_REQUEST' });
+    });
+
+    describe('at a round trip of 150 ms', () => {
+      function distantClient(): Client {
+        const client = cluster.client();
+        const { name } = cluster.hostOf(client);
+        for (const id of cluster.ids) simulation().network.delay(name, id, 150);
+        return client;
+      }
+
+      it('a free lock is acquired although that takes longer than `wait`', async () => {
+        const startedAt = now();
+        const lock = await distantClient().lock('distant', { wait: 0.2 });
+        expect(now() - startedAt).to.be.above(200);
+        await lock.release();
+      });
+
+      it('a held lock is a CONFLICT as soon as its holder is known', async () => {
+        await cluster.client().lock('distant', { value: 'machine 1' });
+        const startedAt = now();
+        const error = await failureOf<ClientError>(distantClient().lock('distant', { wait: 0.2 }));
+        expect(error.failure).to.include({ code: 'CONFLICT', holder: 'machine 1' });
+        expect(now() - startedAt).to.be.below(1_500);
+      });
+    });
+
+    it('a limited wait for a lock ends with TIMEOUT if no node responds', async () => {
+      for (const node of cluster.nodes) node.pause();
+      const startedAt = now();
+      const error = await failureOf<ClientError>(cluster.client().lock('silent', { wait: 1 }));
+      expect(error.failure).to.include({ code: 'TIMEOUT', definite: true, holder: undefined });
+      expect(now() - startedAt).to.be.at.most(1_000 + DEFAULT_REQUEST_TIMEOUT_MS + 1);
     });
 
     it('locks whose names share a prefix are independent', async () => {
