@@ -224,7 +224,9 @@ export class LineInput {
   }
 
   end(): void {
-    this.#buffer.end();
+    // A client may omit its last newline. A peer never does, so its connection was cut within the line.
+    if (this.#isTrusted) this.#buffer.takePartial();
+    else this.#buffer.end();
     this.#isSourceEnded = true;
     this.#endIfDone();
   }

@@ -235,6 +235,16 @@ describe('the input of a connection', () => {
     expect(received.map(bytes => bytes?.length)).to.deep.equal([undefined, undefined, 3_001]);
   });
 
+  it('the last line of a peer is dropped if it has no newline', () => {
+    const lines: string[] = [];
+    const handler = { onLine: (line: string) => lines.push(line), onEnd: () => lines.push('(end)') };
+    const input = new LineInput({ pause: () => {}, resume: () => {} }, handler, 5_000, new Account(10_000));
+    input.trustSender(5_000);
+    input.receive(Buffer.from('whole\ncut o'));
+    input.end();
+    expect(lines).to.deep.equal(['whole', '(end)']);
+  });
+
   it('a destroyed input delivers none of its waiting lines', async () => {
     const observed = new ObservedInput();
     observed.onEachLine = () => observed.input.pause();
