@@ -210,6 +210,8 @@ export interface HandshakeResult {
 
 export interface PeerAcceptor {
   accept(handshake: RawFields, connection: PeerConnection): HandshakeResult;
+  /** The fields of `status` that identify this node, if the handshake names its cluster. */
+  identifyTo?(handshake: RawFields): RawFields | undefined;
 }
 
 /** Authenticates peers by certificate or cluster secret, if configured, before passing them to the acceptor. */
@@ -284,10 +286,10 @@ export class PeerAuthenticator implements PeerAcceptor {
   #admit(handshake: RawFields, connection: PeerConnection, isAuthenticated = true): HandshakeResult {
     if (handshake.asks !== true) return this.#acceptor.accept(handshake, connection);
     const outcome = { ok: true, rev: 0 } as const;
-    // An unauthenticated caller continues as an ordinary client.
-    return isAuthenticated
-      ? { outcome, clientNode: String(handshake.from) }
-      : { outcome, isUnfinished: true };
+    if (isAuthenticated) return { outcome, clientNode: String(handshake.from) };
+    // An unauthenticated caller continues as an ordinary client, to which access control denies `status`. It could
+    // connect as a peer, though, so it may learn which node this is.
+    return { outcome: { ...outcome, ...this.#acceptor.identifyTo?.(handshake) }, isUnfinished: true };
   }
 }
 

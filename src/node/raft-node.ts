@@ -334,6 +334,12 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     }
   }
 
+  identifyTo({ cluster }: RawFields): RawFields | undefined {
+    if (this.#joined === undefined || cluster !== this.#joined.cluster) return undefined;
+    const { origin } = this.#joined.replica.core.state.committedConfiguration;
+    return { node: this.id, stage: this.stage, cluster, instance: this.#options.journal.instance, origin };
+  }
+
   /**
    * Handles a member's handshake while this node has no cluster. If the member expects this node's data-directory id,
    * the node was added to that cluster: it joins with an empty log, and gets the entries from the leader. It also joins

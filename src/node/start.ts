@@ -7,7 +7,7 @@ import { PROCESS_HEAP } from '../memory/heap.ts';
 import { Ledger } from '../memory/ledger.ts';
 import { NO_SECURITY } from '../net/security.ts';
 import { raftCodec } from '../peers/codec.ts';
-import { queryNode } from '../peers/query-node.ts';
+import { queryStatus } from '../peers/query-node.ts';
 import { type Clock, PacedClock, sleep } from '../ports/clock.ts';
 import { DEFAULT_TIMING, type Timing } from '../raft/core.ts';
 import type { Vote } from '../raft/log.ts';
@@ -37,13 +37,13 @@ const FIRST_STAGE_WITH_ELECTIONS = OPS['transfer-leader'].stage;
 
 /** Asks a node for its status over a separate connection. */
 function createStatusQuery(
-  { platform, security, peerProxy: proxy }: NodeOptions,
+  { id, platform, security, peerProxy: proxy }: NodeOptions,
   signal: AbortSignal,
 ): StatusQuery {
-  return (node, timeout, done) => {
-    queryNode(node, { op: 'status' }, timeout, { platform, security, proxy, signal }).then(done, error =>
-      done(outcomeOfError(error)),
-    );
+  const options = { platform, security, proxy, signal };
+  return (node, timeout, done, cluster) => {
+    const member = cluster === undefined ? undefined : { id, cluster };
+    queryStatus(node, timeout, options, member).then(done, error => done(outcomeOfError(error)));
   };
 }
 

@@ -84,6 +84,26 @@ export async function queryNode(
   }
 }
 
+/**
+ * Asks a node for its status. If access control is on and the nodes do not authenticate each other, the node denies
+ * that. It still identifies itself to a `member` of its own cluster, and those fields are then the result.
+ */
+export async function queryStatus(
+  node: TargetNode,
+  timeoutMs: number,
+  options: QueryOptions,
+  member?: { readonly id: string; readonly cluster: string },
+): Promise<Outcome> {
+  const { clock } = options.platform;
+  const deadline = clock.now() + timeoutMs;
+  const status = await queryNode(node, { op: 'status' }, timeoutMs, options);
+  if (status.ok || status.error.code !== 'UNAUTHENTICATED' || member === undefined) return status;
+  const handshake = { op: 'peer', protocol: 1, cluster: member.cluster, from: member.id, asks: true };
+  const identity = await queryNode(node, handshake, Math.max(1, deadline - clock.now()), options);
+  // Nodes of other clusters, and versions before 0.8.0, accept the handshake without identifying themselves.
+  return identity.ok && identity.instance !== undefined ? identity : status;
+}
+
 interface Attempt {
   readonly platform: Platform;
   readonly security: Security;

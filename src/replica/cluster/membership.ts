@@ -22,8 +22,16 @@ export type MembershipRequest =
   | RequestOf<'change-membership'>
   | RequestOf<'remove-node'>;
 
-/** Requests a node's `status`. Fails with NODE_UNREACHABLE after `timeout` milliseconds. */
-export type StatusQuery = (node: NodeAddress, timeout: number, done: (status: Outcome) => void) => void;
+/**
+ * Requests a node's `status`. Fails with NODE_UNREACHABLE after `timeout` milliseconds. A node of `cluster` that denies
+ * the request still returns the fields that identify it.
+ */
+export type StatusQuery = (
+  node: NodeAddress,
+  timeout: number,
+  done: (status: Outcome) => void,
+  cluster?: string,
+) => void;
 
 /** What is needed to validate a node that joins the cluster or changes its address. */
 export interface AdmissionOptions {
@@ -134,7 +142,7 @@ export class MembershipChanges {
       );
     const remainingMs = responder.deadline - this.#context.clock.now();
     const timeout = Math.min(STATUS_TIMEOUT_MS, Math.max(1, remainingMs / 2));
-    this.#admission.queryStatus(node, timeout, status => {
+    const onStatus = (status: Outcome): void => {
       this.#replyOnError(responder, () => {
         const next = this.#isRetryWithoutStatus(node, status)
           ? this.#configuration
@@ -143,12 +151,13 @@ export class MembershipChanges {
         this.#assertChangeAllowed();
         this.#startChange(next, false, received);
       });
-    });
+    };
+    this.#admission.queryStatus(node, timeout, onStatus, this.#admission.cluster);
   }
 
   /**
-   * Once a node has joined, it enforces access control, and refuses its status to a leader without peer credentials. A
-   * retry of the request that added it changes nothing, and a member that responds to heartbeats is the right node.
+   * With access control on, a member before version 0.8.0 does not identify itself to a leader without peer credentials.
+   * A retry of the request that added it changes nothing, and a member that responds to heartbeats is the right node.
    */
   #isRetryWithoutStatus({ id, address }: NodeAddress, status: Outcome): boolean {
     const isRefused = !status.ok && status.error.code === 'UNAUTHENTICATED';
@@ -172,7 +181,7 @@ export class MembershipChanges {
     const { cluster, directoryIdOf } = this.#admission;
     if (!status.ok) {
       if (status.error.code === 'NODE_UNREACHABLE') throw new RaftlineError(status.error);
-      // A member that has moved enforces access control, and this node has not authenticated as a peer.
+      // The node enforces access control, and belongs to another cluster or runs an earlier version.
       if (status.error.code === 'UNAUTHENTICATED') {
         const hint =
           'start every node with the same --secret-file, or turn access control off for this change';

@@ -206,7 +206,7 @@ describe(
     );
 
     long.it(
-      'with access control on, a member that cannot authenticate can be added again, but not moved',
+      'with access control on, a member that cannot authenticate can be added again, and moved',
       async () => {
         const leader = await cluster.leader();
         const id = leader === 'n1' ? 'n2' : 'n1';
@@ -222,8 +222,28 @@ describe(
         // Adding an existing member again is how its address is updated after a move.
         const address = cluster.address(id).replace('127.0.0.1', 'localhost');
         const { error } = await client.request({ op: 'add-learner', node: { id, address } });
-        expect(error?.code).to.equal('UNAUTHENTICATED');
-        expect(error?.message).to.contain(`${id} at ${address} requires peer authentication`);
+        expect(error).to.equal(undefined);
+        await client.close();
+      },
+    );
+
+    long.it(
+      'with access control on, a node that has data but is no longer a member can be added again',
+      async () => {
+        await cluster.start('n3');
+        await cluster.addLearner('n3');
+        const client = await LineClient.connect(cluster.address(await cluster.leader()));
+        await client.request({ op: 'set-user', user: 'root', hash: cheapHash('root'), all: true });
+        await client.request({ op: 'access', on: true });
+        await client.request({ op: 'auth', user: 'root', password: 'root' });
+        await eventually('n3 enforces access control', async () => !(await cluster.status('n3')).ok);
+        expect(await client.request({ op: 'remove-node', node: 'n3' })).to.include({ ok: true });
+        const node = { id: 'n3', address: cluster.address('n3') };
+        expect((await client.request({ op: 'add-learner', node })).error).to.equal(undefined);
+        await eventually('n3 follows again', async () => {
+          const { members, log } = await client.request({ op: 'status' });
+          return members[2].match === log.last;
+        });
         await client.close();
       },
     );
@@ -244,7 +264,9 @@ describe(
         'n3 is inactive',
         async () => (await cluster.status(leader)).members[2].active === false,
       );
-      expect((await cluster.addLearner('n3', leader)).error?.code).to.equal('UNAUTHENTICATED');
+      const { error } = await cluster.addLearner('n3', leader);
+      expect(error?.code).to.equal('UNAUTHENTICATED');
+      expect(error?.message).to.contain(`n3 at ${cluster.address('n3')} requires peer authentication`);
     });
   }),
 );
