@@ -22,6 +22,7 @@ import type { RequestId } from '../../src/wire/ops.ts';
 import { renderOutcome } from '../../src/wire/rejection-messages.ts';
 import { failed, type Outcome, outcomeOfError } from '../../src/wire/reply.ts';
 import { idOf, OPERATIONS, type Request, validate } from './request.ts';
+import { stop, stopWithoutPort } from './stop.ts';
 
 /** `id` repeats that of the request. It is null if the line was too malformed to tell. */
 type Reply = Outcome & { readonly id: RequestId | null | undefined };
@@ -120,7 +121,15 @@ export function execute(keys: Keyspace, request: Request): Outcome {
 
     // The production client sends `status` on each new connection, to learn which cluster it has reached.
     case 'status':
-      return { ok: true, rev: keys.rev, stage: 0, role: 'single', cluster: null, keys: keys.tree.size };
+      return {
+        ok: true,
+        rev: keys.rev,
+        stage: 0,
+        role: 'single',
+        cluster: null,
+        keys: keys.tree.size,
+        members: [],
+      };
 
     case 'hello':
     case 'help':
@@ -129,9 +138,12 @@ export function execute(keys: Keyspace, request: Request): Outcome {
 }
 
 if (process.argv[1] === import.meta.filename) {
+  const port = process.argv[2] ?? '7001';
+  if (!/^\d+$/.test(port) || Number(port) > 65_535)
+    stop(`"${port}" is not a port; usage: server.js [PORT]`, 2);
   // There is no authentication, so the server listens on loopback only.
-  const server = createKvServer().listen(Number(process.argv[2] ?? 7001), '127.0.0.1', () => {
-    const { address, port } = server.address() as AddressInfo;
-    process.stdout.write(`listening on ${address}:${port}\n`);
+  const server = createKvServer().listen(Number(port), '127.0.0.1', () => {
+    process.stdout.write(`listening on 127.0.0.1:${(server.address() as AddressInfo).port}\n`);
   });
+  server.on('error', error => stopWithoutPort(`127.0.0.1:${port}`, error));
 }

@@ -1,11 +1,13 @@
 /** What the servers from stage 2 on share towards their clients: the port, and the replies that only a cluster needs. */
-import { createServer, type Socket } from 'node:net';
+import { once } from 'node:events';
+import { createServer, type Server, type Socket } from 'node:net';
 import type { Keyspace } from '../../src/kv/keyspace.ts';
 import { formatAddress, type NodeAddress } from '../../src/wire/address.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import type { Outcome } from '../../src/wire/reply.ts';
 import type { Request } from '../0-kv/request.ts';
 import { execute, type Handler, serve } from '../0-kv/server.ts';
+import { stopWithoutPort } from '../0-kv/stop.ts';
 import type { Flags } from './flags.ts';
 
 /** How long a request waits for other nodes. */
@@ -18,9 +20,25 @@ interface PeerAcceptor {
   accept(socket: Socket): void;
 }
 
-/** Opens the node's one port. The first bytes of a connection tell a peer from a client, who is served as in stage 0. */
-export function listen(flags: Flags, peers: PeerAcceptor, handle: Handler): void {
-  const server = createServer({ allowHalfOpen: true, noDelay: true }, socket => {
+interface Port {
+  readonly address: string;
+  readonly server: Server;
+}
+
+/**
+ * Opens the node's one port. A server does this first, because only one process can have the port: a second copy of a
+ * running node stops here, before it has contacted a peer or touched a file.
+ */
+export async function openPort(flags: Flags): Promise<Port> {
+  const address = formatAddress(flags.listen);
+  const server = createServer({ allowHalfOpen: true, noDelay: true }).listen(flags.listen);
+  await once(server, 'listening').catch(error => stopWithoutPort(address, error));
+  return { address, server };
+}
+
+/** The first bytes of a connection tell a peer from a client, who is served as in stage 0. */
+export function listen({ address, server }: Port, peers: PeerAcceptor, handle: Handler): void {
+  server.on('connection', socket => {
     socket.on('error', () => socket.destroy());
     socket.once('readable', () => {
       const firstBytes: Buffer | null = socket.read();
@@ -31,7 +49,7 @@ export function listen(flags: Flags, peers: PeerAcceptor, handle: Handler): void
       else serve(socket, handle);
     });
   });
-  server.listen(flags.listen, () => process.stdout.write(`listening on ${formatAddress(flags.listen)}\n`));
+  process.stdout.write(`listening on ${address}\n`);
 }
 
 /** The client library and the CLI repeat the request at the node that this error names. */
@@ -49,7 +67,7 @@ export function readLocally(keys: Keyspace, read: Read): Outcome {
 }
 
 /** The fields of `status` that name this node. `raftline status` prints them. */
-export function identityOf({ id, listen }: Flags, stage: number) {
+export function identityOf({ stage, id, listen }: Flags) {
   const uptime = Math.floor(process.uptime());
   return { stage, node: id, address: formatAddress(listen), version: 'server.ts', uptime };
 }

@@ -1,10 +1,15 @@
 /** The command line of every server from stage 2 on. These are the flags that `raftline judge` passes. */
 import minimist from 'minimist';
 import { type Address, type NodeAddress, parseAddress, parseNodes } from '../../src/wire/address.ts';
+import { stop } from '../0-kv/stop.ts';
 
 const USAGE = 'server.js --id n1 --nodes n1=HOST:PORT,n2=… [--listen HOST:PORT] [--data DIR] [--voters n1,…]';
 
+const FIRST_STAGE_WITH_DATA = 4;
+
 export interface Flags {
+  /** The stage of this server. It is no flag. */
+  readonly stage: number;
   readonly id: string;
   /** By default, this node's address in `nodes`. */
   readonly listen: Address;
@@ -17,23 +22,22 @@ export interface Flags {
 }
 
 /** Exits with a message if the command line is invalid. */
-export function readFlags({ needsData = false } = {}): Flags {
+export function readFlags({ stage }: Pick<Flags, 'stage'>): Flags {
   try {
     const flags = minimist(process.argv.slice(2), {
       string: ['id', 'nodes', 'listen', 'data', 'voters'],
       unknown: argument => reject(`unknown argument ${argument}`),
     });
-    for (const name of ['id', 'nodes', ...(needsData ? ['data'] : [])])
+    for (const name of ['id', 'nodes', ...(stage >= FIRST_STAGE_WITH_DATA ? ['data'] : [])])
       if (typeof flags[name] !== 'string' || flags[name] === '') reject(`--${name} needs one value`);
     const nodes = parseNodes(flags.nodes) as [NodeAddress, ...NodeAddress[]];
     const find = (id: string) => nodes.find(node => node.id === id) ?? reject(`"${id}" is not in --nodes`);
     const self = find(flags.id);
     const voters: NodeAddress[] = flags.voters?.split(',').map(find) ?? nodes;
     const listen = parseAddress(flags.listen ?? self.address);
-    return { id: self.id, listen, nodes, data: flags.data, voters: voters.map(({ id }) => id) };
+    return { stage, id: self.id, listen, nodes, data: flags.data, voters: voters.map(({ id }) => id) };
   } catch (error) {
-    process.stderr.write(`${(error as Error).message}\nusage: ${USAGE}\n`);
-    process.exit(2);
+    return stop(`${(error as Error).message}\nusage: ${USAGE}`, 2);
   }
 }
 

@@ -5,6 +5,9 @@
  *     "peer n1"
  *     {"type":"replicate","number":1,"command":{"op":"set","key":"/app/db","value":"pg"}}
  *
+ * From stage 8 on, a node may hear from a new member whose address it does not know yet. It answers on that member's own
+ * connection.
+ *
  * A message that cannot be sent now is dropped: the caller has to cope with loss anyway. Nodes trust each other, so
  * nothing is validated.
  */
@@ -34,7 +37,9 @@ export class Peers<Message extends object> extends EventEmitter<PeerEvents<Messa
   /** The first bytes of a peer's connection. */
   readonly preface = '"peer ';
   readonly #id: string;
-  readonly #sockets = new Map<string, Socket>();
+  /** The connections that this node has opened, and those that it has accepted, by peer. */
+  readonly #opened = new Map<string, Socket>();
+  readonly #accepted = new Map<string, Socket>();
 
   constructor({ id, nodes }: Flags) {
     super();
@@ -44,15 +49,14 @@ export class Peers<Message extends object> extends EventEmitter<PeerEvents<Messa
 
   /** Stays connected to a node from now on. Does nothing for one that is already known. */
   add(peer: string, address: string): void {
-    if (peer !== this.#id && !this.#sockets.has(peer)) this.#connect(peer, address);
+    if (peer !== this.#id && !this.#opened.has(peer)) this.#connect(peer, address);
   }
 
   #connect(peer: string, address: string): void {
     const socket = connect({ ...parseAddress(address), noDelay: true }, () => this.emit('up', peer));
-    this.#sockets.set(peer, socket);
+    this.#opened.set(peer, socket);
     socket.write(`"peer ${this.#id}"\n`);
-    // The peer sends nothing here, but only a socket that is being read notices its end.
-    socket.resume();
+    readLines<Message>(socket, message => this.emit('message', peer, message));
     socket.on('error', error => debug('%s: %s', peer, error.message));
     socket.on('close', () => {
       this.emit('down', peer, socket.errored ?? undefined);
@@ -62,7 +66,7 @@ export class Peers<Message extends object> extends EventEmitter<PeerEvents<Messa
 
   /** Returns false if the message was dropped. True does not mean that it will arrive. */
   send(to: string, message: Message): boolean {
-    const socket = this.#sockets.get(to);
+    const socket = this.#opened.get(to) ?? this.#accepted.get(to);
     if (socket?.readyState !== 'open' || socket.writableLength > MAX_BACKLOG_BYTES) return false;
     debug('%s → %s %j', this.#id, to, message);
     socket.write(`${JSON.stringify(message)}\n`);
@@ -72,14 +76,18 @@ export class Peers<Message extends object> extends EventEmitter<PeerEvents<Messa
   /** Receives the messages of a connection that a peer has opened. */
   accept(socket: Socket): void {
     let from = '';
-    const receive = (line: string | Message) => {
+    readLines<string | Message>(socket, line => {
       if (typeof line === 'string') {
         from = line.slice('peer '.length);
+        this.#accepted.set(from, socket);
         this.emit('up', from);
       } else this.emit('message', from, line);
-    };
-    const lines = pipeline(socket, ndjson.parse(), () => socket.destroy());
-    // The parser would catch what a listener throws, but a node that breaks an invariant has to stop.
-    lines.on('data', line => process.nextTick(receive, line));
+    });
   }
+}
+
+function readLines<Line>(socket: Socket, receive: (line: Line) => void): void {
+  const lines = pipeline(socket, ndjson.parse(), () => socket.destroy());
+  // The parser would catch what a listener throws, but a node that breaks an invariant has to stop.
+  lines.on('data', line => process.nextTick(receive, line));
 }

@@ -11,12 +11,13 @@ import type { KeyWrite } from '../../src/wire/ops.ts';
 import type { Outcome } from '../../src/wire/reply.ts';
 import { validate } from '../0-kv/request.ts';
 import { execute } from '../0-kv/server.ts';
-import { identityOf, listen, REQUEST_TIMEOUT_MS, readLocally, redirectTo } from './clients.ts';
+import { identityOf, listen, openPort, REQUEST_TIMEOUT_MS, readLocally, redirectTo } from './clients.ts';
 import { readFlags } from './flags.ts';
 import { type NaiveMessage, NaiveReplication } from './naive-replication.ts';
 import { Peers } from './peers.ts';
 
-const flags = readFlags();
+const flags = readFlags({ stage: 2 });
+const port = await openPort(flags);
 const [leader, ...followers] = flags.nodes;
 const role = flags.id === leader.id ? 'leader' : 'follower';
 const members = flags.nodes.map(node => ({ ...node, role: 'voter' }));
@@ -35,7 +36,7 @@ const replication = new NaiveReplication({
 peers.on('message', (from, message) => replication.step(from, message));
 peers.on('down', peer => replication.onFollowerDown(peer));
 
-listen(flags, peers, message => {
+listen(port, peers, message => {
   const request = validate(message);
   switch (request.op) {
     case 'set':
@@ -47,7 +48,7 @@ listen(flags, peers, message => {
     case 'ping':
       return execute(keys, request);
     default:
-      return { ...execute(keys, request), ...identityOf(flags, 2), ...status };
+      return { ...execute(keys, request), ...identityOf(flags), ...status };
   }
 });
 

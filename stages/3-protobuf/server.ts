@@ -12,6 +12,7 @@ import { execute } from '../0-kv/server.ts';
 import {
   identityOf,
   listen,
+  openPort,
   REQUEST_TIMEOUT_MS,
   readLocally,
   redirectTo,
@@ -20,7 +21,8 @@ import { readFlags } from '../2-naive-replication/flags.ts';
 import { NaiveReplication } from '../2-naive-replication/naive-replication.ts';
 import { GrpcPeers } from './grpc-peers.ts';
 
-const flags = readFlags();
+const flags = readFlags({ stage: 3 });
+const port = await openPort(flags);
 const [leader, ...followers] = flags.nodes;
 const role = flags.id === leader.id ? 'leader' : 'follower';
 const members = flags.nodes.map(node => ({ ...node, role: 'voter' }));
@@ -39,7 +41,7 @@ const replication = new NaiveReplication({
 peers.on('message', (from, message) => replication.step(from, message));
 peers.on('down', peer => replication.onFollowerDown(peer));
 
-listen(flags, peers, message => {
+listen(port, peers, message => {
   const request = validate(message);
   switch (request.op) {
     case 'set':
@@ -51,7 +53,7 @@ listen(flags, peers, message => {
     case 'ping':
       return execute(keys, request);
     default:
-      return { ...execute(keys, request), ...identityOf(flags, 3), ...status };
+      return { ...execute(keys, request), ...identityOf(flags), ...status };
   }
 });
 

@@ -18,7 +18,9 @@ import { dirname, join } from 'node:path';
 import { initialConfiguration } from '../../src/raft/configuration.ts';
 import type { Entry, Position, Vote } from '../../src/raft/log.ts';
 import type { InitialState } from '../../src/raft/state.ts';
+import { stop } from '../0-kv/stop.ts';
 import type { Flags } from '../2-naive-replication/flags.ts';
+import { checkStageOfData } from './later-stages.ts';
 
 export interface LogRecord {
   readonly vote: Vote | undefined;
@@ -31,8 +33,12 @@ export class LogFile {
 
   constructor(directory: string) {
     this.path = join(directory, 'log.ndjson');
-    mkdirSync(directory, { recursive: true });
-    appendFileSync(this.path, '');
+    try {
+      mkdirSync(directory, { recursive: true });
+      appendFileSync(this.path, '');
+    } catch (error) {
+      stop(`cannot use --data ${directory}: ${(error as Error).message}`);
+    }
     this.syncDirectory();
   }
 
@@ -55,7 +61,7 @@ export class LogFile {
       try {
         return JSON.parse(line);
       } catch {
-        throw new Error(`line ${offset + 1} of ${this.path} is corrupt, so this node may have lost entries`);
+        return stop(`line ${offset + 1} of ${this.path} is corrupt, so this node may have lost entries`);
       }
     });
   }
@@ -71,10 +77,12 @@ export class LogFile {
 
 /** The state that the records lead to. `base` is the position before the first entry. */
 export function replay(
-  { id, nodes, voters }: Flags,
+  flags: Flags,
   records: readonly LogRecord[],
   base: Position = { index: 0, term: 0 },
 ): InitialState {
+  checkStageOfData(flags, records);
+  const { id, nodes, voters } = flags;
   let vote: Vote = { term: 0, votedFor: null };
   const entries: Entry[] = [];
   for (const record of records) {

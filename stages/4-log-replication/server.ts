@@ -9,24 +9,28 @@ import { Keyspace } from '../../src/kv/keyspace.ts';
 import type { Message } from '../../src/raft/messages.ts';
 import { validate } from '../0-kv/request.ts';
 import { execute } from '../0-kv/server.ts';
-import { identityOf, listen, readLocally } from '../2-naive-replication/clients.ts';
+import { identityOf, listen, openPort, readLocally } from '../2-naive-replication/clients.ts';
 import { readFlags } from '../2-naive-replication/flags.ts';
 import { Peers } from '../2-naive-replication/peers.ts';
 import { statusOf } from './leadership.ts';
 import { LogFile, replay } from './log-file.ts';
+import { LogId } from './log-id.ts';
 import { Raft } from './raft.ts';
 import { ReadyLoop } from './ready-loop.ts';
 import { Writes } from './writes.ts';
 
-const flags = readFlags({ needsData: true });
+const flags = readFlags({ stage: 4 });
+const port = await openPort(flags);
 const keys = new Keyspace();
 const logFile = new LogFile(flags.data);
 const peers = new Peers<Message>(flags);
-const raft = new Raft(replay(flags, logFile.recover()), flags.nodes[0].id);
+const records = logFile.recover();
+const raft = new Raft(replay(flags, records), flags.nodes[0].id);
+const logId = new LogId(raft.state, logFile, records);
 
 // What comes out of the core.
 const loop = new ReadyLoop(raft, {
-  send: (to, message) => peers.send(to, message),
+  send: (to, message) => peers.send(to, logId.addTo(message)),
   persist: record => logFile.append(record),
   apply: entry => writes.apply(entry),
 });
@@ -34,7 +38,7 @@ const writes: Writes = new Writes(raft, loop, keys);
 
 // What goes into it.
 peers.on('message', (from, message) => {
-  raft.step(from, message);
+  if (logId.admit(from, message)) raft.step(from, message);
   loop.schedule();
 });
 peers.on('up', peer => {
@@ -42,7 +46,7 @@ peers.on('up', peer => {
   loop.schedule();
 });
 
-listen(flags, peers, async message => {
+listen(port, peers, async message => {
   const request = validate(message);
   switch (request.op) {
     case 'set':
@@ -54,6 +58,6 @@ listen(flags, peers, async message => {
     case 'ping':
       return execute(keys, request);
     default:
-      return { ...execute(keys, request), ...identityOf(flags, 4), ...statusOf(raft.state) };
+      return { ...execute(keys, request), ...identityOf(flags), ...statusOf(raft.state) };
   }
 });

@@ -10,25 +10,29 @@ import { DEFAULT_TIMING } from '../../src/raft/core.ts';
 import type { Message } from '../../src/raft/messages.ts';
 import { validate } from '../0-kv/request.ts';
 import { execute } from '../0-kv/server.ts';
-import { identityOf, listen } from '../2-naive-replication/clients.ts';
+import { identityOf, listen, openPort } from '../2-naive-replication/clients.ts';
 import { readFlags } from '../2-naive-replication/flags.ts';
 import { Peers } from '../2-naive-replication/peers.ts';
 import { statusOf } from '../4-log-replication/leadership.ts';
 import { LogFile, replay } from '../4-log-replication/log-file.ts';
+import { LogId } from '../4-log-replication/log-id.ts';
 import { ReadyLoop } from '../4-log-replication/ready-loop.ts';
 import { Writes } from '../4-log-replication/writes.ts';
 import { Raft } from './raft.ts';
 import { Reads } from './reads.ts';
 
-const flags = readFlags({ needsData: true });
+const flags = readFlags({ stage: 5 });
+const port = await openPort(flags);
 const keys = new Keyspace();
 const logFile = new LogFile(flags.data);
 const peers = new Peers<Message>(flags);
-const raft = new Raft(replay(flags, logFile.recover()), DEFAULT_TIMING, flags.nodes[0].id);
+const records = logFile.recover();
+const raft = new Raft(replay(flags, records), DEFAULT_TIMING, flags.nodes[0].id);
+const logId = new LogId(raft.state, logFile, records);
 
 // What comes out of the core.
 const loop = new ReadyLoop(raft, {
-  send: (to, message) => peers.send(to, message),
+  send: (to, message) => peers.send(to, logId.addTo(message)),
   persist: record => logFile.append(record),
   apply: entry => writes.apply(entry),
   afterCycle: ready => {
@@ -40,7 +44,7 @@ const reads = new Reads(raft, loop);
 
 // What goes into it.
 peers.on('message', (from, message) => {
-  raft.step(from, message);
+  if (logId.admit(from, message)) raft.step(from, message);
   loop.schedule();
 });
 peers.on('up', peer => {
@@ -52,7 +56,7 @@ setInterval(() => {
   loop.schedule();
 }, DEFAULT_TIMING.tick);
 
-listen(flags, peers, async message => {
+listen(port, peers, async message => {
   const request = validate(message);
   switch (request.op) {
     case 'set':
@@ -65,6 +69,6 @@ listen(flags, peers, async message => {
     case 'ping':
       return execute(keys, request);
     default:
-      return { ...execute(keys, request), ...identityOf(flags, 5), ...statusOf(raft.state) };
+      return { ...execute(keys, request), ...identityOf(flags), ...statusOf(raft.state) };
   }
 });

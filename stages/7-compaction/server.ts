@@ -10,7 +10,7 @@ import { DEFAULT_TIMING } from '../../src/raft/core.ts';
 import type { Message } from '../../src/raft/messages.ts';
 import { validate } from '../0-kv/request.ts';
 import { execute } from '../0-kv/server.ts';
-import { identityOf, listen } from '../2-naive-replication/clients.ts';
+import { identityOf, listen, openPort } from '../2-naive-replication/clients.ts';
 import { readFlags } from '../2-naive-replication/flags.ts';
 import { Peers } from '../2-naive-replication/peers.ts';
 import { statusOf } from '../4-log-replication/leadership.ts';
@@ -22,7 +22,8 @@ import { leaderReporter } from '../6-election/leader-reports.ts';
 import { Compaction, recoverWithSnapshot } from './compaction.ts';
 import { Raft } from './raft.ts';
 
-const flags = readFlags({ needsData: true });
+const flags = readFlags({ stage: 7 });
+const port = await openPort(flags);
 const keys = new Keyspace();
 const logFile = new LogFile(flags.data);
 const peers = new Peers<Message>(flags);
@@ -58,7 +59,7 @@ setInterval(() => {
   loop.schedule();
 }, DEFAULT_TIMING.tick);
 
-listen(flags, peers, async message => {
+listen(port, peers, async message => {
   const request = validate(message);
   switch (request.op) {
     case 'set':
@@ -71,6 +72,6 @@ listen(flags, peers, async message => {
     case 'ping':
       return execute(keys, request);
     default:
-      return { ...execute(keys, request), ...identityOf(flags, 7), ...statusOf(raft.state) };
+      return { ...execute(keys, request), ...identityOf(flags), ...statusOf(raft.state) };
   }
 });

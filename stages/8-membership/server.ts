@@ -11,7 +11,7 @@ import { DEFAULT_TIMING } from '../../src/raft/core.ts';
 import type { Message } from '../../src/raft/messages.ts';
 import { OPERATIONS, validate } from '../0-kv/request.ts';
 import { execute } from '../0-kv/server.ts';
-import { identityOf, listen } from '../2-naive-replication/clients.ts';
+import { identityOf, listen, openPort } from '../2-naive-replication/clients.ts';
 import { readFlags } from '../2-naive-replication/flags.ts';
 import { Peers } from '../2-naive-replication/peers.ts';
 import { statusOf } from '../4-log-replication/leadership.ts';
@@ -24,7 +24,8 @@ import { Compaction, recoverWithSnapshot } from '../7-compaction/compaction.ts';
 import { isMembershipRequest, MEMBERSHIP_OPS, Members } from './members.ts';
 import { Raft } from './raft.ts';
 
-const flags = readFlags({ needsData: true });
+const flags = readFlags({ stage: 8 });
+const port = await openPort(flags);
 const keys = new Keyspace();
 const logFile = new LogFile(flags.data);
 const peers = new Peers<Message>(flags);
@@ -67,7 +68,7 @@ setInterval(() => {
   loop.schedule();
 }, DEFAULT_TIMING.tick);
 
-listen(flags, peers, async message => {
+listen(port, peers, async message => {
   if (isMembershipRequest(message)) return members.change(message);
   const request = validate(message);
   switch (request.op) {
@@ -85,6 +86,6 @@ listen(flags, peers, async message => {
       return { ...execute(keys, request), stage: 8, ops: [...Object.keys(OPERATIONS), ...MEMBERSHIP_OPS] };
     default:
       // At this stage the client library waits for the `origin` that identifies a production cluster. This one has none.
-      return { ...execute(keys, request), ...identityOf(flags, 8), ...statusOf(raft.state), origin: null };
+      return { ...execute(keys, request), ...identityOf(flags), ...statusOf(raft.state), origin: null };
   }
 });

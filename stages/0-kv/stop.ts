@@ -1,0 +1,14 @@
+/** Ends the process with one line, for problems that the user can fix. A stack trace would only hide the cause. */
+export function stop(message: string, status = 1): never {
+  process.stderr.write(`${message}\n`);
+  process.exit(status);
+}
+
+/** Stops a server that cannot open its port. */
+export function stopWithoutPort(address: string, error: NodeJS.ErrnoException): never {
+  const isTaken = error.code === 'EADDRINUSE';
+  const reason = isTaken
+    ? 'the port is taken; stop the program that has it, or choose another'
+    : error.message;
+  return stop(`cannot listen on ${address}: ${reason}`);
+}
