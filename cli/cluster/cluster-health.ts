@@ -12,6 +12,8 @@ import {
 
 const LAG_WARNING_ENTRIES = 1_000;
 const NO_TOLERANCE_NOTE = ': the cluster cannot tolerate another failure';
+export const SINGLE_NODE_FINDING =
+  'This is a single node with one copy of the data: no other node can take over when it fails.';
 
 /** The health of a cluster as seen from this machine, given the status of one node (the seed) and of its members. */
 export class ClusterHealth {
@@ -48,8 +50,7 @@ export class ClusterHealth {
 
   /** A sentence for each problem and its effect, or a sentence stating that the cluster is healthy. */
   get findings(): string[] {
-    if (this.#seed.role === 'single')
-      return ['This is a single node with one copy of the data: no other node can take over when it fails.'];
+    if (this.#seed.role === 'single') return [SINGLE_NODE_FINDING];
     const problems = this.#problems;
     const sentences = problems.length > 0 ? [...problems, ...this.#levelHold()] : [...this.#healthySummary()];
     return sentences.map(sentence => `${sentence}.`);

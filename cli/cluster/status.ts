@@ -7,7 +7,7 @@ import { sleep } from '../program/clock.ts';
 import { type CommandContext, clientCommand, sendRequest } from '../program/command-context.ts';
 import { alignColumns } from '../program/layout.ts';
 import { colourise, formatCount, print, reportError } from '../program/output.ts';
-import { ClusterHealth } from './cluster-health.ts';
+import { ClusterHealth, SINGLE_NODE_FINDING } from './cluster-health.ts';
 import { type MemberProbe, mismatchOf, probeMembers, statusOf } from './member-probes.ts';
 
 const WATCH_INTERVAL_MS = 1_000;
@@ -42,10 +42,28 @@ async function printStatus(context: CommandContext, prefix: string): Promise<num
     return 1;
   }
   if (context.isJson) return 0;
+  if (seedStatus.node === undefined || !Array.isArray(seedStatus.members))
+    return printBriefStatus(seedStatus, prefix);
   const report = healthReportOf(seedStatus, await probeMembers(seedStatus, context.signal));
   const memoryLines = process.stdout.isTTY ? formatMemory(seedStatus) : '';
   await print(prefix + formatStatus(report) + memoryLines);
   return report.state === 'unavailable' ? 1 : 0;
+}
+
+/** The small server of stage 0, or a learner's own, reports too little for a table of members. */
+async function printBriefStatus(
+  { rev, keys, stage, role, term }: Partial<StatusReply>,
+  prefix: string,
+): Promise<number> {
+  const facts = Object.entries({ stage, role, term, revision: rev, keys })
+    .filter(([, value]) => value !== undefined)
+    .map(([name, value]) => `${name}: ${value}`);
+  const isSingle = role === 'single';
+  const finding = isSingle
+    ? SINGLE_NODE_FINDING
+    : 'This node does not list its members, so the health of its cluster is unknown.';
+  await print(prefix + [...facts.map(escapeInvisible), '', finding].join('\n'));
+  return isSingle ? 0 : 1;
 }
 
 async function watchStatus(context: CommandContext): Promise<number> {

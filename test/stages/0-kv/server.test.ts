@@ -14,6 +14,7 @@ import { lists } from '../../shared/conformance/lists.ts';
 import { expectRejection } from '../../shared/conformance/subject.ts';
 import { strings } from '../../shared/conformance/text.ts';
 import { kvConformance, type Listening, listenInSimulation, portOf } from '../../shared/kv-conformance.ts';
+import { runInProcess } from '../../shared/program.ts';
 import { simulated } from '../../shared/simulated.ts';
 
 const DIST = new URL('../../../', import.meta.url);
@@ -55,6 +56,13 @@ describe(
       } finally {
         await production.close();
       }
+    });
+
+    it('raftline status prints the little that it reports', async () => {
+      await client.request({ op: 'set', key: '/a', value: '1' });
+      const { status, out, err } = await runInProcess(['status', '--address', server.address]);
+      expect({ status, err }).to.deep.equal({ status: 0, err: '' });
+      expect(out).to.match(/^stage: 0\nrole: single\nrevision: 1\nkeys: 1\n\nThis is a single node/);
     });
 
     it('replies to every request of a client that half-closes, with or without a final newline', async () => {
@@ -120,7 +128,7 @@ describe('the small server on real sockets', () => {
     expect(lines.length, files.join()).to.be.at.most(800);
   });
 
-  it('the small server and the small client both run as standalone processes', async () => {
+  it('the small server and the small client both run as standalone processes, and a second server reports the taken port', async () => {
     const run = (file: string, ...args: string[]) =>
       spawn(process.execPath, [fileURLToPath(new URL(`stages/${file}`, DIST)), ...args]);
     const program = run('0-kv/server.js', '0');
@@ -133,6 +141,8 @@ describe('the small server on real sockets', () => {
         '{"op":"set","key":"a","value":"1"}',
       ).stdout.toArray();
       expect(output.join('')).to.equal('{"ok":true,"rev":1,"mod":1}\n');
+      const errors = await run('0-kv/server.js', port).stderr.toArray();
+      expect(errors.join('')).to.match(/^cannot listen on [\d.:]+: the port is taken[^\n]*\n$/);
     } finally {
       program.kill();
     }
