@@ -1,55 +1,146 @@
+import { type ChildProcess, spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { pathToFileURL } from 'node:url';
 import { expect } from 'chai';
 import { connect } from '../../client/client.ts';
-import { ServerCluster } from '../../lab/servers/server-cluster.ts';
+import { serverOf } from '../../lab/servers/server-cluster.ts';
 import { freePorts } from '../../tools/shared/free-ports.ts';
 import { LineClient, type Reply } from '../../tools/shared/line-client.ts';
 import { eventually } from './cluster.ts';
 import { runInProcess } from './program.ts';
 import { makeScratchDirectory } from './scratch.ts';
+import { DurableCopy } from './small-server/durable-copy.ts';
+import { ScriptedPeer } from './small-server/scripted-peer.ts';
 
 /** Ports for nodes that join a cluster of stage 8. */
 const SPARE_PORTS = 2;
+const PRELOAD = pathToFileURL(join(serverOf(0), '../../../test/shared/small-server/preload.js')).href;
 
-/** A cluster of a stage's server.ts, as real processes on real time. */
-export class SmallServers extends ServerCluster {
-  /** What the nodes have printed. */
-  readonly output: string[];
-  readonly #data: string;
+interface Options {
+  /** The nodes to start; by default all founders. */
+  readonly running?: readonly string[];
+  /** The nodes get no ticks, so they send no heartbeats and never time out. */
+  readonly isClockStopped?: boolean;
+}
 
-  private constructor(stage: number, size: number, ports: readonly number[]) {
-    const output: string[] = [];
-    const data = makeScratchDirectory();
-    super({ stage, size, ports, data, onLine: (id, line) => output.push(`${id} ${line}`) });
-    this.output = output;
-    this.#data = data;
+/** A cluster of a stage's server.ts, as real processes on real time. No node is told of a node that joins later. */
+export class SmallServers {
+  readonly founders: readonly string[];
+  /** What the nodes have printed, and a line for each that has exited by itself. */
+  readonly output: string[] = [];
+  readonly #stage: number;
+  readonly #ports: readonly number[];
+  readonly #options: Options;
+  readonly #data = makeScratchDirectory();
+  readonly #processes = new Map<ChildProcess, string>();
+  readonly #scriptedPeers: ScriptedPeer[] = [];
+
+  private constructor(stage: number, size: number, ports: readonly number[], options: Options) {
+    this.founders = Array.from({ length: size }, (_, offset) => `n${offset + 1}`);
+    this.#stage = stage;
+    this.#ports = ports;
+    this.#options = options;
   }
 
   /** Returns a function that starts a cluster, which is stopped after the test. */
-  static forEachTest(stage: number): (size: number) => Promise<SmallServers> {
+  static forEachTest(stage: number): (size: number, options?: Options) => Promise<SmallServers> {
     const clusters: SmallServers[] = [];
     afterEach(() => Promise.all(clusters.splice(0).map(cluster => cluster.close())));
-    return async size => {
-      const cluster = await SmallServers.create(stage, size);
+    return async (size, options) => {
+      const cluster = await SmallServers.create(stage, size, options);
       clusters.push(cluster);
       return cluster;
     };
   }
 
-  static async create(stage: number, size: number): Promise<SmallServers> {
-    const cluster = new SmallServers(stage, size, await freePorts(size + SPARE_PORTS));
+  static async create(stage: number, size: number, options: Options = {}): Promise<SmallServers> {
+    const cluster = new SmallServers(stage, size, await freePorts(size + SPARE_PORTS), options);
     try {
-      await Promise.all(cluster.founders.map(id => cluster.start(id)));
+      await Promise.all((options.running ?? cluster.founders).map(id => cluster.start(id)));
     } catch (error) {
       await cluster.close();
-      throw new Error(cluster.output.join('\n'), { cause: error });
+      throw error;
     }
     return cluster;
   }
 
   async close(): Promise<void> {
-    await this.stop();
+    await Promise.all([...this.#processes.values()].map(id => this.kill(id)));
+    await Promise.all(this.#scriptedPeers.map(peer => peer.close()));
     rmSync(this.#data, { recursive: true, force: true });
+  }
+
+  addressOf(id: string): string {
+    return `127.0.0.1:${this.#ports[Number(id.slice(1)) - 1]}`;
+  }
+
+  dataOf(id: string): string {
+    return join(this.#data, id);
+  }
+
+  /** Resolves once the node listens. If it exits instead, the error has its status and all that it printed. */
+  start(id: string, stage = this.#stage): Promise<void> {
+    const nodes = [...new Set([...this.founders, id])].map(node => `${node}=${this.addressOf(node)}`).join();
+    const flags = ['--id', id, '--nodes', nodes, '--voters', this.founders.join(), '--data', this.dataOf(id)];
+    const child = spawn(process.execPath, ['--import', PRELOAD, serverOf(stage), ...flags], {
+      stdio: ['ignore', 'pipe', 'pipe'],
+      env: { ...process.env, SMALL_SERVER_CLOCK: this.#options.isClockStopped ? 'stopped' : 'running' },
+    });
+    this.#processes.set(child, id);
+    const lines: string[] = [];
+    return new Promise((resolve, reject) => {
+      for (const input of [child.stdout, child.stderr]) {
+        createInterface({ input }).on('line', line => {
+          lines.push(line);
+          this.output.push(`${id} ${line}`);
+          if (line.startsWith('listening on ')) resolve();
+        });
+      }
+      child.on('error', reject).on('close', status => {
+        this.#processes.delete(child);
+        if (status !== null) this.output.push(`${id} exited with status ${status}`);
+        reject(new Error(`${id} exited with status ${status}: ${lines.join('\n')}`));
+      });
+    });
+  }
+
+  /** A peer that the test plays itself. */
+  script(id: string): ScriptedPeer {
+    const peer = new ScriptedPeer(id);
+    this.#scriptedPeers.push(peer);
+    return peer;
+  }
+
+  async kill(id: string): Promise<void> {
+    await Promise.all(this.#signal(id, 'SIGKILL').map(child => once(child, 'close')));
+  }
+
+  pause(id: string): void {
+    this.#signal(id, 'SIGSTOP');
+  }
+
+  resume(id: string): void {
+    this.#signal(id, 'SIGCONT');
+  }
+
+  #signal(id: string, signal: NodeJS.Signals): ChildProcess[] {
+    const children = [...this.#processes.keys()].filter(child => this.#processes.get(child) === id);
+    for (const child of children) child.kill(signal);
+    return children;
+  }
+
+  /** Kills a node, and discards what it has written without an fsync. */
+  async cutPower(id: string): Promise<void> {
+    await this.kill(id);
+    new DurableCopy(this.dataOf(id)).restore();
+  }
+
+  /** The node dies when it starts its next fsync. */
+  cutPowerAtNextSync(id: string): void {
+    new DurableCopy(this.dataOf(id)).failAtNextSync();
   }
 
   request(id: string, request: object): Promise<Reply> {
@@ -72,6 +163,15 @@ export class SmallServers extends ServerCluster {
 
   set(key: string, value: string, ids = this.founders): Promise<Reply> {
     return this.succeed({ op: 'set', key, value }, ids);
+  }
+
+  /** Sends writes over one connection, only to fill the log. Some may fail. */
+  async setMany(id: string, count: number): Promise<void> {
+    const client = await LineClient.connect(this.addressOf(id));
+    for (let number = 0; number < count; number += 1)
+      client.send({ op: 'set', key: '/filler', value: `${number}` });
+    await client.readReplies(count);
+    await client.close();
   }
 
   /** The value that a node has applied. */

@@ -1,7 +1,10 @@
 import { expect } from 'chai';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { long } from '../../shared/long.ts';
+import { smallServerRules } from '../../shared/small-server/rules.ts';
 import { SmallServers } from '../../shared/small-servers.ts';
+
+smallServerRules(2);
 
 describe('the small server of stage 2', () => {
   const start = SmallServers.forEachTest(2);

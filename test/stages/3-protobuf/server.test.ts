@@ -1,6 +1,9 @@
 import { expect } from 'chai';
 import { long } from '../../shared/long.ts';
+import { smallServerRules } from '../../shared/small-server/rules.ts';
 import { SmallServers } from '../../shared/small-servers.ts';
+
+smallServerRules(3);
 
 describe('the small server of stage 3', () => {
   const start = SmallServers.forEachTest(3);

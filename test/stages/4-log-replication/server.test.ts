@@ -1,5 +1,4 @@
-import { appendFileSync, readFileSync, rmSync } from 'node:fs';
-import { join } from 'node:path';
+import { appendFileSync, rmSync } from 'node:fs';
 import { expect } from 'chai';
 import { LIMITS } from '../../../src/wire/limits.ts';
 import { LogFile, replay } from '../../../stages/4-log-replication/log-file.ts';
@@ -8,20 +7,15 @@ import { ReadyLoop } from '../../../stages/4-log-replication/ready-loop.ts';
 import { long } from '../../shared/long.ts';
 import { makeScratchDirectory } from '../../shared/scratch.ts';
 import { initialState } from '../../shared/scripted-node.ts';
+import { smallServerRules } from '../../shared/small-server/rules.ts';
 import { SmallServers } from '../../shared/small-servers.ts';
 
 const entry = (index: number, term: number) => ({ index, term, command: null, size: 32 });
 
+smallServerRules(4);
+
 describe('the small server of stage 4', () => {
   const start = SmallServers.forEachTest(4);
-
-  it('a write is acknowledged once it is in the log files of a majority', async () => {
-    const cluster = await start(2);
-    await cluster.set('/a', 'durable');
-    for (const id of cluster.founders)
-      expect(readFileSync(join(cluster.dataOf(id), 'log.ndjson'), 'utf8')).to.include('"value":"durable"');
-    await cluster.waitForValue('n2', '/a', 'durable');
-  });
 
   long.it('a write without a majority times out, and is committed when a follower returns', async () => {
     const cluster = await start(2);
@@ -85,12 +79,7 @@ describe('the log file of the small servers', () => {
     expect(file.recover()).to.have.length(1);
     file.append({ vote: undefined, entries: [entry(2, 2)] });
     const nodes = [{ id: 'n1', address: '127.0.0.1:1' }] as const;
-    const flags = { id: 'n1', nodes, voters: ['n1'], data, listen: { host: '127.0.0.1', port: 1 } };
+    const flags = { stage: 6, id: 'n1', nodes, voters: ['n1'], data, listen: { host: '127.0.0.1', port: 1 } };
     expect(replay(flags, file.recover())).to.deep.include({ vote, entries: [entry(1, 1), entry(2, 2)] });
-  });
-
-  it('a complete line that is corrupt stops the node', () => {
-    appendFileSync(file.path, '{"entries":[]}\n{"entr\n{"entries":[]}\n');
-    expect(() => file.recover()).to.throw(/line 2 of .*log\.ndjson is corrupt/);
   });
 });

@@ -6,18 +6,13 @@ import { Reads } from '../../../stages/5-heartbeats/reads.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { initialState } from '../../shared/scripted-node.ts';
+import { smallServerRules } from '../../shared/small-server/rules.ts';
 import { SmallServers } from '../../shared/small-servers.ts';
+
+smallServerRules(5);
 
 describe('the small server of stage 5', () => {
   const start = SmallServers.forEachTest(5);
-
-  it('a read at a follower returns the write that was acknowledged before it', async () => {
-    const cluster = await start(2);
-    for (const value of ['1', '2', '3']) {
-      await cluster.set('/a', value);
-      expect(await cluster.succeed({ op: 'get', key: '/a' }, ['n2'])).to.include({ value });
-    }
-  });
 
   long.it('a leader without a majority rejects writes and reads, but serves stale reads', async () => {
     const cluster = await start(2);
@@ -31,12 +26,15 @@ describe('the small server of stage 5', () => {
     expect(await cluster.localValue('n1', '/a')).to.equal('1');
   });
 
-  long.it('nobody replaces a dead leader', async () => {
-    const cluster = await start(3);
+  it('a follower notices that its leader is dead, but nobody replaces the leader', async () => {
+    const cluster = await start(2);
+    const leaderAtN2 = async () => (await cluster.request('n2', { op: 'status' })).leader?.id;
+    await cluster.set('/a', '1');
     await cluster.kill('n1');
-    expect((await cluster.request('n2', { op: 'get', key: '/a' })).error).to.include({ code: 'NO_QUORUM' });
-    const { error } = await cluster.request('n2', { op: 'set', key: '/a', value: '1' });
-    expect(error).to.have.nested.property('leader.id', 'n1');
+    await eventually('n2 names no leader', async () => (await leaderAtN2()) === undefined);
+    const { error } = await cluster.request('n2', { op: 'set', key: '/a', value: '2' });
+    expect(error).to.include({ code: 'NO_LEADER', definite: true });
+    expect(await cluster.request('n2', { op: 'status' })).to.include({ role: 'follower', term: 1 });
   });
 });
 

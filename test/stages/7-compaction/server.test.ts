@@ -1,17 +1,20 @@
 import { expect } from 'chai';
 import { long } from '../../shared/long.ts';
+import { smallServerRules } from '../../shared/small-server/rules.ts';
 import { SmallServers } from '../../shared/small-servers.ts';
+
+smallServerRules(7);
 
 describe('the small server of stage 7', () => {
   const start = SmallServers.forEachTest(7);
 
-  it('a node compacts its log, and restarts from the snapshot with the same revisions', async () => {
+  it('a node compacts its log, and restarts from the snapshot with the same revisions after a power failure', async () => {
     const cluster = await start(1);
     await cluster.set('/early', 'x');
     for (let count = 1; count <= 105; count += 1) await cluster.set('/a', String(count));
     const list = { op: 'list', values: true };
     const before = await cluster.succeed(list);
-    await cluster.kill('n1');
+    await cluster.cutPower('n1');
     await cluster.start('n1');
     expect(await cluster.succeed(list)).to.deep.equal(before);
     expect(await cluster.succeed({ op: 'status' })).to.have.nested.property('log.first', 101);

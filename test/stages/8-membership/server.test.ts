@@ -1,6 +1,14 @@
 import { expect } from 'chai';
 import { long } from '../../shared/long.ts';
+import {
+  appendOf,
+  smallServerRules,
+  startWithScriptedPeers,
+  voteRequestOf,
+} from '../../shared/small-server/rules.ts';
 import { SmallServers } from '../../shared/small-servers.ts';
+
+smallServerRules(8);
 
 describe('the small server of stage 8', () => {
   const start = SmallServers.forEachTest(8);
@@ -16,6 +24,37 @@ describe('the small server of stage 8', () => {
     await cluster.leader(['n2']);
     await cluster.kill('n1');
     expect(await cluster.succeed({ op: 'get', key: '/a' }, ['n2'])).to.include({ value: '1' });
+  });
+
+  it('a node answers a candidate whose address is only in entries that it lacks', async () => {
+    const cluster = await start(3, { running: ['n3'], isClockStopped: true });
+    const n4 = cluster.script('n4');
+    await n4.dial(cluster.addressOf('n3'));
+    n4.send(voteRequestOf(2));
+    expect(await n4.next('vote')).to.include({ granted: true });
+  });
+
+  it('a follower campaigns without a timeout when its leader refuses connections', async () => {
+    const { n1, n3 } = await startWithScriptedPeers(start);
+    n1.send(appendOf(1, 'x'));
+    await n1.next('appended');
+    await n1.close();
+    expect(await n3.next('request-vote')).to.include({ pre: true, term: 2 });
+  });
+
+  long.it('a node that was down while another joined forms a majority with it', async () => {
+    const cluster = await start(3);
+    await cluster.kill('n3');
+    await cluster.start('n4');
+    await cluster.set('/a', '1', ['n1', 'n2']);
+    await cluster.succeed({ op: 'add-learner', node: { id: 'n4', address: cluster.addressOf('n4') } }, [
+      'n1',
+      'n2',
+    ]);
+    await cluster.succeed({ op: 'change-membership', members: ['n2', 'n3', 'n4'] }, ['n1', 'n2', 'n4']);
+    await Promise.all(['n1', 'n2'].map(id => cluster.kill(id)));
+    await cluster.start('n3');
+    expect(await cluster.succeed({ op: 'get', key: '/a' }, ['n3'])).to.include({ value: '1' });
   });
 
   long.it('an invalid change is rejected, and one whose new voter is down is withdrawn', async () => {

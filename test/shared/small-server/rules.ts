@@ -1,0 +1,182 @@
+/**
+ * What a stage's server.ts has to do around the chapters. Each stage has its own copy of that file, so each stage's quick
+ * tests check the rules of the earlier stages too.
+ */
+import { expect } from 'chai';
+import type { AppendEntries, RequestVote } from '../../../src/raft/messages.ts';
+import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
+import { eventually } from '../cluster.ts';
+import { SmallServers } from '../small-servers.ts';
+import type { ScriptedPeer } from './scripted-peer.ts';
+
+export function smallServerRules(stage: number): void {
+  describe(`the rules of the small server of stage ${stage}`, () => {
+    const start = SmallServers.forEachTest(stage);
+    if (stage < 4) naiveRules(start);
+    if (stage >= 4) logRules(start, stage);
+    if (stage >= 5) readRules(start);
+    if (stage >= 6) voteRules(start);
+    if (stage >= 7) snapshotRules(start);
+  });
+}
+
+type Start = ReturnType<typeof SmallServers.forEachTest>;
+
+/** The AppendEntries with which the leader of term 1 sets /a in the entry at `index`, and commits it. */
+export function appendOf(index: number, value: string): AppendEntries {
+  const entries = [{ index, term: 1, command: { op: 'set', key: '/a', value }, size: 64 }];
+  return {
+    type: 'append',
+    term: 1,
+    prevIndex: index - 1,
+    prevTerm: Math.min(1, index - 1),
+    entries,
+    commit: index,
+  };
+}
+
+export function voteRequestOf(term: number): RequestVote {
+  return { type: 'request-vote', term, pre: false, transfer: false, lastIndex: 0, lastTerm: 0 };
+}
+
+/** Starts n2 as the only real node, without a clock. The test plays n1, which leads, and n3. */
+export async function startWithScriptedPeers(start: Start) {
+  const cluster = await start(3, { running: ['n2'], isClockStopped: true });
+  const [n1, n3] = [cluster.script('n1'), cluster.script('n3')];
+  const link = async () => {
+    await n1.link(cluster.addressOf('n1'), cluster.addressOf('n2'));
+    await n3.link(cluster.addressOf('n3'), cluster.addressOf('n2'));
+  };
+  await link();
+  const restartAfterPowerFailure = async () => {
+    await cluster.cutPower('n2');
+    await eventually('n2 has disconnected', () => n1.isDisconnected && n3.isDisconnected);
+    await cluster.start('n2');
+    await link();
+  };
+  return { cluster, n1, n3, restartAfterPowerFailure };
+}
+
+async function expectSilenceUntilCrash(peer: ScriptedPeer): Promise<void> {
+  await eventually(
+    'n2 has answered or lost its power',
+    () => peer.isDisconnected || peer.received.length > 0,
+  );
+  expect(peer.received, 'the messages that n2 sent before its fsync').to.deep.equal([]);
+}
+
+/** Sends a request, and returns its reply only if the server does not wait for another node. */
+async function promptReplyTo(cluster: SmallServers, id: string, request: object): Promise<Reply | undefined> {
+  const client = await LineClient.connect(cluster.addressOf(id));
+  client.send(request);
+  // Each of these takes the server at least one iteration of its event loop.
+  for (let count = 0; count < 5; count += 1) await cluster.request(id, { op: 'ping' });
+  const line = await client.nextLine(0);
+  client.reset();
+  return line === undefined ? undefined : JSON.parse(line);
+}
+
+function naiveRules(start: Start): void {
+  it('only the leader takes a write, and acknowledges it only once a majority has it', async () => {
+    const cluster = await start(2);
+    await cluster.set('/a', '1', ['n1']);
+    expect(await cluster.localValue('n2', '/a')).to.equal('1');
+    const write = { op: 'set', key: '/a', value: '2' };
+    expect((await cluster.request('n2', write)).error).to.include({ code: 'NOT_LEADER' });
+    await cluster.kill('n2');
+    expect((await cluster.request('n1', write)).error).to.include({ code: 'NO_QUORUM' });
+    expect(await cluster.localValue('n1', '/a')).to.equal('1');
+  });
+}
+
+function logRules(start: Start, stage: number): void {
+  it('a follower acknowledges an entry only once it would survive a power failure', async () => {
+    const { cluster, n1, restartAfterPowerFailure } = await startWithScriptedPeers(start);
+    n1.send(appendOf(1, 'durable'));
+    await n1.next('appended');
+    await restartAfterPowerFailure();
+    n1.send({ ...appendOf(2, ''), entries: [] });
+    const response = await n1.next('appended', 'append-refused');
+    expect(response, 'the response about entry 1 after the power failure').to.include({
+      type: 'appended',
+      match: 1,
+    });
+    expect(await cluster.localValue('n2', '/a')).to.equal('durable');
+    cluster.cutPowerAtNextSync('n2');
+    n1.send(appendOf(2, 'lost'));
+    await expectSilenceUntilCrash(n1);
+  });
+
+  const requests = stage >= 5 ? 'writes and reads' : 'writes';
+  it(`a leader serves ${requests} only with a majority, and brings a follower that returns up to date`, async () => {
+    const cluster = await start(2);
+    await cluster.set('/a', '1');
+    const leader = await cluster.leader();
+    const follower = leader === 'n1' ? 'n2' : 'n1';
+    await cluster.waitForValue(leader, '/a', '1');
+    await cluster.kill(follower);
+    const write = await promptReplyTo(cluster, leader, { op: 'set', key: '/a', value: '2' });
+    expect(write ?? {}, 'the reply to a write without a majority').not.to.include({ ok: true });
+    expect(await cluster.localValue(leader, '/a'), 'the applied value').to.equal('1');
+    if (stage >= 5) {
+      const read = await promptReplyTo(cluster, leader, { op: 'get', key: '/a' });
+      expect(read ?? {}, 'the reply to a read without a majority').not.to.include({ ok: true });
+    }
+    await cluster.start(follower);
+    await cluster.set('/b', '3');
+    await cluster.waitForValue(follower, '/b', '3');
+  });
+}
+
+function readRules(start: Start): void {
+  it('a follower serves a read only once it has applied what the leader has committed', async () => {
+    const { cluster, n1 } = await startWithScriptedPeers(start);
+    n1.send(appendOf(1, 'old'));
+    await n1.next('appended');
+    for (const request of [{ op: 'get', key: '/a' }, { op: 'list' }]) {
+      const reply = await promptReplyTo(cluster, 'n2', request);
+      expect(reply ?? {}, `the reply to ${request.op} without a read index`).not.to.include({ ok: true });
+    }
+    // The leader has committed entry 2, but n2 receives it only after the read index.
+    n1.onMessage = message => {
+      if (message.type === 'read-index') n1.send({ ...message, type: 'read-index-answer', index: 2 });
+    };
+    const early = await promptReplyTo(cluster, 'n2', { op: 'get', key: '/a' });
+    expect(early ?? {}, 'the reply before the read index is applied').not.to.include({ ok: true });
+    n1.send(appendOf(2, 'new'));
+    expect(await cluster.succeed({ op: 'get', key: '/a' }, ['n2'])).to.include({ value: 'new' });
+  });
+}
+
+function voteRules(start: Start): void {
+  it('a node grants a vote only once it would survive a power failure, and then denies it to others', async () => {
+    const { cluster, n1, n3, restartAfterPowerFailure } = await startWithScriptedPeers(start);
+    n1.send(voteRequestOf(5));
+    expect(await n1.next('vote')).to.include({ term: 5, granted: true });
+    await restartAfterPowerFailure();
+    n3.send(voteRequestOf(5));
+    expect(await n3.next('vote'), 'a second vote in term 5').to.include({ term: 5, granted: false });
+    cluster.cutPowerAtNextSync('n2');
+    n3.send(voteRequestOf(6));
+    await expectSilenceUntilCrash(n3);
+  });
+}
+
+function snapshotRules(start: Start): void {
+  it('a follower that lacks compacted entries gets a snapshot, which survives a power failure', async () => {
+    const cluster = await start(3, { running: ['n1', 'n2'] });
+    const running = ['n1', 'n2'];
+    await cluster.set('/early', 'x', running);
+    // Either node may lead by the time that n3 starts, so both must have discarded their first entries.
+    await eventually('both nodes have compacted their logs', async () => {
+      await cluster.setMany(await cluster.leader(running), 100);
+      const statuses = await Promise.all(running.map(id => cluster.request(id, { op: 'status' })));
+      return statuses.every(({ log }) => log.first > 1);
+    });
+    await cluster.start('n3');
+    await cluster.waitForValue('n3', '/early', 'x');
+    await Promise.all(cluster.founders.map(id => cluster.cutPower(id)));
+    await cluster.start('n3');
+    expect(await cluster.localValue('n3', '/early'), 'the value in the snapshot').to.equal('x');
+  });
+}
