@@ -8,6 +8,7 @@
 import { Keyspace } from '../../src/kv/keyspace.ts';
 import { DEFAULT_TIMING } from '../../src/raft/core.ts';
 import type { Message } from '../../src/raft/messages.ts';
+import { rejectRequest } from '../../src/wire/errors.ts';
 import { validate } from '../0-kv/request.ts';
 import { execute } from '../0-kv/server.ts';
 import { identityOf, listen, openPort } from '../2-naive-replication/clients.ts';
@@ -56,11 +57,15 @@ setInterval(() => {
   loop.schedule();
 }, DEFAULT_TIMING.tick);
 
+/** Such a follower stops sending its clients to the leader. In stage 6 it starts an election instead. */
+const isLeaderSilent = () => (raft.heartbeats.ticksSinceLeader ?? 0) >= DEFAULT_TIMING.electionTicks;
+
 listen(port, peers, async message => {
   const request = validate(message);
   switch (request.op) {
     case 'set':
     case 'remove':
+      if (isLeaderSilent()) rejectRequest('NO_LEADER', 'the leader is silent; try again when it is back');
       return writes.submit(request);
     case 'get':
     case 'list':
@@ -68,7 +73,9 @@ listen(port, peers, async message => {
       return execute(keys, request);
     case 'ping':
       return execute(keys, request);
-    default:
-      return { ...execute(keys, request), ...identityOf(flags), ...statusOf(raft.state) };
+    default: {
+      const status = { ...execute(keys, request), ...identityOf(flags), ...statusOf(raft.state) };
+      return isLeaderSilent() ? { ...status, leader: null } : status;
+    }
   }
 });

@@ -35,6 +35,8 @@ describe('the small server of stage 5', () => {
     const { error } = await cluster.request('n2', { op: 'set', key: '/a', value: '2' });
     expect(error).to.include({ code: 'NO_LEADER', definite: true });
     expect(await cluster.request('n2', { op: 'status' })).to.include({ role: 'follower', term: 1 });
+    await cluster.start('n1');
+    await eventually('n2 names its leader again', async () => (await leaderAtN2()) === 'n1');
   });
 });
 
