@@ -1,11 +1,14 @@
 import { currentPlatform } from '../../client/platform.ts';
 import { Simulation } from '../../sim/system/simulation.ts';
 import { sleep } from '../../src/ports/clock.ts';
+import { holdClockDuringThreadPoolWork } from './thread-pool.ts';
 
 /** A test holds for every seed. `SEED=7 npm test` tries another order of events. */
 const SEED = Number(process.env.SEED ?? 1);
 
 let running: Simulation | undefined;
+
+holdClockDuringThreadPoolWork(work => running?.holdClock(work) ?? work);
 
 /**
  * Runs a suite on simulated time and sockets: `describe('a lease', simulated(() => { … }))`. Within it, `connect`,

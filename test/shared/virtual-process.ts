@@ -1,7 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { EventEmitter } from 'node:events';
-import { PassThrough, type Transform } from 'node:stream';
-import { Gunzip, Gzip } from 'node:zlib';
+import { PassThrough } from 'node:stream';
 import type { SimHost } from '../../sim/system/host.ts';
 import type { Clock } from '../../src/ports/clock.ts';
 import type { Network } from '../../src/ports/platform.ts';
@@ -93,31 +92,6 @@ function virtualiseProcess(): void {
     if (current === undefined || pid !== process.pid || signal === 0) return kill(pid, signal);
     current.kill(signal as NodeJS.Signals);
     return true;
-  };
-  for (const { prototype } of [Gzip, Gunzip]) holdClockWhileTransforming(prototype);
-}
-
-/** zlib works on the thread pool, where the simulation cannot see it. A full buffer waits for its reader instead. */
-function holdClockWhileTransforming(prototype: Transform): void {
-  const { _transform: transform, push } = prototype;
-  prototype.push = function (chunk, encoding) {
-    const hasRoom = push.call(this, chunk, encoding);
-    if (!hasRoom) this.emit('idle');
-    return hasRoom;
-  };
-  prototype._transform = function (chunk, encoding, done) {
-    const work = new Promise<void>(resolve => {
-      const onIdle = (): void => {
-        this.off('idle', onIdle).off('close', onIdle);
-        resolve();
-      };
-      this.on('idle', onIdle).on('close', onIdle);
-    });
-    if (isSimulated()) void simulation().holdClock(work);
-    transform.call(this, chunk, encoding, error => {
-      this.emit('idle');
-      done(error);
-    });
   };
 }
 
