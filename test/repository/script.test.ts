@@ -240,6 +240,47 @@ long.describe('tools/build/raftline.mjs', function () {
       .and.not.contain('1-one');
   });
 
+  describe('selecting tests', () => {
+    const { RAFTLINE_TEST, MOCHA_WORKER_ID, ...env } = process.env;
+
+    beforeEach(() => {
+      for (const file of ['.mocharc.json', 'test/shared/reporter.ts', 'test/shared/long.ts'])
+        cpSync(join(root, file), join(project, file));
+      write('test/shared/leak-check.ts', 'export {};\n');
+      write('test/quick/a.test.ts', "const title: string = 'is quick';\nit(title, () => {});\n");
+      write(
+        'test/slow/b.test.ts',
+        "import { long } from '../shared/long.ts';\nlong.it('is slow', () => {});\n",
+      );
+    });
+
+    it('a named file runs its long tests, and a selection without tests fails', async () => {
+      const file = new Script(project, ['test', 'slow/b'], env);
+      expect(await file.exit, file.output).to.equal(0);
+      expect(file.output).to.contain('slow/b: 1 passed');
+      for (const selection of [['slow'], ['quick', 'slow', '-g', 'misspelt']]) {
+        const empty = new Script(project, ['test', ...selection], env);
+        expect(await empty.exit, empty.output).to.equal(1);
+        expect(empty.output).to.contain('no test ran');
+      }
+    });
+
+    it('npx mocha builds, and runs a TypeScript file or all quick tests', () => {
+      const mocha = (...args: string[]) =>
+        spawnSync(process.execPath, [join(root, 'node_modules/mocha/bin/mocha.js'), ...args], {
+          cwd: project,
+          env,
+          encoding: 'utf8',
+        });
+      const file = mocha('test/slow/b.test.ts');
+      expect(file.status, file.stderr).to.equal(0);
+      expect(file.stdout).to.contain('slow/b: 1 passed').and.not.contain('quick/a');
+      const all = mocha();
+      expect(all.status, all.stderr).to.equal(0);
+      expect(all.stdout).to.contain('quick/a: 1 passed').and.not.contain('slow/b');
+    });
+  });
+
   it('an unknown test suite is rejected with a list of the existing ones', async () => {
     write('test/stages/2-two/a.test.ts', 'describe("nothing", () => {});\n');
     const script = new Script(project, ['test', '3']);

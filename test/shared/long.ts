@@ -1,11 +1,11 @@
-/** Whether the long tests run, too: `npm test -- --all`. */
+/** Whether the long tests run, too: with `npm test -- --all`, or if a test file is named. */
 export const RUNS_LONG_TESTS = process.env.RAFTLINE_TEST === 'all';
 
 /** Whether `npm run mutate` runs the tests. Of the long ones it takes those that are simulated, or opt in with `long.unless`. */
 export const IS_MUTATION_RUN = process.env.RAFTLINE_TEST === 'mutation';
 
 /**
- * `long.it(…)` and `long.describe(…)` declare tests only with `npm test -- --all`. A test is long if it takes more than
+ * `long.it(…)` and `long.describe(…)` declare tests only if the long tests run. A test is long if it takes more than
  * about 0.2 s of CPU time, or waits for real timeouts. Every feature keeps at least one quick test.
  */
 export const long = {

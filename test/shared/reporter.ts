@@ -7,7 +7,7 @@ import { RUNS_LONG_TESTS } from './long.ts';
 
 const { Base } = Mocha.reporters;
 const EVENTS = Mocha.Runner.constants;
-const TEST_ROOT = fileURLToPath(new URL('..', import.meta.url));
+const ROOT = fileURLToPath(new URL('../../..', import.meta.url));
 
 /** The results of one test file so far. */
 class Tally {
@@ -87,8 +87,8 @@ class PerFileReporter extends Base {
   }
 
   #tallyFor({ file }: Test | Hook): Tally {
-    const path = file === undefined ? 'outside any file' : relative(TEST_ROOT, file);
-    const name = path.replace(/\.test\.js$/, '').replaceAll(sep, '/'); // as `npm test` takes it
+    const path = file === undefined ? 'outside any file' : relative(ROOT, file).replaceAll(sep, '/');
+    const name = path.replace(/^(dist\/)?test\/|\.test\.[jt]s$/g, ''); // as `npm test` takes it
     if (this.#tally?.file === name) return this.#tally;
     this.#flushTally();
     this.#tally = new Tally(name);

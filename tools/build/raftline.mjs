@@ -16,7 +16,7 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { availableParallelism, constants } from 'node:os';
-import { dirname, join, relative, resolve, sep } from 'node:path';
+import { basename, dirname, join, relative, resolve, sep } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { buildConsole, CONSOLE_PAGE } from './console.mjs';
 import { buildPage, pageFiles } from './page.mjs';
@@ -431,13 +431,25 @@ function selectSpecs(specs, selector) {
   );
 }
 
-/** @param {string[]} selectors @param {string[]} flags */
-async function test(selectors, flags) {
+/**
+ * Whether a selector names one test file, and not a directory.
+ * @param {string[]} specs
+ * @param {string} selector
+ */
+function namesFile(specs, selector) {
+  const [spec = '', ...others] = selectSpecs(specs, selector);
+  return others.length === 0 && basename(spec, '.test.js') === basename(selector, '.test.ts');
+}
+
+/** @param {string[]} selectors @param {string[]} flags @param {boolean} hasAll Whether `--all` was given. */
+async function test(selectors, flags, hasAll) {
   const all = files('dist/test')
     .filter(path => path.endsWith('.test.js'))
     .sort();
   const specs =
     selectors.length > 0 ? selectors.flatMap(selector => selectSpecs(all, selector)) : slowestFirst(all);
+  // test/shared/long.ts reads this variable, and then runs the long tests.
+  if (hasAll || selectors.some(selector => namesFile(all, selector))) process.env.RAFTLINE_TEST = 'all';
   leaveCertificatesToNpm();
   const parallelFlags = specs.length > 1 ? ['--parallel', '--jobs', String(JOBS)] : [];
   await endWithNpm();
@@ -505,7 +517,7 @@ const usage = `usage: node tools/build/raftline.mjs COMMAND
   start [STAGE] [FLAGS]     a cluster of real nodes on this machine, with a prompt (raftline lab)
   cluster STAGE [FLAGS]     a cluster of a stage's small servers; see cluster --help
   test [STAGE…] [FLAGS]     the tests of these stages, or all tests; flags go to mocha
-  test PATH…                a directory or file below test/: test src/state, test 6/failover
+  test PATH…                a directory below test/, or a file with its long tests: test src/state, test 6/failover
   test [STAGE…] --all       also the long tests: more seeds, faults and crash points
   check                     types, lint, format, direction of imports, and whether every operation is described
   bench [FLAGS]             measures raftline against an echo server and etcd; see bench --help
@@ -577,12 +589,10 @@ const commands = {
   start: () => runInProcess(at('dist/raftline.cjs'), ['lab', ...rest]),
   cluster: () => runToolInProcess(at('dist/lab/servers/main.js'), rest),
   test: () => {
-    // test/shared/long.ts reads this variable, and then runs the long tests.
-    if (rest.includes('--all')) process.env.RAFTLINE_TEST = 'all';
     const words = rest.filter(word => word !== '--all');
     const first = words.findIndex(word => word.startsWith('-'));
     const split = first === -1 ? words.length : first;
-    return test(words.slice(0, split), words.slice(split));
+    return test(words.slice(0, split), words.slice(split), rest.includes('--all'));
   },
   check,
   bench: () => runToolInProcess(at('dist/tools/bench/bench.js'), rest),

@@ -1,0 +1,48 @@
+// Mocha loads this first (.mocharc.json), so that `npx mocha test/src/wire/errors.test.ts` works, as editors run it.
+//
+// It builds what has changed, and then loads the compiled file in place of each TypeScript file. A loader such as tsx
+// would still need that build, since tests start nodes and workers from dist/. This way there is one copy of each module,
+// and a test behaves as it does under `npm test`. Debuggers show the sources, through the source maps.
+import { spawnSync } from 'node:child_process';
+import { createRequire } from 'node:module';
+import { join, relative } from 'node:path';
+import { fileURLToPath } from 'node:url';
+
+const root = fileURLToPath(new URL('../..', import.meta.url));
+const args = process.argv.slice(2);
+
+// `npm test` has already built, and names compiled files. A worker of a parallel run relies on its parent's build.
+const isBuilt = args.some(arg => arg.startsWith('dist/')) || process.env.MOCHA_WORKER_ID !== undefined;
+if (!isBuilt) {
+  // Standard output belongs to the reporter, which an editor may parse.
+  const { status } = spawnSync(process.execPath, [join(root, 'tools/build/raftline.mjs'), 'build'], {
+    stdio: ['ignore', process.stderr, 'inherit'],
+  });
+  if (status !== 0) process.exit(status ?? 1);
+}
+
+// A named file runs its long tests too: test/shared/long.ts reads this variable.
+if (args.some(arg => arg.endsWith('.test.ts'))) process.env.RAFTLINE_TEST ??= 'all';
+
+// Commands that a test runs in this process must not take it for a program of npx, and watch npx or suggest it.
+if (process.env.npm_command === 'exec') {
+  delete process.env.npm_command;
+  delete process.env.npm_lifecycle_script;
+}
+
+// Mocha loads test files with `require`, which can load ES modules on every supported version of Node.js.
+const require = createRequire(import.meta.url);
+require.extensions['.ts'] = (module, file) => {
+  module.exports = require(join(root, 'dist', relative(root, file).replace(/\.ts$/, '.js')));
+};
+
+/**
+ * Fails a run without tests. Mocha's `--fail-zero` would also fail each file of a parallel run that has only long tests.
+ * @this {import('mocha').Runner}
+ */
+export function mochaGlobalTeardown() {
+  const { tests = 0, failures = 0 } = this.stats ?? {};
+  if (tests + failures > 0) return;
+  console.error('raftline: no test ran. Check the pattern of -g, or add --all for the long tests');
+  process.exit(1);
+}
