@@ -94,7 +94,8 @@ export type {
 } from './recipes/change-plan.ts';
 export type { Diff, Difference } from './recipes/diff.ts';
 export type { KeySelection } from './recipes/key-selection.ts';
-export type { SettingProblem, Validator } from './recipes/setting-reader.ts';
+export type { SettingProblem } from './recipes/setting-reader.ts';
+export type { Validator } from './recipes/setting-values.ts';
 export type { SettingChange } from './recipes/settings.ts';
 export type { CacheOptions, Staleness } from './recipes/view.ts';
 export type { CacheChange } from './recipes/view-feed.ts';

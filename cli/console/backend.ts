@@ -1,5 +1,6 @@
 import type { Client, HistoryEvent } from '../../client/client.ts';
-import { mayHoldCiphertext } from '../../client/encryption/identity.ts';
+import { describeKey } from '../../client/config/reader.ts';
+import { mayHoldCiphertext } from '../../src/config/ciphertext.ts';
 import { describePosition, findJsonFault } from '../../src/text/json-fault.ts';
 import { encodeBinaryValue } from '../../src/wire/binary-value.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
@@ -14,7 +15,7 @@ import { contextOf } from '../program/library.ts';
 import type { ConsoleApi, HistoryEntry, Target } from './api.ts';
 import { compare, compareValues } from './comparison.ts';
 import { diffOf, displayValue, listedDiffs, type ValueChange } from './diffs.ts';
-import { isListedAsString, openDocument, outlinesAround, planDocumentEdit } from './documents.ts';
+import { openDocument, planDocumentEdit } from './documents.ts';
 import { rulesOf } from './key-rules.ts';
 import { describeViolations, readMasking, rethrowMasked } from './masks.ts';
 import { PendingPlans } from './pending-plans.ts';
@@ -68,7 +69,7 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
       const { rev, value, create, mod, version, lease } = await currentClient().get(key);
       const isSensitive = (await sensitivity())(key, value);
       const shown = isSensitive && !reveal ? null : value;
-      const type = (await isListedAsString(currentClient(), key)) && { isString: true };
+      const type = (await describeKey(currentClient(), key)).isString && { isString: true };
       const encryption = mayHoldCiphertext(value) && { isEncrypted: true };
       return {
         rev,
@@ -84,7 +85,7 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
     },
 
     rules: async ({ key }) =>
-      rulesOf(await policiesOf(currentClient()), key, await outlinesAround(currentClient(), key)),
+      rulesOf(await policiesOf(currentClient()), key, (await describeKey(currentClient(), key)).shapeIn),
 
     async children({ prefix }) {
       const fields = { prefix, depth: 1, values: true, limit: MAX_CHILDREN };
@@ -136,7 +137,7 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
         { key, value },
       ]);
       const rejections = await describeViolations(currentClient(), violations);
-      const isString = await isListedAsString(currentClient(), key);
+      const { isString } = await describeKey(currentClient(), key);
       return { diff, typeChange: typeChangeOf(current.value, value, isString), rejections };
     },
 

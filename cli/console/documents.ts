@@ -1,7 +1,4 @@
 import type { Client } from '../../client/client.ts';
-import { readOuterOutlines, textsOf } from '../../client/recipes/surroundings.ts';
-import { type OutlineLookup, outlinesIn } from '../../src/document/outline.ts';
-import { OutlineIndex } from '../../src/document/outline-index.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import {
   checkDocumentSize,
@@ -12,7 +9,6 @@ import {
 } from '../files/prefix-document.ts';
 import { KEPT_VALUE } from '../files/settings.ts';
 import { keyPrefix } from '../keys/prefix.ts';
-import { contextOf } from '../program/library.ts';
 import type { DocumentEdit, DocumentName, DocumentView } from './api.ts';
 import type { LocatedPlan } from './pending-plans.ts';
 
@@ -33,17 +29,6 @@ export async function planDocumentEdit(client: Client, edit: DocumentEdit): Prom
     edit.text,
   );
   return { ...planned, target: prefix, source: prefix };
-}
-
-export async function outlinesAround(client: Client, key: string): Promise<OutlineLookup> {
-  const texts = textsOf(await readOuterOutlines(contextOf(client), key, {}));
-  return outlinesIn(name => texts.get(name));
-}
-
-/** Whether an outline says that a key is a string, whatever its text looks like. */
-export async function isListedAsString(client: Client, key: string): Promise<boolean> {
-  const texts = textsOf(await readOuterOutlines(contextOf(client), key, {}));
-  return new OutlineIndex(texts).members.get(key)?.type === 'string';
 }
 
 function formatOf(name: string): DocumentFormat {

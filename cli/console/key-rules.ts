@@ -1,7 +1,6 @@
 /* What the schemas say about one key, in words for its editor. */
 import type { Policy } from '../../client/client.ts';
-import { NO_OUTLINES } from '../../src/document/outline.ts';
-import { splitKey } from '../../src/document/paths.ts';
+import type { KeyDescription } from '../../client/config/reader.ts';
 import { constantsOf } from '../../src/schema/assertions.ts';
 import type { SchemaObject } from '../../src/schema/keywords.ts';
 import type { SchemaShape } from '../../src/schema/schema-shape.ts';
@@ -23,12 +22,16 @@ const LIMIT_PHRASES: Readonly<Record<string, (limit: unknown) => string>> = {
 };
 
 /** Describes the unconditional rules for a key. Rules that depend on other keys are checked in the save dialog. */
-export function rulesOf(policies: readonly Policy[], key: string, outlines = NO_OUTLINES): KeyRules {
+export function rulesOf(
+  policies: readonly Policy[],
+  key: string,
+  shapeIn: KeyDescription['shapeIn'],
+): KeyRules {
   const shapes = policies.flatMap(({ prefix, schema }) => {
     if (schema === undefined || !key.startsWith(prefix) || key === prefix) return [];
     // A legacy schema has the same annotations and limits when it is read as a standard one.
     const { shape } = schemaOf({ prefix, schema, isStandard: true });
-    return splitKey(prefix, key, shape, outlines).at(-1)?.shape as SchemaShape;
+    return shapeIn(prefix, shape) as SchemaShape;
   });
   const types = intersectionOf(shapes.map(({ certainTypes }) => certainTypes));
   const subschemas = closureOf(

@@ -1,9 +1,13 @@
 import { once } from 'node:events';
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
 import { Transform } from 'node:stream';
 import ndjson from 'ndjson';
-import { mayHoldCiphertext } from '../../client/encryption/identity.ts';
+import { Decrypter } from '../../client/config/reader.ts';
 import { hasCode } from '../../client/errors.ts';
 import { describeMissingHistory, type MissingHistory } from '../../client/recipes/history.ts';
+import { mayHoldCiphertext, type Secret, secretsInValue } from '../../src/config/ciphertext.ts';
+import { findUndecrypted } from '../../src/config/read-findings.ts';
 import { loadBackup } from '../../src/disk/backup-file.ts';
 import { isBinaryKey, keyToBytes } from '../../src/wire/binary-key.ts';
 import { decodeBinaryValue, isDataUrl } from '../../src/wire/binary-value.ts';
@@ -13,7 +17,7 @@ import { resolvePast } from '../changes/past.ts';
 import { type ClusterPolicy, policiesOf } from '../changes/policies.ts';
 import { shapeOfPrefix } from '../changes/schemas.ts';
 import { documentMaskingOf, REVEAL_FLAG } from '../changes/sensitive.ts';
-import { IDENTITY_FLAG, identityOf } from '../keys/identity.ts';
+import { IDENTITY_FLAG, identityOptionOf } from '../keys/identity.ts';
 import { directoryPrefix, joinKey, keyPrefix } from '../keys/prefix.ts';
 import { clientCommand, printConfirmation, printNote } from '../program/command-context.ts';
 import { type Command, type Invocation, UsageError } from '../program/command-spec.ts';
@@ -27,6 +31,7 @@ import {
   write,
 } from '../program/output.ts';
 import { formatLocalTime } from '../program/times.ts';
+import { findingPrinter } from '../program/warnings.ts';
 import { escapeNonAscii } from '../program/windows.ts';
 import { withFileErrors } from './atomic-file.ts';
 import { isDetectedAsSettings } from './input-layout.ts';
@@ -39,6 +44,7 @@ import {
   readPrefix,
   type StoredEntry,
 } from './prefix-document.ts';
+import { findReadableFile, standardOutputCheck } from './readable-file.ts';
 import { KEPT_VALUE, MAX_SETTINGS_CHARS } from './settings.ts';
 
 const exportFromCluster = clientCommand({
@@ -153,8 +159,10 @@ async function exportAll(
   readStored: EntryReader,
   readPolicies: PolicyReader,
 ): Promise<number> {
-  const identity = identityOf(invocation);
-  const read: EntryReader = prefix => identity?.decryptEach(readStored(prefix)) ?? readStored(prefix);
+  const { identity } = identityOptionOf(invocation);
+  const decrypter = identity === undefined ? undefined : new Decrypter(identity);
+  const decryptedKeys = decrypter?.decryptedKeys ?? [];
+  const read: EntryReader = prefix => decrypter?.decryptEach(readStored(prefix)) ?? readStored(prefix);
   const { to } = invocation.flags;
   for (const name of ['bytes', 'prune'])
     if (invocation.flags[name] && to === undefined) throw new UsageError(`export: --${name} requires --to`);
@@ -163,11 +171,18 @@ async function exportAll(
       if (name !== output && invocation.flags[name] !== undefined && invocation.flags[output] !== undefined)
         throw new UsageError(`export: --${name} and --${output} are mutually exclusive`);
   const format = parseDocumentFormat('export', invocation);
-  if (format !== undefined) return exportDocument(invocation, format, read, readPolicies);
+  const checkOutput = standardOutputCheck();
+  const warnOfOutput = (keys: readonly string[]) => findingPrinter('export')(checkOutput(keys));
+  if (format !== undefined) {
+    const masked = new Set(await exportDocument(invocation, format, read, readPolicies));
+    warnOfOutput(decryptedKeys.filter(key => !masked.has(key)));
+    return 0;
+  }
   const progress = new ProgressReporter(invocation.flags.progress === true);
   const leasedCount = await (to === undefined
     ? printLines(invocation, read, progress)
-    : writeFiles(String(to), invocation, read, progress));
+    : writeFiles(String(to), invocation, read, progress, decryptedKeys));
+  if (to === undefined) warnOfOutput(decryptedKeys);
   if (leasedCount > 0 && !invocation.flags.quiet)
     printError(
       `export: ${formatCount(leasedCount, 'key')} left out because of a lease${to === undefined ? ' (--leased prints them)' : ''}`,
@@ -175,12 +190,13 @@ async function exportAll(
   return 0;
 }
 
+/** Prints the keys as one document. Resolves with those that it has masked. */
 async function exportDocument(
   invocation: Invocation,
   format: DocumentFormat,
   read: EntryReader,
   readPolicies: PolicyReader,
-): Promise<number> {
+): Promise<readonly string[]> {
   const prefix = keyPrefix(invocation.args[0] ?? '/');
   const entries: StoredEntry[] = [];
   for await (const entry of read(prefix)) entries.push(entry);
@@ -206,7 +222,7 @@ async function exportDocument(
   else if (format === 'json' && !(await isDetectedAsSettings(text)))
     notes.push('the document looks like a list of keys, so import it with --format json');
   for (const note of notes) printNote(invocation, `export: ${note}`);
-  return 0;
+  return masked;
 }
 
 /** Prints the keys as JSON lines. Resolves with the number of skipped keys. */
@@ -263,27 +279,36 @@ async function printLines(
   return leasedCount;
 }
 
-/** Writes each key to a file. Resolves with the number of skipped keys. */
+/** Writes each key to a file. `read` adds to `decryptedKeys`. Resolves with the number of skipped keys. */
 async function writeFiles(
   directory: string,
   invocation: Invocation,
   read: EntryReader,
   progress: ProgressReporter,
+  decryptedKeys: readonly string[],
 ): Promise<number> {
   const [prefixArg] = invocation.args;
   const prefix = directoryPrefix(prefixArg ?? '/');
   const { bytes, prune, quiet } = invocation.flags;
   const values = new Map<string, string | Buffer>();
+  const secrets: Secret[] = [];
   let leasedCount = 0;
   // Without a prefix all keys are exported, including those that do not begin with a slash.
   for await (const entry of read(prefixArg === undefined ? '' : prefix)) {
     const value = entry.value ?? '';
     if (entry.lease !== undefined) leasedCount += 1;
     else values.set(pathOf(entry, prefix), bytes ? Buffer.from(decodeBinaryValue(value)) : value);
+    if (entry.lease === undefined) secrets.push(...secretsInValue(entry.key, value).slice(0, 1));
     progress.update(() => `${formatCount(values.size, 'key')} read`);
   }
   progress.end();
+  const fileOf = (key: string) => join(directory, key.slice(prefix.length));
+  const newKeys = decryptedKeys.filter(key => !existsSync(fileOf(key)));
   const counts = writeKeyDirectory(directory, values, prefix, prune === true);
+  findingPrinter('export')([
+    ...findUndecrypted(secrets),
+    ...newKeys.flatMap(key => findReadableFile(fileOf(key), [key], directory)),
+  ]);
   const parts = [`${formatCount(counts.written, 'file')} written`];
   if (counts.unchanged > 0) parts.push(`${formatCount(counts.unchanged, 'file')} unchanged`);
   if (counts.removed > 0) parts.push(`${formatCount(counts.removed, 'file')} removed`);

@@ -2,12 +2,11 @@
 
 import { createHash } from 'node:crypto';
 import type { Client, ReviewablePlan, Violation } from '../../client/client.ts';
-import { Identity } from '../../client/encryption/identity.ts';
-import { readState } from '../../client/recipes/key-state.ts';
+import { Decrypter, loadPrefix } from '../../client/config/reader.ts';
 import { textsOf } from '../../client/recipes/surroundings.ts';
+import { isStructure, layerOf, READERS, read } from '../../src/config/read.ts';
 import { resolveChange } from '../../src/document/change.ts';
-import { Document } from '../../src/document/document.ts';
-import { isOutline, OUTLINE_NAME } from '../../src/document/outline.ts';
+import { OUTLINE_NAME } from '../../src/document/outline.ts';
 import type { Shape } from '../../src/document/shape.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { escapeControls, excerpt } from '../../src/wire/text.ts';
@@ -17,7 +16,6 @@ import { documentMaskingOf, type Masking } from '../changes/sensitive.ts';
 import { findViolations, plannedWritesOf } from '../changes/violations.ts';
 import { keyPrefix } from '../keys/prefix.ts';
 import { type Invocation, UsageError } from '../program/command-spec.ts';
-import { contextOf } from '../program/library.ts';
 import { formatCount, quoteIfNeeded } from '../program/output.ts';
 import type { Escaper } from './formats/printer.ts';
 import { SettingsError } from './formats/tree.ts';
@@ -91,19 +89,19 @@ export async function documentOf(
     if (lease !== undefined) leased.push(key);
     else if (!hasName(path)) unnamed.push(key);
     else {
-      const isMasked = !isOutline(key, value) && view.isMasked(key, value);
+      const isMasked = !isStructure(key, value) && view.isMasked(key, value);
       if (isMasked) masked.push(key);
       shown.push({ key: `/${path}`, value: isMasked ? KEPT_VALUE : value });
     }
   }
-  const document = Document.of('/', shown, view.shape);
-  const { printDocument } = await import('./formats/printer.ts');
+  const { parseStoredJson, printDocument } = await import('./formats/printer.ts');
+  const reading = read([layerOf('/', shown, view.shape)], READERS.export, parseStoredJson);
   return {
-    text: printDocument(document, view.format, view.escapeLine ?? escapeControls),
+    text: printDocument(reading.document(), view.format, view.escapeLine ?? escapeControls),
     masked,
     leased,
     unnamed,
-    hidden: [...document.hiddenKeys().keys()].map(key => prefix + key.slice(1)),
+    hidden: [...reading.hiddenKeys().keys()].map(key => prefix + key.slice(1)),
   };
 }
 
@@ -137,14 +135,9 @@ export async function readDocument(
     shape: shapeOfPrefix(policies, prefix),
     isMasked: documentMaskingOf(policies, reveal, identity !== undefined),
   };
-  const decrypter = identity === undefined ? undefined : new Identity(identity);
+  const decrypter = identity === undefined ? undefined : new Decrypter(identity);
   const shown: StoredEntry[] = [];
-  for (const entry of entries)
-    shown.push(
-      decrypter
-        ? { ...entry, value: await decrypter.decryptForWriting(policies, entry.key, entry.value ?? '') }
-        : entry,
-    );
+  for (const entry of entries) shown.push((await decrypter?.decryptForEditing(entry, policies)) ?? entry);
   return { ...(await documentOf(prefix, shown, view)), prefix, format, version };
 }
 
@@ -215,11 +208,8 @@ function editedValues(
   const goal = new Map([...settings].filter(([, value]) => value !== KEPT_VALUE));
   const kept = new Set([...settings.keys()].filter(path => !goal.has(path)));
   for (const path of kept) if (!stored.has(path)) rejectKeptValue(prefix + path);
-  const document = Document.of(
-    '/',
-    [...stored].map(([path, value]) => ({ key: `/${path}`, value })),
-  );
-  for (const [key, hiddenBy] of document.hiddenKeys())
+  const entries = [...stored].map(([path, value]) => ({ key: `/${path}`, value }));
+  for (const [key, hiddenBy] of read([layerOf('/', entries)], READERS.export).hiddenKeys())
     if (settings.has(hiddenBy.slice(1))) kept.add(key.slice(1));
   const { writes } = resolveChange({
     base: '',
@@ -241,11 +231,10 @@ export async function readPrefix(
   client: Client,
   prefix: string,
 ): Promise<{ readonly rev: number; readonly version: string; readonly entries: readonly StoredEntry[] }> {
-  const state = await readState(contextOf(client), { keys: prefix, base: prefix }, {});
-  const entries = [...state.entries.values()];
+  const { rev, entries } = await loadPrefix(client, prefix);
   const hash = createHash('sha256');
   for (const { key, mod, lease } of entries) if (lease === undefined) hash.update(JSON.stringify([key, mod]));
-  return { rev: state.rev, version: hash.digest('hex'), entries };
+  return { rev, version: hash.digest('hex'), entries };
 }
 
 async function readUnchanged(

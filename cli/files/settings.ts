@@ -1,5 +1,5 @@
+import { findLosses } from '../../src/config/losses.ts';
 import { flatten, type Misfit, mergeMaps } from '../../src/document/flatten.ts';
-import { findLosses } from '../../src/document/losses.ts';
 import { escapeName, firstSegmentOf } from '../../src/document/member-paths.ts';
 import { type ConfigMap, DocumentError, type JsonParser } from '../../src/document/tree.ts';
 import { findInvisibleCharacter } from '../../src/text/json-fault.ts';

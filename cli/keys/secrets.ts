@@ -1,11 +1,11 @@
 import { writeFileSync } from 'node:fs';
 import type { TxnOp } from '../../client/client.ts';
 import { generateKeyPair } from '../../client/encryption/age.ts';
-import { mayHoldCiphertext } from '../../client/encryption/identity.ts';
 import { resolveScopes } from '../../client/recipes/key-selection.ts';
 import { readState } from '../../client/recipes/key-state.ts';
 import { checkFitsOneRevision, transactionOf } from '../../client/recipes/one-revision.ts';
 import { readSurroundings } from '../../client/recipes/surroundings.ts';
+import { mayHoldCiphertext } from '../../src/config/ciphertext.ts';
 import { encryptedParts } from '../../src/document/encrypted.ts';
 import { policiesOf } from '../changes/policies.ts';
 import { readInput } from '../program/arguments.ts';

@@ -1,25 +1,20 @@
 /* Renders the merged document of several prefixes, without a template. */
 import { extname } from 'node:path';
-import type { Client } from '../../client/client.ts';
+import type { Client, Entry } from '../../client/client.ts';
 import type { ReaderNotes } from '../../client/recipes/cache-file.ts';
-import { sortByKey } from '../../client/recipes/cached.ts';
 import type { View } from '../../client/recipes/view.ts';
-import { Document, type DocumentNode } from '../../src/document/document.ts';
-import { mergeLayers } from '../../src/document/layers.ts';
+import { layerOf } from '../../src/config/read.ts';
+import { findUndecrypted } from '../../src/config/read-findings.ts';
 import { ANY_SHAPE, type Shape } from '../../src/document/shape.ts';
-import { type ConfigMap, DocumentError, Literal } from '../../src/document/tree.ts';
+import { DocumentError } from '../../src/document/tree.ts';
 import { prefixesOverlap } from '../../src/wire/binary-key.ts';
-import { escapeControls } from '../../src/wire/text.ts';
 import { policiesOf } from '../changes/policies.ts';
 import { shapeOfPrefix } from '../changes/schemas.ts';
-import { printProperties } from '../files/formats/properties-printer.ts';
-import { keyPrefix } from '../keys/prefix.ts';
 import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { printError, quoteIfNeeded } from '../program/output.ts';
+import { FORMATS, type Format, type LayeredDocument } from './layered-document.ts';
 import type { Renderer, RendererOptions, Rendering } from './renderer.ts';
 
-const FORMATS = ['yaml', 'json', 'properties'] as const;
-type Format = (typeof FORMATS)[number];
 type Schemas = NonNullable<ReaderNotes['schemas']>;
 
 /** The format in which the arguments are to be written as layers; undefined if the argument is a template. */
@@ -37,7 +32,6 @@ export function renderedFormatOf({ args, flags }: Invocation): Format | undefine
 }
 
 interface DocumentOptions extends RendererOptions {
-  readonly format: Format;
   readonly client: Client;
 }
 
@@ -46,6 +40,7 @@ class EmptyLayersError extends Error {}
 
 export class DocumentRenderer implements Renderer {
   readonly hasTargets = true;
+  readonly #document: LayeredDocument;
   readonly #prefixes: readonly string[];
   readonly #view: View;
   readonly #options: DocumentOptions;
@@ -53,8 +48,9 @@ export class DocumentRenderer implements Renderer {
   #schemas: Schemas | undefined;
   readonly #notedKeys = new Set<string>();
 
-  constructor(prefixes: readonly string[], view: View, options: DocumentOptions) {
-    this.#prefixes = prefixes.map(keyPrefix);
+  constructor(document: LayeredDocument, view: View, options: DocumentOptions) {
+    this.#document = document;
+    this.#prefixes = document.prefixes;
     this.#view = view;
     this.#options = options;
   }
@@ -64,9 +60,10 @@ export class DocumentRenderer implements Renderer {
       this.#options.onRead();
       return this.#prefixes.map(prefix => ({
         prefix,
-        entries: sortByKey(entriesOf({ prefix })?.values() ?? []),
+        entries: [...(entriesOf({ prefix })?.values() ?? [])],
       }));
     });
+    const { decryptedKeys } = this.#view;
     if (layers.every(({ entries }) => entries.length === 0))
       throw new EmptyLayersError(
         `no key has ${layers.length === 1 ? 'this prefix' : 'any of these prefixes'}`,
@@ -74,8 +71,24 @@ export class DocumentRenderer implements Renderer {
     const schemas = await this.#readSchemas();
     this.#schemas = schemas;
     const shapes = shapesOf(this.#prefixes, schemas);
-    const documents = layers.map(({ prefix, entries }, index) => Document.of(prefix, entries, shapes[index]));
-    return { content: await this.#print(documents), saveCache: () => saveCache({ schemas }) };
+    const print = (entriesByLayer: readonly (readonly Entry[])[]) =>
+      this.#document.print(
+        layers.map(({ prefix }, index) => layerOf(prefix, entriesByLayer[index] ?? [], shapes[index])),
+      );
+    let printed = print(layers.map(({ entries }) => entries));
+    // The view has chosen its secrets without the schemas, whose names can bring another one into the document.
+    if (printed.secrets.length > 0)
+      printed = print(
+        await Promise.all(layers.map(({ entries }) => this.#view.decrypt(entries, printed.secrets))),
+      );
+    const { content, secrets, guessedNumbers } = printed;
+    for (const key of guessedNumbers) this.#noteGuessedNumber(key);
+    return {
+      content,
+      findings: findUndecrypted(secrets),
+      decryptedKeys,
+      saveCache: () => saveCache({ schemas }),
+    };
   }
 
   reportError(error: unknown): number {
@@ -107,32 +120,12 @@ export class DocumentRenderer implements Renderer {
     }
   }
 
-  async #print(documents: readonly Document[]): Promise<string> {
-    const { format } = this.#options;
-    const { parseStoredJson, printTree } = await import('../files/formats/printer.ts');
-    const tree = mergeLayers(documents, parseStoredJson);
-    if (format === 'properties') return printProperties(tree);
-    this.#noteGuessedNumbers(
-      tree,
-      documents.map(({ root }) => root),
+  #noteGuessedNumber(key: string): void {
+    if (this.#notedKeys.has(key) || this.#options.isQuiet) return;
+    this.#notedKeys.add(key);
+    printError(
+      `render: ${quoteIfNeeded(key)} is written as a number, whose spelling parsers change; if it is a string, say so with import --exact or a schema`,
     );
-    return printTree(tree, format, escapeControls);
-  }
-
-  /** Names each key, once, whose text is written as a number without being known to be one, and would lose digits. */
-  #noteGuessedNumbers(tree: ConfigMap, objects: readonly DocumentNode[]): void {
-    for (const [name, value] of tree) {
-      const nodes = objects.flatMap(({ members }) => members?.get(name) ?? []);
-      if (value instanceof Map) this.#noteGuessedNumbers(value, nodes);
-      const key = nodes.at(-1)?.key;
-      const isGuess = nodes.every(({ isTyped, shape }) => !isTyped && shape.types === undefined);
-      if (!(value instanceof Literal && isGuess && losesSpelling(value))) continue;
-      if (key === undefined || this.#notedKeys.has(key) || this.#options.isQuiet) continue;
-      this.#notedKeys.add(key);
-      printError(
-        `render: ${quoteIfNeeded(key)} is written as a number, whose spelling parsers change; if it is a string, say so with import --exact or a schema`,
-      );
-    }
   }
 }
 
@@ -142,9 +135,4 @@ function shapesOf(prefixes: readonly string[], schemas: Schemas): Shape[] {
   const shapes = prefixes.map(prefix => shapeOfPrefix(policies, prefix));
   const fallback = shapes.findLast(shape => shape !== ANY_SHAPE) ?? ANY_SHAPE;
   return shapes.map(shape => (shape === ANY_SHAPE ? fallback : shape));
-}
-
-/** True for `3.10` and `4512e34`. */
-function losesSpelling({ text }: Literal): boolean {
-  return String(JSON.parse(text)) !== text;
 }

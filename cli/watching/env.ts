@@ -1,11 +1,10 @@
 import { existsSync, statSync } from 'node:fs';
-import type { Entry } from '../../client/client.ts';
 import { currentPlatform } from '../../client/platform.ts';
-import { sortByKey } from '../../client/recipes/cached.ts';
-import type { Layer } from '../../client/recipes/setting-reader.ts';
 import type { View } from '../../client/recipes/view.ts';
-import { isOutline } from '../../src/document/outline.ts';
+import { READERS, read } from '../../src/config/read.ts';
+import type { Layer } from '../../src/config/read-layer.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
+import { standardOutputCheck } from '../files/readable-file.ts';
 import { keyPrefix } from '../keys/prefix.ts';
 import { CHILD_COMMAND_HINT } from '../program/arguments.ts';
 import { ChildCommand, exitCodeForSignal, findSpawnProblem } from '../program/child-command.ts';
@@ -13,30 +12,24 @@ import { sleep } from '../program/clock.ts';
 import { clientCommand, reportNoResult } from '../program/command-context.ts';
 import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { print, printError, printTable, quoteIfNeeded } from '../program/output.ts';
+import { type FindingPrinter, findingPrinter } from '../program/warnings.ts';
 import { ChangeTracker, SETTLE_FLAG, settlePolicyOf, waitForBulkWrites } from './change-tracker.ts';
 import { hasInterpolation, quoteForDotenv, quoteForShell } from './env-quoting.ts';
-import { openView, VIEW_FLAGS } from './open-view.ts';
+import { openCommandView, VIEW_FLAGS } from './open-view.ts';
 import { warnWhenStale } from './stale-warning.ts';
+import { Environment, type Variables } from './variables.ts';
 
-/** Variables that a key must not override by accident, because most programs depend on them. */
-const RESERVED_VARIABLES: ReadonlySet<string> = new Set([
-  ...['PATH', 'HOME', 'SHELL'],
-  ...(process.platform === 'win32' ? ['COMSPEC', 'PATHEXT', 'SYSTEMROOT', 'USERPROFILE', 'WINDIR'] : []),
-]);
 /** The grace period of the child before a restart. */
 const STOP_TIMEOUT_MS = 10_000;
 const EXIT_STATUS_TIMEOUT_MS = 1_000;
 const MAX_LISTED_NAMES = 10;
-
-type Variables = Readonly<Record<string, string>>;
-/** The key that each variable comes from. */
-type Sources = Map<string, { readonly layer: Layer; readonly entry: Entry }>;
 
 interface WatchedKeys {
   readonly view: View;
   readonly layers: readonly Layer[];
   /** The prefix of messages about these keys. */
   readonly name: string;
+  readonly report: FindingPrinter;
 }
 
 export const env = clientCommand({
@@ -51,7 +44,8 @@ PORT. COMMAND runs with these variables added to its environment. raftline forwa
 A binary value is passed as its data URL.
 
 Several prefixes are layers: a variable of a later one overrides that of an earlier one. All are read at one revision, and some
-may be empty. --sources prints the name, the layer and the key of each variable instead of its value.
+may be empty. A null that was imported with --exact removes the variables of earlier layers at and below its path.
+--sources prints the name, the layer and the key of each variable instead of its value.
 
 With --cache-file, the last usable keys are kept in FILE, which only this user can read. If the cluster is unavailable at the
 start, they are used instead, and a warning gives their revision and age. A denied login or permission is still an error.
@@ -92,7 +86,11 @@ so that several machines do not restart at once. Without --settle, a restart wai
     validateFlags(invocation);
     const prefixes = args.map(keyPrefix);
     const subject = prefixes.map(prefix => quoteIfNeeded(prefix)).join(' ');
-    const view = openView('env', subject, invocation, client);
+    const view = openCommandView('env', subject, invocation, client, entriesOf => {
+      // `--sources` prints no values.
+      if (flags.sources) return [];
+      return new Environment(prefixes.map(prefix => ({ prefix, entries: entriesOf(prefix) }))).secrets;
+    });
     const { ready, entries } = view.follow(prefixes);
     const layers = prefixes.map((prefix, index) => ({ prefix, entries: entries[index] }) as Layer);
     await ready;
@@ -100,15 +98,20 @@ so that several machines do not restart at once. Without --settle, a restart wai
       const problem = `no key has ${layers.length === 1 ? 'this prefix' : 'any of these prefixes'}`;
       return reportNoResult(invocation, `env ${subject} at ${client.address}: ${problem}`);
     }
+    const environment = new Environment(layers);
     // JSON output and sources override no shell variables, so no name is reserved.
-    const sources = sourcesOf(layers, !hasCommand && (flags.json || flags.sources) ? new Set() : undefined);
-    const variables = valuesOf(sources);
+    environment.check({ allowsReserved: !hasCommand && Boolean(flags.json || flags.sources) });
+    const { variables, sources } = environment;
+    const report = findingPrinter('env');
+    report(environment.findings.filter(({ code }) => !(flags.sources && code === 'not-decrypted')));
     if (flags.format === 'dotenv') checkDotenvQuoting(variables);
     if (!hasCommand || findSpawnProblem(childArgv, variables) === undefined) view.checkpoint()();
-    if (flags.watch) return runWithRestarts({ view, layers, name: `env ${subject}` }, variables, invocation);
+    if (flags.watch)
+      return runWithRestarts({ view, layers, name: `env ${subject}`, report }, variables, invocation);
     // Close the connection, since the command may run for a long time.
     await client.close();
     if (hasCommand) return new ChildCommand(childArgv, { commandName: 'env', env: variables }).waitForExit();
+    report(standardOutputCheck()(view.decryptedKeys));
     return flags.sources ? printSources(sources, invocation) : printVariables(variables, invocation);
   },
 });
@@ -137,11 +140,7 @@ function rejectCommandAsLayer([, ...layers]: readonly string[]): void {
 }
 
 function isEmpty(layers: readonly Layer[]): boolean {
-  return layers.every(layer => settingsIn(layer).length === 0);
-}
-
-function settingsIn({ entries }: Layer): Entry[] {
-  return [...entries.values()].filter(({ key, value }) => !isOutline(key, value));
+  return layers.every(layer => read([layer], READERS.env).values().length === 0);
 }
 
 /** Runs a command until it exits by itself, and restarts it when its variables have changed. */
@@ -183,16 +182,19 @@ async function runWithRestarts(
  * prints the reason and returns undefined.
  */
 function latestVariables(
-  { view, layers, name }: WatchedKeys,
+  { view, layers, name, report }: WatchedKeys,
   argv: readonly string[],
 ): Variables | undefined {
   try {
     const problem = view.failure?.message ?? (isEmpty(layers) ? 'all keys were removed' : undefined);
     if (problem !== undefined) throw new UsageError(`${name}: ${problem}`);
-    const variables = valuesOf(sourcesOf(layers));
+    const environment = new Environment(layers);
+    environment.check();
+    const { variables } = environment;
     const spawnProblem = findSpawnProblem(argv, variables);
     if (spawnProblem !== undefined) throw new UsageError(`${name}: ${spawnProblem}`);
     view.checkpoint()();
+    report(environment.findings);
     return variables;
   } catch (error) {
     if (!(error instanceof UsageError)) throw error;
@@ -229,54 +231,8 @@ async function stopChildAndCheckShutdown(child: ChildCommand): Promise<boolean> 
   return gotSignal || child.hasLostTerminal || status === exitCodeForSignal('SIGHUP');
 }
 
-/** Later layers override earlier ones. Throws if a key cannot become a variable, or two of one layer have one name. */
-function sourcesOf(layers: readonly Layer[], reserved = RESERVED_VARIABLES): Sources {
-  const sources: Sources = new Map();
-  for (const layer of layers) {
-    for (const entry of sortByKey(settingsIn(layer))) {
-      const name = variableNameOf(entry.key.slice(layer.prefix.length), entry, reserved);
-      const other = sources.get(name);
-      if (other?.layer === layer)
-        throw new UsageError(
-          `env: ${quoteIfNeeded(other.entry.key)} and ${quoteIfNeeded(entry.key)} would both be ${name}: rename one`,
-        );
-      sources.set(name, { layer, entry });
-    }
-  }
-  return sources;
-}
-
-function valuesOf(sources: Sources): Variables {
-  return Object.fromEntries([...sources].map(([name, { entry }]) => [name, entry.value ?? '']));
-}
-
-function variableNameOf(rest: string, { key, value }: Entry, reserved: ReadonlySet<string>): string {
-  const relativeKey = rest.replace(/^\/+/, '');
-  const name = relativeKey
-    .toUpperCase()
-    .replace(/[^A-Z0-9_]/g, '_')
-    .replace(/^(?=\d)/, '_');
-  if (name === '')
-    throw new UsageError(
-      `env: ${quoteIfNeeded(key)} has no characters after the prefix for a name: use a shorter prefix`,
-    );
-  if (reserved.has(name) && relativeKey !== name)
-    throw new UsageError(
-      `env: ${quoteIfNeeded(key)} would replace ${name}, which every command needs: rename the key, or name it ${name} if that is intended`,
-    );
-  if (value?.includes('\0'))
-    throw new UsageError(
-      `env: the value of ${quoteIfNeeded(key)} contains a NUL character, which no variable can have`,
-    );
-  return name;
-}
-
-async function printSources(sources: Sources, { flags }: Invocation): Promise<number> {
-  const rows = [...sources].map(([name, { layer, entry }]) => ({
-    name,
-    layer: layer.prefix,
-    key: entry.key,
-  }));
+async function printSources(sources: Environment['sources'], { flags }: Invocation): Promise<number> {
+  const rows = [...sources].map(([name, { prefix, key }]) => ({ name, layer: prefix, key }));
   if (flags.json)
     await print(JSON.stringify(Object.fromEntries(rows.map(({ name, ...source }) => [name, source]))));
   else

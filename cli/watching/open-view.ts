@@ -1,7 +1,8 @@
 import type { Client } from '../../client/client.ts';
-import { type ClientContext, contextsByClient } from '../../client/recipes/context.ts';
-import { View } from '../../client/recipes/view.ts';
-import { IDENTITY_FLAG, identityOf } from '../keys/identity.ts';
+import { openView } from '../../client/config/reader.ts';
+import type { SecretFinder } from '../../client/config/view-secrets.ts';
+import type { View } from '../../client/recipes/view.ts';
+import { IDENTITY_FLAG, identityOptionOf } from '../keys/identity.ts';
 import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { printError } from '../program/output.ts';
 
@@ -15,14 +16,21 @@ export const VIEW_FLAGS = {
 } as const;
 
 /** The view of `env` or `render`. It follows changes only with `--watch`. `subject` names its keys in warnings. */
-export function openView(commandName: string, subject: string, invocation: Invocation, client: Client): View {
+export function openCommandView(
+  commandName: string,
+  subject: string,
+  invocation: Invocation,
+  client: Client,
+  findSecrets?: SecretFinder,
+): View {
   const { flags } = invocation;
   const cacheFile = flags['cache-file'] as string | undefined;
   if (cacheFile === '') throw new UsageError(`${commandName}: --cache-file needs the path of a file`);
-  return new View(contextsByClient.get(client) as ClientContext, {
+  return openView(client, {
     subject,
     cacheFile,
-    identity: identityOf(invocation),
+    ...identityOptionOf(invocation),
+    findSecrets,
     isLive: flags.watch === true,
     onWarning: message => printError(`${commandName}: ${message}`),
   });

@@ -1,8 +1,9 @@
-import { statSync, writeFileSync } from 'node:fs';
+import { existsSync, statSync, writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import type { View } from '../../client/recipes/view.ts';
 import { withAnySignal } from '../../client/signals.ts';
 import { stageIfChanged } from '../files/atomic-file.ts';
+import { findReadableFile, standardOutputCheck } from '../files/readable-file.ts';
 import { ChildCommand } from '../program/child-command.ts';
 import {
   clientCommand,
@@ -12,9 +13,11 @@ import {
 } from '../program/command-context.ts';
 import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { printError, quoteIfNeeded, write } from '../program/output.ts';
+import { type FindingPrinter, findingPrinter } from '../program/warnings.ts';
 import { ChangeTracker, SETTLE_FLAG, settlePolicyOf } from './change-tracker.ts';
 import { DocumentRenderer, renderedFormatOf } from './document-renderer.ts';
-import { openView, VIEW_FLAGS } from './open-view.ts';
+import { LayeredDocument } from './layered-document.ts';
+import { openCommandView, VIEW_FLAGS } from './open-view.ts';
 import type { Renderer, Rendering } from './renderer.ts';
 import { warnWhenStale } from './stale-warning.ts';
 import { TemplateRenderer } from './template-renderer.ts';
@@ -36,7 +39,8 @@ that takes several revisions counts as one change. All keys of one rendering are
 
 With --format yaml, json or properties, the arguments are layers, and some may be empty. A key of a later layer overrides that of
 an earlier one, and a list or a JSON object is replaced as a whole. Values get their types from an exact import or a schema.
-Properties are named as Spring expects, such as db.hosts[0]. Sensitive values are not masked. If every PREFIX ends with /, the
+Members are sorted, unless import --keep-order has recorded their order. Properties are named and overridden as in Spring, such
+as db.hosts[0]. Sensitive values are not masked. If every PREFIX ends with /, the
 extension of FILE can stand in for --format.
 
 Templates use the Liquid language (liquidjs.com) with the filters below. Included files must be in the template's directory.
@@ -97,18 +101,21 @@ permission is still an error.
     )
       throw new UsageError('render: --cache-file must be another file than the template and --out');
     const subject = args.map(arg => quoteIfNeeded(arg)).join(' ');
-    const view = openView('render', `the data of ${subject}`, invocation, context.client);
+    const document = format === undefined ? undefined : await LayeredDocument.load(args, format);
+    const findSecrets = document?.findSecrets;
+    const view = openCommandView('render', `the data of ${subject}`, invocation, context.client, findSecrets);
+    const report = findingPrinter('render');
     const changeTracker = new ChangeTracker(settlePolicyOf(invocation));
     changeTracker.track(view);
     const options = { isQuiet: flags.quiet === true, onRead: () => changeTracker.markSeen() };
     const renderer =
-      format === undefined
+      document === undefined
         ? new TemplateRenderer(args[0] ?? '', view, { ...options, decodesBinary: flags.bytes === true })
-        : new DocumentRenderer(args, view, { ...options, format, client: context.client });
+        : new DocumentRenderer(document, view, { ...options, client: context.client });
     return runUntilStopped(context, stopSignal =>
       watch
-        ? renderOnChanges(renderer, { view, changeTracker, subject }, invocation, stopSignal)
-        : renderOnce(renderer, invocation),
+        ? renderOnChanges(renderer, { view, changeTracker, subject, report }, invocation, stopSignal)
+        : renderOnce(renderer, invocation, report),
     );
   },
 });
@@ -118,11 +125,16 @@ interface WatchedKeys {
   readonly changeTracker: ChangeTracker;
   /** Names the template or the layers in messages. */
   readonly subject: string;
+  readonly report: FindingPrinter;
 }
 
-async function renderOnce(renderer: Renderer, invocation: Invocation): Promise<number> {
+async function renderOnce(
+  renderer: Renderer,
+  invocation: Invocation,
+  report: FindingPrinter,
+): Promise<number> {
   try {
-    return await writeOutput(await renderer.render(), invocation);
+    return await writeOutput(await renderer.render(), invocation, report);
   } catch (error) {
     return renderer.reportError(error);
   }
@@ -134,7 +146,7 @@ async function renderOnce(renderer: Renderer, invocation: Invocation): Promise<n
  */
 async function renderOnChanges(
   renderer: Renderer,
-  { view, changeTracker, subject }: WatchedKeys,
+  { view, changeTracker, subject, report }: WatchedKeys,
   invocation: Invocation,
   stopSignal: AbortSignal,
 ): Promise<number> {
@@ -144,7 +156,7 @@ async function renderOnChanges(
       const rendering = await withAnySignal([stopSignal], signal =>
         Promise.race([renderer.render(), whenAborted(signal)]),
       );
-      if (rendering !== undefined) await writeOutput(rendering, invocation);
+      if (rendering !== undefined) await writeOutput(rendering, invocation, report);
     } catch (error) {
       renderer.reportError(error);
     }
@@ -157,12 +169,18 @@ async function renderOnChanges(
 }
 
 /** Writes the result to the file or to standard output, and resolves with the exit status. */
-async function writeOutput({ content, saveCache }: Rendering, invocation: Invocation): Promise<number> {
+async function writeOutput(
+  { content, findings, decryptedKeys, saveCache }: Rendering,
+  invocation: Invocation,
+  report: FindingPrinter,
+): Promise<number> {
+  report(findings);
   const { out, check, then, watch } = invocation.flags;
   // A device such as /dev/stdout is written to directly. Replacing it would turn it into a regular file.
   const isFile = out !== undefined && (statSync(String(out), { throwIfNoEntry: false })?.isFile() ?? true);
   if (!isFile) {
     saveCache();
+    if (out === undefined) report(standardOutputCheck()(decryptedKeys));
     if (out === undefined) await write(content);
     else writeFileSync(String(out), content);
     return 0;
@@ -180,7 +198,9 @@ async function writeOutput({ content, saveCache }: Rendering, invocation: Invoca
     printError(`render: ${name} was not changed: ${quoteIfNeeded(String(check))} exited with ${checkStatus}`);
     return checkStatus;
   }
+  const isNew = !existsSync(String(out));
   atomicFile.commit();
+  if (isNew) report(findReadableFile(String(out), decryptedKeys));
   saveCache();
   await printConfirmation(invocation, `${name} is written`);
   const status = then === undefined ? 0 : await runShell(then);

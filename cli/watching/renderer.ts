@@ -1,7 +1,12 @@
 /* The interface between `render`, which writes and checks files, and the two sources of their content. */
 
+import type { Finding } from '../../src/config/findings.ts';
+
 export interface Rendering {
   readonly content: string | Buffer;
+  readonly findings: readonly Finding[];
+  /** The keys whose plain texts it may contain. */
+  readonly decryptedKeys: readonly string[];
   /** Saves the keys that it was made from to the cache file. */
   readonly saveCache: () => void;
 }

@@ -7,7 +7,9 @@ import { sortByKey } from '../../client/recipes/cached.ts';
 import { instanceOf, servicePrefix } from '../../client/recipes/services.ts';
 import type { EntryLookup, View } from '../../client/recipes/view.ts';
 import type { WatchTarget } from '../../client/recipes/watch.ts';
-import { isOutline } from '../../src/document/outline.ts';
+import { mayHoldCiphertext, secretsInValue } from '../../src/config/ciphertext.ts';
+import { layerOf, READERS, read } from '../../src/config/read.ts';
+import { findUndecrypted } from '../../src/config/read-findings.ts';
 import { readSmallFile } from '../../src/files/small-file.ts';
 import { decodeTextFile } from '../../src/files/text-file.ts';
 import { describeJsonFault } from '../../src/text/json-fault.ts';
@@ -69,10 +71,11 @@ export class TemplateRenderer implements Renderer {
   readonly #options: TemplateOptions;
   /** The keys and prefixes that stay watched while rendering fails, so that their next change triggers a retry. */
   #keptTargets: readonly WatchTarget[] = [];
-  /** How the current pass reads keys, and the names and data URLs that it has read. */
+  /** How the current pass reads keys, and the names, data URLs and ciphertexts that it has read. */
   #entriesOf: EntryLookup = () => undefined;
   #targets: WatchTarget[] = [];
   #binaryValues = new Set<string>();
+  #secrets: { readonly key: string }[] = [];
   #hasWarnedOfDataUrls = false;
 
   constructor(path: string, view: View, options: TemplateOptions) {
@@ -116,10 +119,12 @@ export class TemplateRenderer implements Renderer {
     if (result.isComplete || !this.hasTargets) this.#keptTargets = this.#targets;
     if ('error' in result) throw result.error;
     const { text } = result;
+    const findings = mayHoldCiphertext(text) ? findUndecrypted(this.#secrets) : [];
+    const rendering = { findings, decryptedKeys: this.#view.decryptedKeys, saveCache };
     if (this.#options.decodesBinary)
-      return { content: replaceWithBytes(text, this.#binaryValues), saveCache };
+      return { ...rendering, content: replaceWithBytes(text, this.#binaryValues) };
     this.#warnOfDataUrls(text);
-    return { content: text, saveCache };
+    return { ...rendering, content: text };
   }
 
   /**
@@ -131,6 +136,7 @@ export class TemplateRenderer implements Renderer {
     this.#entriesOf = entriesOf;
     this.#targets = [];
     this.#binaryValues = new Set();
+    this.#secrets = [];
     try {
       return { text: this.#engine.renderSync(template) };
     } catch (error) {
@@ -162,8 +168,10 @@ export class TemplateRenderer implements Renderer {
   #read(target: WatchTarget): Entry[] | undefined {
     this.#targets.push(target);
     const entries = this.#entriesOf(target);
-    for (const { value } of entries?.values() ?? [])
+    for (const { key, value } of entries?.values() ?? []) {
       if (value !== null && isDataUrl(value)) this.#binaryValues.add(value);
+      if (secretsInValue(key, value).length > 0) this.#secrets.push({ key });
+    }
     return entries && sortByKey(entries.values());
   }
 
@@ -178,12 +186,9 @@ export class TemplateRenderer implements Renderer {
   }
 
   #keysFilter(prefix: string): object[] {
-    const entries = (this.#read({ prefix }) ?? []).filter(({ key, value }) => !isOutline(key, value));
-    return entries.map(({ key, value }) => ({
-      key,
-      name: key.slice(prefix.length),
-      value,
-    }));
+    return read([layerOf(prefix, this.#read({ prefix }) ?? [])], READERS.template)
+      .values()
+      .map(({ key, text }) => ({ key, name: key.slice(prefix.length), value: text }));
   }
 
   #serviceFilter(name: string): readonly object[] {

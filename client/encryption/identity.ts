@@ -1,3 +1,4 @@
+import { armouredParts, isArmoured, mayHoldCiphertext } from '../../src/config/ciphertext.ts';
 import {
   type EncryptionPolicy,
   encryptedParts,
@@ -5,7 +6,7 @@ import {
   replaceParts,
   type ValuePart,
 } from '../../src/document/encrypted.ts';
-import { isJsonList, isJsonObject, jsonMembersOf } from '../../src/document/json-members.ts';
+import { isJsonList, isJsonObject } from '../../src/document/json-members.ts';
 import { readSmallFile } from '../../src/files/small-file.ts';
 import { describeSystemError, isSystemError } from '../../src/files/system-errors.ts';
 import { decodeTextFile } from '../../src/files/text-file.ts';
@@ -15,7 +16,6 @@ import { type ClientError, hasCode, localError } from '../errors.ts';
 import { decryptText } from './age.ts';
 
 const SECRET_KEY_START = 'AGE-SECRET-KEY-';
-const ARMOUR_START = '-----BEGIN AGE ENCRYPTED FILE-----';
 
 /** The fields of replies and watch updates that hold further entries. */
 const NESTED_FIELDS = ['entries', 'events', 'results'];
@@ -40,9 +40,17 @@ export class Identity {
     );
   }
 
-  /** Decrypts a value, or the encrypted members of a JSON object. Other values are returned as they are. */
-  async decrypt(key: string, value: string): Promise<string> {
-    return mayHoldCiphertext(value) ? this.#decryptParts(key, value, partsOf(key, value)) : value;
+  /**
+   * Decrypts a value, or the encrypted members of a JSON object. Other values are returned as they are, and so are the
+   * ciphertexts that are not used.
+   */
+  async decrypt(
+    key: string,
+    value: string,
+    isUsed = (_ciphertext: string): boolean => true,
+  ): Promise<string> {
+    const parts = armouredParts(key, value).filter(({ text }) => isUsed(text));
+    return parts.length === 0 ? value : this.#decryptParts(key, value, parts);
   }
 
   /** Decrypts only what these policies will encrypt again when the value of `source` is written to `key`. */
@@ -131,31 +139,12 @@ export class Identity {
   }
 }
 
-export function mayHoldCiphertext(value: string | null): value is string {
-  return value?.includes(ARMOUR_START) === true;
-}
-
 function isWhole(parts: readonly ValuePart[]): boolean {
   return parts.some(({ span }) => span === undefined);
 }
 
 function isDecryptionError(error: unknown): boolean {
   return hasCode(error, 'BAD_REQUEST') && error.op === 'decrypt';
-}
-
-/** Looser than `isCiphertext`, so that a truncated file is an error, and is not taken for a password. */
-function isArmoured(text: string): boolean {
-  return text.trimStart().startsWith(ARMOUR_START);
-}
-
-/** The armoured parts of a value. */
-function partsOf(key: string, value: string): ValuePart[] {
-  if (!isJsonObject(value) && !isJsonList(value)) return isArmoured(value) ? [{ key, text: value }] : [];
-  return [...jsonMembersOf(key, value)].flatMap(({ key: member, start, end }) =>
-    value[start] === '"'
-      ? { key: member, text: JSON.parse(value.slice(start, end)), span: [start, end] }
-      : [],
-  );
 }
 
 function readIdentityFile(path: string): string {

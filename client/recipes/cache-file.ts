@@ -74,13 +74,20 @@ export class CacheFile {
   readonly #path: string;
   readonly #owner: Owner;
   readonly #onWarning: (message: string) => void;
+  readonly #invalidKeysIn: (view: SavedView) => readonly string[];
   #lastWarning = '';
   #pending: SavedView | undefined;
   #lastWrite: { readonly at: number; readonly sections: SavedView['sections'] } | undefined;
   #timer: Timer | undefined;
   #isClosed = false;
 
-  constructor(context: ClientContext, path: string, onWarning: (message: string) => void) {
+  /** `invalidKeysIn` judges a file without that note, which 0.6.0 or another kind of reader has written. */
+  constructor(
+    context: ClientContext,
+    path: string,
+    onWarning: (message: string) => void,
+    invalidKeysIn = (_view: SavedView): readonly string[] => [],
+  ) {
     if (typeof path !== 'string' || path === '') {
       const message = 'the path of the cache file must be a string that is not empty';
       throw localError('BAD_REQUEST', message, { op: 'watch' }, { field: 'cacheFile' });
@@ -91,6 +98,7 @@ export class CacheFile {
     this.#path = resolve(path);
     this.#owner = { addresses, user, namespace: context.absoluteKey('') };
     this.#onWarning = onWarning;
+    this.#invalidKeysIn = invalidKeysIn;
   }
 
   /** Warns and returns undefined if the file cannot be used. */
@@ -109,7 +117,8 @@ export class CacheFile {
   save(view: SavedView): void {
     const { clock } = this.#context;
     // This view may be refused, so it must not displace a better one that is still waiting.
-    if (this.#pending !== undefined && findLoss(this.#pending, view) !== undefined) this.#flush();
+    if (this.#pending !== undefined && findLoss(this.#pending, view, this.#invalidKeysIn) !== undefined)
+      this.#flush();
     const elapsedMs = clock.now() - (this.#lastWrite?.at ?? Number.NEGATIVE_INFINITY);
     const isRefresh = view.sections === this.#lastWrite?.sections;
     this.#pending = view;
@@ -151,7 +160,7 @@ export class CacheFile {
     if (!hasSameTargets && this.#lastWrite === undefined) this.warnOfOtherTargets();
     const isSameCluster = saved.cluster === view.cluster;
     if (isSameCluster && saved.rev > view.rev) return false;
-    const loss = findLoss(saved, view);
+    const loss = findLoss(saved, view, this.#invalidKeysIn);
     if (loss !== undefined) {
       this.#warn(`keeps revision ${saved.rev}, because ${loss}`);
       return false;
@@ -229,7 +238,11 @@ export class CacheFile {
 }
 
 /** Why a view must not replace the saved one, although it is newer; undefined if it may. */
-function findLoss(saved: SavedView, view: SavedView): string | undefined {
+function findLoss(
+  saved: SavedView,
+  view: SavedView,
+  invalidKeysIn: (view: SavedView) => readonly string[],
+): string | undefined {
   const savedIds = new Set(saved.sections.map(({ target }) => idOfTarget(target)));
   // The saved view is of no use to a reader of other keys. But without any keys, a template reads fewer than usual.
   const targets = view.sections.map(({ target }) => target);
@@ -240,7 +253,10 @@ function findLoss(saved: SavedView, view: SavedView): string | undefined {
   // Within one cluster, someone has removed the keys, and an outage must not bring them back.
   if (saved.cluster !== view.cluster && isEmpty(view) && !isEmpty(saved))
     return 'the cluster has been replaced, and the new one has none of its keys; restore them, or delete the file';
-  const invalidKey = view.notes?.invalidKeys?.find(key => !saved.notes?.invalidKeys?.includes(key));
+  const invalidKeys = view.notes?.invalidKeys ?? [];
+  if (invalidKeys.length === 0) return undefined;
+  const alreadyInvalid = saved.notes?.invalidKeys ?? invalidKeysIn(saved);
+  const invalidKey = invalidKeys.find(key => !alreadyInvalid.includes(key));
   return invalidKey === undefined ? undefined : `${excerpt(invalidKey)} is invalid`;
 }
 

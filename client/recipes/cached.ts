@@ -1,5 +1,9 @@
+import { mayHoldCiphertext, secretsInValue } from '../../src/config/ciphertext.ts';
+import { ReportedFindings } from '../../src/config/findings.ts';
+import { findUndecrypted } from '../../src/config/read-findings.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import { excerpt } from '../../src/wire/text.ts';
+import { warnOfFindings } from '../config/report.ts';
 import type { Entry } from '../results.ts';
 import { type ClientContext, notifyListeners } from './context.ts';
 import { type CacheOptions, type Staleness, View } from './view.ts';
@@ -20,6 +24,7 @@ export class Cached {
   readonly #ready: Promise<void>;
   readonly #entries: ReadonlyMap<string, Entry>;
   readonly #listeners = new Set<(changes: readonly CacheChange[]) => void>();
+  readonly #reported = new ReportedFindings();
   #isReadyAwaited = false;
 
   /** `failsOnTimeout`: whether the timeout of the client limits the wait for `ready`. */
@@ -58,7 +63,10 @@ export class Cached {
 
   /** The value of a key; undefined if it does not exist or is not loaded yet. */
   get(key: string): string | undefined {
-    return this.#entries.get(key)?.value ?? undefined;
+    const value = this.#entries.get(key)?.value ?? undefined;
+    if (mayHoldCiphertext(value))
+      warnOfFindings(this.#reported.add(findUndecrypted(secretsInValue(key, value))));
+    return value;
   }
 
   /** A key with its value and revisions; undefined if it does not exist or is not loaded yet. */

@@ -1,17 +1,15 @@
 import { isDeepStrictEqual } from 'node:util';
 import { getOwn } from '../../src/collections/get-own.ts';
+import { type Finding, ReportedFindings } from '../../src/config/findings.ts';
+import { mayAffectAnyMember, READERS, read } from '../../src/config/read.ts';
+import type { LayerEntries } from '../../src/config/read-layer.ts';
 import { trimName } from '../../src/document/shape.ts';
 import { excerpt } from '../../src/wire/text.ts';
+import { warnOfFindings } from '../config/report.ts';
 import { localError } from '../errors.ts';
 import { type ClientContext, notifyListeners, warn } from './context.ts';
-import {
-  type Layer,
-  mayAffectAnySetting,
-  type SettingProblem,
-  SettingReader,
-  type Validator,
-} from './setting-reader.ts';
-import { describeHiddenKeys } from './surroundings.ts';
+import { type SettingProblem, SettingReader } from './setting-reader.ts';
+import type { Validator } from './setting-values.ts';
 import { type CacheOptions, type Staleness, View } from './view.ts';
 import type { CacheChange } from './view-feed.ts';
 
@@ -70,9 +68,6 @@ export function settings<Values extends object>(
   const directories = directoriesOf(prefixes);
   const validators = validate as Readonly<Record<string, Validator<unknown> | undefined>>;
   const listeners = new Set<(changes: readonly SettingChange<Values>[]) => void>();
-  const view = new View(context, { subject: directories.map(name => excerpt(name)).join(', '), cacheFile });
-  const { ready, entries } = view.follow(directories);
-  const layers = directories.map((prefix, index) => ({ prefix, entries: entries[index] }) as Layer);
   const current: Record<string, unknown> = {};
   const defineSetting = (name: string, value: unknown) =>
     Object.defineProperty(current, name, { value, enumerable: true, configurable: true });
@@ -80,7 +75,27 @@ export function settings<Values extends object>(
 
   const readers = new Map<string, SettingReader>();
   for (const [name, value] of Object.entries(defaults))
-    readers.set(name, new SettingReader(layers, name, value, getOwn(validators, name)));
+    readers.set(name, new SettingReader(name, value, getOwn(validators, name)));
+
+  const readLayers = (entriesOf: (prefix: string, index: number) => LayerEntries | undefined) =>
+    read(
+      directories.map((prefix, index) => ({ prefix, entries: entriesOf(prefix, index) ?? new Map() })),
+      READERS.settings,
+    );
+  const view = new View(context, {
+    subject: directories.map(name => excerpt(name)).join(', '),
+    cacheFile,
+    findSecrets(entriesOf) {
+      const reading = readLayers(entriesOf);
+      return [...readers.values()].flatMap(reader => reader.findSecrets(reading));
+    },
+    findInvalidKeys(entriesOf) {
+      const reading = readLayers(prefix => entriesOf({ prefix }));
+      return [...readers.values()].flatMap(reader => reader.findInvalidKeys(reading));
+    },
+  });
+  const { ready, entries } = view.follow(directories);
+  const reported = new ReportedFindings();
 
   const namesByPath = new Map<string, string[]>();
   for (const name of readers.keys())
@@ -97,16 +112,16 @@ export function settings<Values extends object>(
     );
     const changed: { name: string; value: unknown; before: unknown }[] = [];
     const problems: SettingProblem[] = [];
-    const names = [...paths].some(mayAffectAnySetting)
+    const names = [...paths].some(mayAffectAnyMember)
       ? readers.keys()
       : [...paths].flatMap(path => namesByPath.get(path) ?? []);
+    const reading = readLayers((_, index) => entries[index]);
+    const findings: Finding[] = [];
     for (const name of new Set(names)) {
       const reader = readers.get(name) as SettingReader;
       const knownProblems = new Set(reader.problems.map(({ message }) => message));
-      const knownHidden = new Set(reader.hidden.map(({ key }) => key));
-      const value = reader.read();
-      for (const warning of describeHiddenKeys(reader.hidden.filter(({ key }) => !knownHidden.has(key))))
-        warn(warning);
+      const value = reader.read(reading);
+      findings.push(...reader.findings);
       problems.push(
         ...reader.problems.filter(({ key, message }) => changedKeys.has(key) || !knownProblems.has(message)),
       );
@@ -114,6 +129,7 @@ export function settings<Values extends object>(
       changed.push({ name, value, before: current[name] });
       defineSetting(name, value);
     }
+    warnOfFindings(reported.add(findings));
     if (cacheFile !== undefined) view.checkpoint()({ invalidKeys: allProblems().map(({ key }) => key) });
     if (changed.length > 0)
       notifyListeners(listeners, changed as unknown as readonly SettingChange<Values>[]);

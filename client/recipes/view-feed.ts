@@ -1,5 +1,5 @@
 import { sleep } from '../../src/ports/clock.ts';
-import { type Identity, mayHoldCiphertext } from '../encryption/identity.ts';
+import type { StoredEntries, ViewSecrets } from '../config/view-secrets.ts';
 import { type ClientError, isQuotaExceeded } from '../errors.ts';
 import type { Entry, EventsUpdate, WatchEvent, WatchUpdate } from '../results.ts';
 import type { ClientContext } from './context.ts';
@@ -30,8 +30,6 @@ export interface FeedOwner {
   /** An attempt has failed. The feed retries until it is stopped. */
   onRetry(error: ClientError): void;
   onFailure(error: Error): void;
-  /** A new value of a loaded feed cannot be decrypted, so its key stays as it was. */
-  onUndecryptable(error: Error): void;
 }
 
 /**
@@ -57,9 +55,9 @@ export class Feed {
   refusal: ClientError | undefined;
   readonly #context: ClientContext;
   readonly #owner: FeedOwner;
-  readonly #identity: Identity | undefined;
-  /** Decryption is asynchronous and publishing is not, so entries and events are decrypted when they arrive. */
-  readonly #plainTexts = new WeakMap<Entry | WatchEvent, string | Error>();
+  readonly #secrets: ViewSecrets | undefined;
+  /** The published keys with ciphertext that the reader has not needed so far. */
+  readonly #sealedKeys = new Set<string>();
   #stopController = new AbortController();
   #held: EventsUpdate | undefined;
   /** Unpublished changes, where undefined is a removal. If `isComplete`, all other keys are removed too. */
@@ -69,12 +67,12 @@ export class Feed {
   #requestProgress: (() => void) | undefined;
   #requestedRev = UNREAD_REV;
 
-  constructor(context: ClientContext, target: WatchTarget, owner: FeedOwner, identity?: Identity) {
+  constructor(context: ClientContext, target: WatchTarget, owner: FeedOwner, secrets?: ViewSecrets) {
     this.#context = context;
     this.target = target;
     this.#owner = owner;
-    this.#identity = identity;
-    this.storedEntries = identity === undefined ? this.entries : new Map();
+    this.#secrets = secrets;
+    this.storedEntries = secrets === undefined ? this.entries : new Map();
   }
 
   get isRead(): boolean {
@@ -135,7 +133,6 @@ export class Feed {
     };
     const options = { initial: true, progress: true, signal };
     for await (const update of watch(this.#context, this.target, options, hooks)) {
-      if (this.#identity !== undefined) await this.#decrypt(this.#identity, update);
       if (signal.aborted) return;
       if (update.rev < this.rev) return this.#owner.onRewind();
       this.#receive(update, lastPageRev);
@@ -144,16 +141,6 @@ export class Feed {
         this.#owner.onUpdate();
       });
       if (signal.aborted) return;
-    }
-  }
-
-  /** Rejects if a value cannot be decrypted at the start. Later, one bad value must not stop all updates. */
-  async #decrypt(identity: Identity, update: WatchUpdate): Promise<void> {
-    for (const item of update.type === 'reset' ? update.entries : update.events) {
-      if (!('value' in item && mayHoldCiphertext(item.value))) continue;
-      const text = await identity.decrypt(item.key, item.value).catch((error: Error) => error);
-      if (text instanceof Error && !this.isLoaded) throw text;
-      this.#plainTexts.set(item, text);
     }
   }
 
@@ -185,25 +172,60 @@ export class Feed {
     this.#requestedRev = rev;
   }
 
-  /** `decrypted` has those of the entries, by key, that come from the cache file and were decrypted. */
-  stageAll(entries: readonly Entry[], decrypted?: ReadonlyMap<string, Entry>): void {
-    for (const entry of this.#identity && decrypted ? entries : [])
-      this.#plainTexts.set(entry, decrypted?.get(entry.key)?.value ?? '');
-    this.#staged = { changes: new Map(entries.map(entry => [entry.key, entry])), isComplete: true };
+  stageAll(entries: readonly Entry[]): void {
+    const changes = new Map<string, Entry | undefined>();
+    for (const entry of entries) {
+      // The entry that is already published may have been decrypted.
+      const published = this.storedEntries.get(entry.key);
+      changes.set(entry.key, isSameEntry(published, entry) ? published : entry);
+    }
+    this.#staged = { changes, isComplete: true };
   }
 
   stageUpTo(rev: number): void {
     if (this.#held === undefined || this.#held.rev > rev) return;
     this.#staged ??= { changes: new Map(), isComplete: false };
     const { changes } = this.#staged;
-    for (const event of this.#held.events) {
-      const entry = entryAfter(event, changes.get(event.key) ?? this.entries.get(event.key));
-      const text = this.#plainTexts.get(event);
-      if (entry !== undefined && text !== undefined) this.#plainTexts.set(entry, text);
-      changes.set(event.key, entry);
-    }
+    for (const event of this.#held.events)
+      changes.set(event.key, entryAfter(event, changes.get(event.key) ?? this.entries.get(event.key)));
     this.dueRev = Math.max(this.dueRev, this.#held.rev);
     this.#held = undefined;
+  }
+
+  /** The stored entries as they will be once the staged changes are published. */
+  get nextEntries(): StoredEntries {
+    const { changes = new Map<string, Entry | undefined>(), isComplete = false } = this.#staged ?? {};
+    const get = (key: string) =>
+      isComplete || changes.has(key) ? changes.get(key) : this.storedEntries.get(key);
+    return {
+      get,
+      values: () =>
+        [...new Set([...this.storedEntries.keys(), ...changes.keys()])].flatMap(key => get(key) ?? []),
+    };
+  }
+
+  /** Those of `nextEntries` that have ciphertext. */
+  get sealedEntries(): Entry[] {
+    const { get } = this.nextEntries;
+    return [...new Set([...this.#sealedKeys, ...(this.#staged?.changes.keys() ?? [])])]
+      .flatMap(key => get(key) ?? [])
+      .filter(entry => this.#secrets?.isSealed(entry));
+  }
+
+  /** Leaves out one of `nextEntries`. Its key stays as it is, unless that entry is the published one. */
+  discard(entry: Entry): void {
+    const published = this.storedEntries.get(entry.key);
+    this.#stage(entry.key, published === entry ? undefined : published);
+  }
+
+  /** Makes `publish` look at one of `nextEntries` again, because more of it has been decrypted. */
+  refresh(entry: Entry): void {
+    this.#stage(entry.key, entry);
+  }
+
+  #stage(key: string, entry: Entry | undefined): void {
+    this.#staged ??= { changes: new Map(), isComplete: false };
+    this.#staged.changes.set(key, entry);
   }
 
   /** Applies the staged changes, and returns those that made a difference. */
@@ -215,14 +237,11 @@ export class Feed {
     if (isComplete) for (const key of this.entries.keys()) if (!changes.has(key)) changes.set(key, undefined);
     const published: CacheChange[] = [];
     for (const [key, stored] of changes) {
-      if (isSameEntry(this.storedEntries.get(key), stored)) continue;
-      const text = stored && this.#plainTexts.get(stored);
-      if (text instanceof Error) {
-        this.#owner.onUndecryptable(text);
-        continue;
-      }
       const before = this.entries.get(key);
-      const entry = stored && text !== undefined ? { ...stored, value: text } : stored;
+      const entry = stored && (this.#secrets?.reveal(stored) ?? stored);
+      if (stored !== undefined && this.#secrets?.isSealed(stored)) this.#sealedKeys.add(key);
+      else this.#sealedKeys.delete(key);
+      if (isSameEntry(before, entry)) continue;
       setOrDelete(this.storedEntries, key, stored);
       setOrDelete(this.entries, key, entry);
       published.push({ key, entry, before, rev });

@@ -1,5 +1,7 @@
+import type { Secret } from '../../src/config/ciphertext.ts';
 import { formatAge, formatIsoTime } from '../../src/text/time.ts';
 import { backoffMs } from '../backoff.ts';
+import { type SecretFinder, ViewSecrets } from '../config/view-secrets.ts';
 import type { Identity } from '../encryption/identity.ts';
 import { type ClientError, localError } from '../errors.ts';
 import type { Entry } from '../results.ts';
@@ -44,6 +46,10 @@ export interface ViewOptions extends CacheOptions {
   readonly onWarning?: (message: string) => void;
   /** Default: that of the client. */
   readonly identity?: Identity | undefined;
+  /** Limits decryption to the secrets that the reader uses. Default: all are decrypted. */
+  readonly findSecrets?: SecretFinder | undefined;
+  /** The reader's `invalidKeys` among other entries, for a cache file that does not record them. */
+  readonly findInvalidKeys?: (entriesOf: EntryLookup) => string[];
 }
 
 /** Returns the entries of a key or prefix; undefined if the view has not loaded them. */
@@ -68,7 +74,7 @@ export class View {
   readonly #context: ClientContext;
   readonly #options: ViewOptions;
   readonly #file: CacheFile | undefined;
-  readonly #identity: Identity | undefined;
+  readonly #secrets: ViewSecrets | undefined;
   readonly #feeds = new Map<string, Feed>();
   readonly #listeners = new Set<(changes: readonly CacheChange[]) => void>();
   readonly #stopController = new AbortController();
@@ -84,6 +90,7 @@ export class View {
   #rereads = 0;
   #isAdvanceScheduled = false;
   #isProgressScheduled = false;
+  #isDecrypting = false;
   /** When a node last confirmed the published entries, and for which cluster and revision. */
   #confirmation: { readonly cluster: string; readonly rev: number; readonly confirmedAt: number } | undefined;
   #isFromFile = false;
@@ -91,11 +98,14 @@ export class View {
   #content: { sections?: readonly SavedSection[]; notes?: ReaderNotes | undefined } = {};
 
   constructor(context: ClientContext, options: ViewOptions) {
-    const { subject, cacheFile, onWarning = warn } = options;
+    const { subject, cacheFile, onWarning = warn, findSecrets, findInvalidKeys } = options;
     this.#context = context;
     this.#options = options;
-    this.#identity = options.identity ?? context.ageIdentity;
-    this.#file = cacheFile === undefined ? undefined : new CacheFile(context, cacheFile, onWarning);
+    const identity = options.identity ?? context.ageIdentity;
+    this.#secrets = identity && new ViewSecrets(identity, findSecrets);
+    const invalidKeysIn = ({ sections }: SavedView) => findInvalidKeys?.(lookupIn(sections)) ?? [];
+    this.#file =
+      cacheFile === undefined ? undefined : new CacheFile(context, cacheFile, onWarning, invalidKeysIn);
     this.#slowStartWarning = new SlowStartWarning(context, `the watch of ${subject}`);
     const unregister = context.endOnClose(async () => this.close());
     this.ended = new Promise<void>(resolve => onAbort(this.#stopController.signal, resolve)).then(() => {
@@ -120,6 +130,19 @@ export class View {
     const { confirmedAt } = this.#confirmation;
     const ageMs = Math.max(0, this.#context.clock.date() - confirmedAt);
     return { rev: this.rev, confirmedAt: new Date(confirmedAt), ageMs, isFromFile: this.#isFromFile };
+  }
+
+  /** The keys whose published values have been decrypted. */
+  get decryptedKeys(): string[] {
+    if (this.#secrets === undefined) return [];
+    return [...this.#feeds.values()].flatMap(({ entries, storedEntries }) =>
+      [...entries.values()].flatMap(({ key, value }) => (value === storedEntries.get(key)?.value ? [] : key)),
+    );
+  }
+
+  /** Decrypts secrets that `findSecrets` could not foresee, in a copy of some entries. Without an identity they stay. */
+  async decrypt(entries: readonly Entry[], secrets: readonly Secret[]): Promise<readonly Entry[]> {
+    return this.#secrets?.decryptCopies(entries, secrets) ?? entries;
   }
 
   /**
@@ -208,7 +231,7 @@ export class View {
     }
     for (const [id, target] of targets) {
       if (this.#feeds.has(id)) continue;
-      const feed = new Feed(this.#context, target, this.#feedOwner, this.#identity);
+      const feed = new Feed(this.#context, target, this.#feedOwner, this.#secrets);
       this.#feeds.set(id, feed);
       feed.start();
     }
@@ -226,8 +249,6 @@ export class View {
     onRewind: () => this.#restart(),
     onRetry: error => this.#handleRetry(error),
     onFailure: error => this.#fail(error),
-    onUndecryptable: ({ message }) =>
-      (this.#options.onWarning ?? warn)(`${message}; this change of the key is ignored`),
   };
 
   #fail(error: Error): void {
@@ -246,7 +267,7 @@ export class View {
     this.#isAdvanceScheduled = true;
     void Promise.resolve().then(() => {
       this.#isAdvanceScheduled = false;
-      if (!this.#stopController.signal.aborted) this.#advance();
+      if (!this.#stopController.signal.aborted && !this.#isDecrypting) this.#advance();
     });
   }
 
@@ -256,12 +277,14 @@ export class View {
     for (const feed of feeds) feed.stageUpTo(reachedRev);
     this.#dueRev = feeds.reduce((max, { dueRev }) => Math.max(max, dueRev), this.#dueRev);
     this.#latestEventRev = feeds.reduce((max, { heldRev = 0 }) => Math.max(max, heldRev), this.#dueRev);
+    const isWhole = reachedRev >= this.#dueRev;
+    const hasChanges = isWhole && feeds.some(feed => feed.hasStagedChanges);
+    // The feeds are not resumed meanwhile, so that the next revision does not join this one.
+    if (hasChanges && this.#startDecrypting(feeds)) return;
     for (const feed of feeds) if (this.#options.isLive !== false || feed.rev < this.#dueRev) feed.resume();
     if (feeds.some(feed => feed.isIdleBefore(this.#latestEventRev))) this.#scheduleProgressRequests();
 
-    const isWhole = reachedRev >= this.#dueRev;
     this.isCurrent = isWhole && feeds.every(feed => feed.isCurrent);
-    const hasChanges = isWhole && feeds.some(feed => feed.hasStagedChanges);
     if (isWhole) this.#rereads = 0;
     if (feeds.length > 0 && (hasChanges || this.isCurrent)) {
       const { identity, clock } = this.#context;
@@ -304,6 +327,55 @@ export class View {
     notifyListeners(this.#listeners, changes);
   }
 
+  // ---- Decrypting ----
+
+  /** Returns false if the reader needs no further secret. Otherwise the view advances again once they are decrypted. */
+  #startDecrypting(feeds: readonly Feed[]): boolean {
+    const secrets = this.#secrets;
+    if (secrets === undefined) return false;
+    const owners = new Map(feeds.flatMap(feed => feed.sealedEntries.map(entry => [entry, feed] as const)));
+    const used = secrets.selectUsed(
+      [...owners.keys()],
+      prefix => this.#feeds.get(idOfTarget({ prefix }))?.nextEntries,
+    );
+    if (used.length === 0) return false;
+    const decryptAll = async () => {
+      for (const sealed of used) {
+        const error = await secrets.decrypt(sealed).catch((failure: Error) => failure);
+        if (this.#stopController.signal.aborted) return;
+        this.#stageDecrypted(owners.get(sealed.entry) as Feed, sealed.entry, error ?? undefined);
+      }
+    };
+    this.#isDecrypting = true;
+    void decryptAll().then(() => {
+      this.#isDecrypting = false;
+      this.#scheduleAdvance();
+    });
+    return true;
+  }
+
+  /** A value that cannot be decrypted is an error at the start. Later, one bad value must not stop all updates. */
+  #stageDecrypted(feed: Feed, entry: Entry, error: Error | undefined): void {
+    const isSelected = this.#feeds.get(idOfTarget(feed.target)) === feed;
+    if (!isSelected || !feed.isRead || feed.nextEntries.get(entry.key) !== entry) return;
+    if (error === undefined) feed.refresh(entry);
+    else if (!feed.isLoaded) this.#fail(error);
+    else {
+      feed.discard(entry);
+      (this.#options.onWarning ?? warn)(`${error.message}; this change of the key is ignored`);
+    }
+  }
+
+  async #decryptSaved(secrets: ViewSecrets, { sections }: SavedView): Promise<void> {
+    const entriesOf = lookupIn(sections);
+    for (;;) {
+      const sealed = sections.flatMap(({ entries }) => entries.filter(entry => secrets.isSealed(entry)));
+      const used = secrets.selectUsed(sealed, prefix => entriesOf({ prefix }));
+      if (used.length === 0) return;
+      for (const entry of used) await secrets.decrypt(entry);
+    }
+  }
+
   // ---- Starting without the cluster ----
 
   #handleRetry(error: ClientError): void {
@@ -311,31 +383,30 @@ export class View {
     // The cache file is for outages, and an exceeded quota or rate limit is not one.
     const saved = error.code === 'LIMIT_REACHED' ? undefined : this.#file?.load();
     const isStarting = () => this.#slowStartWarning !== undefined && !this.#stopController.signal.aborted;
-    const start = (decrypted = saved?.sections ?? []) => {
-      if (!isStarting() || (saved !== undefined && this.#startFromFile(saved, decrypted, error))) return;
+    const start = () => {
+      if (!isStarting() || (saved !== undefined && this.#startFromFile(saved, error))) return;
       if (this.#context.failFast || this.#options.timesOut?.()) this.#fail(error);
       else this.#slowStartWarning?.recordFailure(error);
     };
-    const identity = this.#identity;
-    if (saved === undefined || identity === undefined) start();
+    if (saved === undefined || this.#secrets === undefined) start();
     else
-      Promise.all(saved.sections.map(section => identity.decryptAll(section)))
+      this.#decryptSaved(this.#secrets, saved)
         .then(start)
         .catch(failure => isStarting() && this.#fail(failure));
   }
 
   /** Returns false if the file is for other keys. */
-  #startFromFile(saved: SavedView, decrypted: readonly SavedSection[], cause: ClientError): boolean {
+  #startFromFile(saved: SavedView, cause: ClientError): boolean {
     const file = this.#file as CacheFile;
     const { sections, notes, ...confirmation } = saved;
     const entriesById = new Map(sections.map(({ target, entries }) => [idOfTarget(target), entries]));
-    const decryptedById = new Map(
-      decrypted.map(({ target, entries }) => [
-        idOfTarget(target),
-        new Map(entries.map(entry => [entry.key, entry])),
+    const revealedById = new Map(
+      [...entriesById].map(([id, entries]) => [
+        id,
+        new Map(entries.map(entry => [entry.key, this.#secrets?.reveal(entry) ?? entry])),
       ]),
     );
-    const { targets } = traceLookups(this.#reader, id => decryptedById.get(id));
+    const { targets } = traceLookups(this.#reader, id => revealedById.get(id));
     if (!hasTargets(saved, [...targets.values()])) {
       file.warnOfOtherTargets();
       return false;
@@ -344,7 +415,7 @@ export class View {
     this.#slowStartWarning = undefined;
     this.#select(targets);
     this.#restart();
-    for (const [id, feed] of this.#feeds) feed.stageAll(entriesById.get(id) ?? [], decryptedById.get(id));
+    for (const [id, feed] of this.#feeds) feed.stageAll(entriesById.get(id) ?? []);
     this.#confirmation = confirmation;
     this.#isFromFile = true;
     this.notesFromFile = notes;
@@ -356,6 +427,16 @@ export class View {
     this.#publish(saved.rev);
     return true;
   }
+}
+
+function lookupIn(sections: readonly SavedSection[]): EntryLookup {
+  const entriesById = new Map(
+    sections.map(({ target, entries }) => [
+      idOfTarget(target),
+      new Map(entries.map(entry => [entry.key, entry])),
+    ]),
+  );
+  return target => entriesById.get(idOfTarget(target));
 }
 
 /** Calls a reader, and records what it looks up, by id. */

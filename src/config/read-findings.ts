@@ -1,12 +1,35 @@
-/* What `read` can find. */
-import { type Describers, listKeys } from './wording.ts';
+/* What `read` and its readers can find. */
+import type { Secret } from './ciphertext.ts';
+import { type Describers, listKeys, quoteKey } from './wording.ts';
 
-/** A reader without an identity returns these values as ciphertext. */
-export type ReadFinding = { readonly code: 'not-decrypted'; readonly keys: readonly string[] };
+export type ReadFinding =
+  /** A reader without an identity returns these values as ciphertext. */
+  | { readonly code: 'not-decrypted'; readonly keys: readonly string[] }
+  /** The plain texts of these keys were written to a new file that all users can read. No `file` is standard output. */
+  | { readonly code: 'readable-file'; readonly keys: readonly string[]; readonly file: string | undefined }
+  /** `env` has variables for these keys, which the document lacks because those of `hiddenBy` take their place. */
+  | {
+      readonly code: 'hidden-variable';
+      readonly keys: readonly string[];
+      readonly hiddenBy: readonly string[];
+    };
 
 export const READ_DESCRIBERS: Describers<ReadFinding> = {
   'not-decrypted': ({ keys }, audience) => {
     const remedy = audience === 'library' ? 'connect with the option identity' : 'pass --identity';
     return `ciphertext is used as the value of ${listKeys(keys)}; to decrypt it, ${remedy}`;
   },
+  'readable-file': ({ keys, file }) => {
+    const name = file === undefined ? 'the output file' : quoteKey(file);
+    return `other users can read the decrypted ${listKeys(keys)} in ${name}; run chmod go-rwx on it, or set umask 077 first`;
+  },
+  'hidden-variable': ({ keys, hiddenBy }) =>
+    `the variables include ${listKeys(keys)}, which settings and render drop because of ${listKeys(hiddenBy)}; remove or rename one of them`,
 };
+
+/** The finding about the secrets in the result of a reader, if there are any. */
+export function findUndecrypted(secrets: readonly Pick<Secret, 'key'>[]): ReadFinding[] {
+  return secrets.length === 0
+    ? []
+    : [{ code: 'not-decrypted', keys: [...new Set(secrets.map(({ key }) => key))] }];
+}

@@ -11,11 +11,10 @@
  * between them, and every value hides the keys below it. Elsewhere a `Shape` is used to guess.
  *
  * A `null` or `{}` with keys below it is the one case on which readers differ, each as it was released: a schema checks
- * the keys (`visibleText`), `settings` and `layers.ts` take the value (`text`), and a file has both (`toTree`). So
- * `change.ts` removes such a placeholder when it adds a member, and otherwise reports it.
+ * the keys (`visibleText`), and the other readers have options (src/config/read.ts). So a plan
+ * removes such a placeholder when it adds a member, and otherwise reports it.
  */
 import { isObject } from '../wire/json.ts';
-import { byCodePoint } from '../wire/key-order.ts';
 import { flatten } from './flatten.ts';
 import {
   directoryOutlinedBy,
@@ -33,10 +32,8 @@ import {
   type ConfigNode,
   type JsonParser,
   Literal,
-  parsePlainJson,
   treeOf,
   unlessTooComplex,
-  unquotedValue,
 } from './tree.ts';
 
 /** Whether a text stands for a member that has no keys. */
@@ -186,31 +183,6 @@ export class Document {
     }
     return node;
   }
-
-  /**
-   * Converts the document to the tree of a file. An object with an outline appears as applications see it. For the rest,
-   * `flatten` with the same shape returns the same keys:
-   * - A stored JSON object stays a string.
-   * - If `db` has both a value and keys below it, those keys are listed under the name `db/`.
-   * - A list such as `[1.0]` stays a string, unless `parseJson` preserves its spelling.
-   *
-   * A file cannot represent the root key, or a path whose first segment is empty.
-   */
-  toTree(parseJson: JsonParser = parsePlainJson): ConfigMap {
-    return treeOfMembers(this.root, 0, parseJson);
-  }
-
-  /** The keys that `toTree` leaves out because a value hides them, each with the key of that value. */
-  hiddenKeys(): Map<string, string> {
-    const hidden = new Map<string, string>();
-    const pending: [node: DocumentNode, hiddenBy: string | undefined][] = [[this.root, undefined]];
-    for (const [{ key, text, members, isExact }, hiddenBy] of pending) {
-      if (text !== undefined && hiddenBy !== undefined) hidden.set(key, hiddenBy);
-      const hides = hiddenBy ?? (isExact && text !== undefined ? key : undefined);
-      for (const member of members?.values() ?? []) pending.push([member, hides]);
-    }
-    return hidden;
-  }
 }
 
 /**
@@ -237,38 +209,4 @@ function leavesOf(object: object, text: string): Map<string, string> {
     if (!isObject(value)) leaves.set(path, text);
     else for (const [name, member] of Object.entries(value)) pending.push([`${path}/${name}`, member]);
   return leaves;
-}
-
-function treeOfMembers(parent: DocumentNode, depth: number, parseJson: JsonParser): ConfigMap {
-  const members = [...(parent.members ?? [])];
-  // Other members were added in the order of their keys, but a null has none.
-  if (parent.outline !== undefined) members.sort(([a], [b]) => byCodePoint(a, b));
-  const tree: ConfigMap = new Map();
-  for (const [name, member] of members) {
-    const { text, shape } = member;
-    if (member.isExact && member.visibleText !== undefined) {
-      tree.set(name, member.valueTree(parseJson));
-      continue;
-    }
-    if (text !== undefined) tree.set(name, treeOfText(text, shape, depth, parseJson));
-    if (member.members !== undefined)
-      tree.set(text === undefined ? name : `${name}/`, treeOfMembers(member, depth + 1, parseJson));
-  }
-  return tree;
-}
-
-/** Converts a stored text to a number, boolean, list or empty value only if `flatten` would return the same text. */
-function treeOfText(text: string, shape: Shape, depth: number, parseJson: JsonParser): ConfigNode {
-  const value = readValue(text, shape.types);
-  if (typeof value === 'string') return text;
-  if (text === 'null' && shape.whenEmpty('null') === 'store') return null;
-  if (text === '{}' && shape.whenEmpty('object') === 'store') return new Map();
-  if (!Array.isArray(value)) return unquotedValue(text);
-  const list = unlessTooComplex(() => {
-    // Throws unless the list fits at this depth of a file, whose parser counts two more levels.
-    treeOf(value, depth + 2);
-    const items = parseJson(text);
-    return flatten([new Map([['list', items]])]).values.get('list') === text ? items : undefined;
-  });
-  return list ?? text;
 }

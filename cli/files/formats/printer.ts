@@ -1,6 +1,7 @@
 /* Prints a document such that `parse` of its format, and other programs, read the same tree from it. */
 import { Scalar, type ScalarTag, visit, Document as YamlDocument } from 'yaml';
-import type { Document } from '../../../src/document/document.ts';
+import { type Member, treeOfMembers } from '../../../src/config/read-member.ts';
+import type { StoredValue } from '../../../src/config/read-place.ts';
 import { type ConfigMap, type ConfigNode, DocumentError, Literal } from '../../../src/document/tree.ts';
 import { parse as parseJson } from './json.ts';
 import { SettingsError } from './tree.ts';
@@ -21,15 +22,33 @@ const LITERAL_TAG: ScalarTag = {
 const FRAGILE_SPACE = /^\s| $|(?![ \n])[\s\p{Cf}]| \n|\n\n$/u;
 /** The merge key and the default value of YAML 1.1. Without quotes, PyYAML refuses the whole file. */
 const YAML_1_1_INDICATOR = /^(?:<<|=)$/;
+/** The numbers of JSON, TOML and YAML 1.2 that YAML 1.1 takes for strings: its floats need a dot and a signed exponent. */
+const FLOAT_OF_YAML_1_2 = /^[-+]?(?:[\d_]+[eE][-+]?\d+|[\d_]*\.[\d_]*[eE]\d+)$/;
+const INTEGER_OF_YAML_1_2 = /^0o[0-7]+$/;
 
-export function printDocument(document: Document, format: 'yaml' | 'json', escapeLine: Escaper): string {
-  return printTree(document.toTree(parseStoredJson), format, escapeLine);
+export function printDocument(document: Member, format: 'yaml' | 'json', escapeForOutput: Escaper): string {
+  const escapeLine = (line: string) => escapeNoncharacters(escapeForOutput(line));
+  const text =
+    format === 'json'
+      ? `${printJson(treeOfMembers(document), '')}\n`
+      : printYaml(treeOfMembers(document, tagKnownNumbers), escapeLine);
+  return text.split('\n').map(escapeLine).join('\n');
 }
 
-export function printTree(tree: ConfigMap, format: 'yaml' | 'json', escapeForOutput: Escaper): string {
-  const escapeLine = (line: string) => escapeNoncharacters(escapeForOutput(line));
-  const text = format === 'json' ? `${printJson(tree, '')}\n` : printYaml(tree, escapeLine);
-  return text.split('\n').map(escapeLine).join('\n');
+/** A guessed number, such as the commit `4512e34`, is left to the reader of the file. */
+function tagKnownNumbers(value: ConfigNode, source: StoredValue | undefined): ConfigNode {
+  const isKnown = source !== undefined && (source.node.isTyped || source.node.shape.types !== undefined);
+  return isKnown ? tagNumbers(value) : value;
+}
+
+/** A tag, unlike another spelling, makes a number one for every parser and still imports as the stored text. */
+function tagNumbers(node: ConfigNode): ConfigNode {
+  if (Array.isArray(node)) return node.map(tagNumbers);
+  if (node instanceof Map) return new Map([...node].map(([name, member]) => [name, tagNumbers(member)]));
+  if (!(node instanceof Literal)) return node;
+  const { text, spelling } = node;
+  if (FLOAT_OF_YAML_1_2.test(spelling)) return new Literal(text, `!!float ${spelling}`);
+  return INTEGER_OF_YAML_1_2.test(spelling) ? new Literal(text, `!!int ${spelling}`) : node;
 }
 
 /** YAML does not allow these two in a file (§5.1). */

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
+import type { SettingProblem, Validator } from '../../../client/client.ts';
 import { Cached } from '../../../client/recipes/cached.ts';
-import type { SettingProblem, Validator } from '../../../client/recipes/setting-reader.ts';
 import { settings } from '../../../client/recipes/settings.ts';
 import { long } from '../../shared/long.ts';
 import { failureOf } from '../../shared/scripted-server.ts';

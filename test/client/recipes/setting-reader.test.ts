@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { SettingReader } from '../../../client/recipes/setting-reader.ts';
+import { READERS, read } from '../../../src/config/read.ts';
 import { collect } from '../../shared/scripted-server.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -25,8 +26,8 @@ describe(
         scans += 1;
         return values();
       };
-      const reader = new SettingReader([{ prefix: '/app/', entries }], 'tenants', {}, undefined);
-      expect(reader.read()).to.deep.equal(tenants);
+      const reader = new SettingReader('tenants', {}, undefined);
+      expect(reader.read(read([{ prefix: '/app/', entries }], READERS.settings))).to.deep.equal(tenants);
       expect(scans).to.equal(1);
     });
 

@@ -1,5 +1,7 @@
 import { expect } from 'chai';
 import { Rng } from '../../../sim/core/rng.ts';
+import { layerOf, READERS, read } from '../../../src/config/read.ts';
+import { treeOfMembers } from '../../../src/config/read-member.ts';
 import { Document, expandValue } from '../../../src/document/document.ts';
 import { flatten } from '../../../src/document/flatten.ts';
 import { ANY_SHAPE, type JsonType, jsonTypeOf, type Shape, trimName } from '../../../src/document/shape.ts';
@@ -117,9 +119,9 @@ describe('the keys of a document', () => {
         Array.from({ length: 6 }, () => [[rng.pick(['a', 'b']), ...segments()].join('/'), rng.pick(texts)]),
       );
       const shape = rng.pick(shapes);
-      const document = new Document('/p/', shape);
-      for (const [path, text] of values) document.add(`/p/${path}`, text);
-      expect(flatten([document.toTree()], shape).values, `seed ${seed}`).to.deep.equal(values);
+      const entries = [...values].map(([path, value]) => ({ key: `/p/${path}`, value }));
+      const tree = treeOfMembers(read([layerOf('/p/', entries, shape)], READERS.export).document());
+      expect(flatten([tree], shape).values, `seed ${seed}`).to.deep.equal(values);
     }
   });
 });

@@ -1,7 +1,9 @@
 /* What a document loses when it is stored as keys without outlines. */
-import { Document } from './document.ts';
-import type { Shape } from './shape.ts';
-import { type ConfigMap, type ConfigNode, isBlank, type JsonParser, Literal } from './tree.ts';
+
+import type { Shape } from '../document/shape.ts';
+import { type ConfigMap, type ConfigNode, isBlank, type JsonParser, Literal } from '../document/tree.ts';
+import { layerOf, READERS, read } from './read.ts';
+import { treeOfMembers } from './read-member.ts';
 
 /** The paths of the values in a file that an export of its keys would change, rename or leave out. */
 export function findLosses(
@@ -12,7 +14,8 @@ export function findLosses(
   hasEmptyStrings = false,
 ): string[] {
   const entries = [...values].map(([path, value]) => ({ key: `/${path}`, value }));
-  return lossesIn(file, Document.of('/', entries, shape).toTree(parseJson), '', hasEmptyStrings);
+  const exported = read([layerOf('/', entries, shape)], READERS.export, parseJson).document();
+  return lossesIn(file, treeOfMembers(exported), '', hasEmptyStrings);
 }
 
 function lossesIn(file: ConfigMap, exported: ConfigMap, prefix: string, hasEmptyStrings: boolean): string[] {

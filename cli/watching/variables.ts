@@ -1,0 +1,92 @@
+/* The environment variables of some layers. */
+import { type Secret, secretsInValue } from '../../src/config/ciphertext.ts';
+import { type LayerValue, READERS, type Reading, read } from '../../src/config/read.ts';
+import { findUndecrypted, type ReadFinding } from '../../src/config/read-findings.ts';
+import type { Layer } from '../../src/config/read-layer.ts';
+import { UsageError } from '../program/command-spec.ts';
+import { quoteIfNeeded } from '../program/output.ts';
+
+/** Variables that a key must not override by accident, because most programs depend on them. */
+const RESERVED_VARIABLES: ReadonlySet<string> = new Set([
+  ...['PATH', 'HOME', 'SHELL'],
+  ...(process.platform === 'win32' ? ['COMSPEC', 'PATHEXT', 'SYSTEMROOT', 'USERPROFILE', 'WINDIR'] : []),
+]);
+
+export type Variables = Readonly<Record<string, string>>;
+
+export class Environment {
+  /** The key that each variable comes from. */
+  readonly sources: ReadonlyMap<string, LayerValue>;
+  readonly #reading: Reading;
+  readonly #values: readonly LayerValue[];
+
+  constructor(layers: readonly Layer[]) {
+    this.#reading = read(layers, READERS.env);
+    this.#values = this.#reading.values();
+    this.sources = new Map(this.#values.map(value => [nameOf(value), value]));
+  }
+
+  get variables(): Variables {
+    return Object.fromEntries([...this.sources].map(([name, { text }]) => [name, text]));
+  }
+
+  /** The ciphertexts in the variables. */
+  get secrets(): Secret[] {
+    return [...this.sources.values()].flatMap(({ key, text }) => secretsInValue(key, text));
+  }
+
+  get findings(): ReadFinding[] {
+    const hidden = Array.from({ length: this.#reading.layerCount }, (_, index) =>
+      this.#reading.hiddenKeys(index),
+    );
+    const [keys, hiddenBy] = [[] as string[], new Set<string>()];
+    for (const { key, layerIndex } of this.sources.values()) {
+      const hider = hidden[layerIndex]?.get(key);
+      if (hider === undefined) continue;
+      keys.push(key);
+      hiddenBy.add(hider);
+    }
+    const findings = findUndecrypted(this.secrets);
+    return keys.length === 0
+      ? findings
+      : [...findings, { code: 'hidden-variable', keys, hiddenBy: [...hiddenBy] }];
+  }
+
+  /** Throws if a key cannot become a variable, or two of one layer have one name. */
+  check({ allowsReserved = false } = {}): void {
+    const earlier = new Map<string, LayerValue>();
+    for (const value of this.#values) {
+      const name = nameOf(value);
+      checkVariable(name, value, allowsReserved);
+      const other = earlier.get(name);
+      if (other?.layerIndex === value.layerIndex)
+        throw new UsageError(
+          `env: ${quoteIfNeeded(other.key)} and ${quoteIfNeeded(value.key)} would both be ${name}: rename one`,
+        );
+      earlier.set(name, value);
+    }
+  }
+}
+
+function pathOf({ prefix, key }: LayerValue): string {
+  return key.slice(prefix.length).replace(/^\/+/, '');
+}
+
+function nameOf(value: LayerValue): string {
+  return pathOf(value)
+    .toUpperCase()
+    .replace(/[^A-Z0-9_]/g, '_')
+    .replace(/^(?=\d)/, '_');
+}
+
+function checkVariable(name: string, value: LayerValue, allowsReserved: boolean): void {
+  const key = quoteIfNeeded(value.key);
+  if (name === '')
+    throw new UsageError(`env: ${key} has no characters after the prefix for a name: use a shorter prefix`);
+  if (!allowsReserved && RESERVED_VARIABLES.has(name) && pathOf(value) !== name)
+    throw new UsageError(
+      `env: ${key} would replace ${name}, which every command needs: rename the key, or name it ${name} if that is intended`,
+    );
+  if (value.text.includes('\0'))
+    throw new UsageError(`env: the value of ${key} contains a NUL character, which no variable can have`);
+}

@@ -1,0 +1,92 @@
+/* Parses and validates the value of one setting. */
+import type { StoredValue } from '../../src/config/read-place.ts';
+
+/**
+ * The part of a Standard Schema validator (https://standardschema.dev) that the client uses. Schemas of zod, valibot
+ * and arktype implement it.
+ */
+export interface Validator<Value> {
+  readonly '~standard': {
+    readonly version: 1;
+    readonly vendor: string;
+    readonly validate: (value: unknown) => Validated<Value> | Promise<Validated<Value>>;
+  };
+}
+
+type Validated<Value> =
+  | { readonly value: Value; readonly issues?: undefined }
+  | { readonly issues: readonly { readonly message: string }[] };
+
+export type ParseResult = { readonly value: unknown } | { readonly problem: string };
+
+const BOOLEAN_WORDS: ReadonlyMap<string, boolean> = new Map([
+  ['true', true],
+  ['yes', true],
+  ['on', true],
+  ['1', true],
+  ['false', false],
+  ['no', false],
+  ['off', false],
+  ['0', false],
+]);
+
+export function validate(value: unknown, validator: Validator<unknown> | undefined): ParseResult {
+  if (validator === undefined) return { value };
+  try {
+    const result = validator['~standard'].validate(value);
+    if (result instanceof Promise) {
+      result.catch(() => {});
+      return { problem: 'cannot be checked: its validator is asynchronous, and must not be' };
+    }
+    if (result.issues === undefined) return { value: result.value };
+    return { problem: `is not valid (${result.issues.map(({ message }) => message).join('; ')})` };
+  } catch (error) {
+    return { problem: `cannot be checked: its validator has thrown ${error}` };
+  }
+}
+
+/** An exact null is valid only for a null default, which takes the type that the document gives. */
+export function parseStored({ text, node }: StoredValue, defaultValue: unknown): ParseResult {
+  const kind = kindOf(defaultValue);
+  if (text === undefined) return kind === 'null' ? { value: null } : { problem: 'is null' };
+  if (node.isExact && kind === 'null') return { value: node.toJSON() };
+  const isYamlNumber = node.type === 'yaml' && typeof defaultValue === 'number';
+  return parseLikeDefault(isYamlNumber ? String(node.toJSON()) : text, defaultValue);
+}
+
+function parseLikeDefault(text: string, defaultValue: unknown): ParseResult {
+  if (typeof defaultValue === 'string') return { value: text };
+  const trimmed = text.trim();
+  if (typeof defaultValue === 'number') {
+    const value = Number(trimmed);
+    return trimmed !== '' && Number.isFinite(value) ? { value } : { problem: 'is not a number' };
+  }
+  if (typeof defaultValue === 'boolean') {
+    const value = BOOLEAN_WORDS.get(trimmed.toLowerCase());
+    return value === undefined ? { problem: 'is neither true nor false' } : { value };
+  }
+  let value: unknown;
+  try {
+    value = JSON.parse(text);
+  } catch {
+    return { problem: 'is not JSON' };
+  }
+  // The value must have the same JSON type as the default, unless the default is null.
+  const kind = kindOf(defaultValue);
+  return kind === 'null' || kindOf(value) === kind
+    ? { value }
+    : { problem: `is not ${KIND_DESCRIPTIONS[kind]}` };
+}
+
+const KIND_DESCRIPTIONS = {
+  array: 'a JSON array',
+  object: 'a JSON object',
+  null: 'null',
+  other: 'of the right kind',
+};
+
+export function kindOf(value: unknown): keyof typeof KIND_DESCRIPTIONS {
+  if (value === null || value === undefined) return 'null';
+  if (Array.isArray(value)) return 'array';
+  return typeof value === 'object' ? 'object' : 'other';
+}

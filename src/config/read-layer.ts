@@ -1,0 +1,216 @@
+/* One layer, read with the names and types that its keys will have once the layers are promoted into one prefix. */
+import { Document, type DocumentNode } from '../document/document.ts';
+import {
+  directoriesOf,
+  directoryOutlinedBy,
+  isObjectListed,
+  type Member as ListedMember,
+  type Outline,
+  type OutlineLookup,
+  outlinesIn,
+  recordedOrderOf,
+} from '../document/outline.ts';
+import { rootKeyOf } from '../document/paths.ts';
+import { type Shape, trimName } from '../document/shape.ts';
+import { byCodePoint } from '../wire/key-order.ts';
+
+export interface LayerEntry {
+  readonly key: string;
+  readonly value: string | null;
+}
+
+/** The part of a `Map` from keys to entries that `read` needs. */
+export interface LayerEntries {
+  get(key: string): LayerEntry | undefined;
+  values(): Iterable<LayerEntry>;
+}
+
+export interface Layer {
+  readonly prefix: string;
+  /** All keys with the prefix, in any order. */
+  readonly entries: LayerEntries;
+  /** What the schemas say about the document. */
+  readonly shape?: Shape | undefined;
+}
+
+/** Looks keys up directly where it can, so that reading one setting does not scan the layer. */
+export class LayerReader {
+  readonly prefix: string;
+  readonly index: number;
+  readonly #layer: Layer;
+  /** All layers, lowest first. */
+  readonly #stack: readonly LayerReader[];
+  readonly #ownOutlines: OutlineLookup;
+  readonly #outlines = new Map<string, Outline | undefined>();
+  readonly #subtrees = new Map<string, DocumentNode>();
+  #directories: ReadonlySet<string> | undefined;
+
+  static stackOf(layers: readonly Layer[]): LayerReader[] {
+    const stack: LayerReader[] = [];
+    for (const layer of layers) stack.push(new LayerReader(layer, stack));
+    return stack;
+  }
+
+  private constructor(layer: Layer, stack: readonly LayerReader[]) {
+    this.prefix = layer.prefix;
+    this.index = stack.length;
+    this.#layer = layer;
+    this.#stack = stack;
+    this.#ownOutlines = outlinesIn(key => this.#textOf(key));
+  }
+
+  /** The entries that are not outlines, in the order of their keys. */
+  values(): LayerEntry[] {
+    return sorted([...this.#layer.entries.values()].filter(({ key }) => !this.#isOutline(key)));
+  }
+
+  /** The node of a key, without its members. */
+  nodeAt(key: string): DocumentNode {
+    const node = this.#newDocument().nodeAt(key);
+    node.text = this.#textOf(key);
+    return node;
+  }
+
+  /** The node of a key, with everything below it. This scans the layer. */
+  subtreeAt(key: string): DocumentNode {
+    const known = this.#subtrees.get(key);
+    if (known !== undefined) return known;
+    const [document, directory] = [this.#newDocument(), `${key}/`];
+    const isRoot = key === rootKeyOf(this.prefix);
+    const entries = [...this.#layer.entries.values()].filter(
+      entry => isRoot || entry.key === key || entry.key.startsWith(directory),
+    );
+    for (const entry of sorted(entries)) this.#add(document, entry);
+    const node = document.nodeAt(key);
+    this.#subtrees.set(key, node);
+    return node;
+  }
+
+  /**
+   * The key that an outline lists for a name, or `directory + name` if the layer has data there. Otherwise the name loses
+   * its outer slashes, as in `raftline import`.
+   */
+  keyOf(directory: string, name: string): string {
+    for (const [path, member] of this.#outlineOf(directory) ?? [])
+      if (member.name === name) return directory + path;
+    const key = directory + name;
+    return trimName(name) === name || this.#textOf(key) !== undefined || this.#hasKeysBelow(key)
+      ? key
+      : directory + trimName(name);
+  }
+
+  /** Whether this layer or a lower one has an outline for a directory. */
+  isExact(directory: string): boolean {
+    return this.#stack.some(
+      layer => layer.index <= this.index && layer.#ownOutlines(this.#keyIn(layer, directory)) !== undefined,
+    );
+  }
+
+  /** Whether the outlines of this layer itself decide the name and the type of a value. */
+  describes(key: string): boolean {
+    const directories = [
+      this.prefix,
+      ...directoriesOf(key).filter(({ length }) => length > this.prefix.length),
+    ];
+    return (
+      this.#ownOutlines(directories.at(-1) as string) !== undefined ||
+      directories.some(directory => this.#ownOutlines(directory)?.has(key.slice(directory.length)))
+    );
+  }
+
+  /** The names in a directory whose order this layer records. */
+  orderOf(directory: string): string[] {
+    return recordedOrderOf(this.#ownOutlines(directory)?.values() ?? []);
+  }
+
+  get recordsOrder(): boolean {
+    return [...this.#layer.entries.values()].some(({ key }) => {
+      const directory = directoryOutlinedBy(key);
+      return directory !== undefined && this.orderOf(directory).length > 0;
+    });
+  }
+
+  #newDocument(): Document {
+    return new Document(this.prefix, this.#layer.shape, directory => this.#outlineOf(directory));
+  }
+
+  /** Only an outline of this layer adds an object and its nulls. */
+  #add(document: Document, { key, value }: LayerEntry): void {
+    if (!this.#isOutline(key)) {
+      document.nodeAt(key).text = value ?? '';
+      return;
+    }
+    const directory = directoryOutlinedBy(key) as string;
+    if (!document.addObject(directory)) return;
+    for (const [path, { type }] of this.#ownOutlines(directory) ?? [])
+      if (type === 'null') document.nodeAt(directory + path);
+  }
+
+  #outlineOf(directory: string): Outline | undefined {
+    if (this.#stack.length === 1) return this.#ownOutlines(directory);
+    if (!this.#outlines.has(directory)) this.#outlines.set(directory, this.#mergeOutlines(directory));
+    return this.#outlines.get(directory);
+  }
+
+  /**
+   * A key that this layer does not describe gets the name and the type that the nearest lower layer lists. Failing that,
+   * it gets the name of an upper layer's member with the same path, so that this member overrides it.
+   */
+  #mergeOutlines(directory: string): Outline | undefined {
+    const outline = new Map(this.#ownOutlines(directory));
+    const others = [...this.#stack.slice(0, this.index).reverse(), ...this.#stack.slice(this.index + 1)];
+    for (const other of others)
+      for (const [path, member] of other.#ownOutlines(this.#keyIn(other, directory)) ?? [])
+        if (!outline.has(path) && this.#adopts(other, directory + path, path, member))
+          outline.set(path, member);
+    return outline.size > 0 || this.isExact(directory) ? outline : undefined;
+  }
+
+  #adopts(other: LayerReader, key: string, path: string, { name, type }: ListedMember): boolean {
+    const hasSpecialName = isObjectListed(name, path);
+    const isUpper = other.index > this.index;
+    // An outline still lists a member that was removed, and a promotion does not copy that.
+    if (isUpper && !(hasSpecialName && (type === 'null' || other.#hasData(this.#keyIn(other, key)))))
+      return false;
+    if (this.#textOf(key) === undefined) {
+      const mayHaveMembers = isUpper || type === 'object' || type === 'null';
+      return hasSpecialName && mayHaveMembers && this.#hasKeysBelow(key) && !this.#ownOutlines(`${key}/`);
+    }
+    // A layer in between that describes its own value has replaced the listing.
+    const between = isUpper ? [this] : this.#stack.slice(other.index + 1, this.index + 1);
+    return !between.some(layer => {
+      const ownKey = this.#keyIn(layer, key);
+      return layer.#textOf(ownKey) !== undefined && layer.describes(ownKey);
+    });
+  }
+
+  /** The key with the same path in another layer. */
+  #keyIn({ prefix }: LayerReader, key: string): string {
+    return prefix + key.slice(this.prefix.length);
+  }
+
+  #textOf(key: string): string | undefined {
+    const entry = this.#layer.entries.get(key);
+    return entry && (entry.value ?? '');
+  }
+
+  #isOutline(key: string): boolean {
+    const directory = directoryOutlinedBy(key);
+    return directory !== undefined && this.#ownOutlines(directory) !== undefined;
+  }
+
+  #hasData(key: string): boolean {
+    return this.#textOf(key) !== undefined || this.#hasKeysBelow(key);
+  }
+
+  #hasKeysBelow(key: string): boolean {
+    this.#directories ??= new Set(
+      [...this.#layer.entries.values()].flatMap(entry => directoriesOf(entry.key)),
+    );
+    return this.#directories.has(`${key}/`);
+  }
+}
+
+function sorted(entries: LayerEntry[]): LayerEntry[] {
+  return entries.sort((a, b) => byCodePoint(a.key, b.key));
+}

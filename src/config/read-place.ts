@@ -1,0 +1,153 @@
+/*
+ * How layers override each other. At each path, the value of the last layer that has one replaces everything that the
+ * layers up to that one have there, even if it is a JSON object. The keys of later layers replace single members.
+ */
+import type { DocumentNode } from '../document/document.ts';
+import { mergeOrders } from '../document/outline.ts';
+import { rootKeyOf } from '../document/paths.ts';
+import { byCodePoint } from '../wire/key-order.ts';
+import type { LayerReader } from './read-layer.ts';
+
+/** What one layer stores at a path. */
+export interface StoredValue {
+  readonly layer: LayerReader;
+  readonly key: string;
+  /** Undefined for an exact null, which has no key. */
+  readonly text: string | undefined;
+  /** Has the type that an outline or a schema gives to the text. */
+  readonly node: DocumentNode;
+}
+
+/** A path in one layer. */
+interface Site {
+  readonly layer: LayerReader;
+  readonly key: string;
+  /** What the keys of its members begin with. */
+  readonly directory: string;
+  readonly value: StoredValue | undefined;
+  /** Undefined if the site was looked up by name, so that the keys below it are not known yet. */
+  readonly subtree?: DocumentNode;
+}
+
+/** One path in all layers. */
+export class Place {
+  /** The value of the last layer that has one. */
+  readonly value: StoredValue | undefined;
+  readonly #sites: readonly Site[];
+  readonly #valueIndex: number;
+
+  static rootOf(layers: readonly LayerReader[]): Place {
+    return new Place(
+      layers.map(layer => ({
+        layer,
+        key: rootKeyOf(layer.prefix),
+        directory: layer.prefix,
+        value: undefined,
+      })),
+    );
+  }
+
+  private constructor(sites: readonly Site[]) {
+    this.#sites = sites;
+    this.#valueIndex = sites.findLastIndex(({ value }) => value !== undefined);
+    this.value = sites[this.#valueIndex]?.value;
+  }
+
+  /** The layers after that of `value`, whose members apply over it. */
+  get above(): Place {
+    return this.value === undefined ? this : new Place(this.#sites.slice(this.#valueIndex + 1));
+  }
+
+  /** The layers before that of `value`. They apply if a reader rejects the value. */
+  get below(): Place {
+    return new Place(this.#sites.slice(0, Math.max(0, this.#valueIndex)));
+  }
+
+  /** The same layers, as if `value` had been removed. */
+  get withoutValue(): Place {
+    return new Place(
+      this.#sites.map((site, index) => (index === this.#valueIndex ? { ...site, value: undefined } : site)),
+    );
+  }
+
+  /** Only the layers up to the one with this index. */
+  upTo(index: number): Place {
+    return new Place(this.#sites.filter(({ layer }) => layer.index <= index));
+  }
+
+  /** Only the layers in which the object here is exact, because they or lower ones have its outline. */
+  get exactLayers(): Place {
+    return new Place(this.#sites.filter(({ layer, directory }) => layer.isExact(directory)));
+  }
+
+  /** Whether an outline lists this path as null, even if keys have been added below it since. */
+  get isListedAsNull(): boolean {
+    return this.#sites.some(({ layer, key }) => layer.nodeAt(key).type === 'null');
+  }
+
+  /** The key of this path in a layer; undefined if the layer is not among those of this place. */
+  keyIn(index: number): string | undefined {
+    return this.#sites.find(({ layer }) => layer.index === index)?.key;
+  }
+
+  /** The last layer that has an object here, with its key. */
+  get lastObject(): { readonly layer: LayerReader; readonly key: string } | undefined {
+    return this.#sites.findLast(site => subtreeOf(site).members !== undefined);
+  }
+
+  /** Looks one name up, usually without scanning the layers. */
+  member(name: string): Place {
+    return new Place(
+      this.#sites.map(({ layer, directory }) => {
+        const key = layer.keyOf(directory, name);
+        const node = layer.nodeAt(key);
+        // Only a scan shows whether a key below the null has replaced it.
+        const value = storedValueOf(layer, node.isKeylessNull ? layer.subtreeAt(key) : node, key);
+        return { layer, key, directory: `${key}/`, value };
+      }),
+    );
+  }
+
+  /**
+   * The members of all layers, in the order that their outlines record. Otherwise lower layers come first, each in the
+   * order of its keys, or with `sortsNames` in that of its names if it is exact.
+   */
+  members(sortsNames = false): Map<string, Place> {
+    const sitesByName = new Map<string, Site[]>();
+    let order: string[] = [];
+    for (const site of this.#sites) {
+      const { layer, directory } = site;
+      const { members = NO_MEMBERS, outline } = subtreeOf(site);
+      const recorded = new Set(layer.orderOf(directory).filter(name => members.has(name)));
+      if (recorded.size > 0) order = mergeOrders(order, [...recorded]);
+      const names = [...members.keys()];
+      if (sortsNames && outline !== undefined) names.sort(byCodePoint);
+      for (const name of names) {
+        const subtree = members.get(name) as DocumentNode;
+        const { key } = subtree;
+        const sites = sitesByName.get(name) ?? [];
+        if (sites.length === 0 && !recorded.has(name)) order.push(name);
+        sites.push({ layer, key, directory: `${key}/`, subtree, value: storedValueOf(layer, subtree, key) });
+        sitesByName.set(name, sites);
+      }
+    }
+    return new Map(order.map(name => [name, new Place(sitesByName.get(name) as Site[])]));
+  }
+}
+
+const NO_MEMBERS: ReadonlyMap<string, DocumentNode> = new Map();
+
+function subtreeOf({ layer, key, subtree }: Site): DocumentNode {
+  return subtree ?? layer.subtreeAt(key);
+}
+
+function storedValueOf(layer: LayerReader, node: DocumentNode, key: string): StoredValue | undefined {
+  return node.text !== undefined || node.isKeylessNull ? { layer, key, text: node.text, node } : undefined;
+}
+
+/** The keys that a layer has below one of its own values. */
+export function keysBelow({ layer, key }: StoredValue): string[] {
+  const nodes = [...(layer.subtreeAt(key).members?.values() ?? [])];
+  for (const { members } of nodes) for (const member of members?.values() ?? []) nodes.push(member);
+  return nodes.flatMap(node => (node.text === undefined ? [] : node.key));
+}
