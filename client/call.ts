@@ -2,6 +2,7 @@ import type { Clock } from '../src/ports/clock.ts';
 import { LONG_STRING_LENGTH, stringifyLong } from '../src/wire/json.ts';
 import { LARGE_LIMITS, LIMITS } from '../src/wire/limits.ts';
 import { isMutating, OPS, type OpName } from '../src/wire/ops.ts';
+import type { Violation } from '../src/wire/policy-ops.ts';
 import type { ReplyOf } from '../src/wire/replies.ts';
 import type { Success } from '../src/wire/reply.ts';
 import { isLongerThan } from '../src/wire/text.ts';
@@ -89,15 +90,12 @@ export interface CallRequest {
   readonly wantsLine?: boolean;
   /** The client makes this request for itself, as when it opens its session. */
   readonly isInternal?: boolean;
-  /** Its values are encrypted as far as the policies ask for it. */
-  readonly isEncrypted?: boolean;
 }
 
 /** A pending request, across all its attempts. */
 export class Call {
   readonly op: string;
   readonly isInternal: boolean;
-  readonly isEncrypted: boolean;
   readonly #traits: OpTraits;
   readonly needsSessionStamp: boolean;
   /** The caller manages its own session, and has set `session` and `seq`. */
@@ -107,8 +105,8 @@ export class Call {
   /** The timeout in milliseconds. */
   timeout: number;
   readonly #sentTimeout: number | undefined;
-  readonly fields: Fields;
-  readonly #body: string;
+  #fields: Fields;
+  #body: string;
   readonly #wantsLine: boolean;
   readonly #resolve: (value: Success | string) => void;
   readonly #reject: (error: ClientError) => void;
@@ -125,21 +123,17 @@ export class Call {
   unansweredBy: string | undefined;
   /** Whether a second attempt does no harm even without a `sessionStamp`. */
   isIdempotent: boolean;
+  /** Whether its values were checked against the policies. If a node still finds plain text, they are checked once more. */
+  encryption: 'unchecked' | 'checked' | 'rejected' | 'rechecked' = 'unchecked';
+  /** For `validate`: what the client found in the value before it encrypted it. */
+  violation: Violation | undefined;
   #isSettled = false;
   #onSettled: (() => void) | undefined;
 
   /** Throws BAD_REQUEST or LINE_TOO_LONG for a request that no node would accept. */
   constructor(
     clock: Clock,
-    {
-      op,
-      fields,
-      timeout,
-      sentTimeout,
-      wantsLine = false,
-      isInternal = false,
-      isEncrypted = false,
-    }: CallRequest,
+    { op, fields, timeout, sentTimeout, wantsLine = false, isInternal = false }: CallRequest,
     resolve: (value: Success | string) => void = () => {},
     reject: (error: ClientError) => void = () => {},
   ) {
@@ -148,7 +142,6 @@ export class Call {
     }
     this.op = op;
     this.isInternal = isInternal;
-    this.isEncrypted = isEncrypted;
     this.#traits = traitsOf(op);
     const isNumbered = fields.session !== undefined || fields.seq !== undefined;
     this.needsSessionStamp = !isNumbered && this.#traits.takesSeq;
@@ -157,11 +150,21 @@ export class Call {
     this.timeout = timeout;
     this.deadline = clock.now() + timeout;
     this.#sentTimeout = sentTimeout;
-    this.fields = fields;
+    this.#fields = fields;
     this.#body = encodeBody(op, fields);
     this.#wantsLine = wantsLine;
     this.#resolve = resolve;
     this.#reject = reject;
+  }
+
+  get fields(): Fields {
+    return this.#fields;
+  }
+
+  /** Throws like the constructor. */
+  replaceFields(fields: Fields): void {
+    this.#body = encodeBody(this.op, fields);
+    this.#fields = fields;
   }
 
   get isSettled(): boolean {
@@ -170,6 +173,11 @@ export class Call {
 
   get isSafe(): boolean {
     return this.#traits.isSafe;
+  }
+
+  /** Whether the call must not overtake an earlier write. A renewal is urgent, and a retry has lost its place anyway. */
+  get isOrdered(): boolean {
+    return !this.isSafe && this.op !== 'renew' && this.attempts === 0;
   }
 
   /** Whether the call can be retried even if an earlier attempt may have been applied. */
@@ -216,7 +224,11 @@ export class Call {
 
   succeed(reply: Success, line: string): void {
     this.#settle();
-    this.#resolve(this.#wantsLine ? line : reply);
+    if (this.violation === undefined) this.#resolve(this.#wantsLine ? line : reply);
+    else {
+      const withViolation = { ...reply, violations: [this.violation] };
+      this.#resolve(this.#wantsLine ? JSON.stringify(withViolation) : withViolation);
+    }
   }
 
   fail(error: ClientError): void {

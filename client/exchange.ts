@@ -6,7 +6,7 @@ import { backoffMs } from './backoff.ts';
 import type { Call, Fields } from './call.ts';
 import type { ClusterConflict } from './cluster-check.ts';
 import { type ClusterId, ClusterIdentity, type ClusterVerdict } from './cluster-identity.ts';
-import type { EncryptedPrefixes } from './encryption/encrypted-prefixes.ts';
+import type { RequestEncrypter } from './encryption/request-encrypter.ts';
 import {
   abortError,
   type ClientError,
@@ -84,7 +84,7 @@ export interface ExchangeOptions {
   readonly find?: Lookup;
   readonly shuffle?: boolean;
   readonly monitor?: ConnectionMonitor;
-  readonly encrypted?: EncryptedPrefixes;
+  readonly encrypter?: RequestEncrypter;
 }
 
 /**
@@ -103,7 +103,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
   readonly #session: Session | undefined;
   readonly #streams: Streams;
   readonly #monitor: ConnectionMonitor;
-  readonly #encrypted: EncryptedPrefixes | undefined;
+  readonly #encrypter: RequestEncrypter | undefined;
   readonly #cluster = new ClusterIdentity();
   readonly #verifier: NodeVerifier;
   readonly #outbox = new Outbox();
@@ -119,7 +119,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
     this.#clock = platform.clock;
     this.#random = platform.random;
     this.#monitor = monitor;
-    this.#encrypted = options.encrypted;
+    this.#encrypter = options.encrypter;
     this.#streams = new Streams(this.#clock, this);
     this.#addresses = new AddressList(addresses, options);
     this.#dial = dial;
@@ -232,8 +232,25 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
     const connection = this.#connection;
     if (connection.is === 'linked') {
       const { link } = connection;
-      if (link.isOpen && this.#verifier.admitQueuedCalls(link)) this.#outbox.sendTo(link, this.#clock.now());
+      if (link.isOpen && this.#verifier.admitQueuedCalls(link)) this.#sendTo(link);
     } else if (connection.is === 'none' && this.#clock.now() >= connection.dialAt) this.#connect();
+  }
+
+  #sendTo(link: Link): void {
+    const isAnyHeld = this.#outbox.sendTo(link, this.#clock.now(), this.#encrypter);
+    if (isAnyHeld)
+      this.#encrypter?.startBatch(this.#outbox.calls, workMs => this.#resumeAfterEncryption(workMs));
+  }
+
+  #resumeAfterEncryption(workMs: number): void {
+    if (this.#lifecycle.is === 'closed') return;
+    for (const call of [...this.#outbox.calls, ...(this.#session?.waitingCalls ?? [])])
+      if (call.isOrdered || call.encryption !== 'unchecked') call.deadline += workMs;
+    // The node may have accepted the login or caught up by now, and then lists the encrypted prefixes.
+    const link = this.#link;
+    if (link?.isOpen && this.#encrypter?.prefixes.knowledge === 'unknown') this.#verifier.refresh(link);
+    this.#session?.advance();
+    this.#flush();
   }
 
   onConflict(link: Link, { kind, otherAddress, message }: ClusterConflict): void {
@@ -256,14 +273,8 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
     this.#session?.advance();
   }
 
-  /** Rejects the unsent requests with plain text as the node would, so that the client encrypts them first. */
-  onEncryptedPrefixes(prefixes: readonly string[]): void {
-    this.#encrypted?.add(prefixes);
-    for (const call of [...(this.#session?.waitingCalls ?? []), ...this.#outbox.calls]) {
-      const { op, fields, isSettled, isEncrypted, attempts } = call;
-      if (!isSettled && !isEncrypted && attempts === 0 && this.#encrypted?.concerns(op, fields))
-        call.fail(localError('BAD_REQUEST', 'the request must be encrypted', { op }, { rule: 'encrypt' }));
-    }
+  onStatus(status: Reply): void {
+    this.#encrypter?.observeStatus(status);
   }
 
   onVerdict(link: Link, verdict: ClusterVerdict): void {
@@ -374,6 +385,11 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
   }
 
   #handleErrorReply(link: Link, call: Call, error: ClientError): void {
+    if (this.#shouldEncryptAgain(call, error)) {
+      call.encryption = 'rejected';
+      this.dispatch(call);
+      return;
+    }
     const leader = error.failure.leader as { address?: unknown } | null | undefined;
     const shouldFailOver = FAILOVER_CODES.has(error.code) || leader === null || isConnectionLimit(error);
     if (link === this.#link && shouldFailOver) {
@@ -405,6 +421,12 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
     this.#monitor.reportRetry(call.op, `${link.name} answered ${error.code}`, delayMs);
     if (delayMs > 0) this.#outbox.pause(call);
     else this.#enqueue(call);
+  }
+
+  /** Whether the node has found plain text under a policy that is new to this client. Such a write is not logged. */
+  #shouldEncryptAgain(call: Call, { failure, definite }: ClientError): boolean {
+    if (this.#encrypter === undefined || failure.rule !== 'encrypt') return false;
+    return definite && call.unansweredBy === undefined && call.encryption !== 'rechecked';
   }
 
   /** Whether to report an error now instead of retrying until the deadline. */
@@ -498,7 +520,8 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
   #sweep(): void {
     const now = this.#clock.now();
     for (const call of this.#outbox.takeResumed(now)) this.#enqueue(call);
-    for (const call of this.#outbox.overdueCalls(now)) this.#failOverdueUnsent(call);
+    for (const call of this.#outbox.overdueCalls(now))
+      if (!this.#encrypter?.keepsWaiting(call)) this.#failOverdueUnsent(call);
     for (const call of this.#session?.waitingCalls ?? []) this.#failIfSessionWaitOverdue(call, now);
     for (const link of this.#links) this.#sweepLink(link, now);
     this.#outbox.dropSettled();
@@ -560,7 +583,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
    */
   #failIfSessionWaitOverdue(call: Call, now: number): void {
     const graceMs = this.#link?.isOpen ? DEADLINE_GRACE_MS : 0;
-    if (call.isSettled || call.deadline + graceMs > now) return;
+    if (call.isSettled || call.deadline + graceMs > now || this.#encrypter?.keepsWaiting(call)) return;
     const { openError } = this.#session ?? {};
     if (openError !== undefined) call.fail(errorForCall(call, openError));
     else if (this.#link?.isOpen) call.fail(errorForCall(call, timeoutError(call, this.#link.name)));
@@ -570,7 +593,10 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
   #failOverdueUnsent(call: Call): void {
     if (call.lastError) call.fail(errorForCall(call, call.lastError));
     else if (this.#link?.isOpen) {
-      const reason = this.#verifier.isVerified ? 'is not reading requests' : 'does not respond';
+      const reason =
+        this.#verifier.isVerified && !this.#encrypter?.isLoading
+          ? 'is not reading requests'
+          : 'does not respond';
       const message = `${this.#link.name} ${reason}: nothing was sent within ${call.timeout} ms; try again`;
       const errorContext = { op: call.op, address: this.#link.name };
       call.fail(withUncertainOutcome(call, localError('TIMEOUT', message, errorContext, { definite: true })));

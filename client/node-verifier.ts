@@ -26,8 +26,8 @@ interface HeldReply {
 }
 
 export interface VerifierOwner {
-  /** The node has said which prefixes are encrypted. No write has been sent to it yet, if the connection is new. */
-  onEncryptedPrefixes(prefixes: readonly string[]): void;
+  /** The node's reply to a probe. No write has been sent to it yet, if the connection is new. */
+  onStatus(status: Reply): void;
   /** The node has answered a probe. The owner must now call `takeHeldReplies`. */
   onVerdict(link: Link, verdict: ClusterVerdict): void;
   /** The client's addresses lead to two clusters, and this node must not be used. */
@@ -108,6 +108,11 @@ export class NodeVerifier {
     this.#sendProbe(link, 'polling');
   }
 
+  /** Asks a verified node for its status again. */
+  refresh(link: Link): void {
+    if (this.#state.is === 'verified') this.#sendProbe(link, 'polling');
+  }
+
   #sendProbe(link: Link, is: 'probing' | 'polling'): void {
     // Use the waiting requests' timeouts for the probe, so that it does not delay their failover from a silent node.
     const waiting = this.#clusterCheck.isPending ? this.#outbox.calls : [];
@@ -128,7 +133,7 @@ export class NodeVerifier {
   }
 
   #checkCluster(link: Link, status: Reply): void {
-    if (status.ok && Array.isArray(status.encrypted)) this.#owner.onEncryptedPrefixes(status.encrypted);
+    this.#owner.onStatus(status);
     const knownCluster = () => this.#cluster.current;
     this.#clusterCheck.run(link, status, knownCluster, this.#outbox.calls, conflict => {
       if (conflict !== undefined) return this.#owner.onConflict(link, conflict);

@@ -6,6 +6,12 @@ export function isDiscardable({ isSafe, op }: Call): boolean {
   return isSafe && op !== 'watch' && op !== 'backup';
 }
 
+/** Keeps calls in the outbox until they are ready to be sent. */
+export interface SendGate {
+  holds(call: Call): boolean;
+  onSent(call: Call): void;
+}
+
 /** The calls that are not in flight: those that are queued, in order, and those that are backing off. */
 export class Outbox {
   #queue: Call[] = [];
@@ -64,21 +70,33 @@ export class Outbox {
     return id;
   }
 
-  /** Sends calls until the connection's buffer is full. The others wait for `onDrain`. */
-  sendTo(link: Link, now: number): void {
+  /**
+   * Sends calls until the connection's buffer is full. The others wait for `onDrain`. A call that `gate` holds stays
+   * queued, and so do the writes behind it. Returns whether there was such a call.
+   */
+  sendTo(link: Link, now: number, gate?: SendGate): boolean {
     const queue = this.#queue;
+    const held: Call[] = [];
+    let isWriteHeld = false;
     let capacity = link.writeCapacity;
     let text = '';
     let index = 0;
     for (; index < queue.length && capacity > 0; index += 1) {
       const call = queue[index];
       if (call === undefined || call.isSettled) continue;
+      if ((isWriteHeld && call.isOrdered) || gate?.holds(call)) {
+        held.push(call);
+        isWriteHeld ||= !call.isSafe;
+        continue;
+      }
       const line = this.#startAttempt(call, link, now);
+      gate?.onSent(call);
       capacity -= line.length;
       text += line;
     }
-    this.#queue = index === queue.length ? [] : queue.slice(index);
+    this.#queue = index === queue.length ? held : held.concat(queue.slice(index));
     if (text !== '') link.write(text);
+    return held.length > 0;
   }
 
   /** Sends an internal request ahead of the queued calls. */

@@ -6,10 +6,9 @@ import { excerpt } from '../src/wire/text.ts';
 import { parseTargets } from './addresses.ts';
 import { AwakeClock } from './awake-clock.ts';
 import { Call, type Fields, type ReplyTo } from './call.ts';
-import { encryptRequest } from './encryption/encrypt-request.ts';
-import { EncryptedPrefixes } from './encryption/encrypted-prefixes.ts';
 import { Identity } from './encryption/identity.ts';
-import { type ClientError, closedError, hasCode, localError, rethrowWithCallerStack } from './errors.ts';
+import { RequestEncrypter } from './encryption/request-encrypter.ts';
+import { type ClientError, closedError, localError, rethrowWithCallerStack } from './errors.ts';
 import { Exchange } from './exchange.ts';
 import { resolveAnchors } from './guards.ts';
 import type { Stream, StreamListener } from './link.ts';
@@ -33,7 +32,7 @@ export class RootContext implements ClientContext {
   readonly #explicitTimeout: number | undefined;
   readonly failFast: boolean;
   readonly ageIdentity: Identity | undefined;
-  readonly #encrypted = new EncryptedPrefixes();
+  readonly #encrypter = new RequestEncrypter(this);
   readonly #exchange: Exchange;
   readonly #monitor: ConnectionMonitor;
   readonly #scheme: string;
@@ -70,7 +69,7 @@ export class RootContext implements ClientContext {
       ...(lookup && { find: lookup }),
       shuffle,
       monitor: this.#monitor,
-      encrypted: this.#encrypted,
+      encrypter: this.#encrypter,
       session: session === true ? {} : session === false ? undefined : session,
     });
   }
@@ -133,43 +132,26 @@ export class RootContext implements ClientContext {
   }
 
   mayEncrypt(key: string): boolean {
-    return this.#encrypted.covers(key);
+    return this.#encrypter.prefixes.covers(key);
   }
 
-  #submit(
-    op: string,
-    rawFields: Fields,
-    options: CallOptions,
-    wantsLine: boolean,
-    isEncrypted = false,
-  ): Promise<unknown> {
+  #submit(op: string, rawFields: Fields, options: CallOptions, wantsLine: boolean): Promise<unknown> {
     return new Promise(resolve => {
       checkOptions(op, options);
       const fields = resolveAnchors(rawFields);
-      const encrypt = () => resolve(this.#submitEncrypted(op, fields, options, wantsLine));
-      if (!isEncrypted && this.#encrypted.concerns(op, fields)) return encrypt();
-      if (op === 'set-policy' && fields.encrypt !== undefined) this.#encrypted.add([String(fields.prefix)]);
+      if (op === 'set-policy' && fields.encrypt !== undefined)
+        this.#encrypter.prefixes.add([String(fields.prefix)]);
       const succeed =
         op === 'policies' && !wantsLine ? (page: unknown) => resolve(this.#notePolicies(page)) : resolve;
       const { timeout = this.#explicitTimeout, signal } = options;
       const callSite = this.#monitor.isDebugEnabled ? new Error() : undefined;
-      const fail = (error: ClientError) =>
-        !isEncrypted && error.failure.rule === 'encrypt' && error.definite
-          ? encrypt()
-          : resolve(rethrowWithCallerStack(error, callSite));
+      const fail = (error: ClientError) => resolve(rethrowWithCallerStack(error, callSite));
       const defaultTimeout = defaultTimeoutMs(op);
       const sentTimeout =
         timeout === undefined && defaultTimeout > DEFAULT_REQUEST_TIMEOUT_MS ? defaultTimeout : undefined;
       const call = new Call(
         this.awakeClock,
-        {
-          op,
-          fields,
-          timeout: timeout ?? DEFAULT_REQUEST_TIMEOUT_MS,
-          sentTimeout,
-          wantsLine,
-          isEncrypted,
-        },
+        { op, fields, timeout: timeout ?? DEFAULT_REQUEST_TIMEOUT_MS, sentTimeout, wantsLine },
         succeed,
         fail,
       );
@@ -177,35 +159,11 @@ export class RootContext implements ClientContext {
     });
   }
 
-  async #submitEncrypted(
-    op: string,
-    plainFields: Fields,
-    options: CallOptions,
-    wantsLine: boolean,
-  ): Promise<unknown> {
-    const { fields, violations } = await encryptRequest(this, op, plainFields, options);
-    const [violation] = violations;
-    if (violation === undefined)
-      return this.#submit(op, fields, options, wantsLine, true).catch(error => {
-        if (!hasCode(error, 'LINE_TOO_LONG')) throw error;
-        const message = 'the request is too large once its values are encrypted; split it up';
-        throw localError('TOO_LARGE', message, { op, cause: error }, { limit: error.failure.limit });
-      });
-    if (op === 'validate') {
-      const reply = {
-        ...((await this.#submit(op, fields, options, false, true)) as object),
-        violations: [violation],
-      };
-      return wantsLine ? JSON.stringify(reply) : reply;
-    }
-    const { key, prefix, rule, reason } = violation;
-    const message = `${excerpt(key)} ${reason} (rule "${rule}" of the schema of ${excerpt(prefix)}); nothing was written`;
-    throw localError('BAD_REQUEST', message, { op }, { key, prefix, rule });
-  }
-
   #notePolicies(page: unknown): unknown {
     const { policies = [] } = page as { readonly policies?: readonly ListedPolicy[] };
-    this.#encrypted.add(policies.flatMap(({ prefix, encrypt }) => (encrypt === undefined ? [] : prefix)));
+    this.#encrypter.prefixes.add(
+      policies.flatMap(({ prefix, encrypt }) => (encrypt === undefined ? [] : prefix)),
+    );
     return page;
   }
 

@@ -1,38 +1,61 @@
-import { outlinesIn } from '../../src/document/outline.ts';
+import { directoriesOf, outlinesIn } from '../../src/document/outline.ts';
 import { rootKeyOf } from '../../src/document/paths.ts';
-import type { Violation } from '../../src/wire/policy-ops.ts';
+import type { SchemaPolicy } from '../../src/schema/policy-schemas.ts';
+import type { ListedPolicy, Violation } from '../../src/wire/policy-ops.ts';
 import type { CallOptions } from '../options.ts';
 import type { ClientContext } from '../recipes/context.ts';
-import type { Policy } from '../recipes/policies.ts';
 import { readOuterOutlines, textsOf } from '../recipes/surroundings.ts';
 import { loadValidator } from './packages.ts';
 import type { ValueField } from './value-fields.ts';
 
-/** Checks values against their schemas before they are encrypted. The outlines in `writes` replace the stored ones. */
-export async function checkPlainValues(
-  context: ClientContext,
-  policies: readonly Policy[],
-  values: readonly ValueField[],
-  writes: readonly ValueField[],
-  options: CallOptions,
-): Promise<Violation[]> {
-  const schemas = policies
-    .filter(({ schema }) => schema !== undefined)
-    .map(policy => ({ ...policy, isStandard: !policy.legacySchema, encryption: policies }));
-  const written = textsOf(writes);
-  const violations: Violation[] = [];
-  for (const { key, value } of values) {
-    const covering = schemas.filter(({ prefix }) => key.startsWith(prefix) || key === rootKeyOf(prefix));
-    if (covering.length === 0) continue;
-    const { checkValue } = await loadValidator();
-    const stored = textsOf(await readOuterOutlines(context, key, options));
-    const outlines = outlinesIn(name => written.get(name) ?? stored.get(name));
-    for (const policy of covering) {
-      const validation = checkValue(policy, key, value, outlines);
-      let step = validation.next();
-      while (!step.done) step = validation.next();
-      violations.push(...step.value);
-    }
+/** Checks values against their schemas before they are encrypted, since no node will see the plain text. */
+export class PlainValueChecker {
+  readonly #schemas: readonly SchemaPolicy[];
+  readonly #storedOutlines = new Map<string, string>();
+
+  private constructor(policies: readonly ListedPolicy[]) {
+    this.#schemas = policies
+      .filter(({ schema }) => schema !== undefined)
+      .map(policy => ({ ...policy, isStandard: !policy.legacySchema, encryption: policies }));
   }
-  return violations;
+
+  /** Reads the outlines that give the values of `keys` their types. */
+  static async load(
+    context: ClientContext,
+    policies: readonly ListedPolicy[],
+    keys: readonly string[],
+    options: () => CallOptions,
+  ): Promise<PlainValueChecker> {
+    const checker = new PlainValueChecker(policies);
+    const checkedKeys = keys.filter(key => checker.#schemasOf(key).length > 0);
+    // The keys of one directory have the same outlines.
+    const keysByDirectory = new Map(checkedKeys.map(key => [directoriesOf(key).at(-1), key]));
+    const outlines = await Promise.all(
+      [...keysByDirectory.values()].map(key => readOuterOutlines(context, key, options())),
+    );
+    for (const [key, text] of textsOf(outlines.flat())) checker.#storedOutlines.set(key, text);
+    return checker;
+  }
+
+  /** The outlines in `writes` replace the stored ones. */
+  async findViolation(
+    values: readonly ValueField[],
+    writes: readonly ValueField[],
+  ): Promise<Violation | undefined> {
+    const written = textsOf(writes);
+    const outlines = outlinesIn(name => written.get(name) ?? this.#storedOutlines.get(name));
+    for (const { key, value } of values)
+      for (const policy of this.#schemasOf(key)) {
+        const { checkValue } = await loadValidator();
+        const validation = checkValue(policy, key, value, outlines);
+        let step = validation.next();
+        while (!step.done) step = validation.next();
+        if (step.value.length > 0) return step.value[0];
+      }
+    return undefined;
+  }
+
+  #schemasOf(key: string): SchemaPolicy[] {
+    return this.#schemas.filter(({ prefix }) => key.startsWith(prefix) || key === rootKeyOf(prefix));
+  }
 }

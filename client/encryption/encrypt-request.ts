@@ -1,46 +1,48 @@
 /* Every request with a value under an encrypting policy passes through here before it is sent. */
 import { plainParts, recipientsOf, replaceParts, type ValuePart } from '../../src/document/encrypted.ts';
 import { parseJson } from '../../src/wire/json.ts';
-import type { Violation } from '../../src/wire/policy-ops.ts';
+import type { ListedPolicy, Violation } from '../../src/wire/policy-ops.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import type { Fields } from '../call.ts';
-import { localError } from '../errors.ts';
-import type { CallOptions } from '../options.ts';
-import type { ClientContext } from '../recipes/context.ts';
-import { listPolicies, type Policy } from '../recipes/policies.ts';
+import { type ClientError, localError } from '../errors.ts';
 import { encryptText } from './age.ts';
-import { checkPlainValues } from './check-plain-values.ts';
+import type { PlainValueChecker } from './check-plain-values.ts';
 import { valueFieldsOf, withValues } from './value-fields.ts';
 
 export interface EncryptedRequest {
+  /** The request's own object, if nothing had to be encrypted. */
   readonly fields: Fields;
   /** What the schemas say about the plain text, which no node will see. */
-  readonly violations: readonly Violation[];
+  readonly violation: Violation | undefined;
 }
 
-/** The policies are read for each request, so that no value is encrypted for a recipient that has been removed. */
 export async function encryptRequest(
-  context: ClientContext,
+  policies: readonly ListedPolicy[],
+  checker: PlainValueChecker,
   op: string,
   fields: Fields,
-  options: CallOptions,
 ): Promise<EncryptedRequest> {
-  const policies = await listPolicies(context, options);
   const all = valueFieldsOf(op, fields);
   const plain = all.filter(({ key, value }) => plainParts(policies, key, value).length > 0);
+  if (plain.length === 0) return { fields, violation: undefined };
   const condition = plain.find(({ isCondition }) => isCondition);
   if (condition !== undefined) {
     const message = `${excerpt(condition.key)} is encrypted, so a condition cannot compare its value; compare its mod revision instead`;
     throw localError('BAD_REQUEST', message, { op }, { key: condition.key, field: 'if' });
   }
   const writes = all.filter(({ isCondition }) => !isCondition);
-  const violations = await checkPlainValues(context, policies, plain, writes, options);
+  const violation = await checker.findViolation(plain, writes);
   const values = new Map<Fields, string>();
   for (const { key, value, owner } of plain) values.set(owner, await encryptValue(policies, key, value));
-  return { fields: withValues(fields, values), violations };
+  return { fields: withValues(fields, values), violation };
 }
 
-async function encryptValue(policies: readonly Policy[], key: string, value: string): Promise<string> {
+export function violationError(op: string, { key, prefix, rule, reason }: Violation): ClientError {
+  const message = `${excerpt(key)} ${reason} (rule "${rule}" of the schema of ${excerpt(prefix)}); nothing was written`;
+  return localError('BAD_REQUEST', message, { op }, { key, prefix, rule });
+}
+
+async function encryptValue(policies: readonly ListedPolicy[], key: string, value: string): Promise<string> {
   const replacements = [];
   for (const part of plainParts(policies, key, value)) {
     const recipients = recipientsOf(policies, part.key);

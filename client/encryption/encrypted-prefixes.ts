@@ -1,28 +1,74 @@
 import type { Fields } from '../call.ts';
+import type { Reply } from '../link.ts';
 import { valueFieldsOf } from './value-fields.ts';
+
+/** From this stage on, a cluster has policies. */
+const FIRST_STAGE_WITH_POLICIES = 5;
+
+/**
+ * - `pending`: no node has answered yet.
+ * - `unknown`: a node has refused the login, or may not have applied all policies.
+ * - `known`: a node that is up to date has listed the prefixes.
+ */
+type Knowledge = 'pending' | 'unknown' | 'known';
 
 /**
  * The prefixes whose policies encrypt, as far as this client knows. A request for other keys is sent at once.
  *
- * They come with the `status` reply that each connection starts with, so they cost no request. A policy that is set
- * later is noticed when the client sets or lists it, or else when a node rejects plain text.
+ * They come with the `status` reply that each connection starts with, so they cost no request. Until they are known,
+ * every key counts as encrypted. A policy that is set later is noticed when the client sets or lists it, or else when a
+ * node rejects plain text.
  */
 export class EncryptedPrefixes {
   readonly #prefixes = new Set<string>();
+  #knowledge: Knowledge = 'pending';
+  /** The revision of the latest linearizable read of policies. A node that has reached it is up to date. */
+  #confirmedRev = Number.POSITIVE_INFINITY;
+
+  get knowledge(): Knowledge {
+    return this.#knowledge;
+  }
 
   add(prefixes: readonly string[]): void {
     for (const prefix of prefixes) this.#prefixes.add(prefix);
   }
 
-  /** Also true for a key above such a prefix, whose JSON object may have a member below it. */
-  covers(key: string): boolean {
+  observeStatus(status: Reply): void {
+    if (!status.ok) {
+      const { code, retry } = (status.error ?? {}) as { readonly code?: unknown; readonly retry?: unknown };
+      if (code === 'UNAUTHENTICATED' || code === 'DENIED') this.#knowledge = 'unknown';
+      // Any other permanent error comes from a server that has no `status`, and so no policies.
+      else if (this.#knowledge !== 'known') this.#knowledge = retry === true ? 'unknown' : 'known';
+      return;
+    }
+    const { encrypted, stage, leader, applied, commit, rev } = status;
+    if (Array.isArray(encrypted)) this.add(encrypted);
+    if (this.#knowledge === 'known') return;
+    const mayLag =
+      Number(stage) >= FIRST_STAGE_WITH_POLICIES && (leader === null || Number(applied) < Number(commit));
+    this.#knowledge = mayLag && rev < this.#confirmedRev ? 'unknown' : 'known';
+  }
+
+  confirmRevision(rev: number): void {
+    this.#confirmedRev = rev;
+  }
+
+  /** The longest known prefix that may apply to a key. It may lie below the key, whose value can be a JSON object. */
+  prefixOf(key: string): string | undefined {
+    let longest: string | undefined;
     for (const prefix of this.#prefixes)
-      if (key.startsWith(prefix) || prefix.startsWith(`${key}/`)) return true;
-    return false;
+      if ((key.startsWith(prefix) || prefix.startsWith(`${key}/`)) && prefix.length >= (longest?.length ?? 0))
+        longest = prefix;
+    return longest;
+  }
+
+  covers(key: string): boolean {
+    return this.#knowledge !== 'known' || this.prefixOf(key) !== undefined;
   }
 
   /** Whether a request has a value that may need encryption. */
   concerns(op: string, fields: Fields): boolean {
-    return this.#prefixes.size > 0 && valueFieldsOf(op, fields).some(({ key }) => this.covers(key));
+    if (this.#knowledge === 'known' && this.#prefixes.size === 0) return false;
+    return valueFieldsOf(op, fields).some(({ key }) => this.covers(key));
   }
 }

@@ -39,7 +39,10 @@ export class PolicyOperations {
       op: 'policies',
       ...sometimes(rng, 0.5, () => ({ prefix: this.#prefix(0.3) })),
       ...sometimes(rng, 0.3, () => ({ after: this.#prefix(0.7) })),
-      ...sometimes(rng, 0.5, () => ({ limit: rng.between(1, 3) })),
+      ...sometimes(rng, 0.5, () => {
+        const limit = rng.between(1, 3);
+        return { limit, ...(limit === 3 && { omitSchemas: true }) };
+      }),
     };
   }
 

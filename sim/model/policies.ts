@@ -88,9 +88,10 @@ export class Policies {
       .filter(({ prefix }) => after === undefined || compareStrings(prefix, after) > 0)
       .sort((a, b) => compareStrings(a.prefix, b.prefix));
     return {
-      policies: policies.slice(0, limit).map(({ isStandard, ...policy }) => {
-        const isLegacy = this.hasStandardSchemas && policy.schema !== undefined && !isStandard;
-        return isLegacy ? { ...policy, legacySchema: true } : policy;
+      policies: policies.slice(0, limit).map(({ isStandard, schema, ...policy }) => {
+        if (schema === undefined) return policy;
+        const listed = request.omitSchemas ? { ...policy, hasSchema: true } : { ...policy, schema };
+        return this.hasStandardSchemas && !isStandard ? { ...listed, legacySchema: true } : listed;
       }),
       next: policies.length > limit ? policies[limit - 1]?.prefix : null,
     };

@@ -189,7 +189,10 @@ function listPolicies(
   const listed = store.policies
     .all()
     .flatMap(policy => (isListed(policy.prefix) ? [[policy.prefix, policy] as const] : []));
-  const [policies, next] = pageByName(listed, query, (_, policy) => describePolicy(policy, store.level));
+  const [policies, next] = pageByName(listed, query, (_, policy) => {
+    const described = describePolicy(policy, store.level);
+    return query.omitSchemas ? withoutSchema(described) : described;
+  });
   return { ok: true, rev: store.rev, policies, next };
 }
 
@@ -197,6 +200,10 @@ function listPolicies(
 function describePolicy({ isStandard, ...policy }: Policy, level: number): ListedPolicy {
   const isLegacy = policy.schema !== undefined && !isStandard && level >= FEATURE_LEVEL.standardSchemas;
   return isLegacy ? { ...policy, legacySchema: true } : policy;
+}
+
+function withoutSchema({ schema, ...policy }: ListedPolicy): ListedPolicy {
+  return schema === undefined ? policy : { ...policy, hasSchema: true };
 }
 
 function pageByName<Stored, Item>(

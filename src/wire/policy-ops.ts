@@ -45,6 +45,8 @@ export interface ListedPolicy extends PolicySettings {
   readonly prefix: string;
   /** The schema was set before feature level 9, and keeps the meaning that it had then. */
   readonly legacySchema?: true;
+  /** Replaces `schema` if the request has `omitSchemas`. */
+  readonly hasSchema?: true;
 }
 
 /** A value that does not meet the schema of a policy, or is not encrypted. */
@@ -190,10 +192,10 @@ export const POLICY_OPS = {
     retains: 'nothing',
     isNamespaced: false,
     about:
-      'policies [prefix, after, limit, read]: lists the policies that apply to readable keys with a prefix; for the next page, pass the "next" of the reply as "after"',
+      'policies [prefix, after, limit, omitSchemas, read]: lists the policies that apply to readable keys with a prefix; for the next page, pass the "next" of the reply as "after"',
     example: '{"op":"policies"}',
     required: {},
-    optional: { prefix, after: prefix, limit: pageSize, read: readMode },
+    optional: { prefix, after: prefix, limit: pageSize, omitSchemas: flag, read: readMode },
   },
   validate: {
     kind: 'read',

@@ -41,29 +41,38 @@ describe('a client with encrypted values', function () {
     await work(client).finally(() => client.close());
   }
 
-  /** Everything that a new client sends to the node during `work`. */
-  async function sentBy(
+  const sentBy = async (...args: Parameters<typeof trafficOf>) => (await trafficOf(...args)).sent;
+
+  /** Everything that a new client sends to the node and receives during `work`. `rewrite` changes what the node gets. */
+  async function trafficOf(
     options: ClientOptions,
     work: (client: Client) => Promise<unknown>,
     address = cluster.address('n1'),
-  ): Promise<string> {
+    rewrite = (text: string) => text,
+  ): Promise<{ readonly sent: string; readonly received: string }> {
     let sent = '';
+    let received = '';
     const proxy = createServer(socket => {
       const node = connectSocket(parseAddress(address));
       socket.on('data', data => {
         sent += data;
+        node.write(rewrite(String(data)));
+      });
+      node.on('data', data => {
+        received += data;
+        socket.write(data);
       });
       for (const [from, to] of [
         [socket, node],
         [node, socket],
       ] as const)
-        from.on('error', () => to.destroy()).pipe(to);
+        from.on('error', () => {}).on('close', () => to.destroy());
     });
     await once(proxy.listen(0, '127.0.0.1'), 'listening');
     await using(connect(`127.0.0.1:${(proxy.address() as AddressInfo).port}`, options), work).finally(() =>
       once(proxy.close(), 'close'),
     );
-    return sent;
+    return { sent, received };
   }
 
   long.it('a member inside a list is checked against the schema, encrypted and decrypted', async () => {
@@ -129,6 +138,92 @@ describe('a client with encrypted values', function () {
     },
   );
 
+  describe('beside large schemas', () => {
+    const schema = { description: 'x'.repeat(20_000), properties: { password: { maxLength: 9 } } };
+    const countOf = (op: string, sent: string) => sent.split(`"op":"${op}"`).length - 1;
+
+    beforeEach(async () => {
+      for (const prefix of ['/app/', '/app/sub/', '/other/'])
+        await cluster.client().setPolicy(prefix, { schema });
+      await encrypt();
+    });
+
+    it('a write that needs no encryption reads no schema', async () => {
+      const { sent, received } = await trafficOf({}, client => client.set('/app/size', '1'));
+      expect(sent.length + received.length).to.be.below(5_000);
+    });
+
+    long.it('concurrent writes share one read of their own schema', async () => {
+      const { sent, received } = await trafficOf({ timeout: 50_000 }, client =>
+        Promise.all(Array.from({ length: 50 }, (_, index) => client.set('/app/password', `hunter${index}`))),
+      );
+      expect({
+        policies: countOf('policies', sent),
+        schemas: received.split(schema.description).length - 1,
+      }).to.deep.equal({ policies: 2, schemas: 1 });
+    });
+
+    long.it('a node that does not know omitSchemas is asked for it only once', async () => {
+      const write = async (client: Client) => {
+        await client.set('/app/password', 'hunter2');
+        expect((await failureOf(client.set('/app/password', 'far too long'))).failure.rule).to.equal(
+          'maxLength',
+        );
+      };
+      const { sent } = await trafficOf({}, write, undefined, text =>
+        text.replaceAll('omitSchemas', 'unknownField'),
+      );
+      expect(sent.match(/omitSchemas/g)).to.have.length(1);
+      expect(sent).to.include('AGE ENCRYPTED').and.not.include('hunter2');
+    });
+  });
+
+  for (const session of [true, false])
+    long.it(
+      `applies writes in the order of the calls, ${session ? 'with' : 'without'} a session`,
+      async () => {
+        await encrypt();
+        await using(connect(cluster.addresses, { session, timeout: 50_000 }), async client => {
+          for (const _ of ['while it connects', 'once it is connected']) {
+            const replies = await Promise.all([
+              client.set('/app/password', 'hunter2'),
+              client.set('/app/size', '1'),
+              client.remove('/app/password'),
+              client.set('/app/db/password', 'hunter3'),
+              client.set('/other', 'x'),
+            ]);
+            expect(replies.map(({ rev }) => rev - replies[0].rev)).to.deep.equal([0, 1, 2, 3, 4]);
+          }
+        });
+      },
+    );
+
+  long.it('encrypts for a policy that it has set without waiting for the reply', async () => {
+    const other = await generateKeyPair();
+    const sent = await sentBy({ timeout: 50_000 }, client =>
+      Promise.all([
+        client.setPolicy('/app/', { encrypt: ['password', '*/password'], recipients: [other.recipient] }),
+        client.set('/app/db/password', 'hunter2'),
+        client.setPolicy('/app/', { recipients: [recipient] }),
+        client.set('/app/password', 'hunter3'),
+      ]),
+    );
+    expect(sent).to.not.include('hunter');
+    await using(reader(), async client => {
+      expect(await client.get('/app/password')).to.include({ value: 'hunter3' });
+      expect((await failureOf(client.get('/app/db/password'))).message).to.include(
+        'not encrypted for this identity',
+      );
+    });
+  });
+
+  it('sends no plain text in a first write that has a session of the caller', async () => {
+    await encrypt();
+    const { session } = await cluster.client().request('session', {});
+    const fields = { key: '/app/password', value: 'hunter2', session, seq: 1 };
+    expect(await sentBy({}, client => client.request('set', fields))).to.not.include('hunter2');
+  });
+
   long.it('returns each JSON member with its type and spelling', async () => {
     await encrypt();
     const members = [
@@ -186,7 +281,7 @@ describe('a client with encrypted values', function () {
     });
   });
 
-  long.it('encrypts for a user who may only write, on lines and over gRPC', async () => {
+  long.it('sends no plain text as a user who may only write, or after a failed login', async () => {
     const [secured, grpcAddress] = [new TestCluster(), await freeAddress()];
     await secured.bootstrap({ nodes: 1, grpcListen: parseAddress(grpcAddress) });
     try {
@@ -201,6 +296,20 @@ describe('a client with encrypted values', function () {
       const options = { user: 'db', password: 'db', timeout: 50_000 };
       const write = (client: Client) => client.set('/app/db/password', 'hunter2');
       expect(await sentBy(options, write, secured.address('n1'))).to.not.include('hunter2');
+      for (const session of [true, false])
+        for (const login of [{}, { user: 'db', password: 'wrong' }]) {
+          const failToWrite = async (client: Client) => {
+            const validate = () => client.validate({ key: '/app/db/password', value: 'hunter2' });
+            for (const call of [write, write, validate])
+              expect(await failureOf(call(client))).to.include({ code: 'UNAUTHENTICATED', definite: true });
+          };
+          const sent = await sentBy(
+            { ...login, session, timeout: 50_000 },
+            failToWrite,
+            secured.address('n1'),
+          );
+          expect(sent).to.not.include('hunter2');
+        }
       await using(connect(`grpc://${grpcAddress}`, options), write);
       const root = secured.client(['n1'], { user: 'root', password: 'root', identity });
       expect(await root.get('/app/db/password')).to.include({ value: 'hunter2', version: 2 });

@@ -1,0 +1,93 @@
+import { textPrefix } from '../../src/wire/fields.ts';
+import type { ListedPolicy } from '../../src/wire/policy-ops.ts';
+import type { Fields } from '../call.ts';
+import { hasCode, ignoreUnsupported } from '../errors.ts';
+import type { CallOptions } from '../options.ts';
+import type { ClientContext } from '../recipes/context.ts';
+import type { EncryptedPrefixes } from './encrypted-prefixes.ts';
+
+/** Reads the policies of given keys, and few others, so that the cost of a write does not grow with the cluster. */
+export class PolicyLoader {
+  readonly #context: ClientContext;
+  readonly #prefixes: EncryptedPrefixes;
+  /** False if the connected node has rejected `omitSchemas`, as 0.7.0 does. */
+  #canOmitSchemas = true;
+
+  constructor(context: ClientContext, prefixes: EncryptedPrefixes) {
+    this.#context = context;
+    this.#prefixes = prefixes;
+  }
+
+  /** The next node may run another version. */
+  forgetNode(): void {
+    this.#canOmitSchemas = true;
+  }
+
+  /** A policy in the result may have `hasSchema` instead of its schema. */
+  async withoutSchemas(keys: readonly string[], options: () => CallOptions): Promise<ListedPolicy[]> {
+    if (this.#canOmitSchemas) {
+      try {
+        return await this.#load(keys, { omitSchemas: true }, options);
+      } catch (error) {
+        if (!hasCode(error, 'BAD_REQUEST')) throw error;
+        this.#canOmitSchemas = false;
+      }
+    }
+    return this.withSchemas(keys, options);
+  }
+
+  withSchemas(keys: readonly string[], options: () => CallOptions): Promise<ListedPolicy[]> {
+    return this.#load(keys, {}, options);
+  }
+
+  /** Sends one request for the keys of each encrypting prefix. */
+  async #load(keys: readonly string[], fields: Fields, options: () => CallOptions): Promise<ListedPolicy[]> {
+    const commonPrefixes = new Map<string | undefined, string>();
+    for (const key of keys) {
+      const group = this.#prefixes.prefixOf(key);
+      commonPrefixes.set(group, commonPrefixOf(commonPrefixes.get(group) ?? key, key));
+    }
+    const lists = await Promise.all(
+      [...commonPrefixes.values()].map(prefix =>
+        this.#list({ ...fields, prefix: shortenToValid(prefix) }, options),
+      ),
+    );
+    return distinctPolicies(lists.flat());
+  }
+
+  async #list(fields: Fields, options: () => CallOptions): Promise<ListedPolicy[]> {
+    const policies: ListedPolicy[] = [];
+    let after: string | undefined;
+    do {
+      const page = await this.#context
+        .request('policies', { ...fields, after }, options())
+        .catch(ignoreUnsupported);
+      this.#prefixes.confirmRevision(page?.rev ?? 0);
+      policies.push(...(page?.policies ?? []));
+      after = page?.next ?? undefined;
+    } while (after !== undefined);
+    return policies;
+  }
+}
+
+/** Keeps the last policy of each prefix. */
+export function distinctPolicies(policies: readonly ListedPolicy[]): ListedPolicy[] {
+  return [...new Map(policies.map(policy => [policy.prefix, policy])).values()];
+}
+
+function commonPrefixOf(a: string, b: string): string {
+  let length = 0;
+  while (length < a.length && a[length] === b[length]) length += 1;
+  return a.slice(0, length);
+}
+
+/** A common prefix may end inside a character, and a key may be invalid, which the write itself should report. */
+function shortenToValid(prefix: string): string {
+  for (let text = prefix; ; text = text.slice(0, text.length >> 1)) {
+    try {
+      return textPrefix.check(text, 'prefix', Number.POSITIVE_INFINITY);
+    } catch {
+      if (text === '') return text;
+    }
+  }
+}

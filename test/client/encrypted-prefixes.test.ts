@@ -1,0 +1,42 @@
+import { expect } from 'chai';
+import { EncryptedPrefixes } from '../../client/encryption/encrypted-prefixes.ts';
+import type { Reply } from '../../client/link.ts';
+
+const CURRENT = { ok: true, rev: 5, stage: 8, leader: { id: 'n1' }, applied: 9, commit: 9 } as const;
+const refusal = (code: string, retry = false): Reply => ({ ok: false, error: { code, retry } });
+
+function coversAnyKeyAfter(...statuses: readonly Reply[]): boolean {
+  const prefixes = new EncryptedPrefixes();
+  for (const status of statuses) prefixes.observeStatus(status);
+  return prefixes.covers('/any');
+}
+
+describe('the encrypted prefixes that a client knows', () => {
+  for (const [situation, statuses] of Object.entries({
+    'before a node has answered': [],
+    'after a failed login, even on a later connection': [CURRENT, refusal('UNAUTHENTICATED')],
+    'while the node is busy': [refusal('BUSY', true)],
+    'while the node has no leader': [{ ...CURRENT, leader: null }],
+    'while the node replays its log': [{ ...CURRENT, applied: 2 }],
+  }))
+    it(`every key counts as encrypted ${situation}`, () => {
+      expect(coversAnyKeyAfter(...statuses)).to.equal(true);
+    });
+
+  it('a node that is up to date settles them, and a later election changes nothing', () => {
+    expect(coversAnyKeyAfter(refusal('UNAUTHENTICATED'), CURRENT, { ...CURRENT, leader: null })).to.equal(
+      false,
+    );
+  });
+
+  it('a server without status has none', () => {
+    expect(coversAnyKeyAfter(refusal('UNKNOWN_OP'))).to.equal(false);
+  });
+
+  it('a busy node is up to date once it has reached the revision of a read of policies', () => {
+    const prefixes = new EncryptedPrefixes();
+    prefixes.confirmRevision(5);
+    prefixes.observeStatus({ ...CURRENT, applied: 8 });
+    expect(prefixes.knowledge).to.equal('known');
+  });
+});
