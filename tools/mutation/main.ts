@@ -1,4 +1,4 @@
-/** `npm run mutate`: measures how many injected one-line bugs the tests detect. CONTRIBUTING.md describes the method. */
+/** `npm run mutate`: measures how many injected one-line bugs the tests detect. README.md describes the method. */
 import { createHash } from 'node:crypto';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
