@@ -59,23 +59,34 @@ export function useJudge(suite: Mocha.Suite) {
   };
 }
 
-/** Each of these aims at one rule inside a chapter that the stages share, so it is enough that stage 8 runs them. */
+/** Each of these aims at one rule inside a chapter, whose code is the same in every stage that has it. */
 const CHAPTER_CHECKS = [
-  'late-replies',
-  'torn-record',
   'old-votes',
   'late-votes',
   'kept-vote',
   'new-leader-reads',
   'late-heartbeats',
+  'divergent-logs',
   'late-requests',
+  'missing-entries',
+  'longer-log',
+  'figure-8',
   're-elected-leader',
 ];
+/** These exercise a stage as a whole: its restarts, its reads, and from stage 6 on its elections under random faults. */
+const WHOLE_STAGE_CHECKS = ['durability', 'restart-reads', 'random-faults'];
 
-/** The checks up to a stage that depend on how it wires its chapters, including the optional ones. */
+/**
+ * The checks for stages 5 to 7. Stage 8 runs all checks, on the same chapters and the same parts of the host, so these
+ * stages run only what depends on their own wiring: the checks without faults, those that they add, and a few of the whole.
+ */
 export function wiringChecks(stage: number): string[] {
-  const names = CHECKS.filter(check => check.stage <= stage).map(({ name }) => name);
-  return names.filter(name => !CHAPTER_CHECKS.includes(name));
+  return requiredChecks(stage)
+    .filter(
+      check => check.shape === undefined || check.stage === stage || WHOLE_STAGE_CHECKS.includes(check.name),
+    )
+    .map(({ name }) => name)
+    .filter(name => !CHAPTER_CHECKS.includes(name));
 }
 
 export function raftlineStage(stage: number): string[] {

@@ -5,7 +5,8 @@ import { raftlineStage, useJudge, wiringChecks } from './run-judge.ts';
 long.describe("the judge and raftline's stage 6", function () {
   const judge = useJudge(this);
 
-  it('stage 6 passes judge 6, with sessions', () => judge.expectPass(6, raftlineStage(6), wiringChecks(6)));
+  it('stage 6 passes judge 6, with sessions', () =>
+    judge.expectPass(6, raftlineStage(6), [...wiringChecks(6), 'exactly-once']));
 
   it('stage 6 fails judge 7, since its log grows without bound', async () => {
     const { message } = await judge.expectFailure('bounded-disk', raftlineStage(6));

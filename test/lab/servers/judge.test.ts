@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { CLUSTER_STAGES, serverOf } from '../../../lab/servers/server-cluster.ts';
 import { long } from '../../shared/long.ts';
-import { useJudge } from '../judge/run-judge.ts';
+import { useJudge, wiringChecks } from '../judge/run-judge.ts';
 
 const programOf = (stage: number) => [process.execPath, serverOf(stage)];
 
@@ -9,7 +9,8 @@ long.describe('the judge and the small servers', function () {
   const judge = useJudge(this);
 
   for (const stage of CLUSTER_STAGES)
-    it(`the server of stage ${stage} passes judge ${stage}`, () => judge.expectPass(stage, programOf(stage)));
+    it(`the server of stage ${stage} passes judge ${stage}`, () =>
+      judge.expectPass(stage, programOf(stage), [5, 6, 7].includes(stage) ? wiringChecks(stage) : undefined));
 
   it('the server of stage 4 fails judge 5, since an isolated follower serves an outdated value', async () => {
     const { property } = await judge.expectFailure('stale-reads', programOf(4));
