@@ -70,7 +70,7 @@ export interface OutgoingEvents<Encoded> {
   onUntrusted(reason: string): void;
   /** The code is `lost` by default. */
   onBroken(reason: string, code?: BreakCode): void;
-  /** The peer sent a reply on this connection instead of its own outbound one. Only gRPC does that. */
+  /** The peer sent a reply on this connection instead of its own outbound one. Only gRPC allows that. */
   onReply(frame: Frame): void;
 }
 

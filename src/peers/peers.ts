@@ -56,7 +56,7 @@ export interface LinkEvents {
   onRefused?(): void;
   /** The peer rejected the handshake. */
   onRejected?(error: Readonly<Record<string, unknown>>): void;
-  /** The peer sent a reply on this connection instead of its own outbound one. Only gRPC does that. */
+  /** The peer sent a reply on this connection instead of its own outbound one. Only gRPC allows that. */
   onReply(frame: Frame): void;
 }
 
@@ -86,6 +86,12 @@ export interface PeersOptions {
   readonly directoryIdOf?: (id: string) => string | undefined;
   /** From stage 8: called when another member reports that this node was removed. */
   readonly onRemoved?: () => void;
+}
+
+interface OutboundLink {
+  readonly address: string;
+  readonly link: PeerLink;
+  hasBeenUp: boolean;
 }
 
 interface InboundConnection {
@@ -121,7 +127,7 @@ export class Peers<Message> implements Transport<Message> {
   readonly #account: Account;
   readonly #codec: Codec<Message>;
   readonly #listener: TransportListener<Message>;
-  readonly #links = new Map<string, { readonly address: string; readonly link: PeerLink }>();
+  readonly #links = new Map<string, OutboundLink>();
   readonly #inbound = new Map<string, InboundConnection>();
   /** They outlast the connections, and so does a stall. */
   readonly #stallDetectors = new Map<string, StallDetector>();
@@ -223,6 +229,7 @@ export class Peers<Message> implements Transport<Message> {
     let directoryId = this.#directoryIdOf(peer.id);
     const events: LinkEvents = {
       onUp: () => {
+        outbound.hasBeenUp = true;
         this.#rejections.delete(peer.id);
         directoryId = this.#directoryIdOf(peer.id);
         this.#listener.onLinkUp(peer.id);
@@ -244,17 +251,27 @@ export class Peers<Message> implements Transport<Message> {
     session = this.#createSession(peer.id, resettable, {
       isReplaced: () => this.#isReplaced(peer.id, directoryId),
     });
-    this.#links.set(peer.id, { address: peer.address, link });
+    const outbound: OutboundLink = { address: peer.address, link, hasBeenUp: false };
+    this.#links.set(peer.id, outbound);
   }
 
   send(to: string, message: Message): boolean {
     if (this.#isOutdated(to)) return false;
     this.onSend?.(to, message);
     const frame = this.#codec.encode(message);
+    const outbound = this.#links.get(to);
+    if (outbound?.hasBeenUp !== true && this.#replyOnInbound(to, frame)) return true;
+    return outbound?.link.send(frame) === true;
+  }
+
+  /**
+   * Over gRPC, a node that has never been able to connect to a peer, for example through a firewall, replies on the
+   * peer's connection. Other replies must not go there: they would hide a link that has stalled or broken.
+   */
+  #replyOnInbound(to: string, frame: Frame): boolean {
     const inbound = this.#inbound.get(to);
-    const replyConnection = (frame.isControl && inbound?.control) || inbound?.connection;
-    if (replyConnection?.sendReply?.(frame) === true) return true;
-    return this.#links.get(to)?.link.send(frame) === true;
+    const connection = (frame.isControl && inbound?.control) || inbound?.connection;
+    return connection?.sendReply?.(frame) === true;
   }
 
   isUp(to: string): boolean {

@@ -54,7 +54,7 @@ const DECODE_ERROR = Symbol('decode error');
 const FAILURE = messageTypeOf('Failure');
 const ANY_REPLY = messageTypeOf('AnyReply');
 
-/** The message types that are sent back on the stream that carried their request. */
+/** The message types that may be sent back on the stream that carried their request. */
 const REPLY_TYPES: ReadonlySet<unknown> = new Set([
   'appended',
   'append-refused',
@@ -169,7 +169,7 @@ const log = logger('grpc');
 
 type Stream = ServerDuplexStream<PeerMessages, PeerMessages>;
 
-/** An inbound call from a peer: the handshake, then Raft messages. Replies are sent on the same stream. */
+/** An inbound call from a peer: the handshake, then Raft messages. It carries replies until this node has a link too. */
 export class IncomingCall implements PeerConnection {
   readonly #stream: Stream;
   readonly #acceptor: PeerAcceptor;

@@ -150,7 +150,7 @@ describe('peer calls over gRPC', () => {
     }
   });
 
-  it('a forwarded request gets its reply on the same gRPC call', async () => {
+  it('a node that cannot connect to a peer replies on that peer’s gRPC call', async () => {
     const { received, stream } = call({ greeting: GREETING });
     stream.write({
       messages: [{ forward: { number: 7, patience: 1_000, request: { list: { values: true } } } }],
