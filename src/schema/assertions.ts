@@ -11,6 +11,9 @@ export const ASSERTION_KEYWORDS: ReadonlySet<string> = new Set([
   ...['required', 'minProperties', 'maxProperties'],
 ]);
 
+/** The number of members of an object that stands for a larger one (see `stand-in.ts`). */
+export const MEMBER_COUNT = Symbol('member count');
+
 /** Compiled assertions, with the sizes that bound their work. */
 interface Compiled {
   readonly validate: ValidateFunction;
@@ -57,7 +60,7 @@ export class Assertions {
     const { validate, work, objectScans } = this.#compiled.get(assertions) ?? this.#compile(assertions);
     this.#meter.charge(work);
     if (typeof value === 'string') this.#meter.charge(value.length / CHARACTERS_PER_UNIT);
-    else if (objectScans > 0 && isObject(value)) this.#meter.charge(objectScans * Object.keys(value).length);
+    else if (objectScans > 0 && isObject(value)) this.#meter.charge(objectScans * memberCountOf(value));
     else if (assertions.uniqueItems && Array.isArray(value))
       this.#meter.charge(WORK_PER_UNIQUE_CHARACTER * JSON.stringify(value).length);
     // The formats are regular expressions, and some of them backtrack.
@@ -132,7 +135,28 @@ const REPLACED_KEYWORDS: readonly KeywordDefinition[] = [
     validate: (isUnique: boolean, items: unknown[]) =>
       !isUnique || new Set(items.map(canonicalJson)).size === items.length,
   },
+  // Ajv's own `maxProperties` and `minProperties` need an object that has all the names. `before` keeps their order.
+  {
+    keyword: 'maxProperties',
+    type: 'object',
+    before: 'required',
+    errors: false,
+    error: { message: ({ schema }) => `must NOT have more than ${schema} properties` },
+    validate: (max: number, object: object) => memberCountOf(object) <= max,
+  },
+  {
+    keyword: 'minProperties',
+    type: 'object',
+    before: 'required',
+    errors: false,
+    error: { message: ({ schema }) => `must NOT have fewer than ${schema} properties` },
+    validate: (min: number, object: object) => memberCountOf(object) >= min,
+  },
 ];
+
+function memberCountOf(object: { readonly [MEMBER_COUNT]?: number }): number {
+  return object[MEMBER_COUNT] ?? Object.keys(object).length;
+}
 
 const MIN_QUOTIENT_TOLERANCE = 1e-9;
 

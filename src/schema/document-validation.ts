@@ -2,103 +2,94 @@
  * Checks the rules that involve several keys, such as `required` and `oneOf`. A write is rejected if it adds a
  * violation of them to the document of a prefix. Keys with a lease are left out of that document, since their expiry
  * cannot be rejected and so must not add a violation.
+ *
+ * A document can have a finding for each of its keys, so no list of all findings is ever built.
  */
-import type { Document } from '../document/document.ts';
-import { directoryOutlinedBy, type OutlineLookup, outlinesIn } from '../document/outline.ts';
-import { pathOf, rootKeyOf, splitKey } from '../document/paths.ts';
+import { TextIndex } from '../collections/text-index.ts';
+import { directoryOutlinedBy } from '../document/outline.ts';
+import { rootKeyOf } from '../document/paths.ts';
 import { trimName } from '../document/shape.ts';
+import { THRESHOLDS } from '../tuning/thresholds.ts';
 import type { Violation } from '../wire/policy-ops.ts';
-import type { Finding } from './evaluator.ts';
+import type { Finding, FindingList } from './evaluator.ts';
+import { Extent, WORK_PER_KEY } from './extent.ts';
+import type { KeyChange, KeyView, StoredValue } from './key-view.ts';
 import { type SchemaPolicy, withSchema } from './policy-schemas.ts';
-import type { SchemaShape } from './schema-shape.ts';
 import { brokenRuleOf, StandardSchema } from './standard-schema.ts';
+import { StoredDocument } from './stored-document.ts';
+import { outlinesOf } from './stored-outlines.ts';
+import type { ValueNode } from './value-node.ts';
 import { CHARACTERS_PER_UNIT, MAX_WORK_PER_REQUEST, type Validation, withinBudget } from './work.ts';
 
-interface StoredValue {
-  readonly value: string;
-  readonly lease?: unknown;
+/** What is needed to compare the documents before and after a change. */
+interface Comparison {
+  readonly change: KeyChange;
+  readonly writtenKeys: TextIndex;
+  readonly extent: Extent;
+  readonly maxViolations: number;
 }
-
-/** The keys of a store at one revision. */
-export interface KeyView {
-  get(key: string): StoredValue | undefined;
-  entriesWithPrefix(prefix: string): Iterable<readonly [key: string, StoredValue]>;
-}
-
-/** What a write does to the keys. */
-export interface KeyChange {
-  readonly before: KeyView;
-  readonly after: KeyView;
-  /** The keys that the write sets or removes. */
-  readonly keys: readonly string[];
-}
-
-/** The part of a document that has to be read: some keys, and all keys with some prefixes. */
-interface Extent {
-  readonly keys: Set<string>;
-  readonly prefixes: Set<string>;
-}
-
-const WORK_PER_KEY = 60;
 
 export function isInDocument({ prefix }: SchemaPolicy, key: string): boolean {
   return key.startsWith(prefix) || key === rootKeyOf(prefix);
 }
 
-export function outlinesOf(view: Pick<KeyView, 'get'>): OutlineLookup {
-  return outlinesIn(key => {
-    const entry = view.get(key);
-    return entry?.lease === undefined ? entry?.value : undefined;
-  });
-}
-
-/** The violations that a change adds to the document of a policy. */
-export function addedViolations(policy: SchemaPolicy, change: KeyChange): Validation<Violation[]> {
+/** The first violations that a change adds to the document of a policy. */
+export function addedViolations(
+  policy: SchemaPolicy,
+  change: KeyChange,
+  maxViolations = Number.POSITIVE_INFINITY,
+): Validation<Violation[]> {
   return validateDocument(policy, function* (schema) {
     const { before, after } = change;
     // The whole prefix can always be removed, however large it is.
     if (isEmpty(after, policy.prefix)) return [];
-    const keys = new Set<string>();
-    for (const key of change.keys) {
-      if (isInDocument(policy, key)) keys.add(key);
+    const writtenKeys = new TextIndex(THRESHOLDS.validationCacheCharacters);
+    const extent = new Extent(schema, change.keys);
+    const outlines = outlinesOf(after);
+    let [changesUnleasedKey, storesLeased] = [false, false];
+    for (const [index, key] of change.keys.entries()) {
+      if (isInDocument(policy, key) && writtenKeys.add(key)) {
+        extent.addChangedKey(index, outlines);
+        changesUnleasedKey ||= isUnleased(before.get(key)) || isUnleased(after.get(key));
+        storesLeased ||= after.get(key)?.lease !== undefined;
+        schema.meter.spend(WORK_PER_KEY);
+      }
       schema.meter.charge(1);
       if (schema.meter.isDue) yield schema.meter.take();
     }
-    const extent = yield* extentOf(schema, keys, outlinesOf(after));
-    const isUnleased = (entry: StoredValue | undefined) => entry !== undefined && entry.lease === undefined;
-    const changesUnleasedKey = [...keys].some(
-      key => isUnleased(before.get(key)) || isUnleased(after.get(key)),
-    );
-    const storesLeased = [...keys].some(key => after.get(key)?.lease !== undefined);
-    const added = changesUnleasedKey ? yield* addedFindings(schema, change, keys, extent, false) : [];
+    const comparison = { change, writtenKeys, extent, maxViolations };
+    const added = changesUnleasedKey ? yield* compare(schema, comparison, false) : [];
     // A key with a lease cannot satisfy a rule, but it can break one, such as `maxProperties`.
-    if (added.length === 0 && storesLeased) return yield* addedFindings(schema, change, keys, extent, true);
-    return added;
+    return added.length === 0 && storesLeased ? yield* compare(schema, comparison, true) : added;
   });
 }
 
-/** The violations that the document of a policy has. */
-export function documentViolations(policy: SchemaPolicy, view: KeyView): Validation<Violation[]> {
-  return validateDocument(policy, function* (schema) {
-    const extent = { keys: new Set([rootKeyOf(policy.prefix)]), prefixes: new Set([policy.prefix]) };
-    return yield* findingsIn(schema, yield* readDocument(schema, view, extent, false));
+/** The first violations that the document of a policy has, of those for which `isWanted` holds. */
+export function* documentViolations(
+  policy: SchemaPolicy,
+  view: KeyView,
+  isWanted: (key: string) => boolean,
+  maxViolations: number,
+): Validation<Violation[]> {
+  const violations = yield* validateDocument(policy, function* (schema) {
+    const root = yield* readDocument(schema, view, Extent.ofWholeDocument(schema), false);
+    if (isAbsent(root)) return [];
+    const select = () =>
+      new Selection(policy.prefix, maxViolations, finding => isWanted(keyOf(policy.prefix, finding)));
+    return (yield* schema.checkDocument(root, select)).findings.violations;
   });
+  return violations.filter(({ key }) => isWanted(key));
 }
 
 function* validateDocument(
   policy: SchemaPolicy,
-  find: (schema: StandardSchema) => Validation<Finding[]>,
+  find: (schema: StandardSchema) => Validation<Violation[]>,
 ): Validation<Violation[]> {
   const { prefix } = policy;
   const validation = withSchema(
     policy,
     function* (schema) {
-      if (!(schema instanceof StandardSchema && schema.spansKeys)) return [];
-      return (yield* find(schema)).map(finding => ({
-        key: keyOf(prefix, finding),
-        prefix,
-        ...brokenRuleOf(finding),
-      }));
+      return schema instanceof StandardSchema && schema.spansKeys ? yield* find(schema) : [];
     },
     broken => [{ key: prefix, prefix, ...broken }],
   );
@@ -110,69 +101,96 @@ function* validateDocument(
   );
 }
 
-/** The findings after a change, without those that existed before it and concern no key that it writes. */
-function* addedFindings(
+/** The violations after a change, without those that existed before it and concern no key that it writes. */
+function* compare(
   schema: StandardSchema,
-  { before, after }: KeyChange,
-  keys: ReadonlySet<string>,
-  extent: Extent,
+  { change: { before, after }, writtenKeys, extent, maxViolations }: Comparison,
   includesLeased: boolean,
-): Validation<Finding[]> {
-  const findings = yield* findingsIn(schema, yield* readDocument(schema, after, extent, includesLeased));
+): Validation<Violation[]> {
+  const { prefix } = schema;
+  const root = yield* readDocument(schema, after, extent, includesLeased);
+  if (isAbsent(root)) return [];
+  const { findings, reading } = yield* schema.checkDocument(
+    root,
+    () => new Selection(prefix, 0, () => false),
+  );
   if (findings.length === 0) return [];
-  const previous = yield* readDocument(schema, before, extent, includesLeased);
-  // For a leased key, an empty prefix counts as already lacking its required keys, so that a lock can be taken in it.
-  const tolerated = yield* includesLeased ? schema.checkDocument(previous) : findingsIn(schema, previous);
-  const idOf = ({ node, missingName, reason }: Finding) => JSON.stringify([node.key, missingName, reason]);
-  const toleratedById = new Map(tolerated.map(finding => [idOf(finding), finding]));
-  const isWritten = ({ node }: Finding) => node.visibleText !== undefined && keys.has(node.key);
-  return findings.filter(finding => {
-    const earlier = toleratedById.get(idOf(finding));
+  const tolerated = yield* findingsBefore(schema, before, extent, includesLeased);
+  const isWritten = ({ node }: Finding) => node.visibleText !== undefined && writtenKeys.has(node.key);
+  const added = new Selection(prefix, maxViolations, finding => {
+    const earlier = tolerated.memberCountOf(finding);
     return earlier === undefined || isWritten(finding) || (includesLeased && hasGrown(earlier, finding));
   });
+  yield* schema.repeatFindings(root, { findings: added, reading }, () => added.isFull);
+  return added.violations;
+}
+
+function* findingsBefore(
+  schema: StandardSchema,
+  before: KeyView,
+  extent: Extent,
+  includesLeased: boolean,
+): Validation<FindingSet> {
+  const root = yield* readDocument(schema, before, extent, includesLeased);
+  // For a leased key, an empty prefix counts as already lacking its required keys, so that a lock can be taken in it.
+  if (isAbsent(root) && !includesLeased) return new FindingSet();
+  return (yield* schema.checkDocument(root, () => new FindingSet())).findings;
 }
 
 /** Whether an object that had too many members has even more. A key without a lease can overfill a registry. */
-function hasGrown(before: Finding, after: Finding): boolean {
-  const sizeOf = ({ node }: Finding) => node.members?.size ?? 0;
-  return after.rule === 'maxProperties' && sizeOf(after) > sizeOf(before);
+function hasGrown(earlierCount: number, finding: Finding): boolean {
+  return excessiveCountOf(finding) > earlierCount;
 }
 
-/** A prefix without keys has no document, and so no violations. */
-function* findingsIn(schema: StandardSchema, document: Document): Validation<Finding[]> {
-  const { text, members } = document.root;
-  return text === undefined && members === undefined ? [] : yield* schema.checkDocument(document);
+/** The number of members of an object that has too many; 0 for any other finding. */
+function excessiveCountOf({ rule, node }: Finding): number {
+  return rule === 'maxProperties' ? (node.members?.size ?? 0) : 0;
 }
 
-/**
- * The keys to read in order to validate a change. For each changed key, that is the outermost enclosing object with a
- * rule that spans keys, or else just the key and those below it.
- */
-function* extentOf(
-  schema: StandardSchema,
-  changedKeys: Iterable<string>,
-  outlines: OutlineLookup,
-): Validation<Extent> {
-  const { prefix, shape, meter } = schema;
-  const extent = { keys: new Set([rootKeyOf(prefix)]), prefixes: new Set<string>() };
-  for (const changedKey of changedKeys) {
-    // An outline decides how all keys of its object are read.
-    const outlined = directoryOutlinedBy(changedKey);
-    const key = outlined === undefined ? changedKey : rootKeyOf(outlined);
-    if (shape.spansKeys || key === rootKeyOf(prefix)) return { ...extent, prefixes: new Set([prefix]) };
-    meter.charge(WORK_PER_KEY);
-    const path = pathOf(prefix, key);
-    for (const step of splitKey(prefix, key, shape, outlines)) {
-      const parent = key.slice(0, key.length - path.length + step.end);
-      // Read each parent key too, since a value there hides the keys below it.
-      extent.keys.add(parent);
-      if (parent !== key && !(step.shape as SchemaShape).spansKeys) continue;
-      extent.prefixes.add(`${parent}/`);
-      break;
-    }
-    if (meter.isDue) yield meter.take();
+/** Counts all findings, and keeps the first ones that are wanted. */
+class Selection implements FindingList {
+  length = 0;
+  readonly violations: Violation[] = [];
+  readonly #prefix: string;
+  readonly #maxViolations: number;
+  readonly #isWanted: (finding: Finding) => boolean;
+
+  constructor(prefix: string, maxViolations: number, isWanted: (finding: Finding) => boolean) {
+    this.#prefix = prefix;
+    this.#maxViolations = maxViolations;
+    this.#isWanted = isWanted;
   }
-  return extent;
+
+  get isFull(): boolean {
+    return this.violations.length >= this.#maxViolations;
+  }
+
+  push(finding: Finding): void {
+    this.length += 1;
+    if (this.isFull || !this.#isWanted(finding)) return;
+    const prefix = this.#prefix;
+    this.violations.push({ key: keyOf(prefix, finding), prefix, ...brokenRuleOf(finding) });
+  }
+}
+
+/** Recognises the findings of one document in another. */
+class FindingSet implements FindingList {
+  length = 0;
+  readonly #memberCounts = new TextIndex(THRESHOLDS.validationCacheCharacters);
+
+  push(finding: Finding): void {
+    this.length += 1;
+    this.#memberCounts.set(idOf(finding), excessiveCountOf(finding));
+  }
+
+  /** The `excessiveCountOf` an equal finding; undefined if the set has none. */
+  memberCountOf(finding: Finding): number | undefined {
+    return this.#memberCounts.get(idOf(finding));
+  }
+}
+
+function idOf({ node, missingName, reason }: Finding): string {
+  return JSON.stringify([node.key, missingName, reason]);
 }
 
 function* readDocument(
@@ -180,24 +198,25 @@ function* readDocument(
   view: KeyView,
   extent: Extent,
   includesLeased: boolean,
-): Validation<Document> {
+): Validation<ValueNode> {
   const { meter } = schema;
-  const document = schema.newDocument(outlinesOf(view));
-  for (const [key, entry] of entriesIn(view, extent)) {
+  const document = new StoredDocument(schema, view);
+  for (const [key, entry] of extent.entriesIn(view)) {
     const outlineChars = directoryOutlinedBy(key) === undefined ? 0 : (entry?.value.length ?? 0);
     meter.charge(WORK_PER_KEY + key.length / CHARACTERS_PER_UNIT + outlineChars);
     if (entry !== undefined && (includesLeased || entry.lease === undefined)) document.add(key, entry.value);
     if (meter.isDue) yield meter.take();
   }
-  return document;
+  return document.root;
 }
 
-function* entriesIn(
-  view: KeyView,
-  { keys, prefixes }: Extent,
-): Generator<readonly [string, StoredValue | undefined]> {
-  for (const key of keys) yield [key, view.get(key)];
-  for (const prefix of prefixes) yield* view.entriesWithPrefix(prefix);
+/** A prefix without keys has no document, and so no violations. */
+function isAbsent({ text, members }: ValueNode): boolean {
+  return text === undefined && members === undefined;
+}
+
+function isUnleased(entry: StoredValue | undefined): boolean {
+  return entry !== undefined && entry.lease === undefined;
 }
 
 function isEmpty(view: KeyView, prefix: string): boolean {

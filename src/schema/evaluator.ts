@@ -4,12 +4,15 @@
  * about each value to Ajv.
  */
 import type { ErrorObject } from 'ajv/dist/2020.js';
+import { BitSet } from '../collections/bit-set.ts';
 import { DocumentNode } from '../document/document.ts';
 import { ANY_SHAPE, allowsType, jsonTypeOf, readValue, trimName } from '../document/shape.ts';
 import { isObject } from '../wire/json.ts';
 import { excerpt } from '../wire/text.ts';
 import { type Assertions, constantsOf, objectConstantsOf } from './assertions.ts';
+import { NodeValues } from './node-values.ts';
 import type { SchemaShape } from './schema-shape.ts';
+import { chargeWholeValue, standInFor } from './stand-in.ts';
 import {
   closureOf,
   inPlaceSubschemasOf,
@@ -18,6 +21,7 @@ import {
   type Subschema,
   type Types,
 } from './subschema.ts';
+import { type Members, NO_MEMBERS, namesOf, type ValueNode } from './value-node.ts';
 import { CHARACTERS_PER_UNIT, type Meter, TooExpensiveError, type Validation } from './work.ts';
 
 /** A rule that a value breaks. It never contains the value, which may be a secret. */
@@ -30,9 +34,16 @@ export interface BrokenRule {
 
 export interface Finding extends BrokenRule {
   /** The key that holds the value, or the parent of the keys that form it. */
-  readonly node: DocumentNode;
+  readonly node: ValueNode;
   /** For a `required` rule: the name of the missing member of `node`. */
   readonly missingName?: string | undefined;
+}
+
+/** Receives the findings of an evaluation. An array will do, unless the document can be large. */
+export interface FindingList {
+  /** How many findings it has received. */
+  readonly length: number;
+  push(finding: Finding): unknown;
 }
 
 /** Whether a text is the ciphertext of an encrypted key. The key is computed only for a text that has that form. */
@@ -60,8 +71,8 @@ export interface EvaluationOptions {
 
 /** A value in the document, and its location. */
 interface Place {
-  readonly node: DocumentNode;
-  /** If `isStoredAsKeys`, this is an object whose members are `DocumentNode`s. */
+  readonly node: ValueNode;
+  /** If `isStoredAsKeys`, these are the `Members` of the node. */
   readonly value: unknown;
   readonly isStoredAsKeys: boolean;
   /** For a value nested in a stored JSON text: the object or list that contains it. */
@@ -71,18 +82,18 @@ interface Place {
 
 /** Collects the findings of an evaluation. */
 interface Sink {
-  readonly findings: Finding[];
+  readonly findings: FindingList;
   readonly stopsAtFirst: boolean;
   /** Whether findings are recorded. In a `document` evaluation it is false until a rule that spans keys is reached. */
   readonly isActive: boolean;
 }
 
-/** The members that subschemas have evaluated. Tracked only for `unevaluatedProperties` and `unevaluatedItems`. */
-type Evaluated = Set<string | number> | undefined;
+/** The positions of the members that subschemas have evaluated. Tracked only for `unevaluatedProperties` and `unevaluatedItems`. */
+type Evaluated = BitSet | undefined;
 
 const WORK_PER_SUBSCHEMA = 15;
 const WORK_PER_MEMBER = 5;
-/** Also bounds the memory of the findings. */
+/** Also bounds the number of findings. */
 const WORK_PER_FINDING = 200;
 /** Limits the recursion through subschemas, so that the stack cannot overflow. */
 const MAX_DEPTH = 400;
@@ -93,8 +104,7 @@ export class Evaluation {
   readonly #assertions: Assertions;
   readonly #meter: Meter;
   readonly #options: EvaluationOptions;
-  /** The parsed text or the members of each node. */
-  readonly #values = new Map<DocumentNode, unknown>();
+  readonly #values: NodeValues;
   #depth = 0;
   /** How often a ciphertext was assumed to meet a subschema. If this rises, a subschema that holds is undecided. */
   #assumptions = 0;
@@ -103,6 +113,7 @@ export class Evaluation {
     this.#assertions = assertions;
     this.#meter = meter;
     this.#options = options;
+    this.#values = new NodeValues(meter);
   }
 
   /** The first rule that a plain JSON value breaks, regardless of keys. Throws a `TooExpensiveError`. */
@@ -112,18 +123,19 @@ export class Evaluation {
     schema: Subschema,
     value: unknown,
   ): Validation<BrokenRule | undefined> {
-    const sink: Sink = { findings: [], stopsAtFirst: true, isActive: true };
+    const findings: Finding[] = [];
+    const sink = { findings, stopsAtFirst: true, isActive: true };
     const evaluation = new Evaluation(assertions, meter, { subject: 'key', reading: 'shape' });
     yield* evaluation.#apply(schema, { node: NO_KEY, value, isStoredAsKeys: false }, sink, undefined);
-    return sink.findings[0];
+    return findings[0];
   }
 
   /** Throws a `TooExpensiveError`. */
-  *run(schema: Subschema, root: DocumentNode): Validation<Finding[]> {
+  *run(schema: Subschema, root: ValueNode, findings: FindingList): Validation<void> {
     const isKey = this.#options.subject === 'key';
-    const sink = { findings: [], stopsAtFirst: isKey, isActive: isKey };
+    const sink = { findings, stopsAtFirst: isKey, isActive: isKey };
+    if (root.indexMembers !== undefined) yield* root.indexMembers();
     yield* this.#apply(schema, this.#placeOf(root, schema), sink, undefined);
-    return sink.findings;
   }
 
   *#apply(schema: Subschema, place: Place, sink: Sink, outer: Evaluated): Validation<void> {
@@ -140,8 +152,7 @@ export class Evaluation {
     this.#depth += 1;
     if (this.#depth > MAX_DEPTH) throw new TooExpensiveError();
     const { value } = place;
-    const evaluated =
-      (schema.unevaluatedProperties ?? schema.unevaluatedItems) ? new Set<string | number>() : outer;
+    const evaluated = (schema.unevaluatedProperties ?? schema.unevaluatedItems) ? new BitSet() : outer;
     // If an object is stored as separate keys, every assertion and condition on it involves several keys. The check of
     // a single key skips those rules (no sink), and the check of a document records their findings.
     const crossKeySink = !place.isStoredAsKeys
@@ -150,7 +161,11 @@ export class Evaluation {
         ? undefined
         : { ...sink, isActive: true };
 
-    if (crossKeySink !== undefined) this.#assert(schema, place, crossKeySink);
+    if (crossKeySink !== undefined) {
+      if (place.isStoredAsKeys && objectConstantsOf(schema.assertions ?? {}).length > 0)
+        yield* chargeWholeValue(place.node, this.#meter);
+      this.#assert(schema, place, crossKeySink);
+    }
     for (const child of schema.allOf) yield* this.#apply(child, place, sink, evaluated);
     for (const keyword of UNIONS) {
       if (schema[keyword] === undefined) continue;
@@ -167,7 +182,7 @@ export class Evaluation {
     if (Array.isArray(value)) yield* this.#applyToItems(schema, place, sink, evaluated);
     else if (isObject(value)) yield* this.#applyToMembers(schema, place, sink, crossKeySink, evaluated);
 
-    if (evaluated !== outer) for (const name of evaluated ?? []) outer?.add(name);
+    if (evaluated !== undefined && evaluated !== outer) outer?.addAll(evaluated);
     this.#depth -= 1;
   }
 
@@ -189,10 +204,10 @@ export class Evaluation {
   /** Whether a value meets a subschema. If so, the members that it evaluated are added to `outer`. */
   *#holds(schema: Subschema, place: Place, outer?: Evaluated): Validation<boolean> {
     const sink = { findings: [], stopsAtFirst: true, isActive: true };
-    const evaluated = outer && new Set<string | number>();
+    const evaluated = outer && new BitSet();
     yield* this.#apply(schema, place, sink, evaluated);
     if (sink.findings.length > 0) return false;
-    for (const name of evaluated ?? []) outer?.add(name);
+    if (evaluated !== undefined) outer?.addAll(evaluated);
     return true;
   }
 
@@ -200,8 +215,7 @@ export class Evaluation {
     const { assertions, pattern } = schema;
     const { value, node, isStoredAsKeys } = place;
     if (assertions !== undefined) {
-      const subject =
-        isStoredAsKeys && objectConstantsOf(assertions).length > 0 ? this.#wholeValueOf(node) : value;
+      const subject = isStoredAsKeys ? standInFor(node, assertions, this.#meter) : value;
       for (const error of this.#assertions.check(assertions, subject))
         if (!(this.#isIncomplete(place) && REPAIRABLE_ASSERTIONS.has(error.keyword)))
           this.#report(sink, place, describeError(error, schema, place));
@@ -256,7 +270,7 @@ export class Evaluation {
     if (!isObject(place.value)) return;
     this.#meter.charge(dependentSchemas.length);
     for (const [name, dependent] of dependentSchemas)
-      if (Object.hasOwn(place.value, name)) yield* this.#apply(dependent, place, sink, evaluated);
+      if (hasMember(place, name)) yield* this.#apply(dependent, place, sink, evaluated);
   }
 
   /** On an incomplete object, a subschema that holds may still fail later. So `not` and `then` cannot be decided. */
@@ -270,7 +284,7 @@ export class Evaluation {
     }
     this.#meter.charge(dependentSchemas.length);
     for (const [name, dependent] of dependentSchemas)
-      if (Object.hasOwn(place.value as object, name)) yield* this.#apply(dependent, place, sink, evaluated);
+      if (hasMember(place, name)) yield* this.#apply(dependent, place, sink, evaluated);
       else undecided.push(dependent);
     // `unevaluatedProperties` must allow the members that these declare.
     for (const branch of undecided) if (branch && evaluated) yield* this.#holds(branch, place, evaluated);
@@ -293,25 +307,37 @@ export class Evaluation {
       (properties ?? patternProperties ?? additionalProperties ?? propertyNames ?? unevaluated) === undefined
     )
       return;
-    const names = Object.keys(place.value as object);
-    this.#meter.charge(names.length);
+    const members = place.isStoredAsKeys ? (place.value as Members) : undefined;
+    const names = members === undefined ? Object.keys(place.value as object) : namesOf(members);
+    this.#meter.charge(members?.size ?? (names as string[]).length);
+    let position = 0;
     for (const name of names) {
       if (hasStopped(sink)) return;
       this.#meter.charge(WORK_PER_MEMBER);
       if (this.#meter.isDue) yield this.#meter.take();
+      let node: ValueNode | undefined;
       if (propertyNames !== undefined && sink.isActive) {
-        const member = this.#memberOf(place, name, propertyNames);
+        node = members && (yield* visit(members, name));
+        const member = this.#memberOf(place, name, node, propertyNames);
         if (!(yield* this.#holds(propertyNames, { ...member, value: name, isStoredAsKeys: false })))
           this.#report(sink, member, INVALID_NAME);
       }
       const children = propertySchemasOf(schema, name, this.#meter);
+      const isUnevaluated = children.length === 0 && unevaluated && !evaluated?.has(position);
+      if (children.length > 0 || isUnevaluated) node ??= members && (yield* visit(members, name));
       // Avoid parsing a value to which no rule will apply.
-      if (sink.isActive || place.node.members?.get(name)?.visibleText === undefined)
+      if (sink.isActive || node?.visibleText === undefined)
         for (const child of children)
-          yield* this.#apply(child, this.#memberOf(place, name, child), sink, undefined);
-      if (children.length === 0 && unevaluated && !evaluated?.has(name))
-        yield* this.#apply(unevaluated, this.#memberOf(place, name, unevaluated), crossKeySink, undefined);
-      if (children.length > 0 || unevaluated) evaluated?.add(name);
+          yield* this.#apply(child, this.#memberOf(place, name, node, child), sink, undefined);
+      if (isUnevaluated)
+        yield* this.#apply(
+          unevaluated,
+          this.#memberOf(place, name, node, unevaluated),
+          crossKeySink,
+          undefined,
+        );
+      if (children.length > 0 || unevaluated) evaluated?.add(position);
+      position += 1;
     }
     if (nestedProperties !== undefined && couldBeKeys(place) && !this.#listsNameWithSlash(place))
       yield* this.#apply(nestedProperties, place, sink, undefined);
@@ -321,7 +347,8 @@ export class Evaluation {
   #listsNameWithSlash({ node: { outline }, isStoredAsKeys }: Place): boolean {
     if (outline === undefined || !isStoredAsKeys) return false;
     this.#meter.charge(outline.size);
-    return [...outline.values()].some(({ name }) => name.includes('/'));
+    for (const { name } of outline.values()) if (name.includes('/')) return true;
+    return false;
   }
 
   *#applyToItems(schema: Subschema, place: Place, sink: Sink, evaluated: Evaluated): Validation<void> {
@@ -345,44 +372,39 @@ export class Evaluation {
     this.#report(sink, place, { rule: 'contains', reason: `must contain ${bound} valid item(s)` });
   }
 
-  #memberOf(object: Place, name: string, schema: Subschema): Place {
+  /** `node` is the member, if the object is stored as keys. */
+  #memberOf(object: Place, name: string, node: ValueNode | undefined, schema: Subschema): Place {
+    if (node !== undefined) return this.#placeOf(node, schema);
     const value = (object.value as Readonly<Record<string, unknown>>)[name];
-    if (object.isStoredAsKeys) return this.#placeOf(value as DocumentNode, schema);
     return { node: object.node, value, isStoredAsKeys: false, parent: object, name };
   }
 
   /** The value of a node, with an ambiguous text typed for `schema` (see `EvaluationOptions.reading`). */
-  #placeOf(node: DocumentNode, schema: Subschema): Place {
+  #placeOf(node: ValueNode, schema: Subschema): Place {
     const text = node.visibleText;
     if (text !== undefined) return { node, value: this.#read(node, text, schema), isStoredAsKeys: false };
-    if (!this.#values.has(node)) {
-      this.#meter.charge(WORK_PER_MEMBER * (node.members?.size ?? 0));
-      this.#values.set(node, Object.fromEntries(node.members ?? []));
-    }
-    return { node, value: this.#values.get(node), isStoredAsKeys: true };
+    const members = node.members ?? NO_MEMBERS;
+    if (this.#values.markUsed(node)) this.#meter.charge(WORK_PER_MEMBER * members.size);
+    return { node, value: members, isStoredAsKeys: true };
   }
 
-  #read(node: DocumentNode, text: string, schema: Subschema): unknown {
+  #read(node: ValueNode, text: string, schema: Subschema): unknown {
     const { reading } = this.#options;
-    if (node.isTyped) {
-      if (!this.#values.has(node)) {
-        this.#meter.charge(text.length / CHARACTERS_PER_UNIT);
-        this.#values.set(node, node.toJSON());
-      }
-      return this.#values.get(node);
-    }
+    if (node.isTyped) return this.#parse(node, text, () => node.toJSON());
     const { types, certainTypes } = node.shape as SchemaShape;
     if (certainTypes?.size === 1 && certainTypes.has('string')) return text;
-    if (!this.#values.has(node)) {
-      this.#meter.charge(text.length / CHARACTERS_PER_UNIT);
-      this.#values.set(node, readValue(text, undefined));
-    }
-    const value = this.#values.get(node);
+    const value = this.#parse(node, text, () => readValue(text, undefined));
     const valueIf = (expected: Types) => (allowsType(expected, jsonTypeOf(value)) ? value : text);
     if (valueIf(certainTypes) === text || !allowsType(certainTypes, 'string')) return valueIf(certainTypes);
     this.hasAmbiguousText = true;
     if (reading === 'shape') return valueIf(types);
     return this.#hasStringConstant(schema, text) ? text : valueIf(schema.types ?? types);
+  }
+
+  /** Parsing is charged once for each node, however often the cache has dropped its value. */
+  #parse(node: ValueNode, text: string, parse: () => unknown): unknown {
+    if (this.#values.markUsed(node)) this.#meter.charge(text.length / CHARACTERS_PER_UNIT);
+    return this.#values.valueOf(node, parse);
   }
 
   /** Whether a text is one of the constants of a subschema, as `"1"` is in `{"enum":["1",2]}`. */
@@ -392,15 +414,6 @@ export class Evaluation {
     );
     this.#meter.charge(constants.reduce((sum, { length }) => sum + WORK_PER_SUBSCHEMA + length, 0));
     return constants.some(values => values.includes(text));
-  }
-
-  #wholeValueOf(root: DocumentNode): unknown {
-    const nodes = [root];
-    for (const { text = '', members } of nodes) {
-      this.#meter.charge(WORK_PER_SUBSCHEMA + text.length / CHARACTERS_PER_UNIT);
-      for (const member of members?.values() ?? []) nodes.push(member);
-    }
-    return root.toJSON();
   }
 
   #report(sink: Sink, place: Place, broken: Omit<Finding, 'node'>): void {
@@ -417,7 +430,7 @@ const REPAIRABLE_ASSERTIONS: ReadonlySet<string> = new Set(['required', 'minProp
 const UNIONS = ['anyOf', 'oneOf'] as const;
 type Union = (typeof UNIONS)[number];
 
-const NO_KEY = new DocumentNode('', ANY_SHAPE);
+const NO_KEY: ValueNode = new DocumentNode('', ANY_SHAPE);
 
 export const NOT_DECLARED: BrokenRule = {
   rule: 'additionalProperties',
@@ -458,6 +471,17 @@ function describeError(
 
 function notAllowed({ name }: Place): BrokenRule {
   return typeof name === 'number' ? { rule: 'false', reason: 'is not allowed' } : NOT_DECLARED;
+}
+
+/** A member of an object that is stored as keys. If it is such an object too, its own members are found in steps. */
+function* visit(members: Members, name: string): Validation<ValueNode> {
+  const node = members.get(name) as ValueNode;
+  if (node.indexMembers !== undefined && node.visibleText === undefined) yield* node.indexMembers();
+  return node;
+}
+
+function hasMember({ value, isStoredAsKeys }: Place, name: string): boolean {
+  return isStoredAsKeys ? (value as Members).has(name) : Object.hasOwn(value as object, name);
 }
 
 function hasStopped({ findings, stopsAtFirst }: Sink): boolean {

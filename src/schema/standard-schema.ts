@@ -1,10 +1,16 @@
-import { Document, type DocumentNode } from '../document/document.ts';
+import { Document } from '../document/document.ts';
 import { directoryOutlinedBy, NO_OUTLINES, type OutlineLookup, parseOutline } from '../document/outline.ts';
 import { pathOf, shapeAt } from '../document/paths.ts';
 import { allowsType } from '../document/shape.ts';
 import { escapeInvisible, truncateText } from '../wire/text.ts';
 import { Assertions } from './assertions.ts';
-import { type BrokenRule, Evaluation, type EvaluationOptions, type Finding } from './evaluator.ts';
+import {
+  type BrokenRule,
+  Evaluation,
+  type EvaluationOptions,
+  type Finding,
+  type FindingList,
+} from './evaluator.ts';
 import { readSchema } from './reader.ts';
 import { SchemaShape } from './schema-shape.ts';
 import {
@@ -15,6 +21,7 @@ import {
   spansKeys,
   typesNamed,
 } from './subschema.ts';
+import type { ValueNode } from './value-node.ts';
 import { Meter, type Validation } from './work.ts';
 
 type BrokenKeyRule = BrokenRule & { readonly key?: string };
@@ -30,6 +37,12 @@ export interface KeyRules {
 
 /** What a policy says about its schema. */
 export type SchemaOptions = Pick<EvaluationOptions, 'isPartial' | 'isEncrypted'>;
+
+/** The findings of a document, and the reading of its texts that gives them. */
+export interface Evaluated<List extends FindingList> {
+  readonly findings: List;
+  readonly reading: EvaluationOptions['reading'];
+}
 
 const MAX_REASON_LENGTH = 200;
 const WORK_PER_KEY = 30;
@@ -61,20 +74,19 @@ export class StandardSchema implements KeyRules {
     this.spansKeys = closureOf([root], subschemasForKeys).some(spansKeys);
   }
 
-  newDocument(outlines?: OutlineLookup): Document {
-    return new Document(this.prefix, this.shape, outlines);
-  }
-
   /** An outline stands for its object and the nulls in it, so a rule that one of them breaks names another key. */
   *checkKey(key: string, text: string, outlines = NO_OUTLINES): Validation<BrokenKeyRule | undefined> {
     const directory = directoryOutlinedBy(key);
     const outline = directory === undefined ? undefined : parseOutline(text);
-    const document = this.newDocument(
+    const document = new Document(
+      this.prefix,
+      this.shape,
       directory === undefined ? outlines : name => (name === directory ? outline : outlines(name)),
     );
     this.meter.charge(WORK_PER_KEY * (1 + (outline?.size ?? 0)));
     document.add(key, text);
-    const [finding] = yield* this.#evaluate(document.root, 'key');
+    const { findings } = yield* this.#evaluate(document.root, 'key', (): Finding[] => []);
+    const [finding] = findings;
     return finding && { ...(outline && { key: finding.node.key }), ...brokenRuleOf(finding) };
   }
 
@@ -85,24 +97,50 @@ export class StandardSchema implements KeyRules {
   }
 
   /** The broken rules that span keys. The document must include every key that those rules cover. */
-  checkDocument({ root }: Document): Validation<Finding[]> {
-    return this.#evaluate(root, 'document');
+  checkDocument<List extends FindingList>(root: ValueNode, newList: () => List): Validation<Evaluated<List>> {
+    return this.#evaluate(root, 'document', newList);
+  }
+
+  /** Produces the findings of `checkDocument` again, until `isEnough`. That work has been charged already. */
+  *repeatFindings(
+    root: ValueNode,
+    { findings, reading }: Evaluated<FindingList>,
+    isEnough: () => boolean,
+  ): Validation<void> {
+    yield this.meter.take();
+    for (const _ of this.#newEvaluation('document', reading).run(this.#root, root, findings)) {
+      if (isEnough()) break;
+      yield 0;
+    }
+    this.meter.take();
   }
 
   /** The number 50 and the string "50" are stored as the same text, so a document is valid if either reading is. */
-  *#evaluate(root: DocumentNode, subject: EvaluationOptions['subject']): Validation<Finding[]> {
-    const evaluationOf = (reading: EvaluationOptions['reading']) =>
-      new Evaluation(this.#assertions, this.meter, { subject, reading, ...this.#options });
-    const first = evaluationOf('shape');
-    const findings = yield* first.run(this.#root, root);
-    if (findings.length === 0 || !first.hasAmbiguousText) return findings;
-    const others = yield* evaluationOf('rule').run(this.#root, root);
-    return others.length < findings.length ? others : findings;
+  *#evaluate<List extends FindingList>(
+    root: ValueNode,
+    subject: EvaluationOptions['subject'],
+    newList: () => List,
+  ): Validation<Evaluated<List>> {
+    const findings = newList();
+    const first = this.#newEvaluation(subject, 'shape');
+    yield* first.run(this.#root, root, findings);
+    if (findings.length === 0 || !first.hasAmbiguousText) return { findings, reading: 'shape' };
+    const others = newList();
+    yield* this.#newEvaluation(subject, 'rule').run(this.#root, root, others);
+    return others.length < findings.length
+      ? { findings: others, reading: 'rule' }
+      : { findings, reading: 'shape' };
+  }
+
+  #newEvaluation(subject: EvaluationOptions['subject'], reading: EvaluationOptions['reading']): Evaluation {
+    return new Evaluation(this.#assertions, this.meter, { subject, reading, ...this.#options });
   }
 }
 
 export function brokenRuleOf({ rule, reason }: BrokenRule): BrokenRule {
-  return { rule, reason: escapeInvisible(truncateText(reason, MAX_REASON_LENGTH)) };
+  const text = escapeInvisible(truncateText(reason, MAX_REASON_LENGTH));
+  // A slice would keep the whole reason alive, which may name members of any length.
+  return { rule, reason: reason.length > MAX_REASON_LENGTH ? structuredClone(text) : text };
 }
 
 /** The subschemas that may apply to the same object of keys, or to one below it. */

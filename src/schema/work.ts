@@ -20,7 +20,7 @@ export const MAX_WORK_PER_REQUEST = 20_000_000;
 export const MAX_WORK_PER_OPERATION = 1_000_000;
 /** Scanning this many characters is one unit of work. */
 export const CHARACTERS_PER_UNIT = 16;
-const MAX_WORK_PER_STEP = 2 * MAX_WORK_PER_OPERATION;
+export const MAX_WORK_PER_STEP = 2 * MAX_WORK_PER_OPERATION;
 const UNITS_PER_MS = 10_000;
 
 /**
@@ -36,6 +36,7 @@ export class TooExpensiveError extends Error {}
 /** Counts the work since a validation last yielded. */
 export class Meter {
   #work = 0;
+  #unchargedWork = 0;
   #maxWork = MAX_WORK_PER_STEP;
 
   /** Lifts the limit per step. The CLI uses this, since it has no other work to yield to. */
@@ -45,7 +46,7 @@ export class Meter {
 
   /** Whether this step has done enough work, so that the validation should yield. */
   get isDue(): boolean {
-    return this.#work >= THRESHOLDS.validationWorkPerStep;
+    return this.#work + this.#unchargedWork >= THRESHOLDS.validationWorkPerStep;
   }
 
   /** Counts work that is about to be done. Throws a `TooExpensiveError` if the step would take too long. */
@@ -54,10 +55,31 @@ export class Meter {
     if (this.#work >= this.#maxWork) throw new TooExpensiveError();
   }
 
+  /**
+   * Counts work that brings the end of the step closer, but uses up no budget. That is the work of saving memory, such
+   * as parsing a value again, on which no verdict may depend.
+   */
+  spend(work: number): void {
+    this.#unchargedWork += work;
+  }
+
+  /** Runs code whose work has been charged before. */
+  repeat<Result>(run: () => Result): Result {
+    const charged = this.#work;
+    this.#work = 0;
+    try {
+      return run();
+    } finally {
+      this.spend(this.#work);
+      this.#work = charged;
+    }
+  }
+
   /** Ends a step, and returns the work to yield. */
   take(): number {
     const work = this.#work;
     this.#work = 0;
+    this.#unchargedWork = 0;
     return work;
   }
 

@@ -2,7 +2,9 @@ import { encryptsKey, findPlainPart } from '../document/encrypted.ts';
 import { directoriesOf, type OutlineLookup } from '../document/outline.ts';
 import { rootKeyOf } from '../document/paths.ts';
 import { rangeOf } from '../kv/key-range.ts';
-import { documentViolations, type KeyView, outlinesOf } from '../schema/document-validation.ts';
+import { documentViolations } from '../schema/document-validation.ts';
+import type { KeyView } from '../schema/key-view.ts';
+import { outlinesOf } from '../schema/stored-outlines.ts';
 import { type Budget, MAX_WORK_PER_REQUEST, type Validation, withinBudget } from '../schema/work.ts';
 import { checkValue } from '../schema/write-validation.ts';
 import { prefixesOverlap } from '../wire/binary-key.ts';
@@ -100,10 +102,12 @@ function* violationsOfDocuments(store: Store, prefix: string): Validation<Violat
   for (const policy of store.policies.withSchemas()) {
     if (violations.length >= MAX_VIOLATIONS_PER_PAGE) break;
     if (!policy.isStandard || !prefixesOverlap(policy.prefix, prefix)) continue;
-    for (const violation of yield* documentViolations(policy, keyViewOf(store)))
-      if (violation.key.startsWith(prefix)) violations.push(violation);
+    const room = MAX_VIOLATIONS_PER_PAGE - violations.length;
+    violations.push(
+      ...(yield* documentViolations(policy, keyViewOf(store), key => key.startsWith(prefix), room)),
+    );
   }
-  return violations.slice(0, MAX_VIOLATIONS_PER_PAGE);
+  return violations;
 }
 
 export function keyViewOf(store: Store): KeyView {

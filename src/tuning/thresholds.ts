@@ -48,6 +48,8 @@ export const DEFAULT_THRESHOLDS = {
   serializedEventsPerStep: 64,
   /** How many units of work a step of a validation does. */
   validationWorkPerStep: 2_000,
+  /** The text that a validation keeps on the heap in each of its caches: of names, of parsed values and of outlines. */
+  validationCacheCharacters: 64 * KIB,
   /** A long read that has run for this long lets the other clients go first, and then continues. */
   readTurnMs: 500,
 

@@ -211,7 +211,7 @@ export class SchemaGate implements Gate {
         keys: events.map(({ key }) => key),
       };
       let violation: Violation | undefined;
-      for (const policy of policies) violation ??= (yield* check(policy, change))[0];
+      for (const policy of policies) violation ??= (yield* check(policy, change, 1))[0];
       if (lastIndex === this.#lookahead.lastIndex) return violation;
       checked = { events, violation };
     }

@@ -1,7 +1,8 @@
 import { Ajv } from 'ajv';
 import { expect } from 'chai';
 import { Rng } from '../../../sim/core/rng.ts';
-import { addedViolations, type KeyView } from '../../../src/schema/document-validation.ts';
+import { addedViolations } from '../../../src/schema/document-validation.ts';
+import type { KeyView } from '../../../src/schema/key-view.ts';
 import { runToCompletion } from '../../../src/state/work.ts';
 import { long } from '../../shared/long.ts';
 import { accepts, addedBy, policyWith, property } from './schemas.ts';

@@ -1,7 +1,8 @@
 import { schemaOf } from '../../../cli/changes/schemas.ts';
 import { flatten } from '../../../src/document/flatten.ts';
 import { type ConfigMap, treeOf } from '../../../src/document/tree.ts';
-import { addedViolations, type KeyView } from '../../../src/schema/document-validation.ts';
+import { addedViolations } from '../../../src/schema/document-validation.ts';
+import type { KeyView } from '../../../src/schema/key-view.ts';
 import type { SchemaPolicy } from '../../../src/schema/policy-schemas.ts';
 import { checkValue } from '../../../src/schema/write-validation.ts';
 import { runToCompletion } from '../../../src/state/work.ts';
