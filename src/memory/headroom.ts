@@ -44,6 +44,8 @@ export const MIN_RUNTIME_BYTES = 8_000_000;
 const MIN_CLIENT_BYTES = LARGE_LIMITS.line + 65_536;
 /** While memory is full, measurements are 1 ms apart per this many bytes of heap, to use a few percent of a core. */
 const HEAP_BYTES_PER_MEASUREMENT_MS = 100_000;
+/** A dry run that has made no step for this long has ended, or its write was dropped. */
+const SCRATCH_TIMEOUT_MS = 1_000;
 
 /** The bytes of each account, and under `runtime` those that the heap holds beyond all accounts. */
 export type MemoryUsage = Readonly<Record<AccountName | 'runtime', number>>;
@@ -73,6 +75,8 @@ export class Headroom {
   /** The estimated heap use that no account explains, and the lower bound for it from the last garbage collection. */
   #unaccountedBytes = MIN_RUNTIME_BYTES;
   #lastMinBytes = MIN_RUNTIME_BYTES;
+  /** What a dry run may hold, and when `update` first saw its last step. */
+  #scratch: { readonly bytes: number; notedAt?: number } | undefined;
 
   constructor(ledger: Ledger) {
     this.#ledger = ledger;
@@ -179,6 +183,11 @@ export class Headroom {
     return LIMIT_RATIO * this.#capacityBytes - this.#heldBytes - this.#ledger.accounts.history.bytes;
   }
 
+  /** Called at each step of a dry run, so that no measurement takes its part of `scratchBytes` for the runtime. */
+  noteScratchInUse(bytes: number): void {
+    if (bytes > 0 && bytes >= (this.#scratch?.bytes ?? 0)) this.#scratch = { bytes };
+  }
+
   get maxHistoryBytes(): number {
     const spareBytes = Math.min(this.freeBytes, this.reservableBytes - this.#ledger.accounts.watchers.bytes);
     return Math.max(MIN_SHARE_RATIO * this.#capacityBytes, spareBytes);
@@ -241,6 +250,7 @@ export class Headroom {
   update(now: number, isBuildingStore = false): void {
     this.#isBuildingStore = isBuildingStore;
     if (isBuildingStore) return;
+    this.#expireScratch(now);
     this.#expireDiscount();
     this.#fitClientAccounts();
     const { freeBytes } = this;
@@ -269,6 +279,12 @@ export class Headroom {
     requests.fitTo(Math.max(MIN_CLIENT_BYTES, leftBytes / 2));
   }
 
+  #expireScratch(now: number): void {
+    if (this.#scratch === undefined) return;
+    this.#scratch.notedAt ??= now;
+    if (now - this.#scratch.notedAt > SCRATCH_TIMEOUT_MS) this.#scratch = undefined;
+  }
+
   /** The results that sessions have dropped may be the discounted ones, so later results must not inherit the discount. */
   #expireDiscount(): void {
     const { bytes } = this.#ledger.accounts.sessions;
@@ -289,8 +305,9 @@ export class Headroom {
 
   /**
    * Updates the estimate of the heap use that no account explains. The network accounts include buffers outside the
-   * heap, so a measurement gives only a lower and an upper bound, and the estimate is clamped to them. An increase
-   * counts only once the next collection confirms it, because objects that die during a collection survive it.
+   * heap, and a dry run may not have allocated its memory yet. So a measurement gives only a lower and an upper bound,
+   * and the estimate is clamped to them. An increase counts only once the next collection confirms it, because objects
+   * that die during a collection survive it.
    */
   #onMeasured(usedBytes: number): void {
     if (this.#isBuildingStore) return;
@@ -305,8 +322,8 @@ export class Headroom {
       ...onHeap
     } = this.#ledger.accounts;
     const maxBytes = usedBytes - totalBytesOf(Object.values(onHeap));
-    const minBytes =
-      maxBytes - totalBytesOf([peers, connections, requests, replies, anonymous, notifications]);
+    const networkBytes = totalBytesOf([peers, connections, requests, replies, anonymous, notifications]);
+    const minBytes = maxBytes - networkBytes - (this.#scratch?.bytes ?? 0);
     const confirmedBytes = Math.min(minBytes, this.#lastMinBytes);
     this.#unaccountedBytes = Math.min(maxBytes, Math.max(confirmedBytes, this.#unaccountedBytes));
     this.#lastMinBytes = minBytes;

@@ -3,7 +3,6 @@ import { partitionPoint } from '../collections/partition-point.ts';
 import { TextList } from '../collections/text-list.ts';
 import {
   type Member,
-  type MemberType,
   type Outline,
   type OutlineLookup,
   outlineKeyOf,
@@ -45,16 +44,16 @@ export function outlinesOf(view: Pick<KeyView, 'get'>): OutlineLookup {
 class PackedOutline implements Outline {
   readonly size: number;
   readonly #paths = new TextList();
-  /** Each as its type and a colon, followed by a name that differs from the path, in JSON. */
+  /** As JSON, without a name that equals the path. */
   readonly #members = new TextList();
   /** The positions of the members, sorted by path. */
   readonly #sorted: Int32Array;
 
   constructor(outline: Outline) {
     this.size = outline.size;
-    for (const [path, { name, type }] of outline) {
+    for (const [path, member] of outline) {
       this.#paths.push(path);
-      this.#members.push(`${type}:${name === path ? '' : JSON.stringify(name)}`);
+      this.#members.push(JSON.stringify(member.name === path ? { ...member, name: undefined } : member));
     }
     const paths = [...outline.keys()];
     const byPath = (a: number, b: number) => ((paths[a] as string) < (paths[b] as string) ? -1 : 1);
@@ -71,10 +70,7 @@ class PackedOutline implements Outline {
   }
 
   #memberAt(position: number, path: string): Member {
-    const text = this.#members.at(position);
-    const colon = text.indexOf(':');
-    const name = colon === text.length - 1 ? path : JSON.parse(text.slice(colon + 1));
-    return { name, type: text.slice(0, colon) as MemberType };
+    return { name: path, ...JSON.parse(this.#members.at(position)) };
   }
 
   has(path: string): boolean {

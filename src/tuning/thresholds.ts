@@ -50,8 +50,12 @@ export const DEFAULT_THRESHOLDS = {
   validationWorkPerStep: 2_000,
   /** The text that a validation keeps on the heap in each of its caches: of names, of parsed values and of outlines. */
   validationCacheCharacters: 64 * KIB,
+  /** A dry run waits for an earlier entry to be applied, if applying it to a copy takes this many steps. */
+  lookaheadStepsPerEntry: 64,
   /** A long read that has run for this long lets the other clients go first, and then continues. */
   readTurnMs: 500,
+  /** A paused read keeps what it has collected. While this many are paused, the current one runs to its end. */
+  pausedReads: 2,
 
   // ---- Reads and watches ----
 

@@ -1,15 +1,24 @@
 import { getOwn } from '../../collections/get-own.ts';
-import type { Proposal } from '../../raft/log.ts';
+import type { Position, Proposal } from '../../raft/log.ts';
 import { type Command, isCommand } from '../../state/command-levels.ts';
 import { apply, startLongCommand } from '../../state/commands.ts';
 import { type HistoryBounds, NO_HISTORY, type Revision, UNBOUNDED_HISTORY } from '../../state/history.ts';
 import { Store } from '../../state/store.ts';
 import type { Work } from '../../state/work.ts';
+import { THRESHOLDS } from '../../tuning/thresholds.ts';
 import { type KeyOp, operationsOf } from '../../wire/key-ops.ts';
 import type { Op } from '../../wire/op-traits.ts';
 import { OPS, type ValueWrite } from '../../wire/ops.ts';
 import type { Outcome } from '../../wire/reply.ts';
+import { isInFlight, NO_ENTRY } from '../cluster/leadership.ts';
 import type { ReplicaContext } from '../context.ts';
+
+type Context = Pick<ReplicaContext, 'store' | 'state' | 'scheduleReadyCycle'>;
+
+/** What a dry run yields after each step. No other write should be proposed before the next step. */
+export const IN_DRY_RUN = Symbol('in a dry run');
+/** What a dry run yields while it waits for an entry to be applied. A Ready cycle is scheduled once that happens. */
+export const AWAITS_ENTRY = Symbol('awaits an entry');
 
 /** What a write would do as the next entry of the log. */
 export interface DryRun {
@@ -26,22 +35,28 @@ interface Head {
   /** Once the node itself has applied this entry, a new copy is cheaper than keeping this one up to date. */
   readonly expiresAt: number;
   index: number;
+  /** The entry after `index` while it is applied, and how many steps that has taken. */
   work: Work<Outcome> | undefined;
+  stepCount: number;
 }
 
 /**
  * Tells a leader what a write will do, by running it on a copy of the state. An entry that commits is applied after
  * exactly the entries that precede it in the leader's log (§5.3, Log Matching), and the state machine is deterministic.
  * So the result holds whatever happens to the leader, and no write has to wait for an earlier one to commit.
+ *
+ * The exception is an entry that removes many keys. The heap has a reserve for applying it once, but not on a copy at
+ * the same time, so a dry run waits until the node itself has applied such an entry.
  */
 export class Lookahead {
-  readonly #context: Pick<ReplicaContext, 'store' | 'state'>;
+  readonly #context: Context;
   /** The entries that the current Ready cycle will append. */
   #batch: readonly Proposal[] = [];
   #head: Head | undefined;
+  #longEntry: Position = NO_ENTRY;
   #writeCount = 0;
 
-  constructor(context: Pick<ReplicaContext, 'store' | 'state'>) {
+  constructor(context: Context) {
     this.#context = context;
   }
 
@@ -61,47 +76,62 @@ export class Lookahead {
 
   onApplied(index: number): void {
     if (this.#head !== undefined && index >= this.#head.expiresAt) this.#head = undefined;
+    if (index === this.#longEntry.index) this.#context.scheduleReadyCycle();
   }
 
   /** Runs a command as if it were the next log entry. It starts over if other writes are proposed meanwhile. */
   *dryRun(command: Command): Work<DryRun> {
     for (;;) {
-      const before = copyOf(yield* this.#catchUp(), NO_HISTORY);
-      const writeCount = this.#writeCount;
-      const after = copyOf(before, UNBOUNDED_HISTORY);
-      const { ok } = yield* applyInSteps(after, command);
-      const result = { before, after, events: after.history.at(before.rev + 1) ?? [] };
-      // Lease renewals and expiries continue during a dry run. Ignore them if possible, or it could restart forever.
-      if (ok && writeCount === this.#writeCount && !dependsOnLeasedKeys(before, command)) return result;
-      const { rev, leases } = yield* this.#catchUp();
-      if (writeCount === this.#writeCount && rev === before.rev && leases.size === before.leases.size)
-        return result;
+      const run = yield* this.#attempt(command);
+      if (run !== undefined) return run;
     }
   }
 
-  /** Applies all proposed entries to the copy, and returns the resulting state. */
-  *#catchUp(): Work<Store> {
+  /** Returns undefined if the state has changed meanwhile. */
+  *#attempt(command: Command): Work<DryRun | undefined> {
+    let head = yield* this.#catchUp();
+    for (; head === undefined; head = yield* this.#catchUp()) yield AWAITS_ENTRY;
+    const before = copyOf(head, NO_HISTORY);
+    const writeCount = this.#writeCount;
+    const after = copyOf(before, UNBOUNDED_HISTORY);
+    const work = applyInSteps(after, command);
+    let step = work.next();
+    for (; !step.done; step = work.next()) yield IN_DRY_RUN;
+    const result = { before, after, events: after.history.at(before.rev + 1) ?? [] };
+    // Lease renewals and expiries continue during a dry run. Ignore them if possible, or it could restart forever.
+    if (step.value.ok && writeCount === this.#writeCount && !dependsOnLeasedKeys(before, command))
+      return result;
+    head = yield* this.#catchUp();
+    const isUnchanged =
+      writeCount === this.#writeCount && head?.rev === before.rev && head.leases.size === before.leases.size;
+    return isUnchanged ? result : undefined;
+  }
+
+  /** Applies all proposed entries to the copy, and returns the resulting state; undefined if one of them is too long. */
+  *#catchUp(): Work<Store | undefined> {
     const { state, store } = this.#context;
-    for (;;) {
+    while (!isInFlight(state, this.#longEntry)) {
       const { term, lastApplied, log } = state;
       if (this.#head?.term !== term || this.#head.index < lastApplied) {
         const copy = copyOf(store, NO_HISTORY);
-        this.#head = {
-          store: copy,
-          term,
-          expiresAt: this.lastIndex + 1,
-          index: lastApplied,
-          work: undefined,
-        };
+        const expiresAt = this.lastIndex + 1;
+        this.#head = { store: copy, term, expiresAt, index: lastApplied, work: undefined, stepCount: 0 };
       }
       const head = this.#head;
       if (head.index === this.lastIndex) return head.store;
       const next = head.index + 1;
       const entry = next > log.last.index ? this.#batch[next - log.last.index - 1] : log.range(next, next)[0];
       if (isCommand(entry?.command)) head.work ??= applyInSteps(head.store, entry.command);
-      if (head.work?.next().done !== false) Object.assign(head, { index: next, work: undefined });
-      yield;
+      head.stepCount += 1;
+      if (head.work?.next().done !== false)
+        Object.assign(head, { index: next, work: undefined, stepCount: 0 });
+      else if (head.stepCount >= THRESHOLDS.lookaheadStepsPerEntry) {
+        this.#longEntry = { term, index: next };
+        this.#head = undefined;
+      }
+      yield IN_DRY_RUN;
     }
+    return undefined;
   }
 }
 

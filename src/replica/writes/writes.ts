@@ -23,6 +23,8 @@ import { type Lane, ordinaryLane, urgentLane, type WriteInLane } from './lanes.t
 import { Proposer } from './proposer.ts';
 import { RuleChangeGate } from './rule-change-gate.ts';
 import { SchemaGate } from './schema-gate.ts';
+import { WithholdingGate } from './withholding-gate.ts';
+import { WriteValidator } from './write-validator.ts';
 
 interface Dependencies {
   readonly forwarding: RequestForwarder;
@@ -47,12 +49,13 @@ export class Writes {
   constructor(context: ReplicaContext, { forwarding, time, featureLevel, renewals }: Dependencies) {
     this.#context = context;
     const ruleChanges = new RuleChangeGate(context);
+    const schemas = new SchemaGate(context, new WriteValidator(context, time, ruleChanges));
     const commonGates = [new FeatureLevelGate(featureLevel), new MemoryGate(context)];
     this.#ordinaryLane = ordinaryLane([
       ...commonGates,
       ruleChanges,
       new EncryptionGate(context),
-      new SchemaGate(context, time, ruleChanges),
+      new WithholdingGate(context, time, schemas),
     ]);
     // A renewal writes no keys, so no policy concerns it.
     this.#renewalLane = urgentLane([...commonGates, new RenewalGate(renewals)]);

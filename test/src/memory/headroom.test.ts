@@ -66,6 +66,24 @@ describe('the memory that a node has left', () => {
     expect(memory.isFull).to.equal(true);
   });
 
+  it('the memory of a dry run does not count as the runtime until a second after its last step', () => {
+    const measureTwiceAt = (now: number) => {
+      for (const time of [now, now + 20_000]) {
+        heap.hold({ keys: 700 }, time);
+        heap.report(808);
+      }
+    };
+    memory.noteScratchInUse(100 * MB);
+    heap.hold({ keys: 700 });
+    heap.report(808);
+    memory.noteScratchInUse(100 * MB);
+    heap.hold({ keys: 700 }, 20_000);
+    heap.report(808);
+    expect(memory.usage.runtime).to.equal(8 * MB);
+    measureTwiceAt(40_000);
+    expect(memory.usage.runtime).to.equal(108 * MB);
+  });
+
   it('memory outside the accounts counts once two collections have found it', () => {
     heap.hold({ keys: 700 });
     heap.hold({ keys: 100 });

@@ -2,10 +2,12 @@ import { expect } from 'chai';
 import type { Proposal } from '../../../../src/raft/log.ts';
 import { RuleChangeGate } from '../../../../src/replica/writes/rule-change-gate.ts';
 import { SchemaGate } from '../../../../src/replica/writes/schema-gate.ts';
+import { WriteValidator } from '../../../../src/replica/writes/write-validator.ts';
 import type { Command } from '../../../../src/state/command-levels.ts';
 import { apply } from '../../../../src/state/commands.ts';
 import { Store } from '../../../../src/state/store.ts';
 import type { Findings } from '../../../../src/state/violations.ts';
+import { setThresholds } from '../../../../src/tuning/thresholds.ts';
 import type { WriteRequest } from '../../../../src/wire/ops.ts';
 import { long } from '../../../shared/long.ts';
 import { Call, FakeNode } from '../fake-node.ts';
@@ -21,6 +23,10 @@ const writeOf = (request: object, login?: number) => ({
   responder: new Call({ login }),
   until: 0,
 });
+
+function gateOf({ context }: FakeNode): SchemaGate {
+  return new SchemaGate(context, new WriteValidator(context, { now: () => 0 }, new RuleChangeGate(context)));
+}
 
 describe('the validation of proposals under access control', () => {
   let store: Store;
@@ -39,7 +45,7 @@ describe('the validation of proposals under access control', () => {
       expect(apply(store, command as Command).ok).to.equal(true);
     const context = { store, state: { term: 1, lastApplied: 10 }, scheduler: new FakeNode().scheduler };
     rules = new RuleChangeGate(context as never);
-    gate = new SchemaGate(context as never, { now: () => 0 }, rules);
+    gate = new SchemaGate(context as never, new WriteValidator(context as never, { now: () => 0 }, rules));
   });
 
   function violationsOf(login: number) {
@@ -81,7 +87,7 @@ describe('the time that the validation of proposals takes', () => {
   beforeEach(() => {
     node = new FakeNode();
     node.apply({ op: 'set-policy', prefix: '/p/', schema: SCHEMA });
-    gate = new SchemaGate(node.context, { now: () => 0 }, new RuleChangeGate(node.context));
+    gate = gateOf(node);
   });
 
   function verdictOf(request: object): string {
@@ -169,9 +175,11 @@ describe('the validation of a document at the end of the log', () => {
     });
     const keys = Array.from({ length: 100 }, (_, index) => set(`/p/${index}`));
     node.apply(set('/p/a'), set('/p/b'), ...keys, { op: 'set-policy', prefix: '/p/', schema });
-    gate = new SchemaGate(node.context, { now: () => 0 }, new RuleChangeGate(node.context));
+    gate = gateOf(node);
     batch = [];
   });
+
+  afterEach(() => setThresholds());
 
   function append(command: object): void {
     batch.push({ command, size: 1 });
@@ -207,6 +215,24 @@ describe('the validation of a document at the end of the log', () => {
     batch = [];
     append(set('/other'));
     expect(ruleOf(remove('/p/b'))).to.equal('valid');
+  });
+
+  it('a write waits until a long removal is applied, instead of repeating it on a copy', () => {
+    setThresholds({ longCommandItems: 10, removalsPerStep: 10, lookaheadStepsPerEntry: 3 });
+    const removal = { op: 'remove', key: '/p/1', to: '/p/b' };
+    const write = writeOf(remove('/p/b'));
+    append(removal);
+    gate.startBatch({ proposals: batch });
+    expect({ verdict: gate.check(write).type, hasCycle: node.takeCycle() }).to.eql({
+      verdict: 'wait',
+      hasCycle: false,
+    });
+
+    node.apply(removal);
+    node.context.state.lastApplied += 1;
+    gate.onApplied(node.context.state.lastApplied);
+    expect(node.takeCycle()).to.equal(true);
+    expect(ruleOf(write.request)).to.equal('anyOf');
   });
 
   const interruptions: [what: string, entry: object][] = [

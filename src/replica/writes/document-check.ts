@@ -1,0 +1,66 @@
+/* Checks the documents that a write would change, if it were the next entry in the log. */
+import { type addedViolations, isInDocument } from '../../schema/document-validation.ts';
+import type { Command } from '../../state/command-levels.ts';
+import type { KeyEvent } from '../../state/history.ts';
+import type { Policy } from '../../state/policies.ts';
+import { keyViewOf } from '../../state/validate.ts';
+import type { Work } from '../../state/work.ts';
+import type { Violation } from '../../wire/policy-ops.ts';
+import type { Lookahead } from './lookahead.ts';
+
+/** What a write does to some documents. It leaves out the events of removed keys, of which there can be millions. */
+interface Effect {
+  readonly keys: readonly string[];
+  readonly stored: readonly KeyEvent[];
+}
+
+interface Attempt {
+  readonly effect: Effect;
+  readonly violation: Violation | undefined;
+  /** False if other writes were proposed during the check. */
+  readonly isFinal: boolean;
+}
+
+/** The first rule of a document that a command would newly break. */
+export function* checkDocuments(
+  lookahead: Lookahead,
+  command: Command,
+  policies: readonly Policy[],
+  check: typeof addedViolations,
+): Work<Violation | undefined> {
+  /** A function of its own, so that the copies of the store are garbage before the next attempt makes new ones. */
+  function* attempt(previous: Attempt | undefined): Work<Attempt> {
+    const { before, after, events } = yield* lookahead.dryRun(command);
+    const { lastIndex } = lookahead;
+    const effect = effectOf(events.filter(({ key }) => policies.some(policy => isInDocument(policy, key))));
+    if (effect.keys.length === 0) return { effect, violation: undefined, isFinal: true };
+    // Writes that overtook this one did not touch its documents, so if its effect is unchanged, so is the result.
+    if (previous !== undefined && haveSameEffect(effect, previous.effect))
+      return { ...previous, isFinal: true };
+    const change = { before: keyViewOf(before), after: keyViewOf(after), keys: effect.keys };
+    let violation: Violation | undefined;
+    for (const policy of policies) violation ??= (yield* check(policy, change, 1))[0];
+    return { effect, violation, isFinal: lastIndex === lookahead.lastIndex };
+  }
+
+  let last = yield* attempt(undefined);
+  while (!last.isFinal) last = yield* attempt(last);
+  return last.violation;
+}
+
+function effectOf(events: readonly KeyEvent[]): Effect {
+  return { keys: events.map(({ key }) => key), stored: events.filter(({ entry }) => entry !== undefined) };
+}
+
+function haveSameEffect(first: Effect, second: Effect): boolean {
+  const isSameEvent = ({ key, entry }: KeyEvent, other: KeyEvent | undefined) => {
+    const isLeasedAlike = (entry?.lease === undefined) === (other?.entry?.lease === undefined);
+    return key === other?.key && entry?.value === other.entry?.value && isLeasedAlike;
+  };
+  return (
+    first.keys.length === second.keys.length &&
+    first.stored.length === second.stored.length &&
+    first.keys.every((key, index) => key === second.keys[index]) &&
+    first.stored.every((event, index) => isSameEvent(event, second.stored[index]))
+  );
+}
