@@ -15,6 +15,7 @@ interface LongRead {
   readonly store: Store;
   readonly work: Work<Outcome>;
   readonly responder: Responder;
+  hasStarted: boolean;
 }
 
 /**
@@ -50,7 +51,7 @@ export class RangeReads {
     const isCurrent = latestCopy?.rev === liveStore.rev && latestCopy.access === liveStore.access;
     const store = isCurrent ? latestCopy : new Store(liveStore);
     origin?.onLongRead?.();
-    this.#queue.push({ store, work: readFrom(store), responder });
+    this.#queue.push({ store, work: readFrom(store), responder, hasStarted: false });
     if (!this.#isServing) this.#context.scheduler.runSoon('longReads', this.#serveQueue());
     this.#isServing = true;
     return undefined;
@@ -62,14 +63,20 @@ export class RangeReads {
     for (let read = this.#queue[0]; read !== undefined; read = this.#queue[0]) {
       this.#turnStartedAt ??= now;
       const step = isAwaited(read, now) ? read.work.next() : undefined;
+      read.hasStarted = true;
       now = clock.now();
       if (step?.done === true) this.#queue.shift();
-      if (step?.done !== false || now - this.#turnStartedAt >= THRESHOLDS.readTurnMs)
+      if (step?.done !== false || (now - this.#turnStartedAt >= THRESHOLDS.readTurnMs && this.#canPauseRead))
         this.#endTurn(clientOf(read), now);
       if (step?.done === true) read.responder.reply(step.value);
       if (this.#queue.length > 0) yield;
     }
     this.#isServing = false;
+  }
+
+  /** The memory of a long read grows with the stored data, so only a few may be in progress. */
+  get #canPauseRead(): boolean {
+    return this.#queue.filter(({ hasStarted }) => hasStarted).length <= THRESHOLDS.pausedReads;
   }
 
   /** Removes all abandoned reads, and moves those of this client to the back. */

@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import { RangeReads } from '../../../../src/replica/reads/range-reads.ts';
 import { Store } from '../../../../src/state/store.ts';
+import { setThresholds } from '../../../../src/tuning/thresholds.ts';
 import { IS_MUTATION_RUN, long } from '../../../shared/long.ts';
 import type { ResponderFields } from '../../../shared/responders.ts';
 import { FakeClient } from '../fake-client.ts';
@@ -22,6 +23,8 @@ describe('the queue of long range reads', () => {
     node.store.replaceWith(new Store(source.store));
     ranges = new RangeReads(node.context);
   });
+
+  afterEach(() => setThresholds());
 
   function read(responder: ResponderFields = {}, to = '/l'): Call {
     return execute(new Call(responder), to);
@@ -83,5 +86,14 @@ describe('the queue of long range reads', () => {
     for (const address of 'aaab') read({ identity: { address }, reply: () => order.push(address) });
     node.clock.run();
     expect(order.join('')).to.equal('abaa');
+  });
+
+  long.unless(IS_MUTATION_RUN)('a read runs to its end while the most reads that may be are paused', () => {
+    setThresholds({ visitsPerStep: 100, readTurnMs: 1, pausedReads: 1 });
+    node.clock.cost = 1;
+    const order: string[] = [];
+    for (const address of 'abcd') read({ identity: { address }, reply: () => order.push(address) });
+    node.clock.run();
+    expect(order.join('')).to.equal('bcda');
   });
 });
