@@ -144,8 +144,8 @@ export class ImageReader {
   readonly #internedNames = new Map<string | undefined, string>();
   /** The strings of retained results, pooled so that keys and history events can share them. */
   readonly #strings = new StringPool();
-  /** The last state of each key in the history. */
-  readonly #latestEntries = new Map<string, Entry>();
+  /** The last event of each key in the history, unless that removed the key. */
+  readonly #latestEvents = new Map<string, KeyEvent>();
   /** The entry that the last event replaced. */
   #previousEntry: Entry | undefined;
 
@@ -188,7 +188,10 @@ export class ImageReader {
   #entryOf(record: unknown[], length = record.length): Entry {
     const { 0: key, 1: value } = record;
     if (typeof value === 'string')
-      record[1] = shareIfEqual(this.#latestEntries.get(key as string)?.value, this.#strings.find(value));
+      record[1] = shareIfEqual(
+        this.#latestEvents.get(key as string)?.entry?.value,
+        this.#strings.find(value),
+      );
     const entry = parseEntry(record, length);
     this.#store.mayHaveLargeValues ||= isLargeValue(entry.value);
     return entry;
@@ -285,14 +288,10 @@ export class ImageReader {
     if (name === 'set') {
       const [key, entry] = this.#parseSetRecord(content);
       if (entry.lease !== undefined) this.#store.leases.recordId(entry.lease);
-      this.#previousEntry = this.#latestEntries.get(key);
-      this.#latestEntries.set(key, entry);
-      this.#revision?.push({ key, entry, prev: undefined });
+      this.#addEvent(key, entry);
     } else if (name === 'removed' && typeof content === 'string') {
-      this.#previousEntry = this.#latestEntries.get(content);
-      this.#latestEntries.delete(content);
       this.#store.restoreRemovedKey(content);
-      this.#revision?.push({ key: content, entry: undefined, prev: undefined });
+      this.#addEvent(content, undefined);
     } else if (name === 'prev' && content === true && lastEvent && this.#previousEntry) {
       this.#revision?.splice(-1, 1, { ...lastEvent, prev: this.#previousEntry });
     } else if (name === 'prev' && Array.isArray(content) && lastEvent !== undefined) {
@@ -300,6 +299,20 @@ export class ImageReader {
       if (prev.lease !== undefined) this.#store.leases.recordId(prev.lease);
       this.#revision?.splice(-1, 1, { ...lastEvent, prev: reuseIfEqual(this.#previousEntry, prev) });
     } else throw new Error('unknown record type');
+  }
+
+  /**
+   * The event that creates a key is not charged for it (see `eventBytes`), because in a running node the two share one
+   * string. So an event takes the string of an earlier event or of the store, and not the copy that was just parsed.
+   */
+  #addEvent(parsedKey: string, entry: Entry | undefined): void {
+    const latest = this.#latestEvents.get(parsedKey);
+    const key = latest?.key ?? shareIfEqual(this.#store.entries(parsedKey).next().value?.[0], parsedKey);
+    const event = { key, entry, prev: undefined };
+    this.#previousEntry = latest?.entry;
+    if (entry === undefined) this.#latestEvents.delete(key);
+    else this.#latestEvents.set(key, event);
+    this.#revision?.push(event);
   }
 
   #parseSetRecord(content: unknown): readonly [key: string, entry: Entry] {
