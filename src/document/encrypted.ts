@@ -86,17 +86,19 @@ export function plainParts(policies: readonly EncryptionPolicy[], key: string, v
   return encryptedParts(policies, key, value).filter(({ text }) => !isCiphertext(text));
 }
 
-/** The first of `plainParts`, in steps. */
+/** The first of `plainParts`, in steps. It keeps no other part, since a value can have half a million. */
 export function* findPlainPart(
   policies: readonly EncryptionPolicy[],
   key: string,
   value: string,
 ): Generator<undefined, ValuePart | undefined> {
-  return (yield* findEncryptedParts(policies, key, value)).find(({ text }) => !isCiphertext(text));
+  const isPlain = ({ text }: ValuePart) => !isCiphertext(text);
+  const isFirstPlain = (part: ValuePart, keptCount: number) => keptCount === 0 && isPlain(part);
+  return (yield* findEncryptedParts(policies, key, value, isFirstPlain)).find(isPlain);
 }
 
 /**
- * `encryptedParts`, with a pause after each member.
+ * `encryptedParts`, with a pause after each member. It leaves out the members for which `isKept` is false.
  *
  * - The value of a key that matches a pattern is one part.
  * - Otherwise, each member of a JSON object or list is treated as the key that it stands for, such as `users/0/password`.
@@ -107,6 +109,7 @@ function* findEncryptedParts(
   policies: readonly EncryptionPolicy[],
   key: string,
   value: string,
+  isKept: (part: ValuePart, keptCount: number) => boolean = () => true,
 ): Generator<undefined, ValuePart[]> {
   const relevant = policies.filter(
     ({ prefix, encrypt }) =>
@@ -129,8 +132,14 @@ function* findEncryptedParts(
     const isPart = isEncrypted(member);
     if (keyChars > MAX_MEMBER_KEY_CHARS) return whole;
     const json = value.slice(start, end);
-    if (json !== 'null' && isPart)
-      parts.push({ key: member, text: json.startsWith('"') ? JSON.parse(json) : json, span: [start, end] });
+    if (json !== 'null' && isPart) {
+      const part: ValuePart = {
+        key: member,
+        text: json.startsWith('"') ? JSON.parse(json) : json,
+        span: [start, end],
+      };
+      if (isKept(part, parts.length)) parts.push(part);
+    }
     yield;
   }
   return parts;
