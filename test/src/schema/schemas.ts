@@ -21,7 +21,7 @@ export function ruleOf(policy: SchemaPolicy, path: string, value: string): strin
 /** Values by path. One in a list has a lease. */
 export type Keys = Readonly<Record<string, string | [string]>>;
 
-function viewOf(keys: Keys): KeyView {
+export function viewOf(keys: Keys): KeyView {
   const entries = Object.entries(keys).map(
     ([path, value]) =>
       [`/p/${path}`, typeof value === 'string' ? { value } : { value: value[0], lease: 1 }] as const,
