@@ -5,6 +5,15 @@ import type { OpName, ReadRequest, WriteRequest } from '../src/wire/ops.ts';
 import type { Violation } from '../src/wire/policy-ops.ts';
 import type { Success } from '../src/wire/reply.ts';
 import type { Fields, ReplyTo } from './call.ts';
+import type { ReviewablePlan } from './config/change-plan.ts';
+import {
+  type PlanOptions,
+  type PromoteOptions,
+  planPromote,
+  planRollback,
+  planUpdate,
+  withWarnings,
+} from './config/copy.ts';
 import { ClientError, errorAfterWrite, hasCode } from './errors.ts';
 import type { ClientEvents } from './monitor.ts';
 import { Namespace } from './namespace.ts';
@@ -29,14 +38,6 @@ import {
   type WriteOptions,
 } from './options.ts';
 import { Cached } from './recipes/cached.ts';
-import {
-  type PlanOptions,
-  type PromoteOptions,
-  planPromote,
-  planRollback,
-  planUpdate,
-  type ReviewablePlan,
-} from './recipes/change-plan.ts';
 import { type ClientContext, contextsByClient } from './recipes/context.ts';
 import { type Diff, diff } from './recipes/diff.ts';
 import { changes, getAt, history, listAt, warnIfIncomplete } from './recipes/history.ts';
@@ -81,17 +82,11 @@ import type {
 } from './results.ts';
 import { RootContext } from './root.ts';
 
-export type { HiddenKey } from '../src/document/change.ts';
+export type { HiddenKey } from '../src/config/resolve-change.ts';
 export type { ErrorCode, Failure } from '../src/wire/errors.ts';
+export type { ApplyOptions, ChangePlan, PromotePlan, ReviewablePlan } from './config/change-plan.ts';
+export type { PlanOptions, PromoteOptions } from './config/copy.ts';
 export type * from './options.ts';
-export type {
-  ApplyOptions,
-  ChangePlan,
-  PlanOptions,
-  PromoteOptions,
-  PromotePlan,
-  ReviewablePlan,
-} from './recipes/change-plan.ts';
 export type { Diff, Difference } from './recipes/diff.ts';
 export type { KeySelection } from './recipes/key-selection.ts';
 export type { SettingProblem } from './recipes/setting-reader.ts';
@@ -437,7 +432,7 @@ export class Client implements StoreMethods {
    *     if (await confirm(plan.differences)) await plan.apply({ message: 'undo the new page size' });
    */
   planRollback(keys: KeySelection, when: number | Date, options: PlanOptions = {}): Promise<ReviewablePlan> {
-    return planRollback(this.#context, keys, when, options);
+    return withWarnings(planRollback(this.#context, keys, when, options), options);
   }
 
   /**
@@ -447,7 +442,7 @@ export class Client implements StoreMethods {
    *     if ((await plan.diffId()) === approvedId) await plan.apply();
    */
   planPromote(from: KeySelection, to: KeySelection, options: PromoteOptions = {}): Promise<ReviewablePlan> {
-    return planPromote(this.#context, from, to, options);
+    return withWarnings(planPromote(this.#context, from, to, options), options);
   }
 
   /**
@@ -461,7 +456,7 @@ export class Client implements StoreMethods {
     values: ReadonlyMap<string, string | null>,
     options: PromoteOptions = {},
   ): Promise<ReviewablePlan> {
-    return planUpdate(this.#context, prefix, values, options);
+    return withWarnings(planUpdate(this.#context, prefix, values, options), options);
   }
 
   /**

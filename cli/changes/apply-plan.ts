@@ -1,8 +1,8 @@
 import type { PlanOptions, ReviewablePlan } from '../../client/client.ts';
+import type { PlanWithFindings } from '../../client/config/change-plan.ts';
 import { hasCode } from '../../client/errors.ts';
 import { DIFF_ID_LENGTH } from '../../client/recipes/diff-id.ts';
 import { baseOf } from '../../client/recipes/key-selection.ts';
-import { describeHiddenKeys } from '../../client/recipes/surroundings.ts';
 import { IDENTITY_FLAG, identityOptionOf } from '../keys/identity.ts';
 import { containsName } from '../keys/prefix.ts';
 import {
@@ -14,6 +14,7 @@ import {
 import { type Flag, type Invocation, MESSAGE_FLAG, UsageError } from '../program/command-spec.ts';
 import { isInteractive, promptYesNo } from '../program/confirm.ts';
 import { print, printError, quoteIfNeeded } from '../program/output.ts';
+import { findingPrinter } from '../program/warnings.ts';
 import { printDiff, type Side, summarise } from './diff-output.ts';
 import { parsePatterns } from './patterns.ts';
 import type { ClusterPolicy } from './policies.ts';
@@ -71,8 +72,7 @@ export function planOptionsOf(
     includeEncrypted: flags['include-encrypted'] === true,
     ...identityOptionOf(invocation),
   };
-  // `applyPlan` prints these warnings after the diff.
-  return { exclude, ...encryption, onHidden() {}, ...(signal && { signal }) };
+  return { exclude, ...encryption, ...(signal && { signal }) };
 }
 
 /** Shows a plan, asks for confirmation and applies it. Resolves with the exit status. */
@@ -80,7 +80,7 @@ export async function applyPlan(
   command: string,
   invocation: Invocation,
   context: CommandContext,
-  plan: ReviewablePlan,
+  { plan, findings }: PlanWithFindings,
   policies: readonly ClusterPolicy[],
   sides: { readonly target: Side; readonly source: Side; readonly defaultMessage: string },
 ): Promise<number> {
@@ -97,8 +97,12 @@ export async function applyPlan(
   const summary = `${quoteIfNeeded(target)}: ${summarise(plan.differences)}`;
   await printDiff(command, invocation, policies, plan, [sides.target, sides.source]);
   // Print the warnings after the diff, so that a long diff cannot scroll them out of sight.
-  for (const warning of warningsOf(plan, baseOf(sides.source.keys), target))
-    printError(`${command}: warning: ${warning}`);
+  const names = [...new Set([baseOf(sides.source.keys), target])]
+    .map(name => quoteIfNeeded(name))
+    .join(' or ');
+  for (const pattern of plan.unmatchedPatterns)
+    printError(`${command}: warning: --exclude ${JSON.stringify(pattern)} matches no key in ${names}`);
+  findingPrinter(command)(findings);
   const id = isDryRun || approvedId !== undefined ? await plan.diffId(options) : undefined;
   if (approvedId !== undefined && approvedId !== id) return reportChangedDiff(command, invocation);
   const violations = await findViolations(client, policies, plannedWritesOf(plan, target));
@@ -133,27 +137,6 @@ export function checkDiffId(command: string, id: unknown): void {
 export function reportChangedDiff(command: string, invocation: Invocation): number {
   const problem = `the diff no longer has the id ${invocation.flags['diff-id']}, so nothing was written`;
   return reportNoResult(invocation, `${command}: ${problem}; review it again with --dry-run`);
-}
-
-function warningsOf(
-  { unmatchedPatterns, withheld, encrypted = [], pinned = [], hidden = [] }: ReviewablePlan,
-  source: string,
-  target: string,
-): string[] {
-  const names = [...new Set([source, target])].map(name => quoteIfNeeded(name)).join(' or ');
-  return [
-    ...unmatchedPatterns.map(pattern => `--exclude ${JSON.stringify(pattern)} matches no key in ${names}`),
-    ...withheld.map(
-      path =>
-        `${quoteIfNeeded(target + path)} is left alone as a whole, because an excluded member of its JSON value would change`,
-    ),
-    ...encrypted.map(
-      path =>
-        `${quoteIfNeeded(target + path)} is left alone, because it is encrypted (--include-encrypted changes it)`,
-    ),
-    ...pinned.map(path => `${quoteIfNeeded(target + path)} is left alone, because a policy pins it`),
-    ...describeHiddenKeys(hidden),
-  ];
 }
 
 /** Checks the plan with a dry run. DENIED causes only a warning, because a reviewer may have read-only access. */

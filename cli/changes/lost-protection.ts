@@ -1,7 +1,7 @@
 /* Warnings for keys that lose a schema, masking or kept versions, because their policy changes or they are copied. */
 
 import type { Policy } from '../../client/client.ts';
-import { encryptedParts } from '../../src/document/encrypted.ts';
+import { hasEncryptedPart } from '../../src/config/secret-rules.ts';
 import { isSensitive } from '../../src/document/sensitive.ts';
 import { isInDocument } from '../../src/schema/document-validation.ts';
 import { formatCount, quoteIfNeeded } from '../program/output.ts';
@@ -26,7 +26,7 @@ const PROTECTIONS = new Map<
   ['sensitive values are not masked (--sensitive)', isSensitive],
   [
     'new values are not encrypted (--encrypt)',
-    (policies, key, value) => encryptedParts(policies, key, value ?? '').length > 0,
+    (policies, key, value) => hasEncryptedPart(policies, key, value ?? ''),
   ],
   ['no versions are kept (--keep-versions)', (policies, key) => keptVersionsOf(policies, key) > 0],
 ]);

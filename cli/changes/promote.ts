@@ -1,4 +1,5 @@
 import type { ReviewablePlan } from '../../client/client.ts';
+import { plannerOf } from '../../client/config/copy.ts';
 import { baseOf } from '../../client/recipes/key-selection.ts';
 import { truncateText } from '../../src/wire/text.ts';
 import { clientCommand } from '../program/command-context.ts';
@@ -31,10 +32,10 @@ ${PLAN_HELP}
       ...planOptionsOf('promote', invocation, context),
       prune: invocation.flags.prune === true,
     };
-    const plan = await client.planPromote(from, to, options);
+    const planned = await plannerOf(client).promote(from, to, options);
     const policies = await policiesOf(client);
-    await warnOfLostMasks(policies, plan, baseOf(from), baseOf(to));
-    return applyPlan('promote', invocation, context, plan, policies, {
+    await warnOfLostMasks(policies, planned.plan, baseOf(from), baseOf(to));
+    return applyPlan('promote', invocation, context, planned, policies, {
       target: { keys: to },
       source: { keys: from },
       defaultMessage: `promoted from ${truncateText(baseOf(from))}`,

@@ -1,4 +1,6 @@
-import { ClientError, type ReviewablePlan } from '../../client/client.ts';
+import { ClientError } from '../../client/client.ts';
+import type { PlanWithFindings } from '../../client/config/change-plan.ts';
+import { plannerOf } from '../../client/config/copy.ts';
 import { clientCommand, reportNoResult } from '../program/command-context.ts';
 import { UsageError } from '../program/command-spec.ts';
 import { errorPrefixOf, printError, reportError } from '../program/output.ts';
@@ -29,9 +31,9 @@ ${PLAN_HELP}
     const when = await resolvePast('rollback', invocation, client, invocation.args[0] ?? '');
     if (when === undefined) throw new UsageError('rollback: missing option --rev REV or --at TIME');
     const [keys = ''] = await selectKeys('rollback', client, invocation.args, when);
-    let plan: ReviewablePlan;
+    let planned: PlanWithFindings;
     try {
-      plan = await client.planRollback(keys, when, planOptionsOf('rollback', invocation, context));
+      planned = await plannerOf(client).rollback(keys, when, planOptionsOf('rollback', invocation, context));
     } catch (error) {
       const patterns = error instanceof ClientError ? error.failure.exclude : undefined;
       // Do not suggest an `--exclude` that matches every key, since it would leave nothing to roll back.
@@ -42,9 +44,9 @@ ${PLAN_HELP}
       );
       return status;
     }
-    if (invocation.flags.exclude === undefined && (await areBothEmpty(client, keys, plan)))
+    if (invocation.flags.exclude === undefined && (await areBothEmpty(client, keys, planned.plan)))
       return reportNoResult(invocation, `rollback: ${describeMissing(keys, when)}`);
-    return applyPlan('rollback', invocation, context, plan, await policiesOf(client), {
+    return applyPlan('rollback', invocation, context, planned, await policiesOf(client), {
       target: { keys },
       source: { keys, note: describePast(when) },
       defaultMessage: `rollback to ${typeof when === 'number' ? `revision ${when}` : when.toISOString()}`,

@@ -42,6 +42,15 @@ export function shapeOfPrefix(all: readonly SchemaPolicy[], prefix: string): Sha
   return combine(shapes, inner, key);
 }
 
+/** The same for the schemas of 0.5.0, which are a subset of the standard. */
+export function legacyShapeOfPrefix(all: readonly SchemaPolicy[], prefix: string): Shape {
+  const legacy = all.filter(({ schema, isStandard }) => schema !== undefined && !isStandard);
+  return shapeOfPrefix(
+    legacy.map(policy => ({ ...policy, isStandard: true })),
+    prefix,
+  );
+}
+
 /** Merges nested schemas. The innermost decides the types, but any can require or reject an empty value. */
 function combine(shapes: readonly Shape[], inner: readonly SchemaPolicy[], key: string): Shape {
   if (inner.length === 0 && shapes.length <= 1) return shapes[0] ?? ANY_SHAPE;

@@ -1,4 +1,5 @@
 import type { Client, HistoryEvent } from '../../client/client.ts';
+import { plannerOf } from '../../client/config/copy.ts';
 import { describeKey } from '../../client/config/reader.ts';
 import { mayHoldCiphertext } from '../../src/config/ciphertext.ts';
 import { describePosition, findJsonFault } from '../../src/text/json-fault.ts';
@@ -155,17 +156,15 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
     compareValues: ({ path, reveal, ...sides }) => compareValues(currentClient(), sides, path, reveal),
 
     async planRollback({ path, isPrefix, rev }) {
-      const plan = await currentClient().planRollback(isPrefix ? path : { key: path }, rev, {
-        onHidden() {},
-      });
-      return plans.add({ plan, target: path, source: path });
+      const planned = await plannerOf(currentClient()).rollback(isPrefix ? path : { key: path }, rev);
+      return plans.add({ ...planned, target: path, source: path });
     },
 
     async planPromote({ prune, ...request }) {
       const [source, target] = [keyPrefix(request.source), keyPrefix(request.target)];
       const exclude = parsePatternField('the list of excluded keys', request.exclude, [source, target]);
-      const plan = await currentClient().planPromote(source, target, { exclude, prune, onHidden() {} });
-      return plans.add({ plan, target, source });
+      const planned = await plannerOf(currentClient()).promote(source, target, { exclude, prune });
+      return plans.add({ ...planned, target, source });
     },
 
     planDocument: async edit => plans.add(await planDocumentEdit(currentClient(), edit)),

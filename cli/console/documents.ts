@@ -1,10 +1,10 @@
 import type { Client } from '../../client/client.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
+import { planDocument } from '../files/document-edit.ts';
 import {
   checkDocumentSize,
   type DocumentFormat,
   describeOmissions,
-  planDocument,
   readDocument,
 } from '../files/prefix-document.ts';
 import { KEPT_VALUE } from '../files/settings.ts';

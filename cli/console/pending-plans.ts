@@ -1,7 +1,8 @@
 import { randomUUID } from 'node:crypto';
-import type { Client, Difference, ReviewablePlan, Violation } from '../../client/client.ts';
+import type { Client, Difference, Violation } from '../../client/client.ts';
+import type { PlanWithFindings } from '../../client/config/change-plan.ts';
 import { hasCode } from '../../client/errors.ts';
-import { describeHiddenKeys } from '../../client/recipes/surroundings.ts';
+import { describeFindings } from '../../src/config/findings.ts';
 import { RaftlineError, rejectRequest } from '../../src/wire/errors.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 import { policiesOf } from '../changes/policies.ts';
@@ -12,8 +13,7 @@ import { diffOf, listedDiffs } from './diffs.ts';
 import { describeViolations, hasMaskedMembers, readMasking, rethrowMasked } from './masks.ts';
 
 /** A plan, with the prefix that it writes to (`target`) and the prefix that its values come from (`source`). */
-export interface LocatedPlan {
-  readonly plan: ReviewablePlan;
+export interface LocatedPlan extends PlanWithFindings {
   readonly target: string;
   readonly source: string;
   /** Set if the plan has already been validated against the schemas. */
@@ -117,18 +117,12 @@ function keyOf(target: string, { key, path }: Difference): string {
   return key ?? target + path;
 }
 
-function warningsOf({ plan, target, warnings = [] }: LocatedPlan, exposedCount: number): string[] {
+function warningsOf({ plan, findings, target, warnings = [] }: LocatedPlan, exposedCount: number): string[] {
   const exposure = `No policy of ${target} masks ${formatCount(exposedCount, 'sensitive value')} that this copies.`;
   return [
     ...warnings,
     ...(exposedCount > 0 ? [exposure] : []),
     ...plan.unmatchedPatterns.map(pattern => `The excluded pattern ${pattern} matches no key.`),
-    ...plan.withheld.map(
-      path =>
-        `${target + path} is left alone as a whole, because an excluded member of its JSON value would change.`,
-    ),
-    ...(plan.encrypted ?? []).map(path => `${target + path} is left alone, because it is encrypted.`),
-    ...(plan.pinned ?? []).map(path => `${target + path} is left alone, because a policy pins it.`),
-    ...describeHiddenKeys(plan.hidden ?? []).map(warning => `${warning}.`),
+    ...describeFindings(findings, 'console').map(text => `${text}.`),
   ].map(escapeInvisible);
 }

@@ -1,7 +1,7 @@
 import type { Client } from '../../client/client.ts';
-import { describeHiddenKeys } from '../../client/recipes/surroundings.ts';
-import { isJsonObject } from '../../src/document/json-members.ts';
-import { isOutline } from '../../src/document/outline.ts';
+import { type ImportedKey, Importer, type ImportPlan } from '../../client/config/import.ts';
+import type { ImportCounts, ImportWriter } from '../../client/config/import-writer.ts';
+import { isEmptyDocument } from '../../src/document/flatten.ts';
 import { hashOfText } from '../../src/state/digest.ts';
 import { isBinaryKey, prefixesOverlap } from '../../src/wire/binary-key.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
@@ -11,10 +11,10 @@ import { LIMITS } from '../../src/wire/limits.ts';
 import type { Violation } from '../../src/wire/policy-ops.ts';
 import { checkDiffId, checkIfPermitted, reportChangedDiff } from '../changes/apply-plan.ts';
 import { type ClusterPolicy, policiesOf } from '../changes/policies.ts';
-import { rejectsEmptyValues, shapeOfPrefix } from '../changes/schemas.ts';
+import { legacyShapeOfPrefix, rejectsEmptyValues, shapeOfPrefix } from '../changes/schemas.ts';
 import { loadMasking, MASK, REVEAL_FLAG } from '../changes/sensitive.ts';
-import { findViolations, type PlannedWrite, rejectViolations } from '../changes/violations.ts';
-import { identityOf } from '../keys/identity.ts';
+import { findViolations, rejectViolations } from '../changes/violations.ts';
+import { identityOptionOf } from '../keys/identity.ts';
 import { containsName, keyPrefix } from '../keys/prefix.ts';
 import {
   type ClientCommand,
@@ -32,12 +32,11 @@ import {
   printError,
   quoteIfNeeded,
 } from '../program/output.ts';
-import { findImportEffect, readMembers } from './import-effect.ts';
-import { findRemovals, type ImportCounts, type ImportedKey, ImportPlan, readEntries } from './import-plan.ts';
+import { type FindingPrinter, findingPrinter } from '../program/warnings.ts';
 import { FORMATS, type Format } from './input-layout.ts';
 import { summariseProblems } from './key-directory.ts';
 import { type KeySource, openSource } from './key-sources.ts';
-import { KEPT_VALUE, rejectKeptValue } from './settings.ts';
+import { KEPT_VALUE, loadJsonParser, rejectKeptValue } from './settings.ts';
 
 const NO_DIFF_ID = 'the change does not fit in one revision, so it has no diff id';
 /** Outlines are ordinary keys, but only from this level on is every leader certain to know them. */
@@ -48,7 +47,7 @@ export const importKeys: ClientCommand = clientCommand({
   hasSession: true,
   about: 'writes keys from a file, a directory or another store',
   usage:
-    'import [FILE | DIRECTORY | -] [--prefix PREFIX] [--format FORMAT] [--document N] [--exact] [--prune] [--compare | --dry-run] [--diff-id ID]',
+    'import [FILE | DIRECTORY | -] [--prefix PREFIX] [--format FORMAT] [--document N] [--exact] [--keep-order] [--keep-secrets] [--prune] [--compare | --dry-run] [--diff-id ID]',
   details: `Reads a FILE, a DIRECTORY, or standard input. Recognises the output of raftline export, consul kv export and
 etcdctl get -w json. The input may be gzip-compressed.
 
@@ -61,7 +60,10 @@ a secret, leaves its key as it is.
 With --exact, export --format prints the same document again, and schemas and settings see it too. The keys and values are the
 same, and each object also gets a key named .raftline-outline, which records types, nulls and names with slashes. Later imports
 into that prefix are exact as well. Without it, a note names the values that an export would change. A warning names any stored
-value that hides imported keys.
+value that hides imported keys. --keep-order is --exact, and also records the order of the names, which export and render then follow.
+
+A warning names each stored secret that the import empties or removes, as a line such as 'password: ""' does. With --keep-secrets, a
+blank, null or missing value leaves such a secret alone. A secret is a value that a policy encrypts or marks as sensitive.
 
 In a DIRECTORY, each file becomes a key with the file's content as its value. .git, names that start with "..", and files such
 as .DS_Store are ignored. Binary files need --bytes, which reads what raftline export --to DIRECTORY --bytes wrote.
@@ -107,6 +109,11 @@ cluster, and its value in the source.
       type: 'boolean',
       about: 'keep the types, nulls, empty objects and names of a YAML, JSON or TOML file',
     },
+    'keep-order': { type: 'boolean', about: 'import exactly, and also keep the order of the names' },
+    'keep-secrets': {
+      type: 'boolean',
+      about: 'leave a stored secret alone if its value is blank, null or missing',
+    },
     'empty-strings': { type: 'boolean', about: 'read a YAML name without a value as "", never as null' },
     bytes: { type: 'boolean', about: 'import the files of a DIRECTORY byte for byte, including binary ones' },
     prune: { type: 'boolean', about: 'also remove keys that are not in the DIRECTORY or configuration file' },
@@ -143,106 +150,150 @@ cluster, and its value in the source.
     if (flags.compare && (flags['dry-run'] || flags['diff-id'] !== undefined))
       throw new UsageError('import: --compare cannot be combined with --dry-run or --diff-id');
     checkDiffId('import', flags['diff-id']);
-    const identity = identityOf(invocation);
-    const progress = new ProgressReporter(flags.progress === true);
-    const objectMods = new Map<string, number>();
+    const importer = new Importer(client, identityOptionOf(invocation));
+    const isExact = flags.exact === true || flags['keep-order'] === true;
     const source = await withNothingWrittenNote(
       openSource(from, {
         prefix: flags.prefix as string | undefined,
         format: parseFormatFlag(invocation),
         documents: parseDocumentFlag(invocation),
         asBytes: flags.bytes === true,
-        shapeOf: async prefix => shapeOfPrefix(await policiesOf(client), prefix),
-        isExact: flags.exact === true,
+        async shapesOf(prefix) {
+          const policies = await policiesOf(client);
+          return {
+            shape: shapeOfPrefix(policies, prefix),
+            legacyShape: () => legacyShapeOfPrefix(policies, prefix),
+          };
+        },
+        isExact,
+        keepsOrder: flags['keep-order'] === true,
         prunes: flags.prune === true,
         hasEmptyStrings: flags['empty-strings'] === true,
-        async readStored(prefix, segments) {
-          const entries = (await readMembers(client, prefix, segments)) ?? [];
-          // In an exact document, the file's members are merged into a stored JSON object.
-          if (flags.exact || entries.some(({ key, value }) => isOutline(key, value)))
-            for (const { key, value, mod } of entries)
-              if (isJsonObject(value ?? '')) objectMods.set(key, mod);
-          return new Map(entries.map(({ key, value }) => [key.slice(prefix.length), value ?? '']));
-        },
+        readStored: (prefix, segments) => importer.readStored(prefix, segments, isExact),
       }),
     );
+    const progress = new ProgressReporter(flags.progress === true);
+    const run = { invocation, client, importer, source, isExact, progress, report: findingPrinter('import') };
     try {
-      const prefix = prunedPrefix(source, invocation);
-      if (source.isZeroBytes && !flags['allow-empty'])
-        throw new UsageError(
-          `import: ${source.name} is empty; check the command that should have written it, or add --allow-empty`,
-        );
-      const scan = await withNothingWrittenNote(scanSource(source, prefix !== undefined, progress));
-      await checkFeatureLevel(scan, client);
-      await checkKeptKeys(scan, client);
-      const isGuarded = flags['dry-run'] === true || flags['diff-id'] !== undefined;
-      const needsValues = isGuarded || flags.compare === true;
-      const pruned =
-        prefix === undefined ? undefined : await findRemovals(client, prefix, scan.keys, needsValues);
-      if (scan.isEmpty && pruned !== undefined && pruned.length > 0)
-        throw new UsageError(
-          `import: ${quoteIfNeeded(source.name)} has no files or settings, and --prune would remove all keys below ${quoteIfNeeded(prefix ?? '')}`,
-        );
-      const { keptKeys } = scan;
-      const effect = await findImportEffect(client, source, {
-        keys: () => keysToWrite(source, scan),
-        keptKeys,
-        pruned,
-      });
-      const { removals, hidden } = effect;
-      if (source.warnings.size + hidden.length > 0) progress.end();
-      for (const warning of source.warnings) printNote(invocation, `import: ${source.name}: ${warning}`);
-      for (const warning of describeHiddenKeys(hidden)) printError(`import: warning: ${warning}`);
-      async function* plannedWrites(): AsyncGenerator<PlannedWrite> {
-        yield* effect.keys();
-        for (const { key } of removals) yield { key, value: null };
+      for (let isFirst = true; ; isFirst = false) {
+        const status = await attemptImport(run, isFirst);
+        if (status !== undefined) return status;
+        source.reparse?.();
       }
-      const policies = await policiesOf(client);
-      if (flags.exact) await checkSchemasReadOutlines(client, policies, keyPrefix(source.prefix ?? ''));
-      const keyViolations = await findViolations(client, policies, plannedWrites());
-      const violations = [...rejectedMisfits(source.misfits, policies, invocation), ...keyViolations];
-      if (violations.length > 0) return rejectViolations('import', violations);
-      const isDryRun = flags.compare === true || flags['dry-run'] === true;
-      if (!flags.quiet && !flags.compare) await warnOfLowerRevision(source, client, progress);
-      const counts = { imported: 0, unchanged: scan.keptKeys.length, removed: 0 };
-      const describeProgress = () => {
-        const [done] = formatCount(counts.imported + counts.unchanged, 'key').split(' ');
-        return `${done} of ${formatCount(scan.count, 'key')} imported`;
-      };
-      const onProgress = () => isDryRun || progress.update(describeProgress);
-      const keys = withMergeConditions(effect.keys(), objectMods);
-      const isStored = identity?.isStored.bind(identity, policies);
-      const plan = await ImportPlan.read(client, { keys, removals, isGuarded, counts, onProgress, isStored });
-      const approvedId = flags['diff-id'];
-      if (approvedId !== undefined && !(await hasDiffId(plan, String(approvedId)))) {
-        progress.end();
-        return reportChangedDiff('import', invocation);
-      }
-      if (isDryRun) {
-        progress.end();
-        return await previewPlan(plan, invocation, client, scan.count);
-      }
-      await plan.apply(messageOf(invocation)).catch(error => {
-        progress.end();
-        if (counts.imported + counts.removed > 0)
-          printError(`import: stopped after ${formatCounts(counts)}; run the import again`);
-        throw error;
-      });
-      progress.end();
-      if (scan.leased > 0)
-        printNote(
-          invocation,
-          `import: ${formatCount(scan.leased, 'key')} skipped because of a lease in the source`,
-        );
-      if (flags.json) await print(JSON.stringify(counts));
-      else await printConfirmation(invocation, formatCounts(counts));
-      return 0;
     } finally {
       progress.end();
       await source.close();
     }
   },
 });
+
+/** What the attempts of an import share. */
+interface ImportRun {
+  readonly invocation: Invocation;
+  readonly client: Client;
+  readonly importer: Importer;
+  readonly source: KeySource;
+  readonly isExact: boolean;
+  readonly progress: ProgressReporter;
+  readonly report: FindingPrinter;
+}
+
+/** Resolves with the exit status, or with undefined if a concurrent change requires another attempt. */
+async function attemptImport(run: ImportRun, isFirst: boolean): Promise<number | undefined> {
+  const { invocation, client, importer, source, progress } = run;
+  const { flags } = invocation;
+  const { plan, scan } = await planImport(run);
+  const printFindings = () => {
+    if (plan.findings.length > 0) progress.end();
+    run.report(plan.findings);
+  };
+  if (source.warnings.size > 0) progress.end();
+  if (isFirst)
+    for (const warning of source.warnings) printNote(invocation, `import: ${source.name}: ${warning}`);
+  const policies = await policiesOf(client);
+  if (run.isExact) await checkSchemasReadOutlines(client, policies, keyPrefix(source.prefix ?? ''));
+  const keyViolations = await findViolations(client, policies, plan.results());
+  const violations = [...rejectedMisfits(source.misfits, policies, invocation), ...keyViolations];
+  printFindings();
+  if (violations.length > 0) return rejectViolations('import', violations);
+  if (isFirst && !flags.quiet && !flags.compare) await warnOfLowerRevision(source, client, progress);
+  const writer = await plan.openWriter();
+  const approvedId = flags['diff-id'];
+  if (approvedId !== undefined && !(await hasDiffId(writer, String(approvedId)))) {
+    progress.end();
+    return reportChangedDiff('import', invocation);
+  }
+  if (isDryRun(invocation)) {
+    progress.end();
+    return previewPlan(writer, invocation, client, scan.count).finally(printFindings);
+  }
+  const { counts } = plan;
+  try {
+    if (!(await importer.apply(plan, writer, messageOf(invocation)))) return undefined;
+  } catch (error) {
+    progress.end();
+    if (counts.imported + counts.removed > 0)
+      printError(`import: stopped after ${formatCounts(counts)}; run the import again`);
+    throw error;
+  } finally {
+    // The findings of bulk data appear while it is written.
+    printFindings();
+  }
+  progress.end();
+  if (scan.leased > 0)
+    printNote(
+      invocation,
+      `import: ${formatCount(scan.leased, 'key')} skipped because of a lease in the source`,
+    );
+  if (flags.json) await print(JSON.stringify(counts));
+  else await printConfirmation(invocation, formatCounts(counts));
+  return 0;
+}
+
+/** Validates the source, and states its goal. */
+async function planImport({
+  invocation,
+  client,
+  importer,
+  source,
+  progress,
+}: ImportRun): Promise<{ readonly plan: ImportPlan; readonly scan: SourceScan }> {
+  const { flags } = invocation;
+  const prefix = prunedPrefix(source, invocation);
+  if (source.isZeroBytes && !flags['allow-empty'])
+    throw new UsageError(
+      `import: ${source.name} is empty; check the command that should have written it, or add --allow-empty`,
+    );
+  const scan = await withNothingWrittenNote(scanSource(source, prefix !== undefined, progress));
+  await checkFeatureLevel(scan, client);
+  const missing = await importer.findMissing(scan.keptKeys);
+  if (missing !== undefined) rejectKeptValue(missing);
+  const isReviewed = flags['dry-run'] === true || flags['diff-id'] !== undefined;
+  const showsValues = isReviewed || flags.compare === true;
+  const describeProgress = ({ imported, unchanged }: ImportCounts) => {
+    const [done] = formatCount(imported + unchanged, 'key').split(' ');
+    return `${done} of ${formatCount(scan.count, 'key')} imported`;
+  };
+  const plan = await importer.plan({
+    prefix: source.prefix === undefined ? undefined : keyPrefix(source.prefix),
+    keys: () => keysToWrite(source, scan),
+    segments: source.segments ?? [],
+    maskedKeys: scan.keptKeys,
+    prune: prefix === undefined ? undefined : { sourceKeys: scan.keys, showsValues },
+    keepSecrets: flags['keep-secrets'] ? { parseJson: await loadJsonParser() } : undefined,
+    isReviewed,
+    onProgress: counts => isDryRun(invocation) || progress.update(() => describeProgress(counts)),
+  });
+  if (scan.isEmpty && prefix !== undefined && plan.prunesKeys)
+    throw new UsageError(
+      `import: ${quoteIfNeeded(source.name)} has no files or settings, and --prune would remove all keys below ${quoteIfNeeded(prefix)}`,
+    );
+  return { plan, scan };
+}
+
+function isDryRun({ flags }: Invocation): boolean {
+  return flags.compare === true || flags['dry-run'] === true;
+}
 
 /** Warns if this cluster's revision is below etcd's, because a resumed etcd watch would silently miss events. */
 async function warnOfLowerRevision(
@@ -332,7 +383,7 @@ async function scanSource(
     else if (isLeased) leased += 1;
     else {
       keyCount += 1;
-      isEmpty &&= keyCount === 1 && value === '{}' && isOutline(key, value);
+      isEmpty &&= keyCount === 1 && isEmptyDocument([[key, value]]);
       duplicates.add(key);
       if (isLargeValue(value) || isBinaryKey(key)) extendedKey ??= key;
       if (needsKeys) keys.add(key);
@@ -378,12 +429,6 @@ async function checkSchemasReadOutlines(
   );
 }
 
-/** Rejects a masked value whose key does not exist, since there is no stored value to keep. */
-async function checkKeptKeys({ keptKeys }: SourceScan, client: Client): Promise<void> {
-  const entries = await readEntries(client, keptKeys);
-  for (const [index, key] of keptKeys.entries()) if (entries[index] === undefined) rejectKeptValue(key);
-}
-
 /** Finds duplicate keys with only 8 bytes per key, because a source can have many millions. */
 class DuplicateDetector {
   #hashes = new Float64Array(1_024);
@@ -426,17 +471,6 @@ async function* keysToWrite(source: KeySource, { repeated }: SourceScan): AsyncG
   }
 }
 
-/** Makes each merged JSON object conditional on the revision that it was merged with, so that no concurrent write is lost. */
-async function* withMergeConditions(
-  keys: AsyncIterable<ImportedKey>,
-  objectMods: ReadonlyMap<string, number>,
-): AsyncGenerator<ImportedKey> {
-  for await (const imported of keys) {
-    const mergedWith = objectMods.get(imported.key);
-    yield mergedWith !== undefined && isJsonObject(imported.value) ? { mergedWith, ...imported } : imported;
-  }
-}
-
 function formatCounts({ imported, unchanged, removed }: ImportCounts): string {
   const parts = [`${formatCount(imported, 'key')} imported`];
   if (unchanged) parts.push(`${formatCount(unchanged, 'key')} unchanged`);
@@ -460,14 +494,14 @@ function rejectedMisfits(
   return misfits.filter(({ key }) => isRejected(key));
 }
 
-async function hasDiffId(plan: ImportPlan, id: string): Promise<boolean> {
+async function hasDiffId(plan: ImportWriter, id: string): Promise<boolean> {
   if (!plan.isOneRevision) throw new UsageError(`import: ${NO_DIFF_ID}; nothing was written`);
   return (await plan.diffId()) === id;
 }
 
 /** Prints what an import would change, for --compare or --dry-run, and resolves with the exit status. */
 async function previewPlan(
-  plan: ImportPlan,
+  plan: ImportWriter,
   invocation: Invocation,
   client: Client,
   total: number,

@@ -3,7 +3,6 @@ import { statSync } from 'node:fs';
 import { Readable } from 'node:stream';
 import { gunzipIfNeeded } from '../../src/disk/backup-file.ts';
 import type { Misfit } from '../../src/document/flatten.ts';
-import type { Shape } from '../../src/document/shape.ts';
 import { decodeText, textLines } from '../../src/files/text-file.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { key as keyField, value as valueField } from '../../src/wire/fields.ts';
@@ -18,6 +17,7 @@ import { detectLayout, type Format, isEditedExport } from './input-layout.ts';
 import { readKeyFiles } from './key-directory.ts';
 import { RepeatableInput } from './repeatable-input.ts';
 import {
+  exactFlagOf,
   formatTruncatedList,
   KEPT_VALUE,
   MAX_SETTINGS_CHARS,
@@ -62,6 +62,8 @@ export interface KeySource {
   /** The first segments of the paths that a configuration file names, with or without a key. Set once it has been read. */
   readonly segments?: ReadonlySet<string>;
   read(): AsyncIterable<SourceItem>;
+  /** Makes the next `read` convert a configuration file again, since its keys depend on the stored ones. */
+  reparse?(): void;
   close(): Promise<void>;
 }
 
@@ -75,9 +77,10 @@ export interface SourceOptions {
   /** Whether the files of a directory are binary data. */
   readonly asBytes?: boolean;
   /** What the schemas say about the document of a prefix. It is called only for a configuration file. */
-  readonly shapeOf?: (prefix: string) => Promise<Shape>;
+  readonly shapesOf?: (prefix: string) => Promise<Pick<SettingsOptions, 'shape' | 'legacyShape'>>;
   /** Whether a configuration file is stored with outlines. */
   readonly isExact?: boolean;
+  readonly keepsOrder?: boolean;
   readonly prunes?: boolean;
   readonly hasEmptyStrings?: boolean;
   /** `SettingsOptions.readStored` for a prefix. */
@@ -101,7 +104,8 @@ export async function openSource(from: string, options: SourceOptions): Promise<
     const flag = options.format === undefined ? '--document' : '--format';
     throw new UsageError(`import: ${flag} applies only to a file; each file of a directory is a value`);
   }
-  if (options.isExact) throw new UsageError('import: --exact applies only to a configuration file');
+  if (options.isExact)
+    throw new UsageError(`import: ${exactFlagOf(options)} applies only to a configuration file`);
   return directorySource(from, directoryPrefix(options.prefix ?? '/'), options.asBytes === true);
 }
 
@@ -119,7 +123,7 @@ async function fileSource(from: string, input: RepeatableInput, options: SourceO
     throw new UsageError('import: --document applies only to a configuration file');
   if (!isSettings && options.isExact)
     throw new UsageError(
-      'import: --exact applies only to a configuration file; if this is one, add --format json',
+      `import: ${exactFlagOf(options)} applies only to a configuration file; if this is one, add --format json`,
     );
   const prefix = options.prefix ?? (isSettings ? '/' : '');
   if ('ignoredFields' in layout)
@@ -143,9 +147,10 @@ async function fileSource(from: string, input: RepeatableInput, options: SourceO
         return yield* etcdItems(text(), layout, message => warnings.add(message));
       case 'settings':
         settings ??= await readSettings(text(), name, layout.formats, options, warnings, {
-          shape: await options.shapeOf?.(keyPrefix(prefix)),
+          ...(await options.shapesOf?.(keyPrefix(prefix))),
           onMisfit,
           isExact: options.isExact,
+          keepsOrder: options.keepsOrder,
           prunes: options.prunes,
           hasEmptyStrings: options.hasEmptyStrings,
           async readStored(names) {
@@ -175,6 +180,10 @@ async function fileSource(from: string, input: RepeatableInput, options: SourceO
           { key: joinKey(prefix, key), value, isLeased, isKept: isSettings && value === KEPT_VALUE },
           location,
         );
+    },
+    reparse() {
+      settings = undefined;
+      misfits.length = 0;
     },
     close: () => input.close(),
   };

@@ -1,8 +1,8 @@
 import type { Client, EventsUpdate } from '../../client/client.ts';
+import { batchesOf } from '../../client/recipes/batches.ts';
 import { transactionOf } from '../../client/recipes/one-revision.ts';
 import { KEY_OPS } from '../../src/wire/key-ops.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
-import { batchesOf } from '../keys/batches.ts';
 import { currentDate } from '../program/clock.ts';
 import { hasFeatureLevel } from '../program/library.ts';
 import { type MirrorPosition, positionKeyOf } from './mirror-position.ts';

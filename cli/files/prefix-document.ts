@@ -1,25 +1,20 @@
 /* A prefix as the text of one YAML or JSON document, and back. `export`, `edit` and the console share it. */
 
 import { createHash } from 'node:crypto';
-import type { Client, ReviewablePlan, Violation } from '../../client/client.ts';
+import type { Client } from '../../client/client.ts';
 import { Decrypter, loadPrefix } from '../../client/config/reader.ts';
-import { textsOf } from '../../client/recipes/surroundings.ts';
 import { isStructure, layerOf, READERS, read } from '../../src/config/read.ts';
-import { resolveChange } from '../../src/document/change.ts';
-import { OUTLINE_NAME } from '../../src/document/outline.ts';
 import type { Shape } from '../../src/document/shape.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { escapeControls, excerpt } from '../../src/wire/text.ts';
 import { policiesOf } from '../changes/policies.ts';
 import { shapeOfPrefix } from '../changes/schemas.ts';
 import { documentMaskingOf, type Masking } from '../changes/sensitive.ts';
-import { findViolations, plannedWritesOf } from '../changes/violations.ts';
 import { keyPrefix } from '../keys/prefix.ts';
 import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { formatCount, quoteIfNeeded } from '../program/output.ts';
 import type { Escaper } from './formats/printer.ts';
-import { SettingsError } from './formats/tree.ts';
-import { KEPT_VALUE, MAX_SETTINGS_CHARS, parseSettings, rejectKeptValue, violationOf } from './settings.ts';
+import { KEPT_VALUE, MAX_SETTINGS_CHARS } from './settings.ts';
 
 const DOCUMENT_FORMATS = ['yaml', 'json'] as const;
 export type DocumentFormat = (typeof DOCUMENT_FORMATS)[number];
@@ -59,14 +54,6 @@ export interface DocumentOrigin {
   readonly format: DocumentFormat;
   /** Changes whenever a key of the prefix that has no lease is created, written or removed. */
   readonly version: string;
-}
-
-export interface DocumentPlan {
-  /** Its differences are not masked, and the caller reports its hidden keys. */
-  readonly plan: ReviewablePlan;
-  /** If there are any, the plan must not be applied. */
-  readonly violations: readonly Violation[];
-  readonly warnings: readonly string[];
 }
 
 export function parseDocumentFormat(command: string, { flags }: Invocation): DocumentFormat | undefined {
@@ -141,86 +128,6 @@ export async function readDocument(
   return { ...(await documentOf(prefix, shown, view)), prefix, format, version };
 }
 
-/**
- * Plans to replace a document by its edited text. Rejects with CONFLICT if the prefix has changed since it was read, and
- * with BAD_REQUEST if the text is invalid. The keys that the document left out are left alone.
- */
-export async function planDocument(
-  client: Client,
-  origin: DocumentOrigin,
-  text: string,
-  identity?: string,
-): Promise<DocumentPlan> {
-  const { prefix, format } = origin;
-  const warnings: string[] = [];
-  checkDocumentSize(text);
-  const misfits: Violation[] = [];
-  const policies = await policiesOf(client);
-  const { rev, entries } = await readUnchanged(client, origin);
-  const stored = textsOf(
-    entries.flatMap(({ key, value, lease }) => {
-      const path = key.slice(prefix.length);
-      return lease === undefined && hasName(path) ? { key: path, value } : [];
-    }),
-  );
-  const settings = await parseSettings(text, format, {
-    prunes: true,
-    readStored: async () => stored,
-    shape: shapeOfPrefix(policies, prefix),
-    onMisfit: misfit => misfits.push(violationOf(prefix, misfit)),
-    warn: message => warnings.push(message),
-  }).catch(error => {
-    if (!(error instanceof SettingsError)) throw error;
-    return rejectRequest('BAD_REQUEST', `the document cannot be read as ${format}: ${error.message}`);
-  });
-  if (
-    [...settings].every(([path, value]) => value === '{}' && path === OUTLINE_NAME) &&
-    stored.size > settings.size
-  )
-    rejectRequest('BAD_REQUEST', 'the document is empty; to remove all keys, use raftline remove --prefix');
-  const plan = await client.planUpdate(prefix, editedValues(prefix, stored, settings), {
-    identity,
-    onHidden() {},
-  });
-  // The plan detects only conflicts after its own revision, so check for changes between the two reads.
-  if (plan.rev !== rev) await readUnchanged(client, origin);
-  const [leased] = plan.leased;
-  if (leased !== undefined)
-    rejectRequest('BAD_REQUEST', `${excerpt(prefix + leased)} has a lease; leave it out of the document`);
-  // Reject a mask with a typo in it: it would overwrite the secret, and the masked diff would not show that.
-  const mangled = plan.differences.find(
-    ({ before, after }) => after?.includes(KEPT_VALUE) && !before?.includes(KEPT_VALUE),
-  );
-  if (mangled !== undefined) {
-    const advice = 'leave the mask as it was, or replace all of it';
-    rejectRequest('BAD_REQUEST', `the value of ${excerpt(prefix + mangled.path)} contains a mask; ${advice}`);
-  }
-  const violations = await findViolations(client, policies, plannedWritesOf(plan, prefix));
-  return { plan, violations: [...misfits, ...violations], warnings };
-}
-
-/** The values for `planUpdate` that replace the stored ones, except those that the editor did not show. */
-function editedValues(
-  prefix: string,
-  stored: ReadonlyMap<string, string>,
-  settings: ReadonlyMap<string, string>,
-): Map<string, string | null> {
-  const goal = new Map([...settings].filter(([, value]) => value !== KEPT_VALUE));
-  const kept = new Set([...settings.keys()].filter(path => !goal.has(path)));
-  for (const path of kept) if (!stored.has(path)) rejectKeptValue(prefix + path);
-  const entries = [...stored].map(([path, value]) => ({ key: `/${path}`, value }));
-  for (const [key, hiddenBy] of read([layerOf('/', entries)], READERS.export).hiddenKeys())
-    if (settings.has(hiddenBy.slice(1))) kept.add(key.slice(1));
-  const { writes } = resolveChange({
-    base: '',
-    current: stored,
-    goal,
-    removes: () => true,
-    keeps: path => kept.has(path),
-  });
-  return new Map([...stored, ...writes]);
-}
-
 export function checkDocumentSize({ length }: string): void {
   if (length > MAX_SETTINGS_CHARS)
     rejectRequest('TOO_LARGE', `the document exceeds ${MAX_SETTINGS_CHARS} characters; use a longer prefix`);
@@ -237,7 +144,8 @@ export async function readPrefix(
   return { rev, version: hash.digest('hex'), entries };
 }
 
-async function readUnchanged(
+/** Rejects with CONFLICT if the prefix has changed since its document was read. */
+export async function readUnchanged(
   client: Client,
   { prefix, version }: DocumentOrigin,
 ): ReturnType<typeof readPrefix> {
@@ -249,7 +157,7 @@ async function readUnchanged(
   );
 }
 
-function hasName(path: string): boolean {
+export function hasName(path: string): boolean {
   const segments = path.split('/');
   return segments[0] !== '' && segments.length <= MAX_PATH_SEGMENTS;
 }

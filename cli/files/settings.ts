@@ -1,6 +1,7 @@
 import { findLosses } from '../../src/config/losses.ts';
 import { flatten, type Misfit, mergeMaps } from '../../src/document/flatten.ts';
 import { escapeName, firstSegmentOf } from '../../src/document/member-paths.ts';
+import type { Shape } from '../../src/document/shape.ts';
 import { type ConfigMap, DocumentError, type JsonParser } from '../../src/document/tree.ts';
 import { findInvisibleCharacter } from '../../src/text/json-fault.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
@@ -39,6 +40,10 @@ const TYPED_FORMATS: readonly SettingFormat[] = ['json', 'toml', 'yaml'];
 export interface SettingsOptions extends ParseOptions {
   /** Whether to add the outlines from which the same document can be read back. */
   readonly isExact?: boolean | undefined;
+  /** Whether those outlines also record the order of the names. */
+  readonly keepsOrder?: boolean | undefined;
+  /** What the schemas of 0.5.0 say about the document. They decide only the types inside lists. */
+  readonly legacyShape?: (() => Shape) | undefined;
   /** Whether the keys that the file lacks will be removed. */
   readonly prunes?: boolean | undefined;
   /** Whether a YAML name without a value is the empty string, even where it could be null. */
@@ -88,9 +93,17 @@ export async function parseSettings(
   options: SettingsOptions,
 ): Promise<Map<string, string>> {
   const { parse } = await PARSERS[format]();
-  const { isExact = false, prunes = false, hasEmptyStrings = false, shape } = options;
+  const {
+    isExact = false,
+    keepsOrder = false,
+    prunes = false,
+    hasEmptyStrings = false,
+    shape,
+    legacyShape,
+  } = options;
   const isTyped = TYPED_FORMATS.includes(format);
-  if (isExact && !isTyped) throw new SettingsError('--exact needs a format with types: yaml, json or toml');
+  if (isExact && !isTyped)
+    throw new SettingsError(`${exactFlagOf(options)} needs a format with types: yaml, json or toml`);
   const layers = asSettingsError(() =>
     selectDocuments(parseText(text.replace(/\r\n?/g, '\n'), parse, options), options.documents),
   );
@@ -100,9 +113,18 @@ export async function parseSettings(
   const stored = (isTyped && (await options.readStored?.(segments))) || new Map();
   const parseJson = await loadJsonParser();
   const flat = asSettingsError(() =>
-    flatten(layers, shape, { isExact, stored, prunes, hasEmptyStrings, keptValue: KEPT_VALUE, parseJson }),
+    flatten(layers, shape, {
+      isExact,
+      keepsOrder,
+      legacyShape,
+      stored,
+      prunes,
+      hasEmptyStrings,
+      keptValue: KEPT_VALUE,
+      parseJson,
+    }),
   );
-  const { values: settings, omittedNulls, omittedBlanks, misfits, ambiguousLists } = flat;
+  const { values: settings, omittedNulls, omittedBlanks, misfits, ambiguousLists, respelledLists } = flat;
   if (isTyped && !isExact && options.onLosses !== undefined) {
     const losses = findLosses(mergeMaps(layers), settings, shape, parseJson, hasEmptyStrings);
     if (losses.length > 0) options.onLosses(losses);
@@ -110,6 +132,10 @@ export async function parseSettings(
   if (ambiguousLists.length > 0)
     options.warn(
       `a list is stored as JSON, where an unquoted yes or a date becomes a string and 0644 becomes 420: ${formatTruncatedList(ambiguousLists)}`,
+    );
+  if (respelledLists.length > 0)
+    options.warn(
+      `an unquoted True or False in a list is stored as a boolean, where 0.6.0 stored a string; put it in quotes, or write it in lower case: ${formatTruncatedList(respelledLists)}`,
     );
   for (const misfit of misfits) options.onMisfit?.(misfit);
   if (omittedNulls.length > 0)
@@ -127,6 +153,11 @@ export async function parseSettings(
       `a backslash in a Windows path was read as an escape; write \\\\ or / in ${formatTruncatedList(paths)}`,
     );
   return settings;
+}
+
+/** The flag that has asked for an exact import. */
+export function exactFlagOf({ keepsOrder }: Pick<SettingsOptions, 'keepsOrder'>): string {
+  return keepsOrder ? '--keep-order' : '--exact';
 }
 
 /** The schema violation for a null or an empty object. These produce no key, so no node can report them. */
@@ -147,7 +178,7 @@ export function rejectKeptValue(key: string): never {
 }
 
 /** Unlike `JSON.parse`, this parser keeps the digits of numbers and the order of names. */
-async function loadJsonParser(): Promise<JsonParser> {
+export async function loadJsonParser(): Promise<JsonParser> {
   const { parse } = await PARSERS.json();
   return json => {
     try {

@@ -1,31 +1,26 @@
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { readFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import type { Client } from '../../client/client.ts';
+import { loadValue } from '../../client/config/edit.ts';
 import { hasCode } from '../../client/errors.ts';
-import { describeHiddenKeys } from '../../client/recipes/surroundings.ts';
 import { decodeTextFile } from '../../src/files/text-file.ts';
 import { decodeBinaryValue, encodeBinaryValue } from '../../src/wire/binary-value.ts';
 import { summarise } from '../changes/diff-output.ts';
-import { policiesOf } from '../changes/policies.ts';
 import { REVEAL_FLAG } from '../changes/sensitive.ts';
 import { rejectViolations } from '../changes/violations.ts';
+import { planDocument } from '../files/document-edit.ts';
 import {
   checkDocumentSize,
   type DocumentFormat,
   describeOmissions,
   parseDocumentFormat,
-  planDocument,
   readDocument,
 } from '../files/prefix-document.ts';
 import { KEPT_VALUE } from '../files/settings.ts';
 import { clientCommand, printConfirmation, printNote } from '../program/command-context.ts';
 import { type Invocation, MESSAGE_FLAG, messageOf, UsageError } from '../program/command-spec.ts';
 import { printError, quoteIfNeeded } from '../program/output.ts';
-import { IDENTITY_FLAG, identityOf, identityOptionOf } from './identity.ts';
+import { findingPrinter } from '../program/warnings.ts';
+import { editFile } from './editor.ts';
+import { IDENTITY_FLAG, identityOptionOf } from './identity.ts';
 
 export const edit = clientCommand({
   name: 'edit',
@@ -48,6 +43,7 @@ is written, and the error names the file with your edits. A sensitive value appe
 text to keep the value, or replace it. Keys with a lease are left alone. Comments are not stored.
 
 With --identity, the editor and its temporary file get encrypted values as plain text. They are encrypted again when they are written.
+An edit that would store one as plain text, such as a renamed member, is rejected. A closed terminal removes that file, with your edits.
 
   raftline edit /nginx/site.conf
   raftline edit /app/ --format yaml -m 'move to the new database'`,
@@ -72,19 +68,19 @@ With --identity, the editor and its temporary file get encrypted values as plain
 
 async function editKey(invocation: Invocation, client: Client): Promise<number> {
   const [key = ''] = invocation.args;
-  const { value, mod, lease } = await client.get(key);
-  const stored = value ?? '';
-  const original =
-    (await identityOf(invocation)?.decryptForWriting(await policiesOf(client), key, stored)) ?? stored;
+  const { entry, text: original, review } = await loadValue(client, key, identityOptionOf(invocation));
+  const { value, mod, lease } = entry;
   const isBinary = invocation.flags.bytes === true;
   const initialBytes = Buffer.from(
     isBinary ? decodeBinaryValue(original) : lacksFinalNewline(original) ? `${original}\n` : original,
   );
-  return editFile(key, initialBytes, async (bytes, file) => {
+  const isDecrypted = original !== (value ?? '');
+  return editFile({ name: key, bytes: initialBytes, isDecrypted }, async (bytes, file) => {
     const edited = isBinary ? encodeBinaryValue(bytes) : editedText(bytes, file, original);
     const isUnchanged = edited === original || bytes.equals(initialBytes);
     const condition = mod === 0 ? { absent: true as const } : { mod };
     const keepsLease = lease !== undefined && invocation.flags['keep-lease'] === true;
+    if (!isUnchanged) findingPrinter('edit')(review(edited));
     try {
       if (!isUnchanged)
         await client.set(key, edited, {
@@ -120,15 +116,21 @@ async function editDocument(invocation: Invocation, client: Client, format: Docu
   checkDocumentSize(document.text);
   for (const note of describeOmissions(document)) printNote(invocation, `edit: ${note}`);
   const name = quoteIfNeeded(document.prefix);
-  return editFile(`${document.prefix}document.${format}`, Buffer.from(document.text), async (bytes, file) => {
+  const shown = {
+    name: `${document.prefix}document.${format}`,
+    bytes: Buffer.from(document.text),
+    isDecrypted: option.identity !== undefined,
+  };
+  return editFile(shown, async (bytes, file) => {
     const text = decodeTextFile(bytes, file);
     const {
       plan,
+      findings = [],
       violations = [],
       warnings = [],
     } = text === document.text ? {} : await planDocument(client, document, text, option.identity);
     for (const warning of warnings) printNote(invocation, `edit: ${warning}`);
-    for (const warning of describeHiddenKeys(plan?.hidden ?? [])) printError(`edit: warning: ${warning}`);
+    findingPrinter('edit')(findings);
     if (violations.length > 0) return rejectViolations('edit', violations);
     if (plan === undefined || plan.differences.length === 0)
       await printConfirmation(invocation, `${name} is unchanged`);
@@ -138,32 +140,6 @@ async function editDocument(invocation: Invocation, client: Client, format: Docu
     }
     return 0;
   });
-}
-
-/**
- * Lets the user edit a temporary file, and passes the result to `save`, which resolves with the exit status. Edits that
- * are not saved stay in the file, whatever the reason.
- */
-async function editFile(
-  name: string,
-  initialBytes: Buffer,
-  save: (bytes: Buffer, file: string) => Promise<number>,
-): Promise<number> {
-  const directory = mkdtempSync(join(tmpdir(), 'raftline-'));
-  // Keep the extension in the file name, so that the editor recognises the format.
-  const file = join(directory, name.replace(/[^\w.-]+/g, '_').slice(-100));
-  writeFileSync(file, initialBytes, { mode: 0o600 });
-  let status: number | undefined;
-  try {
-    await runEditor(file);
-    status = await save(await readFile(file), file);
-    return status;
-  } finally {
-    const hasUnsavedEdits =
-      status !== 0 && !initialBytes.equals(await readFile(file).catch(() => initialBytes));
-    if (hasUnsavedEdits) printError(`edit: your edits are saved in ${file}`);
-    else rmSync(directory, { recursive: true, force: true });
-  }
 }
 
 function lacksFinalNewline(value: string): boolean {
@@ -177,23 +153,6 @@ function editedText(bytes: Buffer, file: string, original: string): string {
   const text = bom + restoreLineEndings(decodeTextFile(bytes, file), original);
   const isSingleLine = original === '' && text.indexOf('\n') === text.length - 1;
   return lacksFinalNewline(original) || isSingleLine ? text.replace(/\n$/, '') : text;
-}
-
-/** Throws if the editor failed, so that nothing is written. */
-async function runEditor(file: string): Promise<void> {
-  const isWindows = process.platform === 'win32';
-  const editor = process.env.VISUAL || process.env.EDITOR || (isWindows ? 'notepad' : 'vi');
-  // The editor command may contain flags, as in `code --wait`.
-  const child = isWindows
-    ? spawn(`${editor} "${file}"`, { shell: true, stdio: 'inherit' })
-    : spawn('sh', ['-c', `${editor} "$1"`, 'sh', file], { stdio: 'inherit' });
-  // Ignore Ctrl-C here: it is meant for the editor, which shares the terminal.
-  const ignore = () => {};
-  process.on('SIGINT', ignore);
-  const [status] = await once(child, 'exit');
-  process.off('SIGINT', ignore);
-  if (status !== 0)
-    throw new UsageError(`edit: ${editor} failed, and nothing was written; set EDITOR to use another editor`);
 }
 
 /** Many Windows editors write CRLF; restore the value's original line endings. */

@@ -1,13 +1,6 @@
 import { writeFileSync } from 'node:fs';
-import type { TxnOp } from '../../client/client.ts';
+import { planRotation } from '../../client/config/rotate.ts';
 import { generateKeyPair } from '../../client/encryption/age.ts';
-import { resolveScopes } from '../../client/recipes/key-selection.ts';
-import { readState } from '../../client/recipes/key-state.ts';
-import { checkFitsOneRevision, transactionOf } from '../../client/recipes/one-revision.ts';
-import { readSurroundings } from '../../client/recipes/surroundings.ts';
-import { mayHoldCiphertext } from '../../src/config/ciphertext.ts';
-import { encryptedParts } from '../../src/document/encrypted.ts';
-import { policiesOf } from '../changes/policies.ts';
 import { readInput } from '../program/arguments.ts';
 import {
   type CommandContext,
@@ -16,10 +9,10 @@ import {
   printNote,
   reportNoResult,
 } from '../program/command-context.ts';
-import { type Invocation, MESSAGE_FLAG, UsageError } from '../program/command-spec.ts';
-import { contextOf } from '../program/library.ts';
-import { formatCount, print, printError, quoteIfNeeded } from '../program/output.ts';
-import { IDENTITY_FLAG, identityOf } from './identity.ts';
+import { type Invocation, MESSAGE_FLAG } from '../program/command-spec.ts';
+import { formatCount, print, quoteIfNeeded } from '../program/output.ts';
+import { findingPrinter } from '../program/warnings.ts';
+import { IDENTITY_FLAG, identityOptionOf } from './identity.ts';
 
 export const secrets = commandGroup(
   {
@@ -32,7 +25,8 @@ export const secrets = commandGroup(
 
 "secrets rotate" encrypts the values under PREFIX for the current recipients of their policies, in one revision. That includes values
 that are still plain text; all others need --identity. If one cannot be decrypted, violates its schema or changes meanwhile,
-nothing is written. Keys keep their leases. Old versions and backups stay readable with the old key.
+nothing is written. Keys keep their leases. A warning says if the identity is no longer a recipient. Old versions and backups stay
+readable with the old key.
 
   raftline secrets keygen production.key
   raftline secrets rotate /production/ --identity old.key`,
@@ -60,43 +54,17 @@ async function keygen({ args: [, file = ''], flags }: Invocation): Promise<numbe
 async function rotate(invocation: Invocation, { client, signal }: CommandContext): Promise<number> {
   const [, name = ''] = invocation.args;
   const { json, message = 'encrypted for the current recipients' } = invocation.flags;
-  const [identity, context, options] = [identityOf(invocation), contextOf(client), signal ? { signal } : {}];
-  const [scope] = await resolveScopes(context, [name], options);
-  const { entries } = await readState(context, scope, options);
-  const policies = await policiesOf(client);
-  // A JSON object in `/app`, or further up, can have encrypted members under `/app/`.
-  const outer = (await readSurroundings(context, scope.base, options)).filter(
-    ({ key, value }) =>
-      !key.startsWith(scope.base) &&
-      encryptedParts(policies, key, value ?? '').some(part => part.key.startsWith(scope.base)),
-  );
-  const writes: TxnOp[] = [];
-  const uncovered: string[] = [];
-  for (const { key, value: stored, mod, lease } of [...outer, ...entries.values()]) {
-    const parts = encryptedParts(policies, key, stored ?? '');
-    if (identity === undefined && parts.some(({ text }) => mayHoldCiphertext(text)))
-      throw new UsageError(
-        `secrets rotate: add --identity to decrypt ${quoteIfNeeded(key)}; nothing was written`,
-      );
-    const value = (await identity?.decryptForWriting(policies, key, stored ?? '')) ?? stored ?? '';
-    if (mayHoldCiphertext(value)) uncovered.push(key);
-    // The client encrypts the value, as it does in any write.
-    if (parts.length > 0)
-      writes.push({ op: 'set', key, value, if: { mod }, ...(lease !== undefined && { keep: 'lease' }) });
-  }
-  for (const key of uncovered)
-    printError(
-      `secrets rotate: warning: ${quoteIfNeeded(key)} has ciphertext that no policy asks for, which keeps its old recipients`,
-    );
-  if (writes.length === 0)
+  const options = signal ? { signal } : {};
+  const plan = await planRotation(client, name, { ...identityOptionOf(invocation), ...options });
+  findingPrinter('secrets rotate')(plan.findings);
+  if (plan.count === 0)
     return reportNoResult(
       invocation,
       `secrets rotate: no policy encrypts a key under ${quoteIfNeeded(name)}`,
     );
-  checkFitsOneRevision(context, writes);
-  const { rev } = await client.txn(transactionOf(writes), { message: String(message), ...options });
-  if (json) await print(JSON.stringify({ rev, encrypted: writes.length }));
-  await printConfirmation(invocation, `${formatCount(writes.length, 'key')} encrypted in revision ${rev}`);
+  const { rev } = await plan.apply({ message: String(message), ...options });
+  if (json) await print(JSON.stringify({ rev, encrypted: plan.count }));
+  await printConfirmation(invocation, `${formatCount(plan.count, 'key')} encrypted in revision ${rev}`);
   printNote(
     invocation,
     'secrets rotate: old versions and backups are unchanged; if they may have leaked, change the values',

@@ -1,19 +1,9 @@
+import type { Version, Write } from '../../src/config/plan-model.ts';
 import { isSensitive } from '../../src/document/sensitive.ts';
 import { ignoreUnsupported } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
-import type { Entry } from '../results.ts';
 import type { ClientContext } from './context.ts';
 import { listPolicies } from './policies.ts';
-
-/** A value. It has a `key` and a `mod` revision if it was read from the store. */
-type Version = Pick<Entry, 'value'> & Partial<Entry>;
-
-/** One write of a plan. */
-export interface Replacement {
-  readonly key: string;
-  readonly before: Version | undefined;
-  readonly after: Version | undefined;
-}
 
 /** 128 bits. With a shorter id, someone who can edit the source could search for a collision. */
 export const DIFF_ID_LENGTH = 32;
@@ -25,13 +15,13 @@ export const DIFF_ID_LENGTH = 32;
  */
 export async function diffIdOf(
   context: ClientContext,
-  replacements: readonly Replacement[],
+  writes: readonly Write[],
   options: CallOptions,
 ): Promise<string> {
   const policies = (await listPolicies(context, options).catch(ignoreUnsupported)) ?? [];
   const hash = process.getBuiltinModule('node:crypto').createHash('sha256');
   let needsSalt = false;
-  for (const { key, before, after } of replacements) {
+  for (const { key, before, after } of writes) {
     const isMasked = [key, after?.key ?? key].some(name =>
       isSensitive(policies, context.canonicalKey(name), before?.value, after?.value),
     );

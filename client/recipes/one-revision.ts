@@ -1,4 +1,5 @@
 /* Packs many writes into one transaction, so that they share a revision. */
+import type { Write } from '../../src/config/plan-model.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { isLargeValue } from '../../src/wire/fields.ts';
 import { jsonBytesOf } from '../../src/wire/json.ts';
@@ -7,18 +8,22 @@ import { LARGE_LIMITS, LIMITS } from '../../src/wire/limits.ts';
 import { localError } from '../errors.ts';
 import type { CallOptions, Txn, TxnOp } from '../options.ts';
 import type { ClientContext } from './context.ts';
-import type { Replacement } from './diff-id.ts';
 
 /** The capacity of a full transaction of full nested transactions. */
 export const MAX_WRITES_PER_REVISION = LIMITS.operations ** 2;
 /** Leaves room in the request line for the conditions, the message and the envelope. */
 const RESERVED_BYTES = 32_768;
 
-export function writeOf({ key, after }: Replacement, condition?: Condition): TxnOp {
+export function writeOf({ key, after }: Write, condition?: Condition): TxnOp {
   const guard = condition && { if: [condition] };
   return after === undefined
     ? { op: 'remove', key, ...guard }
     : { op: 'set', key, value: after.value ?? '', ...guard };
+}
+
+/** The operation for a write, with the condition of its guard. */
+export function guardedWriteOf(write: Write, guard = write.guard): TxnOp {
+  return writeOf(write, guard === undefined ? undefined : guard === 0 ? { absent: true } : { mod: guard });
 }
 
 /** Nests transactions only if the writes exceed the operation limit, since older clusters do not support nesting. */
@@ -32,7 +37,7 @@ export function transactionOf(writes: readonly TxnOp[]): Txn {
 /** Rejects if the cluster would refuse these changes now. Older clusters have no dry runs, so nothing is checked there. */
 export async function dryRun(
   context: ClientContext,
-  replacements: readonly Replacement[],
+  replacements: readonly Write[],
   options: CallOptions,
 ): Promise<void> {
   const writes = replacements.map(change => writeOf(change));
@@ -50,6 +55,12 @@ function hasLargeValue(writes: readonly TxnOp[]): boolean {
 function measure(context: ClientContext, writes: readonly TxnOp[]): { bytes: number; maxBytes: number } {
   const maxBytes = (hasLargeValue(writes) ? LARGE_LIMITS : LIMITS).line - RESERVED_BYTES;
   return { bytes: jsonBytesOf(writes) + writes.length * jsonBytesOf(context.absoluteKey('')), maxBytes };
+}
+
+/** Feature levels only rise, so a change that needs one can check it before the first write. */
+export async function hasLevel(context: ClientContext, needed: number): Promise<boolean> {
+  const { level = 0 } = await context.request('status', {});
+  return level >= needed;
 }
 
 export function fitsOneRevision(context: ClientContext, writes: readonly TxnOp[]): boolean {

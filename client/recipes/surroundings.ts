@@ -1,14 +1,10 @@
-/* The keys outside a selection that decide what the keys inside it mean, and the warning about those that hide them. */
-import type { HiddenKey } from '../../src/document/change.ts';
+/* The keys outside a selection that decide what the keys inside it mean. */
 import { directoriesOf, outlineKeyOf } from '../../src/document/outline.ts';
 import { rootKeyOf } from '../../src/document/paths.ts';
-import { excerpt } from '../../src/wire/text.ts';
 import { ignoring } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
 import type { Entry } from '../results.ts';
 import type { ClientContext } from './context.ts';
-
-const MAX_WARNINGS = 5;
 
 /** The outlines of the directories around `base`, now or at a revision. */
 export function readOuterOutlines(
@@ -55,20 +51,4 @@ async function readPermitted(
 
 export function textsOf(entries: Iterable<Pick<Entry, 'key' | 'value'>>): Map<string, string> {
   return new Map([...entries].map(({ key, value }) => [key, value ?? '']));
-}
-
-/** One warning for each key that hides others. */
-export function describeHiddenKeys(hidden: readonly HiddenKey[]): string[] {
-  const groups = new Map<string, { example: string; others: number }>();
-  for (const { key, hiddenBy } of hidden) {
-    const group = groups.get(hiddenBy);
-    if (group === undefined) groups.set(hiddenBy, { example: key, others: 0 });
-    else group.others += 1;
-  }
-  const warnings = [...groups].slice(0, MAX_WARNINGS).map(([hiddenBy, { example, others }]) => {
-    const keys = excerpt(example) + (others === 0 ? '' : ` and ${others} more`);
-    return `${excerpt(hiddenBy)} hides ${keys} from applications that read the prefix as a document; change or remove ${excerpt(hiddenBy)}`;
-  });
-  const omitted = groups.size - warnings.length;
-  return omitted === 0 ? warnings : [...warnings, `other keys are hidden by ${omitted} more`];
 }

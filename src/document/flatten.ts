@@ -4,6 +4,7 @@ import { memberPathsOf } from './member-paths.ts';
 import {
   formatOutline,
   isObjectListed,
+  isOutline,
   type Member,
   type MemberType,
   type OutlineLookup,
@@ -36,12 +37,18 @@ export interface FlatDocument {
   readonly misfits: readonly Misfit[];
   /** The exact lists with an unquoted value such as `yes` or `0644`, whose spelling their JSON text loses. */
   readonly ambiguousLists: readonly string[];
+  /** The other lists in which `True` or `False` has become a boolean, although no schema asks for one. */
+  readonly respelledLists: readonly string[];
 }
 
 /** The prefix that a document is written to. */
 export interface Destination {
   /** Whether to store the whole document exactly. An object that has an outline is stored exactly in any case. */
   readonly isExact?: boolean;
+  /** Whether the outlines record the order of the names. One that already does goes on doing so. */
+  readonly keepsOrder?: boolean;
+  /** What the schemas of 0.5.0 say about the document. They decide only the types inside lists. */
+  readonly legacyShape?: (() => Shape) | undefined;
   /** The texts that are stored there now, by path. */
   readonly stored?: ReadonlyMap<string, string>;
   /** Whether the stored members that the document lacks will be removed. */
@@ -77,8 +84,14 @@ export function flatten(
 ): FlatDocument {
   const flattener = new Flattener(shape, destination);
   flattener.addMaps(layers, '', 0);
-  const { values, omittedNulls, omittedBlanks, misfits, ambiguousLists } = flattener;
-  return { values, omittedNulls, omittedBlanks, misfits, ambiguousLists };
+  const { values, omittedNulls, omittedBlanks, misfits, ambiguousLists, respelledLists } = flattener;
+  return { values, omittedNulls, omittedBlanks, misfits, ambiguousLists, respelledLists };
+}
+
+/** Whether these keys or paths stand for `{}`: there is none, or only an outline without members. */
+export function isEmptyDocument(values: Iterable<readonly [key: string, text: string]>): boolean {
+  const [first, second] = values;
+  return second === undefined && (first === undefined || (first[1] === '{}' && isOutline(...first)));
 }
 
 /** Applies each map over the ones before it, as `flatten` does. */
@@ -96,9 +109,11 @@ class Flattener {
   readonly omittedBlanks: string[] = [];
   readonly misfits: Misfit[] = [];
   readonly ambiguousLists: string[] = [];
+  readonly respelledLists: string[] = [];
   readonly #shape: Shape;
   readonly #destination: Destination;
   readonly #storedOutlines: OutlineLookup;
+  #legacyShape: Shape | undefined;
   #resultChars = 0;
 
   constructor(shape: Shape, destination: Destination) {
@@ -148,31 +163,52 @@ class Flattener {
   #addList(list: ConfigNode, path: string, depth: number): void {
     const textOf = (literal: Literal, place: Place): string => {
       const { text, spelling } = literal;
-      const shapeOfValue = () => place.reduce(shapeOfChild, shapeAt(path, this.#shape));
-      const isJson = text === spelling || (isBoolean(literal) && allowsType(shapeOfValue().types, 'boolean'));
-      return isJson ? text : JSON.stringify(spelling);
+      if (text === spelling) return text;
+      if (!isBoolean(literal)) return JSON.stringify(spelling);
+      this.#legacyShape ??= this.#destination.legacyShape?.() ?? ANY_SHAPE;
+      const expected = [this.#shape, this.#legacyShape].map(
+        shape => place.reduce(shapeOfChild, shapeAt(path, shape)).types,
+      );
+      if (!expected.every(types => allowsType(types, 'boolean'))) return JSON.stringify(spelling);
+      if (expected.every(types => types === undefined) && this.respelledLists.at(-1) !== path)
+        this.respelledLists.push(path);
+      return text;
     };
     this.#addValue(path, serialise(list, path, depth, textOf));
   }
 
-  #addExactly(object: ConfigMap, prefix: string, depth: number): void {
+  /** A new object records its order if its parent does. */
+  #addExactly(object: ConfigMap, prefix: string, depth: number, isParentOrdered = false): void {
     checkDepth(depth);
+    const stored = [...(this.#storedOutlines(prefix)?.values() ?? [])];
+    const isOrdered =
+      this.#destination.keepsOrder === true ||
+      (stored.length === 0 ? isParentOrdered : stored.some(({ position }) => position !== undefined));
+    const positions = new Map(isOrdered ? [...object.keys()].map((name, index) => [name, index]) : []);
     const outline = new Map<string, Member>();
     for (const [name, path] of memberPathsOf(object)) {
       this.#chargeChars(NAME_OVERHEAD_CHARS + prefix.length + path.length);
-      const type = this.#addMember(object.get(name) ?? null, prefix, path, depth);
-      if (type !== 'object' || isObjectListed(name, path)) outline.set(path, { name, type });
+      const type = this.#addMember(object.get(name) ?? null, prefix, path, depth, isOrdered);
+      const position = positions.get(name);
+      if (position !== undefined) outline.set(path, { name, type, position });
+      else if (type !== 'object' || isObjectListed(name, path)) outline.set(path, { name, type });
     }
     this.#addValue(outlineKeyOf(prefix), formatOutline(outline));
   }
 
-  #addMember(node: ConfigNode, prefix: string, memberPath: string, depth: number): MemberType {
+  #addMember(
+    node: ConfigNode,
+    prefix: string,
+    memberPath: string,
+    depth: number,
+    isOrdered: boolean,
+  ): MemberType {
     const path = prefix + memberPath;
     if (node === null || this.#isNullBlank(node)) return 'null';
     if (node instanceof Map) {
       // Someone reads an object that is stored as one JSON value from that key, so it stays one.
       const stored = this.#storedObjectAt(prefix, memberPath);
-      if (stored === undefined) this.#addExactly(node, `${path}/`, depth + 1);
+      if (stored === undefined) this.#addExactly(node, `${path}/`, depth + 1, isOrdered);
       else {
         const object = this.#withKeptValues(node, stored, path, depth);
         this.#addJson(this.#destination.prunes ? object : mergeMaps([stored, object]), path, depth);
@@ -271,6 +307,11 @@ function isBoolean({ text }: Literal): boolean {
 
 function shapeOfChild(shape: Shape, name: string | number): Shape {
   return typeof name === 'string' ? shape.member(name) : (shape.item?.(name) ?? ANY_SHAPE);
+}
+
+/** The JSON text of a parsed JSON value. Throws a `DocumentError` if it is too large for the key at `path`. */
+export function jsonTextOf(node: ConfigNode, path: string): string {
+  return serialise(node, path, 0, literal => literal.text);
 }
 
 /** Serialises a list or an object as JSON. Numbers keep their digits, as in `1.0`. */

@@ -3,6 +3,7 @@ import {
   directoriesOf,
   directoryOutlinedBy,
   formatOutline,
+  isObjectListed,
   type Member,
   outlineKeyOf,
   parseOutline,
@@ -81,7 +82,8 @@ export function copyOuterOutlines(
     const keepsName = newKey.endsWith(`/${path}`) || newKey === key;
     const directory = keepsName ? newKey.slice(0, -path.length) : (directoriesOf(newKey).at(-1) ?? '');
     const name = keepsName ? member.name : newKey.slice(directory.length);
-    if (keepsName || member.type !== 'object')
+    // An object that is listed only for its position has nothing to take along.
+    if (member.type !== 'object' || (keepsName && isObjectListed(name, path)))
       copy.members.set(newKey, { type: member.type, name, directory });
   }
   return copy.toTexts();

@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import { parse as parseYaml } from 'yaml';
-import { documentOf, planDocument, readDocument } from '../../../cli/files/prefix-document.ts';
+import { planDocument } from '../../../cli/files/document-edit.ts';
+import { documentOf, readDocument } from '../../../cli/files/prefix-document.ts';
 import { KEPT_VALUE, parseSettings } from '../../../cli/files/settings.ts';
 import type { Client } from '../../../client/client.ts';
 import { Rng } from '../../../sim/core/rng.ts';

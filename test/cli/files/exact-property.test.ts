@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import { parse as parseYaml, stringify as stringifyYaml } from 'yaml';
-import { planDocument, readDocument } from '../../../cli/files/prefix-document.ts';
+import { planDocument } from '../../../cli/files/document-edit.ts';
+import { readDocument } from '../../../cli/files/prefix-document.ts';
 import type { Client } from '../../../client/client.ts';
 import { Rng } from '../../../sim/core/rng.ts';
 import { OUTLINE_NAME } from '../../../src/document/outline.ts';

@@ -1,9 +1,10 @@
 import { expect } from 'chai';
 import { parse as parseYaml } from 'yaml';
-import { ImportPlan } from '../../../cli/files/import-plan.ts';
-import { planDocument, readDocument } from '../../../cli/files/prefix-document.ts';
+import { planDocument } from '../../../cli/files/document-edit.ts';
+import { readDocument } from '../../../cli/files/prefix-document.ts';
 import { KEPT_VALUE } from '../../../cli/files/settings.ts';
 import type { Client } from '../../../client/client.ts';
+import { Importer } from '../../../client/config/import.ts';
 import { long } from '../../shared/long.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
@@ -111,19 +112,16 @@ describe(
         expect(await exported()).to.deep.equal({ db: { host: 'a', pool: 9 } });
       });
 
-      long.it('writes nothing if such a value changes after it was merged', async () => {
+      long.it('merges again if such a value changes before the import is committed', async () => {
         await client.set('/p/db', '{"host":"a","pool":5}');
-        const { read } = ImportPlan;
-        ImportPlan.read = async (...args) => {
+        const { plan } = Importer.prototype;
+        Importer.prototype.plan = async function (request) {
+          Importer.prototype.plan = plan;
           await client.set('/p/db', '{"host":"b","pool":5}');
-          return read(...args);
+          return this.plan(request);
         };
-        const { status, err } = await importText('db: {pool: 9}', '--exact').finally(() => {
-          ImportPlan.read = read;
-        });
-        expect(await textAt('/p/db')).to.equal('{"host":"b","pool":5}');
-        expect(status).to.equal(1);
-        expect(err).to.include('/p/db');
+        expect(await importText('db: {pool: 9}', '--exact')).to.include({ status: 0, err: '' });
+        expect(await textAt('/p/db')).to.equal('{"host":"b","pool":9}');
       });
 
       long.it('keeps a masked member of such a value, and refuses one that is not stored', async () => {

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
-import { ImportPlan } from '../../../cli/files/import-plan.ts';
 import type { Client } from '../../../client/client.ts';
+import { Importer } from '../../../client/config/import.ts';
 import { encodeBinaryValue } from '../../../src/wire/binary-value.ts';
 import { backUpAndRestore, logIn, startHeldAt } from '../../shared/features.ts';
 import { long } from '../../shared/long.ts';
@@ -73,20 +73,19 @@ describe(
     });
 
     it('a write between reading and committing fails only an import that was reviewed', async () => {
-      async function applyAfterWrite(isGuarded: boolean): Promise<unknown> {
+      async function applyAfterWrite(isReviewed: boolean): Promise<unknown> {
         async function* keys() {
           yield { key: '/p/a', value: 'mine' };
         }
-        const counts = { imported: 0, unchanged: 0, removed: 0 };
-        const plan = await ImportPlan.read(client, {
-          keys: keys(),
-          removals: [],
-          isGuarded,
-          counts,
-          onProgress() {},
-        });
+        const importer = new Importer(client, {});
+        const request = { prefix: '/p/', keys, segments: [], maskedKeys: [], prune: undefined };
+        const plan = await importer.plan({ ...request, isReviewed, onProgress() {} });
+        const writer = await plan.openWriter();
         await client.set('/p/a', 'theirs');
-        const code = await plan.apply({}).catch(error => error.code);
+        const code = await importer.apply(plan, writer, {}).then(
+          () => undefined,
+          error => error.code,
+        );
         return [code, (await client.get('/p/a')).value];
       }
       for (const _ of ['a new key', 'an existing key'])

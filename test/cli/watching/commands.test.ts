@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { expect } from 'chai';
-import { batchesOf } from '../../../cli/keys/batches.ts';
 import type { Client } from '../../../client/client.ts';
+import { batchesOf } from '../../../client/recipes/batches.ts';
 import { transactionOf } from '../../../client/recipes/one-revision.ts';
 import { encodeBinaryValue } from '../../../src/wire/binary-value.ts';
 import { eventually } from '../../shared/cluster.ts';

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { planPromote, planRollback } from '../../../client/recipes/change-plan.ts';
+import { planPromote, planRollback } from '../../../client/config/copy.ts';
 import { diff } from '../../../client/recipes/diff.ts';
 import { resolveScopes } from '../../../client/recipes/key-selection.ts';
 import { readState } from '../../../client/recipes/key-state.ts';
@@ -80,7 +80,7 @@ long.describe(
     });
 
     async function promote(source: object[], target: object[] = [], options = {}) {
-      const plan = outcomeOf(planPromote(context, '/a/', '/b/', options));
+      const plan = outcomeOf(planPromote(context, '/a/', '/b/', options).then(({ plan }) => plan));
       await read(source);
       await read(target);
       await read([], { key: '/.raftline-outline' });

@@ -2,11 +2,21 @@
  * Works out what an import, a promotion or a rollback must write so that readers see its effect. Copying keys is not
  * enough: outlines are merged member by member, and a value can hide the keys below it.
  */
-import { isPlaceholder } from './document.ts';
-import { isCiphertext } from './encrypted.ts';
-import { isJsonObject } from './json-members.ts';
-import { directoryOutlinedBy, formatOutline, isObjectListed, outlineKeyOf, parseOutline } from './outline.ts';
-import { type ListedMember, OutlineIndex } from './outline-index.ts';
+import { isPlaceholder } from '../document/document.ts';
+import { isCiphertext } from '../document/encrypted.ts';
+import { isJsonObject } from '../document/json-members.ts';
+import {
+  directoriesOf,
+  directoryOutlinedBy,
+  formatOutline,
+  isObjectListed,
+  mergeOrders,
+  outlineKeyOf,
+  parseOutline,
+  recordedOrderOf,
+} from '../document/outline.ts';
+import { type ListedMember, OutlineIndex } from '../document/outline-index.ts';
+import { withOrder } from './member-order.ts';
 
 export interface Change {
   /** What the changed keys begin with. Outside it, only the outlines that list those keys are written. */
@@ -19,6 +29,8 @@ export interface Change {
   removes(key: string): boolean;
   /** Whether a key or a directory must stay as it is. */
   keeps(key: string): boolean;
+  /** Whether a replaced outline loses its recorded order if the goal has none. Otherwise that order survives. */
+  readonly dropsOrder?: boolean;
 }
 
 /** A key that readers do not see after a change. */
@@ -56,6 +68,7 @@ class Resolver {
   readonly #current: OutlineIndex;
   readonly #goal: OutlineIndex;
   readonly #result = new OutlineIndex();
+  readonly #removedDirectories = new Set<string>();
   /** The nulls of the goal's outlines that no key has replaced. */
   readonly #goalNulls: ReadonlySet<string>;
 
@@ -78,6 +91,8 @@ class Resolver {
       if (this.#replacesMembers(parent) && !this.#isInGoal(key)) this.#remove(key);
       else if (this.#givesWayTo(key, parent)) this.#remove(parent);
     }
+    this.#removeOrphanedMembers();
+    this.#mergeOrders();
     return this.#result.toTexts();
   }
 
@@ -146,7 +161,41 @@ class Resolver {
       [key, ...this.#result.parentsOf(key)].some(name => renamed.has(name)),
     );
     for (const key of doomed) if (!this.#isInGoal(key)) this.#remove(key);
+    this.#removeOrphanedMembers();
     for (const key of renamed) members.delete(key);
+  }
+
+  /** Applies the goal's order of each object to the stored one, as readers do with the orders of two layers. */
+  #mergeOrders(): void {
+    const { removes, keeps, dropsOrder } = this.#change;
+    const [current, goal] = [orderedMembersOf(this.#current), orderedMembersOf(this.#goal)];
+    if (current.size + goal.size === 0) return;
+    const { members, directories } = this.#result;
+    const objects = new Set(keysOf(this.#result).flatMap(key => directoriesOf(key)));
+    const results = membersByDirectory(members);
+    for (const directory of new Set([...current.keys(), ...goal.keys()])) {
+      if (!directories.has(directory) && !results.has(directory)) continue;
+      const isDropped = dropsOrder === true && !goal.has(directory) && removes(outlineKeyOf(directory));
+      const stored = [...((!isDropped && current.get(directory)) || [])];
+      const wanted = keeps(directory) ? [] : [...(goal.get(directory)?.values() ?? [])];
+      const result = results.get(directory) ?? new Map<string, ListedMember>();
+      const names = new Set([...result.values()].map(({ name }) => name));
+      // An object is listed for the sake of its position, which a goal without an order has no reason to do.
+      for (const [key, member] of stored)
+        if (
+          !names.has(member.name) &&
+          !result.has(key) &&
+          (objects.has(`${key}/`) || this.#isJsonObjectInGoal(key))
+        )
+          result.set(key, { ...member, type: 'object' });
+      const old = stored.map(([, member]) => member);
+      const order = mergeOrders(recordedOrderOf(old), recordedOrderOf(wanted));
+      for (const [key, member] of withOrder(result, order, wanted, old)) members.set(key, member);
+    }
+  }
+
+  #isJsonObjectInGoal(key: string): boolean {
+    return isJsonObject(this.#goal.values.get(key) ?? '');
   }
 
   /** Each key of the result, with each of its parents that is a value or a null of the goal. */
@@ -193,8 +242,15 @@ class Resolver {
     if (members.get(key)?.type !== 'object') members.delete(key);
     if (directory === undefined) return;
     directories.delete(directory);
-    for (const [name, member] of members)
-      if (member.directory === directory && !keeps(name)) members.delete(name);
+    this.#removedDirectories.add(directory);
+  }
+
+  /** Removes the members of all removed outlines in one pass. */
+  #removeOrphanedMembers(): void {
+    const { members } = this.#result;
+    for (const [key, { directory }] of members)
+      if (this.#removedDirectories.has(directory) && !this.#change.keeps(key)) members.delete(key);
+    this.#removedDirectories.clear();
   }
 
   #isInGoal(key: string): boolean {
@@ -209,6 +265,19 @@ class Resolver {
 
 function keysOf({ values, directories }: OutlineIndex): string[] {
   return [...values.keys(), ...[...directories].map(outlineKeyOf)];
+}
+
+function membersByDirectory(
+  members: Iterable<[string, ListedMember]>,
+): Map<string, Map<string, ListedMember>> {
+  const groups = new Map<string, Map<string, ListedMember>>();
+  for (const [key, member] of members)
+    groups.set(member.directory, (groups.get(member.directory) ?? new Map()).set(key, member));
+  return groups;
+}
+
+function orderedMembersOf({ members }: OutlineIndex): Map<string, Map<string, ListedMember>> {
+  return membersByDirectory([...members].filter(([, { position }]) => position !== undefined));
 }
 
 function nullsOf(index: OutlineIndex): Set<string> {

@@ -1,6 +1,6 @@
-import type { TxnOp } from '../../client/client.ts';
 import { jsonBytesOf } from '../../src/wire/json.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
+import type { TxnOp } from '../options.ts';
 
 /** Leaves room for the envelope, so that a transaction fits in one protocol line. */
 const MAX_BATCH_BYTES = LIMITS.line - 65_536;

@@ -1,11 +1,16 @@
 import type { Condition } from '../../src/wire/key-ops.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import type { CallOptions } from '../options.ts';
-import type { ClientContext } from './context.ts';
-import type { Exclusion } from './exclusion.ts';
-import { isInRange, type KeyRange, withoutRange } from './key-ranges.ts';
-import { rangesOf, type Scope } from './key-selection.ts';
-import { type KeyState, readState } from './key-state.ts';
+import type { ClientContext } from '../recipes/context.ts';
+import type { Exclusion } from '../recipes/exclusion.ts';
+import { isInRange, type KeyRange, withoutRange } from '../recipes/key-ranges.ts';
+import { rangesOf, type Scope } from '../recipes/key-selection.ts';
+import { type KeyState, readState } from '../recipes/key-state.ts';
+
+/** For a range with `count` keys without a lease. A removed key lowers the count, and any other has a later revision. */
+export function unchangedSince(rev: number, range: KeyRange, count: number): Condition & KeyRange {
+  return { ...range, count, skipLeased: true, is: '<', mod: rev + 1 };
+}
 
 /**
  * Detects changes to the target of a plan, except to leased and excluded keys, which may change all the time.
@@ -35,11 +40,9 @@ export class TargetGuard {
     const holes = exclusion.rangesAt(context, base);
     const ranges = holes.reduce(withoutRange, rangesOf(keys));
     const unleased = [...target.entries.values()].filter(({ lease }) => lease === undefined);
-    // A removed key lowers the count, and a created or written one has a later revision.
-    this.conditions = ranges.slice(0, LIMITS.conditions).map(range => {
-      const count = unleased.filter(({ key }) => isInRange(key, range)).length;
-      return { ...range, count, skipLeased: true, is: '<', mod: rev + 1 };
-    });
+    this.conditions = ranges
+      .slice(0, LIMITS.conditions)
+      .map(range => unchangedSince(rev, range, unleased.filter(({ key }) => isInRange(key, range)).length));
     this.isComplete = ranges.length <= LIMITS.conditions && holes.every(({ isExact }) => isExact);
   }
 

@@ -1,0 +1,217 @@
+/*
+ * A plan that a user can review. It commits its differences in one transaction, on the condition that the target is
+ * still as it was read.
+ */
+import { plan } from '../../src/config/plan.ts';
+import type { PlanFinding, SkipReason } from '../../src/config/plan-findings.ts';
+import type { CopyGoal, EditGoal, Target, Version, Write } from '../../src/config/plan-model.ts';
+import type { HiddenKey } from '../../src/config/resolve-change.ts';
+import { isEncryptedAgain } from '../../src/config/secret-rules.ts';
+import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
+import { byCodePoint } from '../../src/wire/key-order.ts';
+import { excerpt } from '../../src/wire/text.ts';
+import type { Identity } from '../encryption/identity.ts';
+import { ClientError, localError } from '../errors.ts';
+import type { CallOptions } from '../options.ts';
+import type { ClientContext } from '../recipes/context.ts';
+import type { Diff, Difference } from '../recipes/diff.ts';
+import { diffIdOf } from '../recipes/diff-id.ts';
+import { Exclusion } from '../recipes/exclusion.ts';
+import { isSelected } from '../recipes/key-selection.ts';
+import type { KeyState } from '../recipes/key-state.ts';
+import { checkFitsOneRevision, dryRun, transactionOf, writeOf } from '../recipes/one-revision.ts';
+import { readSurroundings } from '../recipes/surroundings.ts';
+import { loadPolicies, rejectRefusals, withoutReencryptions } from './target.ts';
+import { TargetGuard } from './target-guard.ts';
+
+/** The writes that make a target equal to another state. Nothing is written until `apply` is called. */
+export interface ChangePlan extends Diff {
+  /** The revision at which the target was read. */
+  readonly rev: number;
+  /**
+   * Commits all differences in one revision, and resolves with that revision. If a key of the target that is neither
+   * leased nor excluded was created, written or removed since the plan was made, it rejects with CONFLICT and writes
+   * nothing.
+   */
+  apply(options?: ApplyOptions): Promise<{ readonly rev: number }>;
+}
+
+export interface PromotePlan extends ChangePlan {
+  /** The patterns of `exclude` that match no key of the source or the target, and so may be mistyped. */
+  readonly unmatchedPatterns: readonly string[];
+}
+
+/** A plan that can be reviewed before it is applied. */
+export interface ReviewablePlan extends PromotePlan {
+  /** The paths that differ but are left alone, because their JSON values differ in an excluded member. */
+  readonly withheld: readonly string[];
+  /** The paths that differ but are left alone, because a policy encrypts them or a member of their JSON values. */
+  readonly encrypted?: readonly string[];
+  /** The paths that differ but are left alone, because a policy of the target pins them or such a member. */
+  readonly pinned?: readonly string[];
+  /** The keys that applications would not see after the change, each with the key that hides it. */
+  readonly hidden?: readonly HiddenKey[];
+  /**
+   * Identifies the differences, without revealing sensitive values. A later plan with the same id makes the same
+   * change, so the id can carry an approval to another process.
+   */
+  diffId(options?: CallOptions): Promise<string>;
+  /**
+   * Rejects as `apply` would because of a permission, a schema or a quota, but writes nothing. Below feature level 9
+   * it checks nothing.
+   */
+  check(options?: CallOptions): Promise<void>;
+}
+
+export interface ApplyOptions extends CallOptions {
+  /** The reason for the change, which the history records. */
+  readonly message?: string;
+}
+
+/** A plan, and what the caller must report of it. */
+export interface PlanWithFindings {
+  readonly plan: ReviewablePlan;
+  readonly findings: readonly PlanFinding[];
+}
+
+export interface PlanSettings {
+  readonly identity: Identity | undefined;
+  /** Changes to these keys are no conflict. */
+  readonly exclusion?: Exclusion;
+  readonly unmatchedPatterns?: readonly string[];
+}
+
+/** Adds the policies and the surroundings to the keys of a scope. */
+export async function targetOf(
+  context: ClientContext,
+  state: KeyState,
+  options: CallOptions,
+): Promise<Target> {
+  const { base } = state;
+  const policies = await loadPolicies(context, options);
+  const entries = new Map<string, Version>();
+  for (const entry of await readSurroundings(context, base, options)) entries.set(entry.key, entry);
+  for (const [path, entry] of state.entries) entries.set(base + path, entry);
+  return { base, entries, policies, canonicalKey: key => context.canonicalKey(key) };
+}
+
+/** `target` is the `targetOf` of `state`. */
+export async function changePlanOf(
+  context: ClientContext,
+  state: KeyState,
+  target: Target,
+  requested: CopyGoal | EditGoal,
+  { identity, exclusion = new Exclusion(), unmatchedPatterns = [] }: PlanSettings,
+): Promise<PlanWithFindings> {
+  const { base, keys, rev } = state;
+  const goal = { ...requested, values: await withoutReencryptions(target, requested.values, identity) };
+  const { writes: unsorted, findings, hidden = [], leased = [] } = plan(target, goal);
+  rejectRefusals(findings);
+  const writes = unsorted.toSorted((a, b) => byCodePoint(a.key, b.key));
+  const decrypted = await decryptCopies(context, target, goal, writes, identity);
+  const skippedAs = (reason: SkipReason) =>
+    findings.flatMap(finding =>
+      finding.code === 'skipped' && finding.reason === reason ? finding.path : [],
+    );
+  const [encrypted, pinned] = [skippedAs('encrypted'), skippedAs('pinned')];
+  const pathOf = (key: string) => (isSelected(keys, key) ? key.slice(base.length) : undefined);
+  return {
+    plan: {
+      differences: writes.map(write => differenceOf(write, pathOf(write.key))),
+      leased: leased.map(key => key.slice(base.length)),
+      withheld: skippedAs('withheld'),
+      ...(encrypted.length > 0 && { encrypted }),
+      ...(pinned.length > 0 && { pinned }),
+      hidden,
+      unmatchedPatterns,
+      rev,
+      ...actionsOf(context, state, decrypted, new TargetGuard(context, state, exclusion)),
+    },
+    findings,
+  };
+}
+
+async function decryptCopies(
+  context: ClientContext,
+  { policies }: Target,
+  goal: CopyGoal | EditGoal,
+  writes: readonly Write[],
+  identity: Identity | undefined,
+): Promise<Write[]> {
+  const decrypted: Write[] = [];
+  for (const write of writes) {
+    const { after } = write;
+    const key = context.canonicalKey(write.key);
+    if (after?.key === undefined || !isEncryptedAgain(policies, goal, key, after)) decrypted.push(write);
+    else if (identity === undefined) {
+      const message = `${excerpt(after.key)} must be encrypted again for the current recipients of ${excerpt(key)}, which needs an identity; nothing was written`;
+      throw localError('BAD_REQUEST', message, { op: 'txn' }, { key: after.key, field: 'identity' });
+    } else {
+      const value = await identity.decryptForWriting(policies, key, after.value ?? '', after.key);
+      decrypted.push({ ...write, after: { ...after, value } });
+    }
+  }
+  return decrypted;
+}
+
+function differenceOf({ key, before, after }: Write, path: string | undefined): Difference {
+  const type = before === undefined ? 'added' : after === undefined ? 'removed' : 'changed';
+  const name = path === undefined ? { path: key, key } : { path };
+  return { type, ...name, before: before?.value ?? null, after: after?.value ?? null };
+}
+
+/** Separate from `changePlanOf`, so that the closures do not keep both states in memory. */
+function actionsOf(
+  context: ClientContext,
+  { base, rev }: KeyState,
+  replacements: readonly Write[],
+  guard: TargetGuard,
+): Pick<ReviewablePlan, 'diffId' | 'check' | 'apply'> {
+  const writes = replacements.map(change =>
+    writeOf(change, guard.conditionOn(change.key, change.before?.mod)),
+  );
+  checkFitsOneRevision(context, writes);
+  const explain = (error: unknown): never => {
+    throw explainRefusal(error, replacements);
+  };
+  return {
+    diffId: (options = {}) => diffIdOf(context, replacements, options),
+    check: (options = {}) => dryRun(context, replacements, options).catch(explain),
+    async apply({ message, ...options } = {}) {
+      if (writes.length === 0) return { rev };
+      let key = guard.isComplete ? undefined : await guard.findChangedKey(options);
+      if (key === undefined) {
+        const conditions = guard.conditions.length > 0 ? guard.conditions : undefined;
+        const reply = await context
+          .request('txn', { ...transactionOf(writes), if: conditions, message }, options)
+          .catch(explain);
+        if (reply.succeeded) return { rev: reply.rev };
+        // Report the conflict even if the changed key cannot be found.
+        key = await guard.findChangedKey(options).catch(() => undefined);
+      }
+      const problem = `${base} has changed since it was compared at revision ${rev}, so nothing was written`;
+      const advice = key === undefined ? '' : `, and exclude ${key} if it keeps changing`;
+      throw localError('CONFLICT', `${problem}; compare it again${advice}`, { op: 'txn' }, { key });
+    },
+  };
+}
+
+/** Rewords the errors whose usual advice does not fit a plan. */
+function explainRefusal(error: unknown, replacements: readonly Write[]): unknown {
+  if (!(error instanceof ClientError)) return error;
+  const { code, field, resource, user, role, limit } = error.failure;
+  // The conditions of a plan are well-formed, so only a node that does not know them rejects them.
+  if (code === 'BAD_REQUEST' && (field === 'if[0]' || field === 'if[0].to')) {
+    const level = FEATURE_LEVEL.policies;
+    const message = `rollback and promote require raftline 0.5.0 on every node (feature level ${level}), so nothing was written; upgrade the cluster`;
+    return localError('CHANGE_IN_PROGRESS', message, { op: 'txn' }, { level, retry: false });
+  }
+  if (code !== 'LIMIT_REACHED' || (resource !== 'keys' && resource !== 'bytes')) return error;
+  // The node advises a purge, which would discard the versions that a rollback needs.
+  const growthOf = ({ before, after }: Write) =>
+    resource === 'keys' ? Number(before === undefined) : (after?.value?.length ?? 0);
+  const { key } = replacements.reduce((most, other) => (growthOf(other) > growthOf(most) ? other : most));
+  const problem = `the change would exceed the quota of user ${user} (${limit} ${resource}, including kept versions), so nothing was written`;
+  const advice = `apply it as another user, raise the quota of role ${role} (raftline role set), or exclude keys such as ${key}`;
+  return new ClientError({ ...error.failure, message: `${problem}; ${advice}` }, error);
+}

@@ -1,0 +1,199 @@
+/* The goals of a rollback, a promotion and an update. They differ only in where the new values come from. */
+import type { CopyGoal, Version } from '../../src/config/plan-model.ts';
+import type { HiddenKey } from '../../src/config/resolve-change.ts';
+import { copyOuterOutlines, OutlineIndex } from '../../src/document/outline-index.ts';
+import { endsWithName } from '../../src/wire/text.ts';
+import { localError } from '../errors.ts';
+import type { CallOptions } from '../options.ts';
+import type { ClientContext } from '../recipes/context.ts';
+import { Exclusion } from '../recipes/exclusion.ts';
+import { baseOf, isSelected, type KeySelection } from '../recipes/key-selection.ts';
+import { type KeyState, readPastState, readState } from '../recipes/key-state.ts';
+import { type SelectionOptions, selectScopes } from '../recipes/name-neighbours.ts';
+import { readOuterOutlines, textsOf } from '../recipes/surroundings.ts';
+import { changePlanOf, type PlanWithFindings, type ReviewablePlan, targetOf } from './change-plan.ts';
+import { warnOfFindings } from './report.ts';
+import { contextOfClient, identityFrom } from './target.ts';
+
+export interface PlanOptions extends SelectionOptions {
+  /** Patterns such as `db/*` for paths that are neither written nor removed, also inside a JSON value. */
+  readonly exclude?: readonly string[];
+  /**
+   * Called if applications would not see some keys after the change, such as `db/pool` while `db` holds a JSON object.
+   * Default: emit a process warning.
+   */
+  readonly onHidden?: (hidden: readonly HiddenKey[]) => void;
+  /** Also promote or roll back the keys that a policy encrypts. Copying an encrypted value needs an identity. */
+  readonly includeEncrypted?: boolean;
+  /** The path or the text of an age identity file, to compare and copy encrypted values. Default: that of the client. */
+  readonly identity?: string | undefined;
+}
+
+export interface PromoteOptions extends PlanOptions {
+  /** Also remove the keys of the target that the source does not have. */
+  readonly prune?: boolean;
+}
+
+/** The state that a target should have. */
+interface Source extends Pick<CopyGoal, 'kind' | 'sourceBase' | 'outerOutlines' | 'namedRemovals'> {
+  /** By path. */
+  readonly entries: ReadonlyMap<string, Version>;
+  /** Whether the target should lose a path that `entries` lacks. */
+  readonly removes: (path: string) => boolean;
+  /** Paths that may exist besides `entries`. */
+  readonly skippedPaths?: readonly string[];
+}
+
+/** Plans for a caller that reports the findings itself. The methods of `Client` emit process warnings instead. */
+export function plannerOf(client: object) {
+  const context = contextOfClient(client);
+  return {
+    rollback: (keys: KeySelection, when: number | Date, options?: PlanOptions) =>
+      planRollback(context, keys, when, options),
+    promote: (from: KeySelection, to: KeySelection, options?: PromoteOptions) =>
+      planPromote(context, from, to, options),
+  };
+}
+
+/** Warns of the findings that a program does not get from the plan or from `onHidden`. */
+export async function withWarnings(
+  planning: Promise<PlanWithFindings>,
+  { onHidden }: PlanOptions,
+): Promise<ReviewablePlan> {
+  const { plan, findings } = await planning;
+  if (plan.hidden?.length) onHidden?.(plan.hidden);
+  const reported = onHidden === undefined ? ['skipped'] : ['skipped', 'hidden', 'more-hidden'];
+  warnOfFindings(findings.filter(({ code }) => !reported.includes(code)));
+  return plan;
+}
+
+export async function planRollback(
+  context: ClientContext,
+  keys: KeySelection,
+  when: number | Date,
+  settings: PlanOptions = {},
+): Promise<PlanWithFindings> {
+  if (typeof when !== 'number' && !(when instanceof Date))
+    throw localError('BAD_REQUEST', 'a rollback needs a revision or a Date', { op: 'range' });
+  const [exclusion, options] = [new Exclusion(settings.exclude), callOptionsOf(settings)];
+  const [scope] = await selectScopes(context, [keys], settings.plainPrefix, options, when);
+  const target = await readState(context, scope, options);
+  const past = await readPastState(context, target, when, options, exclusion);
+  const outerOutlines = await outerOutlinesOf(context, past, target.base, options);
+  const { entries, skippedPaths } = past;
+  const source = { kind: 'rollback', entries, skippedPaths, outerOutlines, removes: () => true } as const;
+  return planCopy(context, target, source, exclusion, settings);
+}
+
+export async function planPromote(
+  context: ClientContext,
+  sourceKeys: KeySelection,
+  targetKeys: KeySelection,
+  { prune = false, ...settings }: PromoteOptions = {},
+): Promise<PlanWithFindings> {
+  const [exclusion, options] = [new Exclusion(settings.exclude), callOptionsOf(settings)];
+  const [from, to] = await selectScopes(context, [sourceKeys, targetKeys], settings.plainPrefix, options);
+  const [fromBase, toBase] = [from, to].map(({ keys }) => context.canonicalKey(baseOf(keys))) as [
+    string,
+    string,
+  ];
+  if (contains(from.keys, fromBase, toBase) || contains(to.keys, toBase, fromBase))
+    throw localError('BAD_REQUEST', `${fromBase} and ${toBase} overlap`, { op: 'range' });
+  const source = await readState(context, from, options);
+  const { entries } = source;
+  const target = await readState(context, to, options);
+  // With `prune`, a mistyped source would empty the target.
+  if (entries.size === 0)
+    throw localError('KEY_NOT_FOUND', `${from.base} has no keys to promote`, { op: 'range' });
+  const outerOutlines = await outerOutlinesOf(context, source, target.base, options);
+  return planCopy(
+    context,
+    target,
+    { kind: 'promote', entries, outerOutlines, sourceBase: source.base, removes: () => prune },
+    exclusion,
+    settings,
+  );
+}
+
+export async function planUpdate(
+  context: ClientContext,
+  prefix: string,
+  values: ReadonlyMap<string, string | null>,
+  { prune = false, ...settings }: PromoteOptions = {},
+): Promise<PlanWithFindings> {
+  const isValid = ([path, value]: readonly unknown[]) =>
+    typeof path === 'string' && (typeof value === 'string' || value === null);
+  if (typeof prefix !== 'string' || !(values instanceof Map) || ![...values].every(isValid))
+    throw localError('BAD_REQUEST', 'an update needs a prefix, and a Map from paths to strings or null', {
+      op: 'range',
+    });
+  const exclusion = new Exclusion(settings.exclude);
+  const base = endsWithName(prefix) && !settings.plainPrefix ? `${prefix}/` : prefix;
+  const target = await readState(context, { keys: base, base }, callOptionsOf(settings));
+  const entries = new Map<string, Version>();
+  const namedRemovals = new Set<string>();
+  for (const [path, value] of values)
+    if (value === null) namedRemovals.add(base + path);
+    else entries.set(path, { value });
+  const removes = (path: string) => prune || values.has(path);
+  return planCopy(context, target, { kind: 'update', entries, namedRemovals, removes }, exclusion, settings);
+}
+
+async function planCopy(
+  context: ClientContext,
+  state: KeyState,
+  { entries, removes, skippedPaths = [], ...source }: Source,
+  exclusion: Exclusion,
+  settings: PlanOptions,
+): Promise<PlanWithFindings> {
+  const { keys, base } = state;
+  const identity = identityFrom(context, settings);
+  const selects = (key: string) => isSelected(keys, key);
+  const goal: CopyGoal = {
+    ...source,
+    values: new Map([...entries].map(([path, version]) => [base + path, version])),
+    removes: key => selects(key) && removes(key.slice(base.length)),
+    selects,
+    exclusion,
+    includesEncrypted: Boolean(settings.includeEncrypted),
+  };
+  const unmatchedPatterns = exclusion.unmatchedIn([
+    ...knownPathsOf(state.entries),
+    ...knownPathsOf(entries),
+    ...skippedPaths.map(path => [path, null] as const),
+  ]);
+  const target = await targetOf(context, state, callOptionsOf(settings));
+  return changePlanOf(context, state, target, goal, { identity, exclusion, unmatchedPatterns });
+}
+
+function callOptionsOf(settings: PlanOptions): CallOptions {
+  const { exclude, onHidden, plainPrefix, includeEncrypted, identity, ...options } = settings;
+  return options;
+}
+
+/** Whether a selection, whose keys begin with `base`, includes a key. */
+function contains(keys: KeySelection, base: string, key: string): boolean {
+  return isSelected(typeof keys === 'string' ? base : { ...keys, key: base }, key);
+}
+
+async function outerOutlinesOf(
+  context: ClientContext,
+  { keys, base, rev }: KeyState,
+  targetBase: string,
+  options: CallOptions,
+): Promise<Map<string, string>> {
+  const outlines = textsOf(await readOuterOutlines(context, base, options, rev));
+  return copyOuterOutlines(outlines, key =>
+    isSelected(keys, key) ? targetBase + key.slice(base.length) : undefined,
+  );
+}
+
+/** The paths that a pattern can match, with their values. They include the members that only an outline lists. */
+function knownPathsOf(
+  entries: ReadonlyMap<string, Version>,
+): (readonly [path: string, value: string | null])[] {
+  const { values, members, directories } = new OutlineIndex(
+    [...entries].map(([path, { value }]) => [path, value ?? '']),
+  );
+  return [...values, ...[...members.keys(), ...directories].map(path => [path, null] as const)];
+}

@@ -1,0 +1,376 @@
+/*
+ * Loads the target of an import, and plans it. A file is compared with the stored document as a whole. Bulk data does
+ * not fit in memory, so it is planned batch by batch while it is written.
+ */
+import { plan } from '../../src/config/plan.ts';
+import type { PlanFinding } from '../../src/config/plan-findings.ts';
+import type { ImportGoal, Plan, Version, Write } from '../../src/config/plan-model.ts';
+import { secretsOf } from '../../src/config/secret-values.ts';
+import { isCiphertext } from '../../src/document/encrypted.ts';
+import { isJsonObject } from '../../src/document/json-members.ts';
+import { directoriesOf, isOutline } from '../../src/document/outline.ts';
+import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
+import type { Condition } from '../../src/wire/key-ops.ts';
+import { byCodePoint } from '../../src/wire/key-order.ts';
+import type { Client } from '../client.ts';
+import type { Identity } from '../encryption/identity.ts';
+import { hasCode, ignoring } from '../errors.ts';
+import { batchesOf } from '../recipes/batches.ts';
+import { backOff, type ClientContext } from '../recipes/context.ts';
+import { rangeOfPrefix } from '../recipes/key-ranges.ts';
+import { hasLevel } from '../recipes/one-revision.ts';
+import type { Policy } from '../recipes/policies.ts';
+import { readSurroundings } from '../recipes/surroundings.ts';
+import type { Entry } from '../results.ts';
+import { type ImportCounts, ImportWriter, type WriteMessage } from './import-writer.ts';
+import {
+  comparedCharsOf,
+  conditionsOnMembers,
+  firstSegmentAfter,
+  MAX_COMPARED_CHARS,
+  readEntries,
+  readMembers,
+} from './stored-members.ts';
+import {
+  byKey,
+  contextOfClient,
+  type IdentityOption,
+  identityFrom,
+  loadPolicies,
+  withoutReencryptions,
+} from './target.ts';
+import { unchangedSince } from './target-guard.ts';
+
+/** How often an import is planned while other clients keep changing what it was merged with. */
+const MAX_ATTEMPTS = 50;
+/** If a change to the prefix leads to the same writes this often, it comes from an application and not from an import. */
+const MAX_EQUAL_ATTEMPTS = 3;
+/** A warning names only a few keys, and bulk data could have a finding for each. */
+const MAX_FINDINGS_PER_CODE = 10_000;
+
+export interface ImportedKey {
+  readonly key: string;
+  readonly value: string;
+}
+
+export interface ImportRequest extends Pick<ImportGoal, 'keepSecrets'> {
+  /** What the keys begin with. Undefined for an export. */
+  readonly prefix: string | undefined;
+  /** Can be called repeatedly. */
+  keys(): AsyncIterable<ImportedKey>;
+  /** The first segments of the paths that a file names, with or without a key. */
+  readonly segments: Iterable<string>;
+  /** The keys whose values are masked in the source. */
+  readonly maskedKeys: readonly string[];
+  /** Set if the other keys of the prefix are removed. */
+  readonly prune: { readonly sourceKeys: ReadonlySet<string>; readonly showsValues: boolean } | undefined;
+  /** Whether the diff is shown for approval, so that no key may change before it is applied. */
+  readonly isReviewed: boolean;
+  onProgress(counts: Readonly<ImportCounts>): void;
+}
+
+/** What the parser of a file has read of the stored document. */
+interface ParsedAgainst {
+  readonly rev: number;
+  /** The mod revisions of the JSON objects that the file's members may have been merged into. */
+  readonly objectMods: ReadonlyMap<string, number>;
+}
+
+/** One import, over all its attempts. */
+export class Importer {
+  readonly #client: Client;
+  readonly #context: ClientContext;
+  readonly #identity: Identity | undefined;
+  #parsedAgainst: ParsedAgainst | undefined;
+  #attempts = 0;
+  #equalAttempts = 0;
+  #lastWrites = '';
+
+  constructor(client: Client, options: IdentityOption) {
+    this.#client = client;
+    this.#context = contextOfClient(client);
+    this.#identity = identityFrom(this.#context, options);
+  }
+
+  /** The stored texts that decide how a file is converted to keys, by path. */
+  async readStored(
+    prefix: string,
+    segments: readonly string[],
+    isExact: boolean,
+  ): Promise<Map<string, string>> {
+    const { rev, entries = [] } = (await readMembers(this.#context, prefix, segments)) ?? {};
+    const texts = new Map<string, string>();
+    const objectMods = new Map<string, number>();
+    // In an exact document, the file's members are merged into a stored JSON object, even into an encrypted one.
+    const merges = isExact || entries.some(({ key, value }) => isOutline(key, value));
+    const identity =
+      merges && entries.some(({ value }) => isCiphertext(value ?? '')) ? this.#identity : undefined;
+    const policies = identity === undefined ? [] : await loadPolicies(this.#context);
+    for (const { key, value, mod } of entries) {
+      const stored = value ?? '';
+      const plain = isCiphertext(stored)
+        ? await identity?.decryptForWriting(policies, key, stored).catch(ignoring('BAD_REQUEST'))
+        : undefined;
+      const text = plain !== undefined && isJsonObject(plain) ? plain : stored;
+      if (merges && isJsonObject(text)) objectMods.set(key, mod);
+      texts.set(key.slice(prefix.length), text);
+    }
+    this.#parsedAgainst = rev === undefined ? undefined : { rev, objectMods };
+    return texts;
+  }
+
+  /** The first of these keys that does not exist. */
+  async findMissing(keys: readonly string[]): Promise<string | undefined> {
+    const stored = byKey(await readEntries(this.#context, keys));
+    return keys.find(key => !stored.has(key));
+  }
+
+  async plan(request: ImportRequest): Promise<ImportPlan> {
+    const policies = await loadPolicies(this.#context);
+    return ImportPlan.load({
+      client: this.#client,
+      context: this.#context,
+      identity: this.#identity,
+      parsedAgainst: this.#parsedAgainst,
+      policies,
+      request,
+    });
+  }
+
+  /**
+   * Resolves with false, and writes nothing, if another client has changed the document since it was read. The caller
+   * then parses and plans again, so that concurrent imports take effect one after the other.
+   */
+  async apply(plan: ImportPlan, writer: ImportWriter, options: WriteMessage): Promise<boolean> {
+    const { counts, conditions, isReviewed } = plan;
+    this.#attempts += 1;
+    const mayRetry = !isReviewed && this.#attempts < MAX_ATTEMPTS;
+    const isGuarded =
+      mayRetry &&
+      conditions.length > 0 &&
+      this.#equalAttempts < MAX_EQUAL_ATTEMPTS &&
+      (await hasLevel(this.#context, FEATURE_LEVEL.policies));
+    try {
+      if (await writer.apply(options, isGuarded ? conditions : [])) return true;
+      const writes = await writer.diffId();
+      this.#equalAttempts = writes === this.#lastWrites ? this.#equalAttempts + 1 : 0;
+      this.#lastWrites = writes;
+    } catch (error) {
+      if (!mayRetry || !hasCode(error, 'CONFLICT') || counts.imported + counts.removed > 0) throw error;
+    }
+    await backOff(this.#context, this.#attempts);
+    return false;
+  }
+}
+
+interface Attempt {
+  readonly client: Client;
+  readonly context: ClientContext;
+  readonly identity: Identity | undefined;
+  readonly policies: readonly Policy[];
+  readonly parsedAgainst: ParsedAgainst | undefined;
+  readonly request: ImportRequest;
+}
+
+/** The keys that --prune removes. */
+interface Pruned {
+  /** Outlines and secrets, which `plan` must see. */
+  readonly planned: Entry[];
+  readonly others: Write[];
+  /** How many keys without a lease the prefix has. */
+  readonly storedCount: number;
+}
+
+/** One attempt of an import. */
+export class ImportPlan {
+  readonly counts: ImportCounts;
+  /** For bulk data, these are complete only once all writes have been read. */
+  readonly findings: PlanFinding[] = [];
+  readonly #attempt: Attempt;
+  readonly #findingCounts = new Map<string, number>();
+  #removals: readonly Write[] = [];
+  #prunesKeys = false;
+  #conditions: readonly Condition[] = [];
+  /** Undefined for bulk data. */
+  #document: { readonly plan: Plan; readonly keys: readonly string[] } | undefined;
+
+  static async load(attempt: Attempt): Promise<ImportPlan> {
+    const importPlan = new ImportPlan(attempt);
+    await importPlan.#load();
+    return importPlan;
+  }
+
+  private constructor(attempt: Attempt) {
+    this.#attempt = attempt;
+    this.counts = { imported: 0, unchanged: attempt.request.maskedKeys.length, removed: 0 };
+  }
+
+  get isReviewed(): boolean {
+    return this.#attempt.request.isReviewed;
+  }
+
+  /** These hold while the compared keys are unchanged. Empty if the last writer of each key may win. */
+  get conditions(): readonly Condition[] {
+    return this.#conditions;
+  }
+
+  /** Whether the prefix has keys to prune, even if they are secrets that will be kept. */
+  get prunesKeys(): boolean {
+    return this.#prunesKeys;
+  }
+
+  /** The imported keys as they will be, changed or not, and then the removed ones. Outlines come first. */
+  async *results(): AsyncGenerator<{ readonly key: string; readonly value: string | null }> {
+    const { request } = this.#attempt;
+    if (this.#document !== undefined) yield* resultsOf(this.#document.plan, this.#document.keys);
+    else if (request.keepSecrets === undefined) yield* request.keys();
+    else for await (const batch of this.#planBatches()) yield* resultsOf(batch, []);
+    for (const { key } of this.#removals) yield { key, value: null };
+  }
+
+  /** Can be called only once. */
+  openWriter(): Promise<ImportWriter> {
+    const { context, request } = this.#attempt;
+    const { counts, isReviewed } = this;
+    const onProgress = () => request.onProgress(counts);
+    return ImportWriter.read(context, {
+      sets: this.#sets(),
+      removals: this.#removals,
+      isReviewed,
+      counts,
+      onProgress,
+    });
+  }
+
+  async #load(): Promise<void> {
+    const { context, request, parsedAgainst } = this.#attempt;
+    const values = await readIfSmall(request.keys());
+    const base = request.prefix ?? commonDirectoryOf([...(values?.keys() ?? [])]);
+    const names = [...(values?.keys() ?? []), ...request.maskedKeys].map(key => firstSegmentAfter(base, key));
+    const segments = [...names, ...request.segments];
+    const members = values && (await readMembers(context, base, segments, key => values.has(key)));
+    const pruned = await this.#findPruned(base);
+    const removes = (key: string) => pruned !== undefined && key.startsWith(base);
+    const entries = byKey(pruned?.planned ?? []);
+    this.#prunesKeys = entries.size + (pruned?.others.length ?? 0) > 0;
+    let planned: Plan;
+    if (values === undefined || members === undefined)
+      planned = await this.#plan(base, entries, { values: new Map(), removes, isVerbatim: true });
+    else {
+      // The prefix itself is a key without a segment.
+      const own = await readEntries(context, values.has(base) ? [base] : []);
+      for (const entry of [...(await readSurroundings(context, base, {})), ...members.entries, ...own])
+        entries.set(entry.key, entry);
+      const masked = new Set(request.maskedKeys);
+      planned = await this.#plan(base, entries, { values, removes, keeps: key => masked.has(key) });
+      this.#document = { plan: planned, keys: [...values.keys()] };
+      const rev = Math.min(members.rev, parsedAgainst?.rev ?? members.rev);
+      if (pruned !== undefined)
+        this.#conditions = [unchangedSince(rev, rangeOfPrefix(base), pruned.storedCount)];
+      else if ([...values].some(([key, { value }]) => isOutline(key, value)))
+        this.#conditions = conditionsOnMembers(base, segments, { ...members, rev });
+    }
+    this.#addFindings(planned);
+    // The stored members are all in the plan, which may keep one that the source lacks.
+    const others = pruned?.others.filter(({ key }) => !entries.has(key)) ?? [];
+    this.#removals = [...others, ...planned.writes.filter(({ after }) => after === undefined)].sort((a, b) =>
+      byCodePoint(a.key, b.key),
+    );
+  }
+
+  /** Keys with a lease are left alone. */
+  async #findPruned(prefix: string): Promise<Pruned | undefined> {
+    const { client, policies, request } = this.#attempt;
+    if (request.prune === undefined) return undefined;
+    const { sourceKeys, showsValues } = request.prune;
+    const [planned, others]: [Entry[], Write[]] = [[], []];
+    let storedCount = 0;
+    for await (const entry of client.list(prefix, { values: true })) {
+      const { key, value, lease } = entry;
+      if (lease !== undefined) continue;
+      storedCount += 1;
+      if (sourceKeys.has(key)) continue;
+      if (isOutline(key, value) || secretsOf(policies, key, value).length > 0) planned.push(entry);
+      else others.push({ key, before: showsValues ? entry : undefined, after: undefined });
+    }
+    return { planned, others, storedCount };
+  }
+
+  async #plan(
+    base: string,
+    entries: ReadonlyMap<string, Version>,
+    goal: Omit<ImportGoal, 'kind'>,
+  ): Promise<Plan> {
+    const { policies, identity, request } = this.#attempt;
+    const target = { base, entries, policies };
+    const values = await withoutReencryptions(target, goal.values, identity);
+    return plan(target, { ...goal, kind: 'import', values, keepSecrets: request.keepSecrets });
+  }
+
+  async *#planBatches(): AsyncGenerator<Plan> {
+    const { context, request } = this.#attempt;
+    for await (const batch of batchesOf(request.keys(), ({ key, value }) => [{ op: 'set', key, value }])) {
+      const values = new Map(batch.map(({ key, value }) => [key, { value }]));
+      const entries = byKey(await readEntries(context, [...values.keys()]));
+      yield this.#plan('', entries, { values, isVerbatim: true });
+    }
+  }
+
+  async *#sets(): AsyncGenerator<Write> {
+    const { request } = this.#attempt;
+    for await (const batch of this.#document === undefined ? this.#planBatches() : [this.#document.plan]) {
+      if (this.#document === undefined) this.#addFindings(batch);
+      this.counts.unchanged += (batch.unchanged?.size ?? 0) + (batch.kept?.length ?? 0);
+      for (const write of batch.writes) if (write.after !== undefined) yield this.#withGuard(write);
+      request.onProgress(this.counts);
+    }
+  }
+
+  /** No concurrent write may be lost: neither one to a merged JSON object, nor a secret that should have been kept. */
+  #withGuard(write: Write): Write {
+    const { parsedAgainst, request } = this.#attempt;
+    const mergedWith = isJsonObject(write.after?.value ?? '')
+      ? parsedAgainst?.objectMods.get(write.key)
+      : undefined;
+    const guard = write.guard ?? mergedWith ?? (request.keepSecrets && (write.before?.mod ?? 0));
+    return guard === undefined ? write : { ...write, guard };
+  }
+
+  #addFindings({ findings }: Plan): void {
+    for (const finding of findings) {
+      const count = this.#findingCounts.get(finding.code) ?? 0;
+      this.#findingCounts.set(finding.code, count + 1);
+      if (count < MAX_FINDINGS_PER_CODE) this.findings.push(finding);
+    }
+  }
+}
+
+/** Undefined for bulk data, and if there are no keys. */
+async function readIfSmall(keys: AsyncIterable<ImportedKey>): Promise<Map<string, Version> | undefined> {
+  const values = new Map<string, Version>();
+  let chars = 0;
+  for await (const { key, value } of keys) {
+    values.set(key, { value });
+    chars += comparedCharsOf(key, value);
+    if (chars > MAX_COMPARED_CHARS) return undefined;
+  }
+  return values.size === 0 ? undefined : values;
+}
+
+/** The values that a plan sets or finds unchanged: the outlines, and then the others in the order of `keys`. */
+function resultsOf({ writes, unchanged = new Map() }: Plan, keys: readonly string[]): ImportedKey[] {
+  const texts = new Map(unchanged);
+  for (const { key, after } of writes) if (after !== undefined) texts.set(key, after.value ?? '');
+  const results = [...new Set([...keys, ...texts.keys()])].flatMap(key => {
+    const value = texts.get(key);
+    return value === undefined ? [] : { key, value };
+  });
+  const isToOutline = ({ key, value }: ImportedKey) => isOutline(key, value);
+  return [...results.filter(isToOutline), ...results.filter(result => !isToOutline(result))];
+}
+
+function commonDirectoryOf(keys: readonly string[]): string {
+  return (
+    directoriesOf(keys[0] ?? '').findLast(directory => keys.every(key => key.startsWith(directory))) ?? ''
+  );
+}

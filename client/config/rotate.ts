@@ -1,0 +1,86 @@
+/* Encrypts the secrets of a prefix for the current recipients of their policies. */
+
+import { mayHoldCiphertext } from '../../src/config/ciphertext.ts';
+import { plan } from '../../src/config/plan.ts';
+import type { PlanFinding } from '../../src/config/plan-findings.ts';
+import type { Version } from '../../src/config/plan-model.ts';
+import { encryptedParts, recipientsOf } from '../../src/document/encrypted.ts';
+import { excerpt } from '../../src/wire/text.ts';
+import { encryptText } from '../encryption/age.ts';
+import type { Identity } from '../encryption/identity.ts';
+import { ignoring, localError } from '../errors.ts';
+import type { CallOptions, TxnOp } from '../options.ts';
+import { resolveScopes } from '../recipes/key-selection.ts';
+import { readState } from '../recipes/key-state.ts';
+import { checkFitsOneRevision, guardedWriteOf, transactionOf } from '../recipes/one-revision.ts';
+import { type ApplyOptions, targetOf } from './change-plan.ts';
+import { contextOfClient, type IdentityOption, identityFrom } from './target.ts';
+
+export interface RotationPlan {
+  /** How many keys it writes. */
+  readonly count: number;
+  readonly findings: readonly PlanFinding[];
+  /** Writes all keys in one revision, or none if one has changed. Keys keep their leases. */
+  apply(options: ApplyOptions): Promise<{ readonly rev: number }>;
+}
+
+export async function planRotation(
+  client: object,
+  name: string,
+  { identity: identityFile, ...options }: IdentityOption & CallOptions,
+): Promise<RotationPlan> {
+  const context = contextOfClient(client);
+  const identity = identityFrom(context, { identity: identityFile });
+  const [scope] = await resolveScopes(context, [name], options);
+  const {
+    base,
+    entries: stored,
+    policies,
+  } = await targetOf(context, await readState(context, scope, options), options);
+  const entries = new Map<string, Version>();
+  const unreadable = new Set<string>();
+  const isRecipient = identity && recipientTestOf(identity);
+  for (const [key, entry] of stored) {
+    const parts = encryptedParts(policies, key, entry.value ?? '');
+    // A JSON object in `/app`, or further up, can have encrypted members under `/app/`.
+    if (!key.startsWith(base) && !parts.some(part => part.key.startsWith(base))) continue;
+    if (identity === undefined && parts.some(({ text }) => mayHoldCiphertext(text))) {
+      const message = `add --identity to decrypt ${excerpt(key)}; nothing was written`;
+      throw localError('BAD_REQUEST', message, { op: 'decrypt' }, { key, field: 'identity' });
+    }
+    const plain = await identity?.decryptForWriting(policies, key, entry.value ?? '');
+    entries.set(key, plain === undefined ? entry : { ...entry, plain });
+    for (const part of parts)
+      if ((await isRecipient?.(recipientsOf(policies, part.key))) === false) unreadable.add(part.key);
+  }
+  const { writes, findings } = plan({ base, entries, policies }, { kind: 'rotate', unreadable });
+  const operations = writes.map(
+    write =>
+      ({ ...guardedWriteOf(write), ...(write.before?.lease !== undefined && { keep: 'lease' }) }) as TxnOp,
+  );
+  checkFitsOneRevision(context, operations);
+  return {
+    count: writes.length,
+    findings,
+    apply: ({ message, ...callOptions }) =>
+      context.request('txn', { ...transactionOf(operations), message }, callOptions),
+  };
+}
+
+/** Tests whether an identity is among some recipients by decrypting a text for them, which works for every type of key. */
+function recipientTestOf(
+  identity: Identity,
+): (recipients: readonly string[]) => Promise<boolean | undefined> {
+  const results = new Map<string, boolean>();
+  return async recipients => {
+    if (recipients.length === 0) return undefined;
+    const id = String(recipients);
+    if (!results.has(id)) {
+      const text = await identity
+        .decrypt('', await encryptText('', recipients))
+        .catch(ignoring('BAD_REQUEST'));
+      results.set(id, text !== undefined);
+    }
+    return results.get(id);
+  };
+}

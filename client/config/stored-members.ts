@@ -1,0 +1,114 @@
+/* Reads only the keys that an import can affect. The other keys of its prefix may be millions, busy or unreadable. */
+import { OUTLINE_NAME } from '../../src/document/outline.ts';
+import type { Condition } from '../../src/wire/key-ops.ts';
+import { byCodePoint } from '../../src/wire/key-order.ts';
+import { LIMITS } from '../../src/wire/limits.ts';
+import { keyBytes } from '../../src/wire/text.ts';
+import { hasCode, ignoring } from '../errors.ts';
+import type { ClientContext } from '../recipes/context.ts';
+import { type KeyRange, rangeOfKey, rangeOfPrefix, successorOf } from '../recipes/key-ranges.ts';
+import type { Entry } from '../results.ts';
+import { unchangedSince } from './target-guard.ts';
+
+/** Both sides are compared in memory. More than this is bulk data, which is imported batch by batch. */
+export const MAX_COMPARED_CHARS = 16 * 1_048_576;
+const OVERHEAD_CHARS_PER_KEY = 256;
+
+export interface StoredMembers {
+  /** The revision at which reading began. */
+  readonly rev: number;
+  readonly entries: readonly Entry[];
+}
+
+export function comparedCharsOf(key: string, value: string | null | undefined): number {
+  return OVERHEAD_CHARS_PER_KEY + key.length + (value?.length ?? 0);
+}
+
+/**
+ * The outline of a prefix, and its keys whose paths begin with one of these segments. Undefined if they cannot be read,
+ * or are too many. Keys with a lease are left out, unless `needsLeased` holds.
+ */
+export async function readMembers(
+  context: ClientContext,
+  prefix: string,
+  segments: Iterable<string>,
+  needsLeased: (key: string) => boolean = () => false,
+): Promise<StoredMembers | undefined> {
+  const wanted = storableSegments(prefix, segments);
+  // `0` follows the slash, so each range has a key and those below it. An empty segment names no key.
+  let unread: KeyRange[] = [...wanted].map(segment => ({
+    key: prefix + (segment || '/'),
+    to: `${prefix}${segment}0`,
+  }));
+  unread.sort((a, b) => byCodePoint(a.key, b.key));
+  const to = unread
+    .map(range => range.to)
+    .sort(byCodePoint)
+    .at(-1);
+  const entries: Entry[] = [];
+  let chars = 0;
+  let rev: number | undefined;
+  for (let key = unread[0]?.key; key !== undefined; ) {
+    const page = await context
+      .request('range', { key, to }, {})
+      .catch(ignoring('DENIED', 'UNKNOWN_OP', 'WRONG_STAGE'));
+    if (page === undefined) return undefined;
+    rev ??= page.rev;
+    for (const entry of page.entries) {
+      if (
+        (entry.lease !== undefined && !needsLeased(entry.key)) ||
+        !wanted.has(firstSegmentAfter(prefix, entry.key))
+      )
+        continue;
+      entries.push(entry);
+      chars += comparedCharsOf(entry.key, entry.value);
+    }
+    if (chars > MAX_COMPARED_CHARS) return undefined;
+    const next = successorOf(page.entries.at(-1)?.key ?? '');
+    unread = page.more ? unread.filter(range => byCodePoint(range.to, next) > 0) : [];
+    key = unread[0] && (byCodePoint(unread[0].key, next) > 0 ? unread[0].key : next);
+  }
+  return { rev: rev ?? 0, entries };
+}
+
+/** Conditions that hold while the members are as they were read. A transaction has room only for the first ones. */
+export function conditionsOnMembers(
+  prefix: string,
+  segments: Iterable<string>,
+  { rev, entries }: StoredMembers,
+): Condition[] {
+  const counts = new Map<string, number>();
+  for (const { key, lease } of entries) {
+    const segment = firstSegmentAfter(prefix, key);
+    const start = key === prefix + segment ? key : `${prefix}${segment}/`;
+    if (lease === undefined) counts.set(start, (counts.get(start) ?? 0) + 1);
+  }
+  return [...storableSegments(prefix, segments)]
+    .filter(segment => segment !== '')
+    .flatMap(segment => [rangeOfKey(prefix + segment), rangeOfPrefix(`${prefix}${segment}/`)])
+    .slice(0, LIMITS.conditions)
+    .map(range => unchangedSince(rev, range, counts.get(range.key) ?? 0));
+}
+
+function storableSegments(prefix: string, segments: Iterable<string>): Set<string> {
+  return new Set(
+    [OUTLINE_NAME, ...segments].filter(segment => keyBytes(prefix + (segment || '/')) <= LIMITS.key),
+  );
+}
+
+export function firstSegmentAfter(prefix: string, key: string): string {
+  return key.slice(prefix.length).split('/', 1)[0] as string;
+}
+
+/** Reads keys concurrently. Reads that fail because of the rate quota are retried sequentially. */
+export async function readEntries(context: ClientContext, keys: readonly string[]): Promise<Entry[]> {
+  const read = async (key: string): Promise<Entry> => ({ ...(await context.request('get', { key })), key });
+  const results = await Promise.allSettled(keys.map(read));
+  const entries: Entry[] = [];
+  for (const [index, result] of results.entries()) {
+    if (result.status === 'rejected' && !hasCode(result.reason, 'LIMIT_REACHED')) throw result.reason;
+    const entry = result.status === 'fulfilled' ? result.value : await read(keys[index] ?? '');
+    if (entry.value !== null) entries.push(entry);
+  }
+  return entries;
+}

@@ -1,0 +1,66 @@
+/* What all plans need besides the keys: the policies, an identity, and the handling of a refusal. */
+import { describeFindings } from '../../src/config/findings.ts';
+import { isRefusal, type PlanFinding } from '../../src/config/plan-findings.ts';
+import type { Target, Version } from '../../src/config/plan-model.ts';
+import { Identity } from '../encryption/identity.ts';
+import { ignoreUnsupported, localError } from '../errors.ts';
+import type { CallOptions } from '../options.ts';
+import { type ClientContext, contextsByClient } from '../recipes/context.ts';
+import { listPolicies, type Policy } from '../recipes/policies.ts';
+import type { Entry } from '../results.ts';
+
+export interface IdentityOption {
+  /** The path or the text of an age identity file. Default: that of the client. */
+  readonly identity?: string | undefined;
+}
+
+export function contextOfClient(client: object): ClientContext {
+  return contextsByClient.get(client) as ClientContext;
+}
+
+export function identityFrom(context: ClientContext, { identity }: IdentityOption): Identity | undefined {
+  return identity === undefined ? context.ageIdentity : new Identity(identity);
+}
+
+/** Clusters before 0.5.0 have no policies. */
+export async function loadPolicies(context: ClientContext, options: CallOptions = {}): Promise<Policy[]> {
+  return (await listPolicies(context, options).catch(ignoreUnsupported)) ?? [];
+}
+
+export function byKey(entries: Iterable<Entry>): Map<string, Entry> {
+  return new Map([...entries].map(entry => [entry.key, entry]));
+}
+
+/**
+ * Each encryption gives another ciphertext. This replaces each value whose plain text the target already has by the
+ * target's own ciphertext, so that it is no difference.
+ */
+export async function withoutReencryptions(
+  { entries, policies, canonicalKey }: Target,
+  values: ReadonlyMap<string, Version>,
+  identity: Identity | undefined,
+): Promise<ReadonlyMap<string, Version>> {
+  if (identity === undefined) return values;
+  const result = new Map(values);
+  for (const [key, version] of values) {
+    const { value: stored = null, lease } = entries.get(key) ?? {};
+    if (stored === null || lease !== undefined || version.value === null || stored === version.value)
+      continue;
+    if (await identity.isStored(policies, canonicalKey?.(key) ?? key, stored, version.value))
+      result.set(key, { ...version, value: stored });
+  }
+  return result;
+}
+
+/** Throws if a rule forbids the plan. */
+export function rejectRefusals(findings: readonly PlanFinding[]): void {
+  const refusals = findings.filter(isRefusal);
+  const [problem] = describeFindings(refusals, 'cli');
+  if (problem === undefined) return;
+  throw localError(
+    'BAD_REQUEST',
+    `${problem}; nothing was written`,
+    { op: 'txn' },
+    { key: refusals[0]?.keys[0] },
+  );
+}

@@ -1,0 +1,193 @@
+/* Plans the goals that give keys new values: an import, an edit, an update, a promotion and a rollback. */
+
+import { isPinned } from '../document/encrypted.ts';
+import { isOutline } from '../document/outline.ts';
+import { OutlineIndex } from '../document/outline-index.ts';
+import { byCodePoint } from '../wire/key-order.ts';
+import { PathPatterns } from './path-patterns.ts';
+import { findingsOfHidden, type PlanFinding, type SkipReason } from './plan-findings.ts';
+import type { CopyGoal, Plan, Target, ValuesGoal, Version, Write } from './plan-model.ts';
+import { type ResolvedChange, resolveChange } from './resolve-change.ts';
+import { isLeftEncrypted, keepStoredSecrets } from './secret-rules.ts';
+
+export function planValues(target: Target, requested: ValuesGoal): Plan {
+  const { goal, kept } =
+    requested.kind === 'import'
+      ? keepStoredSecrets(target, requested)
+      : { goal: keepHiddenKeys(target, requested), kept: [] };
+  const { entries, base } = target;
+  const leased = goal.kind === 'import' ? [] : leasedKeysOf(entries, goal.values);
+  const skips = new Skips(target, goal, leased);
+  const isWanted = (key: string) =>
+    (goal.values.has(key) || goal.removes?.(key) === true) && !skips.isExcluded(key);
+  const current = unleasedTextsOf(entries);
+  const outerOutlines = isCopy(goal) ? (goal.outerOutlines ?? []) : [];
+  const wanted = new Map([...outerOutlines, ...unleasedTextsOf(goal.values)]);
+  const change = {
+    base,
+    current,
+    goal: wanted,
+    removes: goal.removes ?? (() => false),
+    keeps: skips.has,
+    dropsOrder: goal.kind === 'rollback',
+  };
+  const resolve = (): ResolvedChange => (goal.isVerbatim ? resolveVerbatim(change) : resolveChange(change));
+
+  skips.addProtected(isWanted);
+  let resolved = resolve();
+  // A null or a value of an exact document also removes keys that the goal does not name.
+  while (skips.addProtected(key => resolved.writes.has(key))) resolved = resolve();
+
+  const { hidden } = resolved;
+  return {
+    ...writesOf(target, goal, resolved, skips.has),
+    findings: [...skips.findings, ...findingsOfHidden(hidden)],
+    hidden,
+    kept,
+    leased: leased.filter(isWanted),
+  };
+}
+
+/** An editor does not show the keys that a value of an exact document hides. They stay as long as that value does. */
+function keepHiddenKeys({ base, entries }: Target, goal: ValuesGoal): ValuesGoal {
+  if (goal.kind !== 'edit' || goal.isVerbatim) return goal;
+  const index = new OutlineIndex(unleasedTextsOf(entries));
+  const hides = (key: string) =>
+    key.startsWith(base) &&
+    index.values.has(key) &&
+    (index.isExactAt(key) || index.directories.has(`${key}/`));
+  const stays = (key: string) => goal.values.has(key) || goal.keeps?.(key) === true;
+  const hidden = new Set(
+    [...index.values.keys()].filter(key => {
+      const hiddenBy = [...index.parentsOf(key)].findLast(hides);
+      return hiddenBy !== undefined && stays(hiddenBy);
+    }),
+  );
+  return { ...goal, keeps: key => hidden.has(key) || goal.keeps?.(key) === true };
+}
+
+function isCopy(goal: ValuesGoal): goal is CopyGoal {
+  return goal.kind !== 'import' && goal.kind !== 'edit';
+}
+
+/** The keys that a plan leaves alone. */
+class Skips {
+  readonly findings: PlanFinding[] = [];
+  readonly #target: Target;
+  readonly #goal: ValuesGoal;
+  readonly #keys: Set<string>;
+
+  constructor(target: Target, goal: ValuesGoal, leased: readonly string[]) {
+    this.#target = target;
+    this.#goal = goal;
+    this.#keys = new Set(leased);
+  }
+
+  readonly has = (key: string): boolean =>
+    this.#keys.has(key) || this.#goal.keeps?.(key) === true || this.isExcluded(key) || this.#isPinned(key);
+
+  isExcluded(key: string): boolean {
+    const goal = this.#goal;
+    return isCopy(goal) && goal.selects(key) && goal.exclusion.covers(key.slice(this.#target.base.length));
+  }
+
+  /** Adds those of the changing keys that a pattern or a policy protects. Returns whether there were any. */
+  addProtected(isChanged: (key: string) => boolean): boolean {
+    const goal = this.#goal;
+    if (!isCopy(goal)) return false;
+    const { entries, base } = this.#target;
+    const { size } = this.#keys;
+    for (const key of [...new Set([...entries.keys(), ...goal.values.keys()])].sort(byCodePoint)) {
+      const [before, after] = [entries.get(key)?.value ?? null, goal.values.get(key)?.value ?? null];
+      if (before === after || !goal.selects(key) || !isChanged(key)) continue;
+      if (this.#keys.has(key) || isOutline(key, after ?? before)) continue;
+      const reason = this.#reasonToSkip(goal, key, before, after);
+      if (reason === undefined) continue;
+      this.#keys.add(key);
+      this.findings.push({ code: 'skipped', keys: [key], path: key.slice(base.length), reason });
+    }
+    return this.#keys.size > size;
+  }
+
+  #reasonToSkip(
+    goal: CopyGoal,
+    key: string,
+    before: string | null,
+    after: string | null,
+  ): SkipReason | undefined {
+    const path = key.slice(this.#target.base.length);
+    if (goal.exclusion.isChangedBy(path, before, after)) return 'withheld';
+    if (this.#isPinned(key) || this.#changesPinnedMember(key, before, after)) return 'pinned';
+    return isLeftEncrypted(this.#target, goal, path, [before, after]) ? 'encrypted' : undefined;
+  }
+
+  #isPinned(key: string): boolean {
+    const { policies, canonicalKey } = this.#target;
+    const goal = this.#goal;
+    return goal.kind === 'promote' && goal.selects(key) && isPinned(policies, canonicalKey?.(key) ?? key);
+  }
+
+  #changesPinnedMember(name: string, before: string | null, after: string | null): boolean {
+    if (this.#goal.kind !== 'promote') return false;
+    const key = this.#target.canonicalKey?.(name) ?? name;
+    return this.#target.policies.some(({ prefix, base, pinned = [] }) => {
+      // In a namespace, the patterns of an enclosing policy begin at `base`.
+      if (base !== undefined)
+        return new PathPatterns(pinned).isChangedBy(base + key.slice(prefix.length), before, after);
+      const patterns = pinned.map(pattern => prefix + pattern.replace(/^\//, ''));
+      return new PathPatterns(patterns).isChangedBy(key, before, after);
+    });
+  }
+}
+
+function resolveVerbatim({
+  current,
+  goal,
+  removes,
+  keeps,
+}: Parameters<typeof resolveChange>[0]): ResolvedChange {
+  const writes = new Map<string, string | null>();
+  for (const [key, text] of goal) if (text !== current.get(key) && !keeps(key)) writes.set(key, text);
+  for (const key of current.keys()) if (!goal.has(key) && removes(key) && !keeps(key)) writes.set(key, null);
+  return { writes, hidden: [] };
+}
+
+/** The writes follow the order of the goal, on which the id of a diff depends. */
+function writesOf(
+  { entries }: Target,
+  { values, isVerbatim }: ValuesGoal,
+  resolved: ResolvedChange,
+  isSkipped: (key: string) => boolean,
+): Pick<Plan, 'writes' | 'unchanged'> {
+  const [outlines, others, removals]: [Write[], Write[], Write[]] = [[], [], []];
+  const unchanged = new Map<string, string>();
+  for (const key of new Set([...values.keys(), ...resolved.writes.keys()])) {
+    const [before, wanted, value] = [entries.get(key), values.get(key), resolved.writes.get(key)];
+    if (value === undefined) {
+      if (typeof before?.value === 'string' && !isSkipped(key)) unchanged.set(key, before.value);
+    } else if (value === null) removals.push({ key, before, after: undefined });
+    else {
+      const after = wanted?.value === value ? wanted : { value };
+      // An outline was merged with the stored one.
+      if (!isVerbatim && isOutline(key, value))
+        outlines.push({ key, before, after, guard: before?.mod ?? 0 });
+      else others.push({ key, before, after });
+    }
+  }
+  removals.sort((a, b) => byCodePoint(a.key, b.key));
+  return { writes: [...outlines, ...others, ...removals], unchanged };
+}
+
+function leasedKeysOf(...sides: readonly ReadonlyMap<string, Version>[]): string[] {
+  const keys = sides.flatMap(side =>
+    [...side].flatMap(([key, { lease }]) => (lease === undefined ? [] : key)),
+  );
+  return [...new Set(keys)].sort(byCodePoint);
+}
+
+/** A key with a lease is not part of a document. */
+function unleasedTextsOf(entries: ReadonlyMap<string, Version>): Map<string, string> {
+  const texts = new Map<string, string>();
+  for (const [key, { value, lease }] of entries) if (lease === undefined) texts.set(key, value ?? '');
+  return texts;
+}

@@ -1,0 +1,291 @@
+/*
+ * Every rule about secrets in a change is in this file. A secret is a key or a JSON member that a policy encrypts or
+ * marks as sensitive, or that is ciphertext.
+ *
+ * `RULES` review the writes of every plan, whichever command it comes from. To add a rule, write a function, list it
+ * there, and give its finding a text in plan-findings.ts. The rules after those decide which secrets a plan
+ * leaves alone, and which it encrypts again.
+ */
+import { encryptedParts, isCiphertext, recipientsOf, type ValuePart } from '../document/encrypted.ts';
+import { directoriesOf } from '../document/outline.ts';
+import { rootKeyOf } from '../document/paths.ts';
+import { restoreSecretMembers } from './kept-members.ts';
+import type { PlanFinding } from './plan-findings.ts';
+import type { CopyGoal, Goal, ImportGoal, PlanPolicy, Target, Version, Write } from './plan-model.ts';
+import {
+  ciphertextsOf,
+  isBlankText,
+  isContainer,
+  leavesOf,
+  looksSecret,
+  secretsOf,
+} from './secret-values.ts';
+
+/** A planned change. Its keys are spelled as in the policies. */
+interface Change {
+  readonly goal: Goal;
+  readonly policies: readonly PlanPolicy[];
+  readonly stored: ReadonlyMap<string, Version>;
+  readonly writes: readonly Write[];
+  readonly keyOf: (name: string) => string;
+  readonly base: string;
+}
+
+type Rule = (change: Change) => Iterable<PlanFinding>;
+
+const RULES: readonly Rule[] = [
+  lostSecrets,
+  exposedSecrets,
+  secretsInInvalidJson,
+  plainSecrets,
+  plainSources,
+  foreignCiphertext,
+  incompleteRotation,
+];
+
+/** A shorter secret may be part of another value by chance. */
+const MIN_SEARCHED_CHARS = 6;
+
+export function reviewSecrets(target: Target, goal: Goal, planned: readonly Write[]): PlanFinding[] {
+  const { policies, entries: stored, base, canonicalKey } = target;
+  const keyOf = canonicalKey ?? ((key: string) => key);
+  const writes = canonicalKey ? planned.map(write => ({ ...write, key: keyOf(write.key) })) : planned;
+  return RULES.flatMap(rule => [...rule({ goal, policies, stored, writes, keyOf, base })]);
+}
+
+/** A secret is emptied or removed, other than by moving it, or by a caller that names its key for removal. */
+function* lostSecrets({ goal, policies, writes, keyOf }: Change): Iterable<PlanFinding> {
+  if (goal.kind === 'rotate') return;
+  const named = new Set([...(('namedRemovals' in goal && goal.namedRemovals) || [])].map(keyOf));
+  const secrets = writes
+    .filter(({ key, after }) => !named.has(key) && (goal.kind !== 'move' || after !== undefined))
+    .flatMap(({ key, before }) => secretsOf(policies, key, before?.plain ?? before?.value))
+    .filter(({ text }) => !isBlankText(text));
+  if (secrets.length === 0) return;
+  const leaves = writes
+    .flatMap(({ key, after }) => leavesOf(key, after?.value))
+    .filter(({ text }) => !isBlankText(text));
+  const filled = new Set(leaves.map(({ key }) => key));
+  // Ciphertext may stand for a whole JSON object, and so does the object that replaces it.
+  for (const { key, span } of leaves)
+    if (span !== undefined) for (const parent of parentsOf(key)) filled.add(parent);
+  const opaque = new Set(
+    leaves.flatMap(leaf => (hasEncryptedPart(policies, leaf.key, leaf.text) ? leaf.key : [])),
+  );
+  const renamed = new Set(leaves.flatMap(({ key, text }) => (opaque.has(key) ? text : [])));
+  const keys = secrets
+    .filter(({ key, text }) => !filled.has(key) && !renamed.has(text))
+    .filter(({ key }) => !parentsOf(key).some(parent => opaque.has(parent)))
+    .map(({ key }) => key);
+  const by = goal.kind === 'import' ? 'import' : 'exclusion' in goal ? 'copy' : 'edit';
+  if (keys.length > 0) yield { code: 'secret-lost', keys, by };
+}
+
+/**
+ * The text of a decrypted secret appears in a plain value. If the secret has also left its place, it was renamed, and
+ * the plan is refused. A copy may be a coincidence, as with the password `postgres`, so it causes only a warning.
+ */
+function* exposedSecrets({ goal, policies, stored, writes, keyOf }: Change): Iterable<PlanFinding> {
+  if (goal.kind !== 'edit') return;
+  const secretLeavesOf = (key: string, value: string | null | undefined) =>
+    encryptedParts(policies, key, value ?? '').flatMap(part => leavesOf(part.key, part.text));
+  const written = new Map(writes.map(({ key, after }) => [key, after?.value]));
+  const secrets = [...stored].flatMap(([name, { plain, value }]) => {
+    if (plain === undefined || plain === value) return [];
+    const key = keyOf(name);
+    const remaining = secretLeavesOf(key, written.has(key) ? written.get(key) : plain);
+    const places = new Set(remaining.map(leaf => leaf.key));
+    return secretLeavesOf(key, plain)
+      .filter(({ text }) => !isBlankText(text))
+      .map(leaf => ({ ...leaf, hasLeft: !places.has(leaf.key) }));
+  });
+  if (secrets.length === 0) return;
+  for (const { key, before, after } of writes) {
+    const old = new Map(
+      plainLeavesOf(policies, key, before?.plain ?? before?.value).map(leaf => [leaf.key, leaf.text]),
+    );
+    for (const leaf of plainLeavesOf(policies, key, after?.value))
+      for (const { key: secretKey, text, hasLeft } of secrets) {
+        if (!reveals(leaf.text, text) || reveals(old.get(leaf.key) ?? '', text)) continue;
+        if (hasLeft) yield { code: 'secret-exposed', keys: [secretKey], into: leaf.key };
+        else if (text.length >= MIN_SEARCHED_CHARS)
+          yield { code: 'secret-copied', keys: [secretKey], into: leaf.key };
+      }
+  }
+}
+
+function reveals(text: string, secret: string): boolean {
+  if (text === secret || text.includes(JSON.stringify(secret))) return true;
+  return secret.length >= MIN_SEARCHED_CHARS && text.includes(secret);
+}
+
+/** Patterns find no members in invalid JSON, so a stray comma would leave all of them plain, even one with a new text. */
+function* secretsInInvalidJson({ goal, policies, writes }: Change): Iterable<PlanFinding> {
+  if (goal.kind !== 'edit') return;
+  for (const { key, before, after } of writes) {
+    const text = after?.value ?? '';
+    const wasDecrypted = before?.plain !== undefined && before.plain !== before.value;
+    if (
+      wasDecrypted &&
+      /^\s*[[{]|"\s*:/.test(text) &&
+      !isContainer(text) &&
+      !hasEncryptedPart(policies, key, text)
+    )
+      yield { code: 'secret-in-invalid-json', keys: [key] };
+  }
+}
+
+/** A value that looks like a secret stays plain, although its prefix encrypts others. */
+function* plainSecrets({ goal, policies, stored, writes }: Change): Iterable<PlanFinding> {
+  if (!policies.some(({ encrypt }) => encrypt !== undefined)) return;
+  // Whoever rotates expects that all secrets of the prefix are encrypted afterwards.
+  if (goal.kind === 'rotate')
+    for (const [key, { value }] of stored) yield* findPlainSecrets(policies, key, value ?? '');
+  else for (const { key, after } of writes) yield* findPlainSecrets(policies, key, after?.value ?? '');
+}
+
+/**
+ * The members of a value that look like secrets, but that its policy does not encrypt. A partial prefix is a layer over
+ * others, so there a path also counts if another policy encrypts it.
+ */
+export function findPlainSecrets(policies: readonly PlanPolicy[], key: string, value: string): PlanFinding[] {
+  const around = policies.filter(({ prefix }) => key.startsWith(prefix) || prefix.startsWith(`${key}/`));
+  if (!around.some(({ encrypt, partial }) => encrypt !== undefined || partial)) return [];
+  return plainLeavesOf(around, key, value).flatMap(leaf => {
+    if (!looksSecret(leaf)) return [];
+    const isEncryptedElsewhere = (path: string) =>
+      policies.some(policy => hasEncryptedPart([policy], policy.prefix + path, leaf.text));
+    const policy = around.findLast(
+      ({ prefix, encrypt, partial }) =>
+        leaf.key.startsWith(prefix) &&
+        (encrypt !== undefined || (partial && isEncryptedElsewhere(leaf.key.slice(prefix.length)))),
+    );
+    return policy === undefined ? [] : { code: 'plain-secret', keys: [leaf.key], prefix: policy.prefix };
+  });
+}
+
+/** The source of a promotion, such as a canary layer, has plain text where the target would have ciphertext. */
+function* plainSources({ goal, policies, keyOf, base }: Change): Iterable<PlanFinding> {
+  if (goal.kind !== 'promote' || !policies.some(({ encrypt }) => encrypt !== undefined)) return;
+  const [from, to] = [keyOf(goal.sourceBase ?? ''), keyOf(base)];
+  const keys = [...goal.values]
+    .filter(([key, { lease }]) => lease === undefined && !goal.exclusion.covers(key.slice(base.length)))
+    .flatMap(([key, { value }]) => encryptedParts(policies, keyOf(key), value ?? ''))
+    .filter(({ text }) => !isCiphertext(text) && !isBlankText(text))
+    .map(({ key }) => from + key.slice(to.length));
+  if (keys.length > 0) yield { code: 'plain-source', keys, prefix: from };
+}
+
+/** Ciphertext is stored as it is. An age file does not name its recipients, so only its old key can tell what they are. */
+function* foreignCiphertext({ goal, policies, writes, keyOf }: Change): Iterable<PlanFinding> {
+  if (goal.kind === 'rotate') return;
+  for (const { key, before, after } of writes) {
+    const parts = ciphertextsOf(key, after?.value);
+    if (parts.length === 0 || isEncryptedAgain(policies, goal, key, after)) continue;
+    const known = new Set(ciphertextsOf(key, before?.value).map(({ text }) => text));
+    for (const part of parts.filter(({ text }) => !known.has(text))) {
+      const recipients = recipientsOf(policies, part.key);
+      const oldKey = after?.key === undefined ? undefined : keyOf(after.key) + part.key.slice(key.length);
+      const old = oldKey === undefined ? [] : recipientsOf(policies, oldKey);
+      if (recipients.length === 0 || String(recipients.toSorted()) === String(old.toSorted())) continue;
+      const policy = policies.find(other => other.recipients === recipients);
+      yield { code: 'foreign-ciphertext', keys: [part.key], prefix: policy?.prefix ?? '' };
+    }
+  }
+}
+
+/** A rotation leaves ciphertext with its old recipients, or makes it unreadable for the identity that rotates it. */
+function* incompleteRotation({ goal, stored }: Change): Iterable<PlanFinding> {
+  if (goal.kind !== 'rotate') return;
+  for (const [key, { plain, value }] of stored)
+    if (ciphertextsOf(key, plain ?? value).length > 0) yield { code: 'unrotated-ciphertext', keys: [key] };
+  if (goal.unreadable.size > 0) yield { code: 'identity-locked-out', keys: [...goal.unreadable] };
+}
+
+/**
+ * Whether a copied value must be decrypted, so that it is validated and encrypted for the target's current recipients
+ * like any write. Its own recipients may be those of another environment, or may have been replaced since.
+ */
+export function isEncryptedAgain(
+  policies: readonly PlanPolicy[],
+  { kind }: Goal,
+  key: string,
+  after: Version | undefined,
+): boolean {
+  if (kind !== 'promote' && kind !== 'rollback') return false;
+  return (
+    after?.key !== undefined &&
+    encryptedParts(policies, key, after.value ?? '').some(({ text }) => isCiphertext(text))
+  );
+}
+
+/** A promotion or a rollback leaves a path alone if the source or the target encrypts a part of one of its values. */
+export function isLeftEncrypted(
+  { policies, base, canonicalKey }: Target,
+  { kind, includesEncrypted, sourceBase = base }: CopyGoal,
+  path: string,
+  values: readonly (string | null)[],
+): boolean {
+  if (kind === 'update' || includesEncrypted) return false;
+  const keys = [base + path, sourceBase + path].map(key => canonicalKey?.(key) ?? key);
+  return keys.some(key => values.some(value => hasEncryptedPart(policies, key, value)));
+}
+
+/** With `keepSecrets`, a blank, null or missing value leaves a stored secret alone, also inside a JSON value. */
+export function keepStoredSecrets(
+  { entries, policies }: Target,
+  goal: ImportGoal,
+): { readonly goal: ImportGoal; readonly kept: string[] } {
+  if (goal.keepSecrets === undefined) return { goal, kept: [] };
+  const values = new Map(goal.values);
+  const kept = new Set<string>();
+  for (const [key, { value: stored, lease }] of entries) {
+    const secrets = lease === undefined ? secretsOf(policies, key, stored) : [];
+    if (stored === null || secrets.length === 0) continue;
+    const wanted = values.get(key)?.value ?? '';
+    const isBlank = leavesOf(key, wanted).every(({ text }) => isBlankText(text));
+    if (isContainer(stored) && isContainer(wanted)) {
+      const value = restoreSecretMembers(policies, key, stored, wanted, goal.keepSecrets.parseJson);
+      if (value !== wanted) values.set(key, { value });
+    } else if (isBlank && !secrets.every(secret => hasNewValue(secret, values))) {
+      kept.add(key);
+      // A section without settings, as in `auth:`, would hide the secret.
+      for (const parent of parentsOf(key))
+        if (isBlankText(values.get(parent)?.value ?? 'absent')) kept.add(parent);
+    }
+  }
+  const keeps = (key: string) => kept.has(key) || goal.keeps?.(key) === true;
+  return { goal: { ...goal, values, keeps }, kept: [...kept].filter(key => values.has(key)) };
+}
+
+/** Whether the goal has a value for a secret, as a key or as a member of a JSON value. */
+function hasNewValue({ key }: ValuePart, values: ReadonlyMap<string, Version>): boolean {
+  return [key, ...parentsOf(key)].some(name =>
+    leavesOf(name, values.get(name)?.value).some(leaf => leaf.key === key && !isBlankText(leaf.text)),
+  );
+}
+
+export function hasEncryptedPart(
+  policies: readonly PlanPolicy[],
+  key: string,
+  value: string | null,
+): boolean {
+  return value !== null && encryptedParts(policies, key, value).length > 0;
+}
+
+/** The leaves of a value that no policy encrypts. */
+function plainLeavesOf(
+  policies: readonly PlanPolicy[],
+  key: string,
+  value: string | null | undefined,
+): ValuePart[] {
+  const parts = new Set(encryptedParts(policies, key, value ?? '').map(part => part.key));
+  if (parts.has(key)) return [];
+  return leavesOf(key, value).filter(
+    leaf => parts.size === 0 || ![leaf.key, ...parentsOf(leaf.key)].some(name => parts.has(name)),
+  );
+}
+
+function parentsOf(key: string): string[] {
+  return directoriesOf(key).map(rootKeyOf);
+}

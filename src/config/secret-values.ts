@@ -1,0 +1,93 @@
+/* What the rules about secrets need to know of one value: its members, and which of them are blank or secret. */
+
+import { isCiphertext, type ValuePart } from '../document/encrypted.ts';
+import { isJsonList, isJsonObject, jsonMembersOf } from '../document/json-members.ts';
+import { isOutline } from '../document/outline.ts';
+import { isSensitive } from '../document/sensitive.ts';
+import { armouredParts } from './ciphertext.ts';
+import type { PlanPolicy } from './plan-model.ts';
+
+/** After its header, an age file has a nonce of 16 bytes, the encrypted text, and a tag of 16 bytes. */
+const EMPTY_PAYLOAD_BYTES = 32;
+/** The keys of deeply nested members are far longer than their JSON. Beyond this total, a value is one member. */
+const MAX_MEMBER_KEY_CHARS = 16 * 1_048_576;
+
+/** The last words of a name, in lower case and without separators: `DB_PASSWORD` and `dbPassword` end alike. */
+const PASSWORD_NAME =
+  /(?:password|passwd|passphrase|pwd|(?<!by|com|multi|first|second|render|proxy|fastcgi)pass)$/;
+const CREDENTIAL_NAME =
+  /(?:secret|token|credentials?|(?:api|access|secret|private|signing|encryption|license)key)$/;
+/** Names such as `existingSecret` and `imagePullSecret` refer to a secret that is stored elsewhere. */
+const REFERENCE_NAME = /existing|(?:pull|tls|certs?|certificates?|ca|custom|external)secret$/;
+/** A switch, or a reference such as `${PASSWORD}` or `{{ .Values.password }}`. */
+const NO_CREDENTIAL = /^(?:true|false|yes|no|on|off|\$\{.*\}|\{\{.*\}\})$/i;
+const CREDENTIAL_TEXT =
+  /-----BEGIN [A-Z ]{0,20}PRIVATE KEY-----|AGE-SECRET-KEY-|:\/\/[^\s/:@]{0,200}:[^\s/@${]{1,200}@/;
+
+export function isContainer(text: string): boolean {
+  return isJsonObject(text) || isJsonList(text);
+}
+
+/** Whether a text stands for no value. */
+export function isBlankText(text: string): boolean {
+  return /^\s*(?:null|\{\}|\[\])?\s*$/.test(text) || isEmptyCiphertext(text);
+}
+
+/** The length of an age file shows whether its text is empty, so this needs no identity. */
+function isEmptyCiphertext(text: string): boolean {
+  if (!isCiphertext(text)) return false;
+  const file = Buffer.from(text.replace(/-----[A-Z ]+-----/g, ''), 'base64');
+  const payloadStart = file.indexOf('\n', file.indexOf('\n--- ') + 1) + 1;
+  return file.length - payloadStart === EMPTY_PAYLOAD_BYTES;
+}
+
+/** The members of a JSON object or list at any depth, or else the value itself. Outlines have none. */
+export function leavesOf(key: string, value: string | null | undefined): ValuePart[] {
+  if (typeof value !== 'string' || isOutline(key, value)) return [];
+  const whole = [{ key, text: value }];
+  if (!isContainer(value)) return whole;
+  const leaves: ValuePart[] = [];
+  let keyChars = 0;
+  for (const { key: member, start, end } of jsonMembersOf(key, value)) {
+    keyChars += member.length;
+    if (keyChars > MAX_MEMBER_KEY_CHARS) return whole;
+    const json = value.slice(start, end);
+    leaves.push({ key: member, text: json.startsWith('"') ? JSON.parse(json) : json, span: [start, end] });
+  }
+  return leaves;
+}
+
+export function ciphertextsOf(key: string, value: string | null | undefined): ValuePart[] {
+  return armouredParts(key, value).filter(({ text }) => isCiphertext(text));
+}
+
+/** Whether a leaf is ciphertext, or a policy marks it as sensitive or encrypted. */
+export function isSecret(policies: readonly PlanPolicy[], { key, text }: ValuePart): boolean {
+  return isCiphertext(text) || (text !== '' && text !== 'null' && isSensitive(policies, key));
+}
+
+/** The secret leaves of a stored value. */
+export function secretsOf(
+  policies: readonly PlanPolicy[],
+  key: string,
+  value: string | null | undefined,
+): ValuePart[] {
+  const relevant = policies.filter(
+    ({ prefix, sensitive, encrypt }) =>
+      (sensitive ?? encrypt) !== undefined && (key.startsWith(prefix) || prefix.startsWith(key)),
+  );
+  if (relevant.length === 0) return ciphertextsOf(key, value);
+  return leavesOf(key, value).filter(leaf => isSecret(relevant, leaf));
+}
+
+/** Whether the name or the text of a leaf suggests a password, a token or a private key. */
+export function looksSecret({ key, text }: ValuePart): boolean {
+  if (isBlankText(text) || isCiphertext(text) || NO_CREDENTIAL.test(text)) return false;
+  if (CREDENTIAL_TEXT.test(text)) return true;
+  const name = key
+    .slice(key.lastIndexOf('/') + 1)
+    .toLowerCase()
+    .replace(/[^a-z\d]/g, '');
+  if (REFERENCE_NAME.test(name)) return false;
+  return PASSWORD_NAME.test(name) || (CREDENTIAL_NAME.test(name) && !/^\d+$/.test(text));
+}
