@@ -1,6 +1,7 @@
 import { violated } from '../../sim/checks/violation.ts';
 import { CoreCluster, type CoreClusterOptions } from '../../sim/core/core-cluster.ts';
 import { DEFAULT_TIMING } from '../../src/raft/core.ts';
+import { setThresholds } from '../../src/tuning/thresholds.ts';
 import { Random } from '../../tools/shared/random.ts';
 import { RUNS_LONG_TESTS } from './long.ts';
 
@@ -25,11 +26,15 @@ const STEPS_PER_SCHEDULE = 600;
 export function runSchedules(faults: Faults, options: CoreClusterOptions): void {
   for (let seed = 1; seed <= SCHEDULE_COUNT; seed += 1) {
     const schedule = new Schedule(seed, faults, options);
+    // The invariant checks read each log from memory, and no schedule writes this much.
+    setThresholds({ minEvictionBytes: 1_024 * 1_024, appendBatchBytes: 256 * 1_024 });
     try {
       schedule.run(STEPS_PER_SCHEDULE);
       schedule.settle();
     } catch (error) {
       throw new Error(`seed ${seed}: ${(error as Error).message}`, { cause: error });
+    } finally {
+      setThresholds();
     }
   }
 }

@@ -6,5 +6,6 @@ import { setThresholds, type Thresholds } from '../../src/tuning/thresholds.ts';
  */
 export function withThresholds(thresholds: Partial<Thresholds>): void {
   before(() => setThresholds(thresholds));
+  beforeEach(() => setThresholds(thresholds)); // a test may have set others
   after(() => setThresholds());
 }

@@ -6,6 +6,7 @@ import { systemClock } from '../../../src/ports/system-clock.ts';
 import type { Request } from '../../../src/wire/ops.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
 import { responderOf } from '../../shared/responders.ts';
+import { withThresholds } from '../../shared/thresholds.ts';
 
 describe('requests that were forwarded to this node', () => {
   const responders: Responder[] = [];
@@ -54,6 +55,8 @@ describe('requests that were forwarded to this node', () => {
 });
 
 describe('requests that this node forwarded to the leader', () => {
+  withThresholds({ forwardWindowBytes: 4 * 1_024 * 1_024 });
+
   const LEADER = { id: 'n2', address: '127.0.0.1:2' };
   let now: number;
   let sent: ForwardMessage[];

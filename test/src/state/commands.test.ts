@@ -3,6 +3,7 @@ import { type Command, isCommand } from '../../../src/state/command-levels.ts';
 import { needsTime, startLongCommand } from '../../../src/state/commands.ts';
 import { Store } from '../../../src/state/store.ts';
 import type { WriteRequest } from '../../../src/wire/ops.ts';
+import { withThresholds } from '../../shared/thresholds.ts';
 import {
   ANN,
   attempt,
@@ -165,6 +166,8 @@ describe('writes in a session', () => {
 });
 
 describe('long commands', () => {
+  withThresholds({ longCommandItems: 2_048, removalsPerStep: 256 });
+
   it('a long command is invisible until its last step', () => {
     const store = fill(storeAfter(), 2_048);
     const work = startLongCommand(store, { op: 'remove', prefix: '/' });

@@ -3,6 +3,7 @@ import { HistoricalKeys } from '../../../src/state/historical-keys.ts';
 import { keptChangesFrom, oldestReadableRevision } from '../../../src/state/kept-history.ts';
 import type { Store } from '../../../src/state/store.ts';
 import { runToCompletion, WorkMeter } from '../../../src/state/work.ts';
+import { withThresholds } from '../../shared/thresholds.ts';
 import { fill, read, set, storeAfter, write, yieldsOf } from './stores.ts';
 
 const keep = (prefix: string, keepVersions = 1) => ({ op: 'set-policy', prefix, keepVersions });
@@ -11,6 +12,8 @@ const oldestOf = (store: Store, from: string, to?: string) =>
   runToCompletion(oldestReadableRevision(store, { from, to }, new WorkMeter())).rev;
 
 describe('the oldest revision at which a range is known', () => {
+  withThresholds({ visitsPerStep: 1_024 });
+
   it('a range is known since the policy that covers all of it keeps versions', () => {
     const withoutVersions = { op: 'set-policy', prefix: '/a/c/', sensitive: ['x'] };
     const store = compacted(storeAfter(set('x'), keep('/a/b/'), keep('/a/'), withoutVersions, set('x')));

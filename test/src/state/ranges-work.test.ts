@@ -7,6 +7,7 @@ import type { Store } from '../../../src/state/store.ts';
 import { MAX_VALUE_CHARACTERS, runToCompletion, WorkMeter } from '../../../src/state/work.ts';
 import { MAX_SCANNED_KEYS } from '../../../src/wire/limits.ts';
 import { IS_MUTATION_RUN, long } from '../../shared/long.ts';
+import { withThresholds } from '../../shared/thresholds.ts';
 import { fill, read, set, storeAfter, yieldsOf } from './stores.ts';
 
 const RANGE = { op: 'range', key: '/', to: '0' } as const;
@@ -20,6 +21,8 @@ function storeRepeating(count: number, value = ''): Store {
 }
 
 describe('the work that a range in a transaction is charged for', () => {
+  withThresholds({ visitsPerStep: 1_024 });
+
   /** The reason for which a range over 32 keys of 10 characters fails, if only this much work is left. */
   function reasonWith(query: object, keysLeft: number, charactersLeft: number): string | undefined {
     const meter = new WorkMeter(true);
@@ -67,6 +70,8 @@ describe('the work that a range in a transaction is charged for', () => {
 });
 
 describe('the pages of a large range', () => {
+  withThresholds({ visitsPerStep: 1_024 });
+
   it('a page that is not sent as JSON is charged 64 characters for each entry, besides its key and value', () => {
     const store = fill(storeAfter(), 3, '\n'.repeat(30));
     const entriesFor = (maxBytes: number) =>

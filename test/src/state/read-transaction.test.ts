@@ -2,6 +2,7 @@ import { expect } from 'chai';
 import { readRangeInSteps } from '../../../src/state/queries.ts';
 import type { ReadTxn } from '../../../src/state/read-transaction.ts';
 import { checkRequest } from '../../../src/wire/request.ts';
+import { withThresholds } from '../../shared/thresholds.ts';
 import { ANN, fill, read, set, storeAfter, storeWithAnn, write, yieldsOf } from './stores.ts';
 
 /** What an entry with a two-letter key and a one-letter value counts against the size of a reply. */
@@ -11,6 +12,8 @@ const get = (key: string) => ({ op: 'get', key });
 const txnOf = (then: object[], fields = {}) => ({ op: 'txn', isReadOnly: true, then, ...fields }) as ReadTxn;
 
 describe('a read-only transaction', () => {
+  withThresholds({ visitsPerStep: 1_024 });
+
   it('it takes the branches that its conditions select, and each result is that of a separate read', () => {
     const store = storeAfter(set('/a', '1'), set('/a', '2'), set('/b'));
     const reads = [get('/a'), get('/absent'), ALL, { ...ALL, rev: 1 }];

@@ -5,6 +5,7 @@ import { readRangeInSteps } from '../../../src/state/queries.ts';
 import type { Store } from '../../../src/state/store.ts';
 import { MAX_VALUE_CHARACTERS, WorkMeter } from '../../../src/state/work.ts';
 import { MAX_SCANNED_KEYS } from '../../../src/wire/limits.ts';
+import { withThresholds } from '../../shared/thresholds.ts';
 import { fill, set, storeAfter, txn, write, yieldsOf } from './stores.ts';
 
 /** A command that touches at least this many keys, leases or sessions runs in steps. */
@@ -17,6 +18,8 @@ const stepsOf = (store: Store, command: object) => startLongCommand(store, comma
 const isStepped = (store: Store, command: object) => stepsOf(store, command) !== undefined;
 
 describe('which commands run incrementally', () => {
+  withThresholds({ longCommandItems: 2_048, removalsPerStep: 256, visitsPerStep: 1_024 });
+
   it('a command that affects 2,048 keys or more is applied incrementally', () => {
     const commands = [
       { op: 'remove', prefix: '/' },
@@ -91,6 +94,8 @@ describe('which commands run incrementally', () => {
 });
 
 describe('the amount of work per incremental step', () => {
+  withThresholds({ longCommandItems: 2_048, removalsPerStep: 256, visitsPerStep: 1_024 });
+
   it('an incremental removal deletes 256 keys per step', () => {
     const yields = (command: object) =>
       yieldsOf(stepsOf(fill(storeAfter(GRANT), LARGE_COUNT, 'x', 1), command));

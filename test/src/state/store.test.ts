@@ -3,6 +3,7 @@ import { serializeStore } from '../../../src/state/image.ts';
 import { rebaseForNewCluster } from '../../../src/state/new-cluster.ts';
 import { Store } from '../../../src/state/store.ts';
 import { NEW_CLUSTER_OFFSET } from '../../../src/wire/limits.ts';
+import { withThresholds } from '../../shared/thresholds.ts';
 import { reload } from './reload.ts';
 import { ANN, fill, set, storeAfter, storeWithAnn, write, yieldsOf } from './stores.ts';
 
@@ -97,6 +98,8 @@ describe('the state of a store as a whole', () => {
 });
 
 describe('the keys of a store', () => {
+  withThresholds({ visitsPerStep: 1_024 });
+
   it('a range is counted exactly, or up to a limit', () => {
     const store = fill(storeAfter(), 5);
     const ranges = [['/00001', '/00003'], ['/00004'], ['/00005'], ['/00003', '/00001']] as [

@@ -4,11 +4,14 @@ import { processesValues } from '../../../src/state/transaction.ts';
 import { evaluateConditions } from '../../../src/state/transaction-conditions.ts';
 import { MAX_VALUE_CHARACTERS, runToCompletion, WorkMeter } from '../../../src/state/work.ts';
 import type { TxnBranches } from '../../../src/wire/key-ops.ts';
+import { withThresholds } from '../../shared/thresholds.ts';
 import { attempt, fill, set, storeAfter, txn, write, yieldsOf } from './stores.ts';
 
 const ALL = { key: '/', to: '0' };
 
 describe('the work of the conditions of a transaction', () => {
+  withThresholds({ visitsPerStep: 1_024 });
+
   const cases: [condition: object, characters: number][] = [
     [{ key: '/00000', value: 'abc' }, 0],
     [{ key: '/00000', value: 'abc', bytes: true }, 8 * (5 + 3)],

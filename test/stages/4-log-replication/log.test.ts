@@ -2,12 +2,15 @@ import { expect } from 'chai';
 import { diskWith } from '../../../sim/core/model-disk.ts';
 import { Quorum } from '../../../src/raft/configuration.ts';
 import { type Entry, Log } from '../../../src/raft/log.ts';
+import { withThresholds } from '../../shared/thresholds.ts';
 
 function entry(index: number, term: number, size = 10): Entry {
   return { index, term, command: `${index}:${term}`, size };
 }
 
 describe('stage 4: the log', () => {
+  withThresholds({ minEvictionBytes: 256 * 1_024, logCacheBytes: 8 * 1_024 * 1_024 });
+
   const terms = [1, 1, 1, 2, 4, 4, 7, 7, 7];
 
   it('the log returns the term of each entry that it holds, and of no other index', () => {

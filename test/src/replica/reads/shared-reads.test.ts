@@ -13,6 +13,7 @@ import { type Random, withSeed } from '../../../../tools/shared/random.ts';
 import type { Limits } from '../../../shared/ledger.ts';
 import { long } from '../../../shared/long.ts';
 import type { ResponderFields } from '../../../shared/responders.ts';
+import { withThresholds } from '../../../shared/thresholds.ts';
 import { ANN, Call, FakeNode, ROOT } from '../fake-node.ts';
 
 const LIST = { op: 'list', prefix: '/a/', values: true };
@@ -56,6 +57,8 @@ function lineOf(id: number | string | undefined, outcome: Outcome): string {
 }
 
 describe('equal reads', () => {
+  withThresholds({ sharedReplyBytes: 4 * 1_024 });
+
   for (const query of [LIST, RANGE]) {
     it(`a ${query.op} is built twice, and then shared whatever its id and timeout`, () => {
       const node = new Node();
@@ -134,6 +137,8 @@ describe('equal reads', () => {
 });
 
 describe('the memory of shared reads', () => {
+  withThresholds({ sharedReplyBytes: 4 * 1_024 });
+
   it('a single read holds no entries, and a shared one holds them and one copy of its line', () => {
     const node = new Node();
     node.read(LIST);

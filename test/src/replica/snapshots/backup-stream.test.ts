@@ -6,6 +6,7 @@ import { sendBackup, streamBackup } from '../../../../src/replica/snapshots/back
 import { FutureFormatError, MAX_FEATURE_LEVEL } from '../../../../src/state/command-levels.ts';
 import { ImageReader, serializeStore } from '../../../../src/state/image.ts';
 import { Store } from '../../../../src/state/store.ts';
+import { withThresholds } from '../../../shared/thresholds.ts';
 import { FakeClient } from '../fake-client.ts';
 import { Call, FakeNode, ManualClock } from '../fake-node.ts';
 
@@ -26,6 +27,8 @@ function send(lines: number, lineBytes: number, call: Call, clock: ManualClock):
 }
 
 describe('streaming a backup', () => {
+  withThresholds({ backupChunkBytes: 64 * 1_024 });
+
   let clock: ManualClock;
   let client: FakeClient;
   const chunkSizes = () => client.pushed.map(({ chunk }) => chunk.length);

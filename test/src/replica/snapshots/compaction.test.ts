@@ -4,6 +4,7 @@ import type { Entry, Position } from '../../../../src/raft/log.ts';
 import type { InstallSnapshot } from '../../../../src/raft/messages.ts';
 import type { LogRetention } from '../../../../src/raft/progress.ts';
 import { Compaction, type CompactionLimits } from '../../../../src/replica/snapshots/compaction.ts';
+import { withThresholds } from '../../../shared/thresholds.ts';
 import { Call, FakeNode } from '../fake-node.ts';
 
 const MB = 1_048_576;
@@ -99,6 +100,8 @@ class CompactingNode extends FakeNode {
 }
 
 describe('the snapshots that a replica takes', () => {
+  withThresholds({ snapshotChunksPerCycle: 8 });
+
   for (const [unit, limits] of [
     ['entries', { entries: 3 }],
     ['bytes', { bytes: 30 }],

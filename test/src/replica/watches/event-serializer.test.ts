@@ -5,8 +5,18 @@ import { bytesOfEvents, EventSerializer } from '../../../../src/replica/watches/
 import type { KeyEvent } from '../../../../src/state/history.ts';
 import { runToCompletion } from '../../../../src/state/work.ts';
 import { IS_MUTATION_RUN, long } from '../../../shared/long.ts';
+import { withThresholds } from '../../../shared/thresholds.ts';
 
 describe('the serialisation of watch events', () => {
+  withThresholds({
+    serializedEventsPerStep: 64,
+    notificationPartCharacters: 64 * 1_024,
+    largeRevisionEvents: 20_000,
+    largeRevisionBytes: 8 * 1_024 * 1_024,
+    revisionChunkEvents: 1_024,
+    revisionChunkBytes: 1_024 * 1_024,
+  });
+
   let serializer: EventSerializer;
   let serialized: number;
 

@@ -7,6 +7,7 @@ import { WatchGroup } from '../../../../src/replica/watches/watcher.ts';
 import { History, type KeyEvent, UNBOUNDED_HISTORY } from '../../../../src/state/history.ts';
 import { runToCompletion } from '../../../../src/state/work.ts';
 import { setThresholds } from '../../../../src/tuning/thresholds.ts';
+import { withThresholds } from '../../../shared/thresholds.ts';
 import { ManualClock } from '../fake-node.ts';
 
 /** An event whose key and value take this many bytes, which are at most 4,096. */
@@ -30,6 +31,12 @@ function batchesOf(revisions: readonly KeyEvent[][], watchers = 1) {
 }
 
 describe('batches of revisions for watches', () => {
+  withThresholds({
+    watchBatchBytes: 64 * 1_024,
+    watchBatchScannedEvents: 1_024,
+    watchBatchCacheBytes: 2 * 1_024 * 1_024,
+  });
+
   afterEach(() => setThresholds());
 
   it('a large revision is alone in its batch, whatever the thresholds', () => {

@@ -3,11 +3,14 @@ import { WatchGroups } from '../../../../src/replica/watches/watch-groups.ts';
 import { WatchGroup } from '../../../../src/replica/watches/watcher.ts';
 import type { KeyEvent } from '../../../../src/state/history.ts';
 import { runToCompletion } from '../../../../src/state/work.ts';
+import { withThresholds } from '../../../shared/thresholds.ts';
 
 const removed = (key: string): KeyEvent => ({ key, entry: undefined, prev: undefined });
 const ALL = { op: 'watch', prefix: '' } as const;
 
 describe('groups of watchers', () => {
+  withThresholds({ visitsPerStep: 1_024 });
+
   it('a group selects its events in steps of 1,024', () => {
     const pausesFor = (count: number) =>
       [...new WatchGroup(ALL).select(Array(count).fill(removed('/a')))].length;

@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import type { Notification } from '../../../../src/ports/requests.ts';
 import { MAX_SLICE_MS } from '../../../../src/replica/scheduler.ts';
+import { withThresholds } from '../../../shared/thresholds.ts';
 import { FakeClient, WatchingNode } from '../fake-client.ts';
 
 const PROGRESS = { op: 'progress' };
@@ -10,6 +11,14 @@ const HUGE = { length: 5_000_000, toJSON: () => '' } as unknown as string;
 const LONG = { length: 40_000, toJSON: () => '' } as unknown as string;
 
 describe('the delivery of revisions to watches', () => {
+  withThresholds({
+    readAheadWatchers: 64,
+    largeRevisionEvents: 20_000,
+    largeRevisionBytes: 8 * 1_024 * 1_024,
+    watchBatchBytes: 64 * 1_024,
+    undispatchedCharacters: 256 * 1_024,
+  });
+
   let node: WatchingNode;
 
   beforeEach(() => {

@@ -5,6 +5,7 @@ import { Renewals } from '../../../../src/replica/leases/renewals.ts';
 import { Reads } from '../../../../src/replica/reads/reads.ts';
 import { FailedLoginReports } from '../../../../src/replica/writes/failed-logins.ts';
 import { LeaderEntries } from '../../../../src/replica/writes/leader-entries.ts';
+import { withThresholds } from '../../../shared/thresholds.ts';
 import { FakeNode, type Fields } from '../fake-node.ts';
 
 class ProposingNode extends FakeNode {
@@ -37,6 +38,8 @@ class ProposingNode extends FakeNode {
 }
 
 describe('the entries that a leader proposes by itself', () => {
+  withThresholds({ expiriesPerEntry: 512 });
+
   it('one entry is in flight at a time in each term, and none while the disk is full', () => {
     const node = new ProposingNode(4);
     Object.assign(node.levels, { n2: 5, n3: 5 });

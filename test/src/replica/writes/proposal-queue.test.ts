@@ -4,12 +4,15 @@ import { ordinaryLane, urgentLane } from '../../../../src/replica/writes/lanes.t
 import { type PendingWrite, ProposalQueue } from '../../../../src/replica/writes/proposal-queue.ts';
 import type { WriteRequest } from '../../../../src/wire/ops.ts';
 import { type ResponderFields, responderOf } from '../../../shared/responders.ts';
+import { withThresholds } from '../../../shared/thresholds.ts';
 
 const TARGET_MS = 500;
 const SIZE = 200_000;
 const SET = { op: 'set', key: '/a', value: '' };
 
 describe('the writes that wait to be logged', () => {
+  withThresholds({ minProposalWindowBytes: 256 * 1_024 });
+
   let queue: ProposalQueue;
 
   beforeEach(() => {
