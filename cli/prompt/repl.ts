@@ -1,5 +1,3 @@
-import { appendFileSync, mkdirSync } from 'node:fs';
-import { dirname } from 'node:path';
 import type { Client } from '../../client/client.ts';
 import { textLines } from '../../src/files/text-file.ts';
 import { VERSION } from '../../src/wire/version.ts';
@@ -7,10 +5,9 @@ import { LEASE_SUBCOMMANDS } from '../coordination/lease.ts';
 import { loadClientCommands } from '../program/client-commands.ts';
 import { type ClientCommand, clientFor, closeClient } from '../program/command-context.ts';
 import { CONNECTION_FLAGS, type Command, resolveAlias } from '../program/command-spec.ts';
-import { statePath } from '../program/lab-addresses.ts';
-import { readOptionalFile } from '../program/optional-file.ts';
 import { exitOnOutputError, print, reportError } from '../program/output.ts';
 import { quoteWord } from '../program/split-words.ts';
+import { History, hasSecret } from './history.ts';
 import { PROMPT_BUILTINS, Prompt } from './prompt.ts';
 import { type Completion, Terminal } from './terminal.ts';
 
@@ -55,7 +52,7 @@ async function runPiped(prompt: Prompt): Promise<void> {
  * current line.
  */
 async function runInteractive(prompt: Prompt, commands: readonly ClientCommand[]): Promise<void> {
-  const history = new History();
+  const history = new History(line => hasSecret(prompt.client, commands, line));
   await printBanner(prompt);
   const terminal = new Terminal(
     {
@@ -64,8 +61,11 @@ async function runInteractive(prompt: Prompt, commands: readonly ClientCommand[]
       },
       hint: 'use quit or Ctrl-D to exit',
       complete: line => complete(prompt.client, commands, line),
-      onTyped: line => history.add(line),
-      run: line => prompt.run(line),
+      run(line) {
+        // Earlier lines have run by now, and may have set a policy.
+        history.add(line);
+        return prompt.run(line);
+      },
       interrupt() {
         prompt.interrupt();
         return true;
@@ -75,6 +75,7 @@ async function runInteractive(prompt: Prompt, commands: readonly ClientCommand[]
   );
   await terminal.run();
   prompt.interrupt();
+  await history.flush();
 }
 
 async function printBanner({ client }: Prompt): Promise<void> {
@@ -130,37 +131,5 @@ async function completeKeys(client: Client, prefix: string): Promise<string[]> {
     return plain.map(key => (key.endsWith('/') ? key : `${key} `));
   } catch {
     return [];
-  }
-}
-
-const MAX_HISTORY_LINES = 1_000;
-
-/**
- * The lines that were typed at the prompt, kept in a file between sessions. If the file cannot be used, there is no
- * history.
- */
-export class History {
-  readonly #path: string;
-  #isWritable = true;
-
-  constructor(path: string = statePath('history')) {
-    this.#path = path;
-  }
-
-  /** The latest lines, newest first, as readline expects them. */
-  load(): string[] {
-    const lines = readOptionalFile(this.#path).split('\n').filter(Boolean);
-    return lines.slice(-MAX_HISTORY_LINES).reverse();
-  }
-
-  /** Appends a line, unless it contains a password. The file is owner-only, since lines contain stored values. */
-  add(line: string): void {
-    if (!this.#isWritable || line.trim() === '' || /password/i.test(line)) return;
-    try {
-      mkdirSync(dirname(this.#path), { recursive: true, mode: 0o700 });
-      appendFileSync(this.#path, `${line}\n`, { mode: 0o600 });
-    } catch {
-      this.#isWritable = false;
-    }
   }
 }

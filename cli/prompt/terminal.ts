@@ -7,8 +7,6 @@ export interface LineHandler {
   /** Printed on Ctrl-C at an empty line, to explain how to exit. If unset, that Ctrl-C exits. */
   readonly hint?: string;
   complete(line: string): Completion | Promise<Completion>;
-  /** Called as soon as a line is entered, even if it is queued. */
-  onTyped?(line: string): void;
   /** Executes a line. Resolves with false to exit. */
   run(line: string): Promise<boolean>;
   /** Interrupts the running command. Returns false if it cannot be interrupted, and the terminal then exits. */
@@ -52,7 +50,6 @@ export class Terminal {
     });
     this.#readline.on('SIGINT', () => this.#interrupt());
     this.#readline.on('line', line => {
-      this.#handler.onTyped?.(line);
       this.#queuedLines.push(line);
       this.#wake();
     });

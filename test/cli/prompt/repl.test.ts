@@ -5,7 +5,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { loadClientCommands } from '../../../cli/program/client-commands.ts';
-import { complete, History } from '../../../cli/prompt/repl.ts';
+import { History } from '../../../cli/prompt/history.ts';
+import { complete } from '../../../cli/prompt/repl.ts';
 import { connect } from '../../../client/client.ts';
 import type { RunningNode } from '../../../src/node/options.ts';
 import { eventually } from '../../shared/cluster.ts';
@@ -170,15 +171,18 @@ describe(
       expect(await complete(client, commands, 'get /a'), 'no node, no keys').to.deep.equal([[], '/a']);
     });
 
-    it('the history file is readable only by its owner, and the prompt works without a history file', () => {
+    it('the history file is readable only by its owner, and the prompt works without a history file', async () => {
+      const isSecret = async () => false;
       const path = join(directory, 'state', 'raftline', 'history');
-      const history = new History(path);
+      const history = new History(isSecret, path);
       expect(history.load()).to.deep.equal([]);
       for (const line of ['get /a', '  ', 'set /b "x y"']) history.add(line);
-      expect(new History(path).load()).to.deep.equal(['set /b "x y"', 'get /a']);
+      await history.flush();
+      expect(new History(isSecret, path).load()).to.deep.equal(['set /b "x y"', 'get /a']);
       expect(statSync(path).mode & 0o777).to.equal(0o600);
-      const unwritable = new History(join(path, 'below a file'));
+      const unwritable = new History(isSecret, join(path, 'below a file'));
       unwritable.add('get /a');
+      await unwritable.flush();
       expect(unwritable.load()).to.deep.equal([]);
     });
   }),
