@@ -2,6 +2,8 @@ import { isUtf8 } from 'node:buffer';
 import { fstatSync } from 'node:fs';
 import type { Client, ClientError, Fields } from '../../client/client.ts';
 import type { Entry, PageReply, SetReply } from '../../client/results.ts';
+import { secretsInValue } from '../../src/config/ciphertext.ts';
+import { findUndecrypted } from '../../src/config/read-findings.ts';
 import { decodeTextFile } from '../../src/files/text-file.ts';
 import { describeJsonFault } from '../../src/text/json-fault.ts';
 import { decodeBinaryValue, encodeBinaryValue, MAX_BINARY_VALUE_BYTES } from '../../src/wire/binary-value.ts';
@@ -32,6 +34,7 @@ import {
   quoteIfNeeded,
   write,
 } from '../program/output.ts';
+import { findingPrinter } from '../program/warnings.ts';
 import { strippedQuotesHint } from '../program/windows.ts';
 import { IDENTITY_FLAG, identityOf } from './identity.ts';
 import { containsName, directoryPrefix } from './prefix.ts';
@@ -96,6 +99,8 @@ A binary value is printed as a data URL. --bytes writes the original bytes that 
       return reportNoResult(invocation, `get ${quoteIfNeeded(key)} at ${client.address}: ${notFoundMessage}`);
     }
     if (json) return 0;
+    if (identity === undefined && !invocation.flags.quiet)
+      findingPrinter('get')(findUndecrypted(secretsInValue(key, entry.value)));
     if (bytes) await write(decodeBinaryValue(String(value)));
     else await (raw ? write(String(value)) : print(String(value)));
     return 0;

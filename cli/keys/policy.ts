@@ -1,5 +1,7 @@
+import { isDeepStrictEqual } from 'node:util';
 import type { Client } from '../../client/client.ts';
 import type { Policy, PolicyChange } from '../../client/recipes/policies.ts';
+import { reviewRecipients } from '../../src/config/recipient-rules.ts';
 import { readSmallFile } from '../../src/files/small-file.ts';
 import { decodeTextFile } from '../../src/files/text-file.ts';
 import { checkSchemaText } from '../../src/schema/schema-text.ts';
@@ -24,6 +26,7 @@ import {
 } from '../program/command-context.ts';
 import { type Flag, type Invocation, UsageError } from '../program/command-spec.ts';
 import { formatCount, print, printError, printTable, quoteIfNeeded } from '../program/output.ts';
+import { findingPrinter } from '../program/warnings.ts';
 import { containsName, keyPrefix } from './prefix.ts';
 
 const SETTING_FLAGS: Readonly<Record<string, Flag>> = {
@@ -109,7 +112,7 @@ reject plain text. Keys that are still plain are reported and left unchanged. --
   raftline policy set /production/ --schema schema.json
   raftline policy set /canary/ --schema schema.json --partial
   raftline policy set /production/ --sensitive 'db/password,tls/*'
-  raftline policy set /production/ --encrypt '*/password' --recipient age1…
+  raftline policy set /production/ --encrypt '*password*,*PASSWORD*' --recipient age1…
   raftline policy list
   raftline policy purge /production/old/`,
     flags: { ...SETTING_FLAGS, yes: { type: 'boolean', about: 'allow policy purge for the whole store' } },
@@ -223,7 +226,7 @@ function describeRemovedGlobs(prefix: string, before: readonly Policy[], after: 
   });
 }
 
-/** Changes the policy of a prefix, and says if that has discarded versions or removed globs. */
+/** Changes the policy of a prefix, and says if that has discarded versions, or removed globs or recipients. */
 async function notingLosses<Reply>(
   invocation: Invocation,
   client: Client,
@@ -239,6 +242,9 @@ async function notingLosses<Reply>(
     ...describeRemovedGlobs(prefix, before, after),
   ])
     if (loss !== undefined) printNote(invocation, `policy ${invocation.args[0]}: ${loss}`);
+  const [old, current] = [before, after].map(policies => policies.find(policy => policy.prefix === prefix));
+  if (!isDeepStrictEqual(old?.recipients, current?.recipients))
+    findingPrinter(`policy ${invocation.args[0]}`)(reviewRecipients(prefix, before, after));
   return reply;
 }
 

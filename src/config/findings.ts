@@ -1,12 +1,13 @@
 /* A finding is something that succeeds but is probably not what the user wants. It is data until it is reported. */
 import { PLAN_DESCRIBERS, type PlanFinding } from './plan-findings.ts';
 import { READ_DESCRIBERS, type ReadFinding } from './read-findings.ts';
+import { RECIPIENT_DESCRIBERS, type RecipientFinding } from './recipient-rules.ts';
 import type { Audience, Describers } from './wording.ts';
 
 /** Every finding has a `code` and the `keys` that it concerns. Its other members are facts, and never values. */
-export type Finding = ReadFinding | PlanFinding;
+export type Finding = ReadFinding | PlanFinding | RecipientFinding;
 
-const DESCRIBERS: Describers<Finding> = { ...READ_DESCRIBERS, ...PLAN_DESCRIBERS };
+const DESCRIBERS: Describers<Finding> = { ...READ_DESCRIBERS, ...PLAN_DESCRIBERS, ...RECIPIENT_DESCRIBERS };
 
 export function describeFinding(finding: Finding, audience: Audience): string {
   const describe = DESCRIBERS[finding.code] as (finding: Finding, audience: Audience) => string;

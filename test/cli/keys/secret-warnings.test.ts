@@ -1,0 +1,52 @@
+import { generateHybridIdentity, identityToRecipient } from 'age-encryption';
+import { expect } from 'chai';
+import { generateKeyPair } from '../../../client/encryption/age.ts';
+import { long } from '../../shared/long.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
+
+// On real time, since a simulation does not wait for Web Crypto.
+describe('the warnings about secrets of get, set and policy set', function () {
+  this.timeout(60_000);
+  const cluster = TestCluster.forSuite({ nodes: 1 });
+  let first: string;
+  let second: string;
+
+  async function errorsOf(...args: string[]): Promise<string> {
+    const { status, err } = await cluster.run(...args);
+    expect(status, err).to.equal(0);
+    return err;
+  }
+  const setRecipients = (prefix: string, ...recipients: string[]) =>
+    errorsOf('policy', 'set', prefix, '--encrypt', '*/password', '--recipient', recipients.join(','));
+
+  before(async () => {
+    [first, second] = [(await generateKeyPair()).recipient, (await generateKeyPair()).recipient];
+  });
+
+  it('policy set names a recipient that it drops, and is quiet about one that it adds', async () => {
+    expect(await setRecipients('/dropped/', first)).to.equal('');
+    expect(await setRecipients('/dropped/', first, second)).to.equal('');
+    expect(await setRecipients('/dropped/', second)).to.include(
+      `raftline: policy set: warning: new values in "/dropped/" are no longer encrypted for ${first};`,
+    );
+  });
+
+  long.it(
+    'policy set warns of mixed kinds of recipients when it sets them, and not at later changes',
+    async () => {
+      const postQuantum = await identityToRecipient(await generateHybridIdentity());
+      expect(await setRecipients('/mixed/', postQuantum)).to.equal('');
+      expect(await setRecipients('/mixed/', postQuantum, first)).to.include('both post-quantum and classic');
+      expect(await errorsOf('policy', 'set', '/mixed/', '--keep-versions', '2')).to.equal('');
+    },
+  );
+
+  it('get warns that it prints ciphertext, unless it is quiet', async () => {
+    await setRecipients('/read/', first);
+    await errorsOf('set', '/read/db/password', 'hunter2');
+    expect(await errorsOf('get', '/read/db/password')).to.match(
+      /get: warning: .*"\/read\/db\/password".*--identity/,
+    );
+    expect(await errorsOf('get', '/read/db/password', '--quiet')).to.equal('');
+  });
+});
