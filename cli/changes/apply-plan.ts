@@ -95,7 +95,7 @@ export async function applyPlan(
   const options = signal === undefined ? {} : { signal };
   const target = baseOf(sides.target.keys);
   const summary = `${quoteIfNeeded(target)}: ${summarise(plan.differences)}`;
-  await printDiff(command, invocation, policies, plan, [sides.target, sides.source]);
+  await printDiff(command, invocation, client, policies, plan, [sides.target, sides.source]);
   // Print the warnings after the diff, so that a long diff cannot scroll them out of sight.
   const names = [...new Set([baseOf(sides.source.keys), target])]
     .map(name => quoteIfNeeded(name))

@@ -1,11 +1,13 @@
 import { createHash } from 'node:crypto';
-import type { Diff, Difference, KeySelection } from '../../client/client.ts';
+import type { Client, Diff, Difference, KeySelection } from '../../client/client.ts';
 import { baseOf } from '../../client/recipes/key-selection.ts';
+import type { TextChange } from '../../src/config/outline-changes.ts';
 import { decodeBinaryValue, isDataUrl } from '../../src/wire/binary-value.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 import type { Invocation } from '../program/command-spec.ts';
 import { colourise, formatCount, print, printError, quoteIfNeeded } from '../program/output.ts';
 import { diffLines, needsLineDiff } from './line-diff.ts';
+import { describeOutlines, unchanged } from './outline-diff.ts';
 import type { ClusterPolicy } from './policies.ts';
 import { MASK, maskingOf } from './sensitive.ts';
 
@@ -23,23 +25,35 @@ const INDENT = '    ';
 export async function printDiff(
   command: string,
   invocation: Invocation,
+  client: Client,
   policies: readonly ClusterPolicy[],
   { differences, leased }: Diff,
   [before, after]: readonly [Side, Side],
 ): Promise<void> {
   const { json, quiet, reveal } = invocation.flags;
   if (quiet) return;
-  const isMasked = maskingOf(reveal ? [] : policies);
+  const masking = maskingOf(reveal ? [] : policies);
+  // Mask both values if a policy marks the key as sensitive on either side.
+  const isMasked = (path: string, change: TextChange) =>
+    [before, after].some(({ keys }) => masking(baseOf(keys) + path, change.before, change.after));
+  const present = baseOf((after.note === undefined ? after : before).keys);
+  const read = async (path: string) => unchanged((await client.get(present + path)).value);
+  // Scripts get outlines as the keys that they are.
+  const described = process.stdout.isTTY && !json ? differences : [];
+  const outlines = await describeOutlines(new Map(described.map(change => [change.path, change])), {
+    read,
+    isMasked,
+  });
   if (differences.length > 0 && !json)
     await print(colourise('heading', `--- ${label(before)}\n+++ ${label(after)}`));
   for (const difference of differences) {
-    // Mask both values if a policy marks the key as sensitive on either side.
-    const masked = [before, after].some(({ keys }) =>
-      isMasked(baseOf(keys) + difference.path, difference.before, difference.after),
-    );
     const { type, path } = difference;
+    const masked = isMasked(path, difference);
+    const members = outlines.get(path);
     if (json) await print(JSON.stringify(masked ? { type, path, masked } : difference));
-    else await print(formatDifference(difference, path || baseOf(after.keys), masked).join('\n'));
+    else if (members === undefined)
+      await print(formatDifference(difference, path || baseOf(after.keys), masked).join('\n'));
+    else if (members.length > 0) await print(formatMembers(path, members).join('\n'));
   }
   const [example] = leased;
   if (example === undefined) return;
@@ -71,6 +85,12 @@ function formatDifference({ type, before, after }: Difference, name: string, isM
     return [colouriseBySign(`${heading}: ${values.map(formatValue).join(' -> ')}`)];
   const lines = diffLines(before ?? '', after ?? '').flatMap(hunk => [hunk.header, ...hunk.lines]);
   return [colouriseBySign(heading), ...lines.map(line => INDENT + colouriseBySign(escapeLine(line)))];
+}
+
+function formatMembers(path: string, members: readonly string[]): string[] {
+  const directory = path.slice(0, path.lastIndexOf('/') + 1);
+  const heading = `${SIGNS.changed} members${directory === '' ? '' : ` of ${quoteIfNeeded(directory)}`}`;
+  return [heading, ...members.map(line => INDENT + escapeInvisible(line))];
 }
 
 function formatValue(value: string): string {

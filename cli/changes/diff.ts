@@ -51,6 +51,6 @@ async function compare(invocation: Invocation, { client, signal }: CommandContex
     return EXIT_TROUBLE;
   }
   const before = when === undefined ? { keys } : { keys, note: describePast(when) };
-  await printDiff('diff', invocation, await policiesOf(client), result, [before, { keys: other }]);
+  await printDiff('diff', invocation, client, await policiesOf(client), result, [before, { keys: other }]);
   return result.differences.length === 0 ? 0 : 1;
 }

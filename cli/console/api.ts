@@ -84,6 +84,9 @@ export interface PolicyView {
   readonly sensitive: readonly string[];
   readonly schema: string | undefined;
   readonly partial: true | undefined;
+  readonly encrypt: readonly string[];
+  readonly recipients: readonly string[];
+  readonly pinned: readonly string[];
   readonly hasLegacySchema: boolean;
   /** It has settings that the form cannot change, such as `encrypt`, so an empty form does not remove it. */
   readonly hasOtherSettings: boolean;
@@ -211,6 +214,8 @@ export interface KeyChange {
   readonly key: string;
   readonly type: 'added' | 'changed' | 'removed';
   readonly diff: Diff;
+  /** For an outline: lines that the page shows instead of `diff`. Empty if the other changes say it all. */
+  readonly members?: readonly string[] | undefined;
 }
 
 export interface HistoryEntry extends KeyChange {

@@ -2,13 +2,16 @@ import type { Client, HistoryEvent } from '../../client/client.ts';
 import { plannerOf } from '../../client/config/copy.ts';
 import { describeKey } from '../../client/config/reader.ts';
 import { mayHoldCiphertext } from '../../src/config/ciphertext.ts';
+import { hasOutlineName } from '../../src/config/outline-changes.ts';
 import { describePosition, findJsonFault } from '../../src/text/json-fault.ts';
 import { encodeBinaryValue } from '../../src/wire/binary-value.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { isLargeValue } from '../../src/wire/fields.ts';
 import { truncateText } from '../../src/wire/text.ts';
+import { describeOutlines } from '../changes/outline-diff.ts';
 import { policiesOf } from '../changes/policies.ts';
+import type { Masking } from '../changes/sensitive.ts';
 import { findViolations } from '../changes/violations.ts';
 import { reportHealth } from '../cluster/status.ts';
 import { keyPrefix } from '../keys/prefix.ts';
@@ -92,12 +95,14 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
       const fields = { prefix, depth: 1, values: true, limit: MAX_CHILDREN };
       const { entries = [], next } = await contextOf(currentClient()).request('list', fields);
       const isMasked = await sensitivity();
-      const children = entries.map(({ key, value, lease }) => ({
-        path: key,
-        isPrefix: value === null,
-        preview: value === null || isMasked(key, value) ? null : previewOf(value),
-        isLeased: lease !== undefined,
-      }));
+      const children = entries
+        .filter(({ key }) => !hasOutlineName(key))
+        .map(({ key, value, lease }) => ({
+          path: key,
+          isPrefix: value === null,
+          preview: value === null || isMasked(key, value) ? null : previewOf(value),
+          isLeased: lease !== undefined,
+        }));
       return { children, hasMore: next !== null };
     },
 
@@ -109,12 +114,15 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
       const events = await latestEvents(currentClient(), target, limit + 1);
       const isMasked = await sensitivity();
       const listedDiff = listedDiffs();
+      const outlines = target.isPrefix
+        ? await outlinesByRevision(currentClient(), events, isMasked)
+        : undefined;
       const entries = events.slice(0, limit).map((event): HistoryEntry => {
         const { key, rev, time, user, message } = event;
         const type = event.type === 'remove' ? 'removed' : event.version === 1 ? 'added' : 'changed';
         const change = changeOf(event);
         const diff = listedDiff(change, isMasked(key, change.before, change.after));
-        return { key, rev, time, user, message, type, diff };
+        return { key, rev, time, user, message, type, diff, members: outlines?.get(rev)?.get(key) };
       });
       return { entries, hasMore: events.length > limit };
     },
@@ -192,6 +200,31 @@ function writeOptions(mod: number, message: string) {
 
 function changeOf(event: HistoryEvent): ValueChange {
   return { before: event.prev?.value ?? null, after: event.type === 'set' ? event.value : null };
+}
+
+/** Describes the outlines that each revision has changed, with the values of that revision. */
+async function outlinesByRevision(
+  client: Client,
+  events: readonly HistoryEvent[],
+  isMasked: Masking,
+): Promise<Map<number, Map<string, string[]>>> {
+  const described = new Map<number, Map<string, string[]>>();
+  for (const { rev } of events.filter(({ key }) => hasOutlineName(key))) {
+    if (described.has(rev)) continue;
+    const changes = events
+      .filter(event => event.rev === rev)
+      .map(event => [event.key, changeOf(event)] as const);
+    const outlines = await describeOutlines(new Map(changes), {
+      // `events` may have only some of the changes of its oldest revision.
+      read: async key => ({
+        before: (await client.getAt(key, rev - 1)).value,
+        after: (await client.getAt(key, rev)).value,
+      }),
+      isMasked: (key, { before, after }) => isMasked(key, before, after),
+    });
+    described.set(rev, outlines);
+  }
+  return described;
 }
 
 /**

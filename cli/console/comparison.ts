@@ -3,6 +3,7 @@ import { compareStates } from '../../client/recipes/diff.ts';
 import type { KeySelection } from '../../client/recipes/key-selection.ts';
 import { type KeyState, readPastState, readState } from '../../client/recipes/key-state.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
+import { describeOutlines, unchanged } from '../changes/outline-diff.ts';
 import { keyPrefix } from '../keys/prefix.ts';
 import { contextOf } from '../program/library.ts';
 import type { Comparison, Diff, Sides } from './api.ts';
@@ -19,10 +20,15 @@ export async function compare(client: Client, request: Sides): Promise<Compariso
   const sides = { from, fromRev: before.rev, to, toRev: after.rev };
   const isMasked = await maskingOf(client, sides);
   const listedDiff = listedDiffs();
+  const outlines = await describeOutlines(new Map(differences.map(change => [change.path, change])), {
+    read: async path => unchanged(after.entries.get(path)?.value),
+    isMasked,
+  });
   const changes = differences.slice(0, MAX_LISTED_DIFFERENCES).map(difference => ({
     key: difference.path,
     type: difference.type,
     diff: listedDiff(difference, isMasked(difference.path, difference)),
+    members: outlines.get(difference.path),
   }));
   return {
     sides,

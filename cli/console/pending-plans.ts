@@ -5,6 +5,7 @@ import { hasCode } from '../../client/errors.ts';
 import { describeFindings } from '../../src/config/findings.ts';
 import { RaftlineError, rejectRequest } from '../../src/wire/errors.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
+import { describeOutlines, unchanged } from '../changes/outline-diff.ts';
 import { policiesOf } from '../changes/policies.ts';
 import { findViolations, plannedWritesOf } from '../changes/violations.ts';
 import { formatCount } from '../program/output.ts';
@@ -40,10 +41,15 @@ export class PendingPlans {
     for (const oldId of [...this.#plans.keys()].slice(0, -MAX_PLANS)) this.#plans.delete(oldId);
     const { isMasked, exposedCount, maskedWrites } = await this.#masksOf(located);
     const listedDiff = listedDiffs();
+    const outlines = await describeOutlines(new Map(plan.differences.map(change => [change.path, change])), {
+      read: async path => unchanged((await this.#currentClient().get(target + path)).value),
+      isMasked: (path, change) => isMasked({ path, ...change }),
+    });
     const changes = plan.differences.map(difference => ({
       key: keyOf(target, difference),
       type: difference.type,
       diff: listedDiff(difference, isMasked(difference)),
+      members: outlines.get(difference.path),
     }));
     return {
       plan: id,
@@ -81,7 +87,7 @@ export class PendingPlans {
   async #masksOf({ plan, target, source }: LocatedPlan) {
     const masking = await readMasking(this.#currentClient());
     // Mask both values if a policy marks the key as sensitive on either side.
-    const isMasked = ({ path, before, after }: Difference) =>
+    const isMasked = ({ path, before, after }: Pick<Difference, 'path' | 'before' | 'after'>) =>
       [...new Set([target, source])].some(base => masking(base + path, before, after));
     const masked = plan.differences.filter(isMasked);
     const exposed = masked.filter(

@@ -29,12 +29,16 @@ function isBlank(edited: Policy): boolean {
 
 export function viewOf(policy: Policy): PolicyView {
   const { prefix, keepVersions, sensitive = [], schema, legacySchema = false, partial } = policy;
+  const { encrypt = [], recipients = [], pinned = [] } = policy;
   return {
     prefix,
     keepVersions,
     sensitive,
     schema,
     partial,
+    encrypt,
+    recipients,
+    pinned,
     hasLegacySchema: legacySchema,
     hasOtherSettings: otherSettingsOf(policy).length > 0,
     etag: etagOf(policy),

@@ -47,7 +47,9 @@ interface KeyChangeViewProps extends Pick<DiffViewProps, 'load'> {
 }
 
 /** The diff of one of several keys, under its name. */
-export function KeyChangeView({ change: { key, type, diff }, href, load }: KeyChangeViewProps) {
+export function KeyChangeView({ change: { key, type, diff, members }, href, load }: KeyChangeViewProps) {
+  if (members !== undefined)
+    return <MembersView directory={key.slice(0, key.lastIndexOf('/') + 1)} members={members} />;
   const name = <KeyName path={key} />;
   return (
     <div>
@@ -56,6 +58,27 @@ export function KeyChangeView({ change: { key, type, diff }, href, load }: KeyCh
         {href === undefined ? name : <a href={href}>{name}</a>}
       </p>
       <DiffView diff={diff} load={load} />
+    </div>
+  );
+}
+
+/** A changed outline, as the members whose type or name it changes. */
+function MembersView({ directory, members }: { directory: string; members: readonly string[] }) {
+  if (members.length === 0) return null;
+  return (
+    <div>
+      <p class="change-head">
+        <span class="tag changed">members</span>
+        {directory !== '' && <KeyName path={directory} />}
+      </p>
+      <div class="diff">
+        {members.map((member, index) => (
+          <div key={index} class="diff-line">
+            <span class="sign">~</span>
+            <span>{escapeInvisible(member)}</span>
+          </div>
+        ))}
+      </div>
     </div>
   );
 }

@@ -1,4 +1,5 @@
 import { useEffect, useState } from 'preact/hooks';
+import { hasOutlineName } from '../../../src/config/outline-changes.ts';
 import { hasPrefix } from '../../../src/wire/binary-key.ts';
 import type { Target } from '../api.ts';
 import { KeyTree } from '../key-tree.ts';
@@ -37,7 +38,7 @@ export function useFullReload(reload: () => void): void {
 }
 
 /**
- * The names of the readable keys, kept current. A hidden tab closes its stream, because a browser opens only six
+ * The names of the readable keys other than outlines, kept current. A hidden tab closes its stream, because a browser opens only six
  * connections to a server.
  */
 export function useLiveKeys(roots: readonly string[] | undefined, isVisible: boolean) {
@@ -49,14 +50,14 @@ export function useLiveKeys(roots: readonly string[] | undefined, isVisible: boo
     const follow = async () => {
       const pages: (readonly string[])[] = [];
       for await (const event of readKeyFeed(controller.signal)) {
-        if (event.type === 'keys') pages.push(event.keys);
+        if (event.type === 'keys') pages.push(event.keys.filter(key => !hasOutlineName(key)));
         else if (event.type === 'error') setError(event.message);
         else if (event.type === 'listed') {
           setTree(new KeyTree(pages.splice(0).flat()));
           setError(undefined);
           invalidate();
         } else {
-          setTree(last => last?.withChanges(event.changes));
+          setTree(last => last?.withChanges(event.changes.filter(([key]) => !hasOutlineName(key))));
           invalidate(event.changes.map(([key]) => key));
         }
       }

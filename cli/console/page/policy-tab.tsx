@@ -1,4 +1,5 @@
 import { useState } from 'preact/hooks';
+import { escapeInvisible, truncateText } from '../../../src/wire/text.ts';
 import type { PolicyEdit, PolicyTexts, PolicyView } from '../api.ts';
 import { policyTextsOf } from '../policy-texts.ts';
 import { isCovered, useConsole } from './context.ts';
@@ -10,6 +11,8 @@ import { usePrefixDraft } from './prefix-drafts.ts';
 import { linkTo } from './routes.ts';
 import { ValueField } from './value-field.tsx';
 
+/** The length of a classic recipient. A post-quantum one is shortened. */
+const MAX_RECIPIENT_CHARS = 62;
 const SETTINGS = Object.keys(SETTING_LABELS) as (keyof PolicyTexts)[];
 
 /** The policy of exactly this prefix, and links to those above and below it. */
@@ -51,11 +54,13 @@ export function PolicyList({ policies }: { policies: readonly PolicyView[] }) {
   );
 }
 
-function summarise({ keepVersions, schema, sensitive }: PolicyView): string {
+function summarise({ keepVersions, schema, sensitive, encrypt, pinned }: PolicyView): string {
   const rules = [
     keepVersions !== undefined && `keeps ${formatCount(keepVersions, 'version')}`,
     schema !== undefined && 'validates values',
     sensitive.length > 0 && 'masks sensitive values',
+    encrypt.length > 0 && 'encrypts values',
+    pinned.length > 0 && 'pins keys',
   ];
   return rules.filter(Boolean).join(', ') || 'no rules';
 }
@@ -68,6 +73,49 @@ function Violations({ prefix }: { prefix: string }) {
     <>
       <ErrorNotice error={error} />
       <Remarks tone="warning" heading={heading} remarks={data?.violations ?? []} />
+    </>
+  );
+}
+
+const COMMAND_LINE_SETTINGS = [
+  {
+    name: 'encrypt',
+    label: 'Encrypted keys',
+    flag: '--encrypt',
+    about: 'Clients encrypt their values, and nodes reject plain text.',
+  },
+  {
+    name: 'recipients',
+    label: 'Recipients',
+    flag: '--recipient',
+    about: 'The public keys for which values are encrypted.',
+  },
+  { name: 'pinned', label: 'Pinned keys', flag: '--pinned', about: 'A promotion never overwrites them.' },
+] as const;
+
+/** The lists that the form shows, but cannot change. */
+function CommandLineSettings({ policy }: { policy: PolicyView }) {
+  return (
+    <>
+      {COMMAND_LINE_SETTINGS.filter(({ name }) => policy[name].length > 0).map(
+        ({ name, label, flag, about }) => (
+          <section key={name} class="field" aria-label={label}>
+            {label}
+            <ul class="patterns">
+              {policy[name].map(item => (
+                <li key={item}>
+                  <code>
+                    {escapeInvisible(name === 'recipients' ? truncateText(item, MAX_RECIPIENT_CHARS) : item)}
+                  </code>
+                </li>
+              ))}
+            </ul>
+            <small>
+              {about} Change the list with <code>raftline policy set {flag}</code>.
+            </small>
+          </section>
+        ),
+      )}
     </>
   );
 }
@@ -145,6 +193,7 @@ function PolicyForm({ prefix, policy }: { prefix: string; policy: PolicyView | u
           masked, not encrypted.
         </small>
       </label>
+      {policy !== undefined && <CommandLineSettings policy={policy} />}
       <div class="field schema">
         {SETTING_LABELS.schema}
         <ValueField

@@ -5,6 +5,7 @@ import type { Browser, Page } from 'playwright-core';
 import { ConsoleServer } from '../../../cli/console/server.ts';
 import { KEPT_VALUE } from '../../../cli/files/settings.ts';
 import type { Client } from '../../../client/client.ts';
+import { generateKeyPair } from '../../../client/encryption/age.ts';
 import { CHROMIUM, NO_BROWSER, openBrowser, openPage, stallRequest } from '../../lab/web/browser.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { clientAs, logIn, PASSWORD } from '../../shared/features.ts';
@@ -107,6 +108,23 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
       await eventually('the write is announced', () => page.evaluate('wasAnnounced'));
     };
   }
+
+  it('outlines are shown as members and not as keys, and a policy shows what it encrypts and pins', async () => {
+    const recipients = [(await generateKeyPair()).recipient];
+    await admin.setPolicy('/exact/', { encrypt: ['*password*'], recipients, pinned: ['db/host'] });
+    await set('/exact/port', '80');
+    await set('/exact/.raftline-outline', '{"port":"number"}');
+    await set('/exact/.raftline-outline', '{"port":"string"}');
+    await open('prefix', '/exact/', '&history');
+    await shows('port: 80 → "80"');
+    await row('/exact/port').waitFor();
+    expect(await row('/exact/.raftline-outline').count()).to.equal(0);
+    await open('prefix', '/exact/', '&policy');
+    await page.getByRole('region', { name: 'Encrypted keys' }).getByText('*password*').waitFor();
+    await page.getByRole('region', { name: 'Pinned keys' }).getByText('db/host').waitFor();
+    await admin.removePolicy('/exact/');
+    await admin.remove({ prefix: '/exact/' });
+  });
 
   it('a key can be found, edited, reviewed and saved with the keyboard alone', async () => {
     await set('/keyboard/pageSize', '20');

@@ -1,0 +1,117 @@
+/* What a change of an outline means to a user: the members whose type or name changes. */
+import {
+  directoryOutlinedBy,
+  type Member,
+  type MemberType,
+  type Outline,
+  parseOutline,
+  recordedOrderOf,
+} from '../document/outline.ts';
+import { parseJson } from '../wire/json.ts';
+import { byCodePoint } from '../wire/key-order.ts';
+import { truncateText } from '../wire/text.ts';
+
+/** Null means that the key does not exist. */
+export interface TextChange {
+  readonly before: string | null;
+  readonly after: string | null;
+}
+
+/** The value of a member before and after the change; undefined if it is unknown or must not be shown. */
+export type MemberTexts = (key: string) => TextChange | undefined;
+
+const MAX_VALUE_CHARS = 40;
+
+/** Whether a key has the name of an outline, and so is no setting of its own. */
+export function hasOutlineName(key: string): boolean {
+  return directoryOutlinedBy(key) !== undefined;
+}
+
+export class OutlineChange {
+  /** What the keys of the members begin with. */
+  readonly directory: string;
+  readonly #before: Outline;
+  readonly #after: Outline;
+  /** The paths whose type or name differs, or that only one outline lists. */
+  readonly #paths: readonly string[];
+
+  private constructor(directory: string, before: Outline, after: Outline) {
+    this.directory = directory;
+    this.#before = before;
+    this.#after = after;
+    this.#paths = [...new Set([...before.keys(), ...after.keys()])].sort(byCodePoint).filter(path => {
+      const [old, current] = [before.get(path), after.get(path)];
+      return old?.type !== current?.type || old?.name !== current?.name;
+    });
+  }
+
+  /** Undefined unless the key holds an outline wherever it exists. */
+  static of(key: string, change: TextChange): OutlineChange | undefined {
+    const directory = directoryOutlinedBy(key);
+    if (directory === undefined) return undefined;
+    const [before, after] = [change.before, change.after].map(text =>
+      text === null ? new Map() : parseOutline(text),
+    );
+    return before && after && new OutlineChange(directory, before, after);
+  }
+
+  /** The keys whose values `describe` asks for. */
+  get memberKeys(): string[] {
+    return this.#paths.map(path => this.directory + path);
+  }
+
+  /** Lines such as `port: 80 → "80"`. A member is left out if its own key shows all that has changed. */
+  describe(textsOf: MemberTexts): string[] {
+    const lines = this.#paths.flatMap(
+      path => this.#describeMember(path, textsOf(this.directory + path)) ?? [],
+    );
+    const [oldOrder = [], order = []] = [this.#before, this.#after].map(outline =>
+      recordedOrderOf(outline.values()),
+    );
+    const [oldNames, names] = [new Set(oldOrder), new Set(order)];
+    const isReordered =
+      order.length > 0 && oldOrder.length === 0
+        ? true
+        : JSON.stringify(oldOrder.filter(name => names.has(name))) !==
+          JSON.stringify(order.filter(name => oldNames.has(name)));
+    if (isReordered) lines.push(`(order: ${truncateText(order.join(', '), 5 * MAX_VALUE_CHARS)})`);
+    else if (oldOrder.length > 0 && order.length === 0 && this.#after.size > 0)
+      lines.push('(order: sorted by name)');
+    return lines;
+  }
+
+  #describeMember(path: string, texts: TextChange | undefined): string | undefined {
+    const [old, current] = [this.#before.get(path), this.#after.get(path)];
+    const isTypeSwitched = texts === undefined && old !== undefined && current !== undefined;
+    if (!isTypeSwitched && isEvident(path, old, texts?.before) && isEvident(path, current, texts?.after))
+      return undefined;
+    const [oldName, name] = [old?.name ?? path, current?.name ?? path];
+    const [from, to] = [formatMember(old, texts?.before), formatMember(current, texts?.after)];
+    if (from === undefined) return `${name}: ${to}`;
+    if (to === undefined) return `${oldName}: ${from} → (removed)`;
+    return oldName === name ? `${name}: ${from} → ${to}` : `${oldName}: ${from} → ${name}: ${to}`;
+  }
+}
+
+/** Whether a reader would guess a member's name from its path, and its type from its text. */
+function isEvident(path: string, member: Member | undefined, text: string | null | undefined): boolean {
+  if (member === undefined) return true;
+  if (member.name !== path || member.type === 'null') return false;
+  return typeof text !== 'string' || member.type === 'yaml' || member.type === guessType(text);
+}
+
+function guessType(text: string): MemberType {
+  const value = parseJson(text);
+  if (Array.isArray(value)) return 'array';
+  if (value === null) return 'null';
+  const type = typeof value;
+  return type === 'number' || type === 'boolean' || type === 'object' ? type : 'string';
+}
+
+/** Undefined if there is no such member. */
+function formatMember(member: Member | undefined, text: string | null | undefined): string | undefined {
+  if (member?.type === 'null') return 'null';
+  if (typeof text !== 'string') return member && `(${member.type})`;
+  const shown = truncateText(text, MAX_VALUE_CHARS);
+  return (member?.type ?? guessType(text)) === 'string' ? JSON.stringify(shown) : shown;
+}
