@@ -6,6 +6,8 @@ import { type ConfigDocument, SettingsError } from './tree.ts';
 /** The tokens of valid TOML, except spaces: a comment, the four kinds of string, bare text, or punctuation. */
 const TOKEN =
   /#[^\n]*|"""(?:[^\\]|\\.)*?"{3,5}|'''.*?'{3,5}|"(?:[^"\\]|\\.)*"|'[^']*'|[\w+.:-]+(?: \d[\w+.:-]*)?|[=,[\]{}\n]/gs;
+/** A time without a date is a string. Unquoted, YAML 1.1 would read it as a number in base 60. */
+const LOCAL_TIME = /^\d\d:/;
 
 /**
  * The TOML library loses the original spelling of numbers and dates, and returns objects, which reorder names such as
@@ -48,7 +50,10 @@ function protectSpellings(text: string): { copy: string; spellings: string[] } {
 function toNode(value: unknown, spellings: readonly string[], depth: number): ConfigNode {
   checkDepth(depth);
   if (typeof value === 'string') return value;
-  if (typeof value === 'number') return plainScalar(spellings[value] ?? '');
+  if (typeof value === 'number') {
+    const spelling = spellings[value] ?? '';
+    return LOCAL_TIME.test(spelling) ? spelling : plainScalar(spelling);
+  }
   if (Array.isArray(value)) return value.map(item => toNode(item, spellings, depth + 1));
   return new Map(
     Object.entries(value as object).map(([name, child]) => [

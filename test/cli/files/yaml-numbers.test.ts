@@ -1,0 +1,66 @@
+import { spawnSync } from 'node:child_process';
+import { expect } from 'chai';
+import { parse as parseYaml } from 'yaml';
+import { long } from '../../shared/long.ts';
+import { simulated } from '../../shared/simulated.ts';
+import { skip } from '../../shared/skip.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
+
+const FILES = {
+  'a.json': {
+    text: '{"a":1e-05,"b":1.5e10,"c":-2E+3,"d":1.5e-7,"list":[1e3,{"x":1e3}],"texts":["1e3","17:45:00","1_0","0o7"]}',
+    value: {
+      a: 1e-5,
+      b: 1.5e10,
+      c: -2e3,
+      d: 1.5e-7,
+      list: [1e3, { x: 1e3 }],
+      texts: ['1e3', '17:45:00', '1_0', '0o7'],
+    },
+  },
+  'b.toml': {
+    text: 'a = 17:45:00\nb = 00:32:00.5\nc = +1e5\nd = 0o17\ne = 0xFF\nf = 5e+22\nlist = [17:45:00, 1e2]\n',
+    value: { a: '17:45:00', b: '00:32:00.5', c: 1e5, d: 15, e: 255, f: 5e22, list: ['17:45:00', 100] },
+  },
+};
+
+describe(
+  'the YAML export of an exact document',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest({ nodes: 1 });
+
+    async function exportOf(name: string, text: string): Promise<string> {
+      await cluster.run('import', cluster.write(name, text), '--prefix', `/${name}/`, '--exact');
+      return (await cluster.run('export', `/${name}/`, '--format', 'yaml')).out;
+    }
+
+    for (const [name, { text, value }] of Object.entries(FILES)) {
+      long.it(`has the values of ${name} in YAML 1.2, and imports as the same keys`, async () => {
+        const yaml = await exportOf(name, text);
+        expect(parseYaml(yaml, { logLevel: 'error' })).to.deep.equal(value);
+        const { rev } = await cluster.client().ping();
+        const imported = await cluster.run(
+          'import',
+          cluster.write('again.yaml', yaml),
+          '--prefix',
+          `/${name}/`,
+        );
+        expect(imported).to.include({ status: 0 });
+        expect(await cluster.client().ping()).to.include({ rev });
+      });
+
+      long.it(`has the values of ${name} for PyYAML`, async function () {
+        if (spawnSync('python3', ['-c', 'import yaml']).status !== 0) skip(this, 'needs python3 with PyYAML');
+        const script = 'import json, sys, yaml; json.dump(yaml.safe_load(sys.stdin), sys.stdout)';
+        const input = await exportOf(name, text);
+        const { stdout } = spawnSync('python3', ['-c', script], { input, encoding: 'utf8', timeout: 60_000 });
+        expect(JSON.parse(stdout)).to.deep.equal(value);
+      });
+    }
+
+    it('tags a number that YAML 1.1 would take for a string, but not a text that only looks like one', async () => {
+      await cluster.client().set('/a.json/commit', '4512e34');
+      expect(await exportOf('a.json', '{"rate":1e-05}')).to.equal('commit: 4512e34\nrate: !!float 1e-05\n');
+    });
+  }),
+);
