@@ -94,7 +94,7 @@ function endOfBrackets(path: readonly (string | number)[], start: number): numbe
  * by dots, as in `properties[hibernate.format_sql]`. Anything else keeps its slashes, such as `routes[/api/**]`.
  */
 export function restoreDots(name: string): string {
-  return name.replace(/(?<=.)\[[\w$-]+(?:\/[\w$-]+)+\]/g, brackets => brackets.replaceAll('/', '.'));
+  return name.replace(/(?<=[^/])\[[\w$-]+(?:\/[\w$-]+)+\]/g, brackets => brackets.replaceAll('/', '.'));
 }
 
 function suffixOf(step: string | number): string {

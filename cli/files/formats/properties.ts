@@ -1,4 +1,5 @@
 import { Properties } from 'properties-file/parser';
+import { restoreDots } from '../../../src/config/read-properties.ts';
 import type { ConfigMap } from '../../../src/document/tree.ts';
 import { lineAt } from '../../../src/text/json-fault.ts';
 import {
@@ -32,6 +33,10 @@ export function parse(text: string, options: ParseOptions): ConfigDocument[] {
     // Dots express nesting, as in `db.host`.
     const name = key.replaceAll('.', '/');
     if (root.has(name)) rejectDuplicate(line, key);
+    if (bracketsIn(restoreDots(name)) !== bracketsIn(key))
+      options.warn(
+        `line ${line} has a name in brackets that render will spell differently, because a key stores dots as slashes; import it from YAML with --exact`,
+      );
     if (UNESCAPED_WINDOWS_PATH.test(escapedValue))
       options.warn(`line ${line} has a Windows path that loses its backslashes, as in Java; write \\\\ or /`);
     root.set(name, value);
@@ -45,6 +50,10 @@ export function parse(text: string, options: ParseOptions): ConfigDocument[] {
   const hasAlternatives =
     merged.size < entries.length || entries.some(([name]) => name.startsWith('spring/config/activate/'));
   return hasAlternatives ? documents : [{ line: 1, root: merged }];
+}
+
+function bracketsIn(name: string): string | undefined {
+  return name.match(/\[[^\]]*\]/g)?.join('');
 }
 
 function parseNodes(text: string): Properties['nodes'] {

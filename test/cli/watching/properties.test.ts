@@ -1,0 +1,132 @@
+import { spawnSync } from 'node:child_process';
+import { readFileSync } from 'node:fs';
+import { fileURLToPath } from 'node:url';
+import { expect } from 'chai';
+import { long } from '../../shared/long.ts';
+import { simulated } from '../../shared/simulated.ts';
+import { skip } from '../../shared/skip.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
+
+const SPRING_DIRECTORY = fileURLToPath(new URL('../../../../test/cli/watching/spring/', import.meta.url));
+const TOOL_TIMEOUT_MS = 180_000;
+
+interface Case {
+  readonly rule: string;
+  /** The source files, lowest first. One that starts with `shop:` is YAML, and is imported exactly. */
+  readonly layers: readonly string[];
+  readonly rendered: string;
+}
+
+const CASES: readonly Case[] = [
+  {
+    rule: 'a logger keeps its children and its parents',
+    layers: [
+      'shop.levels.com.shop.db=DEBUG\nshop.levels.org=WARN',
+      'shop.levels.com.shop=INFO\nshop.levels.org.x=OFF',
+    ],
+    rendered:
+      'shop.levels.com.shop=INFO\nshop.levels.com.shop.db=DEBUG\nshop.levels.org=WARN\nshop.levels.org.x=OFF',
+  },
+  {
+    rule: 'a shorter list replaces the whole list',
+    layers: [
+      'shop.hosts[0]=a\nshop.hosts[1]=b\nshop.users[0].name=ann\nshop.users[0].roles[0]=admin\nshop.users[1].name=bob',
+      'shop.hosts[0]=x\nshop.users[0].name=eve',
+    ],
+    rendered: 'shop.hosts[0]=x\nshop.users[0].name=eve',
+  },
+  {
+    rule: 'items and a text with commas replace each other',
+    layers: ['shop.hosts[0]=a\nshop.hosts[1]=b\nshop.zones=p,q', 'shop.hosts=x,y\nshop.zones[0]=r'],
+    rendered: 'shop.hosts=x,y\nshop.zones[0]=r',
+  },
+  {
+    rule: 'a YAML list and items replace each other',
+    layers: [
+      'shop:\n  hosts: [a, b]',
+      'shop.hosts[0]=x\nshop.zones[0]=p\nshop.zones[1]=q',
+      'shop:\n  zones: [r]',
+    ],
+    rendered: 'shop.hosts[0]=x\nshop.zones[0]=r',
+  },
+  {
+    rule: 'a map with numbers as keys is merged',
+    layers: ['shop.errors[404]=gone', 'shop.errors[500]=oops'],
+    rendered: 'shop.errors[404]=gone\nshop.errors[500]=oops',
+  },
+  {
+    rule: 'a name in brackets is written as it was',
+    layers: [
+      'shop.routes[/api/**]=old\nshop.routes[/]=home\nshop.owners[/a/b].name=ann\nshop.levels[com.shop_x]=INFO',
+      'shop.routes[/api/**]=new\nshop.routes.[/web/**]=web',
+    ],
+    rendered:
+      'shop.levels[com.shop_x]=INFO\nshop.owners[/a/b].name=ann\nshop.routes[/]=home\nshop.routes[/api/**]=new\nshop.routes[/web/**]=web',
+  },
+  {
+    rule: 'a name with dots overrides the nested one',
+    layers: ['shop:\n  server: {port: 8080}', 'shop:\n  server.port: 9090'],
+    rendered: 'shop.server.port=9090',
+  },
+  {
+    rule: 'another spelling of a name overrides its value',
+    layers: ['shop.server.context-path=/old', 'shop.server.contextPath=/new'],
+    rendered: 'shop.server.context-path=/new\nshop.server.contextPath=/new',
+  },
+];
+
+describe(
+  'layers rendered as properties',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest({ nodes: 1 });
+
+    async function render({ layers }: Case, name: string): Promise<{ files: string[]; out: string }> {
+      const files: string[] = [];
+      const prefixes = layers.map((_, index) => `/${name}/${index}/`);
+      for (const [index, text] of layers.entries()) {
+        const isYaml = text.startsWith('shop:');
+        const file = cluster.write(`${name}-${index}.${isYaml ? 'yaml' : 'properties'}`, `${text}\n`);
+        const flags = ['--prefix', prefixes[index] as string, ...(isYaml ? ['--exact'] : [])];
+        expect(await cluster.run('import', file, ...flags)).to.include({ status: 0, err: '' });
+        files.push(file);
+      }
+      const { status, out, err } = await cluster.run('render', ...prefixes, '--format', 'properties');
+      expect({ status, err }).to.deep.equal({ status: 0, err: '' });
+      return { files, out };
+    }
+
+    for (const [index, example] of CASES.entries())
+      long.unless(index < 2)(example.rule, async () => {
+        expect((await render(example, 'app')).out).to.equal(`${example.rendered}\n`);
+      });
+
+    it('import warns of a name in brackets whose dots and slashes its key confuses', async () => {
+      const file = cluster.write('app.properties', 'types[text/html]=a\nroutes[/*.js]=b\nroutes[/api]=c\n');
+      const { status, err } = await cluster.run('import', file, '--prefix', '/app/');
+      expect({ status, lines: err.match(/line \d/g) }).to.deep.equal({
+        status: 0,
+        lines: ['line 1', 'line 2'],
+      });
+    });
+
+    long.it('Spring Boot binds the rendered file as it binds the source files', async function () {
+      this.timeout(3 * TOOL_TIMEOUT_MS);
+      const options = { cwd: SPRING_DIRECTORY, encoding: 'utf8', timeout: TOOL_TIMEOUT_MS } as const;
+      const classPathFile = cluster.path('class-path');
+      const mavenFlags = ['-q', '-B', 'dependency:build-classpath', `-Dmdep.outputFile=${classPathFile}`];
+      if (spawnSync('mvn', mavenFlags, options).status !== 0) skip(this, 'needs mvn, and Maven Central');
+      const [sources, rendered]: [string[], string[]] = [[], []];
+      for (const [index, example] of CASES.entries()) {
+        const { files, out } = await render(example, `app${index}`);
+        sources.push(files.join(','));
+        rendered.push(cluster.write(`rendered${index}.properties`, out));
+      }
+      const classPath = readFileSync(classPathFile, 'utf8');
+      const java = spawnSync('java', ['-cp', classPath, 'Bind.java', ...sources, ...rendered], options);
+      expect(java.status, java.stderr).to.equal(0);
+      const bound = java.stdout.trimEnd().split(/\r?\n/);
+      expect(bound).to.have.length(2 * CASES.length);
+      expect(bound.slice(CASES.length)).to.deep.equal(bound.slice(0, CASES.length));
+    });
+  }),
+);
