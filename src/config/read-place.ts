@@ -117,7 +117,8 @@ export class Place {
     let order: string[] = [];
     for (const site of this.#sites) {
       const { layer, directory } = site;
-      const { members = NO_MEMBERS, outline } = subtreeOf(site);
+      const { members, outline } = subtreeOf(site);
+      if (members === undefined) continue;
       const recorded = new Set(layer.orderOf(directory).filter(name => members.has(name)));
       if (recorded.size > 0) order = mergeOrders(order, [...recorded]);
       const names = [...members.keys()];
@@ -134,8 +135,6 @@ export class Place {
     return new Map(order.map(name => [name, new Place(sitesByName.get(name) as Site[])]));
   }
 }
-
-const NO_MEMBERS: ReadonlyMap<string, DocumentNode> = new Map();
 
 function subtreeOf({ layer, key, subtree }: Site): DocumentNode {
   return subtree ?? layer.subtreeAt(key);

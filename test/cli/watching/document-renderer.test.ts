@@ -83,6 +83,19 @@ describe(
       expect((await cluster.run('render', cluster.write('t', template))).out).to.equal('python routes/api');
     });
 
+    it('env drops what an exact null removes, and warns of a variable that the document lacks', async () => {
+      await write({ '/common/proxy/host': 'dev', '/common/db/host': 'old' });
+      await cluster.run('import', cluster.write('a.yaml', 'proxy: null\n'), '--prefix', '/prod/', '--exact');
+      const env = () => cluster.run('env', ...RENDER.slice(1));
+      expect(await env()).to.deep.equal({ status: 0, out: 'DB_HOST=old\n', err: '' });
+      await write({ '/canary/db': 'off' });
+      const { out, err } = await env();
+      expect(out).to.equal('DB_HOST=old\nDB=off\n');
+      expect(err).to.include(
+        'include "/common/db/host", which settings and render drop because of "/canary/db"',
+      );
+    });
+
     long.it('--watch rewrites the file, unless --check fails or all layers are empty', async () => {
       const [out, log] = [cluster.path('app.yml'), cluster.path('log')];
       const commands = ['--check', 'grep -qv bad "$RAFTLINE_FILE"', '--then', `cat "${out}" >> "${log}"`];

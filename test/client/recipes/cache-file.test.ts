@@ -122,6 +122,28 @@ describe(
       expect(await settingsInOutage()).to.deep.equal({ size: 0, name: 'second' });
     });
 
+    /** Writes the file as 0.6.0 did, without a list of invalid keys. So does every reader but `settings`. */
+    async function saveWithoutNotes(): Promise<void> {
+      await cluster.run('env', ...LAYERS, '--cache-file', cacheFile);
+    }
+
+    it('a file that does not list its invalid key is still updated', async () => {
+      await cluster.client().set('/prod/size', 'many');
+      await saveWithoutNotes();
+      await cluster.client().set('/prod/size', 'more');
+      await cluster.client().set('/prod/name', 'second');
+      await runOnce();
+      expect(await settingsInOutage()).to.deep.equal({ size: 0, name: 'second' });
+    });
+
+    it('a file that lists no invalid keys keeps a value that has since become invalid', async () => {
+      await cluster.client().set('/prod/size', '1');
+      await saveWithoutNotes();
+      await cluster.client().set('/prod/size', 'many');
+      await runOnce();
+      expect(await settingsInOutage()).to.include({ size: 1 });
+    });
+
     it('a cluster that comes back empty empties no file, of a running or a starting reader', async () => {
       await cluster.client().set('/prod/size', '1');
       const client = cluster.client();

@@ -1,0 +1,181 @@
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import { type Client, type ClientError, connect } from '../../../client/client.ts';
+import { encryptText, generateKeyPair } from '../../../client/encryption/age.ts';
+import { freeAddress } from '../../../tools/shared/free-ports.ts';
+import { eventually } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
+import { failureOf } from '../../shared/scripted-server.ts';
+import { skip } from '../../shared/skip.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
+import { collectProcessWarnings } from '../../shared/warnings.ts';
+
+const LAYERS = ['/common/', '/prod/'];
+
+// On real time, since a simulation does not wait for Web Crypto.
+describe('secrets in layers', function () {
+  this.timeout(60_000);
+  const cluster = TestCluster.forSuite({ nodes: 1 });
+  const warnings = collectProcessWarnings(/^RaftlineWarning: /);
+  let directory: string;
+  let identity: string;
+  /** A ciphertext of `ours`, and one that the identity cannot decrypt. */
+  let [ours, theirs] = ['', ''];
+  let writer: Client;
+  let reader: Client;
+
+  const write = (values: Record<string, string>) =>
+    writer.transaction(tx => {
+      for (const [key, value] of Object.entries(values)) tx.set(key, value);
+    });
+
+  before(async () => {
+    directory = mkdtempSync(join(tmpdir(), 'raftline-layers-'));
+    identity = join(directory, 'identity');
+    const { secretKey, recipient } = await generateKeyPair();
+    writeFileSync(identity, secretKey);
+    ours = await encryptText('ours', [recipient]);
+    theirs = await encryptText('theirs', [(await generateKeyPair()).recipient]);
+  });
+  beforeEach(() => {
+    warnings.length = 0;
+    [writer, reader] = [cluster.client(), connect(cluster.addresses, { identity })];
+  });
+  afterEach(async () => {
+    await reader.close();
+    const client = cluster.client();
+    await client.remove({ prefix: '/' });
+    await client.close();
+  });
+  after(() => rmSync(directory, { recursive: true }));
+
+  it('settings start despite a secret that is overridden or not read', async () => {
+    await write({ '/common/password': theirs, '/common/other': theirs, '/prod/password': ours });
+    await write({
+      '/common/db': JSON.stringify({ user: ours, password: theirs }),
+      '/prod/db/password': ours,
+    });
+    const settings = reader.settings(LAYERS, { password: '', db: { user: '', password: '' } });
+    await settings.$ready;
+    expect({ ...settings }).to.deep.equal({ password: 'ours', db: { user: 'ours', password: 'ours' } });
+    expect(warnings).to.deep.equal([]);
+  });
+
+  long.it('env and render start despite an overridden secret, and fail over one that they use', async () => {
+    await write({ '/common/password': theirs, '/prod/password': ours });
+    const run = (command: string, ...flags: string[]) =>
+      cluster.run(command, ...LAYERS, '--identity', identity, ...flags);
+    expect(await run('env')).to.deep.equal({ status: 0, out: 'PASSWORD=ours\n', err: '' });
+    expect(await run('render', '--format', 'yaml')).to.deep.equal({
+      status: 0,
+      out: 'password: ours\n',
+      err: '',
+    });
+    expect(await run('render', '--format', 'properties')).to.deep.equal({
+      status: 0,
+      out: 'password=ours\n',
+      err: '',
+    });
+    await writer.remove('/prod/password');
+    for (const { status, out, err } of [await run('env'), await run('render', '--format', 'json')]) {
+      expect({ status, out }).to.deep.equal({ status: 2, out: '' });
+      expect(err).to.include('"/common/password" cannot be decrypted');
+    }
+  });
+
+  long.it('render decrypts a secret that only the names of a schema bring into the document', async () => {
+    await write({ '/prod/a': 'x', '/prod/a/b': ours });
+    await writer.setPolicy('/prod/', { schema: { properties: { 'a/b': { type: 'string' } } } });
+    const { out } = await cluster.run('render', '/prod/', '--format', 'json', '--identity', identity);
+    await writer.removePolicy('/prod/');
+    expect(JSON.parse(out)).to.deep.equal({ a: 'x', 'a/b': 'ours' });
+  });
+
+  long.it('settings fail over a secret that they fall back to', async () => {
+    await write({ '/common/pin': theirs, '/prod/pin': 'not a number' });
+    const { message } = await failureOf<ClientError>(reader.settings(LAYERS, { pin: 0 }).$ready);
+    expect(message).to.include('"/common/pin" cannot be decrypted');
+  });
+
+  long.it(
+    'running settings decrypt a secret once its override is removed, and never show ciphertext',
+    async () => {
+      await write({ '/common/a': ours, '/common/b': theirs, '/prod/a': 'plain', '/prod/b': 'plain' });
+      const settings = reader.settings(LAYERS, { a: '', b: 'default' });
+      await settings.$ready;
+      const revisions: object[] = [];
+      settings.$onChange(() => revisions.push({ ...settings }));
+      await writer.remove({ prefix: '/prod/' });
+      await eventually('the removal arrives', () => revisions.length > 0 && warnings.length > 0);
+      expect(revisions).to.deep.equal([{ a: 'ours', b: 'default' }]);
+      expect(warnings.join()).to.include('"/common/b" cannot be decrypted');
+    },
+  );
+
+  long.it('a cache file has only ciphertext, and starts settings despite an unused secret', async () => {
+    await write({ '/common/password': theirs, '/prod/password': ours });
+    const [cacheFile, deadAddress] = [join(directory, 'cache'), await freeAddress()];
+    for (const addresses of [[...cluster.addresses, deadAddress], [deadAddress]]) {
+      const client = connect(addresses, { identity, failFast: true });
+      const settings = client.settings(LAYERS, { password: '' }, { cacheFile });
+      await settings.$ready.finally(() => client.close());
+      expect(settings.password).to.equal('ours');
+    }
+    expect(readFileSync(cacheFile, 'utf8')).to.not.include('"ours"');
+  });
+
+  long.it(
+    'a reader without an identity warns once of the ciphertext that it returns, and of no other',
+    async () => {
+      await write({ '/common/a': ours, '/common/b': ours, '/prod/b': 'plain' });
+      const text = 'ciphertext is used as the value of "/common/a"; to decrypt it,';
+      const template = join(directory, 'template');
+      writeFileSync(template, '{{ "/common/a" | key }}');
+      for (const args of [
+        ['env', ...LAYERS, '--json'],
+        ['render', ...LAYERS, '--format', 'json'],
+        ['render', template],
+      ])
+        expect(await cluster.run(...args)).to.include({
+          status: 0,
+          err: `raftline: ${args[0]}: warning: ${text} pass --identity\n`,
+        });
+      const [settings, cache] = [writer.settings(LAYERS, { a: '', b: '' }), writer.cached('/common/')];
+      await Promise.all([settings.$ready, cache.ready]);
+      expect([settings.a, cache.get('/common/a'), cache.get('/common/a')]).to.deep.equal([ours, ours, ours]);
+      await eventually('both have warned', () => warnings.length >= 2);
+      expect(warnings).to.deep.equal(
+        Array(2).fill(`RaftlineWarning: ${text} connect with the option identity`),
+      );
+    },
+  );
+
+  long.it(
+    'render and export warn of a new file in which others can read a decrypted value',
+    async function () {
+      if (process.platform === 'win32') skip(this, 'Windows has no file modes');
+      await write({ '/prod/password': ours, '/common/size': '1' });
+      const errorsWith = async (umask: number, ...args: string[]) => {
+        const previous = process.umask(umask);
+        const { status, err } = await cluster
+          .run(...args, '--identity', identity)
+          .finally(() => process.umask(previous));
+        expect(status, err).to.equal(0);
+        return err;
+      };
+      const warning = 'warning: other users can read the decrypted "/prod/password" in';
+      const render = (umask: number, prefix: string, name: string) =>
+        errorsWith(umask, 'render', prefix, '--out', join(directory, name));
+      expect(await render(0o022, '/prod/', 'open.yaml')).to.include(warning);
+      expect(await errorsWith(0o022, 'export', '/prod/', '--to', join(directory, 'files'))).to.include(
+        warning,
+      );
+      expect(await render(0o077, '/prod/', 'private.yaml'), 'a private file').to.equal('');
+      expect(await render(0o022, '/common/', 'plain.yaml'), 'a file without secrets').to.equal('');
+      await write({ '/prod/size': '2' });
+      expect(await render(0o022, '/prod/', 'open.yaml'), 'an existing file').to.equal('');
+    },
+  );
+});

@@ -1,0 +1,143 @@
+import { expect } from 'chai';
+import { SettingReader } from '../../../client/recipes/setting-reader.ts';
+import { layerOf, READERS, type ReadOptions, read } from '../../../src/config/read.ts';
+import type { Layer } from '../../../src/config/read-layer.ts';
+import { allMembers, secretsOf, treeOfMembers } from '../../../src/config/read-member.ts';
+import { flatten } from '../../../src/document/flatten.ts';
+import { formatOutline, OUTLINE_NAME } from '../../../src/document/outline.ts';
+import { type ConfigMap, type ConfigNode, Literal, treeOf } from '../../../src/document/tree.ts';
+
+type Texts = Readonly<Record<string, string>>;
+
+/** The keys of an exact import. */
+function exact(document: object): Texts {
+  return Object.fromEntries(flatten([treeOf(document) as ConfigMap], undefined, { isExact: true }).values);
+}
+
+/** The keys of an exact import that records the order of these names, each of which is its own value. */
+function ordered(...names: string[]): Texts {
+  const outline = new Map(names.map((name, position) => [name, { name, type: 'string' as const, position }]));
+  return { ...Object.fromEntries(names.map(name => [name, name])), [OUTLINE_NAME]: formatOutline(outline) };
+}
+
+function layersOf(...layers: Texts[]): Layer[] {
+  return layers.map((texts, index) =>
+    layerOf(
+      `/${index}/`,
+      Object.entries(texts).map(([path, value]) => ({ key: `/${index}/${path}`, value })),
+    ),
+  );
+}
+
+function jsonOf(node: ConfigNode): unknown {
+  if (node instanceof Map)
+    return Object.fromEntries([...node].map(([name, member]) => [name, jsonOf(member)]));
+  if (Array.isArray(node)) return node.map(jsonOf);
+  return node instanceof Literal ? JSON.parse(node.text) : node;
+}
+
+const treeFor = (options: ReadOptions, ...layers: Texts[]) =>
+  treeOfMembers(read(layersOf(...layers), options).document());
+const rendered = (...layers: Texts[]) => jsonOf(treeFor(READERS.render, ...layers));
+const variables = (...layers: Texts[]) =>
+  read(layersOf(...layers), READERS.env)
+    .values()
+    .map(({ key }) => key);
+
+function setting(name: string, defaultValue: unknown, ...layers: Texts[]): unknown {
+  const reader = new SettingReader(name, defaultValue, undefined);
+  const value = reader.read(read(layersOf(...layers), READERS.settings));
+  expect(reader.problems).to.deep.equal([]);
+  return value;
+}
+
+describe('reading layers', () => {
+  it('an override gets the name that a lower outline lists', () => {
+    const lower = exact({ pod: { 'example.com/team': 'shop', '/api': { size: 1 } } });
+    const layers = [lower, { 'pod/example.com/team': 'pay', 'pod/api/size': '2' }];
+    const pod = { 'example.com/team': 'pay', '/api': { size: 2 } };
+    expect(rendered(...layers)).to.deep.equal({ pod });
+    expect(setting('pod', {}, ...layers)).to.deep.equal(pod);
+  });
+
+  it('an exact override replaces a lower key with the same path', () => {
+    expect(rendered({ 'example.com/team': 'shop' }, exact({ 'example.com/team': 'pay' }))).to.deep.equal({
+      'example.com/team': 'pay',
+    });
+  });
+
+  it('an override gets the type that a lower outline lists', () => {
+    const lower = {
+      ...exact({ python: '3.9' }),
+      mode: '0644',
+      [OUTLINE_NAME]: '{"mode":"yaml","python":"string"}',
+    };
+    const layers = [lower, { python: '3.10', mode: '0755' }];
+    expect(rendered(...layers)).to.deep.equal({ python: '3.10', mode: 0o755 });
+    expect(setting('python', null, ...layers)).to.equal('3.10');
+    expect(setting('mode', 0, ...layers)).to.equal(0o755);
+  });
+
+  it('an exact override has its own type', () => {
+    expect(rendered(exact({ port: '80' }), exact({ port: 81 }))).to.deep.equal({ port: 81 });
+  });
+
+  it('an exact null removes the variables of lower layers, but not those of later ones', () => {
+    const lower = { 'proxy/host': 'dev', user: 'ann', proxy_url: 'x' };
+    expect(variables(lower, exact({ proxy: null, user: null }), { 'proxy/port': '1' })).to.deep.equal([
+      '/0/proxy_url',
+      '/2/proxy/port',
+    ]);
+  });
+
+  it('a setting sees the keys that were added below an exact null, in its layer or a later one', () => {
+    const [nulled, added] = [exact({ proxy: null }), { 'proxy/host': 'pg' }];
+    for (const defaultValue of [null, {}, { host: '' }]) {
+      expect(setting('proxy', defaultValue, { ...nulled, ...added })).to.deep.equal({ host: 'pg' });
+      expect(setting('proxy', defaultValue, nulled, added)).to.deep.equal({ host: 'pg' });
+    }
+  });
+
+  it('readers differ on the keys below a value as their options say', () => {
+    const texts = { db: 'off', 'db/host': 'pg' };
+    expect({
+      render: rendered(texts),
+      export: jsonOf(treeFor(READERS.export, texts)),
+      env: variables(texts),
+    }).to.deep.equal({
+      render: { db: 'off' },
+      export: { db: 'off', 'db/': { host: 'pg' } },
+      env: ['/0/db', '/0/db/host'],
+    });
+  });
+
+  it('every reader follows a recorded order, and puts an added member last', () => {
+    const texts = { ...ordered('z', '404', 'm'), a: 'added' };
+    const names = ['z', '404', 'm', 'a'];
+    for (const options of [READERS.render, READERS.properties, READERS.export])
+      expect([...treeFor(options, texts).keys()]).to.deep.equal(names);
+    expect(variables(texts)).to.deep.equal(names.map(name => `/0/${name}`));
+    const nested = Object.fromEntries(
+      Object.entries(ordered('z', 'm')).map(([path, text]) => [`rules/${path}`, text]),
+    );
+    expect(Object.keys(setting('rules', {}, nested) as object)).to.deep.equal(['z', 'm']);
+  });
+
+  it('a rule of an upper layer goes before the catch-all rule that both layers have', () => {
+    const tree = treeFor(READERS.render, ordered('z', 'any'), ordered('m', 'any'));
+    expect([...tree.keys()]).to.deep.equal(['z', 'm', 'any']);
+  });
+
+  it('the secrets of a document include one that may hold an object, but none that is overridden', () => {
+    const secret = (name: string) => `-----BEGIN AGE ENCRYPTED FILE-----\n${name}`;
+    const lower = { a: secret('a'), b: secret('b'), db: JSON.stringify({ x: secret('x'), y: secret('y') }) };
+    const document = read(
+      layersOf(lower, { a: 'plain', 'b/port': '1', 'db/x': 'plain' }),
+      READERS.render,
+    ).document();
+    expect(secretsOf(allMembers(document))).to.deep.equal([
+      { key: '/0/b', ciphertext: secret('b') },
+      { key: '/0/db', ciphertext: secret('y') },
+    ]);
+  });
+});
