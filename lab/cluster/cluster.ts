@@ -1,6 +1,3 @@
-import { join } from 'node:path';
-import { connect } from '../../client/client.ts';
-import { ClientError } from '../../client/errors.ts';
 import type { ReportRequest } from '../../src/ports/parent-messages.ts';
 import { closestNodeId } from '../../src/text/suggestions.ts';
 import {
@@ -15,44 +12,38 @@ import type { Status } from '../../src/wire/status.ts';
 import { STAGES, type Stage } from '../../stages/stages.ts';
 import type { LabCluster } from './commands.ts';
 import { LoadGenerator } from './load.ts';
-import { NodeProcess, type ProcessOptions, requestOnce, StartFailure } from './node-process.ts';
+import { fetchReply, type NodeProcess, StartFailure } from './node-process.ts';
 import { poll, until } from './poll.ts';
-import { arePortsFree, etcdPortFor, portBlocks, randomFirstPort } from './ports.ts';
+import { arePortsFree, portBlocks, randomFirstPort } from './ports.ts';
+import { ProductionServers } from './production-servers.ts';
+import type { ServerOptions, Servers, ServersConstructor } from './servers.ts';
 import { Switchboard } from './switchboard.ts';
 
 /** How many port blocks are tried before giving up. */
 const MAX_PORT_BLOCKS = 100;
 
-const POLL_TIMEOUT_MS = 500;
+const FIRST_STAGE_WITH_ELECTIONS = 6;
+/** How long a command that needs the leader waits for an election to end. */
+const LEADER_LOOKUP_TIMEOUT_MS = 3_000;
+const LEADER_LOOKUP_INTERVAL_MS = 100;
 const ELECTION_TIMEOUT_MS = 60_000;
-const JOIN_TIMEOUT_MS = 60_000;
-/** How often a node reports its state while a page is open, at real speed and in slow motion. */
+/** How often a node reports its state while it is watched, at real speed and in slow motion. */
 const REPORT_INTERVAL_MS = 200;
 const SLOW_MOTION_REPORT_INTERVAL_MS = 20;
-const REMOVE_TIMEOUT_MS = 10_000;
 
-export interface ClusterOptions extends Pick<ProcessOptions, 'program' | 'onEnd' | 'onLine'> {
+export interface ClusterOptions extends ServerOptions {
   /** The number of the stage; by default the last one. */
   readonly stage?: number;
   /** The number of nodes; by default `defaultClusterSize` of the stage. Their ids are n1, n2, … */
   readonly nodes?: number;
   /** The number of nodes, counted from the last, that start outside the cluster and wait to be added. */
   readonly waiting?: number;
-  /** The parent of the nodes' data directories, at the stages that persist data. */
-  readonly data?: string;
   /** The first port to try; by default any free ports. */
   readonly firstPort?: number;
-  /** Whether each node opens an etcd port, if its stage supports one. With `firstPort`, those are etcd's usual ports. */
-  readonly hasEtcd?: boolean;
-  /** Whether nodes dial each other without the switchboard, which is faster, but allows no network faults. */
-  readonly isDirect?: boolean;
-  readonly flags?: readonly string[];
-  /** Further flags for one node, such as those that name its certificate. */
-  readonly flagsOf?: (id: string) => readonly string[];
-  /** Flags for Node.js in the process of a node. */
-  readonly nodeFlags?: (id: string) => readonly string[];
-  /** Receives the nodes' reports while `isWatched` is set. Also required for slow motion. */
-  readonly onReport?: NonNullable<ProcessOptions['onReport']>;
+  /** How many ports must be free, if more than one for each node. */
+  readonly minFreePorts?: number;
+  /** The server that the nodes run; by default the production server. */
+  readonly servers?: ServersConstructor;
 }
 
 /**
@@ -66,18 +57,24 @@ export interface ClusterOptions extends Pick<ProcessOptions, 'program' | 'onEnd'
  */
 export class Cluster implements LabCluster {
   readonly stage: Stage;
-  readonly #nodes: Map<string, NodeProcess>;
+  readonly #nodes = new Map<string, NodeProcess>();
+  readonly #founders: readonly NodeAddress[];
+  readonly #firstPort: number;
+  readonly #servers: Servers;
   readonly #switchboard: Switchboard;
   readonly #options: ClusterOptions;
   /** The ids of removed nodes, which are never reused. */
   readonly #removed = new Set<string>();
   readonly #load = new LoadGenerator(() => this.nodes);
   #pace = 1;
-  #isWatched = false;
+  #watcherCount = 0;
 
-  private constructor(nodes: readonly NodeProcess[], switchboard: Switchboard, options: ClusterOptions) {
+  private constructor({ nodes, switchboard }: Layout, options: ClusterOptions) {
+    const { servers: ServersOfKind = ProductionServers, waiting = 0 } = options;
     this.stage = findStage(options.stage);
-    this.#nodes = new Map(nodes.map(node => [node.id, node]));
+    this.#founders = nodes.slice(0, nodes.length - waiting);
+    this.#firstPort = Math.min(...nodes.map(({ address }) => parseAddress(address).port));
+    this.#servers = new ServersOfKind(this.stage, switchboard, options);
     this.#switchboard = switchboard;
     this.#options = options;
   }
@@ -91,7 +88,10 @@ export class Cluster implements LabCluster {
     if (!stage.hasPeers && size > 1) {
       throw new Error(`stage ${stage.number} (${stage.title}) runs one node, not ${size}`);
     }
-    const portCount = options.hasEtcd && options.firstPort === undefined ? 2 * size : size;
+    const portCount =
+      options.hasEtcd && options.firstPort === undefined
+        ? 2 * size
+        : Math.max(size, options.minFreePorts ?? 0);
     for await (const layout of reserveLayouts(size, options.firstPort, portCount)) {
       const cluster = await Cluster.#startOn(layout, options);
       if (cluster !== undefined) return cluster;
@@ -101,18 +101,13 @@ export class Cluster implements LabCluster {
 
   /** Starts the nodes on these ports; undefined when one of the ports is in use. */
   static async #startOn(layout: Layout, options: ClusterOptions): Promise<Cluster | undefined> {
-    const stage = findStage(options.stage);
-    const { nodes: members, sparePorts, switchboard } = layout;
-    const founders = members.slice(0, members.length - (options.waiting ?? 0));
-    const memberList = founders.map(({ id, address }) => `${id}=${address}`).join(',');
-    const nodes = await Promise.all(
-      members.map(async (member, index) => {
-        const nodesFlag = founders.includes(member) ? ['--nodes', memberList] : [];
-        const clusterFlags = [...nodesFlag, ...(await etcdFlags(member, stage, options, sparePorts[index]))];
-        return createNodeProcess(member, clusterFlags, switchboard, stage, options);
-      }),
-    );
-    const cluster = new Cluster(nodes, switchboard, options);
+    const cluster = new Cluster(layout, options);
+    for (const [index, member] of layout.nodes.entries()) {
+      const sparePort = options.firstPort === undefined ? layout.sparePorts[index] : undefined;
+      const node = await cluster.#servers.createNode(member, { founders: cluster.#founders, sparePort });
+      cluster.#nodes.set(node.id, node);
+    }
+    const { nodes } = cluster;
     const outcomes = await Promise.allSettled(nodes.map(node => node.start()));
     const failures = outcomes.flatMap(outcome => (outcome.status === 'rejected' ? [outcome.reason] : []));
     if (failures.length === 0) return cluster;
@@ -124,10 +119,23 @@ export class Cluster implements LabCluster {
 
   /** The status of the node that claims to lead the latest term. */
   async findLeader(): Promise<Status | undefined> {
-    const running = this.nodes.filter(({ state }) => state === 'running');
-    const statuses = await Promise.all(running.map(node => fetchReply<Status>(node, 'status')));
+    const statuses = await Promise.all(
+      this.#runningNodes.map(node => fetchReply<Status>(node, { op: 'status' })),
+    );
     const leaders = statuses.filter(status => status?.role === 'leader' || status?.role === 'single');
     return leaders.sort((a, b) => Number(b?.term) - Number(a?.term))[0];
+  }
+
+  /** Waits for an election that is in progress. */
+  async leaderId(): Promise<string | undefined> {
+    // Before there are elections, the first node leads for as long as it lives.
+    if (this.stage.number < FIRST_STAGE_WITH_ELECTIONS)
+      return this.nodes[0]?.pid === undefined ? undefined : this.ids[0];
+    return (await poll(() => this.findLeader(), LEADER_LOOKUP_TIMEOUT_MS, LEADER_LOOKUP_INTERVAL_MS))?.node;
+  }
+
+  get asksLeaderFirst(): boolean {
+    return !this.#servers.forwardsWrites;
   }
 
   /**
@@ -137,8 +145,8 @@ export class Cluster implements LabCluster {
   waitForLeader(timeout = 10_000): Promise<NodeProcess | undefined> {
     return poll(async () => {
       const status = await this.findLeader();
-      const isConnected = status?.role === 'single' || status?.members.every(({ active }) => active);
-      return isConnected ? this.nodes.find(({ id }) => id === status?.node) : undefined;
+      if (status?.role === 'single') return this.nodes[0];
+      return status && this.#servers.isConnected(status) ? this.#nodes.get(status.node) : undefined;
     }, timeout);
   }
 
@@ -149,6 +157,10 @@ export class Cluster implements LabCluster {
 
   get nodes(): readonly NodeProcess[] {
     return [...this.#nodes.values()];
+  }
+
+  get #runningNodes(): readonly NodeProcess[] {
+    return this.nodes.filter(({ state }) => state === 'running');
   }
 
   get ids(): readonly string[] {
@@ -233,10 +245,14 @@ export class Cluster implements LabCluster {
     this.#load.rate = rate;
   }
 
-  /** Turns the nodes' state reports on or off. */
-  set isWatched(isWatched: boolean) {
-    this.#isWatched = isWatched;
+  /** Makes the nodes report their whole state, and then each change, until the returned function is called. */
+  watch(): () => void {
+    this.#watcherCount += 1;
     this.#configureReporting();
+    return () => {
+      this.#watcherCount -= 1;
+      this.#configureReporting();
+    };
   }
 
   #configureReporting(): void {
@@ -245,7 +261,8 @@ export class Cluster implements LabCluster {
 
   get #reportSettings(): ReportRequest {
     const isSlow = this.#pace < 1;
-    const intervalMs = this.#isWatched ? (isSlow ? SLOW_MOTION_REPORT_INTERVAL_MS : REPORT_INTERVAL_MS) : 0;
+    const intervalMs =
+      this.#watcherCount > 0 ? (isSlow ? SLOW_MOTION_REPORT_INTERVAL_MS : REPORT_INTERVAL_MS) : 0;
     return { raftline: 'look', every: intervalMs, isDetailed: isSlow, pace: this.#pace };
   }
 
@@ -263,6 +280,15 @@ export class Cluster implements LabCluster {
     return this.#switchboard.delays;
   }
 
+  /** Starts a node that is down. From stage 8 on, an unknown id creates a node that waits to be added. */
+  async startNode(id: string): Promise<NodeProcess> {
+    const isNew = !this.#nodes.has(id) && !this.#removed.has(id) && /^n[1-9]\d*$/.test(id);
+    const node =
+      isNew && this.stage.number >= OPS['add-learner'].stage ? await this.#createNode(id) : this.node(id);
+    await node.start();
+    return node;
+  }
+
   /** Adds a node, first as a learner and then as a voter, and resolves when it is a voter. */
   async add(id = this.#nextId()): Promise<NodeProcess> {
     this.#requireStage('add-learner');
@@ -270,33 +296,30 @@ export class Cluster implements LabCluster {
     if (this.#nodes.has(id)) throw new Error(`${id} already exists: choose another id, or omit it`);
     if (this.#removed.has(id))
       throw new Error(`${id} was removed, and its id cannot be used again: choose another id, or omit it`);
-    const joinAddresses = this.nodes.filter(({ state }) => state === 'running').map(({ address }) => address);
-    if (joinAddresses.length === 0)
-      throw new Error('no running node can add a member: restart or resume one');
-    const address = formatAddress({ host: '127.0.0.1', port: await this.#freePort() });
+    const others = this.#runningNodes;
+    if (others.length === 0) throw new Error('no running node can add a member: restart or resume one');
+    const node = await this.#createNode(id, others);
+    await node.start();
+    await this.#servers.addVoter(node, others);
+    return node;
+  }
+
+  async #createNode(id: string, joinThrough?: readonly NodeProcess[]): Promise<NodeProcess> {
+    const address = formatAddress({ host: '127.0.0.1', port: await this.#freePort(id) });
     await this.#switchboard.register(id, address);
-    const member = { id, address };
-    const etcd = await etcdFlags(member, this.stage, this.#options);
-    const clusterFlags = ['--join', joinAddresses.join(','), ...etcd];
-    const node = createNodeProcess(member, clusterFlags, this.#switchboard, this.stage, this.#options);
+    const node = await this.#servers.createNode({ id, address }, { founders: this.#founders, joinThrough });
     this.#nodes.set(id, node);
     node.configureReporting(this.#reportSettings);
-    await node.start();
-    const isVoter = async () => {
-      if (node.state !== 'running') throw new StartFailure(id, node.exit, node.stderr);
-      return (await fetchMembers(node))?.some(member => member.id === id && member.role === 'voter');
-    };
-    if (await poll(isVoter, JOIN_TIMEOUT_MS)) return node;
-    throw new Error(`${id} is running, but is not a voter after ${JOIN_TIMEOUT_MS / 1_000} s: see status`);
+    return node;
   }
 
   /** Removes a node from the cluster, and stops its process. */
   async remove(id: string): Promise<void> {
     this.#requireStage('remove-node');
     const node = this.node(id);
-    const others = this.nodes.filter(other => other !== node && other.state === 'running');
+    const others = this.#runningNodes.filter(other => other !== node);
     if (others.length === 0) throw new Error(`no other running node can remove ${id}`);
-    await removeMember(id, others);
+    await this.#servers.removeMember(node, others);
     await node.stop();
     this.#nodes.delete(id);
     this.#removed.add(id);
@@ -316,9 +339,12 @@ export class Cluster implements LabCluster {
     );
   }
 
-  /** A free port, next to those of the other nodes if possible. */
-  async #freePort(): Promise<number> {
+  /** A free port. If possible, n4 gets the fourth port of the cluster, and any other node the next one. */
+  async #freePort(id: string): Promise<number> {
     const ports = this.nodes.map(({ address }) => parseAddress(address).port);
+    const [, digit] = /^n([1-9])$/.exec(id) ?? [];
+    const ownPort = this.#firstPort + Number(digit) - 1;
+    if (digit !== undefined && !ports.includes(ownPort) && (await arePortsFree([ownPort]))) return ownPort;
     for (let port = Math.max(...ports) + 1; port % 10 !== 0; port += 1)
       if (await arePortsFree([port])) return port;
     for (const block of portBlocks(randomFirstPort(), 1)) {
@@ -379,65 +405,6 @@ export function findStage(number: number | undefined): Stage {
 
 export function defaultClusterSize({ hasPeers }: Stage): number {
   return hasPeers ? 5 : 1;
-}
-
-async function etcdFlags(
-  { address }: NodeAddress,
-  stage: Stage,
-  options: ClusterOptions,
-  reservedPort?: number,
-): Promise<string[]> {
-  if (!options.hasEtcd || stage.number < OPS.grant.stage) return [];
-  const port = reservedPort ?? (await etcdPortFor(parseAddress(address).port));
-  return ['--etcd', formatAddress({ host: '127.0.0.1', port })];
-}
-
-function createNodeProcess(
-  { id, address }: NodeAddress,
-  clusterFlags: readonly string[],
-  switchboard: Switchboard,
-  stage: Stage,
-  { data, flags = [], flagsOf, nodeFlags, isDirect, ...others }: ClusterOptions,
-): NodeProcess {
-  const allFlags = ['--stage', String(stage.number)];
-  if (stage.hasPeers) allFlags.push(...clusterFlags);
-  if (stage.hasPeers && !isDirect) allFlags.push('--peer-proxy', switchboard.proxyOf(id));
-  if (data !== undefined) allFlags.push('--data', join(data, id));
-  allFlags.push(...flags, ...(flagsOf?.(id) ?? []));
-  return new NodeProcess({ id, address }, { ...others, flags: allFlags, nodeFlags: nodeFlags?.(id) ?? [] });
-}
-
-/** Undefined if the node does not respond. */
-function fetchReply<Reply>({ address }: NodeProcess, op: string): Promise<Reply | undefined> {
-  return requestOnce(address, JSON.stringify({ op }), POLL_TIMEOUT_MS)
-    .then(JSON.parse)
-    .catch(() => undefined);
-}
-
-/** The members as a node reports them; undefined if the node does not respond. */
-async function fetchMembers(node: NodeProcess): Promise<Status['members'] | undefined> {
-  return (await fetchReply<Pick<Status, 'members'>>(node, 'members'))?.members;
-}
-
-/**
- * Asks the other nodes to remove a node. A lost reply leaves the outcome unknown: a leader that removes itself may exit
- * before it replies. The remaining nodes are then checked, and the request is retried if necessary.
- */
-async function removeMember(id: string, others: readonly NodeProcess[]): Promise<void> {
-  const isRemoved = async () =>
-    (await Promise.all(others.map(fetchMembers))).some(members => members?.every(member => member.id !== id));
-  // The client retries if the leader has just died.
-  await using client = connect(others.map(({ address }) => address));
-  for (const deadline = performance.now() + REMOVE_TIMEOUT_MS; ; ) {
-    try {
-      await client.request('remove-node', { node: id }, { timeout: REMOVE_TIMEOUT_MS });
-      return;
-    } catch (error) {
-      const isOutcomeUnknown = error instanceof ClientError && !error.definite;
-      if (isOutcomeUnknown && (await poll(isRemoved, 10 * POLL_TIMEOUT_MS))) return;
-      if (!isOutcomeUnknown || performance.now() > deadline) throw error;
-    }
-  }
 }
 
 /**

@@ -49,7 +49,13 @@ export interface LabCluster {
   pace: number;
   /** Background writes per second; 0 for none. */
   load: number;
+  /** Whether a request that names no node goes to the leader, because the other nodes would not forward it. */
+  readonly asksLeaderFirst?: boolean;
   node(id: string): LabNode;
+  /** The node that claims to lead the latest term, if there is one. */
+  leaderId(): Promise<string | undefined>;
+  /** Rejects if the node is running. */
+  startNode(id: string): Promise<LabNode>;
   partition(groups: readonly (readonly string[])[]): void;
   cut(from: string, to: string): void;
   mend(from: string, to: string): void;
@@ -75,21 +81,38 @@ export interface LabCommand {
   readonly matches?: (cluster: LabCluster, args: string) => boolean;
 }
 
-/** Runs an action on each named node in turn. */
+/** Runs an action for each id in turn. If it fails for one node, the others still get their turn. */
+async function forEachId(
+  ids: readonly string[],
+  doneMessage: string,
+  action: (id: string) => Promise<LabNode>,
+): Promise<string> {
+  const lines: string[] = [];
+  for (const id of ids) {
+    const describe = ({ pid }: LabNode) => `${id} ${doneMessage}${pidSuffix(pid)}`;
+    lines.push(await action(id).then(describe, (error: Error) => error.message));
+  }
+  return lines.join('\n');
+}
+
 function forEachNamedNode(
   doneMessage: string,
   action: (node: LabNode) => Promise<void> | void,
 ): LabCommand['run'] {
-  return async (cluster, args) => {
-    const nodes = parseIds(args).map(id => cluster.node(id));
-    if (nodes.length === 0) throw new Error(`missing argument NODE: the nodes are ${cluster.ids.join(', ')}`);
-    const lines: string[] = [];
-    for (const node of nodes) {
+  return (cluster, args) => {
+    // A misspelt id is reported before anything is done.
+    const ids = parseIds(args).map(id => cluster.node(id).id);
+    if (ids.length === 0) throw new Error(`missing argument NODE: the nodes are ${cluster.ids.join(', ')}`);
+    return forEachId(ids, doneMessage, async id => {
+      const node = cluster.node(id);
       await action(node);
-      lines.push(`${node.id} ${doneMessage}${pidSuffix(node.pid)}`);
-    }
-    return lines.join('\n');
+      return node;
+    });
   };
+}
+
+function isAlive({ pid, state }: LabNode): boolean {
+  return pid !== undefined || state === 'running' || state === 'paused';
 }
 
 /** A command that rejects arguments instead of ignoring them. */
@@ -119,10 +142,17 @@ export const COMMANDS: Readonly<Record<string, LabCommand>> = {
     usage: 'stop n2',
     about: 'SIGTERM: shuts the node down gracefully',
     run: forEachNamedNode('is stopped', node => {
-      const isRunning = node.pid !== undefined || node.state === 'running' || node.state === 'paused';
-      if (!isRunning) throw new Error(`${node.id} is not running: it is ${node.state}`);
+      if (!isAlive(node)) throw new Error(`${node.id} is not running: it is ${node.state}`);
       return node.stop();
     }),
+  },
+  start: {
+    usage: 'start [n2]',
+    about: 'starts a node that is down, or all of them; at stage 8, a new node such as n6 waits to be added',
+    run: (cluster, args) => {
+      const ids = args === '' ? cluster.ids.filter(id => !isAlive(cluster.node(id))) : parseIds(args);
+      return ids.length === 0 ? 'no node is down' : forEachId(ids, 'is started', id => cluster.startNode(id));
+    },
   },
   restart: {
     usage: 'restart n2',

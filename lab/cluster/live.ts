@@ -32,7 +32,7 @@ export class LiveCluster implements LiveFeed {
 
   watch(listener: (event: string) => void): () => void {
     this.#watchers.add(listener);
-    this.#cluster.isWatched = true;
+    const stopWatching = this.#cluster.watch();
     this.#timer ??= setInterval(() => this.#pollState(), POLL_INTERVAL_MS).unref();
     this.#lastStateJson = '';
     this.#pollState();
@@ -40,11 +40,11 @@ export class LiveCluster implements LiveFeed {
     for (const command of this.#recentCommands) listener(JSON.stringify({ type: 'told', ...command }));
     return () => {
       this.#watchers.delete(listener);
+      stopWatching();
       if (this.#watchers.size > 0) return;
       clearInterval(this.#timer);
       this.#timer = undefined;
-      this.#views.clear(); // the nodes stop reporting until the next page opens
-      this.#cluster.isWatched = false;
+      this.#views.clear(); // the nodes report their whole state again when the next page opens
     };
   }
 
@@ -67,6 +67,7 @@ export class LiveCluster implements LiveFeed {
   }
 
   report({ id }: NodeProcess, { view, messages, counts }: NodeReport): void {
+    if (this.#watchers.size === 0) return;
     if (view !== undefined) {
       this.#pollState(); // a page must learn of the process before it gets the node's first report
       this.#views.set(id, view);

@@ -38,6 +38,14 @@ export class LoadGenerator {
     const done = () => {
       this.#inFlight -= 1;
     };
-    node.request(line, WRITE_TIMEOUT_MS).then(done, done);
+    this.#send(node, line).then(done, done);
+  }
+
+  /** A small server does not forward a write, but names its leader. */
+  async #send(node: LabNode, line: string): Promise<void> {
+    const { error } = JSON.parse(await node.request(line, WRITE_TIMEOUT_MS));
+    if (error?.code !== 'NOT_LEADER') return;
+    const leader = this.#nodes().find(({ id }) => id === error.leader?.id);
+    await leader?.request(line, WRITE_TIMEOUT_MS);
   }
 }

@@ -16,6 +16,7 @@ const START_TIMEOUT_MS = 120_000;
 /** After this, SIGTERM is followed by SIGKILL. */
 const STOP_TIMEOUT_MS = 12_000;
 const STDERR_TAIL_LINES = 20;
+const POLL_TIMEOUT_MS = 500;
 
 /** The path of the installed `raftline` executable. */
 export const PROGRAM = join(PACKAGE.directory, 'dist', 'raftline.cjs');
@@ -48,6 +49,8 @@ export interface ProcessOptions {
   readonly onEnd?: (node: NodeProcess) => void;
   /** Called with each line that the node writes to standard error. */
   readonly onLine?: (node: NodeProcess, line: string) => void;
+  /** Called with each line that the node writes to standard output. */
+  readonly onOutput?: (node: NodeProcess, line: string) => void;
   /** Receives the node's reports, once `configureReporting` has requested them. */
   readonly onReport?: (node: NodeProcess, report: NodeReport) => void;
 }
@@ -106,11 +109,10 @@ export class NodeProcess implements LabNode {
     this.#stderr = [];
     this.#state = 'starting';
     // Detached, so that Ctrl-C in a terminal reaches only the lab, which then stops the nodes in order.
-    const { nodeFlags = [], flags, onReport } = this.#options;
+    const { nodeFlags = [], onReport } = this.#options;
     const pausesItself = process.platform === 'win32';
     const program = [...nodeFlags, ...(pausesItself ? SELF_PAUSE_FLAGS : []), this.program];
-    const args = ['serve', '--id', this.id, '--listen', this.address, ...flags, '--stop-with-stdin'];
-    const child = spawn(process.execPath, [...program, ...args], {
+    const child = spawn(process.execPath, [...program, ...this.argumentsOfProgram()], {
       detached: true,
       windowsHide: true,
       env: environmentOfNode(),
@@ -128,6 +130,23 @@ export class NodeProcess implements LabNode {
     await this.#waitUntilListening(child);
   }
 
+  protected argumentsOfProgram(): readonly string[] {
+    return ['serve', '--id', this.id, '--listen', this.address, ...this.#options.flags, '--stop-with-stdin'];
+  }
+
+  /** The report that a line of standard output stands for, for a program that sends none. */
+  protected parseBanner(line: string): ListeningReport | undefined {
+    return this.program === PROGRAM ? undefined : parseReleasedBanner(line);
+  }
+
+  /** Called when the process has begun to listen, and when it has exited. */
+  protected onUpOrDown(): void {}
+
+  /** Sends a message over the IPC channel. A node that is exiting may miss it. */
+  protected send(message: object): void {
+    if (this.#child?.connected) this.#child.send(message, () => {});
+  }
+
   async #waitUntilListening(child: ChildProcessWithoutNullStreams): Promise<void> {
     let hasTimedOut = false;
     const timer = setTimeout(() => {
@@ -139,8 +158,10 @@ export class NodeProcess implements LabNode {
         if (report?.raftline === 'listening') resolve(report);
       };
       child.on('message', onReport).on('close', () => resolve(undefined));
-      if (this.program === PROGRAM) child.stdout.resume();
-      else child.stdout.pipe(split2()).on('data', (line: string) => onReport(parseReleasedBanner(line)));
+      child.stdout.pipe(split2()).on('data', (line: string) => {
+        this.#options.onOutput?.(this, line);
+        onReport(this.parseBanner(line));
+      });
     });
     clearTimeout(timer);
     if (listening === undefined)
@@ -149,13 +170,13 @@ export class NodeProcess implements LabNode {
     this.httpAddress = listening.httpAddress;
     if (this.#state === 'starting') this.#state = 'running';
     if (this.#reportSettings !== undefined) this.configureReporting(this.#reportSettings);
+    this.onUpOrDown();
   }
 
   /** Configures the node's state reports, now and after each restart. Requires `onReport`. */
   configureReporting(settings: ReportRequest): void {
     this.#reportSettings = settings;
-    // A node that is exiting may miss this message.
-    if (this.#child?.connected) this.#child.send(settings, () => {});
+    this.send(settings);
   }
 
   #onStderrLine(line: string): void {
@@ -170,6 +191,7 @@ export class NodeProcess implements LabNode {
     this.#stopResumeGuard();
     if (previousState === 'stopping') this.#state = 'stopped';
     else if (previousState !== 'killed') this.#state = 'ended';
+    this.onUpOrDown();
     if (previousState === 'running' || previousState === 'paused') this.#options.onEnd?.(this);
   }
 
@@ -320,6 +342,13 @@ export async function requestOnce(address: string, line: string, timeout: number
   if (error?.code === 'ECONNREFUSED') throw new NoReplyError('connection refused', true);
   const reason = isClosed ? 'connection closed without a reply' : `no reply within ${timeout} ms`;
   throw new NoReplyError(error?.message ?? reason, false);
+}
+
+/** A node's reply to a request that it answers by itself; undefined if it does not respond soon. */
+export function fetchReply<Reply>({ address }: NodeAddress, request: object): Promise<Reply | undefined> {
+  return requestOnce(address, JSON.stringify(request), POLL_TIMEOUT_MS)
+    .then(JSON.parse)
+    .catch(() => undefined);
 }
 
 function isLogin(line: string): boolean {

@@ -5,6 +5,8 @@ import type { Session } from './session.ts';
 
 /** Reads commands, and prints their results. */
 export interface Prompt {
+  /** Whether a person types the commands. */
+  readonly isInteractive: boolean;
   /** Prints a message between commands. A line that is being typed stays intact. */
   print(text: string): void;
   /** Reads commands, and resolves at the end of the session. */
@@ -22,6 +24,7 @@ export function openPrompt(): Prompt {
 
 /** A prompt at a terminal. Ctrl-C on an empty line ends the lab. */
 class TerminalPrompt implements Prompt {
+  readonly isInteractive = true;
   #terminal: Terminal | undefined;
 
   print(text: string): void {
@@ -53,6 +56,7 @@ class TerminalPrompt implements Prompt {
 
 /** Reads commands from a pipe or a file. If they end without `quit`, the cluster continues to run. */
 class ScriptPrompt implements Prompt {
+  readonly isInteractive = false;
   readonly #lines = split2('\n');
 
   print(text: string): void {

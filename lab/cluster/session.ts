@@ -14,6 +14,9 @@ const MAX_LINE_CHARS = 100;
 /** Matches the password in a JSON line, which must be hidden from others who watch the lab. */
 const PASSWORD_PATTERN = /("password"\s*:\s*)"(?:[^"\\]|\\.)*"/g;
 
+/** Matches the word `leader` in a list of node ids. */
+const LEADER_WORD = /(?<![^\s,|])leader(?![^\s,|])/g;
+
 /** The `raftline` commands that the lab does not implement itself, such as `watch`. They print their own output. */
 export interface ExternalCommands {
   readonly names: readonly string[];
@@ -65,9 +68,20 @@ export class Session {
 
   async #execute(line: string): Promise<string> {
     const [, id, rest = ''] = /^@(\S*)\s*(.*)$/s.exec(line) ?? [];
-    if (id !== undefined) return this.#sendToNode(this.#cluster.node(id), stripComment(rest));
+    if (id !== undefined) {
+      const node = this.#cluster.node(id === 'leader' ? await this.#resolveLeader(id) : id);
+      return this.#sendToNode(node, stripComment(rest));
+    }
     if (line.startsWith('{')) return this.#sendToNode(this.#defaultNode, line);
     return this.#runCommand(stripComment(line));
+  }
+
+  /** Replaces the word `leader` in a list of nodes with the leader's id, unless a node has that name. */
+  async #resolveLeader(ids: string): Promise<string> {
+    if (ids.search(LEADER_WORD) === -1 || this.#cluster.ids.includes('leader')) return ids;
+    const leader = await this.#cluster.leaderId();
+    if (leader === undefined) throw new Error('no running node is the leader: see status');
+    return ids.replace(LEADER_WORD, leader);
   }
 
   async #runCommand(line: string): Promise<string> {
@@ -75,15 +89,19 @@ export class Session {
     if (asksForHelp(name, args)) return helpFor(name);
     const command = getOwn(COMMANDS, name);
     if (command !== undefined && command.matches?.(this.#cluster, args) !== false) {
-      return command.run(this.#cluster, args);
+      // `add` and `remove` take their arguments literally, since those may be keys.
+      const takesNodes = command.matches === undefined && args.includes('leader');
+      return command.run(this.#cluster, takesNodes ? await this.#resolveLeader(args) : args);
     }
     switch (name) {
       case '':
         return '';
       case 'help':
-        return args === '' ? formatHelp(this.#externalCommands.names) : this.#helpForCommand(args);
+        return args === ''
+          ? formatHelp(this.#defaultTarget, this.#externalCommands.names)
+          : this.#helpForCommand(args);
       case 'use':
-        return this.#setDefaultNode(args);
+        return this.#setDefaultNode(await this.#resolveLeader(args));
       case 'quit':
       case 'exit':
         if (args !== '') throw new Error(`${name}: takes no arguments`);
@@ -104,9 +122,12 @@ export class Session {
 
   #setDefaultNode(id: string): string {
     this.#defaultNode = id === '' ? undefined : this.#cluster.node(id);
-    return id === ''
-      ? 'asks the first node that can be reached'
-      : `asks ${id}; use without a node resets this`;
+    return id === '' ? `asks ${this.#defaultTarget}` : `asks ${id}; use without a node resets this`;
+  }
+
+  /** Describes the node that gets a request which names none. */
+  get #defaultTarget(): string {
+    return this.#cluster.asksLeaderFirst ? 'the leader' : 'the first node that can be reached';
   }
 
   /** Sends a request to a node: a command, a line of JSON, or a word like `ping`. */
@@ -133,12 +154,19 @@ export class Session {
     return this.#cluster.nodes.filter(node => node.state === 'running');
   }
 
+  async #runningNodesLeaderFirst(): Promise<readonly LabNode[]> {
+    const leader = await this.#cluster.leaderId();
+    return this.#runningNodes.toSorted((a, b) => Number(b.id === leader) - Number(a.id === leader));
+  }
+
   async #request(
     chosen: LabNode | undefined,
     line: string,
     format = (reply: string) => reply,
   ): Promise<string> {
-    for (const node of chosen === undefined ? this.#runningNodes : [chosen]) {
+    let nodes = chosen === undefined ? this.#runningNodes : [chosen];
+    if (chosen === undefined && this.#cluster.asksLeaderFirst) nodes = await this.#runningNodesLeaderFirst();
+    for (const node of nodes) {
       try {
         return `${node.id}  ${format(await node.request(line, timeoutOf(line)))}`;
       } catch (error) {
@@ -242,7 +270,7 @@ function helpFor(name: string): string {
   return formatColumns(rows(usagesOf(name)));
 }
 
-function formatHelp(externalCommands: readonly string[]): string {
+function formatHelp(defaultTarget: string, externalCommands: readonly string[]): string {
   const { use, help, quit } = PROMPT_COMMANDS;
   const kv = formatColumns([
     ...rows(Object.values(KV_COMMANDS)),
@@ -253,9 +281,9 @@ function formatHelp(externalCommands: readonly string[]): string {
   const labCommands = formatColumns(rows([...Object.values(COMMANDS), help, quit]));
   const extra = formatColumns([[externalCommands.join(', '), 'as in raftline; for details: help watch']]);
   return [
-    `Ask the first node that can be reached:\n${kv}`,
+    `Ask ${defaultTarget}:\n${kv}`,
     ...(externalCommands.length === 0 ? [] : [extra]),
-    `\nInject and repair faults:\n${labCommands}`,
+    `\nInject and repair faults. The word leader can stand for a node, as in kill leader:\n${labCommands}`,
   ].join('\n');
 }
 

@@ -34,10 +34,13 @@ interface PendingConnect {
   readonly isRouted?: true;
 }
 
+/** The lab's sockets to the node that has dialled, and to the node that it has reached. */
+export type TunnelEnds = readonly [caller: Socket, callee: Socket];
+
 interface Tunnel {
   readonly from: string;
   readonly to: string;
-  readonly ends: readonly [Socket, Socket];
+  readonly ends: TunnelEnds;
 }
 
 /** The bytes in transit on one connection. It has no `target` if it has not reached its receiver yet. */
@@ -69,6 +72,8 @@ export class Switchboard {
   readonly #routes: TcpServer[] = [];
   /** The proxy port of each registered node. */
   readonly #proxyListeners = new Map<string, TcpServer>();
+  /** Called for each new tunnel, before it carries any bytes. The listener may read along, but must not write. */
+  onTunnel: ((from: string, to: string, ends: TunnelEnds) => void) | undefined;
 
   constructor() {
     this.#server = createServer((_request, response) => {
@@ -335,6 +340,7 @@ export class Switchboard {
       const tunnel: Tunnel = { from, to, ends: [socket, upstream] };
       this.#tunnels.add(tunnel);
       for (const end of tunnel.ends) end.on('close', () => this.#tunnels.delete(tunnel));
+      this.onTunnel?.(from, to, tunnel.ends);
       this.link(from, to).pipe(socket, upstream);
       this.link(to, from).pipe(upstream, socket);
     });

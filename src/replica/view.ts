@@ -4,9 +4,9 @@ import type { State } from '../raft/state.ts';
 import type { Store } from '../state/store.ts';
 import { truncateText } from '../wire/text.ts';
 
-const MAX_VIEW_ENTRIES = 40;
-const MAX_VIEW_KEYS = 12;
-const MAX_VIEW_CHARACTERS = 40;
+export const MAX_VIEW_ENTRIES = 40;
+export const MAX_VIEW_KEYS = 12;
+export const MAX_VIEW_CHARACTERS = 40;
 
 /** A log entry: its term, a short description, and for a `set` the truncated key and value. */
 type EntryView = readonly [
@@ -97,7 +97,7 @@ function logView({ log, commitIndex, snapshot }: State): LogView {
   return { base: log.base.index, snapshot: snapshot.index, commit: commitIndex, last, entries };
 }
 
-function entryView(term: number, command: unknown): EntryView {
+export function entryView(term: number, command: unknown): EntryView {
   const text = describeCommand(command);
   const { op, key, value } = (command ?? {}) as Readonly<Record<string, unknown>>;
   if (op !== 'set' || typeof key !== 'string' || typeof value !== 'string') return [term, text];

@@ -22,8 +22,12 @@ const SHARED = ['collections', 'text', 'wire', 'document', 'config', 'files', 'p
   module => `src/${module}/`,
 );
 
-/** The lab's command language. It uses no processes or sockets, so the page can import it. */
-const LAB_COMMANDS: readonly string[] = ['lab/cluster/commands.ts', 'lab/cluster/session.ts'];
+/** The lab's commands and sentences. They use no processes or sockets, so the page can import them. */
+const LAB_COMMANDS: readonly string[] = [
+  'lab/cluster/commands.ts',
+  'lab/cluster/session.ts',
+  'lab/cluster/view-changes.ts',
+];
 
 /** An import that goes against the layering. */
 export interface Violation {
@@ -132,9 +136,9 @@ function adapterOf(file: string): string | undefined {
 
 function mayImportInLab(part: string, imported: string): boolean {
   const allowed: Readonly<Record<string, readonly string[]>> = {
-    cluster: ['lab/cluster/', 'cli/', 'client/', ...SHARED, 'stages/stages.ts'],
+    cluster: ['lab/cluster/', 'cli/', 'client/', ...SHARED, 'src/replica/view.ts', 'stages/stages.ts'],
     web: ['lab/web/', 'sim/', 'src/', 'stages/', ...LAB_COMMANDS],
-    servers: ['lab/servers/', 'lab/cluster/', ...SHARED],
+    servers: ['lab/servers/', 'lab/cluster/', 'client/', 'src/', 'stages/stages.ts'],
     exercises: ['lab/exercises/', 'lab/cluster/', 'lab/web/replay.ts', 'cli/', 'sim/', 'src/'],
     judge: ['lab/judge/', 'lab/cluster/', 'cli/', 'sim/', ...SHARED, 'stages/stages.ts'],
   };

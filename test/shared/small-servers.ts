@@ -6,7 +6,7 @@ import { createInterface } from 'node:readline';
 import { pathToFileURL } from 'node:url';
 import { expect } from 'chai';
 import { connect } from '../../client/client.ts';
-import { serverOf } from '../../lab/servers/server-cluster.ts';
+import { serverOf } from '../../lab/servers/programs.ts';
 import { freePorts } from '../../tools/shared/free-ports.ts';
 import { LineClient, type Reply } from '../../tools/shared/line-client.ts';
 import { eventually } from './cluster.ts';

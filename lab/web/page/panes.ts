@@ -1,5 +1,6 @@
 import type { LogView } from '../../../src/replica/view.ts';
-import { type Scene, type SceneEvent, type SceneNode, termAt } from '../sandbox/scene.ts';
+import { termAt } from '../../cluster/view-changes.ts';
+import type { Scene, SceneEvent, SceneNode } from '../sandbox/scene.ts';
 import { button, elementById, html, setAttributes, setText, termClass } from './dom.ts';
 
 /** The width of an entry and of a node's name in the logs, in pixels. */

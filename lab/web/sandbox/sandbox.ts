@@ -179,6 +179,17 @@ export class Sandbox implements SceneSource, LabCluster, TimeControl {
     };
   }
 
+  async leaderId(): Promise<string | undefined> {
+    return this.scene.leaders.toSorted((a, b) => b.term - a.term)[0]?.id;
+  }
+
+  async startNode(id: string): Promise<LabNode> {
+    const node = this.node(id);
+    if (node.state === 'running' || node.state === 'paused') throw new Error(`${id} is already running`);
+    await node.restart();
+    return node;
+  }
+
   /** No real timer is needed, because the request times out in simulated time. */
   #request(id: string, line: string): Promise<string> {
     if (this.#cluster.processOf(id) !== 'running' && this.#cluster.processOf(id) !== 'paused')

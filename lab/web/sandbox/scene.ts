@@ -1,5 +1,6 @@
 import type { LogView, MessageView, NodeView } from '../../../src/replica/view.ts';
 import type { ErrorCode } from '../../../src/wire/errors.ts';
+import { diffViews } from '../../cluster/view-changes.ts';
 
 /** The process states that the lab's `status` command prints. */
 export type ProcessState = 'starting' | 'running' | 'paused' | 'stopping' | 'stopped' | 'killed' | 'ended';
@@ -242,58 +243,4 @@ export function describeLeadership({ noReportsReason, stage, leaders }: Scene): 
   if (stage < FIRST_ELECTION_STAGE) return `${first.id} always leads.`;
   const staleLeaders = others.map(({ id, term }) => `${id} still believes that it leads term ${term}`);
   return `${first.id} leads term ${first.term}${staleLeaders.length > 0 ? `; ${staleLeaders.join(', ')}` : ''}.`;
-}
-
-type StateChange = Pick<SceneEvent, 'kind' | 'text' | 'election'>;
-
-/** The events between two states of a node. */
-function* diffViews(id: string, before: NodeView, after: NodeView): Generator<StateChange> {
-  const { term } = after;
-  if (after.votedFor !== null && (term !== before.term || after.votedFor !== before.votedFor)) {
-    if (after.votedFor === id)
-      yield { kind: 'stands', text: `${id} asks for votes in term ${term}`, election: term };
-    else yield { kind: 'vote', text: `${id} votes for ${after.votedFor} in term ${term}`, election: term };
-  }
-  if (after.role === 'pre-candidate' && before.role !== 'pre-candidate')
-    yield { kind: 'stands', text: `${id} asks whether it would get votes` };
-  if (after.role === 'leader' && (before.role !== 'leader' || term !== before.term))
-    yield { kind: 'leader', text: `${id} leads term ${term}`, election: term };
-  if (before.role === 'leader' && after.role !== 'leader')
-    yield { kind: 'leader', text: `${id} no longer leads` };
-  if (before.log !== undefined && after.log !== undefined)
-    yield* diffLogs(id, before.log, after.log, after.role === 'leader');
-  const [votersBefore, votersAfter] = [before, after].map(votersOf);
-  if (votersBefore !== votersAfter && after.role === 'leader')
-    yield { kind: 'members', text: `${id} needs a majority of ${votersAfter}` };
-}
-
-function votersOf({ voters = [], old }: NodeView): string {
-  return old === undefined ? voters.join(', ') : `${old.join(', ')}, and of ${voters.join(', ')}`;
-}
-
-function* diffLogs(id: string, before: LogView, after: LogView, isLeader: boolean): Generator<StateChange> {
-  const replaced = firstReplacedIndex(before, after);
-  if (replaced !== undefined) {
-    const range = replaced === before.last ? `entry ${replaced}` : `entries ${replaced} to ${before.last}`;
-    yield { kind: 'log', text: `${id} removes ${range}, which its leader does not have` };
-  }
-  if (after.snapshot <= before.snapshot) return;
-  const isInstalled = after.snapshot > before.commit && after.base === after.snapshot;
-  if (isInstalled) yield { kind: 'snapshot', text: `${id} is sent a snapshot up to entry ${after.snapshot}` };
-  // All nodes take snapshots about equally often, so only the leader's are shown.
-  else if (isLeader) yield { kind: 'snapshot', text: `${id} makes a snapshot up to entry ${after.snapshot}` };
-}
-
-/** The term of an entry, if the view still has it. */
-export function termAt({ last, entries }: LogView, index: number): number | undefined {
-  return entries[index - (last - entries.length + 1)]?.[0];
-}
-
-/** The first entry that was removed from the log, or replaced by one of another term. */
-function firstReplacedIndex(before: LogView, after: LogView): number | undefined {
-  for (let index = Math.max(before.commit, after.base) + 1; index <= before.last; index += 1) {
-    const term = termAt(before, index);
-    if (term !== undefined && (index > after.last || termAt(after, index) !== term)) return index;
-  }
-  return undefined;
 }

@@ -2,6 +2,40 @@ import { expect } from 'chai';
 import { Session } from '../../../lab/cluster/session.ts';
 import { Sandbox } from '../../../lab/web/sandbox/sandbox.ts';
 
+describe('the nodes in a command of the lab', () => {
+  let sandbox: Sandbox;
+  const states = () => sandbox.nodes.map(({ state }) => state);
+
+  beforeEach(() => {
+    sandbox = new Sandbox({ stage: 4, size: 3, seed: 1 });
+    sandbox.goTo(1_000);
+  });
+
+  it('leader stands for the id of the leader', async () => {
+    expect(await sandbox.execute('partition n3,leader|n2')).to.equal('cut: n3,n1 | n2');
+    expect(await sandbox.execute('kill leader')).to.equal('n1 is killed');
+    expect(await sandbox.execute('pause leader')).to.include('no running node is the leader');
+  });
+
+  it('start without an id starts the nodes that are down, and leaves a paused one', async () => {
+    await sandbox.execute('kill n1');
+    await sandbox.execute('pause n2');
+    expect(await sandbox.execute('start')).to.equal('n1 is started');
+    expect(states()).to.deep.equal(['running', 'paused', 'running']);
+    expect(await sandbox.execute('start')).to.equal('no node is down');
+  });
+
+  it('a command that does not apply to one node is still applied to the others', async () => {
+    await sandbox.execute('kill n2');
+    expect(await sandbox.execute('start n1 n2')).to.equal('n1 is already running\nn2 is started');
+  });
+
+  it('a misspelt id keeps a fault from all nodes', async () => {
+    expect(await sandbox.execute('kill n1 n9')).to.include('unknown node "n9"');
+    expect(states()).to.deep.equal(['running', 'running', 'running']);
+  });
+});
+
 describe("help at the lab's prompt", () => {
   const externalLines: string[] = [];
   let session: Session;

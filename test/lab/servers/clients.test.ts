@@ -1,4 +1,4 @@
-import { CLUSTER_STAGES } from '../../../lab/servers/server-cluster.ts';
+import { CLUSTER_STAGES } from '../../../lab/servers/programs.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { conditions } from '../../shared/conformance/conditions.ts';
 import { keys } from '../../shared/conformance/keys.ts';

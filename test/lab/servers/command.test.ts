@@ -4,38 +4,112 @@ import { dirname, join, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { arePortsFree, randomFirstPort } from '../../../lab/cluster/ports.ts';
-import { CLUSTER_STAGES, serverOf } from '../../../lab/servers/server-cluster.ts';
+import { CLUSTER_STAGES, serverOf } from '../../../lab/servers/programs.ts';
+import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
+import { isAlive, PROGRAM } from '../../shared/program.ts';
+import { skip } from '../../shared/skip.ts';
+import { hasTerminal, CLUSTER_MAIN as MAIN, NO_TERMINAL, RunningLab } from './lab-terminal.ts';
 
 const DIST = fileURLToPath(new URL('../../../', import.meta.url));
-const MAIN = join(DIST, 'lab/servers/main.js');
 
 const run = (args: readonly string[], input = '') =>
   spawnSync(process.execPath, args, { input, encoding: 'utf8', timeout: 50_000 });
 
 long.describe('npm run cluster', () => {
+  const startLab = RunningLab.forEachTest();
+  const pidsOf = ({ output }: RunningLab) =>
+    Array.from(output.matchAll(/^n\d +\S+ +(\d+)$/gm), ([, pid]) => Number(pid));
+
   it('runs the servers, takes commands, and leaves no process or file behind', async () => {
-    const commands = 'kill n2\nkill n2\nstart n2 n7\npause n1\ndance\nquit\n';
+    const commands = 'kill n2\nkill n2\nstart n2 n7\npause n1\nresume n2 n1\nrestart n1\nquit\n';
     const { status, stdout } = run(
       [MAIN, '6', '--nodes', '2', '--port', String(randomFirstPort())],
       commands,
     );
     expect(status).to.equal(0);
-    expect(stdout).to.include('n2 is not running').and.include('there is no node n7');
-    const ports = [...stdout.matchAll(/^n\d listening on 127\.0\.0\.1:(\d+)$/gm)].map(([, port]) =>
+    expect(stdout).to.match(
+      /^raftline lab, stage 6 .* 2 nodes of the small server, stages\/6-election\/server\.ts\n/,
+    );
+    expect(stdout).to.include('n2 is not running').and.include('unknown node "n7"');
+    expect(stdout).to.include('n2 is not paused: it is running\nn1 goes on');
+    const ports = Array.from(stdout.matchAll(/^n\d listening on 127\.0\.0\.1:(\d+)$/gm), ([, port]) =>
       Number(port),
     );
-    expect(ports).to.have.length(3);
+    expect(ports).to.have.length(4);
     expect(await arePortsFree(ports)).to.equal(true);
     const [, data = ''] = /files are in (\S+),/.exec(stdout) ?? [];
     expect([data !== '', existsSync(data)]).to.deep.equal([true, false]);
   });
 
+  it("a pipe gets all of the servers' own lines, heartbeats included, and no narration", async () => {
+    const lab = await startLab(['6', '--nodes', '2'], { env: { DEBUG: 'raftline:*' } });
+    await lab.waitForOutput(/^n\d .*"type":"heartbeat"/m);
+    expect(lab.output).to.match(/^n\d is the leader in term \d+$/m);
+    await lab.quit();
+    expect(lab.output + lab.errors).not.to.include('votes for');
+  });
+
+  it('at a terminal, DEBUG shows votes and entries, but no heartbeats', async function () {
+    if (!hasTerminal()) skip(this, NO_TERMINAL);
+    const lab = await startLab(['6', '--nodes', '2'], { isTerminal: true, env: { DEBUG: 'raftline:*' } });
+    // A linearizable read succeeds only after a round of heartbeats.
+    await eventually('a read succeeds', async () => (await lab.type('get /a')).includes('"ok":true'));
+    expect(lab.output).to.include('"type":"request-vote"').and.include('"type":"append"');
+    expect(lab.output).not.to.include('"heartbeat');
+  });
+
+  it('npm start narrates at a terminal too, and takes start and leader', async function () {
+    if (!hasTerminal()) skip(this, NO_TERMINAL);
+    const lab = await startLab(['4', '--nodes', '2'], { isTerminal: true, program: [PROGRAM, 'lab'] });
+    expect(lab.output).to.match(/^raftline lab, stage 4 .* 2 nodes of the production server\n/);
+    expect(lab.output).to.match(/guided tour of this stage: http:\S+#tour-4\n/);
+    await lab.sendAndWait('set /a 1', /n1 appends entr[\s\S]*n2 stores entr[\s\S]*n1 commits entr/);
+    expect(await lab.type('kill leader')).to.include('n1 is killed');
+    expect(await lab.type('kill leader')).to.include('no running node is the leader');
+    expect(await lab.type('start')).to.include('n1 is started');
+  });
+
+  it('a dead node refuses connections, although they pass through the lab', async () => {
+    const lab = await startLab(['2', '--nodes', '2'], { env: { DEBUG: 'raftline:*' } });
+    await lab.type('kill n2');
+    await lab.sendAndWait('', new RegExp(`n1 .*n2: connect ECONNREFUSED 127.0.0.1:${lab.firstPort + 1}\n`));
+  });
+
+  it('add and remove change the voters of stage 8', async () => {
+    const lab = await startLab(['8', '--nodes', '1']);
+    expect(await lab.type('add')).to.include(`n2 at 127.0.0.1:${lab.firstPort + 1} votes now`);
+    expect(await lab.type('remove n1')).to.include('n1 is no longer a member; members: n2');
+    await eventually('n2 accepts a write', async () =>
+      (await lab.type('set /a 1')).includes('n2  {"ok":true'),
+    );
+  });
+
+  it('load reaches the leader through every node', async () => {
+    const lab = await startLab(['4', '--nodes', '2']);
+    await lab.type('load 50');
+    // With two nodes, half of the four keys are written only through the follower.
+    await eventually('all keys exist', async () =>
+      /1","\/load\/2","\/load\/3","\/load\/4"/.test(await lab.type('list')),
+    );
+  });
+
+  it('killing the lab ends its servers, even a paused one', async () => {
+    const lab = await startLab(['2', '--nodes', '2']);
+    await lab.type('pause n2');
+    expect(pidsOf(lab).filter(isAlive)).to.have.length(2);
+    await lab.end();
+    await eventually('the servers have exited', () => !pidsOf(lab).some(isAlive));
+  });
+
   it('an invalid command line is explained, by the command and by a server', () => {
     const nodes = ['--nodes', 'n1=127.0.0.1:1'];
     for (const [args, message] of [
-      [[MAIN, '9'], 'name one stage from 2 to 8'],
-      [[MAIN, '6', '--nodes', 'many'], '--nodes must be from 1 to 9'],
+      [[MAIN, '9'], 'unknown stage 9'],
+      [[MAIN], 'name one stage from 0 to 8'],
+      [[MAIN, '6', '--secure'], 'the small servers have no TLS'],
+      [[MAIN, '6', '--port', '70000'], 'a port is from 1 to 65535'],
+      [[MAIN, '6', '--nodes', 'many'], '--nodes many: a lab has 1 to 25 nodes'],
       [[serverOf(6), '--id', 'n1', ...nodes], '--data needs one value'],
       [[serverOf(2), '--id', 'n2', ...nodes], '"n2" is not in --nodes'],
       [[serverOf(2), '--id', 'n1', ...nodes, '--voter', 'n1'], 'unknown argument --voter'],

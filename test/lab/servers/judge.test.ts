@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { CLUSTER_STAGES, serverOf } from '../../../lab/servers/server-cluster.ts';
+import { CLUSTER_STAGES, serverOf } from '../../../lab/servers/programs.ts';
 import { long } from '../../shared/long.ts';
 import { useJudge, wiringChecks } from '../judge/run-judge.ts';
 

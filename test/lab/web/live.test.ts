@@ -55,7 +55,7 @@ describe('the web page of a running lab', () => {
     lab.advance(100);
     lab.handleEvent(view('n3', { ...FOLLOWER_VIEW, term: 2, votedFor: 'n1' }));
     expect(lab.scene.events.map(({ text }) => text)).to.deep.equal([
-      'n1 asks for votes in term 2',
+      'n1 is a candidate and asks for votes in term 2',
       'n2 votes for n1 in term 2',
       'n3 votes for n1 in term 2',
       'n1 leads term 2',

@@ -1,0 +1,42 @@
+import type { Stage } from '../../stages/stages.ts';
+import { findStage } from './cluster.ts';
+
+export const DEFAULT_FIRST_PORT = 7_001;
+/** The limit is low because each node is a process. */
+export const MAX_NODES = 25;
+const MAX_PORT = 65_535;
+
+/** The command line of `npm start` and of `npm run cluster`. */
+export interface LabSettings {
+  readonly stage: Stage;
+  readonly nodes: number;
+  readonly firstPort: number;
+  /** Undefined for a temporary directory. */
+  readonly data: string | undefined;
+  readonly isSecure: boolean;
+}
+
+/** Throws an error that names the invalid argument. */
+export function checkSettings(
+  stageArg: string | undefined,
+  flags: Readonly<Record<string, unknown>>,
+  defaultSizeOf: (stage: Stage) => number,
+): LabSettings {
+  if (stageArg !== undefined && !/^\d+$/.test(stageArg))
+    throw new Error(`invalid stage ${JSON.stringify(stageArg)}: expected a number`);
+  const stage = findStage(stageArg === undefined ? undefined : Number(stageArg));
+  const isUpTo = (value: number, max: number) => Number.isInteger(value) && value >= 1 && value <= max;
+  const nodes = Number(flags.nodes ?? defaultSizeOf(stage));
+  if (!isUpTo(nodes, MAX_NODES)) throw new Error(`--nodes ${flags.nodes}: a lab has 1 to ${MAX_NODES} nodes`);
+  if (!stage.hasPeers && nodes > 1)
+    throw new Error(`--nodes ${nodes}: stage ${stage.number} (${stage.title}) runs one node`);
+  const firstPort = Number(flags.port ?? DEFAULT_FIRST_PORT);
+  if (!isUpTo(firstPort, MAX_PORT)) throw new Error(`--port ${flags.port}: a port is from 1 to ${MAX_PORT}`);
+  return {
+    stage,
+    nodes,
+    firstPort,
+    data: flags.data?.toString() || undefined,
+    isSecure: flags.secure === true,
+  };
+}

@@ -1,0 +1,79 @@
+/** Describes how a node has changed between two of its reports. The page and the prompt use the same sentences. */
+import type { LogView, NodeView } from '../../src/replica/view.ts';
+
+/** A node's view, with what only an observer of its messages knows. */
+export interface ObservedView extends NodeView {
+  /** The last index of the latest snapshot that was sent to the node; 0 if none was. */
+  readonly sentSnapshot?: number;
+}
+
+export interface ViewChange {
+  readonly kind: 'stands' | 'vote' | 'leader' | 'log' | 'snapshot' | 'members';
+  readonly text: string;
+  /** The term of the election that this change belongs to. */
+  readonly election?: number;
+}
+
+/** The events between two states of a node. */
+export function* diffViews(id: string, before: ObservedView, after: ObservedView): Generator<ViewChange> {
+  const { term } = after;
+  if (after.votedFor !== null && (term !== before.term || after.votedFor !== before.votedFor)) {
+    if (after.votedFor === id)
+      yield {
+        kind: 'stands',
+        text: `${id} is a candidate and asks for votes in term ${term}`,
+        election: term,
+      };
+    else yield { kind: 'vote', text: `${id} votes for ${after.votedFor} in term ${term}`, election: term };
+  }
+  if (after.role === 'pre-candidate' && before.role !== 'pre-candidate')
+    yield { kind: 'stands', text: `${id} asks whether it would get votes` };
+  if (after.role === 'leader' && (before.role !== 'leader' || term !== before.term))
+    yield { kind: 'leader', text: `${id} leads term ${term}`, election: term };
+  if (before.role === 'leader' && after.role !== 'leader')
+    yield { kind: 'leader', text: `${id} no longer leads` };
+  yield* diffLogs(id, before, after);
+  const [votersBefore, votersAfter] = [before, after].map(votersOf);
+  if (votersBefore !== votersAfter && after.role === 'leader')
+    yield { kind: 'members', text: `${id} needs a majority of ${votersAfter}` };
+}
+
+function votersOf({ voters = [], old }: NodeView): string {
+  return old === undefined ? voters.join(', ') : `${old.join(', ')}, and of ${voters.join(', ')}`;
+}
+
+function* diffLogs(
+  id: string,
+  { log: before }: NodeView,
+  { log: after, role, sentSnapshot }: ObservedView,
+): Generator<ViewChange> {
+  if (before === undefined || after === undefined) return;
+  const replaced = firstReplacedIndex(before, after);
+  if (replaced !== undefined) {
+    const range = replaced === before.last ? `entry ${replaced}` : `entries ${replaced} to ${before.last}`;
+    yield { kind: 'log', text: `${id} removes ${range}, which its leader does not have` };
+  }
+  if (after.snapshot <= before.snapshot) return;
+  const isInstalled =
+    sentSnapshot === undefined
+      ? after.snapshot > before.commit && after.base === after.snapshot
+      : sentSnapshot > before.snapshot;
+  if (isInstalled) yield { kind: 'snapshot', text: `${id} is sent a snapshot up to entry ${after.snapshot}` };
+  // All nodes take snapshots about equally often, so only the leader's are shown.
+  else if (role === 'leader')
+    yield { kind: 'snapshot', text: `${id} makes a snapshot up to entry ${after.snapshot}` };
+}
+
+/** The term of an entry, if the view still has it. */
+export function termAt({ last, entries }: LogView, index: number): number | undefined {
+  return entries[index - (last - entries.length + 1)]?.[0];
+}
+
+/** The first entry that was removed from the log, or replaced by one of another term. */
+export function firstReplacedIndex(before: LogView, after: LogView): number | undefined {
+  for (let index = Math.max(before.commit, after.base) + 1; index <= before.last; index += 1) {
+    const term = termAt(before, index);
+    if (term !== undefined && (index > after.last || termAt(after, index) !== term)) return index;
+  }
+  return undefined;
+}

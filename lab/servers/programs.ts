@@ -1,0 +1,19 @@
+import { readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+
+const STAGES_DIRECTORY = fileURLToPath(new URL('../../stages/', import.meta.url));
+
+/** The stages whose server.ts runs as a cluster. */
+export const CLUSTER_STAGES: readonly number[] = [2, 3, 4, 5, 6, 7, 8];
+
+/** The directory below `stages` with the server of a stage. Stage 1 adds a client to the server of stage 0. */
+export function serverDirectoryOf(stage: number): string {
+  const prefix = `${stage === 1 ? 0 : stage}-`;
+  return readdirSync(STAGES_DIRECTORY).find(entry => entry.startsWith(prefix)) ?? '';
+}
+
+/** The path of a stage's compiled server.ts. */
+export function serverOf(stage: number): string {
+  return join(STAGES_DIRECTORY, serverDirectoryOf(stage), 'server.js');
+}

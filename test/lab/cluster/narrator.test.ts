@@ -1,0 +1,132 @@
+import { expect } from 'chai';
+import { currentPlatform } from '../../../client/platform.ts';
+import { Narrator } from '../../../lab/cluster/narrator.ts';
+import type { ObservedView } from '../../../lab/cluster/view-changes.ts';
+import type { LogView } from '../../../src/replica/view.ts';
+import { advance, simulated } from '../../shared/simulated.ts';
+
+/** A log whose entries have these terms. */
+function logOf(terms: readonly number[], commit: number, snapshot = 0): LogView {
+  const entries = terms.map((term, offset) => [term, `set /a ${snapshot + offset + 1}`] as const);
+  return { base: snapshot, snapshot, commit, last: snapshot + terms.length, entries };
+}
+
+const FOLLOWER: ObservedView = {
+  role: 'follower',
+  term: 1,
+  votedFor: 'n1',
+  leader: 'n1',
+  log: logOf([1], 1),
+  sentSnapshot: 0,
+  rev: 0,
+  size: 0,
+  keys: [],
+};
+
+describe(
+  "the lab's narration",
+  simulated(() => {
+    let narrator: Narrator;
+    let lines: string[];
+    const views = new Map<string, ObservedView>();
+
+    function report(id: string, change: Partial<ObservedView>): void {
+      const view = { ...(views.get(id) ?? FOLLOWER), ...change };
+      views.set(id, view);
+      narrator.onView(id, view);
+    }
+
+    async function told(): Promise<string[]> {
+      await advance(2_000);
+      return lines.splice(0);
+    }
+
+    beforeEach(async () => {
+      lines = [];
+      views.clear();
+      narrator = new Narrator(currentPlatform().clock, newLines => lines.push(...newLines));
+      report('n1', { role: 'leader' });
+      for (const id of ['n2', 'n3']) report(id, {});
+      await told();
+    });
+
+    it('an election is told in causal order, whichever node reports first', async () => {
+      report('n1', { role: 'follower', leader: null });
+      report('n2', { role: 'pre-candidate', leader: null });
+      report('n3', { term: 2, votedFor: 'n2', leader: 'n2' });
+      await advance(200);
+      report('n2', { role: 'leader', term: 2, votedFor: 'n2', leader: 'n2' });
+      expect(await told()).to.deep.equal([
+        'n1 no longer leads',
+        'n2 is a candidate and asks for votes in term 2',
+        'n3 votes for n2 in term 2',
+        'n2 leads term 2',
+      ]);
+    });
+
+    it('a write is told as its append, its copies and its commit', async () => {
+      report('n3', { log: logOf([1, 1], 1) });
+      report('n1', { log: logOf([1, 1], 2) });
+      report('n2', { log: logOf([1, 1], 2) });
+      expect(await told()).to.deep.equal([
+        'n1 appends entry 2: set /a 2',
+        'n2, n3 store entry 2',
+        'n1 commits entry 2, which a majority has stored',
+      ]);
+    });
+
+    it('an entry without a majority is not told as committed, and its replacement is told', async () => {
+      report('n1', { log: logOf([1, 1], 1) });
+      expect(await told()).to.deep.equal(['n1 appends entry 2: set /a 2']);
+      report('n1', { role: 'follower', term: 2, votedFor: null, leader: 'n2', log: logOf([1, 2], 2) });
+      expect(await told()).to.deep.equal([
+        'n1 no longer leads',
+        'n1 follows n2 in term 2',
+        'n1 removes entry 2, which its leader does not have',
+        'n1 stores entry 2',
+      ]);
+    });
+
+    it('a stream of writes is summarised when it ends, but an election is told meanwhile', async () => {
+      report('n3', { role: 'pre-candidate', leader: null });
+      for (let count = 2; count <= 30; count += 1) {
+        for (const id of ['n1', 'n2']) report(id, { log: logOf(Array(count).fill(1), count) });
+        await advance(200);
+      }
+      expect(lines.splice(0)).to.deep.equal(['n3 asks whether it would get votes']);
+      expect(await told()).to.deep.equal([
+        'n1 appends entries 2 to 30',
+        'n2 stores entries 2 to 30',
+        'n1 commits entries 2 to 30, which a majority has stored',
+      ]);
+    });
+
+    it('a restarted leader does not commit its entries a second time', async () => {
+      report('n1', { log: logOf([1], 0) });
+      report('n1', { log: logOf([1], 1) });
+      expect(await told()).to.deep.equal([]);
+    });
+
+    it('a snapshot that a follower was sent is told apart from one that it has made', async () => {
+      report('n2', { log: logOf([], 100, 100) });
+      report('n3', { log: logOf([], 100, 100), sentSnapshot: 100 });
+      expect(await told()).to.deep.equal([
+        'n2 stores entries 2 to 100',
+        'n3 is sent a snapshot up to entry 100',
+      ]);
+    });
+
+    it('a value cannot send control characters to the terminal', async () => {
+      report('n1', {
+        log: {
+          ...logOf([1, 1], 1),
+          entries: [
+            [1, ''],
+            [1, 'set /a \x1b[2J\n'],
+          ],
+        },
+      });
+      expect(await told()).to.deep.equal(['n1 appends entry 2: set /a \\u001b[2J\\n']);
+    });
+  }),
+);
