@@ -32,7 +32,8 @@ export class ProbedNode {
   /** It watches the ballast from the start, since a node may have no memory left for a watch later. */
   #watcher!: LineClient;
 
-  async start(): Promise<void> {
+  /** `largeValues` is how many values of 1 MB the ballast has. */
+  async start(largeValues = FILLER_COUNT): Promise<void> {
     this.#cluster = await startCluster({
       nodes: 2,
       waiting: 1,
@@ -50,12 +51,12 @@ export class ProbedNode {
       },
       onEnd: () => this.#onProbed(Number.NaN),
     });
-    await this.#writeFixture();
+    await this.#writeFixture(largeValues);
     this.#watcher = await LineClient.connect(this.#cluster.node('n1').address);
     await this.#watcher.request({ op: 'watch', prefix: FIXTURE.ballast, prev: true });
   }
 
-  async #writeFixture(): Promise<void> {
+  async #writeFixture(largeValues: number): Promise<void> {
     const { tinyKeys, ballast, lease, user, password, role, candidate } = FIXTURE;
     const batchesOf = (count: number, prefix: string, fields: object) =>
       Array.from({ length: count }, (_, batch) =>
@@ -74,23 +75,23 @@ export class ProbedNode {
       { op: 'set-user', user, hash: cheapHash(password) },
       ...batchesOf(TINY_KEY_BATCHES, tinyKeys, { value: '', lease }),
       ...batchesOf(HEAP_MIB / 8, ballast, { value: BALLAST_VALUE }),
-      ...Array.from({ length: FILLER_COUNT }, (_, n) => ({
+      ...Array.from({ length: largeValues }, (_, n) => ({
         op: 'set',
         key: `${ballast}large/${n}`,
         value: FILLER_VALUE,
       })),
     ];
-    await this.#acceptAll(requests);
+    await this.acceptAll(requests);
   }
 
-  async #acceptAll(requests: readonly object[]): Promise<void> {
+  async acceptAll(requests: readonly object[]): Promise<void> {
     const client = await this.connectLines();
     client.send(...requests.map(request => ({ ...request, timeout: TIMEOUT_MS })));
     for (const { error } of await client.readReplies(requests.length, TIMEOUT_MS))
       expect(error).to.equal(undefined);
   }
 
-  #send(request: object, id = 'n1'): Promise<Reply> {
+  send(request: object, id = 'n1'): Promise<Reply> {
     return LineClient.request(
       this.#cluster.node(id).address,
       { ...request, timeout: TIMEOUT_MS },
@@ -119,18 +120,18 @@ export class ProbedNode {
 
   /** Sends a request, and expects it to succeed. */
   async accept(request: object, id = 'n1'): Promise<Reply> {
-    const reply = await this.#send(request, id);
+    const reply = await this.send(request, id);
     expect(reply.error?.message).to.equal(undefined);
     return reply;
   }
 
   /** The heap that the node uses after a full garbage collection. */
-  async liveBytes(): Promise<number> {
+  async liveBytes(id = 'n1'): Promise<number> {
     this.expectAlive();
     const probed = new Promise<number>(resolve => {
       this.#onProbed = resolve;
     });
-    process.kill(this.#cluster.node('n1').pid as number, 'SIGUSR2');
+    process.kill(this.#cluster.node(id).pid as number, 'SIGUSR2');
     const bytes = await probed;
     this.expectAlive();
     return bytes;
@@ -154,8 +155,8 @@ export class ProbedNode {
     );
   }
 
-  async fillWithData(): Promise<void> {
-    await this.#fill(n => ({ op: 'set', key: `/k/filler/${n}`, value: FILLER_VALUE }));
+  async fillWithData(prefix = '/k/'): Promise<void> {
+    await this.#fill(n => ({ op: 'set', key: `${prefix}filler/${n}`, value: FILLER_VALUE }));
   }
 
   /** Small metadata is accepted for longer, so small roles follow the large ones. */
@@ -234,6 +235,17 @@ export class ProbedNode {
       return learner?.hash === leader?.hash && learner?.snapshot.index > 0;
     };
     await eventually(`${id} has installed the state of its leader`, hasCaughtUp, TIMEOUT_MS);
+  }
+
+  /** The learner has its leader's heap, so it must take whatever the leader accepts. */
+  async expectLearnerHasRoom(): Promise<void> {
+    // An increase of the runtime counts once two collections have found it.
+    for (let count = 0; count < 2; count += 1) {
+      await this.liveBytes('n2');
+      await this.accept({ op: 'status' }, 'n2');
+    }
+    const { notices = [] } = await this.accept({ op: 'status' }, 'n2');
+    expect(notices.map(({ code }: Notice) => code)).not.to.include('out-of-memory');
   }
 
   /** Fails if a node has aborted, which explains more than the broken connection that a test then sees. */
