@@ -19,6 +19,7 @@ import {
   POLICIES,
   PREFIX,
   REQUIRED_KEY,
+  type Situation,
   writesOf,
 } from './workloads/situations.ts';
 
@@ -39,6 +40,7 @@ long.describe('a large prefix on a small heap', function () {
   const rng = new Rng(Number(SEED));
   const choose = <T>(items: readonly T[], count: string | number) =>
     count === 'all' ? items : rng.shuffled(items).slice(0, Number(count));
+  const loads = allLoads();
   let node: ProbedNode;
 
   beforeEach(async () => {
@@ -57,15 +59,18 @@ long.describe('a large prefix on a small heap', function () {
   const casesOf = <T>(always: T, all: readonly T[]) =>
     SITUATIONS === 'all' ? all : [always, ...choose(all, SITUATIONS)];
 
-  for (const situation of casesOf({ data: 'small nested keys', policy: 'a required key' }, allSituations())) {
-    const loads = choose(allLoads(), LOADS);
+  for (const situation of casesOf<Situation>(
+    { data: 'small nested keys', policy: 'a required key' },
+    allSituations(),
+  )) {
+    const chosenLoads = choose(loads, LOADS);
     it(`a node survives ${situation.data} under a policy with ${situation.policy}`, async () => {
       await node.acceptAll([{ op: 'set', key: REQUIRED_KEY, value: 'shop' }, ...writesOf(situation.data)]);
       await node.accept({ op: 'set-policy', prefix: PREFIX, ...POLICIES[situation.policy] });
 
       await expectVerdict({ op: 'set', key: PREFIX + OUTLINE_NAME, value: '{"data":"object"}' });
       await node.accept({ op: 'set', key: '/unrelated', value: '' });
-      for (const load of loads)
+      for (const load of chosenLoads)
         expect([...(await sendOnce(node, load))].filter(isRefusal), describeLoad(load)).to.eql([]);
       node.closeConnections();
 
