@@ -340,3 +340,6 @@ export function ignoring(...codes: readonly ErrorCode[]): (error: unknown) => un
 
 /** For a request that nodes of earlier versions or stages do not have. */
 export const ignoreUnsupported = ignoring('UNKNOWN_OP', 'WRONG_STAGE');
+
+/** The `name` of the library's process warnings. */
+export const WARNING_NAME = 'RaftlineWarning';

@@ -3,7 +3,7 @@ import { ignoreUnsupported } from '../../client/errors.ts';
 import type { Policy } from '../../client/recipes/policies.ts';
 import { type SchemaPolicy, withEncryption } from '../../src/schema/policy-schemas.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
-import { hasFeatureLevel } from '../program/library.ts';
+import { hasFeatureLevel } from '../program/feature-level.ts';
 
 /** A policy as the validator takes it. The validator caches schemas by object identity, so reuse these objects. */
 export type ClusterPolicy = Policy & SchemaPolicy;

@@ -1,7 +1,7 @@
 import type { Client, Diff, KeySelection } from '../../client/client.ts';
-import { baseOf, resolveNames } from '../../client/recipes/key-selection.ts';
+import { selectionsOf } from '../../client/config/states.ts';
+import { baseOf } from '../../client/recipes/key-selection.ts';
 import { UsageError } from '../program/command-spec.ts';
-import { contextOf } from '../program/library.ts';
 import { quoteIfNeeded } from '../program/output.ts';
 import { describePast } from './past.ts';
 
@@ -12,7 +12,7 @@ export async function selectKeys(
   names: readonly string[],
   when?: number | Date,
 ): Promise<readonly KeySelection[]> {
-  const selections = await resolveNames(contextOf(client), names, {}, when);
+  const selections = await selectionsOf(client, names, when);
   if (selections !== undefined) return selections;
   throw new UsageError(`${command}: end both names with a slash, or neither: /a/ /b/ or /a /b`);
 }

@@ -1,6 +1,6 @@
 import type { Client, Diff, Violation } from '../../client/client.ts';
 import { hasCode, ignoring } from '../../client/errors.ts';
-import { directoryOutlinedBy } from '../../src/document/outline.ts';
+import { hasOutlineName } from '../../src/config/outline-changes.ts';
 import { rootKeyOf } from '../../src/document/paths.ts';
 import { addedViolations, isInDocument } from '../../src/schema/document-validation.ts';
 import { exactViolations } from '../../src/schema/exact-validation.ts';
@@ -31,7 +31,7 @@ export function plannedWritesOf({ differences }: Diff, target: string): PlannedW
 }
 
 function isToOutline({ key }: PlannedWrite): boolean {
-  return directoryOutlinedBy(key) !== undefined;
+  return hasOutlineName(key);
 }
 
 /**

@@ -235,6 +235,7 @@ export interface Review {
   readonly diff: Diff;
   /** Set if the edit changes the type of the value, as in `from a number to text`. */
   readonly typeChange: string | undefined;
+  readonly warnings?: readonly string[];
   /** Why the cluster would reject the write. */
   readonly rejections: readonly string[];
 }

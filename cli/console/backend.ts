@@ -1,7 +1,9 @@
 import type { Client, HistoryEvent } from '../../client/client.ts';
 import { plannerOf } from '../../client/config/copy.ts';
 import { describeKey } from '../../client/config/reader.ts';
+import { findPlainSecretsIn } from '../../client/config/secret-keys.ts';
 import { mayHoldCiphertext } from '../../src/config/ciphertext.ts';
+import { describeFindings } from '../../src/config/findings.ts';
 import { hasOutlineName } from '../../src/config/outline-changes.ts';
 import { describePosition, findJsonFault } from '../../src/text/json-fault.ts';
 import { encodeBinaryValue } from '../../src/wire/binary-value.ts';
@@ -15,7 +17,7 @@ import type { Masking } from '../changes/sensitive.ts';
 import { findViolations } from '../changes/violations.ts';
 import { reportHealth } from '../cluster/status.ts';
 import { keyPrefix } from '../keys/prefix.ts';
-import { contextOf } from '../program/library.ts';
+import { sendRequest } from '../program/command-context.ts';
 import type { ConsoleApi, HistoryEntry, Target } from './api.ts';
 import { compare, compareValues } from './comparison.ts';
 import { diffOf, displayValue, listedDiffs, type ValueChange } from './diffs.ts';
@@ -93,7 +95,7 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
 
     async children({ prefix }) {
       const fields = { prefix, depth: 1, values: true, limit: MAX_CHILDREN };
-      const { entries = [], next } = await contextOf(currentClient()).request('list', fields);
+      const { entries = [], next } = await sendRequest({ client: currentClient() }, 'list', fields);
       const isMasked = await sensitivity();
       const children = entries
         .filter(({ key }) => !hasOutlineName(key))
@@ -147,7 +149,14 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
       ]);
       const rejections = await describeViolations(currentClient(), violations);
       const { isString } = await describeKey(currentClient(), key);
-      return { diff, typeChange: typeChangeOf(current.value, value, isString), rejections };
+      const findings = await findPlainSecretsIn(currentClient(), 'set', { key, value });
+      const warnings = describeFindings(findings, 'console').map(text => `${text}.`);
+      return {
+        diff,
+        typeChange: typeChangeOf(current.value, value, isString),
+        rejections,
+        ...(warnings.length > 0 && { warnings }),
+      };
     },
 
     async save({ key, value, mod, keepLease, message }) {

@@ -1,21 +1,19 @@
 import type { Client } from '../../client/client.ts';
+import { loadStateAt } from '../../client/config/states.ts';
 import { compareStates } from '../../client/recipes/diff.ts';
-import type { KeySelection } from '../../client/recipes/key-selection.ts';
-import { type KeyState, readPastState, readState } from '../../client/recipes/key-state.ts';
-import { rejectRequest } from '../../src/wire/errors.ts';
 import { describeOutlines, unchanged } from '../changes/outline-diff.ts';
 import { keyPrefix } from '../keys/prefix.ts';
-import { contextOf } from '../program/library.ts';
 import type { Comparison, Diff, Sides } from './api.ts';
 import { diffOf, listedDiffs, type ValueChange } from './diffs.ts';
 import { readMasking } from './masks.ts';
 
 const MAX_LISTED_DIFFERENCES = 1_000;
 
+/** `client.diff` is not used, because it cannot compare two past revisions. */
 export async function compare(client: Client, request: Sides): Promise<Comparison> {
   const [from, to] = [keyPrefix(request.from), keyPrefix(request.to)];
-  const before = await stateAt(client, from, from, request.fromRev);
-  const after = await stateAt(client, to, to, request.toRev);
+  const before = await loadStateAt(client, from, from, request.fromRev);
+  const after = await loadStateAt(client, to, to, request.toRev);
   const { differences, leased } = compareStates(before, after);
   const sides = { from, fromRev: before.rev, to, toRev: after.rev };
   const isMasked = await maskingOf(client, sides);
@@ -47,7 +45,7 @@ export async function compareValues(
   reveal: boolean,
 ): Promise<Diff> {
   const valueAt = async (key: string, rev: number) =>
-    (await stateAt(client, { key }, key, rev)).entries.get('')?.value ?? null;
+    (await loadStateAt(client, { key }, key, rev)).entries.get('')?.value ?? null;
   const change = {
     before: await valueAt(sides.from + path, sides.fromRev),
     after: await valueAt(sides.to + path, sides.toRev),
@@ -60,13 +58,4 @@ async function maskingOf(client: Client, { from, to }: Sides) {
   const isMasked = await readMasking(client);
   return (path: string, { before, after }: ValueChange) =>
     [from, to].some(prefix => isMasked(prefix + path, before, after));
-}
-
-/** Reads one side of a comparison. `client.diff` is not used, because it cannot compare two past revisions. */
-async function stateAt(client: Client, keys: KeySelection, base: string, rev: number): Promise<KeyState> {
-  const context = contextOf(client);
-  const present = await readState(context, { keys, base }, {});
-  if (rev > present.rev)
-    rejectRequest('BAD_REQUEST', `there is no revision ${rev} yet; the latest is ${present.rev}`);
-  return rev === 0 || rev === present.rev ? present : readPastState(context, present, rev, {});
 }

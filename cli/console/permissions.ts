@@ -1,7 +1,7 @@
 import type { Client } from '../../client/client.ts';
 import { hasPrefix } from '../../src/wire/binary-key.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
-import { contextOf } from '../program/library.ts';
+import { sendRequest } from '../program/command-context.ts';
 
 export interface Permissions {
   readonly user: string | null;
@@ -12,7 +12,7 @@ export interface Permissions {
 
 /** The prefixes that the client's user may read and write. */
 export async function readPermissions(client: Client): Promise<Permissions> {
-  const { access, all, user, read, write } = await contextOf(client).request('whoami', {});
+  const { access, all, user, read, write } = await sendRequest({ client }, 'whoami', {});
   if (!access || all) return { user, readable: [''], writable: [''], hasAllPermissions: true };
   return {
     user,

@@ -23,7 +23,7 @@ import {
   printNote,
 } from '../program/command-context.ts';
 import { type Invocation, MESSAGE_FLAG, messageOf, UsageError } from '../program/command-spec.ts';
-import { hasFeatureLevel } from '../program/library.ts';
+import { hasFeatureLevel } from '../program/feature-level.ts';
 import {
   formatCount,
   PROGRESS_FLAG,

@@ -4,7 +4,7 @@ import { transactionOf } from '../../client/recipes/one-revision.ts';
 import { KEY_OPS } from '../../src/wire/key-ops.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { currentDate } from '../program/clock.ts';
-import { hasFeatureLevel } from '../program/library.ts';
+import { hasFeatureLevel } from '../program/feature-level.ts';
 import { type MirrorPosition, positionKeyOf } from './mirror-position.ts';
 import type { MirrorWrite, PrefixMapping } from './prefix-mapping.ts';
 

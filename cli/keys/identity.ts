@@ -1,4 +1,3 @@
-import { Identity } from '../../client/encryption/identity.ts';
 import { readSmallFile } from '../../src/files/small-file.ts';
 import { decodeTextFile } from '../../src/files/text-file.ts';
 import { readInput } from '../program/arguments.ts';
@@ -9,12 +8,7 @@ export const IDENTITY_FLAG: Readonly<Record<string, Flag>> = {
   identity: { type: 'string', value: 'FILE', about: 'decrypt values with the secret keys in this age file' },
 };
 
-export function identityOf(invocation: Invocation): Identity | undefined {
-  const { identity } = identityOptionOf(invocation);
-  return identity === undefined ? undefined : new Identity(identity);
-}
-
-/** The option of a plan. It is the text of the file, which may be a pipe and so can be read only once. */
+/** The identity is the text of the file, which may be a pipe and so can be read only once. */
 export function identityOptionOf({ flags }: Invocation): { readonly identity?: string } {
   if (flags.identity === undefined) return {};
   const file = String(flags.identity);

@@ -1,6 +1,7 @@
 import { isUtf8 } from 'node:buffer';
 import { fstatSync } from 'node:fs';
 import type { Client, ClientError, Fields } from '../../client/client.ts';
+import { decryptEntry, findPlainSecretsIn, isEncryptedFormOf } from '../../client/config/secret-keys.ts';
 import type { Entry, PageReply, SetReply } from '../../client/results.ts';
 import { secretsInValue } from '../../src/config/ciphertext.ts';
 import { findUndecrypted } from '../../src/config/read-findings.ts';
@@ -13,7 +14,6 @@ import { type LeaseId, parseLeaseId } from '../../src/wire/fields.ts';
 import { isObject, parseJson } from '../../src/wire/json.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
-import { policiesOf } from '../changes/policies.ts';
 import {
   type CommandContext,
   clientCommand,
@@ -24,7 +24,7 @@ import {
 } from '../program/command-context.ts';
 import { type Invocation, MESSAGE_FLAG, messageOf, UsageError } from '../program/command-spec.ts';
 import { isInteractive, promptYesNo } from '../program/confirm.ts';
-import { hasFeatureLevel } from '../program/library.ts';
+import { hasFeatureLevel } from '../program/feature-level.ts';
 import {
   colourise,
   formatCount,
@@ -36,7 +36,7 @@ import {
 } from '../program/output.ts';
 import { findingPrinter } from '../program/warnings.ts';
 import { strippedQuotesHint } from '../program/windows.ts';
-import { IDENTITY_FLAG, identityOf } from './identity.ts';
+import { IDENTITY_FLAG, identityOptionOf } from './identity.ts';
 import { containsName, directoryPrefix } from './prefix.ts';
 
 const MAX_UNCONFIRMED_REMOVALS = 10;
@@ -83,12 +83,12 @@ A binary value is printed as a data URL. --bytes writes the original bytes that 
     if (stale && rev !== undefined) throw new UsageError('get: --rev and --stale are mutually exclusive');
     if (json && fallback !== undefined)
       throw new UsageError('get: --json and --default are mutually exclusive');
-    const identity = identityOf(invocation);
+    const { identity } = identityOptionOf(invocation);
     const printsReply = context.isJson && rev === undefined && identity === undefined;
     const stored: Entry = await (typeof rev === 'number'
       ? client.getAt(key, rev, signal && { signal })
       : sendRequest({ ...context, isJson: printsReply }, 'get', { key, read: readMode(stale) }));
-    const entry = (await identity?.decryptAll(stored, key)) ?? stored;
+    const entry = identity === undefined ? stored : await decryptEntry(identity, key, stored);
     if (json && !printsReply) await print(JSON.stringify(entry));
     const value = entry.value ?? fallback;
     if (value === undefined) {
@@ -184,13 +184,7 @@ With --ttl, the key expires after that time unless it is set again.
       // An extra read is cheaper than a redundant write.
       const entry = await context.client.get(key);
       const isSame =
-        entry.value === value ||
-        (await identityOf(invocation)?.isStored(
-          await policiesOf(context.client),
-          key,
-          entry.value ?? '',
-          value,
-        ));
+        entry.value === value || (await isStoredEncrypted(invocation, context.client, key, entry, value));
       // Skip the write only if the lease is the same too, because a different lease changes when the key expires.
       if (isSame && entry.lease === lease && ttl === undefined) {
         if (json) await print(JSON.stringify(entry));
@@ -212,9 +206,23 @@ With --ttl, the key expires after that time unless it is set again.
       : write({ lease }));
     const ttlNote = ttl === undefined ? '' : `, for ${ttl} s`;
     await printConfirmation(invocation, `${quoteIfNeeded(key)} is set, mod ${written.mod}${ttlNote}`);
+    findingPrinter('set')(await findPlainSecretsIn(context.client, 'set', { key, value }));
     return 0;
   },
 });
+
+async function isStoredEncrypted(
+  invocation: Invocation,
+  client: Client,
+  key: string,
+  entry: Entry,
+  value: string,
+): Promise<boolean> {
+  const { identity } = identityOptionOf(invocation);
+  return (
+    identity !== undefined && isEncryptedFormOf(client, identity, { key, stored: entry.value ?? '', value })
+  );
+}
 
 /** Like `client.set` with a `ttl`, but `write` sends the request, so that `--json` can print its reply. */
 async function writeWithTtl(
@@ -461,6 +469,8 @@ in one revision; otherwise the "else" operations do. Prints each result as a lin
       if (!reply.succeeded)
         printError(`txn at ${context.client.address}: the conditions do not hold${outcome}`);
     }
+    const executed = { ...fields, [reply.succeeded ? 'else' : 'then']: undefined };
+    findingPrinter('txn')(await findPlainSecretsIn(context.client, 'txn', executed));
     return reply.succeeded ? 0 : 1;
   },
 });

@@ -112,7 +112,7 @@ reject plain text. Keys that are still plain are reported and left unchanged. --
   raftline policy set /production/ --schema schema.json
   raftline policy set /canary/ --schema schema.json --partial
   raftline policy set /production/ --sensitive 'db/password,tls/*'
-  raftline policy set /production/ --encrypt '*password*,*PASSWORD*' --recipient age1…
+  raftline policy set /production/ --encrypt '*password,*PASSWORD' --recipient age1…
   raftline policy list
   raftline policy purge /production/old/`,
     flags: { ...SETTING_FLAGS, yes: { type: 'boolean', about: 'allow policy purge for the whole store' } },

@@ -1,6 +1,6 @@
 import { writeFileSync } from 'node:fs';
 import { planRotation } from '../../client/config/rotate.ts';
-import { generateKeyPair } from '../../client/encryption/age.ts';
+import { createIdentity } from '../../client/config/secret-keys.ts';
 import { readInput } from '../program/arguments.ts';
 import {
   type CommandContext,
@@ -42,7 +42,7 @@ readable with the old key.
 );
 
 async function keygen({ args: [, file = ''], flags }: Invocation): Promise<number> {
-  const { secretKey, recipient } = await generateKeyPair();
+  const { secretKey, recipient } = await createIdentity();
   const text = `# public key: ${recipient}\n${secretKey}\n`;
   readInput('secrets keygen: ', file, path =>
     writeFileSync(path, text, { flag: 'wx', mode: 0o600, flush: true }),

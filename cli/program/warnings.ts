@@ -1,5 +1,5 @@
 /* How the CLI prints the findings of the configuration engine, and the warnings of the client library. */
-import { WARNING_NAME } from '../../client/recipes/context.ts';
+import { WARNING_NAME } from '../../client/errors.ts';
 import { describeFindings, type Finding, ReportedFindings } from '../../src/config/findings.ts';
 import { printError } from './output.ts';
 

@@ -20,7 +20,7 @@ import { Exclusion } from '../recipes/exclusion.ts';
 import { isSelected } from '../recipes/key-selection.ts';
 import type { KeyState } from '../recipes/key-state.ts';
 import { checkFitsOneRevision, dryRun, transactionOf, writeOf } from '../recipes/one-revision.ts';
-import { readSurroundings } from '../recipes/surroundings.ts';
+import { readSurroundings } from './surroundings.ts';
 import { loadPolicies, rejectRefusals, withoutReencryptions } from './target.ts';
 import { TargetGuard } from './target-guard.ts';
 

@@ -10,9 +10,9 @@ import { Exclusion } from '../recipes/exclusion.ts';
 import { baseOf, isSelected, type KeySelection } from '../recipes/key-selection.ts';
 import { type KeyState, readPastState, readState } from '../recipes/key-state.ts';
 import { type SelectionOptions, selectScopes } from '../recipes/name-neighbours.ts';
-import { readOuterOutlines, textsOf } from '../recipes/surroundings.ts';
 import { changePlanOf, type PlanWithFindings, type ReviewablePlan, targetOf } from './change-plan.ts';
 import { warnOfFindings } from './report.ts';
+import { readOuterOutlines, textsOf } from './surroundings.ts';
 import { contextOfClient, identityFrom } from './target.ts';
 
 export interface PlanOptions extends SelectionOptions {

@@ -20,7 +20,6 @@ import { backOff, type ClientContext } from '../recipes/context.ts';
 import { rangeOfPrefix } from '../recipes/key-ranges.ts';
 import { hasLevel } from '../recipes/one-revision.ts';
 import type { Policy } from '../recipes/policies.ts';
-import { readSurroundings } from '../recipes/surroundings.ts';
 import type { Entry } from '../results.ts';
 import { type ImportCounts, ImportWriter, type WriteMessage } from './import-writer.ts';
 import {
@@ -31,6 +30,7 @@ import {
   readEntries,
   readMembers,
 } from './stored-members.ts';
+import { readSurroundings } from './surroundings.ts';
 import {
   byKey,
   contextOfClient,

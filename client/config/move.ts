@@ -15,10 +15,10 @@ import type { ClientContext } from '../recipes/context.ts';
 import { isSelected } from '../recipes/key-selection.ts';
 import { guardedWriteOf, hasLevel, MAX_WRITES_PER_REVISION, transactionOf } from '../recipes/one-revision.ts';
 import type { Policy } from '../recipes/policies.ts';
-import { readOuterOutlines, readSurroundings } from '../recipes/surroundings.ts';
 import type { Entry } from '../results.ts';
 import type { WriteMessage } from './import-writer.ts';
 import { readEntries } from './stored-members.ts';
+import { readOuterOutlines, readSurroundings } from './surroundings.ts';
 import { byKey, contextOfClient, loadPolicies } from './target.ts';
 
 /** The maximum number of attempts for a batch that conflicts with concurrent writes. */

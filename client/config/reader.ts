@@ -6,11 +6,11 @@ import { splitKey } from '../../src/document/paths.ts';
 import type { Shape } from '../../src/document/shape.ts';
 import type { Client } from '../client.ts';
 import { Identity } from '../encryption/identity.ts';
-import { type ClientContext, contextsByClient } from '../recipes/context.ts';
 import { readState } from '../recipes/key-state.ts';
-import { readOuterOutlines, textsOf } from '../recipes/surroundings.ts';
 import { View, type ViewOptions } from '../recipes/view.ts';
 import type { Entry } from '../results.ts';
+import { readOuterOutlines, textsOf } from './surroundings.ts';
+import { contextOfClient } from './target.ts';
 
 interface Value {
   readonly key: string;
@@ -29,7 +29,7 @@ export function openView(
   client: Client,
   { identity, ...options }: Omit<ViewOptions, 'identity'> & { readonly identity?: string },
 ): View {
-  return new View(contextOf(client), {
+  return new View(contextOfClient(client), {
     ...options,
     identity: identity === undefined ? undefined : new Identity(identity),
   });
@@ -40,12 +40,12 @@ export async function loadPrefix(
   client: Client,
   prefix: string,
 ): Promise<{ readonly rev: number; readonly entries: readonly Entry[] }> {
-  const { rev, entries } = await readState(contextOf(client), { keys: prefix, base: prefix }, {});
+  const { rev, entries } = await readState(contextOfClient(client), { keys: prefix, base: prefix }, {});
   return { rev, entries: [...entries.values()] };
 }
 
 export async function describeKey(client: Client, key: string): Promise<KeyDescription> {
-  const texts = textsOf(await readOuterOutlines(contextOf(client), key, {}));
+  const texts = textsOf(await readOuterOutlines(contextOfClient(client), key, {}));
   const outlines = outlinesIn(name => texts.get(name));
   return {
     isString: new OutlineIndex(texts).members.get(key)?.type === 'string',
@@ -85,8 +85,4 @@ export class Decrypter {
     this.decryptedKeys.push(entry.key);
     return { ...entry, value };
   }
-}
-
-function contextOf(client: Client): ClientContext {
-  return contextsByClient.get(client) as ClientContext;
 }

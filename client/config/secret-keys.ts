@@ -1,20 +1,52 @@
-/* What the policies say about single values, for the CLI and the console. No schema is read for this. */
+/*
+ * Single values and their secrets, for the CLI and the console. No schema is read for this. An identity is the text of
+ * an age identity file.
+ */
+import type { Finding } from '../../src/config/findings.ts';
+import { findPlainSecrets } from '../../src/config/secret-rules.ts';
+import { leavesOf, looksSecret } from '../../src/config/secret-values.ts';
 import { isSensitive } from '../../src/document/sensitive.ts';
 import type { ListedPolicy } from '../../src/wire/policy-ops.ts';
+import type { Fields } from '../call.ts';
 import type { Client } from '../client.ts';
+import { generateKeyPair } from '../encryption/age.ts';
 import { EncryptedPrefixes } from '../encryption/encrypted-prefixes.ts';
+import { Identity } from '../encryption/identity.ts';
 import { PolicyLoader } from '../encryption/policy-loader.ts';
+import { valueFieldsOf } from '../encryption/value-fields.ts';
+import { ClientError } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
-import { type ClientContext, contextsByClient } from '../recipes/context.ts';
+import type { Entry } from '../results.ts';
+import { contextOfClient } from './target.ts';
 
-/** Whether a policy masks or encrypts a value, or a member of it. */
+export function createIdentity(): Promise<{ readonly secretKey: string; readonly recipient: string }> {
+  return generateKeyPair();
+}
+
+export function decryptEntry(identity: string, key: string, entry: Entry): Promise<Entry> {
+  return new Identity(identity).decryptAll(entry, key);
+}
+
+/** Whether `stored` is the properly encrypted form of `value`. */
+export async function isEncryptedFormOf(
+  client: Client,
+  identity: string,
+  { key, stored, value }: { readonly key: string; readonly stored: string; readonly value: string },
+): Promise<boolean> {
+  return new Identity(identity).isStored(await policiesAround(client, [key]), key, stored, value);
+}
+
+/** Whether a value or a member of it looks like a secret, or a policy masks or encrypts it. */
 export async function isSecretValue(
   client: Client,
   key: string,
   value: string,
   options: CallOptions,
 ): Promise<boolean> {
-  return isSensitive(await policiesAround(client, key, options), key, value);
+  return (
+    leavesOf(key, value).some(looksSecret) ||
+    isSensitive(await policiesAround(client, [key], options), key, value)
+  );
 }
 
 /** Whether some value of one of these keys could be masked or encrypted. */
@@ -23,14 +55,40 @@ export async function mayHoldSecrets(
   keys: readonly string[],
   options: CallOptions,
 ): Promise<boolean> {
-  return (await policiesAround(client, '', options)).some(
+  return (await policiesAround(client, [''], options)).some(
     ({ prefix, sensitive, encrypt }) =>
       (sensitive ?? encrypt) !== undefined &&
       keys.some(key => key.startsWith(prefix) || prefix.startsWith(`${key}/`)),
   );
 }
 
-function policiesAround(client: Client, prefix: string, options: CallOptions): Promise<ListedPolicy[]> {
-  const loader = new PolicyLoader(contextsByClient.get(client) as ClientContext, new EncryptedPrefixes());
-  return loader.withoutSchemas([prefix], () => options);
+/** The values that a request stores as plain text although they look like secrets. None if the policies cannot be read. */
+export async function findPlainSecretsIn(client: Client, op: string, fields: Fields): Promise<Finding[]> {
+  const suspects = valueFieldsOf(op, fields).filter(
+    ({ key, value, isCondition }) => !isCondition && leavesOf(key, value).some(looksSecret),
+  );
+  if (suspects.length === 0) return [];
+  try {
+    const own = await policiesAround(
+      client,
+      suspects.map(({ key }) => key),
+    );
+    // A partial layer is compared with the prefixes that it may override.
+    const policies = own.some(({ partial }) => partial) ? await policiesAround(client, ['']) : own;
+    return suspects.flatMap(({ key, value }) => findPlainSecrets(policies, key, value));
+  } catch (error) {
+    if (error instanceof ClientError) return [];
+    throw error;
+  }
+}
+
+function policiesAround(
+  client: Client,
+  keys: readonly string[],
+  options: CallOptions = {},
+): Promise<ListedPolicy[]> {
+  return new PolicyLoader(contextOfClient(client), new EncryptedPrefixes()).withoutSchemas(
+    keys,
+    () => options,
+  );
 }

@@ -2,9 +2,9 @@ import { directoriesOf, outlinesIn } from '../../src/document/outline.ts';
 import { rootKeyOf } from '../../src/document/paths.ts';
 import type { SchemaPolicy } from '../../src/schema/policy-schemas.ts';
 import type { ListedPolicy, Violation } from '../../src/wire/policy-ops.ts';
+import { readOuterOutlines, textsOf } from '../config/surroundings.ts';
 import type { CallOptions } from '../options.ts';
 import type { ClientContext } from '../recipes/context.ts';
-import { readOuterOutlines, textsOf } from '../recipes/surroundings.ts';
 import { loadValidator } from './packages.ts';
 import type { ValueField } from './value-fields.ts';
 

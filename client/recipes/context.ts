@@ -2,7 +2,7 @@ import { type Clock, sleep } from '../../src/ports/clock.ts';
 import { backoffMs } from '../backoff.ts';
 import type { Fields, ReplyTo } from '../call.ts';
 import type { Identity } from '../encryption/identity.ts';
-import { ClientError, localError } from '../errors.ts';
+import { ClientError, localError, WARNING_NAME } from '../errors.ts';
 import type { Stream, StreamListener } from '../link.ts';
 import type { CallOptions } from '../options.ts';
 import { currentPlatform } from '../platform.ts';
@@ -151,8 +151,6 @@ export function notifyListeners<Payload>(
     }
   }
 }
-
-export const WARNING_NAME = 'RaftlineWarning';
 
 export function warn(message: string): void {
   process.emitWarning(message, WARNING_NAME);

@@ -29,6 +29,27 @@ const LAB_COMMANDS: readonly string[] = [
   'lab/cluster/view-changes.ts',
 ];
 
+/** The code that knows how outlines and ciphertext are stored. */
+const OUTLINES_AND_ENCRYPTION =
+  /^(src\/document\/(outline|outline-index|encrypted)\.ts$|client\/encryption\/)/;
+
+/** Only the configuration engine, and the node's gates and schemas, may import that code. */
+const ENGINE_AND_GATES =
+  /^(src\/(config|document|schema)\/|client\/(config|encryption)\/|src\/replica\/writes\/[\w-]+-gate\.ts$|src\/state\/validate\.ts$)/;
+
+/** The client creates one encrypter and one identity, and these files hold them. */
+const ENCRYPTION_HOLDERS: Readonly<Record<string, readonly string[]>> = {
+  'client/encryption/request-encrypter.ts': ['client/root.ts', 'client/exchange.ts'],
+  'client/encryption/identity.ts': ['client/root.ts', 'client/recipes/context.ts', 'client/recipes/view.ts'],
+};
+
+/** These give access to the context inside a `Client`. The CLI uses the functions of `client/config` instead. */
+const CLIENT_INTERNALS: readonly string[] = [
+  'client/recipes/context.ts',
+  'client/config/target.ts',
+  'client/root.ts',
+];
+
 /** An import that goes against the layering. */
 export interface Violation {
   readonly file: string;
@@ -102,6 +123,8 @@ function* importsOf(text: string): Generator<{ line: number; specifier: string }
 function mayImport(file: string, imported: string): boolean {
   const [from = '', fromModule = ''] = file.split('/');
   const [to = '', toModule = ''] = imported.split('/');
+  if (from !== 'test' && OUTLINES_AND_ENCRYPTION.test(imported) && !mayKnowEncodings(file, imported))
+    return false;
   switch (from) {
     case 'src':
       if (adapterOf(file) && adapterOf(imported)) return adapterOf(file) === adapterOf(imported);
@@ -117,6 +140,7 @@ function mayImport(file: string, imported: string): boolean {
     case 'sim':
       return ['sim', 'client', 'src', 'stages'].includes(to);
     case 'cli':
+      if (CLIENT_INTERNALS.includes(imported)) return false;
       return ['cli', 'client', 'src'].includes(to) || imported === 'stages/stages.ts';
     case 'lab':
       return mayImportInLab(fromModule, imported);
@@ -127,6 +151,10 @@ function mayImport(file: string, imported: string): boolean {
     default:
       return from === 'test';
   }
+}
+
+function mayKnowEncodings(file: string, imported: string): boolean {
+  return ENGINE_AND_GATES.test(file) || (ENCRYPTION_HOLDERS[imported]?.includes(file) ?? false);
 }
 
 /** The protocol adapter that a file belongs to, if any. Adapters do not import each other. */

@@ -4,7 +4,7 @@ import { useConsole } from './context.ts';
 import { DiffView } from './diff-view.tsx';
 import { useQuery } from './hooks.ts';
 import { invalidate } from './live-keys.ts';
-import { KeyName, Notice, Pending, Rejections, WriteDialog } from './parts.tsx';
+import { KeyName, Notice, Pending, Rejections, Remarks, WriteDialog } from './parts.tsx';
 import { call } from './requests.ts';
 
 interface SaveDialogProps {
@@ -49,6 +49,7 @@ export function SaveDialog({ edit, lease, reveal = false, onSaved, onClose }: Sa
       ) : (
         <>
           <Rejections reasons={review.rejections} />
+          <Remarks tone="warning" remarks={review.warnings ?? []} />
           {isValid && review.typeChange && (
             <Notice tone="warning">
               <label>

@@ -1,5 +1,6 @@
 import { generateHybridIdentity, identityToRecipient } from 'age-encryption';
 import { expect } from 'chai';
+import { createBackend } from '../../../cli/console/backend.ts';
 import { generateKeyPair } from '../../../client/encryption/age.ts';
 import { long } from '../../shared/long.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -40,6 +41,25 @@ describe('the warnings about secrets of get, set and policy set', function () {
       expect(await errorsOf('policy', 'set', '/mixed/', '--keep-versions', '2')).to.equal('');
     },
   );
+
+  it('set, txn and the console warn of a value that looks like a secret but stays plain', async () => {
+    await setRecipients('/plain/', first);
+    const warning = '"/plain/DB_PASSWORD" looks like a secret';
+    const write = { key: '/plain/DB_PASSWORD', value: 'hunter2' };
+    const backend = createBackend(() => cluster.client());
+    expect((await backend.review({ ...write, mod: 0, reveal: false })).warnings?.join()).to.include(warning);
+    expect(await errorsOf('set', write.key, write.value)).to.include(`set: warning: ${warning}`);
+    const txn = `{"then":[${JSON.stringify({ op: 'set', ...write })}]}`;
+    expect(await errorsOf('txn', txn)).to.include(`txn: warning: ${warning}`);
+    for (const key of ['/plain/db/password', '/plain/db/host', '/unprotected/DB_PASSWORD'])
+      expect(await errorsOf('set', key, 'hunter2'), key).to.equal('');
+  });
+
+  it('set warns of a password in a partial layer if another prefix encrypts that path', async () => {
+    await setRecipients('/production/', first);
+    await errorsOf('policy', 'set', '/canary/', '--partial');
+    expect(await errorsOf('set', '/canary/db/password', 'hunter2')).to.include('looks like a secret');
+  });
 
   it('get warns that it prints ciphertext, unless it is quiet', async () => {
     await setRecipients('/read/', first);

@@ -35,6 +35,7 @@ describe('the history file of the prompt', function () {
       `set /app/db '{"pin":1234}'`,
       'set --ttl 5 /masked/dsn x',
       'set /app/db/pin "1234',
+      'set /other/API_TOKEN abc',
       'sett /app/db/pin 1234',
       '{"op":"set","key":"/app/db/pin","value":"1234"}',
       `txn '{"then":[{"op":"set","key":"/masked/dsn","value":"x"}]}'`,

@@ -3,8 +3,8 @@ import { directoriesOf, outlineKeyOf } from '../../src/document/outline.ts';
 import { rootKeyOf } from '../../src/document/paths.ts';
 import { ignoring } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
+import type { ClientContext } from '../recipes/context.ts';
 import type { Entry } from '../results.ts';
-import type { ClientContext } from './context.ts';
 
 /** The outlines of the directories around `base`, now or at a revision. */
 export function readOuterOutlines(
