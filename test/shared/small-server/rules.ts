@@ -76,11 +76,21 @@ async function promptReplyTo(cluster: SmallServers, id: string, request: object)
   return line === undefined ? undefined : JSON.parse(line);
 }
 
+/** `nc -N` closes its half of the connection at once, and a write has to wait for other nodes before its reply. */
+async function expectReplyAfterHalfClose(cluster: SmallServers, leader: string): Promise<void> {
+  const client = await LineClient.connect(cluster.addressOf(leader), { halfOpen: true });
+  client.send({ op: 'set', key: '/nc', value: '' });
+  client.end();
+  expect(await client.readUntilClosed(), 'the replies after a half-close').to.have.length(1);
+  await client.close();
+}
+
 function naiveRules(start: Start): void {
   it('only the leader takes a write, and acknowledges it only once a majority has it', async () => {
     const cluster = await start(2);
     await cluster.set('/a', '1', ['n1']);
     expect(await cluster.localValue('n2', '/a')).to.equal('1');
+    await expectReplyAfterHalfClose(cluster, 'n1');
     const write = { op: 'set', key: '/a', value: '2' };
     expect((await cluster.request('n2', write)).error).to.include({ code: 'NOT_LEADER' });
     await cluster.kill('n2');
@@ -114,6 +124,7 @@ function logRules(start: Start, stage: number): void {
     const leader = await cluster.leader();
     const follower = leader === 'n1' ? 'n2' : 'n1';
     await cluster.waitForValue(leader, '/a', '1');
+    await expectReplyAfterHalfClose(cluster, leader);
     await cluster.kill(follower);
     const write = await promptReplyTo(cluster, leader, { op: 'set', key: '/a', value: '2' });
     expect(write ?? {}, 'the reply to a write without a majority').not.to.include({ ok: true });

@@ -1,6 +1,7 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
+import type { AddressInfo } from 'node:net';
 import { fileURLToPath } from 'node:url';
 import { Worker } from 'node:worker_threads';
 import { expect } from 'chai';
@@ -126,6 +127,23 @@ describe('the small server on real sockets', () => {
     expect(files).to.include.members(['stages/0-kv/server.ts', 'src/kv/keyspace.ts']);
     expect(files.length, files.join()).to.be.at.most(6);
     expect(lines.length, files.join()).to.be.at.most(800);
+  });
+
+  it('a client that half-closes gets its replies, even if they do not fit into the socket at once', async () => {
+    const server = createKvServer().listen(0, '127.0.0.1');
+    await once(server, 'listening');
+    const client = await LineClient.connect(`127.0.0.1:${(server.address() as AddressInfo).port}`, {
+      halfOpen: true,
+    });
+    try {
+      await client.request({ op: 'set', key: '/a', value: 'x'.repeat(100_000) });
+      client.sendBytes('{"op":"get","key":"/a"}\n'.repeat(100));
+      client.end();
+      expect((await client.readUntilClosed()).length).to.equal(100);
+    } finally {
+      await client.close();
+      await once(server.close(), 'close');
+    }
   });
 
   it('the small server and the small client both run as standalone processes, and a second server reports the taken port', async () => {

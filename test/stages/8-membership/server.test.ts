@@ -26,6 +26,15 @@ describe('the small server of stage 8', () => {
     expect(await cluster.succeed({ op: 'get', key: '/a' }, ['n2'])).to.include({ value: '1' });
   });
 
+  it('a leader connects to a learner that has never contacted it', async () => {
+    const cluster = await start(1);
+    const node = { id: 'n2', address: cluster.addressOf('n2') };
+    await cluster.succeed({ op: 'add-learner', node });
+    const learner = cluster.script('n2');
+    await learner.link(node.address, cluster.addressOf('n1'));
+    expect(await learner.next('append')).to.include({ term: 1 });
+  });
+
   it('a node answers a candidate whose address is only in entries that it lacks', async () => {
     const cluster = await start(3, { running: ['n3'], isClockStopped: true });
     const n4 = cluster.script('n4');
