@@ -1,7 +1,7 @@
 /* Runs the user's editor on a temporary file, which may hold decrypted secrets. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -35,8 +35,7 @@ export async function editFile(
 ): Promise<number> {
   const directory = mkdtempSync(join(tmpdir(), 'raftline-'));
   const file = join(directory, name.replace(/[^\w.-]+/g, '_').slice(-100));
-  // This also removes the editor's swap and backup files.
-  const remove = () => rmSync(directory, { recursive: true, force: true });
+  const remove = () => removeDirectory(directory);
   let isEditorOpen = false;
   const onSignal = (signal: NodeJS.Signals) => {
     // Ctrl-C is meant for the editor, which shares the terminal.
@@ -74,6 +73,14 @@ export async function editFile(
       printError(`edit: your edits are saved in ${file}${caution}`);
     }
   }
+}
+
+/** Also removes the editor's swap and backup files. An editor that gets SIGHUP may still add one, hence the new name. */
+function removeDirectory(directory: string): void {
+  if (!existsSync(directory)) return;
+  const doomed = process.platform === 'win32' ? directory : `${directory}-removed`;
+  if (doomed !== directory) renameSync(directory, doomed);
+  rmSync(doomed, { recursive: true, force: true });
 }
 
 /** Resolves when the editor has exited. */

@@ -38,12 +38,16 @@ export function planValues(target: Target, requested: ValuesGoal): Plan {
   // A null or a value of an exact document also removes keys that the goal does not name.
   while (skips.addProtected(key => resolved.writes.has(key))) resolved = resolve();
 
-  const { hidden } = resolved;
+  // A null has no effect while a key is stored below it. Above a kept secret, that is what the user has asked for.
+  const keptKeys = new Set(kept);
+  const hidden = resolved.hidden.filter(
+    ({ key, hiddenBy }) => wanted.has(key) || current.has(key) || !keptKeys.has(hiddenBy),
+  );
   return {
     ...writesOf(target, goal, resolved, skips.has),
     findings: [...skips.findings, ...findingsOfHidden(hidden)],
     hidden,
-    kept,
+    kept: kept.filter(key => goal.values.has(key)),
     leased: leased.filter(isWanted),
   };
 }

@@ -88,16 +88,16 @@ function* lostSecrets({ goal, policies, writes, keyOf }: Change): Iterable<PlanF
 function* exposedSecrets({ goal, policies, stored, writes, keyOf }: Change): Iterable<PlanFinding> {
   if (goal.kind !== 'edit') return;
   const secretLeavesOf = (key: string, value: string | null | undefined) =>
-    encryptedParts(policies, key, value ?? '').flatMap(part => leavesOf(part.key, part.text));
+    encryptedParts(policies, key, value ?? '')
+      .flatMap(part => leavesOf(part.key, part.text))
+      .filter(({ text }) => !isBlankText(text));
   const written = new Map(writes.map(({ key, after }) => [key, after?.value]));
   const secrets = [...stored].flatMap(([name, { plain, value }]) => {
     if (plain === undefined || plain === value) return [];
     const key = keyOf(name);
     const remaining = secretLeavesOf(key, written.has(key) ? written.get(key) : plain);
     const places = new Set(remaining.map(leaf => leaf.key));
-    return secretLeavesOf(key, plain)
-      .filter(({ text }) => !isBlankText(text))
-      .map(leaf => ({ ...leaf, hasLeft: !places.has(leaf.key) }));
+    return secretLeavesOf(key, plain).map(leaf => ({ ...leaf, hasLeft: !places.has(leaf.key) }));
   });
   if (secrets.length === 0) return;
   for (const { key, before, after } of writes) {
@@ -255,7 +255,7 @@ export function keepStoredSecrets(
     }
   }
   const keeps = (key: string) => kept.has(key) || goal.keeps?.(key) === true;
-  return { goal: { ...goal, values, keeps }, kept: [...kept].filter(key => values.has(key)) };
+  return { goal: { ...goal, values, keeps }, kept: [...kept] };
 }
 
 /** Whether the goal has a value for a secret, as a key or as a member of a JSON value. */

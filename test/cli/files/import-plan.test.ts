@@ -93,6 +93,100 @@ describe(
       expect(await applyAfterWrite(false)).to.deep.equal([undefined, 'mine']);
     });
 
+    /** Starts the imports at once. Each has a file of its own. */
+    async function importConcurrently(documents: readonly object[], ...flags: string[]): Promise<unknown> {
+      const results = await Promise.all(
+        documents.map((document, index) => {
+          const file = cluster.write(`${index}.yaml`, JSON.stringify(document));
+          return cluster.run('import', file, '--prefix', '/p/', '--exact', ...flags);
+        }),
+      );
+      for (const result of results) expect(result).to.include({ status: 0, err: '' });
+      return JSON.parse((await cluster.run('export', '/p/', '--format', 'json')).out);
+    }
+
+    /** Holds each of the next `count` imports before its commit until all have been planned, so that they conflict. */
+    function planTogether(count: number): void {
+      const { apply } = Importer.prototype;
+      const waiting: (() => void)[] = [];
+      Importer.prototype.apply = async function (...args) {
+        await new Promise<void>(resolve => {
+          if (waiting.push(resolve) < count) return;
+          Importer.prototype.apply = apply;
+          for (const release of waiting) release();
+        });
+        return this.apply(...args);
+      };
+    }
+
+    it('concurrent exact imports of different members all succeed', async () => {
+      planTogether(3);
+      expect(await importConcurrently([{ a: '1' }, { b: '2' }, { c: null }])).to.deep.equal({
+        a: '1',
+        b: '2',
+        c: null,
+      });
+    });
+
+    for (const [flags, documents] of [
+      [
+        ['--prune'],
+        [
+          { x: 1, a: { port: 1 } },
+          { x: 1, b: { port: 2 } },
+        ],
+      ],
+      [
+        [],
+        [
+          { x: 1, y: 2 },
+          { x: 2, y: 1 },
+        ],
+      ],
+    ] as const)
+      long.it(
+        `concurrent exact imports ${flags.length > 0 ? 'that prune' : 'of the same members'} leave one of the files`,
+        async () => {
+          await importConcurrently([{ x: 1, y: 1 }]);
+          planTogether(2);
+          expect(documents).to.deep.include(await importConcurrently(documents, ...flags));
+        },
+      );
+
+    long.it(
+      'an import succeeds although an application writes a key before each of its attempts',
+      async () => {
+        const { apply } = Importer.prototype;
+        Importer.prototype.apply = async function (...args) {
+          await client.set('/p/counter', String(await revision()));
+          return apply.call(this, ...args);
+        };
+        const result = await importText('a: 1').finally(() => {
+          Importer.prototype.apply = apply;
+        });
+        expect(result).to.include({ status: 0, out: '1 key imported, 1 key removed\n' });
+      },
+    );
+
+    long.it('True in a list is a string if a legacy schema says so, and otherwise a boolean', async () => {
+      // A restored cluster that holds its level stays at the first one with policies, whose schemas are legacy ones.
+      await client.setPolicy('/p/', { keepVersions: 1 });
+      client = await backUpAndRestore(cluster, { holdsLevel: true });
+      const importedWith = async (type: string | undefined) => {
+        const schema =
+          type === undefined ? null : { properties: { args: { type: 'array', items: { type } } } };
+        await client.setPolicy('/p/', { schema, keepVersions: 1 });
+        const { err } = await importText('args: [False]');
+        return {
+          value: (await client.get('/p/args')).value,
+          warns: err.includes('where 0.6.0 stored a string'),
+        };
+      };
+      expect(await importedWith('string')).to.deep.equal({ value: '["False"]', warns: false });
+      expect(await importedWith('boolean')).to.deep.equal({ value: '[false]', warns: false });
+      expect(await importedWith(undefined)).to.deep.equal({ value: '[false]', warns: true });
+    });
+
     long.it('a user who may only read gets the id, which a writer applies', async () => {
       await client.set('/p/a', '1');
       await logIn(cluster, { read: ['/p/'] });

@@ -36,6 +36,19 @@ describe(
       expect(await move('/a/', '/b/')).to.include({ status: 1, out: '' });
     });
 
+    long.it(
+      'a warning names a key that the move hides, whether the key or the value above it moves',
+      async () => {
+        for (const key of ['/app/db', '/app/pool', '/app/cache/size', '/app/name'])
+          await client.set(key, 'x');
+        expect((await move('/app/pool', '/app/db/pool')).err).to.include('"/app/db" hides "/app/db/pool"');
+        expect((await move('/app/name', '/app/cache')).err).to.include(
+          '"/app/cache" hides "/app/cache/size"',
+        );
+        expect(await move('/app/', '/shop/')).to.include({ status: 0, err: '' });
+      },
+    );
+
     it('moving a path without a trailing slash moves the key and its child keys', async () => {
       for (const key of ['/a', '/a/x', '/ab']) await client.set(key, key);
       expect((await move('/a', '/c')).status).to.equal(0);

@@ -1,0 +1,159 @@
+import { existsSync, readFileSync, rmSync } from 'node:fs';
+import { dirname } from 'node:path';
+import { expect } from 'chai';
+import type { Client } from '../../../client/client.ts';
+import { generateKeyPair } from '../../../client/encryption/age.ts';
+import { long } from '../../shared/long.ts';
+import { Program } from '../../shared/program.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
+
+// On real time, since a simulation does not wait for Web Crypto.
+describe('the rules about secrets in commands', function () {
+  this.timeout(60_000);
+  const cluster = TestCluster.forSuite({ nodes: 1 });
+  let client: Client;
+  let reader: Client;
+  let identity: string;
+  let recipient: string;
+  let otherRecipient: string;
+
+  before(async () => {
+    const pair = await generateKeyPair();
+    recipient = pair.recipient;
+    otherRecipient = (await generateKeyPair()).recipient;
+    identity = cluster.write('a.key', pair.secretKey);
+  });
+  beforeEach(async () => {
+    client = cluster.client();
+    reader = cluster.client(undefined, { identity });
+    await client.setPolicy('/p/', { encrypt: ['*/password', 'account'], recipients: [recipient] });
+  });
+  afterEach(async () => {
+    const admin = cluster.client();
+    for (const { prefix } of await admin.policies()) await admin.removePolicy(prefix);
+    await admin.remove({ prefix: '/' });
+    await admin.close();
+  });
+
+  const importText = (name: string, text: string, ...flags: string[]) =>
+    cluster.run('import', cluster.write(name, text), '--prefix', '/p/', ...flags);
+  const plainAt = async (key: string) => (await reader.get(key)).value;
+  const revision = async () => (await client.ping()).rev;
+  function edit(script: string, ...args: string[]) {
+    cluster.env.VISUAL = `sh ${cluster.write('editor.sh', `sed -i.bak '${script}' "$1"`)}`;
+    return cluster.run('edit', ...args, '--identity', identity);
+  }
+
+  it('import warns before it empties a secret, and --keep-secrets keeps the secret', async () => {
+    const values = (...flags: string[]) =>
+      importText('values.yaml', 'replicas: 2\nauth: {password: ""}', '--exact', ...flags);
+    for (const _ of ['first', 'again']) expect(await values()).to.include({ status: 0, err: '' });
+    await client.set('/p/auth/password', 'hunter2');
+    expect(await values('--keep-secrets', '--prune')).to.include({
+      out: '0 keys imported, 4 keys unchanged\n',
+      err: '',
+    });
+    const warning = /warning: this empties or removes the secret "\/p\/auth\/password".*--keep-secrets/g;
+    expect((await values('--dry-run')).err.match(warning)).to.have.length(1);
+    expect(await plainAt('/p/auth/password')).to.equal('hunter2');
+    expect((await values()).err.match(warning)).to.have.length(1);
+    expect(await plainAt('/p/auth/password')).to.equal('');
+  });
+
+  long.it('--keep-secrets keeps a secret and its type when its whole section is pruned', async () => {
+    await importText('values.yaml', 'size: 1\nauth: {password: "1234", user: x}', '--exact');
+    expect(await importText('values.yaml', 'size: 1', '--prune', '--keep-secrets')).to.include({
+      status: 0,
+      err: '',
+    });
+    const { out } = await cluster.run('export', '/p/', '--format', 'json', '--identity', identity);
+    expect(JSON.parse(out)).to.deep.equal({ size: 1, auth: { password: '1234' } });
+  });
+
+  long.it('import warns of a password that the patterns miss, but only when it writes that key', async () => {
+    const text = 'DB_HOST=db.internal\nDB_PASSWORD=example-only\n';
+    const { status, err } = await importText('app.env', text);
+    expect(status).to.equal(0);
+    expect(err).to.include('"/p/DB_PASSWORD" looks like a secret').and.not.include('example-only');
+    expect(await importText('app.env', text)).to.include({ err: '' });
+  });
+
+  long.it('import and move warn of ciphertext that may be for other recipients', async () => {
+    await client.setPolicy('/q/', { encrypt: ['*/password'], recipients: [otherRecipient] });
+    await client.set('/q/db/password', 'hunter2');
+    const line = JSON.stringify({ key: 'mail/password', value: (await client.get('/q/db/password')).value });
+    expect((await importText('keys.ndjson', line)).err).to.include(
+      'ciphertext in "/p/mail/password" may not be for',
+    );
+    expect((await cluster.run('move', '/q/db/', '/p/db/')).err).to.include(
+      'ciphertext in "/p/db/password" may not be for',
+    );
+    expect(await cluster.run('move', '/p/db/', '/p/database/')).to.include({ status: 0, err: '' });
+  });
+
+  long.it('rotate warns if its identity is no longer a recipient', async () => {
+    await client.set('/p/db/password', 'hunter2');
+    const rotate = async (...recipients: string[]) => {
+      await client.setPolicy('/p/', { recipients });
+      return (await cluster.run('secrets', 'rotate', '/p/', '--identity', identity)).err;
+    };
+    expect(await rotate(recipient, otherRecipient)).not.to.include('warning');
+    expect(await rotate(otherRecipient)).to.match(
+      /warning: this identity is not a recipient.*"\/p\/db\/password"/,
+    );
+  });
+
+  for (const [mistake, script, ...args] of [
+    ['a stray comma in a key', 's/5}/5,}/', '/p/db'],
+    ['a renamed member of a key', 's/password/word/', '/p/db'],
+    ['a stray comma in a document', 's/5}/5,}/', '/p/', '--format', 'yaml'],
+    ['a renamed member of a document', 's/^  password:/  word:/', '/p/', '--format', 'yaml'],
+  ] as const)
+    long.it(`edit rejects ${mistake}, and says that the kept file has plain text`, async () => {
+      await client.set('/p/db', '{"password":"hunter2","pool":5}');
+      const { rev } = await client.set('/p/mail/password', 's3cret');
+      const { status, err } = await edit(script, ...args);
+      const [, file = ''] = /saved in (\S+) \(it has secrets as plain text/.exec(err) ?? [];
+      rmSync(dirname(file), { recursive: file !== '' });
+      expect({ status, rev: await revision() }).to.deep.equal({ status: 2, rev });
+      expect(err)
+        .to.include('would be stored as plain text')
+        .and.not.match(/hunter2|s3cret/);
+    });
+
+  long.it('edit and import keep a secret that is a JSON object in one key', async () => {
+    const account = '{\n  "type": "service", "id": 1.0, "key": "k"\n}';
+    await importText('values.yaml', 'size: 1', '--exact');
+    const { rev } = await client.set('/p/account', account);
+    expect(await edit('s/size: 1/size: 2/', '/p/', '--format', 'yaml')).to.include({
+      out: `/p/: 1 key changed in revision ${rev + 1}\n`,
+      err: '',
+    });
+    const { out } = await cluster.run('export', '/p/', '--format', 'yaml', '--identity', identity);
+    expect(await importText('values.yaml', out, '--prune', '--identity', identity)).to.include({ err: '' });
+    expect({ account: await plainAt('/p/account'), rev: await revision() }).to.deep.equal({
+      account,
+      rev: rev + 1,
+    });
+  });
+
+  for (const signal of ['SIGHUP', 'SIGTERM'] as const)
+    long.it(`${signal} ends edit, and removes the decrypted file`, async () => {
+      await client.set('/p/db/password', 'hunter2');
+      const script = cluster.write('editor.sh', 'echo more >> "$1"; echo "editing $1"; read -r line');
+      const program = new Program(['edit', '/p/db/password', '--identity', identity], 'pipe', {
+        RAFTLINE_ADDRESS: cluster.addresses.join(','),
+        VISUAL: `sh ${script}`,
+      });
+      try {
+        const [, file = ''] = await program.waitForOutput(/editing (\S+)\n/);
+        expect(readFileSync(file, 'utf8')).to.include('hunter2');
+        program.kill(signal);
+        // Node.js closes the input of a process that has exited, which ends the editor.
+        await program.exit;
+        expect(existsSync(dirname(file))).to.equal(false);
+      } finally {
+        await program.end();
+      }
+    });
+});

@@ -1,0 +1,224 @@
+import { expect } from 'chai';
+import { describeFindings } from '../../../src/config/findings.ts';
+import { PathPatterns } from '../../../src/config/path-patterns.ts';
+import { plan } from '../../../src/config/plan.ts';
+import type { Goal, Plan, PlanPolicy, Version } from '../../../src/config/plan-model.ts';
+import { findPlainSecrets } from '../../../src/config/secret-rules.ts';
+import { parsePlainJson } from '../../../src/document/tree.ts';
+
+type Texts = Readonly<Record<string, string | Version>>;
+
+const POLICY = { prefix: '/p/', encrypt: ['password', '*/password', 'account'], recipients: ['age1p'] };
+
+/** A file with the form of age's, for a text of this length. */
+function ciphertextOf(length: number): string {
+  const header = `age-encryption.org/v1\n-> X25519 ${'A'.repeat(43)}\n${'B'.repeat(43)}\n--- ${'C'.repeat(43)}\n`;
+  const lines = Buffer.from(header + 'x'.repeat(32 + length))
+    .toString('base64')
+    .replace(/.{64}(?!$)/g, '$&\n');
+  return `-----BEGIN AGE ENCRYPTED FILE-----\n${lines}\n-----END AGE ENCRYPTED FILE-----\n`;
+}
+
+const [SECRET, OTHER_SECRET] = [ciphertextOf(7), ciphertextOf(8)];
+
+function versionsOf(texts: Texts, base = '/p/'): Map<string, Version> {
+  return new Map(
+    Object.entries(texts).map(([path, text]) => [
+      base + path,
+      typeof text === 'string' ? { value: text } : text,
+    ]),
+  );
+}
+
+function planOf(stored: Texts, goal: Goal, policies: readonly PlanPolicy[] = [POLICY]): Plan {
+  return plan({ base: '/p/', entries: versionsOf(stored), policies }, goal);
+}
+
+const writesOf = ({ writes }: Plan) =>
+  Object.fromEntries(writes.map(({ key, after }) => [key.slice('/p/'.length), after?.value ?? null]));
+const findingsOf = ({ findings }: Pick<Plan, 'findings'>) =>
+  findings.map(({ code, keys }) => `${code} ${keys}`);
+
+describe('the plan of an import', () => {
+  const importing = (values: Texts, { prune = false, keep = false } = {}): Goal => ({
+    kind: 'import',
+    values: versionsOf(values),
+    removes: () => prune,
+    keepSecrets: keep ? { parseJson: parsePlainJson } : undefined,
+  });
+  const json = JSON.stringify;
+
+  for (const [change, stored, values, prune] of [
+    ['a blank value', { 'db/password': SECRET }, { 'db/password': '' }, false],
+    ['an exact null', { 'db/password': SECRET }, { 'db/.raftline-outline': '{"password":"null"}' }, false],
+    ['an exact null above it', { 'db/password': SECRET }, { '.raftline-outline': '{"db":"null"}' }, false],
+    ['a pruned key', { 'db/password': SECRET }, { size: '1' }, true],
+    ['a blank member', { db: json({ password: SECRET }) }, { db: json({ password: '' }) }, false],
+    ['a missing member', { db: json({ password: SECRET, pool: 1 }) }, { db: json({ pool: 2 }) }, false],
+  ] as const) {
+    it(`finds that ${change} loses a secret`, () => {
+      expect(findingsOf(planOf(stored, importing(values, { prune })))).to.deep.equal([
+        'secret-lost /p/db/password',
+      ]);
+    });
+
+    it(`with keepSecrets, ${change} leaves a secret alone`, () => {
+      const planned = planOf(stored, importing(values, { prune, keep: true }));
+      const after = { ...stored, ...writesOf(planned) } as Record<string, string | null>;
+      expect(after['db/password'] ?? JSON.parse(after.db ?? '{}').password).to.equal(SECRET);
+      expect(findingsOf(planned)).to.deep.equal([]);
+    });
+  }
+
+  it('takes a sensitive value for a secret too', () => {
+    const planned = planOf({ token: 'abc' }, importing({ token: '' }), [
+      { prefix: '/p/', sensitive: ['token'] },
+    ]);
+    expect(describeFindings(planned.findings, 'cli')).to.deep.equal([
+      'this empties or removes the secret "/p/token"; to keep stored secrets, import with --keep-secrets',
+    ]);
+  });
+
+  it('finds nothing if a secret gets a new value, or was empty already', () => {
+    const stored = { password: SECRET, 'db/password': ciphertextOf(0) };
+    expect(planOf(stored, importing({ password: 'new', 'db/password': '' })).findings).to.deep.equal([]);
+  });
+
+  it('with keepSecrets, stores a new value and a blank one that replaces no secret', () => {
+    const values = { password: 'new', 'db/password': '', name: '' };
+    expect(
+      writesOf(planOf({ password: SECRET, name: 'x' }, importing(values, { keep: true }))),
+    ).to.deep.equal(values);
+  });
+
+  it('with keepSecrets, a blank section does not hide a secret', () => {
+    expect(writesOf(planOf({ 'db/password': SECRET }, importing({ db: '' }, { keep: true })))).to.deep.equal(
+      {},
+    );
+  });
+
+  it('with keepSecrets, the items of a reordered list keep their own secrets', () => {
+    const users = (...pairs: [string, string][]) =>
+      json(pairs.map(([name, password]) => ({ name, password })));
+    const goal = importing({ users: users(['c', ''], ['b', ''], ['a', '']) }, { keep: true });
+    const planned = planOf({ users: users(['a', SECRET], ['b', OTHER_SECRET]) }, goal);
+    expect(writesOf(planned)).to.deep.equal({ users: users(['c', ''], ['b', OTHER_SECRET], ['a', SECRET]) });
+    expect(planned.findings).to.deep.equal([]);
+  });
+
+  it('finds ciphertext that the key did not have before', () => {
+    const goal = importing({ password: SECRET, db: json({ password: OTHER_SECRET, pool: 2 }) });
+    expect(findingsOf(planOf({ db: json({ password: OTHER_SECRET }) }, goal))).to.deep.equal([
+      'foreign-ciphertext /p/password',
+    ]);
+  });
+
+  it('removes the members and outlines of objects that become null', () => {
+    const outline = '{"host":"string"}';
+    const stored = {
+      'a/.raftline-outline': outline,
+      'a/host': 'x',
+      'b/.raftline-outline': outline,
+      'b/host': 'x',
+    };
+    expect(writesOf(planOf(stored, importing({ '.raftline-outline': '{"a":"null"}' })))).to.deep.equal({
+      '.raftline-outline': '{"a":"null"}',
+      'a/.raftline-outline': null,
+      'a/host': null,
+    });
+  });
+});
+
+describe('a value that looks like a secret', () => {
+  const isFound = (path: string, value: string) => findPlainSecrets([POLICY], `/p/${path}`, value).length > 0;
+
+  it('is found by its name or its text', () => {
+    for (const [path, value] of [
+      ['DB_PASSWORD', '1234'],
+      ['SMTP_PASS', 'x'],
+      ['oauth/clientSecret', 'x'],
+      ['api-key', 'x'],
+      ['mail', '{"authToken":"x"}'],
+      ['url', 'postgres://shop:hunter2@db/shop'],
+    ] as const)
+      expect(isFound(path, value), path).to.equal(true);
+  });
+
+  it('is not a blank, a switch, a reference, or a value that the policy encrypts', () => {
+    for (const [path, value] of [
+      ['DB_PASSWORD', ''],
+      ['usePassword', 'true'],
+      ['auth/existingSecret', 'db-credentials'],
+      ['passwordFile', '/run/password'],
+      ['adminPassword', '{{ .Values.password }}'],
+      ['cache/bypass', 'images'],
+      ['url', 'postgres://shop@db:5432/shop'],
+      ['db/password', 'hunter2'],
+      ['account', '{"private_key":"x"}'],
+    ] as const)
+      expect(isFound(path, value), path).to.equal(false);
+  });
+
+  it('is found only under an encrypting policy, or in a layer over one', () => {
+    const policies = [{ prefix: '/canary/', partial: true }, { prefix: '/dev/' }, POLICY];
+    const findings = ['/canary/', '/dev/'].flatMap(prefix =>
+      findPlainSecrets(policies, `${prefix}db/password`, 'x'),
+    );
+    expect(findingsOf({ findings })).to.deep.equal(['plain-secret /canary/db/password']);
+  });
+
+  it('is found in the source of a promotion that skips it', () => {
+    const goal: Goal = {
+      kind: 'promote',
+      values: versionsOf({ 'db/password': 'hunter2' }),
+      sourceBase: '/canary/',
+      selects: () => true,
+      exclusion: new PathPatterns(),
+    };
+    expect(findingsOf(planOf({}, goal))).to.deep.equal([
+      'skipped /p/db/password',
+      'plain-source /canary/db/password',
+    ]);
+  });
+});
+
+describe('the plan of an edit', () => {
+  const stored = {
+    password: { value: SECRET, plain: 'hunter2' },
+    account: { value: SECRET, plain: '{"id":"robot","key":"k3y"}' },
+    db: { value: JSON.stringify({ password: SECRET }), plain: '{"password":"pw"}' },
+  };
+  function findingsAfter(changes: Readonly<Record<string, string | undefined>>): string[] {
+    const shown = Object.entries({ ...stored, ...changes }).flatMap(([path, text]) =>
+      text === undefined ? [] : [[path, typeof text === 'string' ? text : text.value]],
+    );
+    const goal: Goal = { kind: 'edit', values: versionsOf(Object.fromEntries(shown)), removes: () => true };
+    return findingsOf(planOf(stored, goal));
+  }
+
+  it('finds a secret that is renamed to a plain key or member', () => {
+    expect(findingsAfter({ password: undefined, phrase: 'hunter2' })).to.include(
+      'secret-exposed /p/password',
+    );
+    expect(findingsAfter({ db: '{"word":"pw"}' })).to.include('secret-exposed /p/db/password');
+    expect(findingsAfter({ account: undefined, 'robot/key': 'k3y' })).to.include(
+      'secret-exposed /p/account/key',
+    );
+  });
+
+  it('finds invalid JSON around a secret, even if its text has changed', () => {
+    expect(findingsAfter({ db: '{"password":"new",}' })).to.include('secret-in-invalid-json /p/db');
+  });
+
+  it('only warns of a copy of a secret that stays encrypted', () => {
+    expect(findingsAfter({ note: 'it is hunter2', initials: 'pw' })).to.deep.equal([
+      'secret-copied /p/password',
+    ]);
+  });
+
+  it('finds nothing if a secret changes, or gets another encrypted name', () => {
+    expect(
+      findingsAfter({ password: undefined, 'mail/password': 'hunter2', db: '{"password":"new"}' }),
+    ).to.deep.equal([]);
+  });
+});
