@@ -9,6 +9,7 @@ import { simulated } from '../shared/simulated.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
 
 const guide = readFileSync(new URL('../../../docs/guides/safe-changes.md', import.meta.url), 'utf8');
+const reference = readFileSync(new URL('../../../docs/reference/documents.md', import.meta.url), 'utf8');
 
 function blocksOf(text: string): { language: string; content: string }[] {
   return [...text.matchAll(/^```(\w+)\n([\s\S]*?)^```$/gm)].map(([, language = '', content = '']) => ({
@@ -27,9 +28,12 @@ async function follow(cluster: TestCluster, part: string): Promise<void> {
       const [command = '', ...expected] = step.split('\n');
       const args = splitWords(command).map(word => (word.startsWith('values.') ? cluster.path(word) : word));
       const { out, err } = await cluster.run(...args);
-      expect((out + err).replace(/127\.0\.0\.1:\d+/, '127.0.0.1:7001'), command).to.equal(
-        expected.join('\n'),
-      );
+      expect(
+        (out + err)
+          .replaceAll(cluster.path('values.yaml'), 'values.yaml')
+          .replace(/127\.0\.0\.1:\d+/, '127.0.0.1:7001'),
+        command,
+      ).to.equal(expected.join('\n'));
     }
   }
 }
@@ -87,5 +91,14 @@ long.describe(
       await cluster.leader();
       await follow(cluster, after);
     });
+  }),
+);
+
+describe(
+  'the reference of documents',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest({ nodes: 1 });
+
+    it('the commands of its example print what it shows', () => follow(cluster, reference));
   }),
 );
