@@ -1,0 +1,71 @@
+/* Random documents for the model test, and a model of documents that shares no code with the engine. */
+import type { Rng } from '../../../sim/core/rng.ts';
+
+export type Document = { readonly [name: string]: unknown };
+
+/** Every password starts with this, so a search finds it wherever it is stored as plain text. */
+export const SECRET_MARK = 'pw-';
+
+const SCALARS = [80, 1.5, true, 'text', '80', '3.10', 'false', 'Привет'];
+
+export function randomSecret(rng: Rng): string {
+  return `${SECRET_MARK}${rng.below(1_000_000)}`;
+}
+
+/** A document with a random subset of a few names, so that two documents overlap. Only an exact one has nulls. */
+export function randomDocument(rng: Rng, isExact: boolean): Document {
+  const some = (members: Document): Document =>
+    Object.fromEntries(Object.entries(members).filter(() => rng.chance(0.6)));
+  const scalar = () => rng.pick(SCALARS);
+  const password = () => (rng.chance(0.15) ? '' : randomSecret(rng));
+  return {
+    size: rng.below(100),
+    ...some({
+      mode: scalar(),
+      hosts: rng.pick([['a'], ['a', 'b', 3]]),
+      db: { host: rng.pick(['pg', 'my']), ...some({ password: password(), pool: scalar() }) },
+      mail: { port: scalar(), ...some({ password: password() }) },
+      users: [{ name: rng.pick(['ann', 'bob']), password: randomSecret(rng) }],
+      ...(isExact && {
+        proxy: rng.pick([null, {}, 'direct', { host: 'squid' }, { port: scalar() }]),
+        labels: { 'example.com/team': scalar(), ...some({ tier: scalar() }) },
+      }),
+    }),
+  };
+}
+
+export function isObject(value: unknown): value is Document {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
+}
+
+/** Objects are merged, and any other value replaces what was there. */
+export function merged(lower: Document, upper: Document): Document {
+  const result = { ...lower };
+  for (const [name, value] of Object.entries(upper)) {
+    const earlier = lower[name];
+    result[name] = isObject(earlier) && isObject(value) ? merged(earlier, value) : value;
+  }
+  return result;
+}
+
+/** The members that are not objects with members, by their paths. */
+export function leavesOf(document: Document, above = ''): Map<string, unknown> {
+  return new Map(
+    Object.entries(document).flatMap(([name, value]) =>
+      isObject(value) && Object.keys(value).length > 0
+        ? [...leavesOf(value, `${above}${name}/`)]
+        : [[above + name, value] as const],
+    ),
+  );
+}
+
+/** The paths of the members that hold a password. */
+export function secretPathsOf(document: Document): string[] {
+  const secrets = [...leavesOf(document)].filter(([, value]) => JSON.stringify(value).includes(SECRET_MARK));
+  return secrets.map(([path]) => path);
+}
+
+/** Whether two paths are equal, or one lies below the other. */
+export function overlaps(path: string, other: string): boolean {
+  return `${path}/`.startsWith(`${other}/`) || `${other}/`.startsWith(`${path}/`);
+}

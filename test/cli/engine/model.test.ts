@@ -1,0 +1,87 @@
+import { expect } from 'chai';
+import { Rng } from '../../../sim/core/rng.ts';
+import { long } from '../../shared/long.ts';
+import { simulated } from '../../shared/simulated.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
+import { leavesOf, overlaps, secretPathsOf } from './documents.ts';
+import { expectReadersToAgree } from './readers.ts';
+import { LAYERS, type Observation, Team } from './team.ts';
+import { type Change, WRITERS } from './writers.ts';
+
+/** `MODEL_SEEDS=100-199` runs other seeds. */
+const [FIRST_SEED = 1, LAST_SEED = FIRST_SEED] = (process.env.MODEL_SEEDS ?? '1-12').split('-').map(Number);
+const CHANGES_PER_SEED = 14;
+
+function expectUnchangedOutside(
+  change: Change,
+  layer: string,
+  before: Observation,
+  after: Observation,
+): void {
+  const isUnnamed = ([path]: readonly [string, unknown]) =>
+    !path.endsWith('.raftline-outline') && !change.named.some(named => overlaps(named, layer + path));
+  const unnamed = (members: ReadonlyMap<string, unknown>) =>
+    Object.fromEntries([...members].filter(isUnnamed));
+  expect(unnamed(after.stored), `the other keys of ${layer}`).to.deep.equal(unnamed(before.stored));
+  expect(unnamed(leavesOf(after.document)), `the other members of ${layer}`).to.deep.equal(
+    unnamed(leavesOf(before.document)),
+  );
+}
+
+function expectSecretsKept(
+  { released = [] }: Change,
+  layer: string,
+  before: Observation,
+  after: Observation,
+) {
+  const kept = secretPathsOf(before.document).filter(
+    path => !released.some(one => overlaps(one, layer + path)),
+  );
+  expect(secretPathsOf(after.document), `the secrets of ${layer}`).to.include.members(kept);
+  // An earlier command may have warned of a key that is still unprotected.
+  expect(before.unprotected, `the unprotected secrets of ${layer}`).to.include.members(after.unprotected);
+}
+
+async function runSeed(team: Team, changeCount: number): Promise<void> {
+  await team.setUp();
+  const observations = new Map<string, Observation>();
+  for (const layer of LAYERS) observations.set(layer, await team.observe(layer));
+  const { importFile } = WRITERS;
+  for (let step = 0; step < changeCount; step += 1) {
+    // Each layer starts with an import, so that an exact team has outlines in its lower layers.
+    const target = step < 2 ? (LAYERS[step] as string) : team.rng.pick(LAYERS);
+    const write = step < 2 ? importFile : team.rng.pick([importFile, ...Object.values(WRITERS)]);
+    const change = await write(team, target, observations.get(target) as Observation);
+    for (const [layer, before] of observations) {
+      const after = await team.observe(layer);
+      observations.set(layer, after);
+      if (!change.isQuiet) continue;
+      expectUnchangedOutside(change, layer, before, after);
+      expectSecretsKept(change, layer, before, after);
+      if (layer === target && change.expected && before.stored.has('.raftline-outline'))
+        expect(change.expected, `${layer} is ${JSON.stringify(after.document)}`).to.deep.include(
+          after.document,
+        );
+    }
+    await expectReadersToAgree(team, LAYERS);
+  }
+}
+
+describe(
+  'all readers and writers together, with layers, schemas, pins and secrets',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest({ nodes: 1 });
+
+    for (let seed = FIRST_SEED; seed <= LAST_SEED; seed += 1)
+      long.it(
+        `seed ${seed}: after a success without a warning, readers agree and no secret is harmed`,
+        async () => {
+          const team = new Team(cluster, new Rng(seed));
+          await runSeed(team, CHANGES_PER_SEED).catch(error => {
+            error.message += `\n${team.log.join('\n')}\n`;
+            throw error;
+          });
+        },
+      );
+  }),
+);

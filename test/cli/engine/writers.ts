@@ -1,0 +1,157 @@
+/* The writers of the model test. Each makes one random change, and says what it was allowed to change. */
+import { isDeepStrictEqual } from 'node:util';
+import { expect } from 'chai';
+import { type Document, isObject, leavesOf, merged, randomDocument, randomSecret } from './documents.ts';
+import { renderedDocument } from './readers.ts';
+import { CANARY, COMMON, LAYERS, type Observation, PRODUCTION, type Team } from './team.ts';
+
+export interface Change {
+  readonly isQuiet: boolean;
+  /** The full paths of the members that it may have changed. A layer without its last slash stands for all of it. */
+  readonly named: readonly string[];
+  /** The secrets that were moved or removed on request. */
+  readonly released?: readonly string[];
+  /** For an exact layer: the documents that it may now be. */
+  readonly expected?: readonly Document[];
+}
+
+type Writer = (team: Team, layer: string, before: Observation) => Promise<Change>;
+
+const whole = (layer: string): string[] => [layer.slice(0, -1)];
+const flagIf = (isGiven: boolean, ...flag: string[]): string[] => (isGiven ? flag : []);
+
+/** The full paths at which two documents differ. With `isPartial`, those that only `before` has do not count. */
+function differences(layer: string, before: Document, after: Document, isPartial = false): string[] {
+  const [old, next] = [leavesOf(before), leavesOf(after)];
+  const paths = new Set([...next.keys(), ...(isPartial ? [] : old.keys())]);
+  return [...paths]
+    .filter(path => !isDeepStrictEqual(old.get(path), next.get(path)))
+    .map(path => layer + path);
+}
+
+function runImport(team: Team, layer: string, document: Document, flags: readonly string[]) {
+  const file = team.write('json', JSON.stringify(document));
+  return team.change('import', file, '--prefix', layer, ...flagIf(team.isExact, '--exact'), ...flags);
+}
+
+const importFile: Writer = async (team, layer, before) => {
+  const { rng } = team;
+  const document = randomDocument(rng, team.isExact);
+  const [prunes, keepsSecrets] = [rng.chance(0.3), rng.chance(0.4)];
+  const { status, err, isQuiet } = await runImport(team, layer, document, [
+    ...flagIf(prunes, '--prune'),
+    ...flagIf(keepsSecrets, '--keep-secrets'),
+    ...flagIf(team.isExact && rng.chance(0.3), '--keep-order'),
+    ...flagIf(rng.chance(0.5), '--identity', team.identity),
+  ]);
+  expect(status, err).to.equal(0);
+  const named = prunes ? whole(layer) : [...leavesOf(document).keys()].map(path => layer + path);
+  if (keepsSecrets) return { isQuiet, named };
+  return { isQuiet, named, expected: [prunes ? document : merged(before.document, document)] };
+};
+
+/** Two imports at once must succeed, one after the other. */
+const importConcurrently: Writer = async (team, layer, before) => {
+  const [first, second] = [randomDocument(team.rng, team.isExact), randomDocument(team.rng, team.isExact)];
+  const prunes = team.isExact && team.rng.chance(0.5);
+  const outcomes = await Promise.all(
+    [first, second].map(document => runImport(team, layer, document, flagIf(prunes, '--prune'))),
+  );
+  for (const { status, err } of outcomes) expect(status, err).to.equal(0);
+  const inOrder = (a: Document, b: Document) => (prunes ? b : merged(merged(before.document, a), b));
+  return {
+    isQuiet: outcomes.every(({ isQuiet }) => isQuiet),
+    named: prunes ? whole(layer) : [first, second].flatMap(document => differences(layer, {}, document)),
+    expected: [inOrder(first, second), inOrder(second, first)],
+  };
+};
+
+const edit: Writer = async (team, layer, { document }) => {
+  const { rng } = team;
+  const { db, ...withoutDb } = document;
+  const { password, ...publicDb } = isObject(db) ? db : {};
+  const edited = rng.pick([
+    { ...document, size: rng.below(100) },
+    merged(document, { mail: { password: randomSecret(rng) } }),
+    { ...withoutDb, size: 0 },
+    { ...document, db: { ...publicDb, host: 'renamed', ...(password !== undefined && { login: password }) } },
+  ]);
+  team.setEditor(JSON.stringify(edited));
+  const { isQuiet } = await team.change(
+    'edit',
+    layer,
+    '--format=json',
+    '--reveal',
+    '--identity',
+    team.identity,
+  );
+  return { isQuiet, named: differences(layer, document, edited), expected: [edited] };
+};
+
+const set: Writer = async (team, layer) => {
+  const [path, value] = team.rng.pick([
+    ['db/password', randomSecret(team.rng)],
+    ['db/pool', '25'],
+    ['mode', '7'],
+    ...(team.isExact
+      ? [
+          ['labels/example.com/team', 'pay'],
+          ['proxy/host', 'haproxy'],
+        ]
+      : []),
+  ] as [string, string][]);
+  const { isQuiet } = await team.change('set', layer + path, value);
+  return { isQuiet, named: [layer + path] };
+};
+
+const update: Writer = async (team, layer) => {
+  const values = new Map([
+    ['mail/password', randomSecret(team.rng)],
+    ['hosts', team.rng.pick([null, '["c"]'])],
+  ]);
+  team.log.push(`planUpdate ${layer} ${JSON.stringify([...values])}`);
+  const plan = await team.client.planUpdate(layer, values);
+  await plan.apply();
+  return { isQuiet: (plan.hidden ?? []).length === 0, named: [...values.keys()].map(path => layer + path) };
+};
+
+const move: Writer = async (team, layer) => {
+  const name = team.rng.pick(['db', 'mail', 'labels']);
+  const [from, to] = [layer + name, team.rng.pick(LAYERS.filter(other => other !== layer)) + name];
+  const { isQuiet } = await team.change('move', `${from}/`, `${to}/`, '--overwrite');
+  return { isQuiet, named: [from, to], released: [from] };
+};
+
+function secretFlags(team: Team): string[] {
+  return flagIf(team.rng.chance(0.7), '--include-encrypted', '--identity', team.identity);
+}
+
+/** What the canary instances see must be what all see after the promotion. */
+const promote: Writer = async team => {
+  const canary = await team.observe(CANARY);
+  const trial = await renderedDocument(team, LAYERS);
+  const { isQuiet } = await team.change('promote', CANARY, PRODUCTION, '--yes', ...secretFlags(team));
+  if (isQuiet && canary.stored.size > 0)
+    expect(await renderedDocument(team, [COMMON, PRODUCTION]), 'the promoted layers').to.deep.equal(trial);
+  if (team.rng.chance(0.5)) await team.change('remove', CANARY, '--prefix');
+  const named = [...differences(PRODUCTION, {}, canary.document), ...whole(CANARY)];
+  return { isQuiet, named, released: whole(CANARY) };
+};
+
+/** An import is undone at once. */
+const rollBack: Writer = async (team, layer, before) => {
+  const { rev } = await team.client.ping();
+  const imported = await importFile(team, layer, before);
+  const { isQuiet } = await team.change('rollback', layer, `--rev=${rev}`, '--yes', ...secretFlags(team));
+  return { isQuiet: isQuiet && imported.isQuiet, named: imported.named, expected: [before.document] };
+};
+
+const rotate: Writer = async (team, layer, { document, stored }) => {
+  await team.client.setPolicy(layer, { recipients: team.chooseRecipients(layer) });
+  const { status, err, isQuiet } = await team.change('secrets', 'rotate', layer, '--identity', team.identity);
+  const encrypted = [...stored].filter(([, value]) => value.includes('BEGIN AGE'));
+  if (encrypted.length > 0) expect(status, err).to.equal(0);
+  return { isQuiet, named: encrypted.map(([path]) => layer + path), expected: [document] };
+};
+
+export const WRITERS = { importFile, importConcurrently, edit, set, update, move, promote, rollBack, rotate };
