@@ -53,6 +53,8 @@ export class Observer {
   #counts: Record<string, number> = {};
   /** `status` does not tell a candidate from a node that only asks for pre-votes. */
   #asksForPreVotes = false;
+  /** A leader that has stepped down still has its own vote, but is no candidate in that term. */
+  #lastLedTerm = 0;
   #sentSnapshot = 0;
 
   constructor(
@@ -126,7 +128,9 @@ export class Observer {
     const { role, term = 0, rev } = status;
     const vote = this.#stage < FIRST_STAGE_WITH_ELECTIONS ? undefined : this.#log?.vote;
     const votedFor = vote?.term === term ? vote.votedFor : null;
-    const isPreCandidate = role === 'candidate' && (this.#asksForPreVotes || votedFor !== this.#node.id);
+    if (role === 'leader') this.#lastLedTerm = term;
+    const isCampaigning = votedFor === this.#node.id && term !== this.#lastLedTerm && !this.#asksForPreVotes;
+    const isPreCandidate = role === 'candidate' && !isCampaigning;
     return {
       role: role === 'single' ? 'leader' : isPreCandidate ? 'pre-candidate' : role,
       term,

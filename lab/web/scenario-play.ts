@@ -98,6 +98,7 @@ export class ScenarioPlayer implements SceneSource, TimeControl {
     for (const [lineIndex, { text, isComment }] of this.lines.entries()) {
       if (isComment || text.trim() === '') continue;
       this.line = lineIndex;
+      scene.addEvent('told', text.trim());
       const [command, from, to, count] = text.trim().split(/\s+/);
       const { cluster } = scenario;
       if (command === 'deliver' && from === undefined && cluster !== undefined) {

@@ -4,7 +4,7 @@ import { Sandbox } from '../sandbox/sandbox.ts';
 import type { SceneSource } from '../sandbox/scene.ts';
 import { WEB_STAGES } from '../sandbox/stages.ts';
 import { button, elementById, html } from './dom.ts';
-import { showNotFound, showNotice, showWelcome } from './guide.ts';
+import { showNotFound, showNotice, showStageWelcome, showWelcome } from './guide.ts';
 import { Picture } from './picture.ts';
 
 /** A new cluster runs for this many milliseconds before it is shown, so that it has just elected its first leader. */
@@ -108,7 +108,8 @@ async function route(): Promise<void> {
     case 'lab':
       if (lab !== undefined) picture.show(lab);
       else if (token === null) picture.show(createSandbox(LAST_STAGE));
-      if (lab !== undefined) showWelcome(true);
+      if (lab?.scene.stage === LAST_STAGE && lab.scene.nodes.size === CLUSTER_SIZE) showWelcome(true);
+      else if (lab !== undefined) showStageWelcome(lab.scene.stage);
       else
         showNotice(
           token === null

@@ -19,30 +19,39 @@ export async function loadStory(picture: Picture, name: string): Promise<() => v
   if (story === undefined) return () => showNotFound(name);
   const response = await fetch(`lab/web/scenarios/${name}.txt`);
   const player = new ScenarioPlayer(story.stage, await response.text());
+  // Only this part is redrawn as the scenario plays, so that the list of scenarios stays open.
+  const progress = html('div');
   let shownLine = -1;
   const onRefresh = () => {
     if (player.line === shownLine) return;
     shownLine = player.line;
-    showStory(player, name);
+    progress.replaceChildren(...renderProgress(player));
   };
   return () => {
     picture.show(player, { onRefresh });
     onRefresh();
+    showGuide(html('header', {}, html('h2', {}, story.title), renderStoryList()), progress);
   };
 }
 
-/** Shows a scenario with its current line, and a list of all scenarios. */
-function showStory(player: ScenarioPlayer, name: string): void {
-  const select = html('select', { 'aria-label': 'Scenario' });
+/** The titles are too long for a closed list, which therefore shows none of them. */
+function renderStoryList(): HTMLSelectElement {
+  const label = html('option', { selected: true, disabled: true }, 'Other stories');
+  const select = html('select', { 'aria-label': 'Scenario' }, label);
   for (const stage of [...new Set(stories.map(story => story.stage))]) {
     const options = stories
       .filter(story => story.stage === stage)
-      .map(story => html('option', { value: story.name, selected: story.name === name }, story.title));
+      .map(story => html('option', { value: story.name }, story.title));
     select.append(html('optgroup', { label: `Stage ${stage}` }, ...options));
   }
   select.addEventListener('change', () => {
     location.hash = select.value;
   });
+  return select;
+}
+
+/** The current line of a scenario, with its comment and the lines around it. */
+function renderProgress(player: ScenarioPlayer): HTMLElement[] {
   // A comment in a scenario comes before the commands that it explains.
   const before = player.lines.slice(0, player.line);
   const last = before.findLastIndex(({ isComment }) => isComment);
@@ -56,9 +65,5 @@ function showStory(player: ScenarioPlayer, name: string): void {
     .slice(Math.max(0, currentIndex - 2), currentIndex + 4)
     .map(({ text, at }) => html('li', { class: at === player.line ? 'it' : undefined }, text));
   const comment = comments.join(' ') || 'This is a scenario of the tests. It runs the production code.';
-  showGuide(
-    html('header', {}, select),
-    html('p', { class: 'seen' }, comment),
-    html('ol', { class: 'lines' }, ...lines),
-  );
+  return [html('p', { class: 'seen' }, comment), html('ol', { class: 'lines' }, ...lines)];
 }

@@ -417,12 +417,25 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       const route = await stalled();
       expect(await other.locator('#guide').textContent()).to.equal('Loading …');
       await route.continue();
-      await other.locator('#guide option:checked:has-text("isolated node")').waitFor({ state: 'attached' });
+      await other.locator('#guide h2:has-text("isolated node")').waitFor();
+    });
+
+    it('a scenario starts with an event, and keeps its list of scenarios while it plays', async () => {
+      await show('isolated-node-returns');
+      await page.locator('#guide h2:has-text("isolated node")').waitFor();
+      const list = await page.locator('#guide select').elementHandle();
+      await page.locator('.track').fill('0');
+      await page.locator('#guide .it:text-is("cluster n1 n2 n3")').waitFor();
+      await page.locator('#events li:first-child:has-text("cluster n1 n2 n3")').waitFor();
+      await page.locator('.track').fill('5000');
+      await page.locator('#guide .it:not(:text-is("cluster n1 n2 n3"))').waitFor();
+      await list?.selectOption('figure-7');
+      await page.locator('#guide h2:has-text("Figure 7")').waitFor();
     });
 
     it('a scenario that is still playing does not replace a notice', async () => {
       await show('figure-8-overwritten');
-      await page.locator('#guide option:checked:has-text("Figure 8")').waitFor({ state: 'attached' });
+      await page.locator('#guide h2:has-text("Figure 8")').waitFor();
       await page.locator('.track').fill('0');
       await show('tour-9');
       await page.locator('.track').fill('5000');
@@ -507,7 +520,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
 
     it('the URL can select a scenario, and the page shows the source code of the latest step', async () => {
       await show('figure-8-overwritten');
-      await page.locator('#guide option:checked:has-text("Figure 8")').waitFor({ state: 'attached' });
+      await page.locator('#guide h2:has-text("Figure 8")').waitFor();
       // Pause and rewind, since the scenario may already have played past its first election.
       await page.keyboard.press('Space');
       await page.locator('#time button[aria-label=Go]').waitFor();
