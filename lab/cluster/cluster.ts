@@ -59,7 +59,8 @@ export class Cluster implements LabCluster {
   readonly stage: Stage;
   readonly #nodes = new Map<string, NodeProcess>();
   readonly #founders: readonly NodeAddress[];
-  readonly #firstPort: number;
+  /** The port of each node, removed ones included: a small server keeps dialling the address of a former member. */
+  readonly #ports: number[];
   readonly #servers: Servers;
   readonly #switchboard: Switchboard;
   readonly #options: ClusterOptions;
@@ -73,7 +74,7 @@ export class Cluster implements LabCluster {
     const { servers: ServersOfKind = ProductionServers, waiting = 0 } = options;
     this.stage = findStage(options.stage);
     this.#founders = nodes.slice(0, nodes.length - waiting);
-    this.#firstPort = Math.min(...nodes.map(({ address }) => parseAddress(address).port));
+    this.#ports = nodes.map(({ address }) => parseAddress(address).port);
     this.#servers = new ServersOfKind(this.stage, switchboard, options);
     this.#switchboard = switchboard;
     this.#options = options;
@@ -305,7 +306,9 @@ export class Cluster implements LabCluster {
   }
 
   async #createNode(id: string, joinThrough?: readonly NodeProcess[]): Promise<NodeProcess> {
-    const address = formatAddress({ host: '127.0.0.1', port: await this.#freePort(id) });
+    const port = await this.#freePort(id);
+    this.#ports.push(port);
+    const address = formatAddress({ host: '127.0.0.1', port });
     await this.#switchboard.register(id, address);
     const node = await this.#servers.createNode({ id, address }, { founders: this.#founders, joinThrough });
     this.#nodes.set(id, node);
@@ -341,9 +344,9 @@ export class Cluster implements LabCluster {
 
   /** A free port. If possible, n4 gets the fourth port of the cluster, and any other node the next one. */
   async #freePort(id: string): Promise<number> {
-    const ports = this.nodes.map(({ address }) => parseAddress(address).port);
+    const ports = this.#ports;
     const [, digit] = /^n([1-9])$/.exec(id) ?? [];
-    const ownPort = this.#firstPort + Number(digit) - 1;
+    const ownPort = Number(ports[0]) + Number(digit) - 1;
     if (digit !== undefined && !ports.includes(ownPort) && (await arePortsFree([ownPort]))) return ownPort;
     for (let port = Math.max(...ports) + 1; port % 10 !== 0; port += 1)
       if (await arePortsFree([port])) return port;

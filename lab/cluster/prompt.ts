@@ -15,11 +15,14 @@ export interface Prompt {
   close(): void;
 }
 
-/** Opens an interactive prompt if standard input is a terminal, and otherwise reads commands from the pipe or file. */
-export function openPrompt(): Prompt {
+/**
+ * Opens an interactive prompt at a terminal, and otherwise reads commands from the pipe or file. If only the output is
+ * redirected, as with `| tee`, the terminal is read only with `alwaysReads`.
+ */
+export function openPrompt({ alwaysReads }: { readonly alwaysReads: boolean }): Prompt {
   return process.stdin.isTTY && process.stdout.isTTY && isForeground()
     ? new TerminalPrompt()
-    : new ScriptPrompt();
+    : new ScriptPrompt(!process.stdin.isTTY || (alwaysReads && isForeground()));
 }
 
 /** A prompt at a terminal. Ctrl-C on an empty line ends the lab. */
@@ -58,14 +61,19 @@ class TerminalPrompt implements Prompt {
 class ScriptPrompt implements Prompt {
   readonly isInteractive = false;
   readonly #lines = split2('\n');
+  readonly #readsInput: boolean;
+
+  /** The OS would suspend a background process that reads from the terminal (SIGTTIN). */
+  constructor(readsInput: boolean) {
+    this.#readsInput = readsInput;
+  }
 
   print(text: string): void {
     console.log(text);
   }
 
   async run(session: Session): Promise<void> {
-    // The OS would suspend a background process that reads from the terminal (SIGTTIN).
-    if (!process.stdin.isTTY) {
+    if (this.#readsInput) {
       process.stdin.on('error', () => this.#lines.end());
       process.stdin.pipe(this.#lines);
       for await (const line of this.#lines) {

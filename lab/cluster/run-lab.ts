@@ -60,7 +60,7 @@ export async function runLab(kind: LabKind, settings: LabSettings): Promise<numb
   };
   let forceExit = () => {};
   const shutdownRequested = listenForShutdown(() => forceExit());
-  const prompt = openPrompt();
+  const prompt = openPrompt({ alwaysReads: !kind.isProduction });
   const output = new LabOutput(prompt, kind.isProduction);
   let live: LiveCluster | undefined;
   const options: ClusterOptions = {

@@ -5,6 +5,7 @@
  */
 import { syncBuiltinESMExports } from 'node:module';
 import net, { type LookupFunction, type Socket, type TcpNetConnectOpts } from 'node:net';
+import { promisify } from 'node:util';
 import type { ReportRequest } from '../../src/ports/parent-messages.ts';
 
 /** For the port of each other node, the port of the switchboard's route to it, or null while that node is down. */
@@ -69,4 +70,5 @@ function setPacedInterval(callback: Callback, milliseconds = 1, ...args: unknown
   }, milliseconds);
 }
 
+Object.assign(setPacedTimeout, { [promisify.custom]: promisify(setTimeout) });
 Object.assign(globalThis, { setTimeout: setPacedTimeout, setInterval: setPacedInterval });

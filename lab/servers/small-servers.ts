@@ -56,7 +56,7 @@ export class SmallServers implements Servers {
     const { id, address } = member;
     if (!this.#stage.hasPeers) return [String(parseAddress(address).port)];
     const isFounder = founders.some(founder => founder.id === id);
-    const known = isFounder ? founders : [...this.#nodes.values(), member];
+    const known = isFounder ? founders : [...founders, member];
     return [
       ...['--id', id, '--listen', address],
       ...['--nodes', known.map(node => `${node.id}=${node.address}`).join()],

@@ -70,6 +70,13 @@ long.describe('npm run cluster', () => {
     expect(await lab.type('start')).to.include('n1 is started');
   });
 
+  it('commands are read from a terminal even if the output goes to a pipe', function () {
+    if (!hasTerminal()) skip(this, NO_TERMINAL);
+    const line = `'${process.execPath}' '${MAIN}' 0 --port ${randomFirstPort()} | cat`;
+    const options = { input: 'kill n1\nquit\n', encoding: 'utf8', timeout: 50_000 } as const;
+    expect(spawnSync('script', ['-qec', line, '/dev/null'], options).stdout).to.include('n1 is killed');
+  });
+
   it('a dead node refuses connections, although they pass through the lab', async () => {
     const lab = await startLab(['2', '--nodes', '2'], { env: { DEBUG: 'raftline:*' } });
     await lab.type('kill n2');
@@ -80,8 +87,9 @@ long.describe('npm run cluster', () => {
     const lab = await startLab(['8', '--nodes', '1']);
     expect(await lab.type('add')).to.include(`n2 at 127.0.0.1:${lab.firstPort + 1} votes now`);
     expect(await lab.type('remove n1')).to.include('n1 is no longer a member; members: n2');
-    await eventually('n2 accepts a write', async () =>
-      (await lab.type('set /a 1')).includes('n2  {"ok":true'),
+    expect(await lab.type('add x')).to.include(`x at 127.0.0.1:${lab.firstPort + 2} votes now`);
+    await eventually('the new voters accept a write', async () =>
+      (await lab.type('set /a 1')).includes('"ok":true'),
     );
   });
 
