@@ -25,7 +25,9 @@ export class IndexedQueue<Item> {
   }
 
   get(index: number): Item | undefined {
-    return this.#items[index - this.#baseIndex];
+    // V8 looks up a negative index as a property name, and then stays on a slow path for all others.
+    const slot = index - this.#baseIndex;
+    return slot >= 0 && slot < this.#items.length ? this.#items[slot] : undefined;
   }
 
   set(index: number, item: Item): void {

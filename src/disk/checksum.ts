@@ -19,11 +19,21 @@ for (let index = 0; index < CRC_TABLE.length; index += 1) {
 const HEX_DIGIT_VALUES = new Int8Array(256).fill(-1);
 for (let value = 0; value < 16; value += 1) HEX_DIGIT_VALUES[value.toString(16).charCodeAt(0)] = value;
 
-const HEX_BY_BYTE = Array.from({ length: 256 }, (_, byte) => byte.toString(16).padStart(2, '0'));
+const HEX_DIGITS = '0123456789abcdef';
 
 /** Formats a CRC as eight hex digits. It avoids `toString(16)`, which is twenty times slower from 2^31 on. */
 export function formatChecksum(crc: number): string {
-  return `${HEX_BY_BYTE[crc >>> 24]}${HEX_BY_BYTE[(crc >>> 16) & 0xff]}${HEX_BY_BYTE[(crc >>> 8) & 0xff]}${HEX_BY_BYTE[crc & 0xff]}`;
+  const digit = (shift: number) => HEX_DIGITS.charCodeAt((crc >>> shift) & 0xf);
+  return String.fromCharCode(
+    digit(28),
+    digit(24),
+    digit(20),
+    digit(16),
+    digit(12),
+    digit(8),
+    digit(4),
+    digit(0),
+  );
 }
 
 /** Undefined if the line does not start with a checksum. */

@@ -40,6 +40,8 @@ export const DEFAULT_THRESHOLDS = {
 
   /** A command that touches this many keys, leases or sessions runs in steps, so as not to block other requests. */
   longCommandItems: 2_048,
+  /** How many small writes of single keys a step applies. Every other entry ends its step. */
+  smallWritesPerStep: 32,
   /** How many keys or leases a step removes or rolls back. */
   removalsPerStep: 256,
   /** How many keys or events a step visits. */

@@ -129,12 +129,13 @@ interface OpSchema {
   readonly spec: Op;
   /** All fields that the operation may have. */
   readonly fields: ReadonlyMap<string, Field<unknown>>;
+  readonly requiredNames: readonly string[];
 }
 
 const OP_SCHEMAS: ReadonlyMap<unknown, OpSchema> = new Map(
   Object.entries(OPS).map(([op, spec]: [string, Op]) => {
     const fields = new Map(Object.entries({ ...COMMON_FIELDS, ...spec.optional, ...spec.required }));
-    return [op, { op: op as Request['op'], spec, fields }];
+    return [op, { op: op as Request['op'], spec, fields, requiredNames: Object.keys(spec.required ?? {}) }];
   }),
 );
 
@@ -145,7 +146,7 @@ const OP_SCHEMAS: ReadonlyMap<unknown, OpSchema> = new Map(
 export function checkRequest(input: Input, stage: number): Request {
   const schema = OP_SCHEMAS.get(input.op);
   if (schema === undefined || schema.spec.stage > stage) rejectUnknownOp(input.op, stage);
-  const { op, spec, fields } = schema;
+  const { op, spec, fields, requiredNames } = schema;
   input.op = op; // the interned string, which V8 compares by address
   const isLarge = input.large === true;
   const { nesting } = isLarge ? LARGE_LIMITS : LIMITS;
@@ -161,7 +162,7 @@ export function checkRequest(input: Input, stage: number): Request {
     const checked = field.check(content, name, stage, isLarge);
     if (checked !== content) input[name] = checked;
   }
-  for (const name in spec.required) {
+  for (const name of requiredNames) {
     if (input[name] === undefined) rejectField(name, `${op} requires "${name}", as in ${spec.example}`);
   }
   const request = input as unknown as Request;

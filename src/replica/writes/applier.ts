@@ -10,12 +10,15 @@ import {
 } from '../../state/command-levels.ts';
 import { apply, startLongCommand } from '../../state/commands.ts';
 import type { Work } from '../../state/work.ts';
+import { THRESHOLDS } from '../../tuning/thresholds.ts';
 import type { Outcome } from '../../wire/reply.ts';
 import type { ReplicaContext } from '../context.ts';
 import type { ClusterTime } from '../leases/cluster-time.ts';
 import type { Renewals } from '../leases/renewals.ts';
 import type { Watches } from '../watches/watches.ts';
 import type { Writes } from './writes.ts';
+
+const MAX_SMALL_WRITE_BYTES = 1_024;
 
 type Context = Pick<ReplicaContext, 'store' | 'state' | 'scheduler' | 'scheduleReadyCycle'>;
 
@@ -80,22 +83,23 @@ export class Applier {
     if (this.#work !== undefined || hasNewCommits) scheduleReadyCycle();
   }
 
-  /** Each entry is a step: even a small one can be slow, for example if its session retains a large result. */
   *#applyEntries(): Work<void> {
     const { store } = this.#context;
-    for (;;) {
+    for (let count = 1; ; count += 1) {
       if (!this.#dependencies.watches.dispatchBeforeApply()) return; // the watches schedule the next cycle
       const entry = this.#entries[this.#appliedCount] as Entry;
       const { term, command } = entry;
       this.#checkVersion(entry);
+      let endsStep = true;
       if (isCommand(command)) {
+        endsStep = !isSmallWrite(entry, command) || count % THRESHOLDS.smallWritesPerStep === 0;
         this.#observeTime(term, command);
         const steps = startLongCommand(store, command);
         this.#isInLongCommand = steps !== undefined;
         this.#finish(entry, steps === undefined ? this.#applyAtOnce(term, command) : yield* steps);
       } else this.#finish(entry, undefined);
       if (!this.hasEntries) return;
-      yield;
+      if (endsStep) yield;
     }
   }
 
@@ -134,4 +138,10 @@ export class Applier {
     writes.onApplied(entry, outcome);
     this.#onApplied(entry);
   }
+}
+
+/** Such an entry takes microseconds. Any other may be slow however small it is, as when a session retains its result. */
+function isSmallWrite({ size }: Entry, command: Command): boolean {
+  if (size > MAX_SMALL_WRITE_BYTES || command.op !== 'set') return false;
+  return command.session === undefined && command.if === undefined && command.prev === undefined;
 }

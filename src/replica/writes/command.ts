@@ -5,7 +5,7 @@ import { mayHaveLargeResult } from '../../state/result-budget.ts';
 import type { Store } from '../../state/store.ts';
 import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
 import type { WriteRequest } from '../../wire/ops.ts';
-import type { PendingWrite } from './proposal-queue.ts';
+import type { PendingWrite } from './pending-write.ts';
 
 /** Drops the request's routing fields, and adds the login, the author and the time where the command needs them. */
 export function commandOf(write: PendingWrite, store: Store, clusterTime: number): Command {
@@ -32,8 +32,13 @@ export function allowsLargeResult({ request, responder: { origin } }: PendingWri
 /** A loop is faster than a rest pattern, which calls into V8's runtime. */
 function withoutRoutingFields(request: WriteRequest): Record<string, unknown> {
   const fields: Record<string, unknown> = {};
-  for (const name in request)
-    if (name !== 'id' && name !== 'timeout' && name !== 'forward')
-      fields[name] = request[name as keyof WriteRequest];
+  for (const name in request) {
+    const content = request[name as keyof WriteRequest];
+    // V8 assigns a property much faster if its name is a literal, and most writes have only these three.
+    if (name === 'op') fields.op = content;
+    else if (name === 'key') fields.key = content;
+    else if (name === 'value') fields.value = content;
+    else if (name !== 'id' && name !== 'timeout' && name !== 'forward') fields[name] = content;
+  }
   return fields;
 }

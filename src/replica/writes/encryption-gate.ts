@@ -12,7 +12,7 @@ import type { ReplicaContext } from '../context.ts';
 import type { Slice } from '../scheduler.ts';
 import { commandOf } from './command.ts';
 import { type Batch, DEFER, type Gate, PASS, type Verdict } from './gates.ts';
-import type { PendingWrite } from './proposal-queue.ts';
+import type { PendingWrite } from './pending-write.ts';
 
 type Context = Pick<ReplicaContext, 'store' | 'scheduler' | 'scheduleReadyCycle'>;
 

@@ -12,7 +12,7 @@ import type { PendingRequest } from '../cluster/leadership.ts';
 import type { ReplicaContext } from '../context.ts';
 import type { Renewals } from '../leases/renewals.ts';
 import { checkMemory, isMemoryFull } from '../memory/full-memory.ts';
-import type { PendingWrite } from './proposal-queue.ts';
+import type { PendingWrite } from './pending-write.ts';
 
 export type Verdict =
   /** The write goes on to the next gate. `fields` are added to its command. */
@@ -50,6 +50,18 @@ export interface Gate {
   onProposed?(write: PendingWrite, command: Command, index: number): void;
   /** Called for every entry that this node applies. */
   onApplied?(index: number): void;
+}
+
+/** The first verdict that stops a write. If all gates pass it, the verdict has the fields of them all. */
+export function checkAll(gates: readonly Gate[], write: PendingWrite, batch: Batch): Verdict {
+  let fields: object | undefined;
+  for (const gate of gates) {
+    const verdict = gate.check(write, batch);
+    if (verdict === PASS) continue;
+    if (verdict.type !== 'pass') return verdict;
+    if (verdict.fields !== undefined) fields = { ...fields, ...verdict.fields };
+  }
+  return fields === undefined ? PASS : { type: 'pass', fields };
 }
 
 /** Rejects a write that some member's version could not apply. */

@@ -4,7 +4,7 @@
  */
 import { ownResponder } from '../../ports/requests.ts';
 import type { Gate } from './gates.ts';
-import type { PendingWrite } from './proposal-queue.ts';
+import type { PendingWrite } from './pending-write.ts';
 
 export interface Lane {
   /** The gates that the leader passes a write through, in this order. */

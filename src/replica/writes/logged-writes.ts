@@ -4,7 +4,7 @@ import { failure } from '../../wire/errors.ts';
 import { failed, type Outcome } from '../../wire/reply.ts';
 import { leaderOf } from '../cluster/leadership.ts';
 import type { ReplicaContext } from '../context.ts';
-import type { PendingWrite } from './proposal-queue.ts';
+import type { PendingWrite } from './pending-write.ts';
 
 type Context = Pick<ReplicaContext, 'state' | 'storage'>;
 

@@ -1,10 +1,6 @@
 import { type Pipeline, type Responder, UNKNOWN_PIPELINE } from '../../ports/requests.ts';
 import { THRESHOLDS } from '../../tuning/thresholds.ts';
-import type { WriteRequest } from '../../wire/ops.ts';
-import type { PendingRequest } from '../cluster/leadership.ts';
 import { copyToSendAhead, type WriteInLane } from './lanes.ts';
-
-export type PendingWrite = PendingRequest<WriteRequest>;
 
 /** `done`: the write was logged or rejected. `defer`: it stays queued. `wait`: it and all later writes stay queued. */
 export type Proposed = 'done' | 'defer' | 'wait';
@@ -150,14 +146,14 @@ class HeldSequences {
   readonly #sessions = new Set<number | undefined>();
   #hasForwardedPipeline = false;
 
-  add({ request: { session }, responder }: PendingWrite): void {
+  add({ request: { session }, responder }: WriteInLane): void {
     const pipeline = pipelineOf(responder);
     if (pipeline) this.#pipelines.add(pipeline);
     this.#hasForwardedPipeline ||= isForwarded(pipeline);
     if (session !== undefined) this.#sessions.add(session);
   }
 
-  has({ request, responder }: PendingWrite): boolean {
+  has({ request, responder }: WriteInLane): boolean {
     return this.#hasPipeline(pipelineOf(responder)) || this.#sessions.has(request.session);
   }
 

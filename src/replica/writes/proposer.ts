@@ -11,7 +11,7 @@ import type { ReplicaContext } from '../context.ts';
 import type { ClusterTime } from '../leases/cluster-time.ts';
 import type { Renewals } from '../leases/renewals.ts';
 import { commandOf } from './command.ts';
-import type { Batch, Gate } from './gates.ts';
+import { type Batch, checkAll, type Gate } from './gates.ts';
 import type { Lane, WriteInLane } from './lanes.ts';
 import { type LoggedWrite, LoggedWrites } from './logged-writes.ts';
 import { ProposalQueue, type Proposed } from './proposal-queue.ts';
@@ -69,6 +69,10 @@ export class Proposer {
     return !this.#queue.isEmpty;
   }
 
+  get pendingBytes(): number {
+    return this.#queue.bytes;
+  }
+
   takeQueuedWrites(): WriteInLane[] {
     return this.#queue.takeAll();
   }
@@ -117,27 +121,22 @@ export class Proposer {
   }
 
   #passGates(write: WriteInLane, batch: OpenBatch): Proposed {
-    let addedFields: object | undefined;
-    for (const gate of write.lane.gates) {
-      const verdict = gate.check(write, batch);
-      switch (verdict.type) {
-        case 'pass':
-          if (verdict.fields !== undefined) addedFields = { ...addedFields, ...verdict.fields };
-          break;
-        case 'reject':
-          batch.replies.push([write.responder, failed(verdict.failure)]);
-          return 'done';
-        case 'reply':
-          batch.replies.push([write.responder, verdict.outcome]);
-          return 'done';
-        case 'answered':
-          return 'done';
-        default:
-          return verdict.type;
-      }
+    const verdict = checkAll(write.lane.gates, write, batch);
+    switch (verdict.type) {
+      case 'pass':
+        this.#add(write, batch, verdict.fields);
+        return 'done';
+      case 'reject':
+        batch.replies.push([write.responder, failed(verdict.failure)]);
+        return 'done';
+      case 'reply':
+        batch.replies.push([write.responder, verdict.outcome]);
+        return 'done';
+      case 'answered':
+        return 'done';
+      default:
+        return verdict.type;
     }
-    this.#add(write, batch, addedFields);
-    return 'done';
   }
 
   /** Encodes a write as the next entry of the batch. Only then is its final size known, which may still reject it. */

@@ -6,7 +6,7 @@ import type { OpName, WriteRequest } from '../../wire/ops.ts';
 import { isInFlight, NO_ENTRY } from '../cluster/leadership.ts';
 import type { ReplicaContext } from '../context.ts';
 import { type Gate, PASS, type Verdict, WAIT } from './gates.ts';
-import type { PendingWrite } from './proposal-queue.ts';
+import type { PendingWrite } from './pending-write.ts';
 
 type Context = Pick<ReplicaContext, 'store' | 'state' | 'scheduleReadyCycle'>;
 

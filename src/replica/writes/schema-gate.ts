@@ -7,7 +7,7 @@ import type { Slice } from '../scheduler.ts';
 import { type Batch, DEFER, type Gate, PASS, type Verdict, WAIT } from './gates.ts';
 import { AWAITS_ENTRY, IN_DRY_RUN } from './lookahead.ts';
 import { checkNewSchema } from './new-schema.ts';
-import type { PendingWrite } from './proposal-queue.ts';
+import type { PendingWrite } from './pending-write.ts';
 import type { WriteValidator } from './write-validator.ts';
 
 type Context = Pick<ReplicaContext, 'store' | 'state' | 'scheduler' | 'scheduleReadyCycle'>;

@@ -6,7 +6,7 @@ import type { ReplicaContext } from '../context.ts';
 import type { ClusterTime } from '../leases/cluster-time.ts';
 import { commandOf } from './command.ts';
 import { type Batch, DEFER, type Gate, type Verdict } from './gates.ts';
-import type { PendingWrite } from './proposal-queue.ts';
+import type { PendingWrite } from './pending-write.ts';
 import type { SchemaGate } from './schema-gate.ts';
 import { withheldFields } from './withheld-values.ts';
 

@@ -16,7 +16,7 @@ import { commandOf } from './command.ts';
 import { checkDocuments } from './document-check.ts';
 import { PASS, type Verdict } from './gates.ts';
 import { Lookahead } from './lookahead.ts';
-import type { PendingWrite } from './proposal-queue.ts';
+import type { PendingWrite } from './pending-write.ts';
 import type { RuleChangeGate } from './rule-change-gate.ts';
 import { NOT_VALIDATED } from './withheld-values.ts';
 

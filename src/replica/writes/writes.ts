@@ -20,6 +20,7 @@ import { EncryptionGate } from './encryption-gate.ts';
 import { WriteForwarder } from './forwarder.ts';
 import { FeatureLevelGate, MemoryGate, RenewalGate } from './gates.ts';
 import { type Lane, ordinaryLane, urgentLane, type WriteInLane } from './lanes.ts';
+import { PolicyGates } from './policy-gates.ts';
 import { Proposer } from './proposer.ts';
 import { RuleChangeGate } from './rule-change-gate.ts';
 import { SchemaGate } from './schema-gate.ts';
@@ -53,9 +54,10 @@ export class Writes {
     const commonGates = [new FeatureLevelGate(featureLevel), new MemoryGate(context)];
     this.#ordinaryLane = ordinaryLane([
       ...commonGates,
-      ruleChanges,
-      new EncryptionGate(context),
-      new WithholdingGate(context, time, schemas),
+      new PolicyGates(context, ruleChanges, [
+        new EncryptionGate(context),
+        new WithholdingGate(context, time, schemas),
+      ]),
     ]);
     // A renewal writes no keys, so no policy concerns it.
     this.#renewalLane = urgentLane([...commonGates, new RenewalGate(renewals)]);
@@ -135,6 +137,11 @@ export class Writes {
   /** Whether any write is queued, or a pipeline's forwarded write is waiting for its reply. */
   get isWaiting(): boolean {
     return this.#proposer.hasQueuedWrites || this.#awaitingLeader.length > 0 || this.#forwarder.isWaiting;
+  }
+
+  /** The size of the writes that this node has accepted as the leader, and not yet answered. */
+  get pendingBytes(): number {
+    return this.#proposer.pendingBytes;
   }
 
   /** Retries the writes that wait for a leader, and fails those that have waited too long. */

@@ -2,6 +2,7 @@ import { expect } from 'chai';
 import type { NodeMessage } from '../../../src/peers/codec.ts';
 import type { Ready } from '../../../src/raft/messages.ts';
 import { Replica } from '../../../src/replica/replica.ts';
+import { THRESHOLDS } from '../../../src/tuning/thresholds.ts';
 import type { Request } from '../../../src/wire/ops.ts';
 import { Call, FakeNode, type Fields } from './fake-node.ts';
 
@@ -153,7 +154,7 @@ describe('the Ready cycle of a replica', () => {
 
   it('entries are applied for one time slice in each cycle, and each only once', () => {
     node.clock.cost = 1;
-    node.cycle(node.commit(...Array(6).fill(SET)));
+    node.cycle(node.commit(...Array(6).fill({ ...SET, if: [] })));
     expect(node.state.lastApplied).to.equal(14);
     node.clock.run();
     node.cycle(node.commit(SET));
@@ -161,6 +162,13 @@ describe('the Ready cycle of a replica', () => {
     node.state.commitIndex += 1;
     node.cycle();
     expect(node.clock.due, 'more was committed meanwhile').to.have.length(1);
+  });
+
+  it('a time slice ends only after several small writes', () => {
+    node.clock.cost = 10;
+    const { lastApplied } = node.state;
+    node.cycle(node.commit(...Array(100).fill(SET)));
+    expect(node.state.lastApplied - lastApplied).to.equal(THRESHOLDS.smallWritesPerStep);
   });
 
   it('a snapshot from the leader replaces the store, the entries still to apply and the cluster time', () => {

@@ -1,7 +1,8 @@
 import { expect } from 'chai';
 import { UNKNOWN_PIPELINE } from '../../../../src/ports/requests.ts';
 import { ordinaryLane, urgentLane } from '../../../../src/replica/writes/lanes.ts';
-import { type PendingWrite, ProposalQueue } from '../../../../src/replica/writes/proposal-queue.ts';
+import type { PendingWrite } from '../../../../src/replica/writes/pending-write.ts';
+import { ProposalQueue } from '../../../../src/replica/writes/proposal-queue.ts';
 import type { WriteRequest } from '../../../../src/wire/ops.ts';
 import { type ResponderFields, responderOf } from '../../../shared/responders.ts';
 import { withThresholds } from '../../../shared/thresholds.ts';
