@@ -37,6 +37,7 @@ export class Attempt {
   readonly #context: ClientContext;
   readonly #request: Request;
   readonly #node: SimNode;
+  readonly #isAimed: boolean;
   readonly #minRev: number;
   readonly #sentAt: number;
   readonly #onResult: (result: AttemptResult) => void;
@@ -47,10 +48,12 @@ export class Attempt {
     request: Request,
     minRev: number,
     onResult: (result: AttemptResult) => void,
+    aimedAt?: SimNode,
   ) {
     this.#context = context;
     this.#request = request;
-    this.#node = context.rng.pick(context.targets());
+    this.#node = aimedAt ?? context.rng.pick(context.targets());
+    this.#isAimed = aimedAt !== undefined;
     this.#minRev = minRev;
     this.#sentAt = context.timeline.now;
     this.#onResult = onResult;
@@ -60,7 +63,7 @@ export class Attempt {
     const { timeline, rng } = this.#context;
     const timeoutMs = (this.#request.timeout ?? 5_000) + 1_000;
     timeline.after(timeoutMs * MS, () => this.giveUp());
-    timeline.after(100 + rng.exponential(300), () => {
+    timeline.after(this.#isAimed ? 0 : 100 + rng.exponential(300), () => {
       if (!this.#node.isRunning) {
         this.#finish({ kind: 'refused' });
         return;
@@ -109,6 +112,14 @@ export class Attempt {
   }
 }
 
+interface SendOptions {
+  readonly minRev?: number;
+  /** Without a login, the request has all permissions. */
+  readonly login?: number | undefined;
+  /** The request reaches this node at once. By default, it travels to a random one. */
+  readonly aimedAt?: SimNode | undefined;
+}
+
 /** Schedules a client's requests, each to a random node, and tracks the pending ones. */
 export class RequestSender {
   readonly #context: ClientContext;
@@ -133,17 +144,19 @@ export class RequestSender {
     });
   }
 
-  /** Sends one attempt to a random node. Without a `login`, the request has all permissions. */
-  send(
-    request: Request,
-    onResult: (result: AttemptResult) => void,
-    options: { readonly minRev?: number; readonly login?: number | undefined } = {},
-  ): void {
-    const { minRev = this.#context.replyChecker.minRev, login } = options;
-    const attempt = new Attempt(this.#context, request, minRev, result => {
-      this.#pending.delete(attempt);
-      onResult(result);
-    });
+  /** Sends one attempt. */
+  send(request: Request, onResult: (result: AttemptResult) => void, options: SendOptions = {}): void {
+    const { minRev = this.#context.replyChecker.minRev, login, aimedAt } = options;
+    const attempt = new Attempt(
+      this.#context,
+      request,
+      minRev,
+      result => {
+        this.#pending.delete(attempt);
+        onResult(result);
+      },
+      aimedAt,
+    );
     this.#pending.add(attempt);
     attempt.send(login);
   }

@@ -63,13 +63,13 @@ export class DocumentOperations {
     return weighted<WriteRequest>(rng, [
       [10, () => this.#singleWrite()],
       [5, () => ({ ...this.#txn(), ...sometimes(rng, 0.25, () => ({ dryRun: true })) })],
-      [2, () => this.#import()],
+      [2, () => this.import()],
       [0.3, () => ({ op: 'remove', prefix: DOCUMENT_PREFIX })],
     ]);
   }
 
   /** Sets most keys at once, as the first write to a prefix with required keys must. */
-  #import(): WriteRequest {
+  import(): WriteRequest {
     const paths = [...TEXT_PATHS, ...NUMBER_PATHS].filter(() => this.#rng.chance(0.7));
     const clear = { op: 'remove', prefix: DOCUMENT_PREFIX } as const;
     return { op: 'txn', then: [clear, ...paths.map(path => this.#set(path))] };

@@ -13,6 +13,7 @@ export const PLAIN_TEXT = 'hunter2';
 
 /* Nodes check only the form of recipients and ciphertexts, so these need no secret key. */
 export const RECIPIENT = 'age1e2tczyk2rw7u47kzxxee5g7ufkncdmlcz37yuu4espmcttlwfzas9vxmrv';
+export const ENCRYPTION = { encrypt: [ENCRYPTED_GLOB], recipients: [RECIPIENT] };
 /** Written by `age --armor` for `RECIPIENT`. */
 export const CIPHERTEXT = `-----BEGIN AGE ENCRYPTED FILE-----
 YWdlLWVuY3J5cHRpb24ub3JnL3YxCi0+IFgyNTUxOSBnM2QvV1djWnlwTmk4c2V6
@@ -34,15 +35,30 @@ export class SecretOperations {
   }
 
   write(): WriteRequest {
-    const prefix = SECRET_PREFIX;
-    const encryption = { encrypt: [ENCRYPTED_GLOB], recipients: [RECIPIENT] };
     return weighted<WriteRequest>(this.#rng, [
-      [1, () => ({ op: 'set-policy', prefix, ...encryption })],
-      [1, () => ({ op: 'set-policy', prefix, sensitive: ['pin'], schema: SCHEMA })],
-      [0.5, () => ({ op: 'remove-policy', prefix })],
+      [1, () => this.encrypt()],
+      [1, () => this.setSchema()],
+      [0.5, () => ({ op: 'remove-policy', prefix: SECRET_PREFIX })],
       [6, () => this.#set()],
       [4, () => this.#txn()],
     ]);
+  }
+
+  encrypt(): WriteRequest {
+    return { op: 'set-policy', prefix: SECRET_PREFIX, ...ENCRYPTION };
+  }
+
+  setSchema(): WriteRequest {
+    return { op: 'set-policy', prefix: SECRET_PREFIX, sensitive: ['pin'], schema: SCHEMA };
+  }
+
+  /** Many harmless operations, each of which is a step of the search for plain text, and one with plain text. */
+  longTxn(): WriteRequest {
+    const rng = this.#rng;
+    const set = (key: string, value: string) => ({ op: 'set', key, value }) as const;
+    const harmless = listOf(rng.between(4, 60), () => set(PIN_KEY, 'x'));
+    const plain = set(rng.pick([PASSWORD_KEY, PASSWORD_KEY, PIN_KEY]), PLAIN_TEXT);
+    return { op: 'txn', then: harmless.toSpliced(rng.pick([0, harmless.length]), 0, plain) };
   }
 
   #txn(depth = 1): Extract<KeyOp, { op: 'txn' }> {

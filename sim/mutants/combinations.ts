@@ -57,7 +57,7 @@ export const COMBINATION_MUTANTS: readonly Mutant[] = [
     file: RENEWALS_FILE,
     find: 'if (!isInFlight(this.#context.state, awaited))',
     replace: 'if (true)',
-    caughtBy: { run: 'world', property: 'nothing expires early', fromSeed: 464 },
+    caughtBy: { run: 'world', property: 'no entry undoes a renewal', fromSeed: 1 },
   },
   {
     name: 'a registry that is over maxProperties accepts every leased key',

@@ -2,6 +2,7 @@ import { APPLICATION_MUTANTS } from './applications.ts';
 import { COMBINATION_MUTANTS } from './combinations.ts';
 import { CORE_MUTANTS } from './core.ts';
 import { DISK_MUTANTS } from './disks.ts';
+import { IN_FLIGHT_MUTANTS } from './in-flight.ts';
 import { MEMBERSHIP_MUTANTS } from './members.ts';
 import type { Mutant } from './mutant.ts';
 import { SNAPSHOT_MUTANTS } from './snapshots.ts';
@@ -16,4 +17,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...APPLICATION_MUTANTS,
   ...STORE_MUTANTS,
   ...COMBINATION_MUTANTS,
+  ...IN_FLIGHT_MUTANTS,
 ];

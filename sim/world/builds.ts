@@ -4,6 +4,8 @@ import { join } from 'node:path';
 import { threadId } from 'node:worker_threads';
 import { openLocked } from '../../src/disk/journal-open.ts';
 import { RaftNode } from '../../src/node/raft-node.ts';
+import { ImageReader, serializeStore } from '../../src/state/image.ts';
+import { Store } from '../../src/state/store.ts';
 import { isMutating, OPS } from '../../src/wire/ops.ts';
 import { Raft } from '../../stages/8-membership/raft.ts';
 import { DIST_DIR, makeVariant, NEXT_VERSION_PATCHES } from '../mutants/variants.ts';
@@ -15,9 +17,21 @@ export interface Build {
   readonly Raft: typeof Raft;
   readonly OPS: typeof OPS;
   readonly isMutating: typeof isMutating;
+  readonly Store: typeof Store;
+  readonly serializeStore: typeof serializeStore;
+  readonly ImageReader: typeof ImageReader;
 }
 
-export const CURRENT_BUILD: Build = { openLocked, RaftNode, Raft, OPS, isMutating };
+export const CURRENT_BUILD: Build = {
+  openLocked,
+  RaftNode,
+  Raft,
+  OPS,
+  isMutating,
+  Store,
+  serializeStore,
+  ImageReader,
+};
 
 let cachedNextBuild: Build | undefined;
 
@@ -34,6 +48,8 @@ function loadNextBuild(root: string): Build {
     return {
       ...requireFromTree('./src/disk/journal-open.js'),
       ...requireFromTree('./src/node/raft-node.js'),
+      ...requireFromTree('./src/state/image.js'),
+      ...requireFromTree('./src/state/store.js'),
       ...requireFromTree('./src/wire/ops.js'),
       ...requireFromTree('./stages/8-membership/raft.js'),
     } as Build;

@@ -1,5 +1,6 @@
 import type { Rng } from '../core/rng.ts';
 import { HEALTHY_NETWORK, type NetworkConditions, type NetworkPath } from '../network/network-path.ts';
+import { type Activity, type ActivityListener, ALL_ACTIVITIES } from './activities.ts';
 import { MS } from './event-loop.ts';
 import type { SimNode } from './sim-node.ts';
 import type { World } from './world.ts';
@@ -26,6 +27,8 @@ const FAULT_WEIGHTS = {
   'full disk': 2,
   'full heap': 2,
   'hand over': 3,
+  'take over': 1.5,
+  'lose majority': 1.5,
 } as const;
 
 /** Long enough for the nodes to report a stall. */
@@ -34,31 +37,53 @@ const LONG_FAULT_MS = 8_000;
 export type Fault = keyof typeof FAULT_WEIGHTS;
 export const ALL_FAULTS = Object.keys(FAULT_WEIGHTS) as Fault[];
 
+/** Rare activities, with the faults that matter most to them. Other faults come from the mix of the seed. */
+const FAULTS_DURING: Partial<Record<Activity, readonly Fault[]>> = {
+  'joint configuration': ['lose majority', 'lose majority', 'lose majority', 'kill', 'hand over'],
+  'catch-up of voters': ['lose majority', 'hand over'],
+  'snapshot transfer': ['break links', 'hand over', 'kill'],
+  'snapshot load': ['take over', 'take over', 'lose power'],
+};
+/** The share of seeds that aim at an activity. Only half of them change the membership at all. */
+const AIM_SHARES: Partial<Record<Activity, number>> = {
+  'joint configuration': 0.9,
+  'catch-up of voters': 0.4,
+  'snapshot transfer': 0.3,
+  'snapshot load': 0.5,
+};
+/** The pause between two aimed faults, in which the cluster gets to do something else. */
+const MEAN_AIMED_FAULT_INTERVAL_MS = 4_000;
+
 export interface FaultMix {
   readonly faults: readonly Fault[];
   /** The mean interval between two faults of a burst. */
   readonly meanIntervalMs: number;
   /** The share of faults that last `LONG_FAULT_MS`. */
   readonly longShare: number;
+  /** The activities during which further faults strike. */
+  readonly targets?: readonly Activity[];
 }
 
 function randomMix(rng: Rng): FaultMix {
   const meanIntervalMs = rng.pick([150, 400, 1_000, 2_500]);
   const shuffled = rng.shuffled(ALL_FAULTS);
   const count = rng.between(2, rng.pick([6, ALL_FAULTS.length, ALL_FAULTS.length]));
-  return { faults: shuffled.slice(0, count), meanIntervalMs, longShare: 0.05 };
+  const targets = ALL_ACTIVITIES.filter(activity => rng.chance(AIM_SHARES[activity] ?? 0.15));
+  return { faults: shuffled.slice(0, count), meanIntervalMs, longShare: 0.05, targets };
 }
 
 /**
  * Injects faults in bursts, with quiet periods in between. Half of the faults target the leader. Each seed has its
- * own mix of faults.
+ * own mix of faults, and aims some more at nodes that are in the middle of certain activities.
  */
-export class FaultSchedule {
+export class FaultSchedule implements ActivityListener {
   readonly counts = new Map<Fault, number>();
   readonly #world: World;
   readonly #rng: Rng;
   readonly #weightedFaults: readonly Fault[];
   readonly #mix: FaultMix;
+  /** When each activity may next be the target of a fault. */
+  readonly #nextAimAt = new Map<Activity, number>();
   #isStopped = false;
 
   constructor(world: World, rng: Rng, mix: FaultMix = randomMix(rng)) {
@@ -69,7 +94,20 @@ export class FaultSchedule {
       Array<Fault>(mix.faults.includes(fault) ? Math.round(FAULT_WEIGHTS[fault] * 10) : 0).fill(fault),
     );
     world.onFatal = node => this.#onFatal(node);
+    world.activities.listeners.push(this);
     this.#scheduleQuietPeriod();
+  }
+
+  onStarted(activity: Activity, node: SimNode): void {
+    const rng = this.#rng;
+    const { now } = this.#world.timeline;
+    if (!this.#mix.targets?.includes(activity) || now < (this.#nextAimAt.get(activity) ?? 0)) return;
+    this.#nextAimAt.set(activity, now + (1_000 + rng.exponential(MEAN_AIMED_FAULT_INTERVAL_MS)) * MS);
+    const fault = rng.pick((rng.chance(0.8) ? FAULTS_DURING[activity] : undefined) ?? this.#weightedFaults);
+    this.#after(rng.pick([0, 0, 3 * rng.next()]), () => {
+      this.#world.report(`${node.id} is busy with: ${activity}`);
+      this.#inject(fault, node);
+    });
   }
 
   stopAndHeal(): void {
@@ -105,17 +143,16 @@ export class FaultSchedule {
         this.#scheduleQuietPeriod();
         return;
       }
-      const fault = this.#rng.pick(this.#weightedFaults);
-      this.counts.set(fault, (this.counts.get(fault) ?? 0) + 1);
-      this.#inject(fault);
+      const [rng, { leader, nodes }] = [this.#rng, this.#world];
+      this.#inject(rng.pick(this.#weightedFaults), (rng.chance(0.5) ? leader : undefined) ?? rng.pick(nodes));
       this.#injectUntil(until);
     });
   }
 
-  #inject(fault: Fault): void {
+  #inject(fault: Fault, node: SimNode): void {
     const world = this.#world;
     const rng = this.#rng;
-    const node = (rng.chance(0.5) ? world.leader : undefined) ?? rng.pick(world.nodes);
+    this.counts.set(fault, (this.counts.get(fault) ?? 0) + 1);
     const durationMs =
       (rng.chance(this.#mix.longShare) ? LONG_FAULT_MS : rng.pick([50, 200, 600, 1_500, 4_000])) +
       rng.exponential(100);
@@ -145,6 +182,9 @@ export class FaultSchedule {
         return;
       case 'hand over':
         world.request(node, { op: 'transfer-leader', to: rng.pick(world.nodes).id });
+        return;
+      case 'take over':
+        world.request(world.leader ?? node, { op: 'transfer-leader', to: node.id });
         return;
       case 'false signal':
         this.#suspect(node);
@@ -182,14 +222,14 @@ export class FaultSchedule {
       from.flatMap(source =>
         to.flatMap(other => (source === other ? [] : [this.#world.path(source.id, other.id)])),
       );
-    const cut = (cuts: ReturnType<typeof pathsBetween>) => {
+    const cut = (cuts: ReturnType<typeof pathsBetween>, cutMs = durationMs) => {
       const buffersMessages = rng.chance(0.3);
       for (const link of cuts) link.cut(buffersMessages);
-      this.#after(durationMs, () => {
+      this.#after(cutMs, () => {
         for (const link of cuts) link.heal();
       });
       if (!rng.chance(0.3)) return;
-      this.#after(rng.below(durationMs), () => {
+      this.#after(rng.below(cutMs), () => {
         for (const link of cuts) link.breakConnection();
       });
     };
@@ -201,6 +241,16 @@ export class FaultSchedule {
         const shuffled = rng.shuffled(nodes);
         const [sideA, sideB] = [shuffled.slice(0, nodes.length >> 1), shuffled.slice(nodes.length >> 1)];
         cut([...pathsBetween(sideA, sideB), ...pathsBetween(sideB, sideA)]);
+        return;
+      }
+      case 'lose majority': {
+        const lost = this.#blockingMinorityOf(node);
+        const rest = nodes.filter(other => !lost.includes(other));
+        // A leader needs up to two election timeouts to notice.
+        cut(
+          [...pathsBetween(lost, rest), ...pathsBetween(rest, lost)],
+          durationMs + rng.pick([0, 1_000, 1_000]),
+        );
         return;
       }
       case 'one way':
@@ -235,6 +285,14 @@ export class FaultSchedule {
       default:
         throw new Error(`${fault} is not a network fault`);
     }
+  }
+
+  /** Just enough voters to leave a node without a majority. In a joint configuration, of only one of its two sets. */
+  #blockingMinorityOf({ id, raft }: SimNode): SimNode[] {
+    const { voters = [], old = voters } = raft?.state.configuration ?? {};
+    const set = this.#rng.pick([voters, old]);
+    const others = this.#rng.shuffled(set.filter(voter => voter !== id));
+    return others.slice(0, Math.ceil(set.length / 2)).map(voter => this.#world.node(voter));
   }
 
   /** Tells most nodes that this one has crashed, while it goes on serving and all its messages arrive. */

@@ -45,6 +45,8 @@ const STUB_SERVER = {
 
 export interface NodeEvents {
   onStart(node: SimNode): void;
+  /** Called before the core gets its first input. */
+  onCoreCreated(raft: Raft, timing: Timing): void;
   afterCallback(node: SimNode): void;
   onThrow(node: SimNode, error: unknown): void;
   /** Called when the node reports that it must stop. */
@@ -220,7 +222,11 @@ export class SimNode implements LinkEnd {
         id,
         stage: {
           number: 8,
-          makeCore: (initialState, timing, nextRandom) => new Raft(initialState, timing, nextRandom),
+          makeCore: (initialState, timing, nextRandom) => {
+            const raft = new Raft(initialState, timing, nextRandom);
+            events.onCoreCreated(raft, timing);
+            return raft;
+          },
         },
         journal,
         dial,

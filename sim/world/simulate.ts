@@ -1,5 +1,7 @@
 import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
 import { setThresholds } from '../../src/tuning/thresholds.ts';
+import type { Request } from '../../src/wire/ops.ts';
+import { unfinishedWorkOf } from '../checks/derived-state.ts';
 import type { OutcomeCounts } from '../checks/history.ts';
 import { Violation } from '../checks/violation.ts';
 import { Rng } from '../core/rng.ts';
@@ -30,6 +32,12 @@ const LONG_LEASE_TTLS = [90, 300];
 const MIB = 1_048_576;
 /** The random client deletes open-ended ranges, so its keys must sort after those of all other clients. */
 const RANDOM_CLIENT_PREFIX = '/z/';
+
+const LAST_REQUESTS: readonly Request[] = [
+  { op: 'get', key: '/a' },
+  { op: 'remove', key: '/last' },
+  { op: 'snapshot' },
+];
 
 export interface SimulateOptions {
   /** The maximum length of the fault phase in milliseconds; a minute by default. */
@@ -97,6 +105,7 @@ function play(
     trace,
   });
   onWorld?.(world);
+  world.checkDerivedState();
   for (const node of world.nodes) world.timeline.after(rng.below(500) * MS, () => world.start(node));
   // Without other writes, leases are renewed without entries, and nodes become idle.
   const isQuiet = rng.chance(0.2);
@@ -176,6 +185,12 @@ function addWriters(world: World, rng: Rng): void {
     documentShare: rng.pick([0, 0.3, 0.7]),
     secretShare: rng.pick([0, 0, 0.4]),
   });
+  if (world.rng.chance(0.7))
+    world.addAimingClient({
+      root: RANDOM_CLIENT_PREFIX,
+      keepsAccessOn: hasRevokedUser,
+      racesRules: world.rng.chance(0.6),
+    });
 }
 
 /** After all faults are repaired, the cluster must accept writes within a time limit, and all nodes must converge. */
@@ -195,4 +210,26 @@ function recover(world: World, faultSchedule: FaultSchedule): void {
   world.run(500);
   world.finishClients();
   world.runFinalChecks();
+  checkNothingIsLeft(world);
+}
+
+/** Without clients, all work ends. Each member must then still serve a read, a write and a snapshot. */
+function checkNothingIsLeft(world: World): void {
+  const unanswered = new Set<string>();
+  for (const node of world.members)
+    for (const request of LAST_REQUESTS) {
+      const name = `${node.id} has not served ${request.op}`;
+      unanswered.add(name);
+      world.request(node, request, outcome => {
+        if (outcome.ok || outcome.error.code !== 'TIMEOUT') unanswered.delete(name);
+      });
+    }
+  const leftovers = () => [
+    ...unanswered,
+    ...world.members.flatMap(({ id, process }) =>
+      (process === undefined ? [] : unfinishedWorkOf(process)).map(work => `${id} has ${work}`),
+    ),
+  ];
+  for (let waitedMs = 0; leftovers().length > 0 && world.run(100); waitedMs += 100)
+    if (waitedMs > RECOVERY_TIMEOUT_MS) world.fail(new Violation('all work ends', leftovers().join(', ')));
 }

@@ -4,14 +4,18 @@ import type { OutdatedVersionError } from '../../src/state/command-levels.ts';
 import type { Request } from '../../src/wire/ops.ts';
 import type { Outcome } from '../../src/wire/reply.ts';
 import { checkState } from '../checks/check-state.ts';
+import { DerivedStateChecker } from '../checks/derived-state.ts';
 import { History, type OutcomeCounts } from '../checks/history.ts';
 import { Invariants } from '../checks/invariants.ts';
+import { LeaseClosingChecker } from '../checks/lease-closing.ts';
 import { EXPIRY_CHECK_INTERVAL_MS, LeaseExpiryChecker } from '../checks/lease-expiry.ts';
 import { Ledger } from '../checks/ledger.ts';
 import { MessageChecker } from '../checks/message-checker.ts';
+import { checkQuorums } from '../checks/quorums.ts';
 import { ReplyChecker } from '../checks/reply-checker.ts';
 import { messageOf, Violation, violationFromError } from '../checks/violation.ts';
 import { Administrator } from '../clients/administrator.ts';
+import { AimingClient, type AimingClientOptions } from '../clients/aiming-client.ts';
 import type { ClientContext, RequestSender } from '../clients/attempt.ts';
 import { LeaseHolder, type LeaseHolderOptions } from '../clients/lease-holder.ts';
 import { OrderedClient, OrderedConnection } from '../clients/ordered-client.ts';
@@ -23,6 +27,7 @@ import { WatchOpener } from '../clients/watch-opener.ts';
 import { Rng } from '../core/rng.ts';
 import { Timeline } from '../core/timeline.ts';
 import type { NetworkPath } from '../network/network-path.ts';
+import { ActivityMonitor } from './activities.ts';
 import { CURRENT_BUILD, nextBuild } from './builds.ts';
 import { MS } from './event-loop.ts';
 import { Machines } from './machines.ts';
@@ -56,6 +61,8 @@ export class World {
   readonly replyChecker: ReplyChecker;
   readonly invariants: Invariants;
   readonly history = new History();
+  readonly activities = new ActivityMonitor();
+  #derivedStateChecker: DerivedStateChecker | undefined;
   readonly #expiryChecker: LeaseExpiryChecker;
   #administrator: Administrator | undefined;
   readonly tally: OutcomeCounts = { done: 0, conflict: 0, unknown: 0, rejected: 0, stale: 0 };
@@ -268,6 +275,12 @@ export class World {
     this.#clients.push(new RandomClient(this.#clientContext(), options).attempts);
   }
 
+  addAimingClient(options: AimingClientOptions): void {
+    const client = new AimingClient(this.#clientContext(), options);
+    this.activities.listeners.push(client);
+    this.#clients.push(client.attempts);
+  }
+
   addLeaseHolder(options: LeaseHolderOptions): void {
     this.#clients.push(new LeaseHolder(this.#clientContext(), options).attempts);
   }
@@ -285,6 +298,13 @@ export class World {
   checkLeaseExpiry(): void {
     this.#guard(() => this.#expiryChecker.check(this.leader));
     this.timeline.after(EXPIRY_CHECK_INTERVAL_MS * MS, () => this.checkLeaseExpiry());
+  }
+
+  /** Checks the counts, indexes and majorities of the nodes against their sources. Call it before they start. */
+  checkDerivedState(): void {
+    this.#derivedStateChecker = new DerivedStateChecker(this.ledger);
+    this.activities.listeners.push(this.#derivedStateChecker);
+    this.ledger.observers.push(new LeaseClosingChecker(this.ledger.model));
   }
 
   addRevokedUserClient(name: string): void {
@@ -398,12 +418,20 @@ export class World {
       this.#expiryChecker.onStart(node);
       this.#guard(() => this.invariants.check(node));
     },
+    onCoreCreated: (raft, { electionTicks }) => {
+      if (this.#derivedStateChecker !== undefined)
+        checkQuorums(raft, { ledger: this.ledger, electionTicks, guard: checks => this.#guard(checks) });
+    },
     onRequest: request => this.#expiryChecker.onRequest(request),
     onReply: (node, request, outcome) =>
       this.#guard(() => this.#expiryChecker.onReply(node, request, outcome)),
     afterCallback: node => {
       this.callbacks += 1;
-      this.#guard(() => this.invariants.check(node));
+      this.#guard(() => {
+        this.invariants.check(node);
+        this.activities.afterCallback(node);
+        this.#derivedStateChecker?.afterCallback(node);
+      });
       this.#administrator?.afterCallback(node);
     },
     onThrow: (node, error) => {

@@ -72,6 +72,8 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
   readonly requests: RequestRouter;
   readonly health: Health;
   readonly report: ReplicaReport;
+  /** For the simulator, which aims its faults at work in progress, and checks derived state against its source. */
+  readonly internals: Components & Pick<ReplicaContext, 'scheduler'>;
   readonly #state: State;
   readonly #context: ReplicaContext;
   readonly #components: Components;
@@ -121,6 +123,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     this.requests = components.router;
     this.health = components.health;
     this.report = new ReplicaReport(context, components, timing.tick);
+    this.internals = { ...components, scheduler: context.scheduler };
     this.#state = core.state;
     this.#context = context;
     this.#components = components;

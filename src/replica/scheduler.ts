@@ -61,6 +61,11 @@ export class Scheduler {
     return new Slice(this.#clock, deadline, () => this.#backlog.set(kind, deadline));
   }
 
+  /** Whether work of this kind has used up its last slice. */
+  hasBacklog(kind: WorkKind): boolean {
+    return this.#backlog.has(kind);
+  }
+
   #shareOf(kind: WorkKind, now: number): number {
     let total = PRIORITIES[kind];
     for (const [other, endedAt] of this.#backlog) {

@@ -96,6 +96,10 @@ export class Renewals {
     return this.#open.size;
   }
 
+  isOpen(lease: Lease): boolean {
+    return this.#findOpen(lease) !== undefined;
+  }
+
   #findOpen(lease: Lease | undefined): OpenLease | undefined {
     if (lease === undefined) return undefined;
     const open = this.#open.get(lease.id);

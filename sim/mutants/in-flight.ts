@@ -1,0 +1,51 @@
+import type { Mutant } from './mutant.ts';
+
+const HEARTBEATS_FILE = 'stages/5-heartbeats/heartbeats.js';
+/** Counts one majority of all voters, where a joint configuration needs one of each set. */
+const ONE_MAJORITY = '((has) => quorum.voters.filter(has).length * 2 > quorum.voters.length)';
+
+/**
+ * Bugs in derived state, and bugs that show only while something else is in flight. They test the checks in
+ * `checks/derived-state.ts` and `checks/quorums.ts`, and the aim of requests and faults (`world/activities.ts`).
+ */
+export const IN_FLIGHT_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'a set-role in flight goes unnoticed, so a removal skips validation',
+    file: 'src/replica/writes/rule-change-gate.js',
+    find: "'set-role': 'access',",
+    replace: '',
+    caughtBy: { run: 'world', property: 'no write breaks a schema', fromSeed: 1 },
+  },
+  {
+    name: 'a long search for plain text goes on under the old policies',
+    file: 'src/replica/writes/encryption-gate.js',
+    find: 'known?.policies === policies',
+    replace: 'known !== undefined',
+    caughtBy: { run: 'world', property: 'no secret is logged', fromSeed: 1 },
+  },
+  {
+    name: 'a follower that installs a snapshot does not learn its open leases',
+    file: 'src/replica/components.js',
+    find: 'renewals.reset();',
+    replace: '',
+    caughtBy: { run: 'world', property: 'derived state equals its source', fromSeed: 1 },
+  },
+  {
+    name: 'CheckQuorum counts one majority in a joint configuration',
+    file: HEARTBEATS_FILE,
+    find: 'this.#state.hasQuorum = quorum.hasMajority(',
+    replace: `this.#state.hasQuorum = ${ONE_MAJORITY}(`,
+    caughtBy: {
+      run: 'world',
+      property: 'a leader steps down exactly if it has lost its majority',
+      fromSeed: 1,
+    },
+  },
+  {
+    name: 'ReadIndex counts one majority in a joint configuration',
+    file: HEARTBEATS_FILE,
+    find: 'if (!quorum.hasMajority(',
+    replace: `if (!${ONE_MAJORITY}(`,
+    caughtBy: { run: 'world', property: 'a majority confirms each read index', fromSeed: 1 },
+  },
+];
