@@ -31,6 +31,17 @@ export const IN_FLIGHT_MUTANTS: readonly Mutant[] = [
     caughtBy: { run: 'world', property: 'derived state equals its source', fromSeed: 1 },
   },
   {
+    name: 'the rule for stalled links is off for gRPC',
+    file: 'src/peers/peers.js',
+    find: 'const { bytesReceived } = main.connection;',
+    replace: 'const bytesReceived = main.connection.sendReply ? undefined : main.connection.bytesReceived;',
+    // grpc-js cannot run in a simulation.
+    caughtBy: {
+      file: 'test/src/peers/transports.test.js',
+      title: 'over grpc a node names the peer whose entries are stuck',
+    },
+  },
+  {
     name: 'CheckQuorum counts one majority in a joint configuration',
     file: HEARTBEATS_FILE,
     find: 'this.#state.hasQuorum = quorum.hasMajority(',

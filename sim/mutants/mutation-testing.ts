@@ -9,6 +9,8 @@ import type { Mutant } from './mutant.ts';
 import { DIST_DIR, makeVariant } from './variants.ts';
 
 const COPIED_DIRECTORIES = ['src', 'client', 'stages', 'sim', 'tools/shared', 'test/shared'];
+/** What the fixtures of a test import besides. */
+const FIXTURE_DIRECTORIES = ['bin', 'cli', 'lab'];
 const MAX_SEARCHED_SEEDS = 200;
 
 export interface MutantResult {
@@ -31,7 +33,7 @@ async function withMutant<T>(mutant: Mutant, use: (tree: string) => Promise<T>):
   const { caughtBy } = mutant;
   const directories =
     typeof caughtBy === 'object' && 'file' in caughtBy
-      ? [...COPIED_DIRECTORIES, moduleOf(caughtBy.file)]
+      ? [...COPIED_DIRECTORIES, ...FIXTURE_DIRECTORIES, moduleOf(caughtBy.file)]
       : COPIED_DIRECTORIES;
   try {
     return await use(makeVariant(root, directories, [mutant, ...(mutant.morePatches ?? [])]));
