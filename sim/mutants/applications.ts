@@ -59,10 +59,7 @@ export const APPLICATION_MUTANTS: readonly Mutant[] = [
     file: CLUSTER_TIME_FILE,
     find: 'this.#offsetMs -= this.#outageMs(clockTime);',
     replace: '',
-    caughtBy: {
-      file: 'test/src/replica/leases/cluster-time.test.js',
-      title: 'the time of a leader stands still while it has no quorum',
-    },
+    caughtBy: 'a lease outlasts a freeze of all nodes',
   },
   {
     name: 'a watch that resumes at another node misses what happened meanwhile',

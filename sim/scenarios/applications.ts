@@ -149,6 +149,22 @@ scenario('a lease expires on time under a new leader', driver => {
   );
 });
 
+/** All nodes are frozen for longer than a TTL. The followers resume first, and elect one of themselves. */
+scenario('a lease outlasts a freeze of all nodes', driver => {
+  const [leader, follower, other] = driver.startWithLeader();
+  const { world } = driver;
+  const frozenMs = 2 * LEASE_TTL_SECONDS * 1_000;
+  world.checkLeaseExpiry();
+  const lease = driver.grantLease(leader, LEASE_TTL_SECONDS);
+  driver.elapse(500);
+  world.pause(leader, 2 * frozenMs);
+  for (const node of [follower, other]) world.pause(node, frozenMs);
+  driver.elapse(frozenMs);
+  driver.establishLeader(follower);
+  driver.elapse(500);
+  driver.requestOk(follower, { op: 'renew', lease }, 'its renewal');
+});
+
 /** A user's write is appended after the entry that removes the user, before any node has applied the removal. */
 scenario('a removed user changes nothing after the removal', driver => {
   const [leader, follower] = driver.startWithLeader();

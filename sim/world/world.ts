@@ -9,6 +9,7 @@ import { History, type OutcomeCounts } from '../checks/history.ts';
 import { Invariants } from '../checks/invariants.ts';
 import { LeaseClosingChecker } from '../checks/lease-closing.ts';
 import { EXPIRY_CHECK_INTERVAL_MS, LeaseExpiryChecker } from '../checks/lease-expiry.ts';
+import { LeaseOutageChecker } from '../checks/lease-outages.ts';
 import { Ledger } from '../checks/ledger.ts';
 import { MessageChecker } from '../checks/message-checker.ts';
 import { checkQuorums } from '../checks/quorums.ts';
@@ -64,6 +65,7 @@ export class World {
   readonly activities = new ActivityMonitor();
   #derivedStateChecker: DerivedStateChecker | undefined;
   readonly #expiryChecker: LeaseExpiryChecker;
+  readonly #outageChecker: LeaseOutageChecker;
   #administrator: Administrator | undefined;
   readonly tally: OutcomeCounts = { done: 0, conflict: 0, unknown: 0, rejected: 0, stale: 0 };
   callbacks = 0;
@@ -109,7 +111,8 @@ export class World {
     this.ledger = new Ledger({ now: () => this.timeline.now, maxClockRate: 1 + drift });
     this.replyChecker = new ReplyChecker(this.ledger);
     this.#expiryChecker = new LeaseExpiryChecker(this.ledger.model, 1 - drift);
-    this.ledger.observers.push(this.#expiryChecker);
+    this.#outageChecker = new LeaseOutageChecker(this.ledger.model, 1 + drift, () => this.timeline.now / MS);
+    this.ledger.observers.push(this.#expiryChecker, this.#outageChecker);
     this.#trace = trace;
     this.machines = new Machines({
       timeline: this.timeline,
@@ -297,6 +300,7 @@ export class World {
   /** Checks from now on that leases expire in time. */
   checkLeaseExpiry(): void {
     this.#guard(() => this.#expiryChecker.check(this.leader));
+    this.#outageChecker.observe(this.nodes);
     this.timeline.after(EXPIRY_CHECK_INTERVAL_MS * MS, () => this.checkLeaseExpiry());
   }
 
