@@ -1,13 +1,18 @@
 /** A server can continue with the log file of an earlier stage, but not with what a later stage adds to that file. */
 import { type Configuration, isConfiguration } from '../../src/raft/configuration.ts';
+import type { Entry, Vote } from '../../src/raft/log.ts';
 import { stop } from '../0-kv/stop.ts';
 import type { Flags } from '../2-naive-replication/flags.ts';
-import type { LogRecord } from './log-file.ts';
 
-type LaterRecord = LogRecord & { readonly snapshot?: { readonly configuration: Configuration } };
+/** A line of the log file, from any stage. */
+interface AnyRecord {
+  readonly vote: Vote | undefined;
+  readonly entries: readonly Entry[];
+  readonly snapshot?: { readonly configuration: Configuration };
+}
 
 /** Stops the server if it cannot continue with these records. */
-export function checkStageOfData({ stage, nodes, data }: Flags, records: readonly LaterRecord[]): void {
+export function checkStageOfData({ stage, nodes, data }: Flags, records: readonly AnyRecord[]): void {
   const stopIfBefore = (neededStage: number, content: string) => {
     if (stage < neededStage)
       stop(
