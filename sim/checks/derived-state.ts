@@ -22,6 +22,8 @@ const GAP_CALLBACKS_PER_KEY = 8;
 /** These replace a store, or give it a new use. So does a restart. */
 const REBUILDING_ACTIVITIES: readonly Activity[] = ['snapshot load', 'start of a term'];
 
+/** Half of what opening a lease adds. A closed one may be a little ahead too, if a follower has estimated its renewal. */
+const MIN_AHEAD_MS = 20_000;
 const NEVER = Number.POSITIVE_INFINITY;
 
 export class DerivedStateChecker implements ActivityListener {
@@ -40,7 +42,7 @@ export class DerivedStateChecker implements ActivityListener {
 
   afterCallback({ id, process, replica }: SimNode): void {
     if (process === undefined || replica === undefined) return;
-    const { lastApplied, isApplying } = replica.core.state;
+    const { lastApplied, isApplying, log } = replica.core.state;
     const seen = this.#seen.get(replica);
     if (seen === undefined) {
       this.#seen.set(replica, { lastApplied: 0, callbacksUntilStoreCheck: 0 });
@@ -48,6 +50,9 @@ export class DerivedStateChecker implements ActivityListener {
     }
     seen.callbacksUntilStoreCheck -= 1;
     this.#gapCallbacks -= 1;
+    // A dry run reads the entries that are not applied yet. While a snapshot is loaded, none counts as applied.
+    if (lastApplied > 0 && log.firstCachedIndex > lastApplied + 1)
+      expectEqual(`the first cached entry at ${id}`, log.firstCachedIndex, lastApplied + 1);
     // That includes the loading of a snapshot.
     if (isApplying) return;
     if (lastApplied !== seen.lastApplied) checkOpenLeases(id, replica);
@@ -71,10 +76,10 @@ function expectEqual(subject: string, actual: unknown, expected: unknown): void 
   );
 }
 
-/** A lease whose deadline is more than its TTL away is open. A node that does not know that never closes it. */
+/** A lease that the log has renewed ahead of time is open. A node that does not know that never closes it. */
 function checkOpenLeases(id: string, { store, internals }: Replica): void {
   for (const lease of store.leases.entries())
-    if (lease.deadline - lease.ttl * 1_000 > store.time && !internals.renewals.isOpen(lease))
+    if (lease.deadline - lease.ttl * 1_000 > store.time + MIN_AHEAD_MS && !internals.renewals.isOpen(lease))
       expectEqual(`whether lease ${lease.id} is open at ${id}`, false, true);
 }
 

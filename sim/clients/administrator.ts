@@ -65,7 +65,7 @@ export class Administrator {
     // This version cannot read what the next one writes.
     if (node.build !== CURRENT_BUILD) return;
     const { minRev } = replyChecker;
-    const download = new Download(this.#context);
+    const download = new Download(this.#context, this.attempts);
     node.request(
       { op: 'backup', timeout: 5_000 },
       outcome =>
@@ -91,14 +91,17 @@ class Download implements Client {
   readonly isClosed = false;
   text = '';
   readonly #context: ClientContext;
+  readonly #client: Pick<RequestSender, 'isStopped'>;
   #readsAgainAt = 0;
 
-  constructor(context: ClientContext) {
+  /** Once `client` is stopped, it reads the rest at once, so that the backup ends with the run. */
+  constructor(context: ClientContext, client: Pick<RequestSender, 'isStopped'>) {
     this.#context = context;
+    this.#client = client;
   }
 
   get isFull(): boolean {
-    return this.#context.timeline.now < this.#readsAgainAt;
+    return !this.#client.isStopped && this.#context.timeline.now < this.#readsAgainAt;
   }
 
   push(notifications: readonly Notification[]): void {

@@ -19,7 +19,7 @@ export const COMBINATION_MUTANTS: readonly Mutant[] = [
         replace: 'this.log.shrinkCache(this.#applyingIndex,',
       },
     ],
-    caughtBy: { run: 'world', property: "the node's own invariants", fromSeed: 64 },
+    caughtBy: { run: 'world', property: 'derived state equals its source', fromSeed: 1 },
   },
   {
     name: 'heartbeats keep a leader whose entries do not arrive',
@@ -71,13 +71,13 @@ export const COMBINATION_MUTANTS: readonly Mutant[] = [
     file: 'src/replica/writes/withheld-values.js',
     find: 'if (level < FEATURE_LEVEL.withheldValues)',
     replace: 'if (true)',
-    caughtBy: { run: 'world', property: 'no secret is logged', fromSeed: 9 },
+    caughtBy: { run: 'world', property: 'no secret is logged', fromSeed: 1 },
   },
   {
     name: 'a node replies to hash while it loads a snapshot',
     file: 'src/node/client-requests.js',
     find: "if (request.op === 'hash' && router !== undefined)",
     replace: 'if (false)',
-    caughtBy: { run: 'world', property: 'equal hashes at equal indexes', fromSeed: 6 },
+    caughtBy: { run: 'world', property: 'equal hashes at equal indexes', fromSeed: 1 },
   },
 ];
