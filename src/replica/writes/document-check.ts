@@ -32,7 +32,7 @@ export function* checkDocuments(
   function* attempt(previous: Attempt | undefined): Work<Attempt> {
     const { before, after, events } = yield* lookahead.dryRun(command);
     const { lastIndex } = lookahead;
-    const effect = effectOf(events.filter(({ key }) => policies.some(policy => isInDocument(policy, key))));
+    const effect = effectOf(events, policies);
     if (effect.keys.length === 0) return { effect, violation: undefined, isFinal: true };
     // Writes that overtook this one did not touch its documents, so if its effect is unchanged, so is the result.
     if (previous !== undefined && haveSameEffect(effect, previous.effect))
@@ -48,8 +48,18 @@ export function* checkDocuments(
   return last.violation;
 }
 
-function effectOf(events: readonly KeyEvent[]): Effect {
-  return { keys: events.map(({ key }) => key), stored: events.filter(({ entry }) => entry !== undefined) };
+function effectOf(events: readonly KeyEvent[], policies: readonly Policy[]): Effect {
+  const isInDocuments = (key: string) => policies.some(policy => isInDocument(policy, key));
+  // The list is filtered in place, since one that grows by appending briefly takes more than twice its size.
+  const keys = events.map(({ key }) => key);
+  let count = 0;
+  for (const key of keys) {
+    if (!isInDocuments(key)) continue;
+    keys[count] = key;
+    count += 1;
+  }
+  keys.length = count;
+  return { keys, stored: events.filter(({ key, entry }) => entry !== undefined && isInDocuments(key)) };
 }
 
 function haveSameEffect(first: Effect, second: Effect): boolean {
