@@ -110,10 +110,7 @@ function* compare(
   const { prefix } = schema;
   const root = yield* readDocument(schema, after, extent, includesLeased);
   if (isAbsent(root)) return [];
-  const { findings, reading } = yield* schema.checkDocument(
-    root,
-    () => new Selection(prefix, 0, () => false),
-  );
+  const { findings, reading } = yield* schema.checkDocument(root, () => new FirstFindings());
   if (findings.length === 0) return [];
   const tolerated = yield* findingsBefore(schema, before, extent, includesLeased);
   const isWritten = ({ node }: Finding) => node.visibleText !== undefined && writtenKeys.has(node.key);
@@ -121,7 +118,8 @@ function* compare(
     const earlier = tolerated.memberCountOf(finding);
     return earlier === undefined || isWritten(finding) || (includesLeased && hasGrown(earlier, finding));
   });
-  yield* schema.repeatFindings(root, { findings: added, reading }, () => added.isFull);
+  if (findings.kept.length === findings.length) for (const finding of findings.kept) added.push(finding);
+  else yield* schema.repeatFindings(root, { findings: added, reading }, () => added.isFull);
   return added.violations;
 }
 
@@ -147,7 +145,18 @@ function excessiveCountOf({ rule, node }: Finding): number {
   return rule === 'maxProperties' ? (node.members?.size ?? 0) : 0;
 }
 
-/** Counts all findings, and keeps the first ones that are wanted. */
+/** Counts all findings, and keeps a few. Most documents have no more, and so need not be evaluated again. */
+class FirstFindings implements FindingList {
+  length = 0;
+  readonly kept: Finding[] = [];
+
+  push(finding: Finding): void {
+    this.length += 1;
+    if (this.length <= THRESHOLDS.keptFindings) this.kept.push(finding);
+  }
+}
+
+/** Counts all findings, and keeps as violations the first ones that are wanted. */
 class Selection implements FindingList {
   length = 0;
   readonly violations: Violation[] = [];

@@ -52,6 +52,8 @@ export const DEFAULT_THRESHOLDS = {
   validationWorkPerStep: 2_000,
   /** The text that a validation keeps on the heap in each of its caches: of names, of parsed values and of outlines. */
   validationCacheCharacters: 64 * KIB,
+  /** A document with more findings is evaluated a second time, to tell the new ones from the old. */
+  keptFindings: 8,
   /** A dry run waits for an earlier entry to be applied, if applying it to a copy takes this many steps. */
   lookaheadStepsPerEntry: 64,
   /** A long read that has run for this long lets the other clients go first, and then continues. */
