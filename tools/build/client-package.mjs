@@ -8,6 +8,8 @@ import { transformSync } from 'esbuild';
 const NAME = 'raftline-client';
 const ENTRY = 'dist/client/client';
 const PROTO = 'proto/raftline.proto';
+/** Node.js prints the source line of an uncaught error, so lines stay short. */
+const COMPACT = { minifyWhitespace: true, minifySyntax: true, lineLimit: 120 };
 /** These are optional too, but as peer dependencies they would conflict with an application that uses Ajv 6. */
 const UNDECLARED_PACKAGES = ['ajv', 'ajv-formats', 're2js'];
 
@@ -76,9 +78,9 @@ function writePackage(root, directory) {
     mkdirSync(dirname(join(directory, file)), { recursive: true });
     // The source maps are larger than everything else, and are in the package `raftline`.
     const built = readFileSync(join(root, file), 'utf8').replace(/^\/\/# sourceMappingURL=.*\n?/m, '');
-    const text = /\.c?js$/.test(file) ? hideOptionalImports(built) : built;
-    // Editors show the comments of the declarations, so those of the code are left out.
-    writeFileSync(join(directory, file), file.endsWith('.js') ? transformSync(text).code : text);
+    // Editors show the comments of the declarations, so those of the code are left out. Names stay, for stack traces.
+    const text = file.endsWith('.js') ? transformSync(built, COMPACT).code : built;
+    writeFileSync(join(directory, file), /\.c?js$/.test(file) ? hideOptionalImports(text) : text);
   }
   // The client only loads the definitions. Their comments, which are most of the file, are in the package `raftline`.
   mkdirSync(dirname(join(directory, PROTO)));
@@ -96,14 +98,14 @@ function writePackage(root, directory) {
  * @param {string} code
  */
 function hideOptionalImports(code) {
+  /** @param {string} literal a string in double quotes, which `lineLimit` may have continued on the next line */
+  const isOptional = literal => /^"(\.\/grpc-calls\.js"|(?!node:)[^.])/.test(literal.replaceAll('\\\n', ''));
   return code
-    .replace(
-      /\bimport\(('\.\/grpc-calls\.js'|'(?!node:)[^.'][^']*')\)/g,
-      'import(/* webpackIgnore: true */ /* @vite-ignore */ $1.trim())',
+    .replace(/\bimport\(\s*("[^"]+")\s*\)/g, (call, name) =>
+      isOptional(name) ? `import(/* webpackIgnore: true */ /* @vite-ignore */ ${name}.trim())` : call,
     )
-    .replace(
-      /\brequire\(("(?!node:)[^."][^"]*")\)/g,
-      'process.getBuiltinModule("node:module").createRequire(__filename)($1)',
+    .replace(/\brequire\(("[^"]+")\)/g, (call, name) =>
+      isOptional(name) ? `process.getBuiltinModule("node:module").createRequire(__filename)(${name})` : call,
     );
 }
 
