@@ -117,6 +117,7 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
     await set('/exact/.raftline-outline', '{"port":"string"}');
     await open('prefix', '/exact/', '&history');
     await shows('port: 80 → "80"');
+    await open('key', '/exact/port');
     await row('/exact/port').waitFor();
     expect(await row('/exact/.raftline-outline').count()).to.equal(0);
     await open('prefix', '/exact/', '&policy');
