@@ -32,14 +32,17 @@ export function randomFirstPort(): number {
 /** etcd's default client port, and the node port that corresponds to it. */
 const ETCD_DEFAULT_PORT = 2_379;
 const NODE_DEFAULT_PORT = 7_001;
+const FIRST_UNPRIVILEGED_PORT = 1_024;
 
 /**
  * The etcd port of a node: 2379 for 7001, 2380 for 7002, and so on, so that two clusters never collide. Returns 0 if
- * that port is in use, which lets the OS choose a port.
+ * that port is in use or too low, which lets the OS choose a port.
  */
 export async function etcdPortFor(port: number): Promise<number> {
   const preferredPort = port - NODE_DEFAULT_PORT + ETCD_DEFAULT_PORT;
-  return (await arePortsFree([preferredPort])) ? preferredPort : 0;
+  return preferredPort >= FIRST_UNPRIVILEGED_PORT && (await arePortsFree([preferredPort]))
+    ? preferredPort
+    : 0;
 }
 
 export async function arePortsFree(ports: readonly number[]): Promise<boolean> {

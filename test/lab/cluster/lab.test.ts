@@ -8,7 +8,7 @@ import { expect } from 'chai';
 import { connectionExamples } from '../../../lab/cluster/banner.ts';
 import type { LabCluster } from '../../../lab/cluster/commands.ts';
 import { requestOnce } from '../../../lab/cluster/node-process.ts';
-import { portBlocks } from '../../../lab/cluster/ports.ts';
+import { etcdPortFor, portBlocks } from '../../../lab/cluster/ports.ts';
 import { Session } from '../../../lab/cluster/session.ts';
 import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { eventually } from '../../shared/cluster.ts';
@@ -301,6 +301,10 @@ describe('raftline lab', () => {
       expect(first.nodes[0]?.address).not.to.equal(second.nodes[0]?.address);
       for (const server of servers) server.close();
     });
+  });
+
+  it('with a low --port, the system chooses the etcd port', async () => {
+    expect(await etcdPortFor(3_001)).to.equal(0);
   });
 
   describe('with a data directory', () => {
