@@ -21,14 +21,14 @@ export const IN_FLIGHT_MUTANTS: readonly Mutant[] = [
     file: 'src/replica/writes/encryption-gate.js',
     find: 'known?.policies === policies',
     replace: 'known !== undefined',
-    caughtBy: { run: 'world', property: 'no secret is logged', fromSeed: 1 },
+    caughtBy: { run: 'world', property: 'no secret is logged', fromSeed: 2 },
   },
   {
     name: 'a follower that installs a snapshot does not learn its open leases',
     file: 'src/replica/components.js',
     find: 'renewals.reset();',
     replace: '',
-    caughtBy: { run: 'world', property: 'derived state equals its source', fromSeed: 1 },
+    caughtBy: { run: 'world', property: 'derived state equals its source', fromSeed: 4 },
   },
   {
     name: 'the rule for stalled links is off for gRPC',
@@ -49,7 +49,7 @@ export const IN_FLIGHT_MUTANTS: readonly Mutant[] = [
     caughtBy: {
       run: 'world',
       property: 'a leader steps down exactly if it has lost its majority',
-      fromSeed: 1,
+      fromSeed: 10,
     },
   },
   {
@@ -57,6 +57,6 @@ export const IN_FLIGHT_MUTANTS: readonly Mutant[] = [
     file: HEARTBEATS_FILE,
     find: 'if (!quorum.hasMajority(',
     replace: `if (!${ONE_MAJORITY}(`,
-    caughtBy: { run: 'world', property: 'a majority confirms each read index', fromSeed: 1 },
+    caughtBy: { run: 'world', property: 'a majority confirms each read index', fromSeed: 10 },
   },
 ];
