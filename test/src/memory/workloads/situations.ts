@@ -26,7 +26,8 @@ const DATA = {
   'small nested keys': () => times(60_000, n => [[`s${n}/limits/cpu/max`, '1']]),
   'one object of many keys': () => times(100_000, n => [[`${n}`, '1']]),
   'deeply nested keys': () => times(5_000, n => [[`${n}${'/a'.repeat(100)}`, '1']]),
-  'long keys of non-Latin text': () => times(50_000, n => [[`${n}/${'ж'.repeat(490)}`, '1']]),
+  // One such character makes the whole key take two bytes per character.
+  'long keys of non-Latin text': () => times(25_000, n => [[`${n}/ж`.padEnd(1_000, 'k'), '1']]),
   'large JSON values': () => times(200, n => [[`${n}`, `{"list":[${Array(30_000).fill('{}')}]}`]]),
   'many outlines': () =>
     times(30_000, n => [
