@@ -24,7 +24,7 @@ export function chooseTuning(rng: Rng): Tuning {
     // Each has a stream of its own, so that a new threshold leaves the others of a seed as they are.
     const own = new Rng([...name].reduce((hash, letter) => (hash * 31 + letter.charCodeAt(0)) | 0, salt));
     // Beyond the tiny values, each order of magnitude up to the default is equally likely.
-    const value = own.chance(0.5) ? own.between(1, 3) : Math.ceil(limit ** own.next());
+    const value = own.chance(0.5) ? Math.min(limit, own.between(1, 3)) : Math.ceil(limit ** own.next());
     return own.chance(changedShare) ? [[name, value]] : [];
   });
   const preemption = { probability: rng.pick([0.02, 0.3, 1]), meanSliceUs: rng.pick([100, 2_000, 5_000]) };

@@ -85,6 +85,7 @@ const IS_VALID_BY_FIELD: Readonly<Record<string, (sample: string) => boolean>> =
     keepVersions: isPositive,
     keepLeased: isBoolean,
     partial: isBoolean,
+    omitSchemas: isBoolean,
     sensitive: isList,
     unset: isList,
   },
