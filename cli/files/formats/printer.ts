@@ -24,7 +24,8 @@ const FRAGILE_SPACE = /^\s| $|(?![ \n])[\s\p{Cf}]| \n|\n\n$/u;
 const YAML_1_1_INDICATOR = /^(?:<<|=)$/;
 /** The numbers of JSON, TOML and YAML 1.2 that YAML 1.1 takes for strings: its floats need a dot and a signed exponent. */
 const FLOAT_OF_YAML_1_2 = /^[-+]?(?:[\d_]+[eE][-+]?\d+|[\d_]*\.[\d_]*[eE]\d+)$/;
-const INTEGER_OF_YAML_1_2 = /^0o[0-7]+$/;
+/** An unquoted `4512e34` of a YAML file is stored as a number, but it is a commit id for the file's own reader. */
+const COMMIT_ID = /^[\da-f]{7,}$/;
 
 export function printDocument(document: Member, format: 'yaml' | 'json', escapeForOutput: Escaper): string {
   const escapeLine = (line: string) => escapeNoncharacters(escapeForOutput(line));
@@ -41,14 +42,17 @@ function tagKnownNumbers(value: ConfigNode, source: StoredValue | undefined): Co
   return isKnown ? tagNumbers(value) : value;
 }
 
-/** A tag, unlike another spelling, makes a number one for every parser and still imports as the stored text. */
+/**
+ * A tag, unlike another spelling, makes a number one for every parser and still imports as the stored text. `0o17` gets
+ * none, because SnakeYAML would reject the whole file.
+ */
 function tagNumbers(node: ConfigNode): ConfigNode {
   if (Array.isArray(node)) return node.map(tagNumbers);
   if (node instanceof Map) return new Map([...node].map(([name, member]) => [name, tagNumbers(member)]));
   if (!(node instanceof Literal)) return node;
   const { text, spelling } = node;
-  if (FLOAT_OF_YAML_1_2.test(spelling)) return new Literal(text, `!!float ${spelling}`);
-  return INTEGER_OF_YAML_1_2.test(spelling) ? new Literal(text, `!!int ${spelling}`) : node;
+  const needsTag = FLOAT_OF_YAML_1_2.test(spelling) && !COMMIT_ID.test(spelling);
+  return needsTag ? new Literal(text, `!!float ${spelling}`) : node;
 }
 
 /** YAML does not allow these two in a file (§5.1). */

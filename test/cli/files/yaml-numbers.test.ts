@@ -19,8 +19,8 @@ const FILES = {
     },
   },
   'b.toml': {
-    text: 'a = 17:45:00\nb = 00:32:00.5\nc = +1e5\nd = 0o17\ne = 0xFF\nf = 5e+22\nlist = [17:45:00, 1e2]\n',
-    value: { a: '17:45:00', b: '00:32:00.5', c: 1e5, d: 15, e: 255, f: 5e22, list: ['17:45:00', 100] },
+    text: 'a = 17:45:00\nb = 00:32:00.5\nc = +1e5\ne = 0xFF\nf = 5e+22\nlist = [17:45:00, 1e2]\n',
+    value: { a: '17:45:00', b: '00:32:00.5', c: 1e5, e: 255, f: 5e22, list: ['17:45:00', 100] },
   },
 };
 
@@ -61,6 +61,11 @@ describe(
     it('tags a number that YAML 1.1 would take for a string, but not a text that only looks like one', async () => {
       await cluster.client().set('/a.json/commit', '4512e34');
       expect(await exportOf('a.json', '{"rate":1e-05}')).to.equal('commit: 4512e34\nrate: !!float 1e-05\n');
+    });
+
+    it('prints an unquoted commit id and an octal number of a YAML file as they were written', async () => {
+      const text = 'commit: 4512e34\nmode: 0o17\n';
+      expect(await exportOf('a.yaml', text)).to.equal(text);
     });
   }),
 );
