@@ -100,17 +100,20 @@ function* exposedSecrets({ goal, policies, stored, writes, keyOf }: Change): Ite
     return secretLeavesOf(key, plain).map(leaf => ({ ...leaf, hasLeft: !places.has(leaf.key) }));
   });
   if (secrets.length === 0) return;
-  for (const { key, before, after } of writes) {
-    const old = new Map(
-      plainLeavesOf(policies, key, before?.plain ?? before?.value).map(leaf => [leaf.key, leaf.text]),
-    );
-    for (const leaf of plainLeavesOf(policies, key, after?.value))
-      for (const { key: secretKey, text, hasLeft } of secrets) {
-        if (!reveals(leaf.text, text) || reveals(old.get(leaf.key) ?? '', text)) continue;
-        if (hasLeft) yield { code: 'secret-exposed', keys: [secretKey], into: leaf.key };
-        else if (text.length >= MIN_SEARCHED_CHARS)
-          yield { code: 'secret-copied', keys: [secretKey], into: leaf.key };
-      }
+  const oldLeaves = writes.flatMap(({ key, before }) =>
+    plainLeavesOf(policies, key, before?.plain ?? before?.value),
+  );
+  const newLeaves = writes.flatMap(({ key, after }) => plainLeavesOf(policies, key, after?.value));
+  const newKeys = new Set(newLeaves.map(({ key }) => key));
+  for (const { key, text, hasLeft } of secrets) {
+    const known = new Set(oldLeaves.flatMap(leaf => (reveals(leaf.text, text) ? leaf.key : [])));
+    const added = newLeaves.filter(leaf => reveals(leaf.text, text) && !known.has(leaf.key));
+    // A plain value that already had this text may be renamed, as with a section whose user and password are equal.
+    if (added.length <= [...known].filter(name => !newKeys.has(name)).length) continue;
+    for (const { key: into } of added) {
+      if (hasLeft) yield { code: 'secret-exposed', keys: [key], into };
+      else if (text.length >= MIN_SEARCHED_CHARS) yield { code: 'secret-copied', keys: [key], into };
+    }
   }
 }
 

@@ -206,6 +206,24 @@ describe('the plan of an edit', () => {
     );
   });
 
+  describe('with a user whose name equals the password', () => {
+    const section = { 'db/user': 'postgres', 'db/password': { value: SECRET, plain: 'postgres' } };
+    const findingsOfEdit = (values: Texts) =>
+      findingsOf(planOf(section, { kind: 'edit', values: versionsOf(values), removes: () => true }));
+
+    it('allows renaming the section if the password stays encrypted', () => {
+      expect(findingsOfEdit({ 'main/user': 'postgres', 'main/password': 'postgres' })).to.deep.equal([]);
+    });
+
+    it('still finds that the password is renamed to a plain key', () => {
+      for (const values of [
+        { 'main/user': 'postgres', 'main/phrase': 'postgres' },
+        { 'db/user': 'admin', 'db/phrase': 'postgres' },
+      ] as Texts[])
+        expect(findingsOfEdit(values)).to.include('secret-exposed /p/db/password');
+    });
+  });
+
   it('finds invalid JSON around a secret, even if its text has changed', () => {
     expect(findingsAfter({ db: '{"password":"new",}' })).to.include('secret-in-invalid-json /p/db');
   });
