@@ -149,13 +149,12 @@ export class RootContext implements ClientContext {
       const defaultTimeout = defaultTimeoutMs(op);
       const sentTimeout =
         timeout === undefined && defaultTimeout > DEFAULT_REQUEST_TIMEOUT_MS ? defaultTimeout : undefined;
-      const call = new Call(
-        this.awakeClock,
-        { op, fields, timeout: timeout ?? DEFAULT_REQUEST_TIMEOUT_MS, sentTimeout, wantsLine },
-        succeed,
-        fail,
-      );
-      this.#exchange.submit(call, signal);
+      const request = { op, fields, timeout: timeout ?? DEFAULT_REQUEST_TIMEOUT_MS, sentTimeout, wantsLine };
+      try {
+        this.#exchange.submit(new Call(this.awakeClock, request, succeed, fail), signal);
+      } catch (error) {
+        throw this.#encrypter.explainRejection(op, fields, error);
+      }
     });
   }
 

@@ -1,6 +1,6 @@
 import { plainParts } from '../../src/document/encrypted.ts';
 import type { ListedPolicy } from '../../src/wire/policy-ops.ts';
-import type { Call } from '../call.ts';
+import type { Call, Fields } from '../call.ts';
 import { ClientError, errorForCall, hasCode, localError } from '../errors.ts';
 import type { Reply } from '../link.ts';
 import type { ClientContext } from '../recipes/context.ts';
@@ -50,6 +50,14 @@ export class RequestEncrypter {
     // A write that may have been applied must be repeated exactly.
     if (call.encryption !== 'unchecked' || call.unansweredBy !== undefined) return false;
     return this.prefixes.concerns(call.op, call.fields);
+  }
+
+  /** Under an encrypting prefix, a request that is too long has the same error before and after its encryption. */
+  explainRejection(op: string, fields: Fields, error: unknown): unknown {
+    const isEncrypted = valueFieldsOf(op, fields).some(
+      ({ key }) => this.prefixes.prefixOf(key) !== undefined,
+    );
+    return isEncrypted ? explainLength(op, error) : error;
   }
 
   onSent(call: Call): void {
@@ -144,12 +152,16 @@ async function encryptCall(call: Call, { policies, checker }: Rules): Promise<vo
   try {
     if (fields !== call.fields) call.replaceFields(fields);
   } catch (error) {
-    if (!hasCode(error, 'LINE_TOO_LONG')) throw error;
-    const message = 'the request is too large once its values are encrypted; split it up';
-    throw localError('TOO_LARGE', message, { op, cause: error }, { limit: error.failure.limit });
+    throw explainLength(op, error);
   }
   call.violation = violation;
   call.encryption = call.encryption === 'rejected' ? 'rechecked' : 'checked';
+}
+
+function explainLength(op: string, error: unknown): unknown {
+  if (!hasCode(error, 'LINE_TOO_LONG')) return error;
+  const message = 'the request is too large once its values are encrypted; split it up';
+  return localError('TOO_LARGE', message, { op, cause: error }, { limit: error.failure.limit });
 }
 
 function isPolicyChange({ op }: Call): boolean {

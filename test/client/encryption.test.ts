@@ -138,6 +138,17 @@ describe('a client with encrypted values', function () {
     },
   );
 
+  it('rejects a secret with TOO_LARGE, whether it exceeds the line before or only after its encryption', async () => {
+    await encrypt();
+    await using(reader(), async client => {
+      await client.policies();
+      for (const length of [450_000, 700_000])
+        expect(await failureOf(client.set('/app/password', 'я'.repeat(length)))).to.include({
+          code: 'TOO_LARGE',
+        });
+    });
+  });
+
   describe('beside large schemas', () => {
     const schema = { description: 'x'.repeat(20_000), properties: { password: { maxLength: 9 } } };
     const countOf = (op: string, sent: string) => sent.split(`"op":"${op}"`).length - 1;
