@@ -80,7 +80,13 @@ long.describe('a large prefix on a small heap', function () {
     });
   }
 
-  for (const data of casesOf('long keys of non-Latin text' as const, DATA_KINDS))
+  it('a learner has room for the snapshot of a store that is full of long non-Latin keys', async () => {
+    await node.fillWithLongKeys();
+    await node.installSnapshot();
+    await node.expectLearnerHasRoom();
+  });
+
+  for (const data of choose(DATA_KINDS, SITUATIONS))
     it(`a learner has room for the snapshot of a full store with ${data}`, async () => {
       await node.acceptAll(writesOf(data));
       await node.fillWithData();

@@ -1,6 +1,7 @@
 import { type ClientHttp2Session, connect as connectHttp2 } from 'node:http2';
 import { expect } from 'chai';
 import type { Cluster } from '../../../../lab/cluster/cluster.ts';
+import { MAX_FEATURE_LEVEL } from '../../../../src/state/command-levels.ts';
 import { LIMITS } from '../../../../src/wire/limits.ts';
 import type { Notice } from '../../../../src/wire/notice.ts';
 import { LineClient, type Reply } from '../../../../tools/shared/line-client.ts';
@@ -51,6 +52,10 @@ export class ProbedNode {
       },
       onEnd: () => this.#onProbed(Number.NaN),
     });
+    await eventually(
+      'the cluster is at the highest feature level',
+      async () => (await this.accept({ op: 'status' })).level === MAX_FEATURE_LEVEL,
+    );
     await this.#writeFixture(largeValues);
     this.#watcher = await LineClient.connect(this.#cluster.node('n1').address);
     await this.#watcher.request({ op: 'watch', prefix: FIXTURE.ballast, prev: true });
@@ -157,6 +162,12 @@ export class ProbedNode {
 
   async fillWithData(prefix = '/k/'): Promise<void> {
     await this.#fill(n => ({ op: 'set', key: `${prefix}filler/${n}`, value: FILLER_VALUE }));
+  }
+
+  /** Fills the store with keys of 1 kB and no values, so that its history also consists of such keys. */
+  async fillWithLongKeys(): Promise<void> {
+    const setOf = (name: string) => ({ op: 'set', key: `/k/${name}/${'ж'.repeat(500)}`, value: '' });
+    await this.#fill(n => ({ op: 'txn', then: Array.from({ length: 125 }, (_, i) => setOf(`${n}-${i}`)) }));
   }
 
   /** Small metadata is accepted for longer, so small roles follow the large ones. */
