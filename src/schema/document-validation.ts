@@ -45,7 +45,7 @@ export function addedViolations(
     if (isEmpty(after, policy.prefix)) return [];
     const writtenKeys = new TextIndex(THRESHOLDS.validationCacheCharacters);
     const extent = new Extent(schema, change.keys);
-    const outlines = outlinesOf(after);
+    const outlines = outlinesOf(after, schema.meter);
     let [changesUnleasedKey, storesLeased] = [false, false];
     for (const [index, key] of change.keys.entries()) {
       if (isInDocument(policy, key) && writtenKeys.add(key)) {

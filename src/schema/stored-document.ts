@@ -105,7 +105,7 @@ export class StoredDocument {
   constructor(schema: Schema, view: KeyView) {
     this.#schema = schema;
     this.#view = view;
-    this.#outlines = outlinesOf(view);
+    this.#outlines = outlinesOf(view, schema.meter);
     this.#rootKey = rootKeyOf(schema.prefix);
     this.#paths.addRow();
     this.#nodes.addRow();

@@ -1,0 +1,48 @@
+import { expect } from 'chai';
+import { outlinesOf } from '../../../src/schema/stored-outlines.ts';
+import { Meter } from '../../../src/schema/work.ts';
+import { setThresholds } from '../../../src/tuning/thresholds.ts';
+
+describe('the outlines of a store', () => {
+  beforeEach(() => setThresholds({ validationCacheCharacters: 1_000, validationWorkPerStep: 500 }));
+  afterEach(() => setThresholds());
+
+  /** A store in which every directory has an outline of about 15 characters for each member. */
+  function storeWith(memberCount: number) {
+    const members = Array.from({ length: memberCount }, (_, n) => [`m${n}`, 'number']);
+    const value = JSON.stringify(Object.fromEntries(members));
+    const reads: string[] = [];
+    const get = (key: string) => {
+      reads.push(key);
+      return { value };
+    };
+    return { get, reads };
+  }
+
+  for (const [size, memberCount] of [
+    ['half of the cache', 40],
+    ['more than the cache', 200],
+  ] as const)
+    it(`are parsed once if lookups alternate between a few that each take ${size}`, () => {
+      const store = storeWith(memberCount);
+      const outlines = outlinesOf(store);
+      for (let round = 0; round < 5; round += 1)
+        for (const directory of ['/a/', '/b/', '/c/'])
+          expect(outlines(directory)?.get('m7')).to.eql({ name: 'm7', type: 'number' });
+      expect(store.reads).to.have.length(3);
+    });
+
+  it('are not all kept', () => {
+    const store = storeWith(200);
+    const outlines = outlinesOf(store);
+    for (let n = 0; n < 100; n += 1) outlines(`/${n}/`);
+    outlines('/50/');
+    expect(store.reads).to.have.length(101);
+  });
+
+  it('end the step in which a large one is parsed, and use up no budget', () => {
+    const meter = new Meter();
+    outlinesOf(storeWith(200), meter)('/a/');
+    expect({ isDue: meter.isDue, charged: meter.take() }).to.eql({ isDue: true, charged: 0 });
+  });
+});
