@@ -1,4 +1,5 @@
-import { isObject, parseJson } from '../wire/json.ts';
+import { isObject } from '../wire/json.ts';
+import { parseValue } from './parse-value.ts';
 import { trimName } from './shape.ts';
 
 /** A value inside a JSON object or list that is not searched further. */
@@ -18,11 +19,11 @@ interface Container {
 }
 
 export function isJsonObject(text: string): boolean {
-  return /^\s*\{/.test(text) && isObject(parseJson(text));
+  return /^\s*\{/.test(text) && isObject(parseValue(text));
 }
 
 export function isJsonList(text: string): boolean {
-  return /^\s*\[/.test(text) && Array.isArray(parseJson(text));
+  return /^\s*\[/.test(text) && Array.isArray(parseValue(text));
 }
 
 /**

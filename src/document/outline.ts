@@ -11,8 +11,9 @@
  * An outline may also record the order of a file. Each member, even an object, then has a position, which clients and
  * nodes of 0.7.0 ignore: {"admin":{"name":"admin","type":"string","position":0}}
  */
-import { isObject, parseJson } from '../wire/json.ts';
+import { isObject } from '../wire/json.ts';
 import { byCodePoint } from '../wire/key-order.ts';
+import { parseValue } from './parse-value.ts';
 
 export const OUTLINE_NAME = '.raftline-outline';
 
@@ -56,7 +57,7 @@ export function isOutline(key: string, text: string | null | undefined): boolean
 
 /** Undefined unless the text is a valid outline. */
 export function parseOutline(text: string | null | undefined): Outline | undefined {
-  const entries = typeof text === 'string' ? parseJson(text) : undefined;
+  const entries = typeof text === 'string' ? parseValue(text) : undefined;
   if (!isObject(entries)) return undefined;
   const outline = new Map<string, Member>();
   const names = new Set<string>();

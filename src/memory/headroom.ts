@@ -3,7 +3,8 @@
  * reasons for the limits.
  */
 
-import { FULL_MEMORY_RATIO, LARGE_LIMITS } from '../wire/limits.ts';
+import { MAX_BYTES_PER_PARSED_CHARACTER } from '../document/parse-value.ts';
+import { FULL_MEMORY_RATIO, LARGE_LIMITS, LIMITS } from '../wire/limits.ts';
 import type { Account, AccountName, Ledger } from './ledger.ts';
 import { PendingGrowth } from './pending-growth.ts';
 
@@ -181,6 +182,11 @@ export class Headroom {
   /** How much one write may allocate while it is applied. */
   get scratchBytes(): number {
     return LIMIT_RATIO * this.#capacityBytes - this.#heldBytes - this.#ledger.accounts.history.bytes;
+  }
+
+  /** How many validations may be in progress, since each may hold a parsed value while it is paused. At least one. */
+  get maxValidations(): number {
+    return Math.max(1, Math.floor(this.scratchBytes / (MAX_BYTES_PER_PARSED_CHARACTER * LIMITS.value)));
   }
 
   /** Called at each step of a dry run, so that no measurement takes its part of `scratchBytes` for the runtime. */

@@ -2,6 +2,7 @@ import { PerformanceObserver } from 'node:perf_hooks';
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { measureMemory, runInNewContext } from 'node:vm';
 import { Worker } from 'node:worker_threads';
+import { beforeLargeParse } from '../document/parse-value.ts';
 import type { Heap } from '../ports/memory.ts';
 
 const MEBIBYTE = 1_048_576;
@@ -78,6 +79,7 @@ export const PROCESS_HEAP: Heap = {
 
   observe(listener) {
     allowFullHeap();
+    beforeLargeParse(makeRoomFor);
     const observer = new PerformanceObserver(list => {
       const collections = list.getEntries() as unknown as { detail: { kind: number } }[];
       if (collections.some(({ detail }) => detail.kind === GC_KIND_MAJOR)) listener(usedBytes());
@@ -105,6 +107,14 @@ export const PROCESS_HEAP: Heap = {
     return bytesAfterCollection > bytes;
   },
 };
+
+/**
+ * Collects garbage if the heap has no room for twice this many bytes. V8 would collect concurrently, which keeps all that
+ * is allocated meanwhile, and abort if that exceeds the limit. A few large values that are parsed in a row are enough.
+ */
+function makeRoomFor(bytes: number): void {
+  PROCESS_HEAP.exceeds?.(heapCapacity() - 2 * bytes);
+}
 
 /** The flag affects only new contexts. */
 function exposeGc(): () => void {

@@ -9,12 +9,14 @@ import { failed, type Outcome } from '../../wire/reply.ts';
 import { shuttingDown } from '../cluster/leadership.ts';
 import type { ReplicaContext } from '../context.ts';
 
-type Context = Pick<ReplicaContext, 'store' | 'clock' | 'scheduler'>;
+type Context = Pick<ReplicaContext, 'store' | 'clock' | 'scheduler' | 'memory'>;
 
 interface LongRead {
   readonly store: Store;
   readonly work: Work<Outcome>;
   readonly responder: Responder;
+  /** Whether it may hold a parsed value between two steps. */
+  readonly parsesValues: boolean;
   hasStarted: boolean;
 }
 
@@ -51,7 +53,8 @@ export class RangeReads {
     const isCurrent = latestCopy?.rev === liveStore.rev && latestCopy.access === liveStore.access;
     const store = isCurrent ? latestCopy : new Store(liveStore);
     origin?.onLongRead?.();
-    this.#queue.push({ store, work: readFrom(store), responder, hasStarted: false });
+    const parsesValues = request.op === 'validate';
+    this.#queue.push({ store, work: readFrom(store), responder, parsesValues, hasStarted: false });
     if (!this.#isServing) this.#context.scheduler.runSoon('longReads', this.#serveQueue());
     this.#isServing = true;
     return undefined;
@@ -66,7 +69,10 @@ export class RangeReads {
       read.hasStarted = true;
       now = clock.now();
       if (step?.done === true) this.#queue.shift();
-      if (step?.done !== false || (now - this.#turnStartedAt >= THRESHOLDS.readTurnMs && this.#canPauseRead))
+      if (
+        step?.done !== false ||
+        (now - this.#turnStartedAt >= THRESHOLDS.readTurnMs && this.#canPause(read))
+      )
         this.#endTurn(clientOf(read), now);
       if (step?.done === true) read.responder.reply(step.value);
       if (this.#queue.length > 0) yield;
@@ -74,9 +80,14 @@ export class RangeReads {
     this.#isServing = false;
   }
 
-  /** The memory of a long read grows with the stored data, so only a few may be in progress. */
-  get #canPauseRead(): boolean {
-    return this.#queue.filter(({ hasStarted }) => hasStarted).length <= THRESHOLDS.pausedReads;
+  /**
+   * The memory of a long read grows with the stored data, so only a few may be in progress. One that parses values also
+   * needs room for a value of each of those, and of the read that runs next.
+   */
+  #canPause({ parsesValues }: LongRead): boolean {
+    const startedCount = this.#queue.filter(({ hasStarted }) => hasStarted).length;
+    if (startedCount > THRESHOLDS.pausedReads) return false;
+    return !parsesValues || startedCount < this.#context.memory.maxValidations;
   }
 
   /** Removes all abandoned reads, and moves those of this client to the back. */

@@ -53,6 +53,7 @@ type Context = Pick<
   | 'state'
   | 'clock'
   | 'scheduler'
+  | 'memory'
   | 'ledger'
   | 'leaderTimeout'
   | 'hasHeartbeats'

@@ -10,7 +10,7 @@ import { checkNewSchema } from './new-schema.ts';
 import type { PendingWrite } from './pending-write.ts';
 import type { WriteValidator } from './write-validator.ts';
 
-type Context = Pick<ReplicaContext, 'store' | 'state' | 'scheduler' | 'scheduleReadyCycle'>;
+type Context = Pick<ReplicaContext, 'store' | 'state' | 'memory' | 'scheduler' | 'scheduleReadyCycle'>;
 
 /** The time slice of a Ready cycle is divided into this many, so that one slow schema does not starve the others. */
 const SLICES_PER_CYCLE = 4;
@@ -35,7 +35,7 @@ export class SchemaGate implements Gate {
   readonly #verdictCounts = new WeakMap<Policy, number>();
   /** The schemas under which a write was deferred in this cycle. */
   readonly #busySchemas = new Set<Policy>();
-  #slicesLeft = SLICES_PER_CYCLE;
+  #usedSlices = 0;
   /** Undefined until a write needs validation. */
   #slice: Slice | undefined;
 
@@ -47,7 +47,7 @@ export class SchemaGate implements Gate {
   startBatch({ proposals }: Pick<Batch, 'proposals'>): void {
     this.#validator.startBatch(proposals);
     if (this.#busySchemas.size > 0) this.#busySchemas.clear();
-    this.#slicesLeft = SLICES_PER_CYCLE;
+    this.#usedSlices = 0;
     this.#slice = undefined;
   }
 
@@ -55,13 +55,19 @@ export class SchemaGate implements Gate {
     const { request } = write;
     const schemas = this.#validator.schemasOf(request);
     if (schemas.length === 0 && (request.op !== 'set-policy' || request.schema === undefined)) return PASS;
-    const mustWait = this.#slicesLeft === 0 || schemas.some(schema => this.#busySchemas.has(schema));
+    const mustWait =
+      this.#usedSlices >= this.#sliceCount || schemas.some(schema => this.#busySchemas.has(schema));
     const verdict = mustWait ? DEFER : this.#resume(write, schemas);
     for (const schema of schemas) {
       if (verdict === DEFER) this.#busySchemas.add(schema);
       else if (verdict !== WAIT) this.#verdictCounts.set(schema, (this.#verdictCounts.get(schema) ?? 0) + 1);
     }
     return verdict;
+  }
+
+  /** Each slice can leave a validation paused, so a node that is short of heap has fewer and longer ones. */
+  get #sliceCount(): number {
+    return Math.min(SLICES_PER_CYCLE, this.#context.memory.maxValidations);
   }
 
   /** Whether a schema covers any key that a write may change. */
@@ -82,7 +88,7 @@ export class SchemaGate implements Gate {
     const steps = isCurrent ? known.steps : this.#start(write, schemas);
     // An outdated validation must not keep its copy of the store while the new one makes its own.
     if (known !== undefined && !isCurrent) known.steps.return(DEFER);
-    this.#slice ??= scheduler.startSlice('validation', 1 / SLICES_PER_CYCLE);
+    this.#slice ??= scheduler.startSlice('validation', 1 / this.#sliceCount);
     let step = steps.next();
     while (!step.done && step.value !== AWAITS_ENTRY && !this.#slice.isOver()) step = steps.next();
     if (step.done) {
@@ -92,7 +98,7 @@ export class SchemaGate implements Gate {
     this.#unfinished.set(request, { steps, policies, term, verdictCount });
     // A dry run blocks all later writes, since it might otherwise never catch up with the log.
     if (step.value === AWAITS_ENTRY) return WAIT; // the lookahead schedules the next cycle
-    this.#slicesLeft -= 1;
+    this.#usedSlices += 1;
     this.#slice = undefined;
     scheduleReadyCycle();
     return step.value === IN_DRY_RUN ? WAIT : DEFER;

@@ -80,6 +80,23 @@ long.describe('a large prefix on a small heap', function () {
     });
   }
 
+  it('a full node survives concurrent validations of values that grow twentyfold when they are parsed', async () => {
+    const value = `[${Array(300_000).fill('{}')}]`;
+    const lists = { properties: { list: { items: { type: 'object' } } } };
+    const schema = JSON.stringify({ anyOf: [lists, { required: ['absent'] }] });
+    const prefixes = [0, 1, 2, 3].map(n => `${PREFIX}${n}/`);
+    for (const prefix of prefixes)
+      await node.acceptAll([
+        { op: 'set', key: `${prefix}list`, value },
+        { op: 'set', key: `${prefix}other`, value: '' },
+        { op: 'set-policy', prefix, schema },
+      ]);
+    await node.fillWithData('/unrelated/');
+    await Promise.all(prefixes.map(prefix => node.accept({ op: 'remove', key: `${prefix}other` })));
+    const replies = await Promise.all(prefixes.map(prefix => node.accept({ op: 'validate', prefix })));
+    for (const reply of replies) expect(reply).to.deep.include({ violations: [] });
+  });
+
   it('a learner has room for the snapshot of a store that is full of long non-Latin keys', async () => {
     await node.fillWithLongKeys();
     await node.installSnapshot();

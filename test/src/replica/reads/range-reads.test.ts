@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { Headroom } from '../../../../src/memory/headroom.ts';
 import { Ledger } from '../../../../src/memory/ledger.ts';
 import type { Clock } from '../../../../src/ports/clock.ts';
 import { UNLIMITED_HEAP } from '../../../../src/ports/memory.ts';
@@ -32,11 +33,13 @@ class Node {
     };
     const clock: Clock = { ...systemClock, now: tick, soon: run => void this.#pending.push(run) };
     // Stale reads involve no other part of a replica.
+    const ledger = new Ledger(UNLIMITED_HEAP);
     const context = {
       store: this.store,
       clock,
       scheduler: new Scheduler(clock),
-      ledger: new Ledger(UNLIMITED_HEAP),
+      ledger,
+      memory: new Headroom(ledger),
     };
     this.reads = new Reads(context as ConstructorParameters<typeof Reads>[0], 0);
     for (let index = 0; index < 10_000; index += 1)

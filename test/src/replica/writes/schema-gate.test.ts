@@ -43,7 +43,8 @@ describe('the validation of proposals under access control', () => {
       { op: 'access', on: true, by: 0 },
     ])
       expect(apply(store, command as Command).ok).to.equal(true);
-    const context = { store, state: { term: 1, lastApplied: 10 }, scheduler: new FakeNode().scheduler };
+    const { scheduler, memory } = new FakeNode();
+    const context = { store, state: { term: 1, lastApplied: 10 }, scheduler, memory };
     rules = new RuleChangeGate(context as never);
     gate = new SchemaGate(context as never, new WriteValidator(context as never, { now: () => 0 }, rules));
   });
