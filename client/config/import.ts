@@ -152,15 +152,23 @@ export class Importer {
       (await hasLevel(this.#context, FEATURE_LEVEL.policies));
     try {
       if (await writer.apply(options, isGuarded ? conditions : [])) return true;
-      const writes = await writer.diffId();
+      const writes = await describeWrites(writer);
       this.#equalAttempts = writes === this.#lastWrites ? this.#equalAttempts + 1 : 0;
       this.#lastWrites = writes;
     } catch (error) {
       if (!mayRetry || !hasCode(error, 'CONFLICT') || counts.imported + counts.removed > 0) throw error;
     }
-    await backOff(this.#context, this.#attempts);
+    // The delay does not grow, since a conflict means that another client has finished, and an application never stops.
+    await backOff(this.#context, 1);
     return false;
   }
+}
+
+/** Unlike a diff id, this leaves out the old values, which an application may change all the time. */
+async function describeWrites(writer: ImportWriter): Promise<string> {
+  const writes: unknown[] = [];
+  for await (const { key, after } of writer.changes()) writes.push([key, after?.value]);
+  return JSON.stringify(writes);
 }
 
 interface Attempt {

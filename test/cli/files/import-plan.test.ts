@@ -154,10 +154,12 @@ describe(
       );
 
     long.it(
-      'an import succeeds although an application writes a key before each of its attempts',
+      'an import succeeds soon although an application writes a key before each of its attempts',
       async () => {
         const { apply } = Importer.prototype;
+        let attempts = 0;
         Importer.prototype.apply = async function (...args) {
+          attempts += 1;
           await client.set('/p/counter', String(await revision()));
           return apply.call(this, ...args);
         };
@@ -165,6 +167,7 @@ describe(
           Importer.prototype.apply = apply;
         });
         expect(result).to.include({ status: 0, out: '1 key imported, 1 key removed\n' });
+        expect(attempts).to.be.below(10);
       },
     );
 
