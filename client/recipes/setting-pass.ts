@@ -116,7 +116,12 @@ export class Pass {
     const layer = stored.layer.index;
     if (text !== undefined && kindOf(defaultValue) === 'object' && !this.hidden.has(key)) {
       const keys = keysBelow(stored);
-      if (keys.length > 0) this.hidden.set(key, keys);
+      if (keys.length > 0) {
+        this.hidden.set(key, keys);
+        // The hidden keys need their last valid values again once this one is removed.
+        for (const [other, value] of this.#lastParsed)
+          if (other.startsWith(`${key}/`)) this.parsed.set(other, value);
+      }
     }
     const result = parseStored(stored, defaultValue);
     if ('value' in result) this.parsed.set(key, result.value);

@@ -16,7 +16,7 @@ long.describe(
       context = new ScriptedContext();
     });
 
-    const warnings = collectProcessWarnings(/is not kept up to date|the setting/);
+    const warnings = collectProcessWarnings(/is not kept up to date|the setting| hides /);
     const load = (entries: object[], rev = 5) => context.answer('list', { rev, entries, next: null });
     const set = (key: string, value: string, more: object = {}) => ({
       type: 'set',
@@ -137,6 +137,17 @@ long.describe(
       ]);
       await context.stream.push(8, [{ type: 'remove', key: '/app/db/port' }, set('/app/tags/b', '2')]);
       expect([values.db.port, values.tags]).to.deep.equal([1, { a: '1', b: '2' }]);
+    });
+
+    it('a property keeps its last valid value while a value above it hides its key', async () => {
+      const values = settings(context, '/app', { db: { port: 1 } }, { onInvalid() {} });
+      await load([entry('/app/db/port', '2')]);
+      await context.stream.accept(5);
+      await context.stream.push(6, [set('/app/db/port', 'x')]);
+      await context.stream.push(7, [set('/app/db', '{"port":3}')]);
+      expect(values.db).to.deep.equal({ port: 3 });
+      await context.stream.push(8, [{ type: 'remove', key: '/app/db' }]);
+      expect(values.db).to.deep.equal({ port: 2 });
     });
 
     it('a validator may transform a value, and one that is asynchronous or throws is a problem', async () => {
