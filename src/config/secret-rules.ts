@@ -35,8 +35,9 @@ type Rule = (change: Change) => Iterable<PlanFinding>;
 
 const RULES: readonly Rule[] = [
   lostSecrets,
-  exposedSecrets,
+  // Only the first refusal is reported, and invalid JSON is the cause of the secrets that it exposes.
   secretsInInvalidJson,
+  exposedSecrets,
   plainSecrets,
   plainSources,
   foreignCiphertext,

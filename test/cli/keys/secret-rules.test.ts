@@ -103,11 +103,11 @@ describe('the rules about secrets in commands', function () {
     );
   });
 
-  for (const [mistake, script, ...args] of [
-    ['a stray comma in a key', 's/5}/5,}/', '/p/db'],
-    ['a renamed member of a key', 's/password/word/', '/p/db'],
-    ['a stray comma in a document', 's/5}/5,}/', '/p/', '--format', 'yaml'],
-    ['a renamed member of a document', 's/^  password:/  word:/', '/p/', '--format', 'yaml'],
+  for (const [mistake, remedy, script, ...args] of [
+    ['a stray comma in a key', 'correct the JSON', 's/5}/5,}/', '/p/db'],
+    ['a renamed member of a key', 'keep its name', 's/password/word/', '/p/db'],
+    ['a stray comma in a document', 'correct the JSON', 's/5}/5,}/', '/p/', '--format', 'yaml'],
+    ['a renamed member of a document', 'keep its name', 's/^  password:/  word:/', '/p/', '--format', 'yaml'],
   ] as const)
     long.it(`edit rejects ${mistake}, and says that the kept file has plain text`, async () => {
       await client.set('/p/db', '{"password":"hunter2","pool":5}');
@@ -118,6 +118,7 @@ describe('the rules about secrets in commands', function () {
       expect({ status, rev: await revision() }).to.deep.equal({ status: 2, rev });
       expect(err)
         .to.include('would be stored as plain text')
+        .and.include(remedy)
         .and.not.match(/hunter2|s3cret/);
     });
 
