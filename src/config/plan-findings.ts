@@ -76,7 +76,7 @@ export const PLAN_DESCRIBERS: Describers<PlanFinding> = {
   'secret-in-invalid-json': ({ keys }) =>
     `the value of ${listKeys(keys)} is no longer valid JSON, so its encrypted members would be stored as plain text; correct the JSON`,
   'plain-secret': ({ keys, prefix }) =>
-    `${listKeys(keys)} ${keys.length === 1 ? 'looks like a secret, but is' : 'look like secrets, but are'} stored as plain text; add a matching pattern with raftline policy set ${quoteKey(prefix)} --encrypt, and then set a new value`,
+    `${listKeys(keys)} ${keys.length === 1 ? 'looks like a secret, but is' : 'look like secrets, but are'} stored as plain text; run raftline policy set ${quoteKey(prefix)} --encrypt with the current patterns and a matching one, and then set a new value`,
   'plain-source': ({ keys, prefix }) =>
     `${listKeys(keys)} ${keys.length === 1 ? 'is' : 'are'} stored as plain text, although the target encrypts such a key; give ${quoteKey(prefix)} the same patterns with raftline policy set --encrypt, and then set a new value`,
   'foreign-ciphertext': ({ keys, prefix }) =>
