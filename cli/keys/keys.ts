@@ -14,6 +14,7 @@ import { type LeaseId, parseLeaseId } from '../../src/wire/fields.ts';
 import { isObject, parseJson } from '../../src/wire/json.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
+import { standardOutputCheck } from '../files/readable-file.ts';
 import {
   type CommandContext,
   clientCommand,
@@ -89,6 +90,7 @@ A binary value is printed as a data URL. --bytes writes the original bytes that 
       ? client.getAt(key, rev, signal && { signal })
       : sendRequest({ ...context, isJson: printsReply }, 'get', { key, read: readMode(stale) }));
     const entry = identity === undefined ? stored : await decryptEntry(identity, key, stored);
+    if (entry.value !== stored.value) findingPrinter('get')(standardOutputCheck()([key]));
     if (json && !printsReply) await print(JSON.stringify(entry));
     const value = entry.value ?? fallback;
     if (value === undefined) {

@@ -1,12 +1,15 @@
+import { execFile } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { promisify } from 'node:util';
 import { expect } from 'chai';
 import { type Client, type ClientError, connect } from '../../../client/client.ts';
 import { encryptText, generateKeyPair } from '../../../client/encryption/age.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
+import { PROGRAM } from '../../shared/program.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
 import { skip } from '../../shared/skip.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -178,4 +181,19 @@ describe('secrets in layers', function () {
       expect(await render(0o022, '/prod/', 'open.yaml'), 'an existing file').to.equal('');
     },
   );
+
+  long.it('get warns if it prints a decrypted value to a new file that others can read', async function () {
+    if (process.platform === 'win32') skip(this, 'Windows has no file modes');
+    await write({ '/prod/password': ours, '/prod/size': '1' });
+    const errorsOfGet = async (key: string, umask: string) => {
+      const get = [process.execPath, PROGRAM, 'get', key, '--identity', identity, '--timeout', '50s'];
+      const script = `umask ${umask}; rm -f value; "$@" --address ${cluster.address('n1')} >value`;
+      return (await promisify(execFile)('sh', ['-c', script, 'sh', ...get], { cwd: directory })).stderr;
+    };
+    expect(await errorsOfGet('/prod/password', '022')).to.include(
+      'warning: other users can read the decrypted "/prod/password" in the output file',
+    );
+    expect(await errorsOfGet('/prod/password', '077'), 'a private file').to.equal('');
+    expect(await errorsOfGet('/prod/size', '022'), 'a plain value').to.equal('');
+  });
 });
