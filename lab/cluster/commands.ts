@@ -1,5 +1,5 @@
 import { alignColumns } from '../../cli/program/layout.ts';
-import { tolerableFailures } from '../../src/wire/status.ts';
+import { type Status, tolerableFailures } from '../../src/wire/status.ts';
 
 /** How a process exited: with a status, or by a signal. */
 export interface Exit {
@@ -268,10 +268,26 @@ export const COMMANDS: Readonly<Record<string, LabCommand>> = {
     run: async (cluster, args) => {
       const ids = parseIds(args);
       for (const id of ids) await cluster.remove(id);
-      return `${ids.join(', ')} ${ids.length === 1 ? 'is no longer a member' : 'are no longer members'}; members: ${cluster.ids.join(', ')}`;
+      return `${ids.join(', ')} ${ids.length === 1 ? 'is no longer a member' : 'are no longer members'}; members: ${(await fetchMemberIds(cluster)).join(', ')}`;
     },
   },
 };
+
+/** The lab's nodes that are members: `change-membership` leaves a former member in the lab. All of them if none tells. */
+async function fetchMemberIds({ ids, nodes }: LabCluster): Promise<readonly string[]> {
+  const replies = await Promise.allSettled(
+    nodes
+      .filter(({ state }) => state === 'running')
+      .map(node => node.request('{"op":"status"}', STATUS_TIMEOUT_MS)),
+  );
+  const statuses = replies.flatMap((reply): Status[] => {
+    const status = reply.status === 'fulfilled' ? JSON.parse(reply.value) : undefined;
+    return status?.ok === true ? [status] : [];
+  });
+  // The node that has committed the most knows the latest members.
+  const [latest] = statuses.sort((a, b) => b.commit - a.commit);
+  return ids.filter(id => latest === undefined || latest.members.some(member => member.id === id));
+}
 
 /** Simulated nodes have no process id. */
 function pidSuffix(pid: number | undefined): string {

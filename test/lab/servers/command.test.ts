@@ -93,6 +93,12 @@ long.describe('npm run cluster', () => {
     );
   });
 
+  long.it('remove does not list a node that change-membership has removed', async () => {
+    const lab = await startLab(['8']);
+    await lab.sendAndWait('change-membership --members n2,n3', /n3\t\S+\tvoter/);
+    await lab.sendAndWait('remove n3', /n3 is no longer a member; members: n2\n/);
+  });
+
   it('load reaches the leader through every node', async () => {
     const lab = await startLab(['4', '--nodes', '2']);
     await lab.type('load 50');
