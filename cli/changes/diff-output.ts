@@ -87,7 +87,7 @@ function formatDifference({ type, before, after }: Difference, name: string, isM
   return [colouriseBySign(heading), ...lines.map(line => INDENT + colouriseBySign(escapeLine(line)))];
 }
 
-function formatMembers(path: string, members: readonly string[]): string[] {
+export function formatMembers(path: string, members: readonly string[]): string[] {
   const directory = path.slice(0, path.lastIndexOf('/') + 1);
   const heading = `${SIGNS.changed} members${directory === '' ? '' : ` of ${quoteIfNeeded(directory)}`}`;
   return [heading, ...members.map(line => INDENT + escapeInvisible(line))];

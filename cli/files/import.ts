@@ -1,6 +1,7 @@
 import type { Client } from '../../client/client.ts';
 import { type ImportedKey, Importer, type ImportPlan } from '../../client/config/import.ts';
 import type { ImportCounts, ImportWriter } from '../../client/config/import-writer.ts';
+import type { TextChange } from '../../src/config/outline-changes.ts';
 import { isEmptyDocument } from '../../src/document/flatten.ts';
 import { hashOfText } from '../../src/state/digest.ts';
 import { isBinaryKey, prefixesOverlap } from '../../src/wire/binary-key.ts';
@@ -10,8 +11,11 @@ import { isLargeValue } from '../../src/wire/fields.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import type { Violation } from '../../src/wire/policy-ops.ts';
 import { checkDiffId, checkIfPermitted, reportChangedDiff } from '../changes/apply-plan.ts';
+import { formatMembers } from '../changes/diff-output.ts';
+import { describeOutlines, unchanged } from '../changes/outline-diff.ts';
 import { type ClusterPolicy, policiesOf } from '../changes/policies.ts';
 import { legacyShapeOfPrefix, rejectsEmptyValues, shapeOfPrefix } from '../changes/schemas.ts';
+import type { Masking } from '../changes/sensitive.ts';
 import { loadMasking, MASK, REVEAL_FLAG } from '../changes/sensitive.ts';
 import { findViolations, rejectViolations } from '../changes/violations.ts';
 import { identityOptionOf } from '../keys/identity.ts';
@@ -508,9 +512,17 @@ async function previewPlan(
 ): Promise<number> {
   const { compare, json, quiet } = invocation.flags;
   const isMasked = await loadMasking(invocation, client);
+  // Scripts get outlines as the keys that they are. So does an import in batches, which may not fit in memory.
+  const showsMembers = process.stdout.isTTY && !json && !quiet && plan.isOneRevision;
+  const outlines = showsMembers ? await describeOutlinesOf(plan, client, isMasked) : undefined;
   let count = 0;
   for await (const { key, before, after } of plan.changes()) {
     count += 1;
+    const members = outlines?.get(key);
+    if (members !== undefined) {
+      if (members.length > 0) await print(formatMembers(key, members).join('\n'));
+      continue;
+    }
     const [now, value] = [before?.value ?? null, after?.value ?? null];
     const state =
       value === null ? 'extra' : now === null ? 'missing' : now === value ? 'leased' : 'different';
@@ -535,4 +547,18 @@ async function previewPlan(
     : NO_DIFF_ID;
   printNote(invocation, `import: ${advice}`);
   return 0;
+}
+
+async function describeOutlinesOf(
+  plan: ImportWriter,
+  client: Client,
+  isMasked: Masking,
+): Promise<Map<string, string[]>> {
+  const changes = new Map<string, TextChange>();
+  for await (const { key, before, after } of plan.changes())
+    changes.set(key, { before: before?.value ?? null, after: after?.value ?? null });
+  return describeOutlines(changes, {
+    read: async key => unchanged((await client.get(key)).value),
+    isMasked: (key, { before, after }) => isMasked(key, before, after),
+  });
 }

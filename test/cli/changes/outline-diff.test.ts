@@ -116,5 +116,14 @@ describe('a changed outline', () => {
       const { stdout } = await promisify(execFile)('script', ['--quiet', '--command', command, '/dev/null']);
       expect(stdout).to.include('~ members of web/\r\n    port: 80 → "80"\r\n').and.not.include(OUTLINE);
     });
+
+    long.it('the dry run of an import shows it as members on a terminal', async function () {
+      if (spawnSync('script', ['--version']).status !== 0)
+        skip(this, 'needs script (util-linux) for a pseudo-terminal');
+      const file = cluster.write('values.json', '{"web":{"port":"80"}}');
+      const command = `'${process.execPath}' '${PROGRAM}' import '${file}' --prefix /a/ --dry-run --timeout 50s --address ${cluster.address('n1')}`;
+      const { stdout } = await promisify(execFile)('script', ['--quiet', '--command', command, '/dev/null']);
+      expect(stdout).to.include('~ members of /a/web/\r\n    port: 80 → "80"\r\n').and.not.include(OUTLINE);
+    });
   });
 });
