@@ -176,6 +176,11 @@ export class LayerReader {
       const mayHaveMembers = isUpper || type === 'object' || type === 'null';
       return hasSpecialName && mayHaveMembers && this.#hasKeysBelow(key) && !this.#ownOutlines(`${key}/`);
     }
+    // Promoted into one prefix with a later layer's outline, the value has only what that outline lists.
+    const directory = key.slice(0, key.lastIndexOf('/') + 1);
+    const isOutlined = (layer: LayerReader) =>
+      layer.#ownOutlines(this.#keyIn(layer, directory)) !== undefined;
+    if (!isUpper && this.#stack.slice(other.index + 1).some(isOutlined)) return false;
     // A layer in between that describes its own value has replaced the listing.
     const between = isUpper ? [this] : this.#stack.slice(other.index + 1, this.index + 1);
     return !between.some(layer => {

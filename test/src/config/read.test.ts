@@ -78,6 +78,14 @@ describe('reading layers', () => {
     expect(setting('mode', 0, ...layers)).to.equal(0o755);
   });
 
+  it('an override has the name and the type that it will have once it is promoted into an exact layer', () => {
+    const common = exact({ python: '3.9', '/api': 1 });
+    const [production, canary] = [exact({ size: 1 }), { python: '3.11', api: '2' }];
+    const promoted = rendered(common, { ...production, ...canary });
+    expect(rendered(common, production, canary)).to.deep.equal(promoted);
+    expect(rendered(common, canary, production)).to.deep.equal(promoted);
+  });
+
   it('an exact override has its own type', () => {
     expect(rendered(exact({ port: '80' }), exact({ port: 81 }))).to.deep.equal({ port: 81 });
   });
