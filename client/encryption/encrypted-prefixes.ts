@@ -7,7 +7,7 @@ const FIRST_STAGE_WITH_POLICIES = 5;
 
 /**
  * - `pending`: no node has answered yet.
- * - `unknown`: a node has refused the login, or may not have applied all policies.
+ * - `unknown`: a node has refused the login or its status, or may not have applied all policies.
  * - `known`: a node that is up to date has listed the prefixes.
  */
 type Knowledge = 'pending' | 'unknown' | 'known';
@@ -35,10 +35,11 @@ export class EncryptedPrefixes {
 
   observeStatus(status: Reply): void {
     if (!status.ok) {
-      const { code, retry } = (status.error ?? {}) as { readonly code?: unknown; readonly retry?: unknown };
+      const { code } = (status.error ?? {}) as { readonly code?: unknown };
+      // A server that has no `status` has no policies either. Any other error says nothing about them.
+      const lacksStatus = code === 'UNKNOWN_OP' || code === 'WRONG_STAGE';
       if (code === 'UNAUTHENTICATED' || code === 'DENIED') this.#knowledge = 'unknown';
-      // Any other permanent error comes from a server that has no `status`, and so no policies.
-      else if (this.#knowledge !== 'known') this.#knowledge = retry === true ? 'unknown' : 'known';
+      else if (this.#knowledge !== 'known') this.#knowledge = lacksStatus ? 'known' : 'unknown';
       return;
     }
     const { encrypted, stage, leader, applied, commit, rev } = status;

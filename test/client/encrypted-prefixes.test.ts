@@ -16,6 +16,7 @@ describe('the encrypted prefixes that a client knows', () => {
     'before a node has answered': [],
     'after a failed login, even on a later connection': [CURRENT, refusal('UNAUTHENTICATED')],
     'while the node is busy': [refusal('BUSY', true)],
+    'after an internal error of the node': [refusal('INTERNAL')],
     'while the node has no leader': [{ ...CURRENT, leader: null }],
     'while the node replays its log': [{ ...CURRENT, applied: 2 }],
   }))
