@@ -3,7 +3,7 @@ import { plan } from '../../src/config/plan.ts';
 import type { PlanFinding } from '../../src/config/plan-findings.ts';
 import type { Plan, Version, Write } from '../../src/config/plan-model.ts';
 import { directoriesOf, directoryOutlinedBy, isOutline, outlineKeyOf } from '../../src/document/outline.ts';
-import { rootKeyOf } from '../../src/document/paths.ts';
+import { parentsOf, rootKeyOf } from '../../src/document/paths.ts';
 import { KEY_OPS } from '../../src/wire/key-ops.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { endsWithName, excerpt, keyBytes } from '../../src/wire/text.ts';
@@ -239,8 +239,4 @@ function operationOf(write: Write): TxnOp {
 
 function prefixOf(name: string): string {
   return endsWithName(name) ? `${name}/` : name;
-}
-
-function parentsOf(key: string): string[] {
-  return directoriesOf(key).map(rootKeyOf);
 }

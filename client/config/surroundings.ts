@@ -1,6 +1,6 @@
 /* The keys outside a selection that decide what the keys inside it mean. */
 import { directoriesOf, outlineKeyOf } from '../../src/document/outline.ts';
-import { rootKeyOf } from '../../src/document/paths.ts';
+import { parentsOf } from '../../src/document/paths.ts';
 import { ignoring } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
 import type { ClientContext } from '../recipes/context.ts';
@@ -23,9 +23,7 @@ export async function readSurroundings(
   base: string,
   options: CallOptions,
 ): Promise<Entry[]> {
-  const parents = directoriesOf(base)
-    .map(rootKeyOf)
-    .filter(key => key !== '');
+  const parents = parentsOf(base).filter(key => key !== '');
   return [
     ...(await readOuterOutlines(context, base, options)),
     ...(await readPermitted(context, parents, options)),

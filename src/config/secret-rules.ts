@@ -7,8 +7,7 @@
  * leaves alone, and which it encrypts again.
  */
 import { encryptedParts, isCiphertext, recipientsOf, type ValuePart } from '../document/encrypted.ts';
-import { directoriesOf } from '../document/outline.ts';
-import { rootKeyOf } from '../document/paths.ts';
+import { parentsOf } from '../document/paths.ts';
 import { restoreSecretMembers } from './kept-members.ts';
 import type { PlanFinding } from './plan-findings.ts';
 import type { CopyGoal, Goal, ImportGoal, PlanPolicy, Target, Version, Write } from './plan-model.ts';
@@ -288,8 +287,4 @@ function plainLeavesOf(
   return leavesOf(key, value).filter(
     leaf => parts.size === 0 || ![leaf.key, ...parentsOf(leaf.key)].some(name => parts.has(name)),
   );
-}
-
-function parentsOf(key: string): string[] {
-  return directoriesOf(key).map(rootKeyOf);
 }

@@ -22,7 +22,6 @@ import {
   NO_OUTLINES,
   type Outline,
   type OutlineLookup,
-  outlinesIn,
 } from './outline.ts';
 import { pathOf, rootKeyOf, splitKey } from './paths.ts';
 import { plainScalar } from './plain-scalar.ts';
@@ -118,22 +117,6 @@ export class Document {
   readonly root: DocumentNode;
   readonly #prefix: string;
   readonly #outlines: OutlineLookup;
-
-  /** The document of all keys with a prefix, including its outlines. */
-  static of(
-    prefix: string,
-    entries: Iterable<{ readonly key: string; readonly value: string | null }>,
-    shape?: Shape,
-  ): Document {
-    const texts = new Map([...entries].map(({ key, value }) => [key, value ?? '']));
-    const document = new Document(
-      prefix,
-      shape,
-      outlinesIn(key => texts.get(key)),
-    );
-    for (const [key, text] of texts) document.add(key, text);
-    return document;
-  }
 
   constructor(prefix: string, shape: Shape = ANY_SHAPE, outlines = NO_OUTLINES) {
     this.#prefix = prefix;

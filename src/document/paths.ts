@@ -1,5 +1,5 @@
 import { MAX_NAME_SEGMENTS } from '../wire/limits.ts';
-import { type Member, NO_OUTLINES, type Outline, type OutlineLookup } from './outline.ts';
+import { directoriesOf, type Member, NO_OUTLINES, type Outline, type OutlineLookup } from './outline.ts';
 import { allowsType, type Shape } from './shape.ts';
 
 /** One level of a path. */
@@ -20,6 +20,11 @@ const MAX_DEAD_ENDS = 128;
 /** The key that holds the document of a prefix if it is stored as one JSON value: `/app` for `/app/`. */
 export function rootKeyOf(prefix: string): string {
   return prefix.endsWith('/') ? prefix.slice(0, -1) : prefix;
+}
+
+/** The keys at the paths above a key, outermost first: `/a` and `/a/b` are among those of `/a/b/c`. */
+export function parentsOf(key: string): string[] {
+  return directoriesOf(key).map(rootKeyOf);
 }
 
 /** The path of a key with a prefix. Under `/app/` and under `/app`, the key `/app/db` has the path `db`. */
