@@ -11,6 +11,21 @@ import { type Change, WRITERS } from './writers.ts';
 /** `MODEL_SEEDS=100-199` runs other seeds. */
 const [FIRST_SEED = 1, LAST_SEED = FIRST_SEED] = (process.env.MODEL_SEEDS ?? '1-12').split('-').map(Number);
 const CHANGES_PER_SEED = 14;
+/** Fewer seeds may miss a writer by chance. */
+const MIN_SEEDS_FOR_COVERAGE = 12;
+
+/** What the seeds have exercised. Only a quiet success is checked, so a writer that always warns would go untested. */
+class Coverage {
+  seedCount = 0;
+  hasUncovered = false;
+  readonly quietWriters = new Set<string>();
+
+  expectComplete(): void {
+    const names = Object.keys(WRITERS).filter(name => name !== 'promoteOverValue');
+    expect([...this.quietWriters], 'the writers with a quiet success').to.include.members(names);
+    expect(this.hasUncovered, 'a promotion has uncovered the lowest layer').to.equal(true);
+  }
+}
 
 function expectUnchangedOutside(
   change: Change,
@@ -42,7 +57,7 @@ function expectSecretsKept(
   expect(before.unprotected, `the unprotected secrets of ${layer}`).to.include.members(after.unprotected);
 }
 
-async function runSeed(team: Team, changeCount: number): Promise<void> {
+async function runSeed(team: Team, changeCount: number, coverage: Coverage): Promise<void> {
   await team.setUp();
   const observations = new Map<string, Observation>();
   for (const layer of LAYERS) observations.set(layer, await team.observe(layer));
@@ -51,7 +66,10 @@ async function runSeed(team: Team, changeCount: number): Promise<void> {
     // Each layer starts with an import, so that an exact team has outlines in its lower layers.
     const target = step < 2 ? (LAYERS[step] as string) : team.rng.pick(LAYERS);
     const write = step < 2 ? importFile : team.rng.pick([importFile, ...Object.values(WRITERS)]);
+    const { rev } = await team.client.ping();
     const change = await write(team, target, observations.get(target) as Observation);
+    if (change.isQuiet && (await team.client.ping()).rev > rev) coverage.quietWriters.add(write.name);
+    coverage.hasUncovered ||= change.hasUncovered === true;
     for (const [layer, before] of observations) {
       const after = await team.observe(layer);
       observations.set(layer, after);
@@ -65,19 +83,25 @@ async function runSeed(team: Team, changeCount: number): Promise<void> {
     }
     await expectReadersToAgree(team, LAYERS);
   }
+  coverage.seedCount += 1;
 }
 
 describe(
   'all readers and writers together, with layers, schemas, pins and secrets',
   simulated(() => {
     const cluster = TestCluster.forEachTest({ nodes: 1 });
+    const coverage = new Coverage();
+
+    after(() => {
+      if (coverage.seedCount >= MIN_SEEDS_FOR_COVERAGE) coverage.expectComplete();
+    });
 
     for (let seed = FIRST_SEED; seed <= LAST_SEED; seed += 1)
       long.it(
         `seed ${seed}: after a success without a warning, readers agree and no secret is harmed`,
         async () => {
           const team = new Team(cluster, new Rng(seed));
-          await runSeed(team, CHANGES_PER_SEED).catch(error => {
+          await runSeed(team, CHANGES_PER_SEED, coverage).catch(error => {
             error.message += `\n${team.log.join('\n')}\n`;
             throw error;
           });

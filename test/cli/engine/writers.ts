@@ -13,6 +13,8 @@ export interface Change {
   readonly released?: readonly string[];
   /** For an exact layer: the documents that it may now be. */
   readonly expected?: readonly Document[];
+  /** A promotion has shown members of the lowest layer that the canary did not see. */
+  readonly hasUncovered?: boolean;
 }
 
 type Writer = (team: Team, layer: string, before: Observation) => Promise<Change>;
@@ -138,6 +140,19 @@ const promote: Writer = async team => {
   return { isQuiet, named, released: whole(CANARY) };
 };
 
+/** The canary's object replaces a null or a scalar in production, which has hidden the object of the lowest layer. */
+const promoteOverValue: Writer = async (team, layer, before) => {
+  if (!team.isExact) return promote(team, layer, before);
+  const proxies = [{ host: 'squid' }, team.rng.pick([null, 'direct']), { port: 3128 }];
+  await team.change('remove', CANARY, '--prefix');
+  for (const [index, prefix] of LAYERS.entries())
+    await runImport(team, prefix, { proxy: proxies[index] }, []);
+  const change = await promote(team, layer, before);
+  const { proxy } = await renderedDocument(team, [COMMON, PRODUCTION]);
+  const named = [...change.named, ...LAYERS.map(prefix => `${prefix}proxy`)];
+  return { ...change, named, hasUncovered: isObject(proxy) && proxy.host === 'squid' };
+};
+
 /** An import is undone at once. */
 const rollBack: Writer = async (team, layer, before) => {
   const { rev } = await team.client.ping();
@@ -154,4 +169,15 @@ const rotate: Writer = async (team, layer, { document, stored }) => {
   return { isQuiet, named: encrypted.map(([path]) => layer + path), expected: [document] };
 };
 
-export const WRITERS = { importFile, importConcurrently, edit, set, update, move, promote, rollBack, rotate };
+export const WRITERS = {
+  importFile,
+  importConcurrently,
+  edit,
+  set,
+  update,
+  move,
+  promote,
+  promoteOverValue,
+  rollBack,
+  rotate,
+};
