@@ -13,6 +13,10 @@ type Facts =
   | { readonly code: 'more-hidden' }
   /** The key differs from the goal, but is left alone. `path` is its name in the target. */
   | { readonly code: 'skipped'; readonly path: string; readonly reason: SkipReason }
+  // promotion-rules.ts explains these codes.
+  | { readonly code: 'lower-layers-uncovered' }
+  | { readonly code: 'stale-properties' }
+  | { readonly code: 'unlike-source' }
   // secret-rules.ts explains the remaining codes.
   | { readonly code: 'secret-lost'; readonly by: 'import' | 'copy' | 'edit' }
   | { readonly code: 'secret-exposed'; readonly into: string }
@@ -61,6 +65,12 @@ export const PLAN_DESCRIBERS: Describers<PlanFinding> = {
     const remedy = audience === 'cli' ? ' (--include-encrypted changes it)' : '';
     return `${name} is left alone, because it is encrypted${remedy}`;
   },
+  'lower-layers-uncovered': ({ keys }) =>
+    `an object replaces the value of ${listKeys(keys)}, so the members that a lower layer has there will appear, although a canary did not see them; if there is such a layer, remove the unwanted members from it, or override them in the target`,
+  'stale-properties': ({ keys }) =>
+    `the target keeps ${listKeys(keys)}, although as properties the source has replaced that list or name; remove ${keys.length === 1 ? 'this key' : 'these keys'} from the target`,
+  'unlike-source': ({ keys }) =>
+    `the source and the target describe ${listKeys(keys)} differently, so the result is not what a canary saw; check it with raftline export, and import the intended members with --exact`,
   'secret-lost': ({ keys, by }, audience) => {
     const remedy = {
       import: 'to keep stored secrets, import with --keep-secrets',

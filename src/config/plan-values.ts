@@ -7,6 +7,7 @@ import { byCodePoint } from '../wire/key-order.ts';
 import { PathPatterns } from './path-patterns.ts';
 import { findingsOfHidden, type PlanFinding, type SkipReason } from './plan-findings.ts';
 import type { CopyGoal, Plan, Target, ValuesGoal, Version, Write } from './plan-model.ts';
+import { reviewPromotion } from './promotion-rules.ts';
 import { type ResolvedChange, resolveChange } from './resolve-change.ts';
 import { isLeftEncrypted, keepStoredSecrets } from './secret-rules.ts';
 
@@ -43,9 +44,15 @@ export function planValues(target: Target, requested: ValuesGoal): Plan {
   const hidden = resolved.hidden.filter(
     ({ key, hiddenBy }) => wanted.has(key) || current.has(key) || !keptKeys.has(hiddenBy),
   );
+  // A source that replaces the whole target is no layer over it.
+  const mayBeLayer = goal.kind === 'promote' && ![...current.keys()].some(change.removes);
   return {
     ...writesOf(target, goal, resolved, skips.has),
-    findings: [...skips.findings, ...findingsOfHidden(hidden)],
+    findings: [
+      ...skips.findings,
+      ...findingsOfHidden(hidden),
+      ...(mayBeLayer ? reviewPromotion(change, resolved) : []),
+    ],
     hidden,
     kept: kept.filter(key => goal.values.has(key)),
     leased: leased.filter(isWanted),

@@ -22,8 +22,23 @@ const LIST_INDEX = /^\[\d+\]$/;
 
 /** Throws a `DocumentError` if two members of one layer get the same name, as `a.b` and `a: {b: …}` do. */
 export function propertiesOf(document: Member): Property[] {
+  return overrideByName(listProperties(document));
+}
+
+/** The properties that a later layer overrides by name, from another path. */
+export function overriddenProperties(document: Member): Property[] {
+  const all = listProperties(document);
+  const winners = new Map(overrideByName(all).map(({ name, source }) => [name, source]));
+  return all.filter(({ name, source }) => winners.get(name) !== source);
+}
+
+function listProperties(document: Member): Property[] {
   const all: Property[] = [];
   for (const [name, member] of membersOf(document)) addProperties(all, [name], member);
+  return all;
+}
+
+function overrideByName(all: readonly Property[]): Property[] {
   const parsed = all.map(parse);
   const lastById = new Map<string, Property>();
   /** For each name, the last layer that has it as a value, and the last that has its item 0. */

@@ -280,7 +280,8 @@ function orderedMembersOf({ members }: OutlineIndex): Map<string, Map<string, Li
   return membersByDirectory([...members].filter(([, { position }]) => position !== undefined));
 }
 
-function nullsOf(index: OutlineIndex): Set<string> {
+/** The nulls of outlines that no key has replaced. */
+export function nullsOf(index: OutlineIndex): Set<string> {
   const nulls = new Set([...index.members].flatMap(([key, { type }]) => (type === 'null' ? key : [])));
   if (nulls.size > 0)
     for (const key of keysOf(index)) for (const name of [key, ...index.parentsOf(key)]) nulls.delete(name);

@@ -172,6 +172,14 @@ describe(
       await clear();
     }
 
+    function replacesValueByObject(target: Json, source: Json): boolean {
+      return Object.entries(source).some(([name, member]) => {
+        if (!isObject(member) || !Object.hasOwn(target, name)) return false;
+        const old = target[name];
+        return !isObject(old) || replacesValueByObject(old, member);
+      });
+    }
+
     /** Applies random commands to two exact documents, and the same changes to plain objects. */
     async function checkExactChanges(seed: number): Promise<void> {
       const rng = new Rng(seed);
@@ -208,7 +216,9 @@ describe(
           async promote() {
             source = next;
             await importInto('/s/', source, rng, '--prune');
-            expect(await succeed('promote', '/s/', '/p/')).to.equal('');
+            expect(await succeed('promote', '/s/', '/p/')).to.match(
+              replacesValueByObject(target, source) ? /^[^\n]*warning: an object replaces[^\n]*\n$/ : /^$/,
+            );
             return merge(target, source);
           },
           async promoteAllBut() {
@@ -273,7 +283,8 @@ describe(
         revs.push((await client.ping()).rev);
         // Do as the warning says, so that the next command starts from a document without hidden keys.
         for (const [, key] of err.matchAll(/warning: "(.*?)" hides/g)) await client.remove(key as string);
-        if (err.includes('warning')) continue;
+        // The warning of a replaced value concerns only lower layers, and there are none.
+        if (/warning: (?!an object replaces)/.test(err)) continue;
         const document = parseObjects(await exported('/p/')) as Json;
         await expectSeen('/p/', document, defaultsOf(document) as Json, message);
         if (command !== 'rollback') expectLeavesIn(document, file, message);

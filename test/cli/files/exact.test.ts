@@ -276,7 +276,13 @@ describe(
               command === 'import'
                 ? importText('flags: {checkout: new}')
                 : cluster.run('promote', '/s/', '/p/');
-            expect(await result).to.include({ status: 0, err: '' });
+            const { status, err } = await result;
+            expect(status, err).to.equal(0);
+            expect(err).to.match(
+              command === 'import'
+                ? /^$/
+                : /^raftline: promote: warning: an object replaces the value of "\/p\/flags"/,
+            );
             expect(await client.get('/p/flags')).to.include({ value: null, rev: rev + 1 });
             expect((await settingsOf('/p/', { flags: {} })).flags).to.deep.equal({ checkout: 'new' });
           },

@@ -182,6 +182,67 @@ describe('a value that looks like a secret', () => {
   });
 });
 
+describe('the plan of a promotion', () => {
+  const OUTLINE = '.raftline-outline';
+  function findingsAfter(stored: Texts, source: Texts, { prune = false, exclude = [] as string[] } = {}) {
+    const goal: Goal = {
+      kind: 'promote',
+      values: versionsOf(source),
+      selects: () => true,
+      removes: () => prune,
+      exclusion: new PathPatterns(exclude),
+    };
+    return findingsOf(planOf(stored, goal, []));
+  }
+  const proxy = { [OUTLINE]: '{}', [`proxy/${OUTLINE}`]: '{"port":"number"}', 'proxy/port': '3128' };
+  const hosts = { 'hosts[0]': 'a', 'hosts[1]': 'b' };
+
+  for (const [value, stored, source] of [
+    ['an exact null', { [OUTLINE]: '{"proxy":"null"}' }, proxy],
+    [
+      'an exact null, from a source without outlines',
+      { [OUTLINE]: '{"proxy":"null"}' },
+      { 'proxy/port': '1' },
+    ],
+    ['a scalar', { [OUTLINE]: '{"proxy":"string"}', proxy: 'direct' }, proxy],
+    ['a placeholder', { proxy: '{}' }, { 'proxy/port': '1' }],
+  ] as const)
+    it(`finds that lower layers appear when an object replaces ${value}`, () => {
+      expect(findingsAfter(stored, source)).to.deep.equal(['lower-layers-uncovered /p/proxy']);
+    });
+
+  it('finds the tail of a list of properties that the source has shortened', () => {
+    expect(findingsAfter(hosts, { 'hosts[0]': 'x' })).to.deep.equal(['stale-properties /p/hosts[1]']);
+    expect(findingsAfter(hosts, { 'hosts[0]': 'a' })).to.deep.equal(['stale-properties /p/hosts[1]']);
+  });
+
+  it('finds a property that the source overrides from another path', () => {
+    expect(findingsAfter({ 'server/port': '80' }, { 'server.port': '90' })).to.deep.equal([
+      'stale-properties /p/server/port',
+    ]);
+  });
+
+  it('finds a key that has another name in the source', () => {
+    const stored = { [OUTLINE]: '{"api":{"name":"/api","type":"number"}}', api: '1' };
+    expect(findingsAfter(stored, { [OUTLINE]: '{"api":"number"}', api: '2' })).to.deep.equal([
+      'unlike-source /p/api',
+    ]);
+  });
+
+  it('finds nothing if values, types and nulls change, or a list grows', () => {
+    const stored = { ...proxy, ...hosts, [OUTLINE]: '{"mode":"string","user":"null"}', mode: '1' };
+    const source = { [OUTLINE]: '{"mode":"number","proxy":"null","user":"string"}', mode: '2', user: 'ann' };
+    expect(findingsAfter(stored, { ...source, ...hosts, 'hosts[2]': 'c' })).to.deep.equal([]);
+  });
+
+  it('finds nothing in excluded keys, or if the source replaces the whole target', () => {
+    const stored = { [OUTLINE]: '{"proxy":"null"}', ...hosts };
+    const source = { ...proxy, 'hosts[0]': 'x' };
+    expect(findingsAfter(stored, source, { exclude: ['proxy', 'hosts*'] })).to.deep.equal([]);
+    expect(findingsAfter(stored, source, { prune: true })).to.deep.equal([]);
+  });
+});
+
 describe('the plan of an edit', () => {
   const stored = {
     password: { value: SECRET, plain: 'hunter2' },
