@@ -43,9 +43,20 @@ export function merged(lower: Document, upper: Document): Document {
   const result = { ...lower };
   for (const [name, value] of Object.entries(upper)) {
     const earlier = lower[name];
+    // `set` has made `example.com/team` the only member of `example.com`. A file with that name renames its key.
+    if (name.includes('/')) delete result[name.slice(0, name.indexOf('/'))];
     result[name] = isObject(earlier) && isObject(value) ? merged(earlier, value) : value;
   }
   return result;
+}
+
+/** A copy without the members at these paths. */
+export function without(document: Document, paths: readonly string[], above = ''): Document {
+  return Object.fromEntries(
+    Object.entries(document)
+      .filter(([name]) => !paths.includes(above + name))
+      .map(([name, value]) => [name, isObject(value) ? without(value, paths, `${above}${name}/`) : value]),
+  );
 }
 
 /** The members that are not objects with members, by their paths. */

@@ -3,7 +3,7 @@ import { Rng } from '../../../sim/core/rng.ts';
 import { long } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
-import { leavesOf, overlaps, secretPathsOf } from './documents.ts';
+import { leavesOf, overlaps, secretPathsOf, without } from './documents.ts';
 import { expectReadersToAgree } from './readers.ts';
 import { LAYERS, type Observation, Team } from './team.ts';
 import { type Change, WRITERS } from './writers.ts';
@@ -25,6 +25,15 @@ class Coverage {
     expect([...this.quietWriters], 'the writers with a quiet success').to.include.members(names);
     expect(this.hasUncovered, 'a promotion has uncovered the lowest layer').to.equal(true);
   }
+}
+
+/** `set` can store a key below a value. That key appears when the value is replaced, although nobody has changed it. */
+function withoutFormerlyHidden(before: Observation, after: Observation): Observation {
+  const visible = leavesOf(before.document);
+  const hidden = [...before.stored]
+    .filter(([path, text]) => !visible.has(path) && after.stored.get(path) === text)
+    .map(([path]) => path);
+  return { ...after, document: without(after.document, hidden) };
 }
 
 function expectUnchangedOutside(
@@ -71,9 +80,10 @@ async function runSeed(team: Team, changeCount: number, coverage: Coverage): Pro
     if (change.isQuiet && (await team.client.ping()).rev > rev) coverage.quietWriters.add(write.name);
     coverage.hasUncovered ||= change.hasUncovered === true;
     for (const [layer, before] of observations) {
-      const after = await team.observe(layer);
-      observations.set(layer, after);
+      const observed = await team.observe(layer);
+      observations.set(layer, observed);
       if (!change.isQuiet) continue;
+      const after = withoutFormerlyHidden(before, observed);
       expectUnchangedOutside(change, layer, before, after);
       expectSecretsKept(change, layer, before, after);
       if (layer === target && change.expected && before.stored.has('.raftline-outline'))
@@ -102,7 +112,7 @@ describe(
         async () => {
           const team = new Team(cluster, new Rng(seed));
           await runSeed(team, CHANGES_PER_SEED, coverage).catch(error => {
-            error.message += `\n${team.log.join('\n')}\n`;
+            error.stack += `\n${team.log.join('\n')}\n`;
             throw error;
           });
         },

@@ -68,7 +68,7 @@ const importConcurrently: Writer = async (team, layer, before) => {
   };
 };
 
-const edit: Writer = async (team, layer, { document }) => {
+const edit: Writer = async (team, layer, { document, stored }) => {
   const { rng } = team;
   const { db, ...withoutDb } = document;
   const { password, ...publicDb } = isObject(db) ? db : {};
@@ -87,7 +87,11 @@ const edit: Writer = async (team, layer, { document }) => {
     '--identity',
     team.identity,
   );
-  return { isQuiet, named: differences(layer, document, edited), expected: [edited] };
+  // This editor also changes the spelling of a number such as 3.10.
+  const respelled = [...leavesOf(document)].flatMap(([path, value]) =>
+    typeof value === 'number' && String(value) !== stored.get(path) ? layer + path : [],
+  );
+  return { isQuiet, named: [...differences(layer, document, edited), ...respelled], expected: [edited] };
 };
 
 const set: Writer = async (team, layer) => {
