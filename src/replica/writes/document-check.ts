@@ -34,7 +34,8 @@ export function* checkDocuments(
     const { lastIndex } = lookahead;
     const effect = effectOf(events, policies);
     if (effect.keys.length === 0) return { effect, violation: undefined, isFinal: true };
-    // Writes that overtook this one did not touch its documents, so if its effect is unchanged, so is the result.
+    // Entries that overtook this write can change its documents only by ending leases. That makes no valid write invalid,
+    // unless the write now does something else, such as create a key that it would have overwritten.
     if (previous !== undefined && haveSameEffect(effect, previous.effect))
       return { ...previous, isFinal: true };
     const change = { before: keyViewOf(before), after: keyViewOf(after), keys: effect.keys };
@@ -65,7 +66,8 @@ function effectOf(events: readonly KeyEvent[], policies: readonly Policy[]): Eff
 function haveSameEffect(first: Effect, second: Effect): boolean {
   const isSameEvent = ({ key, entry }: KeyEvent, other: KeyEvent | undefined) => {
     const isLeasedAlike = (entry?.lease === undefined) === (other?.entry?.lease === undefined);
-    return key === other?.key && entry?.value === other.entry?.value && isLeasedAlike;
+    const isCreatedAlike = (entry?.version === 1) === (other?.entry?.version === 1);
+    return key === other?.key && entry?.value === other.entry?.value && isLeasedAlike && isCreatedAlike;
   };
   return (
     first.keys.length === second.keys.length &&

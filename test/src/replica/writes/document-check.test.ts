@@ -1,0 +1,34 @@
+import { expect } from 'chai';
+import type { Proposal } from '../../../../src/raft/log.ts';
+import { checkDocuments } from '../../../../src/replica/writes/document-check.ts';
+import { Lookahead } from '../../../../src/replica/writes/lookahead.ts';
+import { addedViolations } from '../../../../src/schema/document-validation.ts';
+import type { Command } from '../../../../src/state/command-levels.ts';
+import { runToCompletion } from '../../../../src/state/work.ts';
+import { FakeNode } from '../fake-node.ts';
+
+describe('checking the documents of a write while other entries are proposed', () => {
+  it('a write is checked again if a revocation has removed the key that it would have overwritten', () => {
+    const node = new FakeNode();
+    node.apply({ op: 'grant', ttl: 60, lease: 1, at: 0 });
+    for (const name of ['a', 'b']) node.apply({ op: 'set', key: `/p/${name}`, value: 'x' });
+    node.apply({ op: 'set', key: '/p/c', value: 'x', lease: 1 });
+    node.apply({ op: 'set-policy', prefix: '/p/', schema: '{"maxProperties":2}' });
+    const lookahead = new Lookahead(node.context);
+    const batch: Proposal[] = [];
+    lookahead.startBatch(batch);
+    const write = { op: 'set', key: '/p/c', value: 'y', ttl: 60, at: 0 } as Command;
+    const verdict = (check: typeof addedViolations) =>
+      runToCompletion(checkDocuments(lookahead, write, node.store.policies.schemasOf('/p/c'), check));
+    expect(verdict(addedViolations), 'without a revocation').to.equal(undefined);
+
+    const revokeMeanwhile: typeof addedViolations = (...args) => {
+      if (batch.length === 0) {
+        batch.push({ command: { op: 'revoke', lease: 1 } } as Proposal);
+        lookahead.onProposed();
+      }
+      return addedViolations(...args);
+    };
+    expect(verdict(revokeMeanwhile)).to.include({ rule: 'maxProperties' });
+  });
+});
