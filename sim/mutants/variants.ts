@@ -50,6 +50,16 @@ export function makeVariant(root: string, directories: readonly string[], patche
   return tree;
 }
 
+/** The compiled modules that export the members of a `Build` (world/builds.ts). The web page bundles them too. */
+export const BUILD_MODULES: readonly string[] = [
+  'src/disk/journal-open.js',
+  'src/node/raft-node.js',
+  'src/state/image.js',
+  'src/state/store.js',
+  'src/wire/ops.js',
+  'stages/8-membership/raft.js',
+];
+
 /** Turns this version into a "next" one, with a new operation `put` that needs a new feature level. */
 export const NEXT_VERSION_PATCHES: readonly Patch[] = [
   {

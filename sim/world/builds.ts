@@ -8,7 +8,7 @@ import { ImageReader, serializeStore } from '../../src/state/image.ts';
 import { Store } from '../../src/state/store.ts';
 import { isMutating, OPS } from '../../src/wire/ops.ts';
 import { Raft } from '../../stages/8-membership/raft.ts';
-import { DIST_DIR, makeVariant, NEXT_VERSION_PATCHES } from '../mutants/variants.ts';
+import { BUILD_MODULES, DIST_DIR, makeVariant, NEXT_VERSION_PATCHES } from '../mutants/variants.ts';
 
 /** One version of the production code, as a simulated node runs it. */
 export interface Build {
@@ -45,14 +45,7 @@ function loadNextBuild(root: string): Build {
   try {
     const tree = makeVariant(root, ['src', 'stages'], NEXT_VERSION_PATCHES);
     const requireFromTree = createRequire(join(tree, 'src'));
-    return {
-      ...requireFromTree('./src/disk/journal-open.js'),
-      ...requireFromTree('./src/node/raft-node.js'),
-      ...requireFromTree('./src/state/image.js'),
-      ...requireFromTree('./src/state/store.js'),
-      ...requireFromTree('./src/wire/ops.js'),
-      ...requireFromTree('./stages/8-membership/raft.js'),
-    } as Build;
+    return Object.assign({}, ...BUILD_MODULES.map(path => requireFromTree(`./${path}`)));
   } finally {
     rmSync(root, { recursive: true, force: true });
   }

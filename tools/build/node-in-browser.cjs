@@ -79,6 +79,8 @@ module.exports = {
   'node:child_process': { spawn: missing },
   'node:crypto': {
     createHash: () => new Hash(),
+    /** @type {(algorithm: 'sha256', data: Uint8Array, encoding: BufferEncoding) => string} */
+    hash: (_, data, encoding) => new Hash().update(data).digest(encoding),
     randomBytes: (/** @type {number} */ count) => Buffer.from(crypto.getRandomValues(new Uint8Array(count))),
   },
   'node:dns': {},

@@ -40,12 +40,13 @@ async function bundleSimulator(root, { dist, replay, outfile }, temporary) {
   const variants = await import(pathToFileURL(join(dist, 'sim', 'mutants', 'variants.js')).href);
   const next = variants.makeVariant(temporary, ['src', 'stages'], variants.NEXT_VERSION_PATCHES);
   /** @param {string} tree @param {string} name */
-  const importBuild = (tree, name) => `
-    import { openLocked as ${name}1 } from ${JSON.stringify(join(tree, 'src/disk/journal-open.js'))};
-    import { RaftNode as ${name}2 } from ${JSON.stringify(join(tree, 'src/node/raft-node.js'))};
-    import { isMutating as ${name}3, OPS as ${name}4 } from ${JSON.stringify(join(tree, 'src/wire/ops.js'))};
-    import { Raft as ${name}5 } from ${JSON.stringify(join(tree, 'stages/8-membership/raft.js'))};
-    const ${name} = { openLocked: ${name}1, RaftNode: ${name}2, isMutating: ${name}3, OPS: ${name}4, Raft: ${name}5 };`;
+  const importBuild = (tree, name) => {
+    const imports = variants.BUILD_MODULES.map(
+      (path, index) => `import * as ${name}${index} from ${JSON.stringify(join(tree, path))};`,
+    );
+    const members = variants.BUILD_MODULES.map((_, index) => `...${name}${index}`);
+    return `${imports.join('\n')}\nconst ${name} = { ${members.join(', ')} };\n`;
+  };
   const builds = `${importBuild(dist, 'own')}${importBuild(next, 'later')}
     export const CURRENT_BUILD = own;
     export const nextBuild = () => later;`;
