@@ -17,8 +17,7 @@ if (process.pid === 1)
     });
 
 const args = process.argv.slice(2);
-// A node would keep the bundle of the client commands in memory for as long as it runs.
-void (args[0] === 'serve' ? import('./commands.ts') : import('./client.ts'))
+void (args[0] === 'serve' ? import('./serve.ts') : import('./client.ts'))
   .then(({ run }) => run(args))
   .then(status => {
     process.exitCode = status;

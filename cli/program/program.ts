@@ -39,17 +39,7 @@ export function isClientCommand(args: readonly string[]): boolean {
 
 /** Runs the program with its arguments, and resolves with its exit status. */
 export async function runProgram(args: readonly string[], loaders: CommandLoaders): Promise<number> {
-  if (!areUtf8(args)) {
-    printError('an argument is not valid UTF-8, which all arguments must be');
-    return 2;
-  }
-  const mangledArg = findGitBashMangledArg(args);
-  if (mangledArg !== undefined) {
-    printError(
-      `Git Bash converted an argument that starts with / into ${quoteIfNeeded(mangledArg)}: run export MSYS_NO_PATHCONV=1, and try again`,
-    );
-    return 2;
-  }
+  if (!checkArguments(args)) return 2;
   const { name, rest } = splitCommandName(args);
   if (name === undefined) {
     if (rest.includes('--version') || rest[0] === '-v') return printAndSucceed(VERSION);
@@ -72,6 +62,27 @@ export async function runProgram(args: readonly string[], loaders: CommandLoader
   if (name === 'version') return printAndSucceed(VERSION);
   const command = await loadCommand(name, loaders);
   return command === undefined ? reportUnknownCommand(name, loaders) : runCommand(command, rest);
+}
+
+/** Runs one command, whose name is the first argument. A bundle that uses only this does not contain the other commands. */
+export async function runSingleCommand(command: Command, args: readonly string[]): Promise<number> {
+  return checkArguments(args) ? runCommand(command, args.slice(1)) : 2;
+}
+
+/** Prints an error and returns false if the arguments were damaged on their way to this process. */
+function checkArguments(args: readonly string[]): boolean {
+  if (!areUtf8(args)) {
+    printError('an argument is not valid UTF-8, which all arguments must be');
+    return false;
+  }
+  const mangledArg = findGitBashMangledArg(args);
+  if (mangledArg !== undefined) {
+    printError(
+      `Git Bash converted an argument that starts with / into ${quoteIfNeeded(mangledArg)}: run export MSYS_NO_PATHCONV=1, and try again`,
+    );
+    return false;
+  }
+  return true;
 }
 
 function isConnectionFlag(arg: string): boolean {

@@ -162,7 +162,7 @@ long.describe('the package', function () {
     const expected =
       /^(package\.json|LICENSE|[A-Z]+\.md|docs\/.+\.(md|webp)|examples\/.+|stages\/[^/]+\/README\.md|proto\/.*\.proto)$/;
     const builtPattern =
-      /^dist\/((client|src\/(collections|config|document|files|memory|ports|schema|text|tuning|wire))\/.*\.(js|js\.map|cjs|d\.c?ts)|(raftline|client|program)\.cjs(\.map)?|raftline\.1)$/;
+      /^dist\/((client|src\/(collections|config|document|files|memory|ports|schema|text|tuning|wire))\/.*\.(js|js\.map|cjs|d\.c?ts)|(raftline|client|serve|program)\.cjs(\.map)?|raftline\.1)$/;
     const page = /^dist\/(page|console)\/.*\.(js|js\.map|html|css|txt|json)$/;
     const others = files.filter(file => ![expected, builtPattern, page].some(pattern => pattern.test(file)));
     expect(others).to.deep.equal([]);

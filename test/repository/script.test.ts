@@ -81,7 +81,14 @@ long.describe('tools/build/raftline.mjs', function () {
     }
     symlinkSync(join(root, 'node_modules'), join(project, 'node_modules'));
     write('cli/program/npm.ts', readFileSync(join(root, 'cli/program/npm.ts'), 'utf8'));
-    for (const entry of ['bin/raftline', 'bin/client', 'bin/commands', 'client/client', 'client/testing']) {
+    for (const entry of [
+      'bin/raftline',
+      'bin/client',
+      'bin/serve',
+      'bin/commands',
+      'client/client',
+      'client/testing',
+    ]) {
       write(`${entry}.ts`, 'export const built: string = process.argv[1] ?? "";\n');
     }
   });

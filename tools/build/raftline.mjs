@@ -58,13 +58,14 @@ const EVERYTHING = {
   stamp: at('dist', '.built'),
 };
 /**
- * Bundles by entry point. The CLI is split into its entry, the commands that only send requests, and the rest. The library is
- * bundled for a `require` that cannot load ES modules, as in Jest.
+ * Bundles by entry point. The CLI is split into its entry, the commands that only send requests, the server, and the rest. The
+ * library is bundled for a `require` that cannot load ES modules, as in Jest.
  * @type {Record<string, string>}
  */
 const bundles = {
   'bin/raftline.js': 'raftline.cjs',
   'bin/client.js': 'client.cjs',
+  'bin/serve.js': 'serve.cjs',
   'bin/commands.js': 'program.cjs',
   'client/client.js': 'client/client.cjs',
   'client/testing.js': 'client/testing.cjs',

@@ -1,0 +1,9 @@
+import { serve } from '../cli/nodes/serve.ts';
+import { runSingleCommand } from '../cli/program/program.ts';
+import { printLibraryWarnings } from '../cli/program/warnings.ts';
+
+/** Runs `raftline serve`. V8 keeps the text of a bundle on the heap, so a node has one without the other commands. */
+export function run(args: readonly string[]): Promise<number> {
+  printLibraryWarnings();
+  return runSingleCommand(serve, args);
+}
