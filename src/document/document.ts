@@ -126,14 +126,17 @@ export class Document {
 
   /** Adds a key that has the prefix, or is its `rootKeyOf`. An outline adds its object, and the nulls in that. */
   add(key: string, text: string): void {
-    const { root } = this;
     const directory = directoryOutlinedBy(key);
     const outline = directory === undefined ? undefined : this.#outlines(directory);
     if (directory !== undefined && outline !== undefined) {
       if (!this.addObject(directory)) return;
       for (const [path, { type }] of outline) if (type === 'null') this.nodeAt(directory + path);
-    } else if (key !== root.key || key.startsWith(this.#prefix) || canBeDocument(text, root.shape))
-      this.nodeAt(key).text = text;
+    } else if (this.wouldInclude(key, text)) this.nodeAt(key).text = text;
+  }
+
+  /** False only for a value of `/app` that is unrelated to the document of `/app/`. */
+  wouldInclude(key: string, text: string): boolean {
+    return key !== this.root.key || key.startsWith(this.#prefix) || canBeDocument(text, this.root.shape);
   }
 
   /** Adds the object of a directory with an outline. Returns false for one such as `/app/web_` in `/app/`, which is none. */

@@ -18,7 +18,7 @@ const MAX_BOUNDS = 32;
  * integer is tested for each range between those numbers.
  */
 export function* invalidIntegers(schema: KeyRules, key: string): Validation<InvalidIntegers[]> {
-  const subschemas = closureOf(yield* schema.subschemasOf(key), inPlaceSubschemasOf).map(
+  const subschemas = closureOf(yield* schema.subschemasOfCounter(key), inPlaceSubschemasOf).map(
     ({ source }) => source,
   );
   const constants = subschemas.flatMap(subschema => [

@@ -75,7 +75,7 @@ export class LegacySchema implements KeyRules {
     return undefined;
   }
 
-  *subschemasOf(key: string): Validation<Subschema[]> {
+  *subschemasOfCounter(key: string): Validation<Subschema[]> {
     const subschemas: Subschema[] = [];
     for (const target of this.#targetsOf(key, ''))
       if ('source' in target) subschemas.push(yield* subschemaOf(target));

@@ -1,6 +1,5 @@
 import { Document } from '../document/document.ts';
 import { directoryOutlinedBy, NO_OUTLINES, type OutlineLookup, parseOutline } from '../document/outline.ts';
-import { pathOf, shapeAt } from '../document/paths.ts';
 import { allowsType } from '../document/shape.ts';
 import { escapeInvisible, truncateText } from '../wire/text.ts';
 import { Assertions } from './assertions.ts';
@@ -31,8 +30,8 @@ export interface KeyRules {
   readonly meter: Meter;
   /** The first rule that a key breaks on its own. */
   checkKey(key: string, text: string, outlines?: OutlineLookup): Validation<BrokenKeyRule | undefined>;
-  /** The subschemas that every valid value of a key meets. */
-  subschemasOf(key: string): Validation<Subschema[]>;
+  /** The subschemas that every valid integer at a key meets. */
+  subschemasOfCounter(key: string): Validation<Subschema[]>;
 }
 
 /** What a policy says about its schema. */
@@ -90,8 +89,10 @@ export class StandardSchema implements KeyRules {
     return finding && { ...(outline && { key: finding.node.key }), ...brokenRuleOf(finding) };
   }
 
-  *subschemasOf(key: string): Validation<Subschema[]> {
-    const { subschemas } = shapeAt(pathOf(this.prefix, key), this.shape) as SchemaShape;
+  *subschemasOfCounter(key: string): Validation<Subschema[]> {
+    const document = new Document(this.prefix, this.shape);
+    if (!document.wouldInclude(key, '0')) return [];
+    const { subschemas } = document.nodeAt(key).shape as SchemaShape;
     yield this.meter.take();
     return subschemas;
   }

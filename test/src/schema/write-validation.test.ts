@@ -193,6 +193,25 @@ describe('the validation of one key', function () {
     ]);
   });
 
+  const invalidSums = (schemaPolicy: typeof policy, key: string) =>
+    runToCompletion(findViolations(() => [schemaPolicy], { op: 'add', key, by: 1 })).map(
+      ({ from, to, rule }) => [from, to, rule],
+    );
+
+  for (const prefix of ['/p', '/p/'])
+    it(`checks the sum of an add to /p against the top level of the schema of ${prefix}`, () => {
+      const counter = policyWith({ type: 'integer', minimum: 0, maximum: 5 }, true, prefix);
+      expect(invalidSums(counter, '/p')).to.deep.equal([
+        [Number.MIN_SAFE_INTEGER, -1, 'minimum'],
+        [6, Number.MAX_SAFE_INTEGER, 'maximum'],
+      ]);
+    });
+
+  it('allows an add to /p, which is no part of the object at /p/', () => {
+    const strings = policyWith({ maxLength: 3, additionalProperties: { type: 'string', maxLength: 3 } });
+    expect(invalidSums(strings, '/p')).to.deep.equal([]);
+  });
+
   const txn = (then: object[], otherwise: object[] = []) => ({ op: 'txn', then, else: otherwise });
   const violationsOf = (write: object, schemaPolicy = policy) =>
     runToCompletion(findViolations(() => [schemaPolicy, schemaPolicy], write as WriteRequest));
