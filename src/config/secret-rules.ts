@@ -45,6 +45,8 @@ const RULES: readonly Rule[] = [
 
 /** A shorter secret may be part of another value by chance. */
 const MIN_SEARCHED_CHARS = 6;
+/** Switches and small numbers, which unrelated settings often share. A pattern such as `db/*` encrypts them too. */
+const COMMON_TEXT = /^(?:true|false|yes|no|on|off|-?\d{1,2})$/i;
 
 export function reviewSecrets(target: Target, goal: Goal, planned: readonly Write[]): PlanFinding[] {
   const { policies, entries: stored, base, canonicalKey } = target;
@@ -82,8 +84,9 @@ function* lostSecrets({ goal, policies, writes, keyOf }: Change): Iterable<PlanF
 }
 
 /**
- * The text of a decrypted secret appears in a plain value. If the secret has also left its place, it was renamed, and
- * the plan is refused. A copy may be a coincidence, as with the password `postgres`, so it causes only a warning.
+ * The text of a decrypted secret appears in a plain value. If the secret has also left its place for no other encrypted
+ * one, it was renamed, and the plan is refused. A copy may be a coincidence, as with the password `postgres`, and so may
+ * a common text such as `true`. These cause only a warning.
  */
 function* exposedSecrets({ goal, policies, stored, writes, keyOf }: Change): Iterable<PlanFinding> {
   if (goal.kind !== 'edit') return;
@@ -105,14 +108,22 @@ function* exposedSecrets({ goal, policies, stored, writes, keyOf }: Change): Ite
   );
   const newLeaves = writes.flatMap(({ key, after }) => plainLeavesOf(policies, key, after?.value));
   const newKeys = new Set(newLeaves.map(({ key }) => key));
+  const oldSecrets = new Map(secrets.map(({ key, text }) => [key, text]));
+  const newSecretTexts = new Set(
+    writes
+      .flatMap(({ key, after }) => secretLeavesOf(key, after?.value))
+      .flatMap(({ key, text }) => (oldSecrets.get(key) === text ? [] : text)),
+  );
   for (const { key, text, hasLeft } of secrets) {
     const known = new Set(oldLeaves.flatMap(leaf => (reveals(leaf.text, text) ? leaf.key : [])));
     const added = newLeaves.filter(leaf => reveals(leaf.text, text) && !known.has(leaf.key));
     // A plain value that already had this text may be renamed, as with a section whose user and password are equal.
     if (added.length <= [...known].filter(name => !newKeys.has(name)).length) continue;
+    const isRenamed = hasLeft && !newSecretTexts.has(text) && !COMMON_TEXT.test(text);
     for (const { key: into } of added) {
-      if (hasLeft) yield { code: 'secret-exposed', keys: [key], into };
-      else if (text.length >= MIN_SEARCHED_CHARS) yield { code: 'secret-copied', keys: [key], into };
+      if (isRenamed) yield { code: 'secret-exposed', keys: [key], into };
+      else if (hasLeft || text.length >= MIN_SEARCHED_CHARS)
+        yield { code: 'secret-copied', keys: [key], into };
     }
   }
 }

@@ -295,6 +295,21 @@ describe('the plan of an edit', () => {
     ]);
   });
 
+  it('only warns of a copy of a secret that gets another encrypted name', () => {
+    const changes = { password: undefined, 'mail/password': 'hunter2', host: 'hunter2.example.com' };
+    expect(findingsAfter(changes)).to.deep.equal(['secret-copied /p/password']);
+  });
+
+  it('only warns if a new plain value equals a removed secret that is a switch or a small number', () => {
+    for (const text of ['true', '5']) {
+      const goal: Goal = { kind: 'edit', values: versionsOf({ debug: text }), removes: () => true };
+      expect(findingsOf(planOf({ account: { value: SECRET, plain: text } }, goal))).to.deep.equal([
+        'secret-lost /p/account',
+        'secret-copied /p/account',
+      ]);
+    }
+  });
+
   it('finds nothing if a secret changes, or gets another encrypted name', () => {
     expect(
       findingsAfter({ password: undefined, 'mail/password': 'hunter2', db: '{"password":"new"}' }),
