@@ -152,6 +152,10 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
     return this.#cluster.level;
   }
 
+  get isUnreachable(): boolean {
+    return this.#addresses.isExhausted && !this.#link?.isOpen;
+  }
+
   get clusterReplaced(): AbortSignal {
     return this.#cluster.clusterReplaced;
   }

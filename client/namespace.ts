@@ -60,6 +60,10 @@ export class Namespace implements ClientContext {
     return this.#parent.clusterLevel;
   }
 
+  get isUnreachable(): boolean {
+    return this.#parent.isUnreachable;
+  }
+
   get clusterReplaced(): AbortSignal {
     return this.#parent.clusterReplaced;
   }

@@ -92,6 +92,10 @@ export class RootContext implements ClientContext {
     return this.#exchange.clusterLevel;
   }
 
+  get isUnreachable(): boolean {
+    return this.#exchange.isUnreachable;
+  }
+
   get clusterReplaced(): AbortSignal {
     return this.#exchange.clusterReplaced;
   }

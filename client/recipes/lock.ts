@@ -122,10 +122,10 @@ export async function elect(
  * Waits until this client is first in the queue. If the wait ends earlier, the error names the holder.
  *
  * `wait` limits the wait for a holder, not for the network. If no holder is known by then, the lock may be free, so the
- * attempt gets one more request timeout to find out.
+ * attempt gets one more request timeout to find out, unless every node has already proved unreachable.
  */
 async function waitForTurn(
-  { awakeClock, timeout }: ClientContext,
+  context: ClientContext,
   queue: LockQueue,
   subject: string,
   value: string,
@@ -133,13 +133,14 @@ async function waitForTurn(
 ): Promise<QueueEntry> {
   if (wait !== undefined && !(wait >= 0))
     throw localError('BAD_REQUEST', `"wait" must be a non-negative number of seconds`, { op: 'lock' });
+  const { awakeClock, timeout } = context;
   const waitController = new AbortController();
   let holder: string | undefined;
   let isWaitOver = wait === 0;
   const onWaitOver = () => {
     isWaitOver = true;
-    if (holder === undefined) timer = awakeClock.after(timeout, () => waitController.abort());
-    else waitController.abort();
+    if (holder !== undefined || context.isUnreachable) waitController.abort();
+    else timer = awakeClock.after(timeout, () => waitController.abort());
   };
   let timer = wait ? awakeClock.after(wait * 1_000, onWaitOver) : undefined;
   const onWait = (first: Leader) => {

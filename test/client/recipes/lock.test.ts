@@ -167,6 +167,14 @@ describe(
       expect(now() - startedAt).to.be.at.most(1_000 + DEFAULT_REQUEST_TIMEOUT_MS + 1);
     });
 
+    it('a limited wait for a lock ends on time if every node refuses the connection', async () => {
+      await Promise.all(cluster.ids.map(id => cluster.stop(id)));
+      const startedAt = now();
+      const error = await failureOf<ClientError>(cluster.client().lock('refused', { wait: 1 }));
+      expect(error.failure).to.include({ code: 'TIMEOUT', definite: true, holder: undefined });
+      expect(now() - startedAt).to.be.within(1_000, 1_001);
+    });
+
     it('locks whose names share a prefix are independent', async () => {
       const client = cluster.client();
       const locks = await Promise.all(['a', 'a/b', 'a/b/c', 'ab'].map(name => client.lock(name)));

@@ -72,6 +72,7 @@ export class ScriptedContext implements ClientContext {
   readonly timeout = 5_000;
   failFast = false;
   clusterLevel = 8;
+  isUnreachable = false;
   identity = { addresses: ['127.0.0.1:7001'], user: '', cluster: 'first' };
   readonly pending: PendingRequest[] = [];
   readonly streams: ScriptedStream[] = [];
