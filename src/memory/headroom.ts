@@ -6,6 +6,7 @@
 import { MAX_BYTES_PER_PARSED_CHARACTER } from '../document/parse-value.ts';
 import { FULL_MEMORY_RATIO, LARGE_LIMITS, LIMITS } from '../wire/limits.ts';
 import type { Account, AccountName, Ledger } from './ledger.ts';
+import { PausedValidations } from './paused-validations.ts';
 import { PendingGrowth } from './pending-growth.ts';
 
 /** The fraction of the heap that the state may use at its peak: during snapshots and the removal of all keys. */
@@ -63,6 +64,7 @@ export class Headroom {
   /** Stops observing the heap. */
   readonly stop: () => void;
   readonly pending = new PendingGrowth();
+  readonly validations = new PausedValidations(() => this.maxValidations);
   readonly #ledger: Ledger;
   readonly #capacityBytes: number;
   readonly #ceilingRatio: number;
@@ -254,6 +256,7 @@ export class Headroom {
    * which the accounts do not show yet. A measurement would mistake it for memory of the runtime.
    */
   update(now: number, isBuildingStore = false): void {
+    this.validations.expire(now);
     this.#isBuildingStore = isBuildingStore;
     if (isBuildingStore) return;
     this.#expireScratch(now);

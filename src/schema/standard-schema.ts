@@ -123,11 +123,13 @@ export class StandardSchema implements KeyRules {
     newList: () => List,
   ): Validation<Evaluated<List>> {
     const findings = newList();
-    const first = this.#newEvaluation(subject, 'shape');
-    yield* first.run(this.#root, root, findings);
-    if (findings.length === 0 || !first.hasAmbiguousText) return { findings, reading: 'shape' };
+    // One variable for both, so that the values that the first has parsed are garbage while the second runs.
+    let evaluation = this.#newEvaluation(subject, 'shape');
+    yield* evaluation.run(this.#root, root, findings);
+    if (findings.length === 0 || !evaluation.hasAmbiguousText) return { findings, reading: 'shape' };
     const others = newList();
-    yield* this.#newEvaluation(subject, 'rule').run(this.#root, root, others);
+    evaluation = this.#newEvaluation(subject, 'rule');
+    yield* evaluation.run(this.#root, root, others);
     return others.length < findings.length
       ? { findings: others, reading: 'rule' }
       : { findings, reading: 'shape' };

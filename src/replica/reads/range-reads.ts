@@ -43,8 +43,11 @@ export class RangeReads {
       readRangeInSteps(store, request, responder.login, origin?.maxReplyBytes);
     const liveStore = this.#context.store;
     // Most ranges finish in one step on the live store. Longer ones restart on a copy.
-    const { done, value } = readFrom(liveStore).next();
-    if (done === true) return value;
+    const parsesValues = request.op === 'validate';
+    if (!parsesValues || this.#context.memory.validations.hasRoom) {
+      const { done, value } = readFrom(liveStore).next();
+      if (done === true) return value;
+    }
     if (this.#queue.length >= MAX_QUEUED_READS) {
       const message = `${MAX_QUEUED_READS} long range reads are already queued at this node; retry later`;
       return failed(failure('BUSY', message));
@@ -53,20 +56,29 @@ export class RangeReads {
     const isCurrent = latestCopy?.rev === liveStore.rev && latestCopy.access === liveStore.access;
     const store = isCurrent ? latestCopy : new Store(liveStore);
     origin?.onLongRead?.();
-    const parsesValues = request.op === 'validate';
     this.#queue.push({ store, work: readFrom(store), responder, parsesValues, hasStarted: false });
-    if (!this.#isServing) this.#context.scheduler.runSoon('longReads', this.#serveQueue());
-    this.#isServing = true;
+    this.#startServing();
     return undefined;
   }
 
+  readonly #startServing = (): void => {
+    if (!this.#isServing) this.#context.scheduler.runSoon('longReads', this.#serveQueue());
+    this.#isServing = true;
+  };
+
   *#serveQueue(): Work<void> {
-    const { clock } = this.#context;
+    const { clock, memory } = this.#context;
     let now = clock.now();
     for (let read = this.#queue[0]; read !== undefined; read = this.#queue[0]) {
+      if (read.parsesValues && !read.hasStarted && !memory.validations.mayStartRead) {
+        memory.validations.onceEnded(this.#startServing);
+        break;
+      }
       this.#turnStartedAt ??= now;
       const step = isAwaited(read, now) ? read.work.next() : undefined;
+      const isFirstStep = !read.hasStarted;
       read.hasStarted = true;
+      if (isFirstStep) this.#countValidations();
       now = clock.now();
       if (step?.done === true) this.#queue.shift();
       if (
@@ -96,6 +108,12 @@ export class RangeReads {
     const rest = this.#queue.filter(read => isAwaited(read, now));
     const others = rest.filter(read => clientOf(read) !== client);
     this.#queue = others.concat(rest.filter(read => clientOf(read) === client));
+    this.#countValidations();
+  }
+
+  #countValidations(): void {
+    const started = this.#queue.filter(({ parsesValues, hasStarted }) => parsesValues && hasStarted);
+    this.#context.memory.validations.setReadCount(started.length);
   }
 
   shutDown(): void {

@@ -78,30 +78,43 @@ export class SchemaGate implements Gate {
   /** Runs the validation of a write for the rest of the time slice. */
   #resume(write: PendingWrite, schemas: readonly Policy[]): Verdict {
     const { request } = write;
-    const { store, state, scheduler, scheduleReadyCycle } = this.#context;
+    const { store, state, memory, scheduler, scheduleReadyCycle } = this.#context;
     const { policies } = store;
     const { term } = state;
     const verdictCount = schemas.reduce((sum, schema) => sum + (this.#verdictCounts.get(schema) ?? 0), 0);
     const known = this.#unfinished.get(request);
     const isCurrent =
       known?.policies === policies && known.term === term && known.verdictCount === verdictCount;
-    const steps = isCurrent ? known.steps : this.#start(write, schemas);
     // An outdated validation must not keep its copy of the store while the new one makes its own.
-    if (known !== undefined && !isCurrent) known.steps.return(DEFER);
+    if (known !== undefined && !isCurrent) {
+      known.steps.return(DEFER);
+      this.#forget(request);
+    }
+    if (!isCurrent && !memory.validations.mayStartWrite) {
+      memory.validations.onceEnded(scheduleReadyCycle);
+      return DEFER;
+    }
+    const steps = isCurrent ? known.steps : this.#start(write, schemas);
     this.#slice ??= scheduler.startSlice('validation', 1 / this.#sliceCount);
     let step = steps.next();
     while (!step.done && step.value !== AWAITS_ENTRY && !this.#slice.isOver()) step = steps.next();
     if (step.done) {
-      if (known !== undefined) this.#unfinished.delete(request);
+      if (isCurrent) this.#forget(request);
       return step.value;
     }
     this.#unfinished.set(request, { steps, policies, term, verdictCount });
+    memory.validations.pauseWrite(request);
     // A dry run blocks all later writes, since it might otherwise never catch up with the log.
     if (step.value === AWAITS_ENTRY) return WAIT; // the lookahead schedules the next cycle
     this.#usedSlices += 1;
     this.#slice = undefined;
     scheduleReadyCycle();
     return step.value === IN_DRY_RUN ? WAIT : DEFER;
+  }
+
+  #forget(request: WriteRequest): void {
+    this.#unfinished.delete(request);
+    this.#context.memory.validations.endWrite(request);
   }
 
   #start(write: PendingWrite, schemas: readonly Policy[]): Work<Verdict> {
