@@ -97,6 +97,23 @@ long.describe('a large prefix on a small heap', function () {
     for (const reply of replies) expect(reply).to.deep.include({ violations: [] });
   });
 
+  it('a full node takes large requests while it validates a value that JSON.parse would grow fiftyfold', async () => {
+    const value = `[${Array(2_250).fill(`${'{"34":'.repeat(50)}0${'}'.repeat(50)}`)}]`;
+    const lists = { properties: { list: { items: { type: 'object' } } } };
+    const schema = JSON.stringify({ anyOf: [lists, { required: ['absent'] }] });
+    await node.acceptAll([
+      { op: 'set', key: `${PREFIX}list`, value },
+      { op: 'set', key: `${PREFIX}other`, value: '' },
+      { op: 'set-policy', prefix: PREFIX, schema },
+    ]);
+    await node.fillWithData('/unrelated/');
+    await Promise.all([
+      node.accept({ op: 'validate', prefix: PREFIX }),
+      node.accept({ op: 'remove', key: `${PREFIX}other` }),
+      ...[1, 2, 3].map(() => node.accept({ op: 'validate', key: `${PREFIX}list`, value })),
+    ]);
+  });
+
   it('a learner has room for the snapshot of a store that is full of long non-Latin keys', async () => {
     await node.fillWithLongKeys();
     await node.installSnapshot();
