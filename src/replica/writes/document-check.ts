@@ -1,4 +1,5 @@
 /* Checks the documents that a write would change, if it were the next entry in the log. */
+import { rangeOf } from '../../kv/key-range.ts';
 import { type addedViolations, isInDocument } from '../../schema/document-validation.ts';
 import type { Command } from '../../state/command-levels.ts';
 import type { KeyEvent } from '../../state/history.ts';
@@ -17,6 +18,8 @@ interface Effect {
 interface Attempt {
   readonly effect: Effect;
   readonly violation: Violation | undefined;
+  /** The number of keys in the documents, if the end of a lease could repair the violation. */
+  readonly keyCount: number | undefined;
   /** False if other writes were proposed during the check. */
   readonly isFinal: boolean;
 }
@@ -33,15 +36,21 @@ export function* checkDocuments(
     const { before, after, events } = yield* lookahead.dryRun(command);
     const { lastIndex } = lookahead;
     const effect = effectOf(events, policies);
-    if (effect.keys.length === 0) return { effect, violation: undefined, isFinal: true };
+    if (effect.keys.length === 0) return { effect, violation: undefined, keyCount: undefined, isFinal: true };
+    const countKeys = () => policies.reduce((sum, { prefix }) => sum + before.count(rangeOf({ prefix })), 0);
     // Entries that overtook this write can change its documents only by ending leases. That makes no valid write invalid,
     // unless the write now does something else, such as create a key that it would have overwritten.
-    if (previous !== undefined && haveSameEffect(effect, previous.effect))
+    // But it can make room for a rejected write.
+    const hasMoreRoom = previous?.keyCount !== undefined && countKeys() < previous.keyCount;
+    if (previous !== undefined && !hasMoreRoom && haveSameEffect(effect, previous.effect))
       return { ...previous, isFinal: true };
     const change = { before: keyViewOf(before), after: keyViewOf(after), keys: effect.keys };
     let violation: Violation | undefined;
     for (const policy of policies) violation ??= (yield* check(policy, change, 1))[0];
-    return { effect, violation, isFinal: lastIndex === lookahead.lastIndex };
+    // Leased keys count only against a write that stores one.
+    const storesLeased = effect.stored.some(({ entry }) => entry?.lease !== undefined);
+    const keyCount = violation !== undefined && storesLeased ? countKeys() : undefined;
+    return { effect, violation, keyCount, isFinal: lastIndex === lookahead.lastIndex };
   }
 
   let last = yield* attempt(undefined);
