@@ -4,6 +4,7 @@ import { type addedViolations, isInDocument } from '../../schema/document-valida
 import type { Command } from '../../state/command-levels.ts';
 import type { KeyEvent } from '../../state/history.ts';
 import type { Policy } from '../../state/policies.ts';
+import type { Store } from '../../state/store.ts';
 import { keyViewOf } from '../../state/validate.ts';
 import type { Work } from '../../state/work.ts';
 import type { Violation } from '../../wire/policy-ops.ts';
@@ -18,11 +19,14 @@ interface Effect {
 interface Attempt {
   readonly effect: Effect;
   readonly violation: Violation | undefined;
-  /** The number of keys in the documents, if the end of a lease could repair the violation. */
-  readonly keyCount: number | undefined;
-  /** False if other writes were proposed during the check. */
+  /** False if other entries were proposed meanwhile. */
   readonly isFinal: boolean;
+  /** Unless final: how many keys the documents had. 0 if the write stores no leased key, so that none counts against it. */
+  readonly keyCount?: number;
 }
+
+/** Leases may end all the time in a large registry, and must not keep a write from getting its verdict. */
+const MAX_RECHECKS_FOR_ENDED_LEASES = 2;
 
 /** The first rule of a document that a command would newly break. */
 export function* checkDocuments(
@@ -31,31 +35,37 @@ export function* checkDocuments(
   policies: readonly Policy[],
   check: typeof addedViolations,
 ): Work<Violation | undefined> {
+  let rechecks = 0;
+
   /** A function of its own, so that the copies of the store are garbage before the next attempt makes new ones. */
   function* attempt(previous: Attempt | undefined): Work<Attempt> {
-    const { before, after, events } = yield* lookahead.dryRun(command);
     const { lastIndex } = lookahead;
+    const { before, after, events } = yield* lookahead.dryRun(command);
     const effect = effectOf(events, policies);
-    if (effect.keys.length === 0) return { effect, violation: undefined, keyCount: undefined, isFinal: true };
-    const countKeys = () => policies.reduce((sum, { prefix }) => sum + before.count(rangeOf({ prefix })), 0);
-    // Entries that overtook this write can change its documents only by ending leases. That makes no valid write invalid,
-    // unless the write now does something else, such as create a key that it would have overwritten.
-    // But it can make room for a rejected write.
-    const hasMoreRoom = previous?.keyCount !== undefined && countKeys() < previous.keyCount;
-    if (previous !== undefined && !hasMoreRoom && haveSameEffect(effect, previous.effect))
-      return { ...previous, isFinal: true };
+    if (effect.keys.length === 0) return { effect, violation: undefined, isFinal: true };
+    const storesLeased = effect.stored.some(({ entry }) => entry?.lease !== undefined);
+    const keyCount = () => (storesLeased ? countKeys(before, policies) : 0);
+    // Entries that overtook this write can change its documents only by ending leases. That matters if the write now does
+    // something else, such as create a key that it would have overwritten, or if the lost keys counted against it.
+    if (previous !== undefined && haveSameEffect(effect, previous.effect)) {
+      if (rechecks === MAX_RECHECKS_FOR_ENDED_LEASES || keyCount() === previous.keyCount)
+        return { ...previous, isFinal: true };
+      rechecks += 1;
+    }
     const change = { before: keyViewOf(before), after: keyViewOf(after), keys: effect.keys };
     let violation: Violation | undefined;
     for (const policy of policies) violation ??= (yield* check(policy, change, 1))[0];
-    // Leased keys count only against a write that stores one.
-    const storesLeased = effect.stored.some(({ entry }) => entry?.lease !== undefined);
-    const keyCount = violation !== undefined && storesLeased ? countKeys() : undefined;
-    return { effect, violation, keyCount, isFinal: lastIndex === lookahead.lastIndex };
+    if (lastIndex === lookahead.lastIndex) return { effect, violation, isFinal: true };
+    return { effect, violation, keyCount: keyCount(), isFinal: false };
   }
 
   let last = yield* attempt(undefined);
   while (!last.isFinal) last = yield* attempt(last);
   return last.violation;
+}
+
+function countKeys(store: Store, policies: readonly Policy[]): number {
+  return policies.reduce((sum, { prefix }) => sum + store.count(rangeOf({ prefix })), 0);
 }
 
 function effectOf(events: readonly KeyEvent[], policies: readonly Policy[]): Effect {

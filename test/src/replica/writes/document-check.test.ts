@@ -7,36 +7,56 @@ import type { Command } from '../../../../src/state/command-levels.ts';
 import { runToCompletion } from '../../../../src/state/work.ts';
 import { FakeNode } from '../fake-node.ts';
 
-/** The rule that a leased write to `key` breaks, first without and then with a revocation of `/p/c` during its check. */
-function verdictsOf(key: string, maxProperties: number): (string | undefined)[] {
+/** A node with the keys `a` and `b`, and with the keys `1`, `2` and so on, each of which has the lease of that id. */
+function nodeWith(leaseCount: number, schema: object): FakeNode {
   const node = new FakeNode();
-  node.apply({ op: 'grant', ttl: 60, lease: 1, at: 0 });
   for (const name of ['a', 'b']) node.apply({ op: 'set', key: `/p/${name}`, value: 'x' });
-  node.apply({ op: 'set', key: '/p/c', value: 'x', lease: 1 });
-  node.apply({ op: 'set-policy', prefix: '/p/', schema: JSON.stringify({ maxProperties }) });
+  for (let lease = 1; lease <= leaseCount; lease += 1) {
+    node.apply({ op: 'grant', ttl: 60, lease, at: 0 });
+    node.apply({ op: 'set', key: `/p/${lease}`, value: 'x', lease });
+  }
+  node.apply({ op: 'set-policy', prefix: '/p/', schema: JSON.stringify(schema) });
+  return node;
+}
+
+/** Checks a leased write. During each check, the next lease is revoked, up to `revocations`. */
+function checkWrite(node: FakeNode, key: string, revocations: number) {
   const lookahead = new Lookahead(node.context);
   const batch: Proposal[] = [];
   lookahead.startBatch(batch);
-  const write = { op: 'set', key, value: 'y', ttl: 60, at: 0 } as Command;
-  const revokeMeanwhile: typeof addedViolations = (...args) => {
-    if (batch.length === 0) {
-      batch.push({ command: { op: 'revoke', lease: 1 } } as Proposal);
+  let checks = 0;
+  const check: typeof addedViolations = (...args) => {
+    checks += 1;
+    if (checks <= revocations) {
+      batch.push({ command: { op: 'revoke', lease: checks } } as Proposal);
       lookahead.onProposed();
     }
     return addedViolations(...args);
   };
-  return [addedViolations, revokeMeanwhile].map(
-    check =>
-      runToCompletion(checkDocuments(lookahead, write, node.store.policies.schemasOf(key), check))?.rule,
-  );
+  const write = { op: 'set', key, value: 'y', ttl: 60, at: 0 } as Command;
+  const policies = node.store.policies.schemasOf(key);
+  return { rule: runToCompletion(checkDocuments(lookahead, write, policies, check))?.rule, checks };
 }
 
 describe('checking the documents of a write while other entries are proposed', () => {
+  /** The broken rule without a revocation, and with one. */
+  const verdictsOf = (key: string, schema: object) =>
+    [0, 1].map(revocations => checkWrite(nodeWith(1, schema), key, revocations).rule);
+
   it('a write is checked again if a revocation has removed the key that it would have overwritten', () => {
-    expect(verdictsOf('/p/c', 2)).to.deep.equal([undefined, 'maxProperties']);
+    expect(verdictsOf('/p/1', { maxProperties: 2 })).to.deep.equal([undefined, 'maxProperties']);
   });
 
   it('a rejected write is checked again if a revocation has made room for its key', () => {
-    expect(verdictsOf('/p/d', 3)).to.deep.equal(['maxProperties', undefined]);
+    expect(verdictsOf('/p/new', { maxProperties: 3 })).to.deep.equal(['maxProperties', undefined]);
+  });
+
+  it('a valid write is checked again if a revocation has removed a key that it needs', () => {
+    expect(verdictsOf('/p/new', { dependencies: { new: ['1'] } })).to.deep.equal([undefined, 'dependencies']);
+  });
+
+  it('a write gets its verdict although a lease ends during every check', () => {
+    const result = checkWrite(nodeWith(10, { maxProperties: 20 }), '/p/new', 10);
+    expect(result).to.deep.equal({ rule: undefined, checks: 3 });
   });
 });
