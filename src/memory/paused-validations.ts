@@ -8,6 +8,8 @@ const WRITE_TIMEOUT_MS = 1_000;
 export class PausedValidations {
   readonly #maxCount: () => number;
   #readCount = 0;
+  /** No write may start meanwhile, or a stream of writes would take the room each time it becomes free. */
+  #isReadWaiting = false;
   /** When `expire` first saw the last step of each write. */
   readonly #writes = new Map<object, number | undefined>();
   readonly #waiters = new Set<() => void>();
@@ -25,7 +27,7 @@ export class PausedValidations {
   }
 
   get mayStartWrite(): boolean {
-    return this.#readCount === 0 || this.hasRoom;
+    return !this.#isReadWaiting && (this.#readCount === 0 || this.hasRoom);
   }
 
   /** Calls a function once, when the next validation ends. */
@@ -33,10 +35,17 @@ export class PausedValidations {
     this.#waiters.add(waiter);
   }
 
+  /** Like `onceEnded`, and keeps the room for a read until the next `setReadCount`. */
+  awaitRoomForRead(waiter: () => void): void {
+    this.#isReadWaiting = true;
+    this.onceEnded(waiter);
+  }
+
   setReadCount(count: number): void {
-    const hasFallen = count < this.#readCount;
+    const mayHaveRoom = count < this.#readCount || this.#isReadWaiting;
     this.#readCount = count;
-    if (hasFallen) this.#wake();
+    this.#isReadWaiting = false;
+    if (mayHaveRoom) this.#wake();
   }
 
   pauseWrite(write: object): void {

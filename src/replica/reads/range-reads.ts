@@ -71,7 +71,7 @@ export class RangeReads {
     let now = clock.now();
     for (let read = this.#queue[0]; read !== undefined; read = this.#queue[0]) {
       if (read.parsesValues && !read.hasStarted && !memory.validations.mayStartRead) {
-        memory.validations.onceEnded(this.#startServing);
+        memory.validations.awaitRoomForRead(this.#startServing);
         break;
       }
       this.#turnStartedAt ??= now;

@@ -53,6 +53,21 @@ describe('validations of reads and writes on a heap with room for one parsed val
     expect(call.result).to.equal('ok');
   });
 
+  it('a waiting read goes before the next write, which follows it', () => {
+    const first = write(LONG_LIST);
+    first();
+    const call = read('[1]');
+    node.clock.run();
+    while (first() === 'defer');
+    const second = write(LONG_LIST);
+    expect(second()).to.equal('defer');
+    node.takeCycle();
+    node.clock.run();
+    expect(call.result).to.equal('ok');
+    expect(node.takeCycle(), 'a cycle after the read').to.equal(true);
+    expect(Array.from({ length: 1_000 }, second)).to.include('pass');
+  });
+
   it('a read stops waiting for a write that was dropped', () => {
     write(LONG_LIST)();
     const call = read('[1]');
