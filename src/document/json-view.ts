@@ -71,7 +71,9 @@ class JsonText {
 
   #indexOf(start: number): number[] | Record<string, number> {
     const members = this.#membersOf(start);
-    return this.#text[start] === '[' ? Array.from(members, ([, at]) => at) : Object.fromEntries(members);
+    if (this.#text[start] === '[') return Array.from(members, ([, at]) => at);
+    // `Object.fromEntries` would allocate an array of thousands of elements for names such as "1000" and "2500".
+    return JSON.parse(`{${Array.from(members, ([name, at]) => `${JSON.stringify(name)}:${at}`)}}`);
   }
 
   *#membersOf(start: number): Generator<Member, void> {

@@ -2,24 +2,30 @@
 import { parseJson } from '../wire/json.ts';
 import { viewOfJson } from './json-view.ts';
 
-/** The heap to allow for one character of a parsed value. The worst values take about 12, and their validation adds more. */
+/** The heap to allow for one character of a parsed value. It takes up to 12, and its validation adds more. */
 export const MAX_BYTES_PER_PARSED_CHARACTER = 22;
+/** A *dense* value has more lists and objects than this. Each takes from 30 to 350 bytes, however short its text is. */
+const MAX_SPARSE_CONTAINERS = 16_384;
+const MAX_BYTES_PER_DENSE_CHARACTER = 50;
 const MIN_LARGE_CHARACTERS = 65_536;
-/** Once parsed, a list or an object takes from 30 to 350 bytes, however short its text is. */
-const MAX_PARSED_CONTAINERS = 16_384;
 
-let makeRoom: ((bytes: number) => void) | undefined;
+let makeRoom: ((bytes: number) => boolean) | undefined;
 
-/** Sets the function that is told how much heap a large value may take, before it is parsed. A process has one heap. */
-export function beforeLargeParse(listener: (bytes: number) => void): void {
+/**
+ * Sets the function that is told how much heap a large value may take, before it is parsed, and returns whether there
+ * is room. Only a node does this. A process has one heap.
+ */
+export function beforeLargeParse(listener: (bytes: number) => boolean): void {
   makeRoom = listener;
 }
 
-/** Like `parseJson`, in bounded memory. The result may be a view, so it must be neither changed nor given to a user. */
+/** Undefined if the text is not JSON. A node that has no room for a dense value gets a slower, read-only view of it. */
 export function parseValue(text: string): unknown {
-  if (text.length < MIN_LARGE_CHARACTERS) return parseJson(text);
-  makeRoom?.(MAX_BYTES_PER_PARSED_CHARACTER * text.length);
-  return countOpeningBrackets(text) > MAX_PARSED_CONTAINERS ? viewOfJson(text) : parseJson(text);
+  if (text.length < MIN_LARGE_CHARACTERS || makeRoom === undefined) return parseJson(text);
+  const isDense = countOpeningBrackets(text) > MAX_SPARSE_CONTAINERS;
+  const bytesPerCharacter = isDense ? MAX_BYTES_PER_DENSE_CHARACTER : MAX_BYTES_PER_PARSED_CHARACTER;
+  const hasRoom = makeRoom(bytesPerCharacter * text.length);
+  return isDense && !hasRoom ? viewOfJson(text) : parseJson(text);
 }
 
 function countOpeningBrackets(text: string): number {

@@ -111,9 +111,12 @@ export const PROCESS_HEAP: Heap = {
 /**
  * Collects garbage if the heap has no room for twice this many bytes. V8 would collect concurrently, which keeps all that
  * is allocated meanwhile, and abort if that exceeds the limit. A few large values that are parsed in a row are enough.
+ * Returns whether there is room now.
  */
-function makeRoomFor(bytes: number): void {
-  PROCESS_HEAP.exceeds?.(heapCapacity() - 2 * bytes);
+function makeRoomFor(bytes: number): boolean {
+  const maxUsedBytes = heapCapacity() - 2 * bytes;
+  PROCESS_HEAP.exceeds?.(maxUsedBytes);
+  return getHeapStatistics().used_heap_size <= maxUsedBytes;
 }
 
 /** The flag affects only new contexts. */

@@ -1,6 +1,8 @@
+import { types } from 'node:util';
 import { expect } from 'chai';
 import { Rng } from '../../../sim/core/rng.ts';
 import { viewOfJson } from '../../../src/document/json-view.ts';
+import { beforeLargeParse, parseValue } from '../../../src/document/parse-value.ts';
 import { parseJson } from '../../../src/wire/json.ts';
 import { policyWith, property, ruleOf } from '../schema/schemas.ts';
 
@@ -42,11 +44,24 @@ describe('a view of a JSON text', () => {
     const view = viewOfJson(`{"wide":[${Array(1_000).fill(0)}]}`) as { wide: unknown };
     expect(view.wide).to.equal(view.wide);
   });
+});
 
-  it('gets the verdicts of a schema for a value with very many lists', () => {
-    const many = Array.from({ length: 17_000 }, (_, index) => [index]);
-    const long = { text: 'x'.repeat(300) };
-    const value = JSON.stringify({ many, twins: [long, long] });
+describe('a value with very many lists', () => {
+  const many = Array.from({ length: 17_000 }, (_, index) => [index]);
+  const long = { text: 'x'.repeat(300) };
+  const value = JSON.stringify({ many, twins: [long, long] });
+  afterEach(() => beforeLargeParse(() => true));
+
+  it('is a view only where the heap has no room for it', () => {
+    expect(types.isProxy(parseValue(value)), 'in a client').to.equal(false);
+    for (const hasRoom of [true, false]) {
+      beforeLargeParse(() => hasRoom);
+      expect(types.isProxy(parseValue(value))).to.equal(!hasRoom);
+    }
+  });
+
+  it('gets the verdicts of a schema as a view', () => {
+    beforeLargeParse(() => false);
     const cases: [rules: object, verdict: string][] = [
       [{ required: ['many'], maxProperties: 2 }, 'valid'],
       [{ required: ['length'] }, 'required'],

@@ -114,6 +114,16 @@ long.describe('a large prefix on a small heap', function () {
     ]);
   });
 
+  it('a full node validates a value of objects whose names are large integers', async () => {
+    const item = `{"1000":[${Array(5).fill('[]')}],"2500":0,"${'n'.repeat(250)}":0}`;
+    const schema = JSON.stringify({ properties: { list: { items: { type: 'object' } } } });
+    await node.accept({ op: 'set-policy', prefix: PREFIX, schema });
+    await node.fillWithData('/unrelated/');
+    const value = `[${Array(3_000).fill(item)}]`;
+    const reply = await node.accept({ op: 'validate', key: `${PREFIX}list`, value });
+    expect(reply).to.deep.include({ violations: [] });
+  });
+
   it('a learner has room for the snapshot of a store that is full of long non-Latin keys', async () => {
     await node.fillWithLongKeys();
     await node.installSnapshot();
