@@ -195,9 +195,11 @@ export class ClusterTime {
     return Math.max(store.time, Math.floor(clockTime + this.#offsetMs - outageMs));
   }
 
-  /** Leader only: the time for a heartbeat; undefined if nothing can expire, or earlier entries may still change it. */
+  /** The time for a heartbeat; undefined if nothing can expire, or earlier entries may still change it. */
   get heartbeatTime(): number | undefined {
     const { state, store } = this.#context;
+    // A leader may step down before its last heartbeats are sent. Its time is then an estimate that counts outages.
+    if (state.role !== 'leader') return undefined;
     const isNeeded = store.leases.size > 0 || store.sessions.size > 0;
     return isNeeded && state.lastApplied >= state.termStartIndex ? this.now() : undefined;
   }

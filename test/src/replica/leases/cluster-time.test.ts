@@ -56,6 +56,17 @@ describe('cluster time', () => {
     expect(follower.time.now()).to.equal(1_000_500);
   });
 
+  it('a leader that steps down right after an outage does not add the outage to its last heartbeats', () => {
+    const node = new FakeNode();
+    node.apply({ op: 'grant', ttl: 50, at: 0 });
+    const leader = new TestLeaderClock(node.store);
+    leader.clock = 2_000;
+    leader.lead();
+    expect(leader.time.heartbeatTime).to.equal(500);
+    leader.state.role = 'follower';
+    expect(leader.time.heartbeatTime).to.equal(undefined);
+  });
+
   it('a new leader continues cluster time from half a second after the previous leader’s last message', () => {
     const follower = new TestLeaderClock();
     follower.clock = 5_000;
