@@ -47,6 +47,8 @@ const RULES: readonly Rule[] = [
 const MIN_SEARCHED_CHARS = 6;
 /** Switches and small numbers, which unrelated settings often share. A pattern such as `db/*` encrypts them too. */
 const COMMON_TEXT = /^(?:true|false|yes|no|on|off|-?\d{1,2})$/i;
+/** A default password such as `postgres` is also part of the URL or the image of its product. */
+const WORD = /^[a-z]+$/;
 
 export function reviewSecrets(target: Target, goal: Goal, planned: readonly Write[]): PlanFinding[] {
   const { policies, entries: stored, base, canonicalKey } = target;
@@ -86,7 +88,7 @@ function* lostSecrets({ goal, policies, writes, keyOf }: Change): Iterable<PlanF
 /**
  * The text of a decrypted secret appears in a plain value. If the secret has also left its place for no other encrypted
  * one, it was renamed, and the plan is refused. A copy may be a coincidence, as with the password `postgres`, and so may
- * a common text such as `true`. These cause only a warning.
+ * a common text such as `true`, or a word inside a longer value. These cause only a warning.
  */
 function* exposedSecrets({ goal, policies, stored, writes, keyOf }: Change): Iterable<PlanFinding> {
   if (goal.kind !== 'edit') return;
@@ -119,9 +121,9 @@ function* exposedSecrets({ goal, policies, stored, writes, keyOf }: Change): Ite
     const added = newLeaves.filter(leaf => reveals(leaf.text, text) && !known.has(leaf.key));
     // A plain value that already had this text may be renamed, as with a section whose user and password are equal.
     if (added.length <= [...known].filter(name => !newKeys.has(name)).length) continue;
-    const isRenamed = hasLeft && !newSecretTexts.has(text) && !COMMON_TEXT.test(text);
-    for (const { key: into } of added) {
-      if (isRenamed) yield { code: 'secret-exposed', keys: [key], into };
+    for (const { key: into, text: plain } of added) {
+      if (hasLeft && !newSecretTexts.has(text) && !mayBeChance(plain, text))
+        yield { code: 'secret-exposed', keys: [key], into };
       else if (hasLeft || text.length >= MIN_SEARCHED_CHARS)
         yield { code: 'secret-copied', keys: [key], into };
     }
@@ -129,8 +131,16 @@ function* exposedSecrets({ goal, policies, stored, writes, keyOf }: Change): Ite
 }
 
 function reveals(text: string, secret: string): boolean {
-  if (text === secret || text.includes(JSON.stringify(secret))) return true;
-  return secret.length >= MIN_SEARCHED_CHARS && text.includes(secret);
+  return hasAsValue(text, secret) || (secret.length >= MIN_SEARCHED_CHARS && text.includes(secret));
+}
+
+function mayBeChance(text: string, secret: string): boolean {
+  return COMMON_TEXT.test(secret) || (WORD.test(secret) && !hasAsValue(text, secret));
+}
+
+/** Whether a text is the secret, or has it in quotes, as invalid JSON does. */
+function hasAsValue(text: string, secret: string): boolean {
+  return text === secret || text.includes(JSON.stringify(secret));
 }
 
 /** Patterns find no members in invalid JSON, so a stray comma would leave all of them plain, even one with a new text. */
@@ -138,15 +148,19 @@ function* secretsInInvalidJson({ goal, policies, writes }: Change): Iterable<Pla
   if (goal.kind !== 'edit') return;
   for (const { key, before, after } of writes) {
     const text = after?.value ?? '';
-    const wasDecrypted = before?.plain !== undefined && before.plain !== before.value;
-    if (
-      wasDecrypted &&
-      /^\s*[[{]|"\s*:/.test(text) &&
-      !isContainer(text) &&
-      !hasEncryptedPart(policies, key, text)
-    )
+    if (before?.plain === undefined || before.plain === before.value) continue;
+    const isInvalidJson = /^\s*[[{]|"\s*:/.test(text) && !isContainer(text);
+    if (!isInvalidJson || hasEncryptedPart(policies, key, text)) continue;
+    // An INI file or a template starts like JSON too, and may replace the value if it names none of its secrets.
+    const secrets = encryptedParts(policies, key, before.plain);
+    if (secrets.some(secret => text.includes(memberNameOf(secret.key.slice(key.length)))))
       yield { code: 'secret-in-invalid-json', keys: [key] };
   }
+}
+
+/** The last name of a path that is not the index of a list item. Empty if there is none. */
+function memberNameOf(path: string): string {
+  return path.split('/').findLast(name => !/^\d+$/.test(name)) ?? '';
 }
 
 /** A value that looks like a secret stays plain, although its prefix encrypts others. */

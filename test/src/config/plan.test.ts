@@ -276,6 +276,13 @@ describe('the plan of an edit', () => {
       expect(findingsOfEdit({ 'main/user': 'postgres', 'main/password': 'postgres' })).to.deep.equal([]);
     });
 
+    it('only warns if the password is removed, and a new URL has the same word', () => {
+      expect(findingsOfEdit({ 'db/user': 'postgres', 'db/url': 'postgres://db/app' })).to.deep.equal([
+        'secret-lost /p/db/password',
+        'secret-copied /p/db/password',
+      ]);
+    });
+
     it('still finds that the password is renamed to a plain key', () => {
       for (const values of [
         { 'main/user': 'postgres', 'main/phrase': 'postgres' },
@@ -287,6 +294,16 @@ describe('the plan of an edit', () => {
 
   it('finds invalid JSON around a secret, even if its text has changed', () => {
     expect(findingsAfter({ db: '{"password":"new",}' })).to.include('secret-in-invalid-json /p/db');
+  });
+
+  it('finds a secret that moves into a plain URL', () => {
+    const changes = { password: undefined, url: 'postgres://app:hunter2@db' };
+    expect(findingsAfter(changes)).to.include('secret-exposed /p/password');
+  });
+
+  it('only warns if JSON with a secret is replaced by an INI file or a template without it', () => {
+    for (const db of ['[main]\nhost = db', '{{ .database }}'])
+      expect(findingsAfter({ db })).to.deep.equal(['secret-lost /p/db/password']);
   });
 
   it('only warns of a copy of a secret that stays encrypted', () => {
