@@ -1,6 +1,7 @@
 /* The keywords that look at one value and have no subschemas. Ajv checks them. */
 import type { Ajv2020, ErrorObject, KeywordDefinition, Options, ValidateFunction } from 'ajv/dist/2020.js';
 import { isObject } from '../wire/json.ts';
+import { canonicalJson, jsonLengthOf } from './canonical-json.ts';
 import type { SchemaObject } from './keywords.ts';
 import { library, loadAjvParts } from './libraries.ts';
 import { CHARACTERS_PER_UNIT, type Meter, type Validation } from './work.ts';
@@ -62,7 +63,7 @@ export class Assertions {
     if (typeof value === 'string') this.#meter.charge(value.length / CHARACTERS_PER_UNIT);
     else if (objectScans > 0 && isObject(value)) this.#meter.charge(objectScans * memberCountOf(value));
     else if (assertions.uniqueItems && Array.isArray(value))
-      this.#meter.charge(WORK_PER_UNIQUE_CHARACTER * JSON.stringify(value).length);
+      this.#meter.charge(WORK_PER_UNIQUE_CHARACTER * jsonLengthOf(value));
     // The formats are regular expressions, and some of them backtrack.
     const mayBacktrack = typeof value === 'string' && 'format' in assertions;
     const isValid = mayBacktrack ? this.#meter.runWithTimeout(() => validate(value)) : validate(value);
@@ -165,10 +166,4 @@ function isMultiple(value: number, divisor: number): boolean {
   const quotient = value / divisor;
   const roundingError = Number.isInteger(divisor) ? 0 : 2 * Number.EPSILON * Math.abs(quotient);
   return Math.abs(quotient - Math.round(quotient)) <= Math.max(MIN_QUOTIENT_TOLERANCE, roundingError);
-}
-
-function canonicalJson(value: unknown): string {
-  if (Array.isArray(value)) return `[${value.map(canonicalJson)}]`;
-  if (!isObject(value)) return typeof value === 'string' ? JSON.stringify(value) : String(value);
-  return `{${Object.entries(value).map(canonicalJson).sort()}}`;
 }

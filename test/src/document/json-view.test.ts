@@ -3,6 +3,7 @@ import { expect } from 'chai';
 import { Rng } from '../../../sim/core/rng.ts';
 import { viewOfJson } from '../../../src/document/json-view.ts';
 import { beforeLargeParse, parseValue } from '../../../src/document/parse-value.ts';
+import { canonicalJson, jsonLengthOf } from '../../../src/schema/canonical-json.ts';
 import { parseJson } from '../../../src/wire/json.ts';
 import { policyWith, property, ruleOf } from '../schema/schemas.ts';
 
@@ -23,6 +24,17 @@ describe('a view of a JSON text', () => {
     for (let seed = 1; seed <= 200; seed += 1) {
       const text = ` ${randomJson(new Rng(seed), 4)}\n`;
       expect(JSON.stringify(viewOfJson(text)), `seed ${seed}`).to.equal(JSON.stringify(JSON.parse(text)));
+    }
+  });
+
+  it('has the canonical text and the JSON length of the parsed text', () => {
+    for (let seed = 1; seed <= 200; seed += 1) {
+      const text = randomJson(new Rng(seed), 4);
+      const [view, parsed] = [viewOfJson(text), JSON.parse(text)];
+      expect({ text: canonicalJson(view), length: jsonLengthOf(view) }, `seed ${seed}`).to.deep.equal({
+        text: canonicalJson(parsed),
+        length: JSON.stringify(parsed).length,
+      });
     }
   });
 
@@ -57,6 +69,18 @@ describe('a value with very many lists', () => {
     for (const hasRoom of [true, false]) {
       beforeLargeParse(() => hasRoom);
       expect(types.isProxy(parseValue(value))).to.equal(!hasRoom);
+    }
+  });
+
+  it('may be nested as deeply in a view as in a parsed value', () => {
+    const policy = policyWith(property({ uniqueItems: true }));
+    const verdictAt = (depth: number, hasRoom: boolean) => {
+      beforeLargeParse(() => hasRoom);
+      return ruleOf(policy, 'a', `["${'['.repeat(66_000)}",${'['.repeat(depth)}${']'.repeat(depth)}]`);
+    };
+    for (const depth of [1_500, 2_500, 3_500]) {
+      const verdicts = { parsed: verdictAt(depth, true), view: verdictAt(depth, false) };
+      expect(verdicts, `depth ${depth}`).to.deep.equal({ parsed: 'valid', view: 'valid' });
     }
   });
 
