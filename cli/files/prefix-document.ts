@@ -113,7 +113,7 @@ export async function readDocument(
     reveal = false,
     identity,
   }: { readonly format: DocumentFormat; readonly reveal?: boolean; readonly identity?: string },
-): Promise<DocumentText & DocumentOrigin> {
+): Promise<DocumentText & DocumentOrigin & { readonly isDecrypted: boolean }> {
   const prefix = keyPrefix(name);
   const { entries, version } = await readPrefix(client, prefix);
   const policies = await policiesOf(client);
@@ -125,7 +125,8 @@ export async function readDocument(
   const decrypter = identity === undefined ? undefined : new Decrypter(identity);
   const shown: StoredEntry[] = [];
   for (const entry of entries) shown.push((await decrypter?.decryptForEditing(entry, policies)) ?? entry);
-  return { ...(await documentOf(prefix, shown, view)), prefix, format, version };
+  const isDecrypted = decrypter !== undefined && decrypter.decryptedKeys.length > 0;
+  return { ...(await documentOf(prefix, shown, view)), prefix, format, version, isDecrypted };
 }
 
 export function checkDocumentSize({ length }: string): void {

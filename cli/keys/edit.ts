@@ -119,7 +119,7 @@ async function editDocument(invocation: Invocation, client: Client, format: Docu
   const shown = {
     name: `${document.prefix}document.${format}`,
     bytes: Buffer.from(document.text),
-    isDecrypted: option.identity !== undefined,
+    isDecrypted: document.isDecrypted,
   };
   return editFile(shown, async (bytes, file) => {
     const text = decodeTextFile(bytes, file);

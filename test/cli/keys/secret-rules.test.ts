@@ -138,23 +138,37 @@ describe('the rules about secrets in commands', function () {
     });
   });
 
+  /** Sends a signal to `edit` while its editor runs. Returns the text of the file before, and whether it is left. */
+  async function interruptEdit(signal: NodeJS.Signals, ...args: string[]) {
+    const script = cluster.write('editor.sh', 'echo more >> "$1"; echo "editing $1"; read -r line');
+    const program = new Program(['edit', ...args, '--identity', identity], 'pipe', {
+      RAFTLINE_ADDRESS: cluster.addresses.join(','),
+      VISUAL: `sh ${script}`,
+      TMPDIR: dirname(script),
+    });
+    try {
+      const [, file = ''] = await program.waitForOutput(/editing (\S+)\n/);
+      const text = readFileSync(file, 'utf8');
+      program.kill(signal);
+      // Node.js closes the input of a process that has exited, which ends the editor.
+      await program.exit;
+      return { text, isKept: existsSync(dirname(file)) };
+    } finally {
+      await program.end();
+    }
+  }
+
   for (const signal of ['SIGHUP', 'SIGTERM'] as const)
     long.it(`${signal} ends edit, and removes the decrypted file`, async () => {
       await client.set('/p/db/password', 'hunter2');
-      const script = cluster.write('editor.sh', 'echo more >> "$1"; echo "editing $1"; read -r line');
-      const program = new Program(['edit', '/p/db/password', '--identity', identity], 'pipe', {
-        RAFTLINE_ADDRESS: cluster.addresses.join(','),
-        VISUAL: `sh ${script}`,
-      });
-      try {
-        const [, file = ''] = await program.waitForOutput(/editing (\S+)\n/);
-        expect(readFileSync(file, 'utf8')).to.include('hunter2');
-        program.kill(signal);
-        // Node.js closes the input of a process that has exited, which ends the editor.
-        await program.exit;
-        expect(existsSync(dirname(file))).to.equal(false);
-      } finally {
-        await program.end();
-      }
+      const edited = await interruptEdit(signal, '/p/db/password');
+      expect(edited).to.deep.equal({ text: 'hunter2\nmore\n', isKept: false });
     });
+
+  long.it('a signal removes the file of a document only if it has a decrypted value', async () => {
+    await client.set('/p/db/password', 'hunter2');
+    await client.set('/plain/port', '80');
+    expect(await interruptEdit('SIGTERM', '/p/', '--format', 'yaml')).to.include({ isKept: false });
+    expect(await interruptEdit('SIGTERM', '/plain/', '--format', 'yaml')).to.include({ isKept: true });
+  });
 });
