@@ -4,7 +4,7 @@ import { type Secret, secretsInValue } from '../../src/config/ciphertext.ts';
 import { READERS, read } from '../../src/config/read.ts';
 import type { Layer } from '../../src/config/read-layer.ts';
 import { allMembers, type Member, secretsOf } from '../../src/config/read-member.ts';
-import { type Property, propertiesOf } from '../../src/config/read-properties.ts';
+import { type Property, propertiesOf, splitIntoDocuments } from '../../src/config/read-properties.ts';
 import { Literal, unlessTooComplex } from '../../src/document/tree.ts';
 import { escapeControls } from '../../src/wire/text.ts';
 import { printProperties } from '../files/formats/properties-printer.ts';
@@ -12,6 +12,9 @@ import { keyPrefix } from '../keys/prefix.ts';
 
 export const FORMATS = ['yaml', 'json', 'properties'] as const;
 export type Format = (typeof FORMATS)[number];
+
+/** Spring Boot separates documents with this line. For other readers, it is a comment. */
+const DOCUMENT_SEPARATOR = '#---\n';
 
 type Printer = typeof import('../files/formats/printer.ts');
 
@@ -60,7 +63,7 @@ export class LayeredDocument {
     if (this.#format === 'properties') {
       const properties = propertiesOf(document);
       return {
-        content: printProperties(properties),
+        content: splitIntoDocuments(properties).map(printProperties).join(DOCUMENT_SEPARATOR),
         secrets: secretsIn(document, properties),
         guessedNumbers: [],
       };

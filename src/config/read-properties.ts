@@ -12,6 +12,10 @@ export interface Property {
   readonly source: StoredValue;
 }
 
+interface ListedProperty extends Property {
+  readonly isBelowValue: boolean;
+}
+
 /** Spring drops all other characters from the key of a map, unless it is in brackets. */
 const PLAIN_NAME = /^[\w.-]+$/;
 /** A name that is written as Spring spells it already: `hosts[0]`, `routes[/api/**]` or `[/admin]`. */
@@ -22,60 +26,84 @@ const LIST_INDEX = /^\[\d+\]$/;
 
 /** Throws a `DocumentError` if two members of one layer get the same name, as `a.b` and `a: {b: …}` do. */
 export function propertiesOf(document: Member): Property[] {
-  return overrideByName(listProperties(document));
+  const all = listProperties(document);
+  const overridden = findOverridden(all, exactIdOf);
+  return all.filter(property => !overridden.has(property));
 }
 
-/** The properties that a later layer overrides by name, from another path. */
+/**
+ * For Spring, `maxSize` overrides `max-size`, but for other readers these are two properties. So both keep their values,
+ * and the later one goes into a second document of the file, which Spring applies over the first.
+ */
+export function splitIntoDocuments(properties: readonly Property[]): Property[][] {
+  const overridden = findOverridden(properties, relaxedIdOf);
+  const outermostIdOf = (property: Property) => {
+    const { id, lists } = parse(property, relaxedIdOf);
+    return lists[0]?.id ?? id;
+  };
+  const ids = new Set([...overridden].map(outermostIdOf));
+  const overrides = (property: Property) => !overridden.has(property) && ids.has(outermostIdOf(property));
+  if (ids.size === 0) return [[...properties]];
+  return [properties.filter(property => !overrides(property)), properties.filter(overrides)];
+}
+
+/** The properties that a later layer overrides for Spring, from another path. */
 export function overriddenProperties(document: Member): Property[] {
-  const all = listProperties(document);
-  const winners = new Map(overrideByName(all).map(({ name, source }) => [name, source]));
-  return all.filter(({ name, source }) => winners.get(name) !== source);
+  return [...findOverridden(listProperties(document), relaxedIdOf)];
 }
 
 function listProperties(document: Member): Property[] {
-  const all: Property[] = [];
-  for (const [name, member] of membersOf(document)) addProperties(all, [name], member);
-  return all;
+  const all: ListedProperty[] = [];
+  for (const [name, member] of membersOf(document)) addProperties(all, [name], member, false);
+  const nameInLayer = ({ name, source }: Property) => `${source.layer.index} ${name}`;
+  const taken = new Set<string>();
+  for (const property of all.filter(({ isBelowValue }) => !isBelowValue)) {
+    if (taken.has(nameInLayer(property)))
+      throw new DocumentError('is the property name of two values; remove or rename one', property.name);
+    taken.add(nameInLayer(property));
+  }
+  // The other formats hide a key below a value, so it gives way to any other that has its name.
+  return all.filter(property => !property.isBelowValue || taken.size < taken.add(nameInLayer(property)).size);
 }
 
-function overrideByName(all: readonly Property[]): Property[] {
-  const parsed = all.map(parse);
-  const lastById = new Map<string, Property>();
+function findOverridden(all: readonly Property[], idOf: ElementId): Set<Property> {
+  const parsed = all.map(property => parse(property, idOf));
   /** For each name, the last layer that has it as a value, and the last that has its item 0. */
   const [valueLayers, listLayers] = [new Map<string, number>(), new Map<string, number>()];
-  const seen = new Set<string>();
-  for (const { property, layer, id, lists } of parsed.toSorted((a, b) => a.layer - b.layer)) {
-    if (seen.has(`${layer} ${property.name}`))
-      throw new DocumentError('is the property name of two values; remove or rename one', property.name);
-    seen.add(`${layer} ${property.name}`);
-    lastById.set(id, property);
+  for (const { layer, id, lists } of parsed.toSorted((a, b) => a.layer - b.layer)) {
     valueLayers.set(id, layer);
     for (const list of lists) if (list.isFirstItem) listLayers.set(list.id, layer);
   }
-  const properties = new Map<string, Property>();
-  for (const { property, layer, id, lists } of parsed) {
-    const isLater = (other: number | undefined) => other !== undefined && other > layer;
+  const overridden = parsed.filter(({ layer, id, lists }) => {
+    const isSetLater = (name: string) =>
+      (valueLayers.get(name) ?? layer) > layer || (listLayers.get(name) ?? layer) > layer;
     // Spring takes a whole list from one source, where it is either items or one text with commas.
-    const isInReplacedList = lists.some(
-      list => isLater(listLayers.get(list.id)) || isLater(valueLayers.get(list.id)),
-    );
-    if (isInReplacedList || isLater(listLayers.get(id))) continue;
-    // Another spelling stays, with the later value: as the key of a map, `maxSize` is not `max-size`.
-    const winner = isLater(valueLayers.get(id)) ? (lastById.get(id) as Property) : property;
-    properties.set(property.name, { ...winner, name: property.name });
-  }
-  return [...properties.values()];
+    return isSetLater(id) || lists.some(list => isSetLater(list.id));
+  });
+  return new Set(overridden.map(({ property }) => property));
 }
 
 /** As in Spring, a null and an empty list are an empty value, and an empty object has no property. */
-function addProperties(properties: Property[], path: readonly (string | number)[], member: Member): void {
+function addProperties(
+  properties: ListedProperty[],
+  path: readonly (string | number)[],
+  member: Member,
+  isBelowValue: boolean,
+): void {
   const { value, source } = member;
+  const isLeaf = value !== undefined && !(value instanceof Map);
   if (Array.isArray(value) && value.length > 0)
     for (const [index, item] of value.entries())
-      addProperties(properties, [...path, index], { value: item, source });
-  else if (value !== undefined && !(value instanceof Map))
-    properties.push({ name: nameOf(path), value: textOf(value), source: source as StoredValue });
-  for (const [name, child] of membersOf(member)) addProperties(properties, [...path, name], child);
+      addProperties(properties, [...path, index], { value: item, source }, isBelowValue);
+  else if (isLeaf)
+    properties.push({
+      name: nameOf(path),
+      value: textOf(value),
+      source: source as StoredValue,
+      isBelowValue,
+    });
+  for (const [name, child] of membersOf(member))
+    addProperties(properties, [...path, name], child, isBelowValue || isLeaf);
 }
 
 /** An unquoted `yes` or date of YAML is a string in JSON, and must not keep those quotes. */
@@ -122,18 +150,30 @@ function suffixOf(step: string | number): string {
 interface ParsedProperty {
   readonly property: Property;
   readonly layer: number;
-  /** The same for all spellings of a name. Outside brackets, Spring ignores case, dashes and underscores. */
+  /** The same for all names that stand for the same property. */
   readonly id: string;
   /** The lists that the property is in. */
   readonly lists: readonly { readonly id: string; readonly isFirstItem: boolean }[];
 }
 
-function parse(property: Property): ParsedProperty {
+/** What an element of a name adds to its id. */
+type ElementId = (element: string) => string;
+
+function exactIdOf(element: string): string {
+  return `.${element}`;
+}
+
+/** Outside brackets, Spring ignores case, dashes and underscores. */
+function relaxedIdOf(element: string): string {
+  return element.startsWith('[') ? element : `[${element.toLowerCase().replace(/[-_]/g, '')}]`;
+}
+
+function parse(property: Property, idOf: ElementId): ParsedProperty {
   let id = '';
   const lists: ParsedProperty['lists'][number][] = [];
   for (const [element] of property.name.matchAll(ELEMENT)) {
     if (LIST_INDEX.test(element)) lists.push({ id, isFirstItem: element === '[0]' });
-    id += element.startsWith('[') ? element : `[${element.toLowerCase().replace(/[-_]/g, '')}]`;
+    id += idOf(element);
   }
   return { property, layer: property.source.layer.index, id, lists };
 }

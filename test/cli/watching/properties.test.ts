@@ -69,9 +69,14 @@ const CASES: readonly Case[] = [
     rendered: 'shop.server.port=9090',
   },
   {
-    rule: 'another spelling of a name overrides its value',
-    layers: ['shop.server.context-path=/old', 'shop.server.contextPath=/new'],
-    rendered: 'shop.server.context-path=/new\nshop.server.contextPath=/new',
+    rule: 'another spelling of a name overrides it only for Spring, from a second document',
+    layers: ['shop.server.context-path=/old\nshop.server.port=1', 'shop.server.contextPath=/new'],
+    rendered: 'shop.server.context-path=/old\nshop.server.port=1\n#---\nshop.server.contextPath=/new',
+  },
+  {
+    rule: 'a list with another spelling replaces the whole list only for Spring',
+    layers: ['shop.hosts[0]=a\nshop.hosts[1]=b\nshop.hosts[2]=c', 'shop.Hosts[0]=x\nshop.Hosts[1]=y'],
+    rendered: 'shop.hosts[0]=a\nshop.hosts[1]=b\nshop.hosts[2]=c\n#---\nshop.Hosts[0]=x\nshop.Hosts[1]=y',
   },
 ];
 
@@ -99,6 +104,13 @@ describe(
       long.unless(index < 2)(example.rule, async () => {
         expect((await render(example, 'app')).out).to.equal(`${example.rendered}\n`);
       });
+
+    it('a key below a value gives way to another key that has its name', async () => {
+      for (const [path, value] of Object.entries({ a: '1', 'a/b': '2', 'a/c': '3', 'a.b': '4' }))
+        await cluster.run('set', `/app/${path}`, value);
+      const { status, out } = await cluster.run('render', '/app/', '--format', 'properties');
+      expect({ status, out }).to.deep.equal({ status: 0, out: 'a=1\na.c=3\na.b=4\n' });
+    });
 
     it('import warns of a name in brackets whose dots and slashes its key confuses', async () => {
       const file = cluster.write('app.properties', 'types[text/html]=a\nroutes[/*.js]=b\nroutes[/api]=c\n');
