@@ -5,7 +5,7 @@
 import { plan } from '../../src/config/plan.ts';
 import type { PlanFinding } from '../../src/config/plan-findings.ts';
 import type { ImportGoal, Plan, Version, Write } from '../../src/config/plan-model.ts';
-import { secretsOf } from '../../src/config/secret-values.ts';
+import { secretSummarizer } from '../../src/config/secret-summary.ts';
 import { isCiphertext } from '../../src/document/encrypted.ts';
 import { isJsonObject } from '../../src/document/json-members.ts';
 import { directoriesOf, isOutline } from '../../src/document/outline.ts';
@@ -20,7 +20,6 @@ import { backOff, type ClientContext } from '../recipes/context.ts';
 import { rangeOfPrefix } from '../recipes/key-ranges.ts';
 import { hasLevel } from '../recipes/one-revision.ts';
 import type { Policy } from '../recipes/policies.ts';
-import type { Entry } from '../results.ts';
 import { type ImportCounts, ImportWriter, type WriteMessage } from './import-writer.ts';
 import {
   comparedCharsOf,
@@ -183,7 +182,7 @@ interface Attempt {
 /** The keys that --prune removes. */
 interface Pruned {
   /** Outlines and secrets, which `plan` must see. */
-  readonly planned: Entry[];
+  readonly planned: Map<string, Version>;
   readonly others: Write[];
   /** How many keys without a lease the prefix has. */
   readonly storedCount: number;
@@ -259,7 +258,7 @@ export class ImportPlan {
     const members = values && (await readMembers(context, base, segments, key => values.has(key)));
     const pruned = await this.#findPruned(base);
     const removes = (key: string) => pruned !== undefined && key.startsWith(base);
-    const entries = byKey(pruned?.planned ?? []);
+    const entries = pruned?.planned ?? new Map<string, Version>();
     this.#prunesKeys = entries.size + (pruned?.others.length ?? 0) > 0;
     let planned: Plan;
     if (values === undefined || members === undefined)
@@ -291,14 +290,18 @@ export class ImportPlan {
     const { client, policies, request } = this.#attempt;
     if (request.prune === undefined) return undefined;
     const { sourceKeys, showsValues } = request.prune;
-    const [planned, others]: [Entry[], Write[]] = [[], []];
+    const planned = new Map<string, Version>();
+    const others: Write[] = [];
+    const summarize = secretSummarizer(policies);
     let storedCount = 0;
     for await (const entry of client.list(prefix, { values: true })) {
       const { key, value, lease } = entry;
       if (lease !== undefined) continue;
       storedCount += 1;
       if (sourceKeys.has(key)) continue;
-      if (isOutline(key, value) || secretsOf(policies, key, value).length > 0) planned.push(entry);
+      const summary = summarize(key, entry);
+      if (isOutline(key, value)) planned.set(key, entry);
+      else if (summary.secrets?.length) planned.set(key, showsValues ? entry : summary);
       else others.push({ key, before: showsValues ? entry : undefined, after: undefined });
     }
     return { planned, others, storedCount };

@@ -2,6 +2,7 @@
 import { plan } from '../../src/config/plan.ts';
 import type { PlanFinding } from '../../src/config/plan-findings.ts';
 import type { Plan, Version, Write } from '../../src/config/plan-model.ts';
+import { secretSummarizer } from '../../src/config/secret-summary.ts';
 import { directoriesOf, directoryOutlinedBy, isOutline, outlineKeyOf } from '../../src/document/outline.ts';
 import { parentsOf, rootKeyOf } from '../../src/document/paths.ts';
 import { KEY_OPS } from '../../src/wire/key-ops.ts';
@@ -17,7 +18,7 @@ import { guardedWriteOf, hasLevel, MAX_WRITES_PER_REVISION, transactionOf } from
 import type { Policy } from '../recipes/policies.ts';
 import type { Entry } from '../results.ts';
 import type { WriteMessage } from './import-writer.ts';
-import { readEntries } from './stored-members.ts';
+import { readEntries, streamEntries } from './stored-members.ts';
 import { readOuterOutlines, readSurroundings } from './surroundings.ts';
 import { byKey, contextOfClient, loadPolicies } from './target.ts';
 
@@ -116,7 +117,10 @@ export class KeyMover {
         ...this.#destinationAt([...above, ...below]),
       ]);
       const replaced = names.filter(name => this.#destination.has(name));
-      for (const entry of await readEntries(context, replaced)) entries.set(entry.key, entry);
+      // The size of a batch says nothing about the values that it replaces.
+      const summarize = secretSummarizer(this.#policies);
+      for await (const entry of streamEntries(context, replaced))
+        entries.set(entry.key, isOutline(entry.key, entry.value) ? entry : summarize(entry.key, entry));
       for (const finding of this.#plan(batch, entries).findings) findings.push(finding);
     }
     return findings;

@@ -100,6 +100,24 @@ export function firstSegmentAfter(prefix: string, key: string): string {
   return key.slice(prefix.length).split('/', 1)[0] as string;
 }
 
+/** Reads keys that lie close together page by page, which takes few requests and little memory at a time. */
+export async function* streamEntries(context: ClientContext, keys: readonly string[]): AsyncGenerator<Entry> {
+  const wanted = new Set(keys);
+  let unread = keys.toSorted(byCodePoint);
+  const to = successorOf(unread.at(-1) ?? '');
+  while (unread.length > 1) {
+    // The range may include unreadable keys, end in a key that is too long, or be unknown to an old node.
+    const page = await context
+      .request('range', { key: unread[0] as string, to }, {})
+      .catch(ignoring('DENIED', 'BAD_REQUEST', 'UNKNOWN_OP', 'WRONG_STAGE', 'TOO_LARGE'));
+    if (page === undefined) break;
+    yield* page.entries.filter(({ key }) => wanted.has(key));
+    const last = page.entries.at(-1)?.key ?? '';
+    unread = page.more ? unread.filter(key => byCodePoint(key, last) > 0) : [];
+  }
+  for (const key of unread) yield* await readEntries(context, [key]);
+}
+
 /** Reads keys concurrently. Reads that fail because of the rate quota are retried sequentially. */
 export async function readEntries(context: ClientContext, keys: readonly string[]): Promise<Entry[]> {
   const read = async (key: string): Promise<Entry> => ({ ...(await context.request('get', { key })), key });

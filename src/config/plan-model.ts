@@ -19,6 +19,15 @@ export interface Version {
   readonly lease?: number;
   /** The value with its ciphertext decrypted, if the goal was made from that. */
   readonly plain?: string;
+  /** Set if `value` was left out to save memory, which is possible for a key that the goal only removes or replaces. */
+  readonly secrets?: readonly StoredSecret[];
+}
+
+/** A secret key or JSON member, without its text. */
+export interface StoredSecret {
+  readonly key: string;
+  /** A hash of the text. Undefined if that is blank. */
+  readonly digest: number | undefined;
 }
 
 /** The part of the store that a goal can affect. */

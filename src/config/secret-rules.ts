@@ -10,15 +10,18 @@ import { encryptedParts, isCiphertext, recipientsOf, type ValuePart } from '../d
 import { parentsOf } from '../document/paths.ts';
 import { restoreSecretMembers } from './kept-members.ts';
 import type { PlanFinding } from './plan-findings.ts';
-import type { CopyGoal, Goal, ImportGoal, PlanPolicy, Target, Version, Write } from './plan-model.ts';
-import {
-  ciphertextsOf,
-  isBlankText,
-  isContainer,
-  leavesOf,
-  looksSecret,
-  secretsOf,
-} from './secret-values.ts';
+import type {
+  CopyGoal,
+  Goal,
+  ImportGoal,
+  PlanPolicy,
+  StoredSecret,
+  Target,
+  Version,
+  Write,
+} from './plan-model.ts';
+import { digestOf, storedSecretsOf } from './secret-summary.ts';
+import { ciphertextsOf, isBlankText, isContainer, leavesOf, looksSecret } from './secret-values.ts';
 
 /** A planned change. Its keys are spelled as in the policies. */
 interface Change {
@@ -61,11 +64,25 @@ export function reviewSecrets(target: Target, goal: Goal, planned: readonly Writ
 function* lostSecrets({ goal, policies, writes, keyOf }: Change): Iterable<PlanFinding> {
   if (goal.kind === 'rotate') return;
   const named = new Set([...(('namedRemovals' in goal && goal.namedRemovals) || [])].map(keyOf));
-  const secrets = writes
-    .filter(({ key, after }) => !named.has(key) && (goal.kind !== 'move' || after !== undefined))
-    .flatMap(({ key, before }) => secretsOf(policies, key, before?.plain ?? before?.value))
-    .filter(({ text }) => !isBlankText(text));
-  if (secrets.length === 0) return;
+  const keys: string[] = [];
+  let survives: ((secret: StoredSecret) => boolean) | undefined;
+  for (const { key, before, after } of writes) {
+    if (named.has(key) || (goal.kind === 'move' && after === undefined)) continue;
+    for (const secret of before?.secrets ?? storedSecretsOf(policies, key, before?.plain ?? before?.value)) {
+      if (secret.digest === undefined) continue;
+      survives ??= survivalTestOf(policies, writes);
+      if (!survives(secret)) keys.push(secret.key);
+    }
+  }
+  const by = goal.kind === 'import' ? 'import' : 'exclusion' in goal ? 'copy' : 'edit';
+  if (keys.length > 0) yield { code: 'secret-lost', keys, by };
+}
+
+/** Tests whether the writes give a secret a new value, or store its text under another encrypted name. */
+function survivalTestOf(
+  policies: readonly PlanPolicy[],
+  writes: readonly Write[],
+): (secret: StoredSecret) => boolean {
   const leaves = writes
     .flatMap(({ key, after }) => leavesOf(key, after?.value))
     .filter(({ text }) => !isBlankText(text));
@@ -76,13 +93,11 @@ function* lostSecrets({ goal, policies, writes, keyOf }: Change): Iterable<PlanF
   const opaque = new Set(
     leaves.flatMap(leaf => (hasEncryptedPart(policies, leaf.key, leaf.text) ? leaf.key : [])),
   );
-  const renamed = new Set(leaves.flatMap(({ key, text }) => (opaque.has(key) ? text : [])));
-  const keys = secrets
-    .filter(({ key, text }) => !filled.has(key) && !renamed.has(text))
-    .filter(({ key }) => !parentsOf(key).some(parent => opaque.has(parent)))
-    .map(({ key }) => key);
-  const by = goal.kind === 'import' ? 'import' : 'exclusion' in goal ? 'copy' : 'edit';
-  if (keys.length > 0) yield { code: 'secret-lost', keys, by };
+  const renamed = new Set<StoredSecret['digest']>(
+    leaves.flatMap(({ key, text }) => (opaque.has(key) ? digestOf(text) : [])),
+  );
+  return ({ key, digest }) =>
+    filled.has(key) || renamed.has(digest) || parentsOf(key).some(parent => opaque.has(parent));
 }
 
 /**
@@ -210,8 +225,11 @@ function* foreignCiphertext({ goal, policies, writes, keyOf }: Change): Iterable
   for (const { key, before, after } of writes) {
     const parts = ciphertextsOf(key, after?.value);
     if (parts.length === 0 || isEncryptedAgain(policies, goal, key, after)) continue;
-    const known = new Set(ciphertextsOf(key, before?.value).map(({ text }) => text));
-    for (const part of parts.filter(({ text }) => !known.has(text))) {
+    const known = new Set(
+      before?.secrets?.map(({ digest }) => digest) ??
+        ciphertextsOf(key, before?.value).map(({ text }) => digestOf(text)),
+    );
+    for (const part of parts.filter(({ text }) => !known.has(digestOf(text)))) {
       const recipients = recipientsOf(policies, part.key);
       const oldKey = after?.key === undefined ? undefined : keyOf(after.key) + part.key.slice(key.length);
       const old = oldKey === undefined ? [] : recipientsOf(policies, oldKey);
@@ -267,8 +285,8 @@ export function keepStoredSecrets(
   if (goal.keepSecrets === undefined) return { goal, kept: [] };
   const values = new Map(goal.values);
   const kept = new Set<string>();
-  for (const [key, { value: stored, lease }] of entries) {
-    const secrets = lease === undefined ? secretsOf(policies, key, stored) : [];
+  for (const [key, { value: stored, lease, secrets: summary }] of entries) {
+    const secrets = lease === undefined ? (summary ?? storedSecretsOf(policies, key, stored)) : [];
     if (stored === null || secrets.length === 0) continue;
     const wanted = values.get(key)?.value ?? '';
     const isBlank = leavesOf(key, wanted).every(({ text }) => isBlankText(text));
@@ -287,7 +305,7 @@ export function keepStoredSecrets(
 }
 
 /** Whether the goal has a value for a secret, as a key or as a member of a JSON value. */
-function hasNewValue({ key }: ValuePart, values: ReadonlyMap<string, Version>): boolean {
+function hasNewValue({ key }: StoredSecret, values: ReadonlyMap<string, Version>): boolean {
   return [key, ...parentsOf(key)].some(name =>
     leavesOf(name, values.get(name)?.value).some(leaf => leaf.key === key && !isBlankText(leaf.text)),
   );

@@ -4,6 +4,7 @@ import { PathPatterns } from '../../../src/config/path-patterns.ts';
 import { plan } from '../../../src/config/plan.ts';
 import type { Goal, Plan, PlanPolicy, Version } from '../../../src/config/plan-model.ts';
 import { findPlainSecrets } from '../../../src/config/secret-rules.ts';
+import { secretSummarizer } from '../../../src/config/secret-summary.ts';
 import { parsePlainJson } from '../../../src/document/tree.ts';
 
 type Texts = Readonly<Record<string, string | Version>>;
@@ -47,6 +48,28 @@ describe('the plan of an import', () => {
     keepSecrets: keep ? { parseJson: parsePlainJson } : undefined,
   });
   const json = JSON.stringify;
+
+  for (const keep of [false, true])
+    it(`a summary of pruned secrets gives the same plan as their values${keep ? ', with keepSecrets' : ''}`, () => {
+      const stored = {
+        'lost/password': SECRET,
+        'blank/password': ciphertextOf(0),
+        'renamed/password': OTHER_SECRET,
+        db: json({ password: SECRET, pool: 1 }),
+      };
+      const summarize = secretSummarizer([POLICY]);
+      const summaries = Object.fromEntries(
+        Object.entries(stored).map(([path, value]) => [path, summarize(`/p/${path}`, { value })]),
+      );
+      const goal = importing({ 'new/password': OTHER_SECRET }, { prune: true, keep });
+      const [whole, summarized] = [planOf(stored, goal), planOf(summaries, goal)];
+      expect(writesOf(summarized)).to.deep.equal(writesOf(whole));
+      expect(findingsOf(summarized)).to.deep.equal([
+        ...(keep ? [] : ['secret-lost /p/db/password,/p/lost/password']),
+        'foreign-ciphertext /p/new/password',
+      ]);
+      expect(summarized.findings).to.deep.equal(whole.findings);
+    });
 
   for (const [change, stored, values, prune] of [
     ['a blank value', { 'db/password': SECRET }, { 'db/password': '' }, false],
