@@ -4,7 +4,7 @@
  */
 import { plan } from '../../src/config/plan.ts';
 import type { PlanFinding } from '../../src/config/plan-findings.ts';
-import type { ImportGoal, Plan, Version, Write } from '../../src/config/plan-model.ts';
+import type { ImportGoal, Plan, StoredSecret, Version, Write } from '../../src/config/plan-model.ts';
 import { secretSummarizer } from '../../src/config/secret-summary.ts';
 import { isCiphertext } from '../../src/document/encrypted.ts';
 import { isJsonObject } from '../../src/document/json-members.ts';
@@ -20,6 +20,7 @@ import { backOff, type ClientContext } from '../recipes/context.ts';
 import { rangeOfPrefix } from '../recipes/key-ranges.ts';
 import { hasLevel } from '../recipes/one-revision.ts';
 import type { Policy } from '../recipes/policies.ts';
+import type { Entry } from '../results.ts';
 import { type ImportCounts, ImportWriter, type WriteMessage } from './import-writer.ts';
 import {
   comparedCharsOf,
@@ -181,9 +182,11 @@ interface Attempt {
 
 /** The keys that --prune removes. */
 interface Pruned {
-  /** Outlines and secrets, which `plan` must see. */
+  /** Those that `plan` may keep: outlines, and secrets if `keepSecrets` is set. */
   readonly planned: Map<string, Version>;
   readonly others: Write[];
+  /** The secrets of those others that are not compared with the source. */
+  readonly secrets: StoredSecret[];
   /** How many keys without a lease the prefix has. */
   readonly storedCount: number;
 }
@@ -256,20 +259,27 @@ export class ImportPlan {
     const names = [...(values?.keys() ?? []), ...request.maskedKeys].map(key => firstSegmentAfter(base, key));
     const segments = [...names, ...request.segments];
     const members = values && (await readMembers(context, base, segments, key => values.has(key)));
-    const pruned = await this.#findPruned(base);
+    const pruned = await this.#findPruned(base, members?.entries ?? []);
+    const prunedSecrets = pruned?.secrets;
     const removes = (key: string) => pruned !== undefined && key.startsWith(base);
     const entries = pruned?.planned ?? new Map<string, Version>();
     this.#prunesKeys = entries.size + (pruned?.others.length ?? 0) > 0;
     let planned: Plan;
     if (values === undefined || members === undefined)
-      planned = await this.#plan(base, entries, { values: new Map(), removes, isVerbatim: true });
+      planned = await this.#plan(base, entries, {
+        values: new Map(),
+        removes,
+        prunedSecrets,
+        isVerbatim: true,
+      });
     else {
       // The prefix itself is a key without a segment.
       const own = await readEntries(context, values.has(base) ? [base] : []);
       for (const entry of [...(await readSurroundings(context, base, {})), ...members.entries, ...own])
         entries.set(entry.key, entry);
       const masked = new Set(request.maskedKeys);
-      planned = await this.#plan(base, entries, { values, removes, keeps: key => masked.has(key) });
+      const keeps = (key: string) => masked.has(key);
+      planned = await this.#plan(base, entries, { values, removes, prunedSecrets, keeps });
       this.#document = { plan: planned, keys: [...values.keys()] };
       const rev = Math.min(members.rev, parsedAgainst?.rev ?? members.rev);
       if (pruned !== undefined)
@@ -286,12 +296,14 @@ export class ImportPlan {
   }
 
   /** Keys with a lease are left alone. */
-  async #findPruned(prefix: string): Promise<Pruned | undefined> {
+  async #findPruned(prefix: string, compared: readonly Entry[]): Promise<Pruned | undefined> {
     const { client, policies, request } = this.#attempt;
     if (request.prune === undefined) return undefined;
     const { sourceKeys, showsValues } = request.prune;
     const planned = new Map<string, Version>();
     const others: Write[] = [];
+    const secrets: StoredSecret[] = [];
+    const comparedKeys = new Set(compared.flatMap(({ key }) => (sourceKeys.has(key) ? [] : key)));
     const summarize = secretSummarizer(policies);
     let storedCount = 0;
     for await (const entry of client.list(prefix, { values: true })) {
@@ -301,10 +313,14 @@ export class ImportPlan {
       if (sourceKeys.has(key)) continue;
       const summary = summarize(key, entry);
       if (isOutline(key, value)) planned.set(key, entry);
-      else if (summary.secrets?.length) planned.set(key, showsValues ? entry : summary);
-      else others.push({ key, before: showsValues ? entry : undefined, after: undefined });
+      else if (request.keepSecrets && summary.secrets.length > 0)
+        planned.set(key, showsValues ? entry : summary);
+      else {
+        others.push({ key, before: showsValues ? entry : undefined, after: undefined });
+        if (!comparedKeys.has(key)) secrets.push(...summary.secrets);
+      }
     }
-    return { planned, others, storedCount };
+    return { planned, others, secrets, storedCount };
   }
 
   async #plan(

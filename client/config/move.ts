@@ -1,4 +1,5 @@
 /* Renames keys. They may not fit in memory and may keep changing, so they are read, planned and committed batch by batch. */
+import { partitionPoint } from '../../src/collections/partition-point.ts';
 import { plan } from '../../src/config/plan.ts';
 import type { PlanFinding } from '../../src/config/plan-findings.ts';
 import type { Plan, Version, Write } from '../../src/config/plan-model.ts';
@@ -6,6 +7,7 @@ import { secretSummarizer } from '../../src/config/secret-summary.ts';
 import { directoriesOf, directoryOutlinedBy, isOutline, outlineKeyOf } from '../../src/document/outline.ts';
 import { parentsOf, rootKeyOf } from '../../src/document/paths.ts';
 import { KEY_OPS } from '../../src/wire/key-ops.ts';
+import { byCodePoint } from '../../src/wire/key-order.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { endsWithName, excerpt, keyBytes } from '../../src/wire/text.ts';
 import type { Client } from '../client.ts';
@@ -26,6 +28,9 @@ import { byKey, contextOfClient, loadPolicies } from './target.ts';
 const MAX_ATTEMPTS = 100;
 /** A large batch may keep conflicting with an application's writes, so it is split after this many attempts. */
 const MAX_ATTEMPTS_IF_LARGE = 3;
+
+/** Stands for a value of the destination that is not needed. */
+const UNREAD: Version = { value: '' };
 
 export interface MovedBatch {
   readonly moved: number;
@@ -63,7 +68,7 @@ export class KeyMover {
 
   /** Counts the keys to rename, and finds the destination keys that already exist. */
   async scan(): Promise<{ readonly keys: number; readonly taken: readonly string[] }> {
-    const [names, parents] = [new Set<string>(), new Set<string>()];
+    const names = new SortedNames();
     for await (const key of this.#listKeys(this.#from)) {
       const name = this.#newKeyOf(key);
       if (keyBytes(name) > LIMITS.key) {
@@ -71,13 +76,12 @@ export class KeyMover {
         throw localError('BAD_REQUEST', message, { op: 'txn' }, { key });
       }
       names.add(name);
-      for (const parent of parentsOf(name)) parents.add(parent);
       this.#hasOutlines ||= directoryOutlinedBy(name) !== undefined;
     }
     const taken: string[] = [];
     for await (const key of names.size === 0 ? [] : this.#listKeys(this.#to)) {
       const directory = directoryOutlinedBy(key);
-      const isNear = names.has(key) || parents.has(directory === undefined ? key : rootKeyOf(directory));
+      const isNear = names.has(key) || names.hasPrefix(directory ?? `${key}/`);
       const above = parentsOf(key).find(parent => names.has(parent));
       if (above !== undefined)
         this.#below
@@ -85,8 +89,7 @@ export class KeyMover {
           .get(above)
           ?.push(key);
       else if (!isNear) continue;
-      const version =
-        directory === undefined && key !== this.#to ? { value: '' } : await this.#client.get(key);
+      const version = directory === undefined && key !== this.#to ? UNREAD : await this.#client.get(key);
       if (version.value !== null) this.#destination.set(key, version);
       if (names.has(key) && !isOutline(key, version.value)) taken.push(key);
     }
@@ -232,6 +235,32 @@ export class KeyMover {
 
   #newKeyOf(key: string): string {
     return this.#to + key.slice(this.#from.length);
+  }
+}
+
+/** Keys that are added in the order of a listing. Unlike a set of their directories, this needs no memory for each level. */
+class SortedNames {
+  readonly #names: string[] = [];
+
+  get size(): number {
+    return this.#names.length;
+  }
+
+  add(name: string): void {
+    this.#names.push(name);
+  }
+
+  has(name: string): boolean {
+    return this.#firstFrom(name) === name;
+  }
+
+  hasPrefix(prefix: string): boolean {
+    return this.#firstFrom(prefix)?.startsWith(prefix) === true;
+  }
+
+  #firstFrom(start: string): string | undefined {
+    const names = this.#names;
+    return names[partitionPoint(0, names.length, index => byCodePoint(names[index] as string, start) < 0)];
   }
 }
 

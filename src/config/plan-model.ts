@@ -57,6 +57,8 @@ export interface ImportGoal extends NewValues {
   readonly kind: 'import';
   /** Set if a blank, null or missing value leaves a stored secret alone. The parser must keep the digits of numbers. */
   readonly keepSecrets?: { readonly parseJson: JsonParser } | undefined;
+  /** The secrets of the keys that the caller removes itself, because they are far from `values` and may be millions. */
+  readonly prunedSecrets?: readonly StoredSecret[] | undefined;
 }
 
 /** Stores what a user has made of the stored values. */

@@ -66,14 +66,17 @@ function* lostSecrets({ goal, policies, writes, keyOf }: Change): Iterable<PlanF
   const named = new Set([...(('namedRemovals' in goal && goal.namedRemovals) || [])].map(keyOf));
   const keys: string[] = [];
   let survives: ((secret: StoredSecret) => boolean) | undefined;
-  for (const { key, before, after } of writes) {
-    if (named.has(key) || (goal.kind === 'move' && after === undefined)) continue;
-    for (const secret of before?.secrets ?? storedSecretsOf(policies, key, before?.plain ?? before?.value)) {
+  function review(secrets: readonly StoredSecret[]): void {
+    for (const secret of secrets) {
       if (secret.digest === undefined) continue;
       survives ??= survivalTestOf(policies, writes);
       if (!survives(secret)) keys.push(secret.key);
     }
   }
+  for (const { key, before, after } of writes)
+    if (!named.has(key) && (goal.kind !== 'move' || after !== undefined))
+      review(before?.secrets ?? storedSecretsOf(policies, key, before?.plain ?? before?.value));
+  if (goal.kind === 'import') review(goal.prunedSecrets ?? []);
   const by = goal.kind === 'import' ? 'import' : 'exclusion' in goal ? 'copy' : 'edit';
   if (keys.length > 0) yield { code: 'secret-lost', keys, by };
 }

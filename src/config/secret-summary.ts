@@ -5,8 +5,10 @@ import { isBlankText, secretsOf } from './secret-values.ts';
 /** A warning names only a few keys. Beyond this many secrets, a JSON value counts as one, whatever its members. */
 const MAX_LISTED_SECRETS = 10_000;
 
+type Summary = Version & { readonly secrets: readonly StoredSecret[] };
+
 /** Returns a function that replaces the value of a stored version by its secrets. Use one for each plan. */
-export function secretSummarizer(policies: readonly PlanPolicy[]): (key: string, stored: Version) => Version {
+export function secretSummarizer(policies: readonly PlanPolicy[]): (key: string, stored: Version) => Summary {
   let count = 0;
   return (key, { value, mod = 0 }) => {
     const secrets = storedSecretsOf(policies, key, value);
