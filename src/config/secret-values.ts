@@ -30,7 +30,7 @@ export function isContainer(text: string): boolean {
 
 /** Whether a text stands for no value. */
 export function isBlankText(text: string): boolean {
-  return /^\s*(?:null|\{\}|\[\])?\s*$/.test(text) || isEmptyCiphertext(text);
+  return ['', 'null', '{}', '[]'].includes(text.trim()) || isEmptyCiphertext(text);
 }
 
 /** The length of an age file shows whether its text is empty, so this needs no identity. */
