@@ -2,8 +2,9 @@
  * A canary reads the source of a promotion as a layer over its target. These rules find the members that readers of
  * the target alone will see differently after the promotion. Copying keys cannot avoid that, so it causes a warning.
  */
-import { outlineKeyOf } from '../document/outline.ts';
+import { directoryOutlinedBy } from '../document/outline.ts';
 import { OutlineIndex } from '../document/outline-index.ts';
+import { parentsOf, rootKeyOf } from '../document/paths.ts';
 import { type ConfigNode, Literal, unlessTooComplex } from '../document/tree.ts';
 import { OutlineChange } from './outline-changes.ts';
 import type { PlanFinding } from './plan-findings.ts';
@@ -11,21 +12,20 @@ import { layerOf, READERS, type ReadOptions, read } from './read.ts';
 import { type Member, membersOf } from './read-member.ts';
 import { overriddenProperties } from './read-properties.ts';
 import { type Change, nullsOf, type ResolvedChange } from './resolve-change.ts';
+import { isBlankText, isContainer } from './secret-values.ts';
 
 type Texts = ReadonlyMap<string, string>;
 
 export function reviewPromotion(change: Change, { writes, hidden }: ResolvedChange): PlanFinding[] {
   const { base, keeps } = change;
   const prefix = base.endsWith('/') ? base : `${base}/`;
-  const changedKeys = [...writes].flatMap(([key, after]) => [
-    key,
-    ...(OutlineChange.of(key, { before: change.current.get(key) ?? null, after })?.memberKeys ?? []),
-  ]);
-  const [current, goal] = partsNear(prefix, changedKeys, change);
-  const promoted = new Map(current);
+  const contested = contestedPaths(prefix, change, writes);
+  const [current, goal] = partsNear(contested, change);
+  const result = new Map<string, string>(current);
   for (const [key, text] of writes)
-    if (text === null) promoted.delete(key);
-    else promoted.set(key, text);
+    if (text === null) result.delete(key);
+    else result.set(key, text);
+  const [promoted] = partsNear(contested, { ...change, current: result });
   const findings: PlanFinding[] = [
     { code: 'lower-layers-uncovered', keys: uncoveredKeys(current, promoted) },
   ];
@@ -49,17 +49,71 @@ export function reviewPromotion(change: Change, { writes, hidden }: ResolvedChan
   return findings.filter(({ keys }) => keys.length > 0);
 }
 
-/** The target and the source, without the top-level members that cannot affect `keys`. A whole prefix may be large. */
-function partsNear(prefix: string, keys: readonly string[], { current, goal }: Change): [Texts, Texts] {
-  const names = new Set([outlineKeyOf(prefix), ...keys].map(key => firstNameOf(prefix, key)));
-  const isNear = ([key]: [string, string]) => !key.startsWith(prefix) || names.has(firstNameOf(prefix, key));
-  return [new Map([...current].filter(isNear)), new Map([...goal].filter(isNear))];
+/**
+ * The paths at which a layer and a copy can have different effects. Documents take far more memory than their keys, so
+ * they are built only there, and not where a member is new or one plain text replaces another.
+ */
+function contestedPaths(prefix: string, change: Change, writes: ResolvedChange['writes']): string[] {
+  const paths = new Set<string>();
+  for (const [key, after] of writes) {
+    const before = change.current.get(key) ?? null;
+    const outline = OutlineChange.of(key, { before, after });
+    if (outline === undefined) paths.add(key);
+    for (const member of outline?.memberKeys ?? []) paths.add(member);
+    // An outline that comes or goes affects all members of its object.
+    if (outline !== undefined && outline.directory !== prefix && (before === null || after === null))
+      paths.add(rootKeyOf(outline.directory));
+  }
+  const objects = new Set<string>();
+  for (const key of change.current.keys())
+    for (const parent of parentsOf(key)) if (paths.has(parent)) objects.add(parent);
+  const [current, goal] = [new OutlineIndex(change.current), new OutlineIndex(change.goal)];
+  const isValue = (key: string) =>
+    key.startsWith(prefix) &&
+    (current.values.has(key) || (current.members.get(key)?.type ?? 'object') !== 'object');
+  const isPlain = (text = '') => !isBlankText(text) && !isContainer(text);
+  return [...paths].filter(key => {
+    if (objects.has(key) || parentsOf(key).some(isValue)) return true;
+    if (current.isExactAt(key) && !goal.isExactAt(key)) return true;
+    if (!current.values.has(key) && !current.members.has(key)) return false;
+    const [old, next] = [current.members.get(key), goal.members.get(key)];
+    const isListedAlike = old?.type === next?.type && old?.name === next?.name;
+    return !isListedAlike || !isPlain(current.values.get(key)) || !isPlain(goal.values.get(key));
+  });
 }
 
-/** The start of a path, which is the same for all spellings of a property. */
-function firstNameOf(prefix: string, key: string): string {
-  const [name = ''] = key.slice(prefix.length).split(/[/.[]/, 1);
-  return name.toLowerCase().replace(/[-_]/g, '');
+/** Tests whether a path is one of these, or lies above or below one. */
+function overlapTestOf(paths: Iterable<string>): (path: string) => boolean {
+  const own = new Set(paths);
+  const above = new Set<string>();
+  for (const path of own) for (const parent of parentsOf(path)) above.add(parent);
+  return path => own.has(path) || above.has(path) || parentsOf(path).some(parent => own.has(parent));
+}
+
+/** The target and the source, with only the keys and outlines that overlap these keys. `pathOf` spells the keys. */
+function partsNear(
+  keys: readonly string[],
+  { current, goal }: Change,
+  pathOf = (key: string) => key,
+): [Texts, Texts] {
+  const overlaps = overlapTestOf(keys.map(pathOf));
+  const partOf = (texts: Texts) => {
+    const part = new Map<string, string>();
+    for (const [key, text] of keys.length === 0 ? [] : texts)
+      if (overlaps(pathOf(rootKeyOf(directoryOutlinedBy(key) ?? key)))) part.set(key, text);
+    return part;
+  };
+  return [partOf(current), partOf(goal)];
+}
+
+/** A path that is the same for all spellings of a property, and for all items of a list. */
+function propertyPathOf(key: string): string {
+  const [name = ''] = key.split(/\[\d+\]/, 1);
+  const names = name
+    .toLowerCase()
+    .replace(/[-_]/g, '')
+    .split(/[/.[\]]/);
+  return ['', ...names.filter(part => part !== '')].join('/');
 }
 
 /** A value or a null replaces what lower layers have at its path. An object that takes its place is merged with that. */
@@ -112,11 +166,24 @@ function isSameValue(a: ConfigNode | undefined, b: ConfigNode | undefined): bool
  */
 function staleProperties(prefix: string, change: Change, writes: ResolvedChange['writes']): string[] {
   const { keeps } = change;
-  const copiedNames = new Set([...change.goal.keys()].map(key => firstNameOf(prefix, key)));
-  const mayBeStale = (key: string) =>
-    !change.goal.has(key) && !writes.has(key) && copiedNames.has(firstNameOf(prefix, key)) && !keeps(key);
-  const [current, goal] = partsNear(prefix, [...change.current.keys()].filter(mayBeStale), change);
+  const mayBeStale = (key: string) => !change.goal.has(key) && !writes.has(key) && !keeps(key);
+  const staying = memberKeysOf(change.current).filter(key => key.startsWith(prefix) && mayBeStale(key));
+  const candidates = overlappingProperties(staying, memberKeysOf(change.goal));
+  const [current, goal] = partsNear(candidates, change, propertyPathOf);
   const copied = new Map([...goal].filter(([key]) => !keeps(key)));
   const overridden = overriddenProperties(documentOf(prefix, [current, copied], READERS.properties));
   return [...new Set(overridden.map(({ source }) => source.key))].filter(mayBeStale);
+}
+
+/** The keys of the values, and of the nulls that outlines list. */
+function memberKeysOf(texts: Texts): string[] {
+  const index = new OutlineIndex(texts);
+  return [...index.values.keys(), ...nullsOf(index)];
+}
+
+/** Those of `keys` whose properties overlap those of `others`. Only the shorter list is indexed. */
+function overlappingProperties(keys: readonly string[], others: readonly string[]): string[] {
+  const near = others.length > keys.length ? overlappingProperties(others, keys) : others;
+  const overlaps = overlapTestOf(near.map(propertyPathOf));
+  return keys.filter(key => overlaps(propertyPathOf(key)));
 }

@@ -205,6 +205,14 @@ describe('a value that looks like a secret', () => {
   });
 });
 
+describe('a value that is mostly spaces', () => {
+  // A test for blank text that backtracks would exceed the timeout.
+  it('is recognized as a plain secret', () => {
+    const findings = findPlainSecrets([POLICY], '/p/token', `${' '.repeat(900_000)}x`);
+    expect(findingsOf({ findings })).to.deep.equal(['plain-secret /p/token']);
+  });
+});
+
 describe('the plan of a promotion', () => {
   const OUTLINE = '.raftline-outline';
   function findingsAfter(stored: Texts, source: Texts, { prune = false, exclude = [] as string[] } = {}) {
@@ -243,6 +251,13 @@ describe('the plan of a promotion', () => {
     expect(findingsAfter({ 'server/port': '80' }, { 'server.port': '90' })).to.deep.equal([
       'stale-properties /p/server/port',
     ]);
+  });
+
+  it('finds an overridden property among keys that the promotion does not affect', () => {
+    const stored = { 'app/pool/max-size': '1', 'app/pool/min-size': '1', 'app/name': 'a' };
+    expect(findingsAfter(stored, { 'app.pool/maxSize': '2', 'app/name': 'b', 'app/new': 'c' })).to.deep.equal(
+      ['stale-properties /p/app/pool/max-size'],
+    );
   });
 
   it('finds a key that has another name in the source', () => {
