@@ -13,7 +13,7 @@
  */
 import { isObject } from '../wire/json.ts';
 import { byCodePoint } from '../wire/key-order.ts';
-import { parseValue } from './parse-value.ts';
+import { entriesOf, parseValue } from './parse-value.ts';
 
 export const OUTLINE_NAME = '.raftline-outline';
 
@@ -61,7 +61,7 @@ export function parseOutline(text: string | null | undefined): Outline | undefin
   if (!isObject(entries)) return undefined;
   const outline = new Map<string, Member>();
   const names = new Set<string>();
-  for (const [path, entry] of Object.entries(entries)) {
+  for (const [path, entry] of entriesOf(entries)) {
     const fields = isObject(entry) ? entry : { name: path, type: entry };
     const { name, type, position } = fields as Record<string, unknown>;
     const knownType = MEMBER_TYPES.find(known => known === type);

@@ -1,5 +1,6 @@
 /* Parses the JSON in a stored value, which can take far more memory than its text. */
 import { parseJson } from '../wire/json.ts';
+import { makeRoom } from './heap-room.ts';
 import { viewOfJson } from './json-view.ts';
 
 /** The heap to allow for one character of a parsed value. It takes up to 12, and its validation adds more. */
@@ -9,23 +10,18 @@ const MAX_SPARSE_CONTAINERS = 16_384;
 const MAX_BYTES_PER_DENSE_CHARACTER = 50;
 const MIN_LARGE_CHARACTERS = 65_536;
 
-let makeRoom: ((bytes: number) => boolean) | undefined;
-
-/**
- * Sets the function that is told how much heap a large value may take, before it is parsed, and returns whether there
- * is room. Only a node does this. A process has one heap.
- */
-export function beforeLargeParse(listener: (bytes: number) => boolean): void {
-  makeRoom = listener;
-}
-
 /** Undefined if the text is not JSON. A node that has no room for a dense value gets a slower, read-only view of it. */
 export function parseValue(text: string): unknown {
-  if (text.length < MIN_LARGE_CHARACTERS || makeRoom === undefined) return parseJson(text);
+  if (text.length < MIN_LARGE_CHARACTERS) return parseJson(text);
   const isDense = countOpeningBrackets(text) > MAX_SPARSE_CONTAINERS;
   const bytesPerCharacter = isDense ? MAX_BYTES_PER_DENSE_CHARACTER : MAX_BYTES_PER_PARSED_CHARACTER;
   const hasRoom = makeRoom(bytesPerCharacter * text.length);
   return isDense && !hasRoom ? viewOfJson(text) : parseJson(text);
+}
+
+/** Like `Object.entries`, which would parse all members of a view at once. */
+export function* entriesOf(object: object): Generator<[string, unknown], void> {
+  for (const name of Object.keys(object)) yield [name, Reflect.get(object, name)];
 }
 
 function countOpeningBrackets(text: string): number {

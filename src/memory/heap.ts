@@ -2,7 +2,7 @@ import { PerformanceObserver } from 'node:perf_hooks';
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { measureMemory, runInNewContext } from 'node:vm';
 import { Worker } from 'node:worker_threads';
-import { beforeLargeParse } from '../document/parse-value.ts';
+import { setRoomMaker } from '../document/heap-room.ts';
 import type { Heap } from '../ports/memory.ts';
 
 const MEBIBYTE = 1_048_576;
@@ -79,7 +79,7 @@ export const PROCESS_HEAP: Heap = {
 
   observe(listener) {
     allowFullHeap();
-    beforeLargeParse(makeRoomFor);
+    setRoomMaker(makeRoomFor);
     const observer = new PerformanceObserver(list => {
       const collections = list.getEntries() as unknown as { detail: { kind: number } }[];
       if (collections.some(({ detail }) => detail.kind === GC_KIND_MAJOR)) listener(usedBytes());

@@ -27,6 +27,8 @@ interface Compiled {
 const MIN_LOOPED_ITEMS = 8;
 const WORK_PER_UNIQUE_CHARACTER = 4;
 const WORK_PER_COMPILATION = 5_000;
+/** The memory of compiled assertions besides their text, as measured. */
+const COMPILED_BYTES = 7_000;
 
 /** Compiles the assertions of one schema on first use. Each schema has its own Ajv, which never frees compiled code. */
 export class Assertions {
@@ -43,16 +45,7 @@ export class Assertions {
   /** Must be run before `check`. */
   *load(): Validation<void> {
     yield* loadAjv();
-    this.#ajv = createAjv({
-      allErrors: true,
-      strictSchema: false,
-      strictTypes: false,
-      meta: false,
-      validateSchema: false,
-      formats: formats(),
-    });
-    for (const definition of REPLACED_KEYWORDS)
-      this.#ajv.removeKeyword(definition.keyword as string).addKeyword(definition);
+    this.#ajv = createAssertingAjv();
     yield WORK_PER_COMPILATION;
   }
 
@@ -78,8 +71,10 @@ export class Assertions {
     if (compiled === undefined) {
       const { minProperties, maxProperties } = assertions;
       this.#meter.charge(WORK_PER_COMPILATION);
+      this.#meter.parts.add(COMPILED_BYTES + 2 * text.length, this.#dropCompiled);
+      this.#ajv ??= createAssertingAjv();
       compiled = {
-        validate: (this.#ajv as Ajv2020).compile(assertions),
+        validate: this.#ajv.compile(assertions),
         work: text.length / CHARACTERS_PER_UNIT,
         objectScans:
           objectConstantsOf(assertions).length + Number((minProperties ?? maxProperties) !== undefined),
@@ -89,6 +84,26 @@ export class Assertions {
     this.#compiled.set(assertions, compiled);
     return compiled;
   }
+
+  readonly #dropCompiled = (): void => {
+    this.#compiled.clear();
+    this.#byText.clear();
+    this.#ajv = undefined;
+  };
+}
+
+function createAssertingAjv(): Ajv2020 {
+  const ajv = createAjv({
+    allErrors: true,
+    strictSchema: false,
+    strictTypes: false,
+    meta: false,
+    validateSchema: false,
+    formats: formats(),
+  });
+  for (const definition of REPLACED_KEYWORDS)
+    ajv.removeKeyword(definition.keyword as string).addKeyword(definition);
+  return ajv;
 }
 
 export function constantsOf(assertions: SchemaObject = {}): readonly unknown[] {

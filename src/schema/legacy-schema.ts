@@ -3,6 +3,7 @@
  * 0.5.0 looked for the rules of each key on its own, in directories that must be objects, and allowed no key below a
  * single value. This file finds the rules that way, and the evaluator applies them.
  */
+import { entriesOf } from '../document/parse-value.ts';
 import { pathOf, rootKeyOf } from '../document/paths.ts';
 import { readValue } from '../document/shape.ts';
 import { isObject } from '../wire/json.ts';
@@ -120,7 +121,7 @@ export class LegacySchema implements KeyRules {
       return yield* Evaluation.checkValue(this.#assertions, this.meter, yield* subschemaOf(target), value);
     // A directory can also be stored as one JSON object, whose names are paths.
     if (!isObject(value)) return target.isImplied ? undefined : NOT_AN_OBJECT;
-    for (const [name, member] of Object.entries(value)) {
+    for (const [name, member] of entriesOf(value)) {
       if (name.length > LIMITS.key) throw new TooExpensiveError();
       if (this.meter.isDue) yield this.meter.take();
       for (const child of this.#targetsAt(target, name)) {

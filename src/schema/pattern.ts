@@ -6,6 +6,10 @@ import { MAX_WORK_PER_OPERATION, type Meter } from './work.ts';
 const MAX_LINEAR_LENGTH = 512;
 const MAX_PROGRAM_SIZE = 5_000;
 const WORK_PER_COMPILATION = 5_000;
+/** The memory of a compiled pattern, as measured. Each Unicode property, such as `\p{L}`, has its own table of ranges. */
+const PROGRAM_BYTES = 5_000;
+const INSTRUCTION_BYTES = 200;
+const UNICODE_PROPERTY_BYTES = 30_000;
 
 /** The ranges of JavaScript's `\s` and `\S`. RE2 knows only the spaces of ASCII. */
 const SPACES = String.raw`\t-\r\x20\xa0\u1680\u2000-\u200a\u2028\u2029\u202f\u205f\u3000\ufeff-\ufeff`;
@@ -29,7 +33,7 @@ const TOKEN = /\\.|\[(?:\\.|\[:\^?[a-z]+:\]|[^\]\\])*\]|\./gs;
 export class Pattern {
   readonly source: string;
   readonly #native: RegExp;
-  /** Null if RE2 cannot match the pattern; undefined until the first match. */
+  /** Null if RE2 cannot match the pattern; undefined unless it is compiled. */
   #linear: RE2JS | null | undefined;
 
   /** Throws a `SyntaxError`. */
@@ -45,16 +49,24 @@ export class Pattern {
 
   /** Throws a `TooExpensiveError`. */
   test(text: string, meter: Meter): boolean {
-    if (this.#linear === undefined) {
-      meter.charge(WORK_PER_COMPILATION);
-      this.#linear = compileLinear(this.source, translate(this.source)) ?? null;
-    }
+    if (this.#linear === undefined) this.#linear = this.#compile(meter);
     const work = (this.#linear?.programSize() ?? Number.POSITIVE_INFINITY) * (text.length + 1);
     if (this.#linear === null || work > MAX_WORK_PER_OPERATION)
       return meter.runWithTimeout(() => this.#native.test(text));
     meter.charge(work);
     // Use a matcher, since RE2JS's own `test` would retain a cache of automaton states.
     return this.#linear.matcher(text).find();
+  }
+
+  #compile(meter: Meter): RE2JS | null {
+    meter.charge(WORK_PER_COMPILATION);
+    const program = compileLinear(this.source, translate(this.source));
+    if (program === undefined) return null;
+    const tableBytes = UNICODE_PROPERTY_BYTES * (this.source.split(/\\p/i).length - 1);
+    meter.parts.add(PROGRAM_BYTES + INSTRUCTION_BYTES * program.programSize() + tableBytes, () => {
+      this.#linear = undefined;
+    });
+    return program;
   }
 }
 

@@ -1,6 +1,7 @@
 /* Loads the schema of a policy when it is first needed. The leader has checked it before it was stored. */
 
 import { type EncryptionPolicy, encryptsKey, isCiphertext } from '../document/encrypted.ts';
+import { compiledPartsVersion } from './compiled-parts.ts';
 import type { BrokenRule, CiphertextTest } from './evaluator.ts';
 import { LegacySchema } from './legacy-schema.ts';
 import { type KeyRules, StandardSchema } from './standard-schema.ts';
@@ -37,16 +38,14 @@ const TOO_EXPENSIVE: BrokenRule = {
   reason: 'is too large to be validated against its schema',
 };
 
-/** The memory of a loaded schema, as measured: its Ajv, each of its keywords, and each subschema once it is compiled. */
+/** The memory of a loaded schema, as measured: its Ajv, and each of its keywords. */
 const SCHEMA_BYTES = 50_000;
 const KEYWORD_BYTES = 100;
-const COMPILED_SUBSCHEMA_BYTES = 7_000;
 
 interface LoadedSchema {
   readonly rules: KeyRules;
-  bytes: number;
-  /** Subschemas are compiled on first use, so each check is charged for one until none can be left. */
-  uncompiledSubschemas: number;
+  /** Without its `CompiledParts`. */
+  readonly bytes: number;
   /** The value of `useCount` when it was last used. */
   lastUse: number;
 }
@@ -54,11 +53,11 @@ interface LoadedSchema {
 /** The cache of loaded schemas. It cannot go stale, since a policy object is replaced whenever the policy changes. */
 const loaded = new WeakMap<SchemaPolicy, LoadedSchema>();
 let useCount = 0;
-let growthCount = 0;
+let loadCount = 0;
 
 /** Changes whenever the cache grows, so that a node knows when to call `evictSchemas`. */
 export function schemaCacheVersion(): number {
-  return growthCount;
+  return loadCount + compiledPartsVersion();
 }
 
 /** Unloads the least recently used schemas of these policies beyond `maxBytes`, and returns the size of the others. */
@@ -69,7 +68,8 @@ export function evictSchemas(policies: Iterable<SchemaPolicy>, maxBytes: number)
   });
   let bytes = 0;
   for (const { policy, schema } of cached.sort((a, b) => b.schema.lastUse - a.schema.lastUse)) {
-    if (bytes + schema.bytes <= maxBytes) bytes += schema.bytes;
+    const schemaBytes = schema.bytes + schema.rules.meter.parts.bytes;
+    if (bytes + schemaBytes <= maxBytes) bytes += schemaBytes;
     else loaded.delete(policy);
   }
   return bytes;
@@ -79,7 +79,8 @@ function addToCache(policy: SchemaPolicy, rules: KeyRules): void {
   const text = policy.schema ?? '';
   const objects = text.split('{').length - 1;
   const bytes = SCHEMA_BYTES + 2 * text.length + KEYWORD_BYTES * (objects + text.split(',').length);
-  loaded.set(policy, { rules, bytes, uncompiledSubschemas: objects, lastUse: 0 });
+  loaded.set(policy, { rules, bytes, lastUse: 0 });
+  loadCount += 1;
   useCached(policy);
 }
 
@@ -89,11 +90,6 @@ function useCached(policy: SchemaPolicy): KeyRules | undefined {
   if (schema === undefined) return undefined;
   useCount += 1;
   schema.lastUse = useCount;
-  if (schema.uncompiledSubschemas > 0) {
-    schema.uncompiledSubschemas -= 1;
-    schema.bytes += COMPILED_SUBSCHEMA_BYTES;
-    growthCount += 1;
-  }
   return schema.rules;
 }
 

@@ -32,6 +32,10 @@ interface Sources {
 const OTHER_NAMES = Symbol('other names');
 const MAX_CACHED_SHAPES = 10_000;
 const WORK_PER_SUBSCHEMA = 10;
+/** The memory of `ObjectRules`, and of each name and subschema in them. */
+const RULES_BYTES = 1_000;
+const NAME_BYTES = 50;
+const SUBSCHEMA_BYTES = 16;
 
 /** The constraints of a schema at one path of a document, as far as they are known without the document. */
 export class SchemaShape implements Shape {
@@ -40,6 +44,8 @@ export class SchemaShape implements Shape {
   readonly certainTypes: Types;
   readonly #context: Context;
   readonly #sources: Sources;
+  /** Whether this shape outlives the validation that created it. */
+  #isCached = false;
   #object: ObjectRules | undefined;
   /** By member name. Without patterns, the names that the schema does not mention share the key `OTHER_NAMES`. */
   #cachedMemberShapes: Map<string | symbol, SchemaShape> | undefined;
@@ -97,6 +103,7 @@ export class SchemaShape implements Shape {
     });
     if (context.freeCacheSlots > 0 && (isNamed || !hasPatterns)) {
       context.freeCacheSlots -= 1;
+      member.#isCached = true;
       this.#cachedMemberShapes ??= new Map();
       this.#cachedMemberShapes.set(cacheKey, member);
     }
@@ -130,6 +137,13 @@ export class SchemaShape implements Shape {
     const declared = all.flatMap(({ properties }) => [...(properties?.keys() ?? [])]);
     const tested = all.flatMap(testedNamesOf);
     this.#context.meter.charge(WORK_PER_SUBSCHEMA * (declared.length + tested.length));
+    if (this.#isCached) {
+      const nameBytes = NAME_BYTES * (declared.length + tested.length);
+      this.#context.meter.parts.add(
+        RULES_BYTES + nameBytes + SUBSCHEMA_BYTES * all.length,
+        this.#dropRules.bind(this),
+      );
+    }
     this.#object = {
       certain,
       possible,
@@ -140,6 +154,11 @@ export class SchemaShape implements Shape {
       hasPatterns: all.some(({ patternProperties }) => patternProperties !== undefined),
     };
     return this.#object;
+  }
+
+  /** A method, since a closure would keep the variables of `#objectRules` alive. */
+  #dropRules(): void {
+    this.#object = undefined;
   }
 
   #closureOf(start: readonly Subschema[], next: (schema: Subschema) => Subschema[]): Subschema[] {

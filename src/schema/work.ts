@@ -5,6 +5,7 @@
 
 import type { Context, Script } from 'node:vm';
 import { THRESHOLDS } from '../tuning/thresholds.ts';
+import { CompiledParts } from './compiled-parts.ts';
 
 /** A `Work` whose steps say how much they have done, so the scheduler runs it like any other. */
 export type Validation<Result> = Generator<number, Result, void>;
@@ -33,8 +34,10 @@ const WORK_PER_TIMEOUT = 2_000;
 
 export class TooExpensiveError extends Error {}
 
-/** Counts the work since a validation last yielded. */
+/** Counts the work since a validation last yielded. Each schema has one meter. */
 export class Meter {
+  /** The memory that this work leaves behind. */
+  readonly parts = new CompiledParts();
   #work = 0;
   #unchargedWork = 0;
   #maxWork = MAX_WORK_PER_STEP;

@@ -1,8 +1,9 @@
 import { types } from 'node:util';
 import { expect } from 'chai';
 import { Rng } from '../../../sim/core/rng.ts';
+import { setRoomMaker } from '../../../src/document/heap-room.ts';
 import { viewOfJson } from '../../../src/document/json-view.ts';
-import { beforeLargeParse, parseValue } from '../../../src/document/parse-value.ts';
+import { parseValue } from '../../../src/document/parse-value.ts';
 import { canonicalJson, jsonLengthOf } from '../../../src/schema/canonical-json.ts';
 import { parseJson } from '../../../src/wire/json.ts';
 import { policyWith, property, ruleOf } from '../schema/schemas.ts';
@@ -62,12 +63,12 @@ describe('a value with very many lists', () => {
   const many = Array.from({ length: 17_000 }, (_, index) => [index]);
   const long = { text: 'x'.repeat(300) };
   const value = JSON.stringify({ many, twins: [long, long] });
-  afterEach(() => beforeLargeParse(() => true));
+  afterEach(() => setRoomMaker(() => true));
 
   it('is a view only where the heap has no room for it', () => {
     expect(types.isProxy(parseValue(value)), 'in a client').to.equal(false);
     for (const hasRoom of [true, false]) {
-      beforeLargeParse(() => hasRoom);
+      setRoomMaker(() => hasRoom);
       expect(types.isProxy(parseValue(value))).to.equal(!hasRoom);
     }
   });
@@ -75,7 +76,7 @@ describe('a value with very many lists', () => {
   it('may be nested as deeply in a view as in a parsed value', () => {
     const policy = policyWith(property({ uniqueItems: true }));
     const verdictAt = (depth: number, hasRoom: boolean) => {
-      beforeLargeParse(() => hasRoom);
+      setRoomMaker(() => hasRoom);
       return ruleOf(policy, 'a', `["${'['.repeat(66_000)}",${'['.repeat(depth)}${']'.repeat(depth)}]`);
     };
     for (const depth of [1_500, 2_500, 3_500]) {
@@ -85,7 +86,7 @@ describe('a value with very many lists', () => {
   });
 
   it('gets the verdicts of a schema as a view', () => {
-    beforeLargeParse(() => false);
+    setRoomMaker(() => false);
     const cases: [rules: object, verdict: string][] = [
       [{ required: ['many'], maxProperties: 2 }, 'valid'],
       [{ required: ['length'] }, 'required'],

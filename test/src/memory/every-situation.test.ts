@@ -124,6 +124,28 @@ long.describe('a large prefix on a small heap', function () {
     expect(reply).to.deep.include({ violations: [] });
   });
 
+  it('a full node validates a value against patterns whose programs exceed its heap', async () => {
+    const membersWith = (member: unknown) =>
+      Object.fromEntries(Array.from({ length: 400 }, (_, n) => [`m${n}`, member]));
+    const schema = JSON.stringify({ properties: membersWith({ pattern: '^.{1,1000}$' }) });
+    await node.accept({ op: 'set-policy', prefix: PREFIX, schema });
+    await node.fillWithData('/unrelated/');
+    const value = JSON.stringify(membersWith('x'));
+    const reply = await node.accept({ op: 'validate', key: PREFIX.slice(0, -1), value });
+    expect(reply).to.deep.include({ violations: [] });
+  });
+
+  it('a full node validates a key that has the name of an outline, and very many lists', async () => {
+    const members = Array.from({ length: 8_000 }, (_, n) => `"m${n}":${'['.repeat(120)}${']'.repeat(120)}`);
+    await node.acceptAll([
+      { op: 'set', large: true, key: PREFIX + OUTLINE_NAME, value: `{${members}}` },
+      { op: 'set', key: REQUIRED_KEY, value: 'shop' },
+      { op: 'set-policy', prefix: PREFIX, ...POLICIES['a required key'] },
+    ]);
+    await node.fillWithData('/unrelated/');
+    expect(await node.accept({ op: 'validate', prefix: PREFIX })).to.deep.include({ violations: [] });
+  });
+
   it('a learner has room for the snapshot of a store that is full of long non-Latin keys', async () => {
     await node.fillWithLongKeys();
     await node.installSnapshot();
