@@ -3,14 +3,15 @@ const WRITE_TIMEOUT_MS = 1_000;
 
 /**
  * The validations that are paused between two time slices, each of which may hold a parsed value. Reads and writes each
- * limit their own number. They share one heap, so neither may start in the room that the other has taken.
+ * limit their own number. They share one heap, so neither may start in the room that the other has taken. Whichever waits
+ * first goes next, so that a stream of one kind cannot starve the other.
  */
 export class PausedValidations {
   readonly #maxCount: () => number;
   #readCount = 0;
   /** No write may start meanwhile, or a stream of writes would take the room each time it becomes free. */
   #isReadWaiting = false;
-  /** When `expire` first saw the last step of each write. */
+  /** The writes that are paused or go next, with the time at which `expire` first saw their last step. */
   readonly #writes = new Map<object, number | undefined>();
   readonly #waiters = new Set<() => void>();
 
@@ -26,19 +27,22 @@ export class PausedValidations {
     return this.#writes.size === 0 || this.hasRoom;
   }
 
-  get mayStartWrite(): boolean {
+  mayStartWrite(write: object): boolean {
+    if (this.#writes.has(write))
+      return this.#readCount === 0 || this.#readCount + this.#writes.size <= this.#maxCount();
     return !this.#isReadWaiting && (this.#readCount === 0 || this.hasRoom);
   }
 
-  /** Calls a function once, when the next validation ends. */
-  onceEnded(waiter: () => void): void {
+  /** Calls a function once, when the next validation ends. Keeps the room for the write, unless a read waits for it. */
+  awaitRoomForWrite(write: object, waiter: () => void): void {
+    if (!this.#isReadWaiting) this.pauseWrite(write);
     this.#waiters.add(waiter);
   }
 
-  /** Like `onceEnded`, and keeps the room for a read until the next `setReadCount`. */
+  /** Calls a function once, when the next validation ends. Keeps the room for a read until the next `setReadCount`. */
   awaitRoomForRead(waiter: () => void): void {
     this.#isReadWaiting = true;
-    this.onceEnded(waiter);
+    this.#waiters.add(waiter);
   }
 
   setReadCount(count: number): void {

@@ -71,8 +71,14 @@ export class RangeReads {
     let now = clock.now();
     for (let read = this.#queue[0]; read !== undefined; read = this.#queue[0]) {
       if (read.parsesValues && !read.hasStarted && !memory.validations.mayStartRead) {
-        memory.validations.awaitRoomForRead(this.#startServing);
-        break;
+        // A write may be waiting for the room of a paused read, so that one must finish first.
+        const paused = this.#queue.find(holdsValues);
+        if (paused === undefined) {
+          memory.validations.awaitRoomForRead(this.#startServing);
+          break;
+        }
+        this.#queue = [paused, ...this.#queue.filter(other => other !== paused)];
+        continue;
       }
       this.#turnStartedAt ??= now;
       const step = isAwaited(read, now) ? read.work.next() : undefined;
@@ -112,13 +118,16 @@ export class RangeReads {
   }
 
   #countValidations(): void {
-    const started = this.#queue.filter(({ parsesValues, hasStarted }) => parsesValues && hasStarted);
-    this.#context.memory.validations.setReadCount(started.length);
+    this.#context.memory.validations.setReadCount(this.#queue.filter(holdsValues).length);
   }
 
   shutDown(): void {
     for (const { responder } of this.#queue.splice(0)) responder.reply(failed(shuttingDown()));
   }
+}
+
+function holdsValues({ parsesValues, hasStarted }: LongRead): boolean {
+  return parsesValues && hasStarted;
 }
 
 /** Whether the client is still waiting for this read. After the deadline, the client has received a timeout error. */

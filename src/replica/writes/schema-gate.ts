@@ -90,8 +90,8 @@ export class SchemaGate implements Gate {
       known.steps.return(DEFER);
       this.#forget(request);
     }
-    if (!isCurrent && !memory.validations.mayStartWrite) {
-      memory.validations.onceEnded(scheduleReadyCycle);
+    if (!isCurrent && !memory.validations.mayStartWrite(request)) {
+      memory.validations.awaitRoomForWrite(request, scheduleReadyCycle);
       return DEFER;
     }
     const steps = isCurrent ? known.steps : this.#start(write, schemas);
@@ -99,7 +99,7 @@ export class SchemaGate implements Gate {
     let step = steps.next();
     while (!step.done && step.value !== AWAITS_ENTRY && !this.#slice.isOver()) step = steps.next();
     if (step.done) {
-      if (isCurrent) this.#forget(request);
+      this.#forget(request);
       return step.value;
     }
     this.#unfinished.set(request, { steps, policies, term, verdictCount });

@@ -88,6 +88,18 @@ describe('validations of reads and writes on a heap with room for one parsed val
     expect(node.takeCycle(), 'a cycle after the read').to.equal(true);
   });
 
+  it('a waiting write goes before the next read, which follows it', () => {
+    const calls = [read(LONG_LIST), read(LONG_LIST)];
+    node.clock.step();
+    const cycle = write('[1]');
+    expect(cycle()).to.equal('defer');
+    node.clock.run();
+    expect(calls.map(({ result }) => result)).to.deep.equal(['ok', 'pending']);
+    while (cycle() === 'defer');
+    node.clock.run();
+    expect(calls.map(({ result }) => result)).to.deep.equal(['ok', 'ok']);
+  });
+
   it('a read does not take its first step beside a paused read', () => {
     read(LONG_LIST);
     node.clock.due.shift()?.();
