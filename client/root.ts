@@ -32,7 +32,7 @@ export class RootContext implements ClientContext {
   readonly #explicitTimeout: number | undefined;
   readonly failFast: boolean;
   readonly ageIdentity: Identity | undefined;
-  readonly #encrypter = new RequestEncrypter(this);
+  readonly #encrypter: RequestEncrypter;
   readonly #exchange: Exchange;
   readonly #monitor: ConnectionMonitor;
   readonly #scheme: string;
@@ -60,6 +60,7 @@ export class RootContext implements ClientContext {
     const targets = parseTargets(addresses, options, platform);
     this.#addresses = targets.addresses.map(formatAddress);
     this.#user = targets.login?.user ?? '';
+    this.#encrypter = new RequestEncrypter(this, targets.login !== undefined);
     const tlsSuffix = targets.tls === undefined ? '' : 's';
     this.#scheme = targets.isGrpc ? `grpc${tlsSuffix}://` : tlsSuffix && 'raftlines://';
     this.#exchange = new Exchange(targets.addresses, {

@@ -24,6 +24,12 @@ export class EncryptedPrefixes {
   #knowledge: Knowledge = 'pending';
   /** The revision of the latest linearizable read of policies. A node that has reached it is up to date. */
   #confirmedRev = Number.POSITIVE_INFINITY;
+  /** The error of a rejected login, which may be BAD_REQUEST, takes the place of the `status` reply. */
+  readonly #logsIn: boolean;
+
+  constructor(logsIn = true) {
+    this.#logsIn = logsIn;
+  }
 
   get knowledge(): Knowledge {
     return this.#knowledge;
@@ -37,7 +43,8 @@ export class EncryptedPrefixes {
     if (!status.ok) {
       const { code } = (status.error ?? {}) as { readonly code?: unknown };
       // A server that has no `status` has no policies either. Any other error says nothing about them.
-      const lacksStatus = code === 'UNKNOWN_OP' || code === 'WRONG_STAGE';
+      const lacksStatus =
+        code === 'UNKNOWN_OP' || code === 'WRONG_STAGE' || (code === 'BAD_REQUEST' && !this.#logsIn);
       if (code === 'UNAUTHENTICATED' || code === 'DENIED') this.#knowledge = 'unknown';
       else if (this.#knowledge !== 'known') this.#knowledge = lacksStatus ? 'known' : 'unknown';
       return;

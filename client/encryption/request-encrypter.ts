@@ -22,7 +22,7 @@ interface Rules {
  * were made, so no value is encrypted for a recipient that had been removed by then.
  */
 export class RequestEncrypter {
-  readonly prefixes = new EncryptedPrefixes();
+  readonly prefixes: EncryptedPrefixes;
   readonly #context: ClientContext;
   readonly #loader: PolicyLoader;
   #phase: 'idle' | 'loading' | 'encrypting' = 'idle';
@@ -30,7 +30,8 @@ export class RequestEncrypter {
   /** The policy changes of this client that are in flight. A read could overtake them. */
   #policyChanges: Call[] = [];
 
-  constructor(context: ClientContext) {
+  constructor(context: ClientContext, logsIn: boolean) {
+    this.prefixes = new EncryptedPrefixes(logsIn);
     this.#context = context;
     this.#loader = new PolicyLoader(context, this.prefixes);
   }

@@ -15,6 +15,7 @@ describe('the encrypted prefixes that a client knows', () => {
   for (const [situation, statuses] of Object.entries({
     'before a node has answered': [],
     'after a failed login, even on a later connection': [CURRENT, refusal('UNAUTHENTICATED')],
+    'after a login that is malformed': [refusal('BAD_REQUEST')],
     'while the node is busy': [refusal('BUSY', true)],
     'after an internal error of the node': [refusal('INTERNAL')],
     'while the node has no leader': [{ ...CURRENT, leader: null }],
@@ -32,6 +33,12 @@ describe('the encrypted prefixes that a client knows', () => {
 
   it('a server without status has none', () => {
     expect(coversAnyKeyAfter(refusal('UNKNOWN_OP'))).to.equal(false);
+  });
+
+  it('for a client without a login, a server that takes status for a bad request has none', () => {
+    const prefixes = new EncryptedPrefixes(false);
+    prefixes.observeStatus(refusal('BAD_REQUEST'));
+    expect(prefixes.covers('/any')).to.equal(false);
   });
 
   it('a busy node is up to date once it has reached the revision of a read of policies', () => {
