@@ -160,6 +160,14 @@ long.describe('an application on the packed packages', function () {
     });
   }
 
+  it('esbuild bundles the installed optional packages for the CommonJS entry of raftline-client', async () => {
+    const project = join(directory, 'optional');
+    expect(await bundlers.esbuild?.(project, 'main.cjs')).to.deep.equal([]);
+    const deployed = join(directory, 'deployed-client');
+    cpSync(join(project, 'out'), deployed, { recursive: true });
+    expect(JSON.parse(await runNode(deployed, 'main.js'))).to.deep.equal(WORKING);
+  });
+
   for (const [project, subject, expected] of [
     ['alone', 'raftline-client names the optional package that is missing', WITHOUT_PACKAGES],
     ['optional', 'raftline-client encrypts with the optional packages', WORKING],

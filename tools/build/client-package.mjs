@@ -93,8 +93,8 @@ function writePackage(root, directory) {
 }
 
 /**
- * Bundlers fail on a package that is not installed, so all optional ones are left to Node.js, which loads them at run
- * time. webpack and Turbopack read the comment, and the others do not resolve an expression.
+ * Bundlers fail on a package that is not installed, so the ES modules leave all optional ones to Node.js, which loads them
+ * at run time. webpack and Turbopack read the comment, and the others do not resolve an expression.
  * @param {string} code
  */
 function hideOptionalImports(code) {
@@ -104,9 +104,18 @@ function hideOptionalImports(code) {
     .replace(/\bimport\(\s*("[^"]+")\s*\)/g, (call, name) =>
       isOptional(name) ? `import(/* webpackIgnore: true */ /* @vite-ignore */ ${name}.trim())` : call,
     )
-    .replace(/\brequire\(("[^"]+")\)/g, (call, name) =>
-      isOptional(name) ? `process.getBuiltinModule("node:module").createRequire(__filename)(${name})` : call,
-    );
+    .replace(/\brequire\(("[^"]+")\)/g, (call, name) => (isOptional(name) ? optionalRequireOf(name) : call));
+}
+
+/**
+ * esbuild bundles a package that is required in a `try` block if it is installed, and deployed bundles of the CommonJS
+ * entry rely on that. webpack would warn of a missing one, but skips a branch that it knows to be dead.
+ * @param {string} literal
+ */
+function optionalRequireOf(literal) {
+  const bundled = `if(typeof __webpack_require__!=="function")return require(/* webpackIgnore: true */${literal})`;
+  const installed = `process.getBuiltinModule("node:module").createRequire(__filename)(${literal})`;
+  return `(()=>{try{${bundled}}catch{}return ${installed}})()`;
 }
 
 /**
