@@ -41,7 +41,7 @@ export class LayerReader {
   /** All layers, lowest first. */
   readonly #stack: readonly LayerReader[];
   readonly #ownOutlines: OutlineLookup;
-  readonly #outlines = new Map<string, Outline | undefined>();
+  readonly #outlines = new Map<string, Outline>();
   readonly #subtrees = new Map<string, DocumentNode>();
   #directories: ReadonlySet<string> | undefined;
 
@@ -84,6 +84,11 @@ export class LayerReader {
     const node = document.nodeAt(key);
     this.#subtrees.set(key, node);
     return node;
+  }
+
+  /** Frees what `subtreeAt` has built, which takes several times the memory of its keys. */
+  forgetSubtrees(): void {
+    this.#subtrees.clear();
   }
 
   /**
@@ -148,8 +153,9 @@ export class LayerReader {
 
   #outlineOf(directory: string): Outline | undefined {
     if (this.#stack.length === 1) return this.#ownOutlines(directory);
-    if (!this.#outlines.has(directory)) this.#outlines.set(directory, this.#mergeOutlines(directory));
-    return this.#outlines.get(directory);
+    const outline = this.#outlines.get(directory) ?? this.#mergeOutlines(directory);
+    if (outline !== undefined) this.#outlines.set(directory, outline);
+    return outline;
   }
 
   /**
@@ -157,6 +163,8 @@ export class LayerReader {
    * it gets the name of an upper layer's member with the same path, so that this member overrides it.
    */
   #mergeOutlines(directory: string): Outline | undefined {
+    if (this.#stack.every(layer => layer.#ownOutlines(this.#keyIn(layer, directory)) === undefined))
+      return undefined;
     const outline = new Map(this.#ownOutlines(directory));
     const others = [...this.#stack.slice(0, this.index).reverse(), ...this.#stack.slice(this.index + 1)];
     for (const other of others)

@@ -112,27 +112,29 @@ export class Place {
    * The members of all layers, in the order that their outlines record. Otherwise lower layers come first, each in the
    * order of its keys, or with `sortsNames` in that of its names if it is exact.
    */
-  members(sortsNames = false): Map<string, Place> {
-    const sitesByName = new Map<string, Site[]>();
+  *members(sortsNames = false): Generator<[name: string, place: Place], void> {
+    const objects = this.#sites.map(site => ({ ...site, subtree: subtreeOf(site) }));
     let order: string[] = [];
-    for (const site of this.#sites) {
-      const { layer, directory } = site;
-      const { members, outline } = subtreeOf(site);
+    for (const [index, { layer, directory, subtree }] of objects.entries()) {
+      const { members, outline } = subtree;
       if (members === undefined) continue;
       const recorded = new Set(layer.orderOf(directory).filter(name => members.has(name)));
       if (recorded.size > 0) order = mergeOrders(order, [...recorded]);
       const names = [...members.keys()];
       if (sortsNames && outline !== undefined) names.sort(byCodePoint);
-      for (const name of names) {
-        const subtree = members.get(name) as DocumentNode;
-        const { key } = subtree;
-        const sites = sitesByName.get(name) ?? [];
-        if (sites.length === 0 && !recorded.has(name)) order.push(name);
-        sites.push({ layer, key, directory: `${key}/`, subtree, value: storedValueOf(layer, subtree, key) });
-        sitesByName.set(name, sites);
-      }
+      const lower = objects.slice(0, index);
+      for (const name of names)
+        if (!recorded.has(name) && !lower.some(object => object.subtree.members?.has(name))) order.push(name);
     }
-    return new Map(order.map(name => [name, new Place(sitesByName.get(name) as Site[])]));
+    for (const name of order) {
+      const sites = objects.flatMap(({ layer, subtree: { members } }) => {
+        const subtree = members?.get(name);
+        if (subtree === undefined) return [];
+        const { key } = subtree;
+        return { layer, key, directory: `${key}/`, subtree, value: storedValueOf(layer, subtree, key) };
+      });
+      yield [name, new Place(sites)];
+    }
   }
 }
 

@@ -25,6 +25,7 @@ import {
 import { isArmoured } from './ciphertext.ts';
 import { type Layer, type LayerEntry, LayerReader } from './read-layer.ts';
 import { type Member, membersOf } from './read-member.ts';
+import { overlappingKeysOf } from './read-overlaps.ts';
 import { Place, type StoredValue } from './read-place.ts';
 
 export interface ReadOptions {
@@ -77,7 +78,7 @@ interface Hider {
 
 /** Reads layers, lowest first. The result is computed on demand, so their entries must not change while it is used. */
 export function read(layers: readonly Layer[], options: ReadOptions, parseJson = parsePlainJson): Reading {
-  return new Reading(LayerReader.stackOf(layers), options, parseJson);
+  return new Reading(layers, options, parseJson);
 }
 
 export function layerOf(prefix: string, entries: Iterable<LayerEntry>, shape?: Layer['shape']): Layer {
@@ -97,14 +98,16 @@ export function mayAffectAnyMember(path: string): boolean {
 export class Reading {
   /** For a reader that looks members up by name. */
   readonly root: Place;
+  readonly #sources: readonly Layer[];
   readonly #layers: readonly LayerReader[];
   readonly #options: ReadOptions;
   readonly #parseJson: JsonParser;
   #hiders: readonly Map<string, Hider>[] | undefined;
 
-  constructor(layers: readonly LayerReader[], options: ReadOptions, parseJson: JsonParser) {
-    this.root = Place.rootOf(layers);
-    this.#layers = layers;
+  constructor(layers: readonly Layer[], options: ReadOptions, parseJson: JsonParser) {
+    this.#sources = layers;
+    this.#layers = LayerReader.stackOf(layers);
+    this.root = Place.rootOf(this.#layers);
     this.#options = options;
     this.#parseJson = parseJson;
   }
@@ -123,7 +126,9 @@ export class Reading {
    * types, including those of new objects, which have no outline yet.
    */
   objectAt(place: Place, inherited?: Member, isExact = (_layerIndex: number): boolean => false): Member {
-    return { members: this.#mergeMembers(place, inherited, isExact, 0) };
+    const members = this.#mergeMembers(place, inherited, isExact, 0);
+    for (const layer of this.#layers) layer.forgetSubtrees();
+    return { members };
   }
 
   /**
@@ -144,7 +149,10 @@ export class Reading {
     });
   }
 
-  /** The keys of a layer that the document lacks, each with the key that takes its place. */
+  /**
+   * The keys of a layer that the document lacks, each with the key that takes its place. It may leave out a key that a
+   * later layer simply has too.
+   */
   hiddenKeys(layerIndex = 0): Map<string, string> {
     return new Map([...this.#hidersIn(layerIndex)].map(([key, hider]) => [key, hider.key]));
   }
@@ -235,10 +243,11 @@ export class Reading {
 
   #findHiders(): Map<string, Hider>[] {
     const hiders = this.#layers.map(() => new Map<string, Hider>());
-    const pending: [place: Place, hider: Hider | undefined][] = [[this.root, undefined]];
+    const root = Place.rootOf(LayerReader.stackOf(overlappingKeysOf(this.#sources)));
+    const pending: [place: Place, hider: Hider | undefined][] = [[root, undefined]];
     for (const [place, outer] of pending) {
       const { value, above } = place;
-      for (const member of above.members().values()) pending.push([member, outer]);
+      for (const [, member] of above.members()) pending.push([member, outer]);
       if (value === undefined) continue;
       const { layer, key, text } = value;
       const hider = outer ?? replacementOf(value, above);
@@ -270,7 +279,8 @@ function valuesInOrder(layer: LayerReader): LayerEntry[] {
   const pending = [Place.rootOf([layer])];
   for (let place = pending.pop(); place !== undefined; place = pending.pop()) {
     if (place.value !== undefined) ranks.set(place.value.key, ranks.size);
-    for (const member of [...place.members().values()].reverse()) pending.push(member);
+    for (const [, member] of [...place.members()].reverse()) pending.push(member);
   }
+  layer.forgetSubtrees();
   return entries.sort((a, b) => (ranks.get(a.key) ?? -1) - (ranks.get(b.key) ?? -1));
 }

@@ -114,7 +114,10 @@ export function mergeOrders(lower: readonly string[], upper: readonly string[]):
 export function outlinesIn(textOf: (key: string) => string | null | undefined): OutlineLookup {
   const parsed = new Map<string, Outline | undefined>();
   return directory => {
-    if (!parsed.has(directory)) parsed.set(directory, parseOutline(textOf(outlineKeyOf(directory))));
+    if (parsed.has(directory)) return parsed.get(directory);
+    const text = textOf(outlineKeyOf(directory));
+    // A directory without an outline gets no entry, since a large prefix has very many of those.
+    if (typeof text === 'string') parsed.set(directory, parseOutline(text));
     return parsed.get(directory);
   };
 }

@@ -3,6 +3,7 @@ import { SettingReader } from '../../../client/recipes/setting-reader.ts';
 import { layerOf, READERS, type ReadOptions, read } from '../../../src/config/read.ts';
 import type { Layer } from '../../../src/config/read-layer.ts';
 import { allMembers, secretsOf, treeOfMembers } from '../../../src/config/read-member.ts';
+import { overlappingKeysOf } from '../../../src/config/read-overlaps.ts';
 import { flatten } from '../../../src/document/flatten.ts';
 import { formatOutline, OUTLINE_NAME } from '../../../src/document/outline.ts';
 import { type ConfigMap, type ConfigNode, Literal, treeOf } from '../../../src/document/tree.ts';
@@ -117,6 +118,16 @@ describe('reading layers', () => {
       export: { db: 'off', 'db/': { host: 'pg' } },
       env: ['/0/db', '/0/db/host'],
     });
+  });
+
+  it('the search for hidden keys reads only those above or below a value or a null', () => {
+    const lower = { 'a/x': '1', 'b/x': '1', 'c/x': '1', d: '1', 'e/%2F/x': '1', 'e/y': '1', same: '1' };
+    const upper = { a: '2', ...exact({ b: null, d: null }), same: '2' };
+    const kept = overlappingKeysOf(layersOf(lower, upper)).flatMap(({ entries }) => [...entries.values()]);
+    expect(kept.map(({ key }) => key)).to.have.members([
+      ...['/0/a/x', '/0/b/x', '/0/d', '/0/e/%2F/x', '/0/e/y'],
+      ...['/1/a', `/1/${OUTLINE_NAME}`],
+    ]);
   });
 
   it('every reader follows a recorded order, and puts an added member last', () => {

@@ -1,0 +1,58 @@
+/*
+ * Only a value or a null can hide another key. Most prefixes have few keys that lie below one, so the search for hidden
+ * keys reads only those, and need not build the document of all the others.
+ */
+import { directoryOutlinedBy, type Member, parseOutline } from '../document/outline.ts';
+import { parentsOf, pathOf } from '../document/paths.ts';
+import type { Layer, LayerEntry } from './read-layer.ts';
+
+/** With an escape or an empty segment, one member may have several paths, so its whole object is kept. */
+const AMBIGUOUS_SEGMENT = /%|^\/|\/\//;
+
+/** The layers with only the keys that may hide or be hidden. */
+export function overlappingKeysOf(layers: readonly Layer[]): readonly Layer[] {
+  const roots = findOverlaps(layers);
+  if (roots.has('')) return layers;
+  const overlaps = (path: string) => roots.has(path) || parentsOf(path).some(parent => roots.has(parent));
+  return layers.map(layer => {
+    const { prefix, entries } = layer;
+    const kept = [...entries.values()].filter(entry => {
+      const path = pathOf(prefix, entry.key);
+      return (
+        overlaps(path) || listedIn(path, entry).some(([at, { type }]) => type === 'null' && overlaps(at))
+      );
+    });
+    // The outlines of the other keys can still be looked up.
+    return { ...layer, entries: { get: key => entries.get(key), values: () => kept } };
+  });
+}
+
+/** The paths of the values and nulls that have keys below them, and of the nulls that meet a value. */
+function findOverlaps(layers: readonly Layer[]): Set<string> {
+  const [roots, values, nulls] = [new Set<string>(), new Set<string>(), new Set<string>()];
+  for (const { prefix, entries } of layers)
+    for (const entry of entries.values()) {
+      const path = pathOf(prefix, entry.key);
+      values.add(path);
+      for (const [at, { name, type }] of listedIn(path, entry)) {
+        if (type === 'null') nulls.add(at);
+        // Other layers adopt a name such as `/api` only if this one has keys for it.
+        if (name.includes('/')) roots.add(at);
+      }
+    }
+  for (const paths of [values, nulls])
+    for (const path of paths) {
+      for (const parent of parentsOf(path)) if (values.has(parent) || nulls.has(parent)) roots.add(parent);
+      const ambiguousAt = path.search(AMBIGUOUS_SEGMENT);
+      if (ambiguousAt !== -1) roots.add(parentsOf(path.slice(0, ambiguousAt + 1)).at(-1) ?? '');
+    }
+  for (const path of nulls) if (values.has(path)) roots.add(path);
+  return roots;
+}
+
+/** The members that an outline lists, by their paths in the layer. */
+function listedIn(path: string, { value }: LayerEntry): [path: string, member: Member][] {
+  const directory = directoryOutlinedBy(path);
+  const outline = directory === undefined ? undefined : parseOutline(value);
+  return [...(outline ?? [])].map(([memberPath, member]) => [directory + memberPath, member]);
+}
