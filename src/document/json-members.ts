@@ -11,13 +11,6 @@ export interface JsonMember {
   readonly end: number;
 }
 
-/** An object or a list whose end has not been reached. */
-interface Container {
-  readonly key: string;
-  /** Undefined for an object. */
-  nextIndex: number | undefined;
-}
-
 export function isJsonObject(text: string): boolean {
   return /^\s*\{/.test(text) && isObject(parseValue(text));
 }
@@ -35,32 +28,31 @@ export function* jsonMembersOf(
   text: string,
   isWhole: (key: string) => boolean = () => false,
 ): Generator<JsonMember> {
-  const parents: Container[] = [];
-  let current = key;
+  /** The name or index in each object or list around the position. A key for each would take ten times the memory. */
+  const path: (string | number)[] = [];
+  const currentKey = () => (path.length === 0 ? key : `${key}/${path.join('/')}`);
   let at = search(text, /\S/g, 0);
   for (;;) {
-    if (text[at] === '{' || (text[at] === '[' && !isWhole(current))) {
-      parents.push({ key: current, nextIndex: text[at] === '[' ? 0 : undefined });
+    if (text[at] === '{' || (text[at] === '[' && !isWhole(currentKey()))) {
+      path.push(text[at] === '[' ? -1 : '');
       at += 1;
     } else {
       const start = at;
       at = endOfValue(text, start);
-      yield { key: current, start, end: at };
+      yield { key: currentKey(), start, end: at };
     }
     at = search(text, /[^\s,]/g, at);
     while (text[at] === '}' || text[at] === ']') {
-      parents.pop();
+      path.pop();
       at = search(text, /[^\s,]/g, at + 1);
     }
-    const parent = parents.at(-1);
-    if (parent === undefined) return;
-    if (parent.nextIndex === undefined) {
+    const previous = path.pop();
+    if (previous === undefined) return;
+    if (typeof previous === 'number') path.push(previous + 1);
+    else {
       const nameEnd = endOfString(text, at);
-      current = `${parent.key}/${trimName(JSON.parse(text.slice(at, nameEnd)))}`;
+      path.push(trimName(JSON.parse(text.slice(at, nameEnd))));
       at = search(text, /[^\s:]/g, nameEnd);
-    } else {
-      current = `${parent.key}/${parent.nextIndex}`;
-      parent.nextIndex += 1;
     }
   }
 }
