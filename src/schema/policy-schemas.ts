@@ -4,6 +4,7 @@ import { type EncryptionPolicy, encryptsKey, isCiphertext } from '../document/en
 import { compiledPartsVersion } from './compiled-parts.ts';
 import type { BrokenRule, CiphertextTest } from './evaluator.ts';
 import { LegacySchema } from './legacy-schema.ts';
+import { NoRoomError } from './load-guard.ts';
 import { type KeyRules, StandardSchema } from './standard-schema.ts';
 import { TooExpensiveError, type Validation } from './work.ts';
 
@@ -134,10 +135,15 @@ export function* withSchema<Result>(
     schema ??= yield* loadSchema(policy);
     result = yield* check(schema);
   } catch (error) {
-    // A deeply nested value overflows the stack, and Ajv throws when it compares objects that have a "valueOf".
-    const isTooLarge = error instanceof TooExpensiveError || error instanceof RangeError;
-    result = onFailure(isTooLarge ? TOO_EXPENSIVE : { rule: 'limit', reason: 'cannot be validated' });
+    result = onFailure(brokenRuleFor(error));
   }
   yield schema?.meter.take() ?? 0;
   return result;
+}
+
+function brokenRuleFor(error: unknown): BrokenRule {
+  if (error instanceof NoRoomError) return { rule: 'limit', reason: `cannot be validated: ${error.message}` };
+  // A deeply nested value overflows the stack, and Ajv throws when it compares objects that have a "valueOf".
+  const isTooLarge = error instanceof TooExpensiveError || error instanceof RangeError;
+  return isTooLarge ? TOO_EXPENSIVE : { rule: 'limit', reason: 'cannot be validated' };
 }

@@ -5,6 +5,7 @@ import { MAX_NAME_SEGMENTS, MAX_PATTERN_LENGTH } from '../wire/limits.ts';
 import { excerpt } from '../wire/text.ts';
 import { ASSERTION_KEYWORDS, constantsOf, isKnownFormat } from './assertions.ts';
 import { DESCRIPTIVE_KEYWORDS, intendedKeyword, KEYWORDS, type SchemaObject } from './keywords.ts';
+import { LoadGuard } from './load-guard.ts';
 import { Pattern } from './pattern.ts';
 import { childOf, type Located, type Location, References } from './references.ts';
 import {
@@ -37,12 +38,14 @@ export interface ReadSchema {
 const WORK_PER_KEYWORD = 200;
 const MAX_IN_PLACE_DEPTH = 100;
 
+/** Throws a `NoRoomError`. */
 export function readSchema(schema: unknown): Validation<ReadSchema> {
   return new SchemaReader(schema).read();
 }
 
 class SchemaReader {
   readonly #root: unknown;
+  readonly #guard = new LoadGuard();
   readonly #references: References;
   /** The number of the declared draft, if it is older than 2019-09. */
   readonly #oldDraft: string | undefined;
@@ -54,7 +57,7 @@ class SchemaReader {
 
   constructor(root: unknown) {
     this.#root = root;
-    this.#references = new References(root);
+    this.#references = new References(root, this.#guard);
     const { $schema } = root as SchemaObject;
     this.#oldDraft = typeof $schema === 'string' ? /\/draft-0(\d)\//.exec($schema)?.[1] : undefined;
   }
@@ -91,6 +94,7 @@ class SchemaReader {
     const { value } = located;
     const [known] = this.#bySource.get(value) ?? [];
     if (known !== undefined) return known;
+    this.#guard.addPart();
     if (!isObject(value) && typeof value !== 'boolean') {
       this.#refuse(located, 'expected a schema: an object, true or false');
       return newSubschema();
@@ -215,7 +219,7 @@ class SchemaReader {
       const property = this.#subschemaAt(child);
       schema.properties ??= new Map();
       schema.properties.set(name, property);
-      if (name.includes('/')) addNestedProperty(schema, trimName(name).split('/'), property);
+      if (name.includes('/')) this.#addNestedProperty(schema, trimName(name).split('/'), property);
       yield WORK_PER_KEYWORD;
     }
     for (const [source, child] of childrenOf(rules.get('patternProperties'))) {
@@ -226,6 +230,20 @@ class SchemaReader {
     }
     for (const name of ['additionalProperties', 'unevaluatedProperties', 'propertyNames'] as const)
       schema[name] = this.#optional(rules.get(name));
+  }
+
+  #addNestedProperty(schema: Subschema, names: readonly string[], property: Subschema): void {
+    if (names.length > MAX_NAME_SEGMENTS) return;
+    schema.nestedProperties ??= newSubschema();
+    let parent = schema.nestedProperties;
+    for (const name of names) {
+      this.#guard.addPart();
+      parent.properties ??= new Map();
+      const child = parent.properties.get(name) ?? newSubschema();
+      parent.properties.set(name, child);
+      parent = child;
+    }
+    parent.allOf.push(property);
   }
 
   #patternOf(source: string, located: Located): Pattern | undefined {
@@ -262,19 +280,6 @@ function childrenOf(located: Located | undefined): [name: string, child: Located
   return located === undefined
     ? []
     : Object.keys(located.value as object).map(name => [name, childOf(located, name)]);
-}
-
-function addNestedProperty(schema: Subschema, names: readonly string[], property: Subschema): void {
-  if (names.length > MAX_NAME_SEGMENTS) return;
-  schema.nestedProperties ??= newSubschema();
-  let parent = schema.nestedProperties;
-  for (const name of names) {
-    parent.properties ??= new Map();
-    const child = parent.properties.get(name) ?? newSubschema();
-    parent.properties.set(name, child);
-    parent = child;
-  }
-  parent.allOf.push(property);
 }
 
 /** The types that a subschema allows. The types of its `inPlaceSubschemasOf` must already be inferred. */

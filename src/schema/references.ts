@@ -1,4 +1,5 @@
 import { NAMING_KEYWORDS, type SchemaObject } from './keywords.ts';
+import type { LoadGuard } from './load-guard.ts';
 import type { Validation } from './work.ts';
 
 /** Where a value is in the schema: its name or index, and that of each value around it. */
@@ -40,8 +41,10 @@ export class References {
   /** The targets of references, by absolute URI. The URI of an anchor has a fragment. */
   readonly #targets = new Map<string, Located>();
   readonly #bases = new Map<unknown, string>();
+  readonly #guard: LoadGuard;
 
-  constructor(root: unknown) {
+  constructor(root: unknown, guard: LoadGuard) {
+    this.#guard = guard;
     this.#root = { value: root, location: undefined };
     this.#targets.set(DEFAULT_BASE, this.#root);
   }
@@ -56,9 +59,12 @@ export class References {
       for (const anchor of [object.$anchor, object.$dynamicAnchor])
         if (typeof anchor === 'string') this.#register(located, `#${anchor}`, base);
       this.#bases.set(object, base);
-      for (const [name, value] of Object.entries(object))
-        if (typeof value === 'object' && value !== null && (isNameMap || !DATA_KEYWORDS.has(name)))
-          pending.push([childOf(located, name), base, !isNameMap && NAMING_KEYWORDS.has(name)]);
+      for (const name of Object.keys(object)) {
+        const value = object[name];
+        if (typeof value !== 'object' || value === null || (!isNameMap && DATA_KEYWORDS.has(name))) continue;
+        this.#guard.addPart();
+        pending.push([childOf(located, name), base, !isNameMap && NAMING_KEYWORDS.has(name)]);
+      }
       yield WORK_PER_OBJECT;
     }
   }
@@ -66,8 +72,11 @@ export class References {
   /** Returns the base address for everything inside the object. */
   #register(located: Located, id: unknown, base: string): string {
     const [address, fragment] = (typeof id === 'string' && splitAddress(id, base)) || [base, ''];
-    for (const target of [address, `${address}#${fragment}`])
-      if (!this.#targets.has(target)) this.#targets.set(target, located);
+    for (const target of [address, `${address}#${fragment}`]) {
+      if (this.#targets.has(target)) continue;
+      this.#guard.addPart(target.length);
+      this.#targets.set(target, located);
+    }
     return address;
   }
 

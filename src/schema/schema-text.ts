@@ -7,6 +7,7 @@ import { MAX_SCHEMA_BYTES } from '../wire/limits.ts';
 import { escapeInvisible, excerpt, isLongerThan, truncateText } from '../wire/text.ts';
 import { KEYWORDS, NAMING_KEYWORDS } from './keywords.ts';
 import { library } from './libraries.ts';
+import { LoadGuard } from './load-guard.ts';
 import { type Remark, readSchema } from './reader.ts';
 import { type Location, namesOf } from './references.ts';
 import type { Validation } from './work.ts';
@@ -28,6 +29,7 @@ const PROSE_KEYWORDS: ReadonlySet<string> = new Set([
   '$comment',
 ]);
 
+/** Throws a `NoRoomError`. */
 export function* checkSchemaText(text: string): Validation<SchemaReport> {
   const schema = parseJson(text);
   const refuse = (problem: string) => ({ problems: [problem], ignored: [] });
@@ -78,6 +80,7 @@ class SourceText {
   readonly #text: string;
   readonly #root: Node;
   readonly #lineStarts: readonly number[];
+  readonly #guard = new LoadGuard();
   readonly #children = new Map<Node, ReadonlyMap<string, Node>>();
 
   constructor(text: string) {
@@ -105,9 +108,11 @@ class SourceText {
       [this.#root, schema, undefined, false],
     ];
     for (const [node, value, parent, isNameMap] of pending) {
+      this.#guard.addPart();
       const children = this.#childrenOf(node);
       const isSchema = sources.has(value);
       for (const [name, child] of entriesOf(node)) {
+        this.#guard.addPart();
         const last = children.get(name) as Node;
         const location = { parent, name };
         if (child === last && child.children !== undefined)

@@ -1,3 +1,4 @@
+import { NoRoomError } from '../../schema/load-guard.ts';
 import { checkSchema } from '../../schema/write-validation.ts';
 import type { Store } from '../../state/store.ts';
 import type { Work } from '../../state/work.ts';
@@ -14,7 +15,13 @@ export function* checkNewSchema(
   // Checking a schema is expensive, so check the user's permission first.
   const denial = access.checkPermission(login, request);
   if (denial !== undefined) return { type: 'reject', failure: denial };
-  const problem = yield* checkSchema(request.schema ?? '{}', level);
+  let problem: string | undefined;
+  try {
+    problem = yield* checkSchema(request.schema ?? '{}', level);
+  } catch (error) {
+    if (!(error instanceof NoRoomError)) throw error;
+    return { type: 'reject', failure: failure('NO_SPACE', error.message) };
+  }
   if (problem === undefined) return PASS;
   const message = `the schema cannot be enforced: ${problem}`;
   return { type: 'reject', failure: failure('BAD_REQUEST', message, { field: 'schema' }) };

@@ -146,6 +146,24 @@ long.describe('a large prefix on a small heap', function () {
     expect(await node.accept({ op: 'validate', prefix: PREFIX })).to.deep.include({ violations: [] });
   });
 
+  it('a full node refuses to load a schema that takes 200 times the memory of its text', async () => {
+    const schema = JSON.stringify({ allOf: Array(85_000).fill({}) });
+    await node.accept({ op: 'set-policy', prefix: PREFIX, schema });
+    await node.fillWithData('/unrelated/');
+    const { violations } = await node.accept({ op: 'validate', key: REQUIRED_KEY, value: 'shop' });
+    expect(JSON.stringify(violations)).to.include('no memory to load the schema');
+    const { error } = await node.send({ op: 'set-policy', prefix: '/other/', schema });
+    expect(error).to.include({ code: 'NO_SPACE' });
+  });
+
+  it('a node searches many deeply nested values for plain text at once', async () => {
+    await node.accept({ op: 'set-policy', prefix: PREFIX, ...POLICIES['encrypted members'] });
+    const value = `${'{"":'.repeat(140_000)}[${Array(60).fill(0)}]${'}'.repeat(140_000)}`;
+    await Promise.all(
+      Array.from({ length: 12 }, (_, n) => node.accept({ op: 'set', key: `${PREFIX}${n}`, value })),
+    );
+  });
+
   it('a learner has room for the snapshot of a store that is full of long non-Latin keys', async () => {
     await node.fillWithLongKeys();
     await node.installSnapshot();
