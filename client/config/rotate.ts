@@ -49,7 +49,7 @@ export async function planRotation(
       throw localError('BAD_REQUEST', message, { op: 'decrypt' }, { key, field: 'identity' });
     }
     const plain = await identity?.decryptForWriting(policies, key, entry.value ?? '');
-    entries.set(key, plain === undefined ? entry : { ...entry, plain });
+    entries.set(key, plain === undefined || plain === entry.value ? entry : { ...entry, plain });
     for (const part of parts)
       if ((await isRecipient?.(recipientsOf(policies, part.key))) === false) unreadable.add(part.key);
   }

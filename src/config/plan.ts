@@ -4,7 +4,7 @@
  *
  * This is a pure function. `client/config` loads the target, decrypts, and applies the writes.
  */
-import type { Goal, Plan, Target } from './plan-model.ts';
+import type { Goal, Plan, Target, Write } from './plan-model.ts';
 import { planMove } from './plan-move.ts';
 import { planValues } from './plan-values.ts';
 import { hasEncryptedPart, reviewSecrets } from './secret-rules.ts';
@@ -20,13 +20,11 @@ export function plan(target: Target, goal: Goal): Plan {
 }
 
 function planRotation({ entries, policies }: Target): Plan {
-  const writes = [...entries]
-    .filter(([key, { value }]) => hasEncryptedPart(policies, key, value))
-    .map(([key, before]) => ({
-      key,
-      before,
-      after: { ...before, value: before.plain ?? before.value },
-      guard: before.mod ?? 0,
-    }));
+  const writes: Write[] = [];
+  for (const [key, before] of entries) {
+    if (!hasEncryptedPart(policies, key, before.value)) continue;
+    const after = { ...before, value: before.plain ?? before.value };
+    writes.push({ key, before, after, guard: before.mod ?? 0 });
+  }
   return { writes, findings: [] };
 }

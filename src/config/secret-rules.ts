@@ -20,7 +20,7 @@ import type {
   Version,
   Write,
 } from './plan-model.ts';
-import { digestOf, storedSecretsOf } from './secret-summary.ts';
+import { digestOf, MAX_LISTED_SECRETS, storedSecretsOf } from './secret-summary.ts';
 import { ciphertextsOf, isBlankText, isContainer, leavesOf, looksSecret } from './secret-values.ts';
 
 /** A planned change. Its keys are spelled as in the policies. */
@@ -66,17 +66,19 @@ function* lostSecrets({ goal, policies, writes, keyOf }: Change): Iterable<PlanF
   const named = new Set([...(('namedRemovals' in goal && goal.namedRemovals) || [])].map(keyOf));
   const keys: string[] = [];
   let survives: ((secret: StoredSecret) => boolean) | undefined;
-  function review(secrets: readonly StoredSecret[]): void {
-    for (const secret of secrets) {
-      if (secret.digest === undefined) continue;
-      survives ??= survivalTestOf(policies, writes);
-      if (!survives(secret)) keys.push(secret.key);
-    }
+  function isLost(secret: StoredSecret): boolean {
+    if (secret.digest === undefined) return false;
+    survives ??= survivalTestOf(policies, writes);
+    return !survives(secret);
   }
-  for (const { key, before, after } of writes)
-    if (!named.has(key) && (goal.kind !== 'move' || after !== undefined))
-      review(before?.secrets ?? storedSecretsOf(policies, key, before?.plain ?? before?.value));
-  if (goal.kind === 'import') review(goal.prunedSecrets ?? []);
+  for (const { key, before, after } of writes) {
+    if (named.has(key) || (goal.kind === 'move' && after === undefined)) continue;
+    const secrets = before?.secrets ?? storedSecretsOf(policies, key, before?.plain ?? before?.value);
+    const lost = secrets.filter(isLost).map(secret => secret.key);
+    keys.push(...(lost.length > 1 && keys.length + lost.length > MAX_LISTED_SECRETS ? [key] : lost));
+  }
+  if (goal.kind === 'import')
+    for (const secret of goal.prunedSecrets ?? []) if (isLost(secret)) keys.push(secret.key);
   const by = goal.kind === 'import' ? 'import' : 'exclusion' in goal ? 'copy' : 'edit';
   if (keys.length > 0) yield { code: 'secret-lost', keys, by };
 }

@@ -3,7 +3,7 @@ import type { PlanPolicy, StoredSecret, Version } from './plan-model.ts';
 import { isBlankText, secretsOf } from './secret-values.ts';
 
 /** A warning names only a few keys. Beyond this many secrets, a JSON value counts as one, whatever its members. */
-const MAX_LISTED_SECRETS = 10_000;
+export const MAX_LISTED_SECRETS = 10_000;
 
 type Summary = Version & { readonly secrets: readonly StoredSecret[] };
 

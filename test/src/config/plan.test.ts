@@ -4,7 +4,7 @@ import { PathPatterns } from '../../../src/config/path-patterns.ts';
 import { plan } from '../../../src/config/plan.ts';
 import type { Goal, Plan, PlanPolicy, Version } from '../../../src/config/plan-model.ts';
 import { findPlainSecrets } from '../../../src/config/secret-rules.ts';
-import { secretSummarizer } from '../../../src/config/secret-summary.ts';
+import { MAX_LISTED_SECRETS, secretSummarizer } from '../../../src/config/secret-summary.ts';
 import { parsePlainJson } from '../../../src/document/tree.ts';
 
 type Texts = Readonly<Record<string, string | Version>>;
@@ -48,6 +48,12 @@ describe('the plan of an import', () => {
     keepSecrets: keep ? { parseJson: parsePlainJson } : undefined,
   });
   const json = JSON.stringify;
+
+  it('names a JSON value instead of its members if it loses too many secrets to list', () => {
+    const stored = { few: json(['a', 'b']), many: json(Array(MAX_LISTED_SECRETS).fill('a')) };
+    const planned = planOf(stored, importing({}, { prune: true }), [{ prefix: '/p/', sensitive: ['**'] }]);
+    expect(findingsOf(planned)).to.deep.equal(['secret-lost /p/few/0,/p/few/1,/p/many']);
+  });
 
   for (const keep of [false, true])
     it(`a summary of pruned secrets gives the same plan as their values${keep ? ', with keepSecrets' : ''}`, () => {
