@@ -5,6 +5,8 @@ import { MAX_WORK_PER_OPERATION, type Meter } from './work.ts';
 /** RE2 takes too long to compile a longer pattern, and too much memory for a larger program. */
 const MAX_LINEAR_LENGTH = 512;
 const MAX_PROGRAM_SIZE = 5_000;
+/** Compiling is the only way to learn the size, and itself takes too much memory beyond this many atoms. */
+const MAX_EXPANDED_ATOMS = 25_000;
 const WORK_PER_COMPILATION = 5_000;
 /** The memory of a compiled pattern, as measured. Each Unicode property, such as `\p{L}`, has its own table of ranges. */
 const PROGRAM_BYTES = 5_000;
@@ -25,6 +27,9 @@ const TRANSLATIONS: Readonly<Record<string, string>> = {
 };
 /** An escape, a character class, which may contain POSIX classes, or a dot. */
 const TOKEN = /\\.|\[(?:\\.|\[:\^?[a-z]+:\]|[^\]\\])*\]|\./gs;
+/** A repetition with its largest count, the start of a group, an escape, a character class, or any other character. */
+const PART =
+  /\{(?:\d+,)?(\d+),?\}|\((?:\?(?::|<\w+>))?|\\[pPux]\{\w*\}|\\.|\[(?:\\.|\[:\^?[a-z]+:\]|[^\]\\])*\]|./gs;
 
 /**
  * A regular expression of a schema, with the meaning that it has in JavaScript. RE2 matches it in linear time. What
@@ -72,7 +77,7 @@ export class Pattern {
 
 /** Undefined if the pattern is too large, or needs backtracking. */
 export function compileLinear(source: string, translated = source): RE2JS | undefined {
-  if (source.length > MAX_LINEAR_LENGTH) return undefined;
+  if (source.length > MAX_LINEAR_LENGTH || expandedAtomsOf(source) > MAX_EXPANDED_ATOMS) return undefined;
   const re2 = library('re2js');
   try {
     const program = re2.RE2JS.compile(re2.RE2JS.translateRegExp(translated));
@@ -80,6 +85,19 @@ export function compileLinear(source: string, translated = source): RE2JS | unde
   } catch {
     return undefined;
   }
+}
+
+/** How many atoms a pattern has once its counted repetitions are written out, as RE2 does. */
+function expandedAtomsOf(source: string): number {
+  const groupStarts: number[] = [];
+  let [total, lastSize] = [0, 0];
+  for (const [part, count] of source.matchAll(PART)) {
+    if (part.startsWith('(')) groupStarts.push(total);
+    else if (part === ')') lastSize = total - (groupStarts.pop() ?? 0);
+    else if (count !== undefined) total += lastSize * (Number(count) - 1);
+    else [total, lastSize] = [total + 1, 1];
+  }
+  return total;
 }
 
 function translate(source: string): string {

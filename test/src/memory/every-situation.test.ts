@@ -135,6 +135,13 @@ long.describe('a large prefix on a small heap', function () {
     expect(reply).to.deep.include({ violations: [] });
   });
 
+  it('a node validates against a pattern that RE2 would expand to half a million instructions', async () => {
+    const schema = JSON.stringify({ properties: { name: { pattern: `^(?:${'ab'.repeat(245)}){1,1000}$` } } });
+    await node.accept({ op: 'set-policy', prefix: PREFIX, schema });
+    const { error } = await node.send({ op: 'set', key: REQUIRED_KEY, value: 'shop' });
+    expect(error).to.include({ rule: 'pattern' });
+  });
+
   it('a full node validates a key that has the name of an outline, and very many lists', async () => {
     const members = Array.from({ length: 8_000 }, (_, n) => `"m${n}":${'['.repeat(120)}${']'.repeat(120)}`);
     await node.acceptAll([

@@ -1,8 +1,13 @@
 import { expect } from 'chai';
-import { Pattern } from '../../../src/schema/pattern.ts';
+import { compileLinear, Pattern } from '../../../src/schema/pattern.ts';
 import { Meter } from '../../../src/schema/work.ts';
 
 describe('the pattern of a schema', () => {
+  it('RE2 gets every pattern whose program is small enough, however it is repeated', () => {
+    const sources = String.raw`^.{1,1000}$ (?:abc|def){500} ([{}()]{9}\(){100} (?<a>\p{L}\u{1F600}){1000} (a{30}){30,}`;
+    for (const source of sources.split(' ')) expect(compileLinear(source), source).not.to.equal(undefined);
+  });
+
   it('matches what JavaScript matches', function () {
     this.timeout(60_000);
     const sources = String.raw`^\s$ ^\S$ ^[\s]$ ^[^\s]$ ^[a\S]$ ^[^\S\n]$ ^.$ ^[.]$ ^\\s?$ ^[^]$ []|a ^\w$ ^\p{L}$ ^\u{1F600}$ a$`;
