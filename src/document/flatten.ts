@@ -23,6 +23,7 @@ import {
   type JsonParser,
   Literal,
   parsePlainJson,
+  TaggedFloat,
   unlessTooComplex,
 } from './tree.ts';
 
@@ -188,12 +189,23 @@ class Flattener {
     const outline = new Map<string, Member>();
     for (const [name, path] of memberPathsOf(object)) {
       this.#chargeChars(NAME_OVERHEAD_CHARS + prefix.length + path.length);
-      const type = this.#addMember(object.get(name) ?? null, prefix, path, depth, isOrdered);
+      const node = object.get(name) ?? null;
+      const type = this.#addMember(node, prefix, path, depth, isOrdered);
+      const member = { name, type, ...(type !== 'object' && this.#floatOf(node, prefix, path, type)) };
       const position = positions.get(name);
-      if (position !== undefined) outline.set(path, { name, type, position });
-      else if (type !== 'object' || isObjectListed(name, path)) outline.set(path, { name, type });
+      if (position !== undefined) outline.set(path, { ...member, position });
+      else if (type !== 'object' || isObjectListed(name, path)) outline.set(path, member);
     }
     this.#addValue(outlineKeyOf(prefix), formatOutline(outline));
+  }
+
+  /** An unchanged value stays as it is listed, so that importing an export in another format writes nothing. */
+  #floatOf(node: ConfigNode, prefix: string, path: string, type: MemberType): Pick<Member, 'float'> {
+    const listed = this.#storedOutlines(prefix)?.get(path);
+    const isUnchanged =
+      listed?.type === type &&
+      this.#destination.stored?.get(prefix + path) === this.values.get(prefix + path);
+    return (isUnchanged ? listed.float : hasTaggedFloat(node)) ? { float: true } : {};
   }
 
   #addMember(
@@ -299,6 +311,11 @@ function memberTypeOf(node: Exclude<ConfigNode, null>): MemberType {
   if (!(node instanceof Literal)) return Array.isArray(node) ? 'array' : 'object';
   if (node.spelling !== node.text) return 'yaml';
   return isBoolean(node) ? 'boolean' : 'number';
+}
+
+function hasTaggedFloat(node: ConfigNode): boolean {
+  if (node instanceof Map || Array.isArray(node)) return [...node.values()].some(hasTaggedFloat);
+  return node instanceof TaggedFloat;
 }
 
 function isBoolean({ text }: Literal): boolean {

@@ -84,7 +84,7 @@ export function copyOuterOutlines(
     const name = keepsName ? member.name : newKey.slice(directory.length);
     // An object that is listed only for its position has nothing to take along.
     if (member.type !== 'object' || (keepsName && isObjectListed(name, path)))
-      copy.members.set(newKey, { type: member.type, name, directory });
+      copy.members.set(newKey, { type: member.type, name, directory, ...(member.float && { float: true }) });
   }
   return copy.toTexts();
 }

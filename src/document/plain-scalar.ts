@@ -1,5 +1,5 @@
 /* The meaning of unquoted values in YAML and TOML (https://yaml.org/spec/1.2.2/#103-core-schema). */
-import { Literal, unquotedValue } from './tree.ts';
+import { type ConfigNode, Literal, TaggedFloat, unquotedValue } from './tree.ts';
 
 const BOOLEAN = /^(?:True|TRUE|False|FALSE)$/;
 /** Includes the octal `0644`, `0b` and the underscores of YAML 1.1, which Helm, Spring and PyYAML read. */
@@ -12,6 +12,8 @@ const OTHER_TYPES = [
   /^[-+]?\d[\d_]*(?::[0-5]?\d)+(?:\.\d*)?$/,
   /^\d{4}-\d\d?-\d\d?(?:[Tt ]\d\d?:\d\d:\d\d(?:\.\d*)?(?: ?(?:Z|[-+]\d\d?(?::\d\d)?))?)?$/,
 ];
+/** The numbers of JSON, TOML and YAML 1.2 that YAML 1.1 takes for strings: its floats need a dot and a signed exponent. */
+const FLOAT_OF_YAML_1_2 = /^[-+]?(?:[\d_]+[eE][-+]?\d+|[\d_]*\.[\d_]*[eE]\d+)$/;
 /** Converting a longer integer takes more than linear time, and no configuration has one. */
 const MAX_SCALAR_CHARS = 256;
 
@@ -23,6 +25,12 @@ export function plainScalar(text: string): string | Literal {
   const number = integerOf(text) ?? decimalOf(text);
   if (number !== undefined) return new Literal(number, text);
   return OTHER_TYPES.some(pattern => pattern.test(text)) ? new Literal(JSON.stringify(text), text) : text;
+}
+
+/** Marks a value whose file leaves no doubt about its type, if it is a number that needs a tag in YAML 1.1. */
+export function withFloatTag<Node extends ConfigNode>(node: Node): Node | TaggedFloat {
+  const needsTag = node instanceof Literal && FLOAT_OF_YAML_1_2.test(node.spelling);
+  return needsTag ? new TaggedFloat(node.text, node.spelling) : node;
 }
 
 /** Whether YAML 1.1 and 1.2 disagree on the value of a literal, so that only its spelling preserves it. */

@@ -13,6 +13,9 @@ export class Literal {
   }
 }
 
+/** A number such as `1e-05` from JSON or TOML, or with the tag `!!float`. Without that tag, YAML 1.1 reads a string. */
+export class TaggedFloat extends Literal {}
+
 /** YAML aliases share nodes, so a tree is never modified once it is built. */
 export type ConfigNode = string | Literal | null | ConfigNode[] | ConfigMap;
 export type ConfigMap = Map<string, ConfigNode>;

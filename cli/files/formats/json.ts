@@ -1,4 +1,5 @@
 import { visit } from 'jsonc-parser';
+import { withFloatTag } from '../../../src/document/plain-scalar.ts';
 import { type ConfigMap, type ConfigNode, checkDepth, Literal } from '../../../src/document/tree.ts';
 import { describeJsonFault, lineAt } from '../../../src/text/json-fault.ts';
 import { type ConfigDocument, rejectDuplicate, SettingsError } from './tree.ts';
@@ -44,7 +45,11 @@ export function parse(text: string): ConfigDocument[] {
         name = property;
       },
       onLiteralValue(value, offset, length) {
-        add(typeof value === 'string' || value === null ? value : new Literal(text.substr(offset, length)));
+        add(
+          typeof value === 'string' || value === null
+            ? value
+            : withFloatTag(new Literal(text.substr(offset, length))),
+        );
       },
       onSeparator(character, offset) {
         if (character === ',') pendingComma = offset;

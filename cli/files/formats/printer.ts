@@ -2,7 +2,14 @@
 import { Scalar, type ScalarTag, visit, Document as YamlDocument } from 'yaml';
 import { type Member, treeOfMembers } from '../../../src/config/read-member.ts';
 import type { StoredValue } from '../../../src/config/read-place.ts';
-import { type ConfigMap, type ConfigNode, DocumentError, Literal } from '../../../src/document/tree.ts';
+import { withFloatTag } from '../../../src/document/plain-scalar.ts';
+import {
+  type ConfigMap,
+  type ConfigNode,
+  DocumentError,
+  Literal,
+  TaggedFloat,
+} from '../../../src/document/tree.ts';
 import { parse as parseJson } from './json.ts';
 import { SettingsError } from './tree.ts';
 
@@ -22,10 +29,6 @@ const LITERAL_TAG: ScalarTag = {
 const FRAGILE_SPACE = /^\s| $|(?![ \n])[\s\p{Cf}]| \n|\n\n$/u;
 /** The merge key and the default value of YAML 1.1. Without quotes, PyYAML refuses the whole file. */
 const YAML_1_1_INDICATOR = /^(?:<<|=)$/;
-/** The numbers of JSON, TOML and YAML 1.2 that YAML 1.1 takes for strings: its floats need a dot and a signed exponent. */
-const FLOAT_OF_YAML_1_2 = /^[-+]?(?:[\d_]+[eE][-+]?\d+|[\d_]*\.[\d_]*[eE]\d+)$/;
-/** An unquoted `4512e34` of a YAML file is stored as a number, but it is a commit id for the file's own reader. */
-const COMMIT_ID = /^[\da-f]{7,}$/;
 
 export function printDocument(document: Member, format: 'yaml' | 'json', escapeForOutput: Escaper): string {
   const escapeLine = (line: string) => escapeNoncharacters(escapeForOutput(line));
@@ -36,10 +39,9 @@ export function printDocument(document: Member, format: 'yaml' | 'json', escapeF
   return text.split('\n').map(escapeLine).join('\n');
 }
 
-/** A guessed number, such as the commit `4512e34`, is left to the reader of the file. */
+/** Any other number, such as the commit `4512e34` of a YAML file, is left to the reader of the file. */
 function tagKnownNumbers(value: ConfigNode, source: StoredValue | undefined): ConfigNode {
-  const isKnown = source !== undefined && (source.node.isTyped || source.node.shape.types !== undefined);
-  return isKnown ? tagNumbers(value) : value;
+  return source?.node.hasTaggedFloat ? tagNumbers(value) : value;
 }
 
 /**
@@ -49,10 +51,8 @@ function tagKnownNumbers(value: ConfigNode, source: StoredValue | undefined): Co
 function tagNumbers(node: ConfigNode): ConfigNode {
   if (Array.isArray(node)) return node.map(tagNumbers);
   if (node instanceof Map) return new Map([...node].map(([name, member]) => [name, tagNumbers(member)]));
-  if (!(node instanceof Literal)) return node;
-  const { text, spelling } = node;
-  const needsTag = FLOAT_OF_YAML_1_2.test(spelling) && !COMMIT_ID.test(spelling);
-  return needsTag ? new Literal(text, `!!float ${spelling}`) : node;
+  const tagged = withFloatTag(node);
+  return tagged instanceof TaggedFloat ? new Literal(tagged.text, `!!float ${tagged.spelling}`) : node;
 }
 
 /** YAML does not allow these two in a file (§5.1). */

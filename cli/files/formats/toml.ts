@@ -1,5 +1,5 @@
 import { parse as parseToml, TomlError } from 'smol-toml';
-import { plainScalar } from '../../../src/document/plain-scalar.ts';
+import { plainScalar, withFloatTag } from '../../../src/document/plain-scalar.ts';
 import { type ConfigNode, checkDepth } from '../../../src/document/tree.ts';
 import { type ConfigDocument, SettingsError } from './tree.ts';
 
@@ -52,7 +52,7 @@ function toNode(value: unknown, spellings: readonly string[], depth: number): Co
   if (typeof value === 'string') return value;
   if (typeof value === 'number') {
     const spelling = spellings[value] ?? '';
-    return LOCAL_TIME.test(spelling) ? spelling : plainScalar(spelling);
+    return LOCAL_TIME.test(spelling) ? spelling : withFloatTag(plainScalar(spelling));
   }
   if (Array.isArray(value)) return value.map(item => toNode(item, spellings, depth + 1));
   return new Map(

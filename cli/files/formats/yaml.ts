@@ -16,7 +16,7 @@ import {
   type Scalar,
   type YAMLError,
 } from 'yaml';
-import { plainScalar } from '../../../src/document/plain-scalar.ts';
+import { plainScalar, withFloatTag } from '../../../src/document/plain-scalar.ts';
 import { type ConfigMap, type ConfigNode, checkDepth, Literal } from '../../../src/document/tree.ts';
 import { encodeBinaryValue } from '../../../src/wire/binary-value.ts';
 import { decodeBase64 } from '../base64.ts';
@@ -183,7 +183,8 @@ class TreeBuilder {
     )
       rejectInvisibleSpace(this.#lineOf(node));
     if (source === '') return new Literal('');
-    return NULL_LITERAL.test(source) ? null : plainScalar(source);
+    if (NULL_LITERAL.test(source)) return null;
+    return tag === undefined ? plainScalar(source) : withFloatTag(plainScalar(source));
   }
 
   #buildMap(pairs: readonly ParsedPair[], depth: number): ConfigMap {

@@ -63,9 +63,26 @@ describe(
       expect(await exportOf('a.json', '{"rate":1e-05}')).to.equal('commit: 4512e34\nrate: !!float 1e-05\n');
     });
 
-    it('prints an unquoted commit id and an octal number of a YAML file as they were written', async () => {
-      const text = 'commit: 4512e34\nmode: 0o17\n';
-      expect(await exportOf('a.yaml', text)).to.equal(text);
+    const YAML =
+      'code: 12E3\ncommit: 4512e34\nlist:\n  - 1e3\nmode: 0o17\nrate: 1e-5\ntagged: !!float 1e-5\n';
+
+    it('prints the numbers of a YAML file as they were written, with or without a tag', async () => {
+      expect(await exportOf('a.yaml', YAML)).to.equal(YAML);
+    });
+
+    it('an import of the JSON export changes no tag', async () => {
+      const text = YAML.replace('mode: 0o17\n', '');
+      await exportOf('a.yaml', text);
+      const { out } = await cluster.run('export', '/a.yaml/', '--format', 'json');
+      const flags = ['--prefix', '/a.yaml/', '--compare'];
+      expect(await cluster.run('import', cluster.write('a.json', out), ...flags)).to.include({ status: 0 });
+    });
+
+    it('a promotion and a move keep the tag', async () => {
+      await exportOf('a.json', '{"rate":1e-05}');
+      await cluster.run('promote', '/a.json/', '/b/', '--yes');
+      await cluster.run('move', '/b/rate', '/b/speed');
+      expect((await cluster.run('export', '/b/', '--format', 'yaml')).out).to.equal('speed: !!float 1e-05\n');
     });
   }),
 );
