@@ -95,6 +95,7 @@ export function startLongCommand(store: Store, command: Command): Work<Outcome> 
 
 function* applyOnCopy(store: Store, command: LongCommand): Work<Outcome> {
   const copy = new Store(store);
+  copy.pins = store.pins;
   const outcome = yield* applyInSteps(copy, command);
   store.replaceWith(copy);
   return outcome;

@@ -97,8 +97,8 @@ export class Store {
    * may give a login id to another user.
    */
   tokenKey: string | undefined = undefined;
-  /** See `FrozenStore`. Not replicated. */
-  readonly pins = new Set<Pin>();
+  /** See `FrozenStore`. Not replicated. A copy has none, since what a dry run removes from it is not freed. */
+  pins = new Set<Pin>();
   /** A copy of the store shares every part that the constructor does not clone. */
   #parts = {
     keys: new Keyspace<HashedEntry>(),
@@ -128,7 +128,7 @@ export class Store {
   /** Creates an empty store, or an independent copy of `source` in O(1). */
   constructor(source?: Store, history: HistoryBounds = source?.history.bounds ?? DEFAULT_HISTORY) {
     if (source !== undefined) {
-      Object.assign(this, source);
+      Object.assign(this, source, { pins: this.pins });
       const { keys, digest } = source.#parts;
       this.#parts = { ...source.#parts, keys: keys.clone(), digest: new Digest(digest) };
     }

@@ -1,9 +1,11 @@
 import { expect } from 'chai';
 import { OBJECT_BYTES } from '../../../src/memory/sizes.ts';
+import { startLongCommand } from '../../../src/state/commands.ts';
 import { FrozenStore, pinnedBytes } from '../../../src/state/frozen-store.ts';
 import { History, UNBOUNDED_HISTORY } from '../../../src/state/history.ts';
 import { ImageSizer, serializeStore } from '../../../src/state/image.ts';
-import type { Store } from '../../../src/state/store.ts';
+import { Store } from '../../../src/state/store.ts';
+import { runToCompletion, type Work } from '../../../src/state/work.ts';
 import { reload } from './reload.ts';
 import { set, storeAfter, write } from './stores.ts';
 
@@ -88,6 +90,17 @@ describe('the memory that a snapshot or backup holds', () => {
     expect(pinnedBytes(store)).to.be.within(2_000, 2_200);
     frozen.release();
     expect(pinnedBytes(store)).to.equal(0);
+  });
+
+  it('a removal counts if it is applied in steps, but not if it runs on a copy that is discarded', () => {
+    const store = storeAfter(...Array.from({ length: 3_000 }, (_, n) => set(`/${n}`)));
+    const removal = { op: 'remove', prefix: '/' } as const;
+    new FrozenStore(store);
+    write(new Store(store), removal);
+    expect(pinnedBytes(store)).to.equal(0);
+    const { keys } = store.memory;
+    runToCompletion(startLongCommand(store, removal) as Work<unknown>);
+    expect(pinnedBytes(store)).to.equal(keys);
   });
 
   it('a revision that the store has compacted counts until the copy has read it', () => {
