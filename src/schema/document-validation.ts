@@ -34,15 +34,15 @@ export function isInDocument({ prefix }: SchemaPolicy, key: string): boolean {
 }
 
 /** The first violations that a change adds to the document of a policy. */
-export function addedViolations(
+export function* addedViolations(
   policy: SchemaPolicy,
   change: KeyChange,
   maxViolations = Number.POSITIVE_INFINITY,
 ): Validation<Violation[]> {
-  return validateDocument(policy, function* (schema) {
-    const { before, after } = change;
-    // The whole prefix can always be removed, however large it is.
-    if (isEmpty(after, policy.prefix)) return [];
+  const { before, after } = change;
+  // The whole prefix can always be removed, however large it or its schema is.
+  if (isEmpty(after, policy.prefix)) return [];
+  return yield* validateDocument(policy, function* (schema) {
     const writtenKeys = new TextIndex(THRESHOLDS.validationCacheCharacters);
     const extent = new Extent(schema, change.keys);
     const outlines = outlinesOf(after, schema.meter);

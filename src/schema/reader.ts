@@ -51,6 +51,8 @@ class SchemaReader {
   readonly #oldDraft: string | undefined;
   /** The subschema for each source object. `read` iterates over it while it grows, so it is also the work queue. */
   readonly #bySource = new Map<unknown, readonly [Subschema, Located]>();
+  /** Subschemas often repeat a pattern, whose program is large. */
+  readonly #patterns = new Map<string, Pattern>();
   readonly #typeInference = new Map<Subschema, 'pending' | 'done'>();
   readonly #problems: Remark[] = [];
   readonly #ignored: Remark[] = [];
@@ -248,7 +250,10 @@ class SchemaReader {
 
   #patternOf(source: string, located: Located): Pattern | undefined {
     try {
-      if (source.length <= MAX_PATTERN_LENGTH) return new Pattern(source);
+      if (source.length <= MAX_PATTERN_LENGTH) {
+        if (!this.#patterns.has(source)) this.#patterns.set(source, new Pattern(source));
+        return this.#patterns.get(source);
+      }
       this.#refuse(located, `a pattern can have at most ${MAX_PATTERN_LENGTH} characters`);
     } catch {
       this.#refuse(located, `the pattern ${excerpt(source)} is invalid in JavaScript`);

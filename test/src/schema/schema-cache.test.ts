@@ -26,7 +26,7 @@ describe('the parts that a schema compiles on first use', () => {
   const KINDS = {
     patterns: {
       count: 8,
-      schemaOf: () => ({ type: 'string', pattern: '^.{1,1000}$' }),
+      schemaOf: (n: number) => ({ type: 'string', pattern: `^.{1,${1_000 - n}}$` }),
       path: '',
       bad: '',
       rule: 'pattern',
