@@ -101,9 +101,7 @@ export const PROCESS_HEAP: Heap = {
     allowFullHeap();
     const minBytes = bytesAfterCollection + MIN_COLLECTION_INTERVAL_RATIO * heapCapacity();
     if (getHeapStatistics().used_heap_size <= Math.max(bytes, minBytes)) return false;
-    collectGarbage ??= exposeGc();
-    collectGarbage();
-    bytesAfterCollection = getHeapStatistics().used_heap_size;
+    collectNow();
     return bytesAfterCollection > bytes;
   },
 };
@@ -113,10 +111,18 @@ export const PROCESS_HEAP: Heap = {
  * is allocated meanwhile, and abort if that exceeds the limit. A few large values that are parsed in a row are enough.
  * Returns whether there is room now.
  */
-function makeRoomFor(bytes: number): boolean {
+function makeRoomFor(bytes: number, isRequired: boolean): boolean {
   const maxUsedBytes = heapCapacity() - 2 * bytes;
-  PROCESS_HEAP.exceeds?.(maxUsedBytes);
-  return getHeapStatistics().used_heap_size <= maxUsedBytes;
+  const hasRoom = () => getHeapStatistics().used_heap_size <= maxUsedBytes;
+  if (!isRequired) PROCESS_HEAP.exceeds?.(maxUsedBytes);
+  else if (!hasRoom()) collectNow();
+  return hasRoom();
+}
+
+function collectNow(): void {
+  collectGarbage ??= exposeGc();
+  collectGarbage();
+  bytesAfterCollection = getHeapStatistics().used_heap_size;
 }
 
 /** The flag affects only new contexts. */

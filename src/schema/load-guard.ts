@@ -1,4 +1,4 @@
-import { makeRoom } from '../document/heap-room.ts';
+import { requireRoom } from '../document/heap-room.ts';
 
 /** The heap is checked each time that a schema has grown by this much. */
 const CHECK_INTERVAL_BYTES = 1_000_000;
@@ -22,6 +22,6 @@ export class LoadGuard {
     this.#uncheckedBytes += bytes;
     if (this.#uncheckedBytes < CHECK_INTERVAL_BYTES) return;
     this.#uncheckedBytes = 0;
-    if (!makeRoom(MIN_ROOM_BYTES)) throw new NoRoomError();
+    if (!requireRoom(MIN_ROOM_BYTES)) throw new NoRoomError();
   }
 }

@@ -377,11 +377,21 @@ export function readVarint(bytes: Buffer, from: number): readonly [value: number
   }
 }
 
+export interface PartCounts {
+  messages: number;
+  scalars: number;
+}
+
 /**
  * Rejects what a protobuf decoder would silently accept: invalid UTF-8, which would map different keys to the same
  * one; unknown fields, which may be conditions that a newer client relies on; and truncated or malformed messages.
+ * Returns the number of nested messages, and the most numbers and strings that the bytes can hold.
  */
-export function validateEncoding(messageType: MessageType, bytes: Buffer): void {
+export function validateEncoding(
+  messageType: MessageType,
+  bytes: Buffer,
+  counts: PartCounts = { messages: 0, scalars: 0 },
+): PartCounts {
   let offset = 0;
   const rejectMalformed = (): never =>
     rejectRequest(
@@ -409,6 +419,7 @@ export function validateEncoding(messageType: MessageType, bytes: Buffer): void 
       const message = `${messageType.name} has no field number ${number}: its fields are ${names}`;
       rejectRequest('BAD_REQUEST', message);
     }
+    counts[field.messageType === undefined ? 'scalars' : 'messages'] += 1;
     switch (tag % 8) {
       case 0:
         nextVarint();
@@ -427,7 +438,8 @@ export function validateEncoding(messageType: MessageType, bytes: Buffer): void 
         if (field.type === 'string' && !isUtf8(content)) {
           rejectRequest('BAD_ENCODING', `"${field.jsonName}" is not UTF-8`, { field: field.jsonName });
         }
-        if (field.messageType !== undefined) validateEncoding(field.messageType, content);
+        if (field.messageType !== undefined) validateEncoding(field.messageType, content, counts);
+        else if (field.type !== 'string' && field.type !== 'bytes') counts.scalars += size; // a packed list
         break;
       }
       default:
@@ -435,6 +447,7 @@ export function validateEncoding(messageType: MessageType, bytes: Buffer): void 
     }
   }
   if (offset > bytes.length) rejectMalformed();
+  return counts;
 }
 
 /** A failure as the status of a gRPC call. */

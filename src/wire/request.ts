@@ -1,7 +1,7 @@
 import { describeJsonFault } from '../text/json-fault.ts';
 import { closestMatch } from '../text/suggestions.ts';
 import { checkCrossFields } from './cross-field-checks.ts';
-import { failure, RaftlineError, rejectRequest } from './errors.ts';
+import { type Failure, failure, RaftlineError, rejectRequest } from './errors.ts';
 import { type Field, rejectField, rejectWrongStage } from './fields.ts';
 import { isObject, jsonBytesOf, maxJsonBytesOf } from './json.ts';
 import { LARGE_LIMITS, LARGE_MARKER_BYTES, LIMITS } from './limits.ts';
@@ -21,18 +21,33 @@ import { excerpt, isLongerThan, truncateText } from './text.ts';
 const BARE_WORDS: ReadonlySet<string> = new Set(['help', 'ping', 'status', 'quit']);
 
 type Input = Record<string, unknown>;
+type JsonParser = (line: string) => unknown;
 
 /** A parsed line: a request, or the failure to reply with. `id` is echoed in the reply. */
 export type ParsedLine =
   | { readonly request: Request; readonly id: RequestId | undefined }
   | { readonly failure: RaftlineError['failure']; readonly id: RequestId | null | undefined };
 
+/** A `JsonParser` has rejected a line, of which it has read only the `id`. */
+export class UnparsedRequestError extends RaftlineError {
+  readonly id: unknown;
+
+  constructor(cause: Failure, id: unknown) {
+    super(cause);
+    this.id = id;
+  }
+}
+
 /** Never throws for bad input. */
-export function parseRequestLine(line: string, stage: number): ParsedLine {
+export function parseRequestLine(
+  line: string,
+  stage: number,
+  parseJson: JsonParser = JSON.parse,
+): ParsedLine {
   // A reply has `"id":null` if the id could not be read, and no id if the request has none.
   let id: RequestId | null | undefined = null;
   try {
-    const input = parseInput(line);
+    const input = parseInput(line, parseJson);
     id = undefined;
     if (input.id !== undefined) {
       id = null;
@@ -40,6 +55,8 @@ export function parseRequestLine(line: string, stage: number): ParsedLine {
     }
     return { request: checkRequest(input, stage), id };
   } catch (error) {
+    if (error instanceof UnparsedRequestError)
+      id = error.id === undefined || isRequestId(error.id) ? error.id : null;
     if (error instanceof RaftlineError) return { failure: error.failure, id };
     throw error;
   }
@@ -91,13 +108,14 @@ function isSpace(unit: number): boolean {
   return unit === 0x20 || unit === 0x09 || unit === 0x0d;
 }
 
-function parseInput(line: string): Input {
+function parseInput(line: string, parseJson: JsonParser): Input {
   const word = startsLikeObject(line) ? '' : trimJsonSpace(line);
   if (BARE_WORDS.has(word)) return { op: word };
   let input: unknown;
   try {
-    input = JSON.parse(line);
-  } catch {
+    input = parseJson(line);
+  } catch (error) {
+    if (error instanceof UnparsedRequestError) throw error;
     // Errors end up in logs, so a line that may contain a password is not quoted.
     const subject = /password/i.test(line) ? 'the line' : excerpt(trimJsonSpace(line), 40);
     const looksLikeJson = /^[\s\p{Cf}]*[{["]/u.test(line);
@@ -118,9 +136,14 @@ function usageHint(line: string): string {
     : `write it as in ${schema.spec.example}; send help for a list of operations`;
 }
 
+function isRequestId(id: unknown): id is RequestId {
+  return typeof id === 'string'
+    ? !isLongerThan(id, LIMITS.id) && id.isWellFormed()
+    : Number.isSafeInteger(id);
+}
+
 function checkRequestId(id: unknown): RequestId {
-  if (typeof id === 'string' && !isLongerThan(id, LIMITS.id) && id.isWellFormed()) return id;
-  if (Number.isSafeInteger(id)) return id as number;
+  if (isRequestId(id)) return id;
   rejectField('id', `"id" must be a string of at most ${LIMITS.id} bytes or an integer within ±(2^53-1)`);
 }
 

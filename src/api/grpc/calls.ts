@@ -38,6 +38,11 @@ import { type Outcome, outcomeOfError } from '../../wire/reply.ts';
 import { checkRequest } from '../../wire/request.ts';
 import { encodeOnce } from '../encoded-revisions.ts';
 import { PendingRequest } from '../pending-request.ts';
+import { ensureRoomToDecode } from '../request-memory.ts';
+
+/** The memory of a decoded part. Decoding takes about twice as much at its peak, which `ensureRoomToDecode` allows for. */
+const DECODED_MESSAGE_BYTES = 72;
+const DECODED_SCALAR_BYTES = 16;
 
 /** A decoded request, with the fields of the line protocol, or the reason why it is invalid. */
 export type IncomingRequest =
@@ -55,7 +60,8 @@ export function readRequest(method: Method, bytes: Buffer): IncomingRequest {
   const maxBytes = request.byJsonName.has('large') ? LARGE_LIMITS.line : LIMITS.line;
   if (size > maxBytes) return tooLong(maxBytes);
   try {
-    validateEncoding(request, bytes);
+    const { messages, scalars } = validateEncoding(request, bytes);
+    ensureRoomToDecode(DECODED_MESSAGE_BYTES * messages + DECODED_SCALAR_BYTES * scalars);
     const fields = fromMessage(request, definition.requestDeserialize(bytes) as Message);
     if (size > LIMITS.line && fields.large !== true) return tooLong(LIMITS.line);
     return { size, fields: { op, ...fields, ...impliedFields } };

@@ -33,6 +33,7 @@ import {
   startsLikeObject,
 } from '../../wire/request.ts';
 import type { ReplyLine } from '../reply-line.ts';
+import { parseRequestJson } from '../request-memory.ts';
 import { IncomingPeer } from './incoming-peer.ts';
 import { LineRequest, PendingSet, Pipeline } from './pipeline.ts';
 import { helpText } from './status.ts';
@@ -153,7 +154,7 @@ export class Connection extends Receiver implements ConnectionHandler {
     if (!startsLikeObject(line) && this.#handleText(line)) return;
     if (this.#phase.is === 'greeting' && this.#handleHandshake(line, this.#phase.peer)) return;
     this.#isHandlingLine = true;
-    const parsed = parseRequestLine(line, this.#server.service.stage);
+    const parsed = parseRequestLine(line, this.#server.service.stage, parseRequestJson);
     const bytes = line.length < MIN_MEASURED_LINE_LENGTH ? line.length : stringBytes(line);
     if ('failure' in parsed) this.#replyImmediately(parsed.id, failed(parsed.failure));
     else this.#handleRequest(parsed.request, bytes);

@@ -125,12 +125,12 @@ long.describe('a large prefix on a small heap', function () {
   });
 
   it('a full node validates a value against patterns whose programs exceed its heap', async () => {
-    const membersWith = (member: unknown) =>
-      Object.fromEntries(Array.from({ length: 400 }, (_, n) => [`m${n}`, member]));
-    const schema = JSON.stringify({ properties: membersWith({ pattern: '^.{1,1000}$' }) });
+    const membersWith = (memberOf: (n: number) => unknown) =>
+      Object.fromEntries(Array.from({ length: 400 }, (_, n) => [`m${n}`, memberOf(n)]));
+    const schema = JSON.stringify({ properties: membersWith(n => ({ pattern: `^.{1,${1_000 - n}}$` })) });
     await node.accept({ op: 'set-policy', prefix: PREFIX, schema });
     await node.fillWithData('/unrelated/');
-    const value = JSON.stringify(membersWith('x'));
+    const value = JSON.stringify(membersWith(() => 'x'));
     const reply = await node.accept({ op: 'validate', key: PREFIX.slice(0, -1), value });
     expect(reply).to.deep.include({ violations: [] });
   });
@@ -155,12 +155,14 @@ long.describe('a large prefix on a small heap', function () {
 
   it('a full node refuses to load a schema that takes 200 times the memory of its text', async () => {
     const schema = JSON.stringify({ allOf: Array(85_000).fill({}) });
+    await node.accept({ op: 'set', key: REQUIRED_KEY, value: 'shop' });
     await node.accept({ op: 'set-policy', prefix: PREFIX, schema });
     await node.fillWithData('/unrelated/');
     const { violations } = await node.accept({ op: 'validate', key: REQUIRED_KEY, value: 'shop' });
     expect(JSON.stringify(violations)).to.include('no memory to load the schema');
     const { error } = await node.send({ op: 'set-policy', prefix: '/other/', schema });
     expect(error).to.include({ code: 'NO_SPACE' });
+    expect(await node.accept({ op: 'remove', prefix: PREFIX })).to.include({ removed: 1 });
   });
 
   it('a node searches many deeply nested values for plain text at once', async () => {
@@ -169,6 +171,23 @@ long.describe('a large prefix on a small heap', function () {
     await Promise.all(
       Array.from({ length: 12 }, (_, n) => node.accept({ op: 'set', key: `${PREFIX}${n}`, value })),
     );
+  });
+
+  it('a full node answers lines with hundreds of thousands of objects, whether or not they are valid', async () => {
+    await node.fillWithData('/unrelated/');
+    const removal = { op: 'remove', key: 'k', if: Array(128).fill({ mod: 0 }) };
+    const valid = {
+      op: 'txn',
+      large: true,
+      then: Array(24).fill({ op: 'txn', then: Array(128).fill(removal) }),
+    };
+    await node.accept(valid);
+    const invalid = { op: 'txn', large: true, then: Array(1_300).fill(Array(1_000).fill({})) };
+    for (const { error } of await Promise.all(
+      [invalid, valid, valid, valid, valid].map(line => node.send(line)),
+    ))
+      expect(error?.code).to.be.oneOf([undefined, 'BUSY']);
+    await node.accept({ op: 'ping' });
   });
 
   it('a learner has room for the snapshot of a store that is full of long non-Latin keys', async () => {

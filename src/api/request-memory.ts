@@ -1,0 +1,88 @@
+/*
+ * Flow control charges a request by its bytes, but one with very many parts takes up to 60 times as much once it is
+ * decoded. Such a request is decoded only while the heap has room.
+ */
+import { makeRoom, requireRoom } from '../document/heap-room.ts';
+import { JsonText } from '../document/json-text.ts';
+import { RaftlineError, rejectRequest } from '../wire/errors.ts';
+import { UnparsedRequestError } from '../wire/request.ts';
+
+/** A request that takes less is not checked. */
+const MIN_CHECKED_BYTES = 4_000_000;
+/** The most memory of a parsed list or object, and of any other member. */
+const MAX_CONTAINER_BYTES = 350;
+const MAX_MEMBER_BYTES = 100;
+/** A text of up to this many characters is parsed at once. */
+const MAX_PIECE_CHARACTERS = 32_768;
+/** The room that the pieces must leave, since a request is copied when it is checked and logged. */
+const MIN_ROOM_BYTES = 8_000_000;
+/** No valid request comes near these. They bound what a growing list and the recursion take between two checks. */
+const MAX_MEMBERS = 65_536;
+const MAX_DEPTH = 1_000;
+
+/** Throws BUSY unless the heap has room for a request that is about to be decoded. */
+export function ensureRoomToDecode(bytes: number): void {
+  if (bytes < MIN_CHECKED_BYTES || requireRoom(bytes)) return;
+  rejectRequest('BUSY', 'the node has no memory for a request with so many parts; split it, or retry later');
+}
+
+/** Like `JSON.parse`. If the worst case does not fit, it parses piece by piece, and throws BUSY once the heap is short. */
+export function parseRequestJson(text: string): unknown {
+  if (text.length <= MAX_PIECE_CHARACTERS) return JSON.parse(text);
+  const maxBytes =
+    MAX_CONTAINER_BYTES * (countOf('{', text) + countOf('[', text)) + MAX_MEMBER_BYTES * countOf(',', text);
+  if (maxBytes < MIN_CHECKED_BYTES || makeRoom(maxBytes)) return JSON.parse(text);
+  const json = new JsonText(text);
+  try {
+    return parseInPieces(json);
+  } catch (error) {
+    throw error instanceof RaftlineError ? new UnparsedRequestError(error.failure, idOf(json)) : error;
+  }
+}
+
+function parseInPieces(json: JsonText): unknown {
+  let uncheckedCharacters = 0;
+  function parse(start: number, depth: number): unknown {
+    if (uncheckedCharacters >= MAX_PIECE_CHARACTERS) {
+      ensureRoomToDecode(MIN_ROOM_BYTES);
+      uncheckedCharacters = 0;
+    }
+    if (!json.isLongContainer(start, MAX_PIECE_CHARACTERS)) {
+      // A string takes little more than its text, however long it is.
+      uncheckedCharacters += json.isLongContainer(start, 0) ? json.endOf(start) - start : 1;
+      return json.parse(start);
+    }
+    const container = json.isList(start) ? [] : {};
+    let count = 0;
+    for (const [name, at] of json.membersOf(start)) {
+      count += 1;
+      if (count > MAX_MEMBERS || depth > MAX_DEPTH)
+        rejectRequest(
+          'BAD_REQUEST',
+          'the request has a list or an object that is too long or nested too deeply',
+        );
+      // An assignment would not create a member named `__proto__`.
+      const value = parse(at, depth + 1);
+      Object.defineProperty(container, name, { value, enumerable: true, writable: true, configurable: true });
+    }
+    return container;
+  }
+  return parse(json.root, 0);
+}
+
+/** The `id` of a request that is not parsed as a whole. A valid request has far fewer fields than are searched. */
+function idOf(json: JsonText): unknown {
+  let count = 0;
+  for (const [name, at] of json.membersOf(json.root)) {
+    if (name === 'id') return json.isLongContainer(at, 0) ? null : json.parse(at);
+    count += 1;
+    if (count > MAX_MEMBERS) break;
+  }
+  return undefined;
+}
+
+function countOf(character: string, text: string): number {
+  let count = 0;
+  for (let at = text.indexOf(character); at !== -1; at = text.indexOf(character, at + 1)) count += 1;
+  return count;
+}

@@ -1,0 +1,43 @@
+import { expect } from 'chai';
+import { parseRequestJson } from '../../../src/api/request-memory.ts';
+import { setRoomMaker } from '../../../src/document/heap-room.ts';
+import { parseRequestLine } from '../../../src/wire/request.ts';
+
+const STEP = {
+  op: 'txn',
+  then: Array(128).fill({ op: 'remove', key: 'k"[', if: Array(128).fill({ mod: 0 }) }),
+};
+const REQUEST = JSON.stringify({ op: 'txn', then: [STEP, STEP], id: 7 });
+
+describe('a request with very many parts on a heap that lacks room for the worst case', () => {
+  const leaveRoom = (roomBytes: number) => setRoomMaker(bytes => bytes <= roomBytes);
+  const parse = (line: string) => parseRequestLine(line, 8, parseRequestJson);
+  beforeEach(() => leaveRoom(10_000_000));
+  afterEach(() => leaveRoom(Number.POSITIVE_INFINITY));
+
+  it('is parsed as JSON.parse would', () => {
+    const text = ` {"__proto__" : ${REQUEST}, "a":1, "0":[ ${REQUEST} , null ], "a":"${'x'.repeat(40_000)}"}`;
+    expect(JSON.stringify(parseRequestJson(text))).to.equal(JSON.stringify(JSON.parse(text)));
+  });
+
+  it('gets BUSY, with its id, only if the heap runs short', () => {
+    expect(parse(REQUEST)).to.have.property('request');
+    leaveRoom(1_000_000);
+    expect(parse(REQUEST)).to.nested.include({ 'failure.code': 'BUSY', id: 7 });
+  });
+
+  it('gets BAD_JSON for a fault in any part', () => {
+    for (const line of [
+      REQUEST.slice(0, -1),
+      `${REQUEST}]`,
+      REQUEST.replace('0}', '0,}'),
+      REQUEST.replace(':', ' '),
+    ])
+      expect(parse(line)).to.nested.include({ 'failure.code': 'BAD_JSON' });
+  });
+
+  it('gets BAD_REQUEST if it is far wider or deeper than any valid request', () => {
+    for (const then of [`[${Array(100_000).fill('{}')}]`, '['.repeat(100_000) + ']'.repeat(100_000)])
+      expect(parse(`{"op":"txn","then":${then}}`)).to.nested.include({ 'failure.code': 'BAD_REQUEST' });
+  });
+});
