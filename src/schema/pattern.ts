@@ -87,15 +87,18 @@ export function compileLinear(source: string, translated = source): RE2JS | unde
   }
 }
 
-/** How many atoms a pattern has once its counted repetitions are written out, as RE2 does. */
+/** How many atoms and parentheses a pattern has once its counted repetitions are written out, as RE2 does. */
 function expandedAtomsOf(source: string): number {
   const groupStarts: number[] = [];
   let [total, lastSize] = [0, 0];
   for (const [part, count] of source.matchAll(PART)) {
+    if (count !== undefined) {
+      total += lastSize * Math.max(0, Number(count) - 1);
+      continue;
+    }
     if (part.startsWith('(')) groupStarts.push(total);
-    else if (part === ')') lastSize = total - (groupStarts.pop() ?? 0);
-    else if (count !== undefined) total += lastSize * (Number(count) - 1);
-    else [total, lastSize] = [total + 1, 1];
+    total += 1;
+    lastSize = part === ')' ? total - (groupStarts.pop() ?? 0) : 1;
   }
   return total;
 }
