@@ -23,8 +23,10 @@ export function isArmoured(text: string): boolean {
 export function armouredParts(key: string, value: string | null | undefined): ValuePart[] {
   if (!mayHoldCiphertext(value)) return [];
   if (!isJsonObject(value) && !isJsonList(value)) return isArmoured(value) ? [{ key, text: value }] : [];
-  return [...jsonMembersOf(key, value)].flatMap(({ key: member, start, end }) => {
-    const text: string = value[start] === '"' ? JSON.parse(value.slice(start, end)) : '';
+  // Only a string that begins with a dash, white space or an escape can be armoured.
+  const isWanted = (start: number) => value[start] === '"' && /^[-\\\s]/.test(value.charAt(start + 1));
+  return [...jsonMembersOf(key, value, { isWanted })].flatMap(({ key: member, start, end }) => {
+    const text: string = JSON.parse(value.slice(start, end));
     return isArmoured(text) ? { key: member, text, span: [start, end] as const } : [];
   });
 }

@@ -128,7 +128,7 @@ function* findEncryptedParts(
     keyChars += member.length;
     return keyChars > MAX_MEMBER_KEY_CHARS || encryptsKey(relevant, member);
   };
-  for (const { key: member, start, end } of jsonMembersOf(key, value, isEncrypted)) {
+  for (const { key: member, start, end } of jsonMembersOf(key, value, { isWhole: isEncrypted })) {
     const isPart = isEncrypted(member);
     if (keyChars > MAX_MEMBER_KEY_CHARS) return whole;
     const json = value.slice(start, end);

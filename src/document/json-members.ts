@@ -21,25 +21,29 @@ export function isJsonList(text: string): boolean {
 
 /**
  * The members of the JSON object or list in a key, in the order of the text, which must be valid. Unlike `JSON.parse`,
- * this also finds a member whose name is repeated later. A list for which `isWhole` holds is one member.
+ * this also finds a member whose name is repeated later. A list for which `isWhole` holds is one member. A key takes
+ * time in proportion to its length, so `isWanted` can leave members out by the position of their text.
  */
 export function* jsonMembersOf(
   key: string,
   text: string,
-  isWhole: (key: string) => boolean = () => false,
+  {
+    isWhole,
+    isWanted = () => true,
+  }: { isWhole?(key: string): boolean; isWanted?(start: number): boolean } = {},
 ): Generator<JsonMember> {
   /** The name or index in each object or list around the position. A key for each would take ten times the memory. */
   const path: (string | number)[] = [];
   const currentKey = () => (path.length === 0 ? key : `${key}/${path.join('/')}`);
   let at = search(text, /\S/g, 0);
   for (;;) {
-    if (text[at] === '{' || (text[at] === '[' && !isWhole(currentKey()))) {
+    if (text[at] === '{' || (text[at] === '[' && !isWhole?.(currentKey()))) {
       path.push(text[at] === '[' ? -1 : '');
       at += 1;
     } else {
       const start = at;
       at = endOfValue(text, start);
-      yield { key: currentKey(), start, end: at };
+      if (isWanted(start)) yield { key: currentKey(), start, end: at };
     }
     at = search(text, /[^\s,]/g, at);
     while (text[at] === '}' || text[at] === ']') {

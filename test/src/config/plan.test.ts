@@ -340,6 +340,11 @@ describe('the plan of an edit', () => {
     expect(findingsAfter({ db: '{"password":"new",}' })).to.include('secret-in-invalid-json /p/db');
   });
 
+  it('reviews a value of 300,000 nested lists', () => {
+    const note = `${'['.repeat(300_000)}1${']'.repeat(300_000)}`;
+    expect(findingsAfter({ note })).to.deep.equal([]);
+  });
+
   it('finds a secret that moves into a plain URL', () => {
     const changes = { password: undefined, url: 'postgres://app:hunter2@db' };
     expect(findingsAfter(changes)).to.include('secret-exposed /p/password');
