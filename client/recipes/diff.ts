@@ -1,3 +1,4 @@
+import { areDifferent } from '../../src/config/resolve-change.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import type { Entry } from '../results.ts';
 import type { ClientContext } from './context.ts';
@@ -54,7 +55,7 @@ export function compareStates(before: Comparable, after: Comparable): Diff {
   for (const path of [...paths].sort(byCodePoint)) {
     const [oldEntry, newEntry] = [before.entries.get(path), after.entries.get(path)];
     if (oldEntry?.lease !== undefined || newEntry?.lease !== undefined) leased.push(path);
-    else if (oldEntry?.value !== newEntry?.value) {
+    else if (areDifferent(path, oldEntry?.value, newEntry?.value)) {
       const type = oldEntry === undefined ? 'added' : newEntry === undefined ? 'removed' : 'changed';
       differences.push({ type, path, before: oldEntry?.value ?? null, after: newEntry?.value ?? null });
     }

@@ -63,6 +63,19 @@ function isSame(key: string, stored: string | undefined, text: string): boolean 
   return outline !== undefined && formatOutline(outline) === text;
 }
 
+/** Whether two values of a key differ. The same number from JSON and from YAML has another tag, which does not count. */
+export function areDifferent(
+  key: string,
+  ...texts: [string | null | undefined, string | null | undefined]
+): boolean {
+  const [first, second] = texts;
+  if (first === second || directoryOutlinedBy(key) === undefined) return first !== second;
+  const [a, b] = texts.map(text => text?.replaceAll(',"float":true}', '}'));
+  if (a === first && b === second) return true;
+  const outline = parseOutline(a);
+  return outline === undefined || !isSame(key, b, formatOutline(outline));
+}
+
 class Resolver {
   readonly #change: Change;
   readonly #current: OutlineIndex;
@@ -93,6 +106,7 @@ class Resolver {
     }
     this.#removeOrphanedMembers();
     this.#mergeOrders();
+    this.#keepFloatTags();
     return this.#result.toTexts();
   }
 
@@ -163,6 +177,17 @@ class Resolver {
     for (const key of doomed) if (!this.#isInGoal(key)) this.#remove(key);
     this.#removeOrphanedMembers();
     for (const key of renamed) members.delete(key);
+  }
+
+  /** The same number from JSON and from YAML is no difference, so an unchanged value keeps its tag, or its lack of one. */
+  #keepFloatTags(): void {
+    const { members, values } = this.#result;
+    for (const [key, { float, ...member }] of members) {
+      const current = this.#current.members.get(key);
+      if (current?.type !== member.type || current.float === float) continue;
+      if (this.#current.values.get(key) === values.get(key))
+        members.set(key, { ...member, ...(current.float && { float: true }) });
+    }
   }
 
   /** Applies the goal's order of each object to the stored one, as readers do with the orders of two layers. */

@@ -191,21 +191,16 @@ class Flattener {
       this.#chargeChars(NAME_OVERHEAD_CHARS + prefix.length + path.length);
       const node = object.get(name) ?? null;
       const type = this.#addMember(node, prefix, path, depth, isOrdered);
-      const member = { name, type, ...(type !== 'object' && this.#floatOf(node, prefix, path, type)) };
+      const member: Member = {
+        name,
+        type,
+        ...(type !== 'object' && hasTaggedFloat(node) && { float: true }),
+      };
       const position = positions.get(name);
       if (position !== undefined) outline.set(path, { ...member, position });
       else if (type !== 'object' || isObjectListed(name, path)) outline.set(path, member);
     }
     this.#addValue(outlineKeyOf(prefix), formatOutline(outline));
-  }
-
-  /** An unchanged value stays as it is listed, so that importing an export in another format writes nothing. */
-  #floatOf(node: ConfigNode, prefix: string, path: string, type: MemberType): Pick<Member, 'float'> {
-    const listed = this.#storedOutlines(prefix)?.get(path);
-    const isUnchanged =
-      listed?.type === type &&
-      this.#destination.stored?.get(prefix + path) === this.values.get(prefix + path);
-    return (isUnchanged ? listed.float : hasTaggedFloat(node)) ? { float: true } : {};
   }
 
   #addMember(

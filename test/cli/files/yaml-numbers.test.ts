@@ -78,6 +78,13 @@ describe(
       expect(await cluster.run('import', cluster.write('a.json', out), ...flags)).to.include({ status: 0 });
     });
 
+    it('the same numbers from JSON and from YAML have no difference', async () => {
+      await exportOf('a.json', '{"rate":1e-05,"list":[1e3]}');
+      await exportOf('a.yaml', 'rate: 1e-05\nlist: [1e3]\n');
+      expect(await cluster.run('diff', '/a.json/', '/a.yaml/')).to.include({ status: 0 });
+      expect(await cluster.run('diff', '/a.yaml/', '/a.json/')).to.include({ status: 0 });
+    });
+
     it('a promotion and a move keep the tag', async () => {
       await exportOf('a.json', '{"rate":1e-05}');
       await cluster.run('promote', '/a.json/', '/b/', '--yes');
