@@ -43,7 +43,9 @@ export function splitIntoDocuments(properties: readonly Property[]): Property[][
   };
   const ids = new Set([...overridden].map(outermostIdOf));
   const overrides = (property: Property) => !overridden.has(property) && ids.has(outermostIdOf(property));
-  if (ids.size === 0) return [[...properties]];
+  // A second document would not share the conditions under which Spring uses the first.
+  const isConditional = properties.some(({ name }) => name.startsWith('spring.config.activate.'));
+  if (ids.size === 0 || isConditional) return [[...properties]];
   return [properties.filter(property => !overrides(property)), properties.filter(overrides)];
 }
 

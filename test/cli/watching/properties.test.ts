@@ -105,6 +105,12 @@ describe(
         expect((await render(example, 'app')).out).to.equal(`${example.rendered}\n`);
       });
 
+    it('a file with an activation condition stays one document, which can be imported', async () => {
+      const layers = ['max-size=1\nspring.config.activate.on-profile=prod', 'maxSize=2'];
+      const { out } = await render({ rule: '', layers, rendered: '' }, 'app');
+      expect(out).to.equal(`${layers.join('\n')}\n`);
+    });
+
     it('a key below a value gives way to another key that has its name', async () => {
       for (const [path, value] of Object.entries({ a: '1', 'a/b': '2', 'a/c': '3', 'a.b': '4' }))
         await cluster.run('set', `/app/${path}`, value);
