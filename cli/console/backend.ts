@@ -5,6 +5,7 @@ import { findPlainSecretsIn } from '../../client/config/secret-keys.ts';
 import { mayHoldCiphertext } from '../../src/config/ciphertext.ts';
 import { describeFindings } from '../../src/config/findings.ts';
 import { hasOutlineName } from '../../src/config/outline-changes.ts';
+import { isStructure } from '../../src/config/read.ts';
 import { describePosition, findJsonFault } from '../../src/text/json-fault.ts';
 import { encodeBinaryValue } from '../../src/wire/binary-value.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
@@ -98,7 +99,7 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
       const { entries = [], next } = await sendRequest({ client: currentClient() }, 'list', fields);
       const isMasked = await sensitivity();
       const children = entries
-        .filter(({ key }) => !hasOutlineName(key))
+        .filter(({ key, value }) => !isStructure(key, value))
         .map(({ key, value, lease }) => ({
           path: key,
           isPrefix: value === null,
