@@ -14,10 +14,15 @@ const MAX_CONTAINER_BYTES = 350;
 const MAX_MEMBER_BYTES = 100;
 /** A text of up to this many characters is parsed at once. */
 const MAX_PIECE_CHARACTERS = 32_768;
-/** The room that the pieces must leave, since a request is copied when it is checked and logged. */
 const MIN_ROOM_BYTES = 8_000_000;
-/** No valid request comes near these. They bound what a growing list and the recursion take between two checks. */
-const MAX_MEMBERS = 65_536;
+/**
+ * The room that must be left for each character of lists and objects that has been parsed. A request is copied when it
+ * is checked and logged, and comes back as an entry. The other nodes may forward as much at the same time.
+ */
+const ROOM_BYTES_PER_CHARACTER = 6;
+/** A long list or object is copied as it grows, so each member also counts as this many characters. */
+const CHARACTERS_PER_MEMBER = 4;
+/** No valid request comes near this depth. It bounds the recursion. */
 const MAX_DEPTH = 1_000;
 
 /** Throws BUSY unless the heap has room for a request that is about to be decoded. */
@@ -41,26 +46,22 @@ export function parseRequestJson(text: string): unknown {
 }
 
 function parseInPieces(json: JsonText): unknown {
-  let uncheckedCharacters = 0;
+  let [characters, checkedCharacters] = [0, 0];
   function parse(start: number, depth: number): unknown {
-    if (uncheckedCharacters >= MAX_PIECE_CHARACTERS) {
-      ensureRoomToDecode(MIN_ROOM_BYTES);
-      uncheckedCharacters = 0;
+    characters += CHARACTERS_PER_MEMBER;
+    if (characters - checkedCharacters >= MAX_PIECE_CHARACTERS) {
+      ensureRoomToDecode(Math.max(MIN_ROOM_BYTES, ROOM_BYTES_PER_CHARACTER * characters));
+      checkedCharacters = characters;
     }
     if (!json.isLongContainer(start, MAX_PIECE_CHARACTERS)) {
-      // A string takes little more than its text, however long it is.
-      uncheckedCharacters += json.isLongContainer(start, 0) ? json.endOf(start) - start : 1;
+      // A string takes little more than its text, for which flow control has charged the request.
+      if (json.isLongContainer(start, 0)) characters += json.structureCharactersOf(start);
       return json.parse(start);
     }
+    if (depth > MAX_DEPTH)
+      rejectRequest('BAD_REQUEST', `the request is nested deeper than ${MAX_DEPTH} levels`);
     const container = json.isList(start) ? [] : {};
-    let count = 0;
     for (const [name, at] of json.membersOf(start)) {
-      count += 1;
-      if (count > MAX_MEMBERS || depth > MAX_DEPTH)
-        rejectRequest(
-          'BAD_REQUEST',
-          'the request has a list or an object that is too long or nested too deeply',
-        );
       // An assignment would not create a member named `__proto__`.
       const value = parse(at, depth + 1);
       Object.defineProperty(container, name, { value, enumerable: true, writable: true, configurable: true });
@@ -70,14 +71,10 @@ function parseInPieces(json: JsonText): unknown {
   return parse(json.root, 0);
 }
 
-/** The `id` of a request that is not parsed as a whole. A valid request has far fewer fields than are searched. */
+/** The `id` of a request that is not parsed as a whole. */
 function idOf(json: JsonText): unknown {
-  let count = 0;
-  for (const [name, at] of json.membersOf(json.root)) {
+  for (const [name, at] of json.membersOf(json.root))
     if (name === 'id') return json.isLongContainer(at, 0) ? null : json.parse(at);
-    count += 1;
-    if (count > MAX_MEMBERS) break;
-  }
   return undefined;
 }
 

@@ -1,5 +1,6 @@
 /* Finds the values in a JSON text without parsing them. A value is identified by the position at which it starts. */
 
+const MAX_COUNTED_STRING_CHARACTERS = 8;
 const SPACE = /[ \t\n\r]*/y;
 const LITERAL = /[^ \t\n\r,\]}]*/y;
 
@@ -28,6 +29,17 @@ export class JsonText {
   /** Whether a value is a list or an object, and has more than this many characters. */
   isLongContainer(start: number, maxCharacters: number): boolean {
     return (this.isList(start) || this.#text[start] === '{') && this.endOf(start) - start > maxCharacters;
+  }
+
+  /** The characters of a value, of which a long string counts only its first few. */
+  structureCharactersOf(start: number): number {
+    let characters = 0;
+    for (let at = start, end = this.endOf(start); at < end; ) {
+      const next = this.#text[at] === '"' ? this.endOf(at) : at + 1;
+      characters += Math.min(next - at, MAX_COUNTED_STRING_CHARACTERS);
+      at = next;
+    }
+    return characters;
   }
 
   *membersOf(start: number): Generator<Member, void> {

@@ -22,8 +22,11 @@ export function sendReceipts(socket: Socket, clock: Clock): void {
   socket.once('close', () => receiptTimer?.stop());
 }
 
+/** A handshake has a few short fields. A longer line is left to the parser of requests, which bounds its memory. */
+const MAX_HANDSHAKE_CHARACTERS = 65_536;
+
 export function parseHandshake(line: string): Readonly<Record<string, unknown>> | undefined {
-  if (!line.startsWith('{"op":"peer",')) return undefined;
+  if (!line.startsWith('{"op":"peer",') || line.length > MAX_HANDSHAKE_CHARACTERS) return undefined;
   try {
     return JSON.parse(line) as Readonly<Record<string, unknown>>;
   } catch {

@@ -36,8 +36,15 @@ describe('a request with very many parts on a heap that lacks room for the worst
       expect(parse(line)).to.nested.include({ 'failure.code': 'BAD_JSON' });
   });
 
-  it('gets BAD_REQUEST if it is far wider or deeper than any valid request', () => {
-    for (const then of [`[${Array(100_000).fill('{}')}]`, '['.repeat(100_000) + ']'.repeat(100_000)])
-      expect(parse(`{"op":"txn","then":${then}}`)).to.nested.include({ 'failure.code': 'BAD_REQUEST' });
+  it('needs more room the more parts it has, but not for long strings', () => {
+    const lineOf = (step: object) => JSON.stringify({ op: 'txn', large: true, then: Array(12).fill(step) });
+    const values = { op: 'txn', then: Array(128).fill({ op: 'set', key: 'k', value: '{},'.repeat(500) }) };
+    expect(parse(lineOf(STEP))).to.nested.include({ 'failure.code': 'BUSY' });
+    expect(parse(lineOf(values))).to.have.property('request');
+  });
+
+  it('gets BAD_REQUEST if it is far deeper than any valid request', () => {
+    const line = `{"op":"txn","then":${'['.repeat(100_000)}${']'.repeat(100_000)}}`;
+    expect(parse(line)).to.nested.include({ 'failure.code': 'BAD_REQUEST' });
   });
 });

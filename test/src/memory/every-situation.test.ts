@@ -135,11 +135,14 @@ long.describe('a large prefix on a small heap', function () {
     expect(reply).to.deep.include({ violations: [] });
   });
 
-  it('a node validates against a pattern that RE2 would expand to half a million instructions', async () => {
-    const schema = JSON.stringify({ properties: { name: { pattern: `^(?:${'ab'.repeat(245)}){1,1000}$` } } });
-    await node.accept({ op: 'set-policy', prefix: PREFIX, schema });
-    const { error } = await node.send({ op: 'set', key: REQUIRED_KEY, value: 'shop' });
-    expect(error).to.include({ rule: 'pattern' });
+  it('a node validates against patterns that RE2 would expand to half a million instructions', async () => {
+    const [letters, groups] = ['ab', '()'].map(part => `(?:${part.repeat(240)}){1,1000}`);
+    for (const pattern of [letters, `(?:${letters}){0,}`, groups]) {
+      const schema = JSON.stringify({ properties: { name: { pattern: `^${pattern}$` } } });
+      await node.accept({ op: 'set-policy', prefix: PREFIX, schema });
+      const { error } = await node.send({ op: 'set', key: REQUIRED_KEY, value: 'shop' });
+      expect(error).to.include({ rule: 'pattern' });
+    }
   });
 
   it('a full node validates a key that has the name of an outline, and very many lists', async () => {
@@ -174,7 +177,6 @@ long.describe('a large prefix on a small heap', function () {
   });
 
   it('a full node answers lines with hundreds of thousands of objects, whether or not they are valid', async () => {
-    await node.fillWithData('/unrelated/');
     const removal = { op: 'remove', key: 'k', if: Array(128).fill({ mod: 0 }) };
     const valid = {
       op: 'txn',
@@ -182,12 +184,14 @@ long.describe('a large prefix on a small heap', function () {
       then: Array(24).fill({ op: 'txn', then: Array(128).fill(removal) }),
     };
     await node.accept(valid);
+    await node.fillWithData('/unrelated/');
     const invalid = { op: 'txn', large: true, then: Array(1_300).fill(Array(1_000).fill({})) };
     for (const { error } of await Promise.all(
       [invalid, valid, valid, valid, valid].map(line => node.send(line)),
     ))
       expect(error?.code).to.be.oneOf([undefined, 'BUSY']);
-    await node.accept({ op: 'ping' });
+    // The first line of a connection may be the handshake of a peer.
+    expect((await node.send({ ...invalid, op: 'peer' })).error).to.include({ code: 'BUSY' });
   });
 
   it('a learner has room for the snapshot of a store that is full of long non-Latin keys', async () => {
