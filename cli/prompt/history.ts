@@ -3,7 +3,7 @@ import { dirname } from 'node:path';
 import type { Client } from '../../client/client.ts';
 import { isSecretValue, mayHoldSecrets } from '../../client/config/secret-keys.ts';
 import { parseInvocation } from '../program/arguments.ts';
-import type { ClientCommand } from '../program/command-context.ts';
+import { type ClientCommand, clientFor } from '../program/command-context.ts';
 import { resolveAlias } from '../program/command-spec.ts';
 import { statePath } from '../program/lab-addresses.ts';
 import { readOptionalFile } from '../program/optional-file.ts';
@@ -69,10 +69,18 @@ export async function hasSecret(
   const [name = ''] = line.trim().split(/\s/, 1);
   const command = commands.find(candidate => candidate.name === resolveAlias(name));
   if (command !== undefined && command.name !== 'set' && command.name !== 'txn') return false;
+  const invocation = command?.name === 'set' ? tryToParse(command, line) : undefined;
+  // Another user may see other policies, and has not given the password yet.
+  if (invocation?.flags.user !== undefined) return true;
+  if (invocation?.flags.address === undefined) return writesSecret(client, line, invocation?.args);
+  const otherClient = clientFor(invocation);
+  return writesSecret(otherClient, line, invocation.args).finally(() => otherClient.close());
+}
+
+/** `args` are those of a `set` command. */
+async function writesSecret(client: Client, line: string, args: readonly string[] = []): Promise<boolean> {
+  const [key, value] = args;
   const options = { timeout: POLICY_TIMEOUT_MS };
-  const { args: [key, value] = [], flags } = (command?.name === 'set' && tryToParse(command, line)) || {};
-  // The policies of another cluster or user are unknown here.
-  if (flags?.address !== undefined || flags?.user !== undefined) return true;
   if (key !== undefined && value !== undefined) return isSecretValue(client, key, value, options);
   // In a transaction, a raw request or a mistyped command, any word may be a key.
   const words = line.split(/[\s"'{}[\],]+/).filter(word => word !== '');

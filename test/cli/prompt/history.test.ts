@@ -49,6 +49,14 @@ describe('the history file of the prompt', function () {
     expect(await keptOf(client, [...secret, ...harmless])).to.deep.equal(harmless);
   });
 
+  it('judges a line with --address by the policies of that cluster', async () => {
+    await cluster.client().setPolicy('/remote/', { sensitive: ['dsn'] });
+    const unused = cluster.client();
+    await unused.close();
+    const lines = ['dsn', 'host'].map(name => `set /remote/${name} x --address ${cluster.addresses[0]}`);
+    expect(await keptOf(unused, lines)).to.deep.equal(lines.slice(1));
+  });
+
   it('keeps no value while the policies cannot be read', async () => {
     const client = cluster.client();
     await client.close();
