@@ -9,7 +9,9 @@ const PART_BYTES = 400;
 
 export class NoRoomError extends Error {
   constructor() {
-    super('the node has no memory to load the schema; remove keys, or give the nodes a larger heap');
+    super(
+      'the node has no memory to load the schema; remove the whole prefix or other keys, or give the nodes a larger heap',
+    );
   }
 }
 
