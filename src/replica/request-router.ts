@@ -100,7 +100,7 @@ export class RequestRouter {
     const { writes, reads, renewals, watches, compaction } = this.#handlers;
     if (isQuery(request)) {
       if (hasHeartbeats)
-        reads.read(request, request.op === 'leases' ? renewals.withTimeLeft(responder) : responder);
+        reads.read(request, request.op === 'leases' ? renewals.withTimeLeft(request, responder) : responder);
       else responder.reply(readLocally(store, request, clientOriginOf(responder)?.maxReplyBytes));
       return;
     }

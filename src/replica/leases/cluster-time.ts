@@ -73,6 +73,10 @@ export class ClusterTime {
   #latest: Timestamp | undefined;
   /** When this node last had a sign of a working leader, on its own clock. */
   #servedAt = 0;
+  /** When the last heartbeat arrived, on this node's clock. */
+  #heardAt = Number.NEGATIVE_INFINITY;
+  /** What waits for the next heartbeat, oldest first. */
+  readonly #waiters: { readonly since: number; run(): void }[] = [];
   #lastExpiryTime = Number.NEGATIVE_INFINITY;
   /** The last revision that has a timestamp in the history. */
   #timestampedRev = 0;
@@ -100,8 +104,20 @@ export class ClusterTime {
   onHeartbeat(term: number, time: number | undefined): void {
     this.#recordService();
     // A heartbeat that the network has delayed may be older than an entry.
-    if (time === undefined || time < this.#context.store.time || this.#knowsLater(term, time)) return;
-    this.#adopt({ term, time });
+    if (time !== undefined && time >= this.#context.store.time && !this.#knowsLater(term, time))
+      this.#adopt({ term, time });
+    this.#heardAt = this.#context.clock.now();
+    for (const { run } of this.#waiters.splice(0)) run();
+  }
+
+  /**
+   * Calls a function once `now` can be trusted. A follower that has been away catches up with entries, whose timestamps
+   * may be many seconds old, so it waits for a heartbeat. It does not wait for the end of an outage.
+   */
+  whenCurrent(run: () => void): void {
+    const { state, clock } = this.#context;
+    if (state.role === 'leader' || clock.now() - this.#heardAt <= MAX_COUNTED_OUTAGE_MS) run();
+    else this.#waiters.push({ since: clock.now(), run });
   }
 
   /** Adds this node's latest timestamp, which the candidate may have missed. */
@@ -147,6 +163,8 @@ export class ClusterTime {
 
   /** Called periodically. A leader's cluster time stands still without these calls, as it should during a pause. */
   tick(): void {
+    const oldest = this.#context.clock.now() - MAX_COUNTED_OUTAGE_MS;
+    while ((this.#waiters[0]?.since ?? NEVER) < oldest) this.#waiters.shift()?.run();
     const { role, term, hasQuorum, lastApplied, termStartIndex } = this.#context.state;
     if (role !== 'leader' || !hasQuorum || lastApplied < termStartIndex) return;
     this.#recordService();

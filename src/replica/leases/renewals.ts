@@ -296,7 +296,7 @@ export class Renewals {
   }
 
   /** Corrects `left` in the reply to `leases`, since the store knows neither the time nor the latest renewals. */
-  withTimeLeft(responder: Responder): Responder {
+  withTimeLeft({ read }: RequestOf<'leases'>, responder: Responder): Responder {
     const reply: Responder['reply'] = (outcome, onSent) => {
       if (!outcome.ok) return responder.reply(outcome, onSent);
       const now = this.#time.now();
@@ -306,7 +306,10 @@ export class Renewals {
       });
       responder.reply({ ...outcome, leases }, onSent);
     };
-    return withReply(responder, reply);
+    if (read === 'stale') return withReply(responder, reply);
+    return withReply(responder, (outcome, onSent) =>
+      outcome.ok ? this.#time.whenCurrent(() => reply(outcome, onSent)) : reply(outcome, onSent),
+    );
   }
 }
 

@@ -126,7 +126,37 @@ describe('the time that a lease has left at a follower', () => {
     node.log({ op: 'renew', lease: LEASE, ahead: 40_000, at: 2_000 });
     node.applyAll();
     const call = new Call();
-    node.renewals.withTimeLeft(call).reply({ ok: true, rev: 0, leases: [{ lease: LEASE, ttl: 3 }] });
+    node.renewals
+      .withTimeLeft({ op: 'leases' }, call)
+      .reply({ ok: true, rev: 0, leases: [{ lease: LEASE, ttl: 3 }] });
     expect(call.fields.leases[0].left).to.equal(3);
+  });
+});
+
+describe('the time left at a follower that has caught up with old entries, but has heard no heartbeat', () => {
+  function readLeases(fields: object = {}) {
+    const node = new NodeWithOpenLease();
+    node.state.role = 'follower';
+    const call = new Call();
+    const responder = node.renewals.withTimeLeft({ op: 'leases', ...fields }, call);
+    responder.reply({ ok: true, rev: 0, leases: [{ lease: LEASE, ttl: 3 }] });
+    return { node, call };
+  }
+
+  it('is reported with the time of the next heartbeat', () => {
+    const { node, call } = readLeases();
+    expect(call.result).to.equal('pending');
+    node.renewals.onHeartbeat({ type: 'heartbeat', term: node.state.term, commit: 0, round: 1, time: 3_000 });
+    expect(call.fields.leases[0].left).to.equal(1);
+  });
+
+  it('is estimated if no heartbeat arrives', () => {
+    const { node, call } = readLeases();
+    node.runUntil(1_600);
+    expect(call.result).to.equal('ok');
+  });
+
+  it('is estimated at once for a stale read', () => {
+    expect(readLeases({ read: 'stale' }).call.result).to.equal('ok');
   });
 });
