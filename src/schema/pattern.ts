@@ -7,6 +7,10 @@ const MAX_LINEAR_LENGTH = 512;
 const MAX_PROGRAM_SIZE = 5_000;
 /** Compiling is the only way to learn the size, and itself takes too much memory beyond this many atoms. */
 const MAX_EXPANDED_ATOMS = 25_000;
+/** RE2 refuses to repeat anything more often, also by nested counts. */
+const MAX_REPETITIONS = 1_000;
+/** RE2 and JavaScript disagree on which parentheses these enclose. */
+const AMBIGUOUS_SYNTAX = /\\[QE]|\[\^?\]/;
 const WORK_PER_COMPILATION = 5_000;
 /** The memory of a compiled pattern, as measured. Each Unicode property, such as `\p{L}`, has its own table of ranges. */
 const PROGRAM_BYTES = 5_000;
@@ -77,10 +81,16 @@ export class Pattern {
 
 /** Undefined if the pattern is too large, or needs backtracking. */
 export function compileLinear(source: string, translated = source): RE2JS | undefined {
-  if (source.length > MAX_LINEAR_LENGTH || expandedAtomsOf(source) > MAX_EXPANDED_ATOMS) return undefined;
-  const re2 = library('re2js');
+  if (source.length > MAX_LINEAR_LENGTH) return undefined;
+  const { RE2JS } = library('re2js');
+  const compile = (text: string) => RE2JS.compile(RE2JS.translateRegExp(text));
   try {
-    const program = re2.RE2JS.compile(re2.RE2JS.translateRegExp(translated));
+    // RE2 may fold many atoms into one class. The pattern without its counts shows that.
+    const mayBeHuge =
+      expandedAtomsOf(source) > MAX_EXPANDED_ATOMS &&
+      MAX_REPETITIONS * compile(withoutCounts(translated)).programSize() > MAX_EXPANDED_ATOMS;
+    if (mayBeHuge) return undefined;
+    const program = compile(translated);
     return program.programSize() <= MAX_PROGRAM_SIZE ? program : undefined;
   } catch {
     return undefined;
@@ -89,6 +99,7 @@ export function compileLinear(source: string, translated = source): RE2JS | unde
 
 /** How many atoms and parentheses a pattern has once its counted repetitions are written out, as RE2 does. */
 function expandedAtomsOf(source: string): number {
+  if (AMBIGUOUS_SYNTAX.test(source)) return source.length * (/\{\d/.test(source) ? MAX_REPETITIONS : 1);
   const groupStarts: number[] = [];
   let [total, lastSize] = [0, 0];
   for (const [part, count] of source.matchAll(PART)) {
@@ -101,6 +112,12 @@ function expandedAtomsOf(source: string): number {
     lastSize = part === ')' ? total - (groupStarts.pop() ?? 0) : 1;
   }
   return total;
+}
+
+function withoutCounts(source: string): string {
+  return source.replace(/\\[pPux]\{\w*\}|\\.|\{\d+(?:,\d*)?\}/gs, part =>
+    part.startsWith('{') ? '{1}' : part,
+  );
 }
 
 function translate(source: string): string {

@@ -4,7 +4,7 @@ import { Meter } from '../../../src/schema/work.ts';
 
 describe('the pattern of a schema', () => {
   it('RE2 gets every pattern whose program is small enough, however it is repeated', () => {
-    const sources = String.raw`^.{1,1000}$ (?:abc|def){500} ([{}()]{9}\(){100} (?<a>\p{L}\u{1F600}){1000} (a{30}){30,}`;
+    const sources = String.raw`^.{1,1000}$ (?:abc|def){500} ([{}()]{9}\(){100} (?<a>\p{L}\u{1F600}){1000} (a{30}){30,} ^(?:\w|\d|-|\.|:|@|=|,|;|~|%|#){1,1000}$`;
     for (const source of sources.split(' ')) expect(compileLinear(source), source).not.to.equal(undefined);
   });
 
