@@ -20,8 +20,9 @@ const MIN_ROOM_BYTES = 8_000_000;
  * is checked and logged, and comes back as an entry. The other nodes may forward as much at the same time.
  */
 const ROOM_BYTES_PER_CHARACTER = 6;
-/** A long list or object is copied as it grows, so each member also counts as this many characters. */
-const CHARACTERS_PER_MEMBER = 4;
+/** A long list or object is copied as it grows, so each item and each name also counts as this many characters. */
+const CHARACTERS_PER_ITEM = 4;
+const CHARACTERS_PER_NAME = 16;
 /** No valid request comes near this depth. It bounds the recursion. */
 const MAX_DEPTH = 1_000;
 
@@ -48,7 +49,7 @@ export function parseRequestJson(text: string): unknown {
 function parseInPieces(json: JsonText): unknown {
   let [characters, checkedCharacters] = [0, 0];
   function parse(start: number, depth: number): unknown {
-    characters += CHARACTERS_PER_MEMBER;
+    characters += CHARACTERS_PER_ITEM;
     if (characters - checkedCharacters >= MAX_PIECE_CHARACTERS) {
       ensureRoomToDecode(Math.max(MIN_ROOM_BYTES, ROOM_BYTES_PER_CHARACTER * characters));
       checkedCharacters = characters;
@@ -62,6 +63,7 @@ function parseInPieces(json: JsonText): unknown {
       rejectRequest('BAD_REQUEST', `the request is nested deeper than ${MAX_DEPTH} levels`);
     const container = json.isList(start) ? [] : {};
     for (const [name, at] of json.membersOf(start)) {
+      if (typeof name === 'string') characters += CHARACTERS_PER_NAME;
       // An assignment would not create a member named `__proto__`.
       const value = parse(at, depth + 1);
       Object.defineProperty(container, name, { value, enumerable: true, writable: true, configurable: true });

@@ -40,8 +40,8 @@ import { encodeOnce } from '../encoded-revisions.ts';
 import { PendingRequest } from '../pending-request.ts';
 import { ensureRoomToDecode } from '../request-memory.ts';
 
-/** The memory of a decoded part. Decoding takes about twice as much at its peak, which `ensureRoomToDecode` allows for. */
-const DECODED_MESSAGE_BYTES = 72;
+/** The room for each part of a request. It is copied twice while it is decoded, and again when it is logged. */
+const DECODED_MESSAGE_BYTES = 130;
 const DECODED_SCALAR_BYTES = 16;
 
 /** A decoded request, with the fields of the line protocol, or the reason why it is invalid. */

@@ -136,8 +136,8 @@ long.describe('a large prefix on a small heap', function () {
   });
 
   it('a node validates against patterns that RE2 would expand to half a million instructions', async () => {
-    const [letters, groups] = ['ab', '()'].map(part => `(?:${part.repeat(240)}){1,1000}`);
-    for (const pattern of [letters, `(?:${letters}){0,}`, groups]) {
+    const [letters = '', groups] = ['ab', '()'].map(part => `(?:${part.repeat(240)}){1,1000}`);
+    for (const pattern of [letters, `(?:${letters}){0,}`, groups, letters.replace('){', ')\\Q\\E{')]) {
       const schema = JSON.stringify({ properties: { name: { pattern: `^${pattern}$` } } });
       await node.accept({ op: 'set-policy', prefix: PREFIX, schema });
       const { error } = await node.send({ op: 'set', key: REQUIRED_KEY, value: 'shop' });
@@ -190,6 +190,8 @@ long.describe('a large prefix on a small heap', function () {
       [invalid, valid, valid, valid, valid].map(line => node.send(line)),
     ))
       expect(error?.code).to.be.oneOf([undefined, 'BUSY']);
+    const names = Object.fromEntries(Array.from({ length: 360_000 }, (_, n) => [`_${n.toString(36)}`, 0]));
+    expect((await node.send({ op: 'txn', large: true, ...names })).error).to.include({ code: 'BUSY' });
     // The first line of a connection may be the handshake of a peer.
     expect((await node.send({ ...invalid, op: 'peer' })).error).to.include({ code: 'BUSY' });
   });
