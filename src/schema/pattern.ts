@@ -1,5 +1,6 @@
 import type { RE2JS } from 're2js';
 import { library } from './libraries.ts';
+import { expandedAtomsOf } from './pattern-size.ts';
 import { MAX_WORK_PER_OPERATION, type Meter } from './work.ts';
 
 /** RE2 takes too long to compile a longer pattern, and too much memory for a larger program. */
@@ -7,10 +8,6 @@ const MAX_LINEAR_LENGTH = 512;
 const MAX_PROGRAM_SIZE = 5_000;
 /** Compiling is the only way to learn the size, and itself takes too much memory beyond this many atoms. */
 const MAX_EXPANDED_ATOMS = 25_000;
-/** RE2 refuses to repeat anything more often, also by nested counts. */
-const MAX_REPETITIONS = 1_000;
-/** RE2 and JavaScript disagree on which parentheses these enclose. */
-const AMBIGUOUS_SYNTAX = /\\[QE]|\[\^?\]/;
 const WORK_PER_COMPILATION = 5_000;
 /** The memory of a compiled pattern, as measured. Each Unicode property, such as `\p{L}`, has its own table of ranges. */
 const PROGRAM_BYTES = 5_000;
@@ -31,9 +28,6 @@ const TRANSLATIONS: Readonly<Record<string, string>> = {
 };
 /** An escape, a character class, which may contain POSIX classes, or a dot. */
 const TOKEN = /\\.|\[(?:\\.|\[:\^?[a-z]+:\]|[^\]\\])*\]|\./gs;
-/** A repetition with its largest count, the start of a group, an escape, a character class, or any other character. */
-const PART =
-  /\{(?:\d+,)?(\d+),?\}|\((?:\?(?::|<\w+>))?|\\[pPux]\{\w*\}|\\.|\[(?:\\.|\[:\^?[a-z]+:\]|[^\]\\])*\]|./gs;
 
 /**
  * A regular expression of a schema, with the meaning that it has in JavaScript. RE2 matches it in linear time. What
@@ -83,41 +77,14 @@ export class Pattern {
 export function compileLinear(source: string, translated = source): RE2JS | undefined {
   if (source.length > MAX_LINEAR_LENGTH) return undefined;
   const { RE2JS } = library('re2js');
-  const compile = (text: string) => RE2JS.compile(RE2JS.translateRegExp(text));
   try {
-    // RE2 may fold many atoms into one class. The pattern without its counts shows that.
-    const mayBeHuge =
-      expandedAtomsOf(source) > MAX_EXPANDED_ATOMS &&
-      MAX_REPETITIONS * compile(withoutCounts(translated)).programSize() > MAX_EXPANDED_ATOMS;
-    if (mayBeHuge) return undefined;
-    const program = compile(translated);
+    const text = RE2JS.translateRegExp(translated);
+    if (expandedAtomsOf(text) > MAX_EXPANDED_ATOMS) return undefined;
+    const program = RE2JS.compile(text);
     return program.programSize() <= MAX_PROGRAM_SIZE ? program : undefined;
   } catch {
     return undefined;
   }
-}
-
-/** How many atoms and parentheses a pattern has once its counted repetitions are written out, as RE2 does. */
-function expandedAtomsOf(source: string): number {
-  if (AMBIGUOUS_SYNTAX.test(source)) return source.length * (/\{\d/.test(source) ? MAX_REPETITIONS : 1);
-  const groupStarts: number[] = [];
-  let [total, lastSize] = [0, 0];
-  for (const [part, count] of source.matchAll(PART)) {
-    if (count !== undefined) {
-      total += lastSize * Math.max(0, Number(count) - 1);
-      continue;
-    }
-    if (part.startsWith('(')) groupStarts.push(total);
-    total += 1;
-    lastSize = part === ')' ? total - (groupStarts.pop() ?? 0) : 1;
-  }
-  return total;
-}
-
-function withoutCounts(source: string): string {
-  return source.replace(/\\[pPux]\{\w*\}|\\.|\{\d+(?:,\d*)?\}/gs, part =>
-    part.startsWith('{') ? '{1}' : part,
-  );
 }
 
 function translate(source: string): string {

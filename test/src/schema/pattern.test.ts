@@ -1,11 +1,34 @@
 import { expect } from 'chai';
+import { RE2JS } from 're2js';
+import { Rng } from '../../../sim/core/rng.ts';
 import { compileLinear, Pattern } from '../../../src/schema/pattern.ts';
+import { expandedAtomsOf } from '../../../src/schema/pattern-size.ts';
 import { Meter } from '../../../src/schema/work.ts';
 
 describe('the pattern of a schema', () => {
   it('RE2 gets every pattern whose program is small enough, however it is repeated', () => {
-    const sources = String.raw`^.{1,1000}$ (?:abc|def){500} ([{}()]{9}\(){100} (?<a>\p{L}\u{1F600}){1000} (a{30}){30,} ^(?:\w|\d|-|\.|:|@|=|,|;|~|%|#){1,1000}$`;
+    const sources = String.raw`^.{1,1000}$ (?:abc|def){500} ([{}()]{9}\(){100} (?<a>\p{L}\u{1F600}){1000} (a{30}){30,} ^(?:\w|\d|-|\.|:|@|=|,|;|~|%|#){1,1000}$ ^(?:[a-z0-9]+-?)+\.example\.com:\d{2,5}/[^\[]*$`;
     for (const source of sources.split(' ')) expect(compileLinear(source), source).not.to.equal(undefined);
+  });
+
+  it('the estimate is never far below the size of the program', () => {
+    const parts = String.raw`a b . \d | ( (?: ) ) ) [ ] [^ \[ \( \Q \E \b ^ * ? {0,} {0} {9} {1,30} {30,} (?i) (a|b) \p{L}`;
+    let compiled = 0;
+    for (let seed = 1; seed <= 1_000; seed += 1) {
+      const rng = new Rng(seed);
+      const text = () =>
+        Array.from({ length: rng.pick([1, 2, 5]) }, () => rng.pick(parts.split(' '))).join('');
+      const source = `(?:abcdefghijklmnop${text()})${rng.pick(['', text()])}{30}${text()}`;
+      let size: number;
+      try {
+        size = RE2JS.compile(source).programSize();
+      } catch {
+        continue;
+      }
+      compiled += 1;
+      expect(size, source).to.be.at.most(5 * expandedAtomsOf(source));
+    }
+    expect(compiled).to.be.above(100);
   });
 
   it('matches what JavaScript matches', function () {
