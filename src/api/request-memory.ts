@@ -14,7 +14,7 @@ const MAX_CONTAINER_BYTES = 350;
 const MAX_MEMBER_BYTES = 100;
 /** A text of up to this many characters is parsed at once. */
 const MAX_PIECE_CHARACTERS = 32_768;
-const MIN_ROOM_BYTES = 8_000_000;
+const MIN_ROOM_BYTES = 4_000_000;
 /**
  * The room that must be left for each character of lists and objects that has been parsed. A request is copied when it
  * is checked and logged, and comes back as an entry. The other nodes may forward as much at the same time.

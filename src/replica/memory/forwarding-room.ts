@@ -5,8 +5,8 @@ import type { WriteRequest } from '../../wire/ops.ts';
 
 /** What an operation or a condition takes while it is encoded for the leader, decoded there, and received as an entry. */
 const FORWARDED_PART_BYTES = 200;
-/** A write that takes less is not checked. */
-const MIN_CHECKED_BYTES = 4_000_000;
+/** A write that takes less is not checked. The largest that the client library builds has 33,000 parts. */
+const MIN_CHECKED_BYTES = 8_000_000;
 
 /**
  * Why a follower must not forward a write with very many parts. The leader decodes whatever its peers send, so the
