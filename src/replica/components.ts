@@ -1,5 +1,7 @@
 /** Creates the parts of a replica, and connects them. The Ready loop in replica.ts drives them. */
+
 import { type ForwardedService, RequestForwarder } from '../peers/forwarding.ts';
+import type { Timing } from '../raft/core.ts';
 import type { Entry } from '../raft/log.ts';
 import { isCommand } from '../state/command-levels.ts';
 import { estimateReplyBytes } from '../state/reply-size.ts';
@@ -27,6 +29,7 @@ import { Writes } from './writes/writes.ts';
 
 export interface ComponentOptions extends Partial<AdmissionOptions> {
   readonly stage: { readonly number: number };
+  readonly timing?: Timing | undefined;
   /** Uniformly distributed in [0, 1). */
   readonly random: () => number;
   /** Generates the secret that signs auth tokens. Missing where no client can request a token. */
@@ -64,7 +67,7 @@ export function createComponents(context: ReplicaContext, options: ComponentOpti
   // ---- Reads, watches and leases ----
   const reads = new Reads(context, firstRequestId);
   const watches = new Watches(context, reads, clusterStatus);
-  const time = new ClusterTime(context);
+  const time = new ClusterTime(context, options.timing);
   const renewals = new Renewals(context, time, reads);
 
   // ---- Writes ----

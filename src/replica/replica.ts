@@ -43,7 +43,6 @@ export interface ReplicaOptions extends ComponentOptions {
   readonly storage: Storage<Store>;
   readonly transport: Transport<NodeMessage>;
   readonly clock: Clock;
-  readonly timing?: Timing | undefined;
   /** How many revisions the history keeps for watches. */
   readonly history?: HistoryBounds | undefined;
   readonly levelOf?: ReplicaContext['levelOf'];

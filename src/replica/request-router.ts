@@ -99,9 +99,10 @@ export class RequestRouter {
     const { store, clock, hasHeartbeats } = this.#context;
     const { writes, reads, renewals, watches, compaction } = this.#handlers;
     if (isQuery(request)) {
-      if (hasHeartbeats)
-        reads.read(request, request.op === 'leases' ? renewals.withTimeLeft(request, responder) : responder);
-      else responder.reply(readLocally(store, request, clientOriginOf(responder)?.maxReplyBytes));
+      if (!hasHeartbeats)
+        responder.reply(readLocally(store, request, clientOriginOf(responder)?.maxReplyBytes));
+      else if (request.op === 'leases') renewals.readLeases(request, responder);
+      else reads.read(request, responder);
       return;
     }
     if (isOfKind(request, 'change')) {

@@ -1,4 +1,5 @@
 import type { ExtendedVote } from '../../peers/heartbeat-extensions.ts';
+import { DEFAULT_TIMING, type Timing } from '../../raft/core.ts';
 import type { RequestVoteResponse } from '../../raft/messages.ts';
 import { TIMESTAMP_RESOLUTION_MS } from '../../state/store.ts';
 import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
@@ -67,6 +68,7 @@ type Context = Pick<ReplicaContext, 'store' | 'state' | 'clock'>;
  */
 export class ClusterTime {
   readonly #context: Context;
+  readonly #electionTimeoutMs: number;
   /** Cluster time minus this node's clock, as of the latest timestamp. */
   #offsetMs = 0;
   /** The latest timestamp from a heartbeat, an entry or a vote, or from this node as the leader. */
@@ -84,8 +86,9 @@ export class ClusterTime {
   /** This node or a peer may have restarted, which sets its cluster time back to the last time entry. */
   #mayHaveLostTime = true;
 
-  constructor(context: Context) {
+  constructor(context: Context, { tick, electionTicks }: Timing = DEFAULT_TIMING) {
     this.#context = context;
+    this.#electionTimeoutMs = tick * electionTicks;
     this.reset();
   }
 
@@ -110,14 +113,15 @@ export class ClusterTime {
     for (const { run } of this.#waiters.splice(0)) run();
   }
 
-  /**
-   * Calls a function once `now` can be trusted. A follower that has been away catches up with entries, whose timestamps
-   * may be many seconds old, so it waits for a heartbeat. It does not wait for the end of an outage.
-   */
-  whenCurrent(run: () => void): void {
+  /** False for a follower that has been away. It catches up with entries, whose timestamps may be many seconds old. */
+  get isCurrent(): boolean {
     const { state, clock } = this.#context;
-    if (state.role === 'leader' || clock.now() - this.#heardAt <= MAX_COUNTED_OUTAGE_MS) run();
-    else this.#waiters.push({ since: clock.now(), run });
+    return state.role === 'leader' || clock.now() - this.#heardAt <= this.#electionTimeoutMs;
+  }
+
+  /** Calls a function at the next heartbeat, or after a moment without one. */
+  awaitHeartbeat(run: () => void): void {
+    this.#waiters.push({ since: this.#context.clock.now(), run });
   }
 
   /** Adds this node's latest timestamp, which the candidate may have missed. */

@@ -56,7 +56,7 @@ type Context = Pick<ReplicaContext, 'store' | 'state' | 'clock'>;
 export class Renewals {
   readonly #context: Context;
   readonly #time: ClusterTime;
-  readonly #reads: Pick<Reads, 'confirm'>;
+  readonly #reads: Pick<Reads, 'confirm' | 'read'>;
   readonly #open = new Map<LeaseId, OpenLease>();
   /** Leader only: the latest run of consecutive renewals in the log. */
   #run = { term: 0, from: 0, to: 0 };
@@ -69,7 +69,7 @@ export class Renewals {
   /** Follower only: when heartbeats last reported each renewal. They can overtake the entry that opens the lease. */
   readonly #announced = new Map<LeaseId, number>();
 
-  constructor(context: Context, time: ClusterTime, reads: Pick<Reads, 'confirm'>) {
+  constructor(context: Context, time: ClusterTime, reads: Pick<Reads, 'confirm' | 'read'>) {
     this.#context = context;
     this.#time = time;
     this.#reads = reads;
@@ -295,8 +295,19 @@ export class Renewals {
     return this.#findOpen(lease)?.renewedAt ?? loggedRenewalOf(lease);
   }
 
+  /** Serves `leases`. A follower that does not know the time by then reads again once it does, unless the read is stale. */
+  readLeases(request: RequestOf<'leases'>, responder: Responder): void {
+    const withTimeLeft = this.#withTimeLeft(responder);
+    const reply: Responder['reply'] = (outcome, onSent) => {
+      if (!outcome.ok || request.read === 'stale' || this.#time.isCurrent)
+        return withTimeLeft.reply(outcome, onSent);
+      this.#time.awaitHeartbeat(() => this.#reads.read(request, withTimeLeft));
+    };
+    this.#reads.read(request, withReply(responder, reply));
+  }
+
   /** Corrects `left` in the reply to `leases`, since the store knows neither the time nor the latest renewals. */
-  withTimeLeft({ read }: RequestOf<'leases'>, responder: Responder): Responder {
+  #withTimeLeft(responder: Responder): Responder {
     const reply: Responder['reply'] = (outcome, onSent) => {
       if (!outcome.ok) return responder.reply(outcome, onSent);
       const now = this.#time.now();
@@ -306,10 +317,7 @@ export class Renewals {
       });
       responder.reply({ ...outcome, leases }, onSent);
     };
-    if (read === 'stale') return withReply(responder, reply);
-    return withReply(responder, (outcome, onSent) =>
-      outcome.ok ? this.#time.whenCurrent(() => reply(outcome, onSent)) : reply(outcome, onSent),
-    );
+    return withReply(responder, reply);
   }
 }
 

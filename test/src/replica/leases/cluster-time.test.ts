@@ -56,6 +56,18 @@ describe('cluster time', () => {
     expect(follower.time.now()).to.equal(1_000_500);
   });
 
+  it('a follower knows the time for an election timeout after each heartbeat', () => {
+    const node = new FakeNode();
+    node.state.role = 'follower';
+    const time = new ClusterTime(node.context, { tick: 100, heartbeatTicks: 20, electionTicks: 41 });
+    expect(time.isCurrent).to.equal(false);
+    time.onHeartbeat(node.state.term, 0);
+    node.clock.time += 4_000;
+    expect(time.isCurrent).to.equal(true);
+    node.clock.time += 200;
+    expect(time.isCurrent).to.equal(false);
+  });
+
   it('a leader that steps down right after an outage does not add the outage to its last heartbeats', () => {
     const node = new FakeNode();
     node.apply({ op: 'grant', ttl: 50, at: 0 });

@@ -12,7 +12,10 @@ const TTL_MS = 3_000;
 /** A node whose lease of 3 s was opened at 1 s. Its next renewal counts as missed at 3 s. */
 class NodeWithOpenLease extends FakeNode {
   readonly time = new ClusterTime(this.context);
-  readonly renewals = new Renewals(this.context, this.time, { confirm: () => {} });
+  readonly renewals = new Renewals(this.context, this.time, {
+    confirm: () => {},
+    read: (_, responder) => responder.reply({ ok: true, rev: 0, leases: [{ lease: LEASE, ttl: 3 }] }),
+  });
   readonly #unapplied: Command[] = [];
 
   constructor(level?: number) {
@@ -126,9 +129,7 @@ describe('the time that a lease has left at a follower', () => {
     node.log({ op: 'renew', lease: LEASE, ahead: 40_000, at: 2_000 });
     node.applyAll();
     const call = new Call();
-    node.renewals
-      .withTimeLeft({ op: 'leases' }, call)
-      .reply({ ok: true, rev: 0, leases: [{ lease: LEASE, ttl: 3 }] });
+    node.renewals.readLeases({ op: 'leases' }, call);
     expect(call.fields.leases[0].left).to.equal(3);
   });
 });
@@ -138,8 +139,7 @@ describe('the time left at a follower that has caught up with old entries, but h
     const node = new NodeWithOpenLease();
     node.state.role = 'follower';
     const call = new Call();
-    const responder = node.renewals.withTimeLeft({ op: 'leases', ...fields }, call);
-    responder.reply({ ok: true, rev: 0, leases: [{ lease: LEASE, ttl: 3 }] });
+    node.renewals.readLeases({ op: 'leases', ...fields }, call);
     return { node, call };
   }
 
