@@ -1,10 +1,11 @@
 /*
- * Flow control charges a request by its bytes, but one with very many parts takes up to 60 times as much once it is
- * decoded. Such a request is decoded only while the heap has room.
+ * A request with very many parts takes up to 60 times its bytes once it is decoded. It is decoded only while the heap has
+ * room, and flow control then charges it for its parts.
  */
 import { makeRoom, requireRoom } from '../document/heap-room.ts';
 import { JsonText } from '../document/json-text.ts';
 import { RaftlineError, rejectRequest } from '../wire/errors.ts';
+import { LARGE_LIMITS } from '../wire/limits.ts';
 import { UnparsedRequestError } from '../wire/request.ts';
 
 /** A request that takes less is not checked. */
@@ -25,6 +26,17 @@ const CHARACTERS_PER_ITEM = 4;
 const CHARACTERS_PER_NAME = 16;
 /** No valid request comes near this depth. It bounds the recursion. */
 const MAX_DEPTH = 1_000;
+
+/** What a pending operation or condition takes, on this node and once it is forwarded. */
+const PENDING_PART_BYTES = 128;
+/** A request with fewer parts is charged by its bytes. */
+const MIN_CHARGED_PARTS = 1_024;
+
+/** What flow control charges for a request. That is at most the largest line, which always fits if it comes alone. */
+export function chargedBytesOf(bytes: number, parts: number): number {
+  if (parts < MIN_CHARGED_PARTS) return bytes;
+  return Math.max(bytes, Math.min(PENDING_PART_BYTES * parts, LARGE_LIMITS.line));
+}
 
 /** Throws BUSY unless the heap has room for a request that is about to be decoded. */
 export function ensureRoomToDecode(bytes: number): void {

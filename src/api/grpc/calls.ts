@@ -38,7 +38,7 @@ import { type Outcome, outcomeOfError } from '../../wire/reply.ts';
 import { checkRequest } from '../../wire/request.ts';
 import { encodeOnce } from '../encoded-revisions.ts';
 import { PendingRequest } from '../pending-request.ts';
-import { ensureRoomToDecode } from '../request-memory.ts';
+import { chargedBytesOf, ensureRoomToDecode } from '../request-memory.ts';
 
 /** The room for each part of a request. It is copied twice while it is decoded, and again when it is logged. */
 const DECODED_MESSAGE_BYTES = 130;
@@ -46,7 +46,7 @@ const DECODED_SCALAR_BYTES = 16;
 
 /** A decoded request, with the fields of the line protocol, or the reason why it is invalid. */
 export type IncomingRequest =
-  | { readonly size: number; readonly fields: Fields }
+  | { readonly size: number; readonly fields: Fields; readonly messageCount: number }
   | { readonly size: number; readonly failure: Failure };
 
 /** Decodes a request. Never throws, whatever the bytes are. */
@@ -64,7 +64,7 @@ export function readRequest(method: Method, bytes: Buffer): IncomingRequest {
     ensureRoomToDecode(DECODED_MESSAGE_BYTES * messages + DECODED_SCALAR_BYTES * scalars);
     const fields = fromMessage(request, definition.requestDeserialize(bytes) as Message);
     if (size > LIMITS.line && fields.large !== true) return tooLong(LIMITS.line);
-    return { size, fields: { op, ...fields, ...impliedFields } };
+    return { size, fields: { op, ...fields, ...impliedFields }, messageCount: messages };
   } catch (error) {
     if (error instanceof RaftlineError) return { size, failure: error.failure };
     return { size, failure: failure('BAD_REQUEST', `the request is not a valid ${request.name}`) };
@@ -139,7 +139,8 @@ export function serveUnary(
     done(null, result);
     onSent?.();
   };
-  const incoming = flow.reserveRequest(call.request.size)
+  const parts = 'fields' in call.request ? call.request.messageCount : 0;
+  const incoming = flow.reserveRequest(chargedBytesOf(call.request.size, parts))
     ? call.request
     : { size: 0, failure: TOO_MANY_REQUESTS };
   serve(method, admitted, call, incoming, onOutcome, msUntilDeadline(call.getDeadline(), server.clock));

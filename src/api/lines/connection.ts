@@ -16,6 +16,7 @@ import { Receiver } from '../../net/receiver.ts';
 import { parseHandshake } from '../../peers/incoming-lines.ts';
 import { type ClientListener, type Identity, type Notification, timeoutOf } from '../../ports/requests.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
+import { countParts } from '../../wire/key-ops.ts';
 import {
   LIMITS,
   MAX_PENDING_BYTES,
@@ -33,7 +34,7 @@ import {
   startsLikeObject,
 } from '../../wire/request.ts';
 import type { ReplyLine } from '../reply-line.ts';
-import { parseRequestJson } from '../request-memory.ts';
+import { chargedBytesOf, parseRequestJson } from '../request-memory.ts';
 import { IncomingPeer } from './incoming-peer.ts';
 import { LineRequest, PendingSet, Pipeline } from './pipeline.ts';
 import { helpText } from './status.ts';
@@ -157,7 +158,10 @@ export class Connection extends Receiver implements ConnectionHandler {
     const parsed = parseRequestLine(line, this.#server.service.stage, parseRequestJson);
     const bytes = line.length < MIN_MEASURED_LINE_LENGTH ? line.length : stringBytes(line);
     if ('failure' in parsed) this.#replyImmediately(parsed.id, failed(parsed.failure));
-    else this.#handleRequest(parsed.request, bytes);
+    else {
+      const { request } = parsed;
+      this.#handleRequest(request, request.op === 'txn' ? chargedBytesOf(bytes, countParts(request)) : bytes);
+    }
     this.#isHandlingLine = false;
     this.#updateFlowControl();
   }

@@ -1,6 +1,6 @@
 import { requireRoom } from '../../document/heap-room.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
-import { operationsOf } from '../../wire/key-ops.ts';
+import { countParts } from '../../wire/key-ops.ts';
 import type { WriteRequest } from '../../wire/ops.ts';
 
 /** What an operation or a condition takes while it is encoded for the leader, decoded there, and received as an entry. */
@@ -14,9 +14,7 @@ const MIN_CHECKED_BYTES = 8_000_000;
  */
 export function checkRoomToForward(request: WriteRequest): Failure | undefined {
   if (request.op !== 'txn') return undefined;
-  let parts = 0;
-  for (const op of operationsOf(request)) parts += 1 + (('if' in op && op.if?.length) || 0);
-  const bytes = FORWARDED_PART_BYTES * parts;
+  const bytes = FORWARDED_PART_BYTES * countParts(request);
   if (bytes < MIN_CHECKED_BYTES || requireRoom(bytes)) return undefined;
   const advice = 'split it, or send it to the leader';
   return failure('BUSY', `the node has no memory to forward a request with so many parts; ${advice}`);
