@@ -116,6 +116,14 @@ describe('the snapshots that a replica takes', () => {
       expect([node.takeCycle(), node.cycle()]).to.deep.equal([true, 3]);
     });
 
+  it('a snapshot holds a copy of the store only until it is written', () => {
+    const node = new CompactingNode({ entries: 1 });
+    node.cycle(10);
+    expect(node.store.pins.size).to.equal(1);
+    node.finish();
+    expect(node.store.pins.size).to.equal(0);
+  });
+
   for (const [snapshotMb, logMb] of [
     [0.5, 16],
     [2, 32],
