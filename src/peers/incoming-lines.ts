@@ -22,13 +22,14 @@ export function sendReceipts(socket: Socket, clock: Clock): void {
   socket.once('close', () => receiptTimer?.stop());
 }
 
-/** A handshake has a few short fields. A longer line is left to the parser of requests, which bounds its memory. */
-const MAX_HANDSHAKE_CHARACTERS = 65_536;
-
-export function parseHandshake(line: string): Readonly<Record<string, unknown>> | undefined {
-  if (!line.startsWith('{"op":"peer",') || line.length > MAX_HANDSHAKE_CHARACTERS) return undefined;
+/** Undefined if the line is no handshake, or if `parseJson` rejects it. */
+export function parseHandshake(
+  line: string,
+  parseJson: (line: string) => unknown,
+): Readonly<Record<string, unknown>> | undefined {
+  if (!line.startsWith('{"op":"peer",')) return undefined;
   try {
-    return JSON.parse(line) as Readonly<Record<string, unknown>>;
+    return parseJson(line) as Readonly<Record<string, unknown>>;
   } catch {
     return undefined;
   }

@@ -188,7 +188,7 @@ export class Connection extends Receiver implements ConnectionHandler {
   #handleHandshake(line: string, knownPeer: IncomingPeer | undefined): boolean {
     const connection = this.#connection;
     const { peers } = this.#server;
-    const handshake = peers === undefined ? undefined : parseHandshake(line);
+    const handshake = peers === undefined ? undefined : parseHandshake(line, parseRequestJson);
     this.#phase = { is: 'serving' };
     if (peers === undefined || handshake === undefined) return false;
     const peer = knownPeer ?? new IncomingPeer(this.#server, connection, this.#input);
