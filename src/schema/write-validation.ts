@@ -4,18 +4,13 @@
  * alone, and not on the version of the validator.
  */
 import { isOutline, type OutlineLookup } from '../document/outline.ts';
-import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import { jsonBytesOf } from '../wire/json.ts';
 import { type KeyOp, operationsOf } from '../wire/key-ops.ts';
-import { MAX_SCHEMA_BYTES } from '../wire/limits.ts';
 import { type ValueWrite, type WriteRequest, writesValue } from '../wire/ops.ts';
 import type { LoggedViolation, Violation } from '../wire/policy-ops.ts';
-import { escapeInvisible, isLongerThan, truncateText } from '../wire/text.ts';
 import { invalidIntegers } from './counters.ts';
 import type { BrokenRule } from './evaluator.ts';
-import { whyNotLegacy } from './legacy-subset.ts';
 import { type SchemaPolicy, withSchema } from './policy-schemas.ts';
-import { checkSchemaText } from './schema-text.ts';
 import type { KeyRules } from './standard-schema.ts';
 import { MAX_WORK_PER_REQUEST, type Validation, withinBudget } from './work.ts';
 
@@ -24,7 +19,6 @@ export type SchemaLookup = (key: string) => readonly SchemaPolicy[];
 
 /** Bounds what validation adds to a log entry. Beyond this, one violation rejects the whole write. */
 const MAX_LOGGED_VIOLATION_BYTES = 1_048_576;
-const MAX_REPORTED_PROBLEMS = 20;
 
 export function storesValue(op: KeyOp | WriteRequest): op is ValueWrite {
   return op.op === 'set' ? (op.keep ?? 'lease') === 'lease' : writesValue(op);
@@ -113,18 +107,4 @@ function* violationsOf(
 ): Validation<Violation[]> {
   const rules = yield* withSchema(policy, check, broken => [broken]);
   return rules.map(broken => ({ key, prefix: policy.prefix, ...broken }));
-}
-
-/** Returns why a cluster at a feature level cannot enforce a schema; undefined if it can. */
-export function* checkSchema(text: string, level: number): Validation<string | undefined> {
-  const { problems } = yield* checkSchemaText(text);
-  const omitted = problems.length - MAX_REPORTED_PROBLEMS;
-  if (problems.length > 0)
-    return problems.slice(0, MAX_REPORTED_PROBLEMS).join('; ') + (omitted > 0 ? `; and ${omitted} more` : '');
-  if (level < FEATURE_LEVEL.describedSchemas && isLongerThan(text, MAX_SCHEMA_BYTES))
-    return `it is longer than ${MAX_SCHEMA_BYTES} bytes with its descriptions, which requires raftline 0.7.0 on every node (feature level ${FEATURE_LEVEL.describedSchemas})`;
-  const needed = FEATURE_LEVEL.standardSchemas;
-  const feature = level < needed ? yield* whyNotLegacy(JSON.parse(text)) : undefined;
-  if (feature === undefined) return undefined;
-  return `it requires raftline 0.6.0 on every node (feature level ${needed}), because of ${escapeInvisible(truncateText(feature, 200))}`;
 }

@@ -1,5 +1,5 @@
 import { NoRoomError } from '../../schema/load-guard.ts';
-import { checkSchema } from '../../schema/write-validation.ts';
+import { checkSchema } from '../../schema/schema-admission.ts';
 import type { Store } from '../../state/store.ts';
 import type { Work } from '../../state/work.ts';
 import { failure } from '../../wire/errors.ts';

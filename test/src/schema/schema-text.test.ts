@@ -1,6 +1,6 @@
 import { expect } from 'chai';
+import { checkSchema } from '../../../src/schema/schema-admission.ts';
 import { checkSchemaText } from '../../../src/schema/schema-text.ts';
-import { checkSchema } from '../../../src/schema/write-validation.ts';
 import { runToCompletion } from '../../../src/state/work.ts';
 import { long } from '../../shared/long.ts';
 import { property } from './schemas.ts';
