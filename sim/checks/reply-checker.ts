@@ -75,7 +75,9 @@ export class ReplyChecker {
       violated('nothing is shown before it is committed', `${node} shows revision ${rev} of ${model.rev}`);
     const expected = { fields: readKeys(model.keys, request, rev, MAX_PAYLOAD_BYTES) };
     const omitsLeasedKeys = (): boolean => {
-      for (const fields of repliesWithoutLeased(model.keys, request, rev, MAX_PAYLOAD_BYTES))
+      const { entries = [] } = outcome as { readonly entries?: readonly { readonly key: string }[] };
+      const shownKeys = new Set(entries.map(({ key }) => key));
+      for (const fields of repliesWithoutLeased(model.keys, request, rev, MAX_PAYLOAD_BYTES, shownKeys))
         if (matches(outcome, { fields })) return true;
       return false;
     };

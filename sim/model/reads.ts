@@ -39,27 +39,30 @@ export function readKeys(keys: VersionedKeys, request: KeyRead, rev: number, max
 
 /**
  * The other correct replies to a read of a past revision. A node that serves it from kept versions may omit any key that
- * had a lease then and has changed since, because policies need not keep such versions.
+ * had a lease then and has changed since, because policies need not keep such versions. There can be billions of such
+ * replies, so the one that omits just what `shownKeys` lacks comes first.
  */
 export function* repliesWithoutLeased(
   keys: VersionedKeys,
   request: KeyRead,
   rev: number,
   maxBytes: number,
+  shownKeys: ReadonlySet<string> = new Set(),
 ): Generator<Fields> {
   if (request.op !== 'range' || request.rev === undefined) return;
   const entries = keys.select(request, request.rev);
   const optional = entries.filter(
     ({ key, lease, mod }) => lease !== undefined && keys.get(key, rev).mod !== mod,
   );
-  for (let subset = 1; subset < 2 ** optional.length; subset += 1) {
-    const omitted = optional.filter((_, index) => (subset >> index) & 1);
-    yield range(
+  const without = (omitted: typeof entries) =>
+    range(
       entries.filter(entry => !omitted.includes(entry)),
       request,
       maxBytes,
     );
-  }
+  yield without(optional.filter(({ key }) => !shownKeys.has(key)));
+  for (let subset = 1; subset < 2 ** optional.length; subset += 1)
+    yield without(optional.filter((_, index) => (subset >> index) & 1));
 }
 
 function list(keys: VersionedKeys, request: RequestOf<'list'>, rev: number, maxBytes: number): Fields {
