@@ -78,6 +78,8 @@ export class Headroom {
   /** The estimated heap use that no account explains, and the lower bound for it from the last garbage collection. */
   #unaccountedBytes = MIN_RUNTIME_BYTES;
   #lastMinBytes = MIN_RUNTIME_BYTES;
+  /** The lowest `runtime` since `verifyRuntime` last measured it. */
+  #verifiedRuntimeBytes = MIN_RUNTIME_BYTES;
   /** What a dry run may hold, and when `update` first saw its last step. */
   #scratch: { readonly bytes: number; notedAt?: number } | undefined;
 
@@ -124,6 +126,20 @@ export class Headroom {
     if (bytes <= spareBytes) return 'unknown';
     if (!this.#haveSessionsGrown) return 'no room';
     if (this.#measurementsInProgress === 0) this.#measure();
+    return 'unknown';
+  }
+
+  /**
+   * Called before a write is rejected. Collections may have found the memory of work that has ended since, such as
+   * loading a schema. So if `runtime` has grown, this measures it again, and returns `unknown` until that is done.
+   */
+  verifyRuntime(): 'verified' | 'unknown' {
+    const growthBytes = this.#runtimeBytes - this.#verifiedRuntimeBytes;
+    if (growthBytes <= CEILING_MARGIN_RATIO * this.#capacityBytes) return 'verified';
+    if (this.#measurementsInProgress === 0)
+      this.#measure(() => {
+        this.#verifiedRuntimeBytes = this.#runtimeBytes;
+      });
     return 'unknown';
   }
 
@@ -303,12 +319,13 @@ export class Headroom {
     this.#lastSessionBytes = bytes;
   }
 
-  #measure(): void {
+  #measure(done?: () => void): void {
     this.#measurementsInProgress += 1;
     this.#ledger.heap.measure(usedBytes => {
       this.#measurementsInProgress -= 1;
       this.#onMeasured(usedBytes);
       if (this.isMeasuring) this.#state = this.freeBytes < 0 ? 'full' : 'available';
+      done?.();
     });
   }
 
@@ -335,6 +352,7 @@ export class Headroom {
     const minBytes = maxBytes - networkBytes - (this.#scratch?.bytes ?? 0);
     const confirmedBytes = Math.min(minBytes, this.#lastMinBytes);
     this.#unaccountedBytes = Math.min(maxBytes, Math.max(confirmedBytes, this.#unaccountedBytes));
+    this.#verifiedRuntimeBytes = Math.min(this.#verifiedRuntimeBytes, this.#runtimeBytes);
     this.#lastMinBytes = minBytes;
     this.#measuredSessionBytes = onHeap.sessions.bytes;
   }

@@ -64,6 +64,17 @@ export function checkMemory(
   unappliedBytes: number,
   freeBytes: number,
 ): Failure | 'wait' | undefined {
+  const problem = checkEstimate(request, context, isFull, unappliedBytes, freeBytes);
+  return typeof problem === 'object' && context.memory.verifyRuntime() === 'unknown' ? 'wait' : problem;
+}
+
+function checkEstimate(
+  request: WriteRequest,
+  context: Context,
+  isFull: boolean,
+  unappliedBytes: number,
+  freeBytes: number,
+): Failure | 'wait' | undefined {
   const { store, memory } = context;
   const scratchBytes = scratchBytesOf(request, store);
   if (scratchBytes > 0 && scratchBytes > memory.scratchBytes)

@@ -102,6 +102,34 @@ describe('full memory', () => {
     expect(check(node, { ...removal, prefix: '/k/1' }, { isFull: true })).to.equal('ok');
   });
 
+  describe('after two collections have run while other work filled the heap', () => {
+    function nodeAfterWork(liveRatio: number): FakeNode {
+      const node = nodeWith(0, 0.7);
+      const { capacityBytes } = node.heap;
+      node.heap.fill(0.97);
+      node.heap.measure = done => done(liveRatio * capacityBytes);
+      return node;
+    }
+    const REQUESTS = [
+      { op: 'remove', prefix: '/k/' },
+      { op: 'set-role', role: 'web' },
+    ];
+
+    it('a write waits for a measurement, and is accepted if that work has ended', () => {
+      for (const request of REQUESTS) {
+        const node = nodeAfterWork(0.7);
+        expect([check(node, request), check(node, request)]).to.eql(['wait', 'ok']);
+      }
+    });
+
+    it('one measurement suffices to reject writes if the memory is still in use', () => {
+      const node = nodeAfterWork(0.97);
+      const isWaiting = (request: object) => check(node, request) === 'wait';
+      expect([...REQUESTS, ...REQUESTS].map(isWaiting)).to.eql([true, false, false, false]);
+      expect(REQUESTS.map(request => check(node, request))).not.to.include('ok');
+    });
+  });
+
   it('the keys that a write returns count toward the memory that it needs', () => {
     const node = nodeWith(100_000, 0.95);
     const removal = { op: 'remove', key: '/k/', to: '/k0' };
