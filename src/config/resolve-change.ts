@@ -16,6 +16,7 @@ import {
   recordedOrderOf,
 } from '../document/outline.ts';
 import { type ListedMember, OutlineIndex } from '../document/outline-index.ts';
+import { isTimeOfDay, plainScalar } from '../document/plain-scalar.ts';
 import { withOrder } from './member-order.ts';
 
 export interface Change {
@@ -63,17 +64,20 @@ function isSame(key: string, stored: string | undefined, text: string): boolean 
   return outline !== undefined && formatOutline(outline) === text;
 }
 
-/** Whether two values of a key differ. The same number from JSON and from YAML has another tag, which does not count. */
+/** Whether two values of a key differ. An outline lists the same value from JSON as `strict` and from YAML not, which does not count. */
 export function areDifferent(
   key: string,
-  ...texts: [string | null | undefined, string | null | undefined]
+  first: string | null | undefined,
+  second: string | null | undefined,
 ): boolean {
-  const [first, second] = texts;
   if (first === second || directoryOutlinedBy(key) === undefined) return first !== second;
-  const [a, b] = texts.map(text => text?.replaceAll(',"float":true}', '}'));
-  if (a === first && b === second) return true;
-  const outline = parseOutline(a);
-  return outline === undefined || !isSame(key, b, formatOutline(outline));
+  return withoutStrictMarks(first) !== withoutStrictMarks(second);
+}
+
+function withoutStrictMarks(text: string | null | undefined): string | null | undefined {
+  const members = [...(parseOutline(text) ?? [])];
+  if (!members.some(([, { strict }]) => strict)) return text;
+  return formatOutline(new Map(members.map(([path, { strict: _, ...member }]) => [path, member])));
 }
 
 class Resolver {
@@ -106,7 +110,7 @@ class Resolver {
     }
     this.#removeOrphanedMembers();
     this.#mergeOrders();
-    this.#keepFloatTags();
+    this.#keepStrictMarks();
     return this.#result.toTexts();
   }
 
@@ -179,14 +183,17 @@ class Resolver {
     for (const key of renamed) members.delete(key);
   }
 
-  /** The same number from JSON and from YAML is no difference, so an unchanged value keeps its tag, or its lack of one. */
-  #keepFloatTags(): void {
+  /** The same value from JSON, TOML or YAML is no difference, so an unchanged one stays `strict`, or stays without. */
+  #keepStrictMarks(): void {
     const { members, values } = this.#result;
-    for (const [key, { float, ...member }] of members) {
-      const current = this.#current.members.get(key);
-      if (current?.type !== member.type || current.float === float) continue;
-      if (this.#current.values.get(key) === values.get(key))
-        members.set(key, { ...member, ...(current.float && { float: true }) });
+    for (const [key, { strict, ...member }] of members) {
+      const [current, text] = [this.#current.members.get(key), values.get(key)];
+      if (current === undefined || current.strict === strict || this.#current.values.get(key) !== text)
+        continue;
+      // A TOML time comes back from its YAML export as a string.
+      const isQuotedTime = current.strict && member.type === 'string' && isTimeOfDay(plainScalar(text ?? ''));
+      if (current.type === member.type || isQuotedTime)
+        members.set(key, { ...member, type: current.type, ...(current.strict && { strict: true }) });
     }
   }
 

@@ -58,8 +58,8 @@ export class DocumentNode {
   outline: Outline | undefined;
   /** The type that the outline of the parent lists. */
   type: MemberType | undefined;
-  /** Whether that outline lists it with `float`. */
-  hasTaggedFloat = false;
+  /** Whether that outline lists it as `strict`. */
+  isStrict = false;
 
   constructor(key: string, shape: Shape) {
     this.key = key;
@@ -155,7 +155,7 @@ export class Document {
     let node = this.root;
     if (key === node.key) return node;
     const start = key.length - pathOf(this.#prefix, key).length;
-    for (const { name, shape, end, outline, type, float } of splitKey(
+    for (const { name, shape, end, outline, type, strict } of splitKey(
       this.#prefix,
       key,
       node.shape,
@@ -166,7 +166,7 @@ export class Document {
       node.outline ??= outline;
       member.isExact ||= outline !== undefined;
       member.type ??= type;
-      member.hasTaggedFloat ||= float === true;
+      member.isStrict ||= strict === true;
       node.members.set(name, member);
       node = member;
     }

@@ -23,7 +23,7 @@ import {
   type JsonParser,
   Literal,
   parsePlainJson,
-  TaggedFloat,
+  StrictLiteral,
   unlessTooComplex,
 } from './tree.ts';
 
@@ -194,7 +194,7 @@ class Flattener {
       const member: Member = {
         name,
         type,
-        ...(type !== 'object' && hasTaggedFloat(node) && { float: true }),
+        ...(type !== 'object' && hasStrictLiteral(node) && { strict: true }),
       };
       const position = positions.get(name);
       if (position !== undefined) outline.set(path, { ...member, position });
@@ -308,9 +308,9 @@ function memberTypeOf(node: Exclude<ConfigNode, null>): MemberType {
   return isBoolean(node) ? 'boolean' : 'number';
 }
 
-function hasTaggedFloat(node: ConfigNode): boolean {
-  if (node instanceof Map || Array.isArray(node)) return [...node.values()].some(hasTaggedFloat);
-  return node instanceof TaggedFloat;
+function hasStrictLiteral(node: ConfigNode): boolean {
+  if (node instanceof Map || Array.isArray(node)) return [...node.values()].some(hasStrictLiteral);
+  return node instanceof StrictLiteral;
 }
 
 function isBoolean({ text }: Literal): boolean {

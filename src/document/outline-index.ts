@@ -84,7 +84,12 @@ export function copyOuterOutlines(
     const name = keepsName ? member.name : newKey.slice(directory.length);
     // An object that is listed only for its position has nothing to take along.
     if (member.type !== 'object' || (keepsName && isObjectListed(name, path)))
-      copy.members.set(newKey, { type: member.type, name, directory, ...(member.float && { float: true }) });
+      copy.members.set(newKey, {
+        type: member.type,
+        name,
+        directory,
+        ...(member.strict && { strict: true }),
+      });
   }
   return copy.toTexts();
 }

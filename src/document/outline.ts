@@ -10,7 +10,7 @@
  *
  * An outline may also record the order of a file. Each member, even an object, then has a position, which clients and
  * nodes of 0.7.0 ignore: {"admin":{"name":"admin","type":"string","position":0}}
- * They also ignore `"float":true`, with which a YAML export tags a number such as `1e-05`.
+ * They also ignore `"strict":true`, with which a YAML export tags a number such as `1e-05`, and quotes a time.
  */
 import { isObject } from '../wire/json.ts';
 import { byCodePoint } from '../wire/key-order.ts';
@@ -27,8 +27,8 @@ export interface Member {
   readonly type: MemberType;
   /** Its place among its siblings, if the order is recorded. Members without a position follow those that have one. */
   readonly position?: number;
-  /** Whether it is, or its list has, a `TaggedFloat`. The same text from a YAML file may be a commit id, and gets no tag. */
-  readonly float?: true;
+  /** Whether it is, or its list has, a `StrictLiteral`. The same text from a YAML file may be a commit id, and is left as it is. */
+  readonly strict?: true;
 }
 
 /** The members of an object, by the path at which each is stored below it. */
@@ -66,7 +66,7 @@ export function parseOutline(text: string | null | undefined): Outline | undefin
   const names = new Set<string>();
   for (const [path, entry] of entriesOf(entries)) {
     const fields = isObject(entry) ? entry : { name: path, type: entry };
-    const { name, type, position, float } = fields as Record<string, unknown>;
+    const { name, type, position, strict } = fields as Record<string, unknown>;
     const knownType = MEMBER_TYPES.find(known => known === type);
     if (path === '' || typeof name !== 'string' || names.has(name) || knownType === undefined)
       return undefined;
@@ -75,7 +75,7 @@ export function parseOutline(text: string | null | undefined): Outline | undefin
       name,
       type: knownType,
       ...(typeof position === 'number' && { position }),
-      ...(float === true && { float }),
+      ...(strict === true && { strict }),
     });
   }
   return outline;
@@ -85,9 +85,9 @@ export function parseOutline(text: string | null | undefined): Outline | undefin
 export function formatOutline(outline: Outline): string {
   const entries = [...outline]
     .sort(([a], [b]) => byCodePoint(a, b))
-    .map(([path, { name, type, position, float }]) => [
+    .map(([path, { name, type, position, strict }]) => [
       path,
-      name === path && (position ?? float) === undefined ? type : { name, type, position, float },
+      name === path && (position ?? strict) === undefined ? type : { name, type, position, strict },
     ]);
   return JSON.stringify(Object.fromEntries(entries));
 }

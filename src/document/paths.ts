@@ -12,7 +12,7 @@ export interface PathStep {
   readonly outline?: Outline | undefined;
   /** The type that this outline lists. */
   readonly type?: Member['type'] | undefined;
-  readonly float?: Member['float'];
+  readonly strict?: Member['strict'];
 }
 
 /** Limits the backtracking in `splitPath`, since a path can be split in exponentially many ways. */

@@ -1,5 +1,5 @@
 /* The meaning of unquoted values in YAML and TOML (https://yaml.org/spec/1.2.2/#103-core-schema). */
-import { type ConfigNode, Literal, TaggedFloat, unquotedValue } from './tree.ts';
+import { type ConfigNode, Literal, StrictLiteral, unquotedValue } from './tree.ts';
 
 const BOOLEAN = /^(?:True|TRUE|False|FALSE)$/;
 /** Includes the octal `0644`, `0b` and the underscores of YAML 1.1, which Helm, Spring and PyYAML read. */
@@ -28,9 +28,14 @@ export function plainScalar(text: string): string | Literal {
 }
 
 /** Marks a value whose file leaves no doubt about its type, if it is a number that needs a tag in YAML 1.1. */
-export function withFloatTag<Node extends ConfigNode>(node: Node): Node | TaggedFloat {
+export function withFloatTag<Node extends ConfigNode>(node: Node): Node | StrictLiteral {
   const needsTag = node instanceof Literal && FLOAT_OF_YAML_1_2.test(node.spelling);
-  return needsTag ? new TaggedFloat(node.text, node.spelling) : node;
+  return needsTag ? new StrictLiteral(node.text, node.spelling) : node;
+}
+
+/** Whether a value is spelled like a TOML time without a date, which YAML 1.1 reads as a number in base 60. */
+export function isTimeOfDay(node: ConfigNode): node is Literal {
+  return node instanceof Literal && /^\d\d:/.test(node.spelling);
 }
 
 /** Whether YAML 1.1 and 1.2 disagree on the value of a literal, so that only its spelling preserves it. */

@@ -13,8 +13,11 @@ export class Literal {
   }
 }
 
-/** A number such as `1e-05` from JSON or TOML, or with the tag `!!float`. Without that tag, YAML 1.1 reads a string. */
-export class TaggedFloat extends Literal {}
+/**
+ * A value whose file leaves no doubt about its type, but whose spelling has another type in YAML 1.1. It is a number
+ * such as `1e-05` from JSON, from TOML or with the tag `!!float`, or a TOML time such as `17:45:00`.
+ */
+export class StrictLiteral extends Literal {}
 
 /** YAML aliases share nodes, so a tree is never modified once it is built. */
 export type ConfigNode = string | Literal | null | ConfigNode[] | ConfigMap;

@@ -2,13 +2,13 @@
 import { Scalar, type ScalarTag, visit, Document as YamlDocument } from 'yaml';
 import { type Member, treeOfMembers } from '../../../src/config/read-member.ts';
 import type { StoredValue } from '../../../src/config/read-place.ts';
-import { withFloatTag } from '../../../src/document/plain-scalar.ts';
+import { isTimeOfDay, withFloatTag } from '../../../src/document/plain-scalar.ts';
 import {
   type ConfigMap,
   type ConfigNode,
   DocumentError,
   Literal,
-  TaggedFloat,
+  StrictLiteral,
 } from '../../../src/document/tree.ts';
 import { parse as parseJson } from './json.ts';
 import { SettingsError } from './tree.ts';
@@ -35,24 +35,25 @@ export function printDocument(document: Member, format: 'yaml' | 'json', escapeF
   const text =
     format === 'json'
       ? `${printJson(treeOfMembers(document), '')}\n`
-      : printYaml(treeOfMembers(document, tagKnownNumbers), escapeLine);
+      : printYaml(treeOfMembers(document, keepKnownTypes), escapeLine);
   return text.split('\n').map(escapeLine).join('\n');
 }
 
-/** Any other number, such as the commit `4512e34` of a YAML file, is left to the reader of the file. */
-function tagKnownNumbers(value: ConfigNode, source: StoredValue | undefined): ConfigNode {
-  return source?.node.hasTaggedFloat ? tagNumbers(value) : value;
+/** Any other value, such as the commit `4512e34` of a YAML file, is left to the reader of the file. */
+function keepKnownTypes(value: ConfigNode, source: StoredValue | undefined): ConfigNode {
+  return source?.node.isStrict ? spellOutTypes(value) : value;
 }
 
 /**
  * A tag, unlike another spelling, makes a number one for every parser and still imports as the stored text. `0o17` gets
- * none, because SnakeYAML would reject the whole file.
+ * none, because SnakeYAML would reject the whole file. A time becomes a string, which is printed in quotes.
  */
-function tagNumbers(node: ConfigNode): ConfigNode {
-  if (Array.isArray(node)) return node.map(tagNumbers);
-  if (node instanceof Map) return new Map([...node].map(([name, member]) => [name, tagNumbers(member)]));
+function spellOutTypes(node: ConfigNode): ConfigNode {
+  if (Array.isArray(node)) return node.map(spellOutTypes);
+  if (node instanceof Map) return new Map([...node].map(([name, member]) => [name, spellOutTypes(member)]));
+  if (isTimeOfDay(node)) return node.spelling;
   const tagged = withFloatTag(node);
-  return tagged instanceof TaggedFloat ? new Literal(tagged.text, `!!float ${tagged.spelling}`) : node;
+  return tagged instanceof StrictLiteral ? new Literal(tagged.text, `!!float ${tagged.spelling}`) : node;
 }
 
 /** YAML does not allow these two in a file (§5.1). */

@@ -1,13 +1,11 @@
 import { parse as parseToml, TomlError } from 'smol-toml';
-import { plainScalar, withFloatTag } from '../../../src/document/plain-scalar.ts';
-import { type ConfigNode, checkDepth } from '../../../src/document/tree.ts';
+import { isTimeOfDay, plainScalar, withFloatTag } from '../../../src/document/plain-scalar.ts';
+import { type ConfigNode, checkDepth, StrictLiteral } from '../../../src/document/tree.ts';
 import { type ConfigDocument, SettingsError } from './tree.ts';
 
 /** The tokens of valid TOML, except spaces: a comment, the four kinds of string, bare text, or punctuation. */
 const TOKEN =
   /#[^\n]*|"""(?:[^\\]|\\.)*?"{3,5}|'''.*?'{3,5}|"(?:[^"\\]|\\.)*"|'[^']*'|[\w+.:-]+(?: \d[\w+.:-]*)?|[=,[\]{}\n]/gs;
-/** A time without a date is a string. Unquoted, YAML 1.1 would read it as a number in base 60. */
-const LOCAL_TIME = /^\d\d:/;
 
 /**
  * The TOML library loses the original spelling of numbers and dates, and returns objects, which reorder names such as
@@ -51,8 +49,8 @@ function toNode(value: unknown, spellings: readonly string[], depth: number): Co
   checkDepth(depth);
   if (typeof value === 'string') return value;
   if (typeof value === 'number') {
-    const spelling = spellings[value] ?? '';
-    return LOCAL_TIME.test(spelling) ? spelling : withFloatTag(plainScalar(spelling));
+    const node = plainScalar(spellings[value] ?? '');
+    return isTimeOfDay(node) ? new StrictLiteral(node.text, node.spelling) : withFloatTag(node);
   }
   if (Array.isArray(value)) return value.map(item => toNode(item, spellings, depth + 1));
   return new Map(

@@ -85,6 +85,19 @@ describe(
       expect(await cluster.run('diff', '/a.yaml/', '/a.json/')).to.include({ status: 0 });
     });
 
+    it('quotes a time from TOML, but not the same text from YAML', async () => {
+      expect(await exportOf('a.toml', 'at = 17:45:00')).to.equal('at: "17:45:00"\n');
+      expect(await exportOf('a.yaml', 'at: 17:45:00')).to.equal('at: 17:45:00\n');
+    });
+
+    it('a TOML time that 0.7.0 stored does not differ from its file', async () => {
+      await cluster.client().set('/old/at', '17:45:00');
+      await cluster.client().set('/old/.raftline-outline', '{"at":"yaml"}');
+      const flags = ['--prefix', '/old/', '--exact', '--compare'];
+      const compared = await cluster.run('import', cluster.write('a.toml', 'at = 17:45:00'), ...flags);
+      expect(compared).to.include({ status: 0 });
+    });
+
     it('a promotion and a move keep the tag', async () => {
       await exportOf('a.json', '{"rate":1e-05}');
       await cluster.run('promote', '/a.json/', '/b/', '--yes');
