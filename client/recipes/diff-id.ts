@@ -1,4 +1,5 @@
 import type { Version, Write } from '../../src/config/plan-model.ts';
+import { comparableValue } from '../../src/config/resolve-change.ts';
 import { isSensitive } from '../../src/document/sensitive.ts';
 import { ignoreUnsupported } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
@@ -28,7 +29,7 @@ export async function diffIdOf(
     const represent = (version: Version | undefined) =>
       isMasked && version?.key !== undefined
         ? [context.absoluteKey(version.key), version.mod]
-        : version?.value;
+        : comparableValue(key, version?.value);
     hash.update(JSON.stringify([context.absoluteKey(key), represent(before), represent(after)]));
     needsSalt ||= isMasked && after !== undefined && after.key === undefined;
   }

@@ -64,20 +64,22 @@ function isSame(key: string, stored: string | undefined, text: string): boolean 
   return outline !== undefined && formatOutline(outline) === text;
 }
 
-/** Whether two values of a key differ. An outline lists the same value from JSON as `strict` and from YAML not, which does not count. */
-export function areDifferent(
+/**
+ * A value as diffs compare it. An outline lists the same value as `strict` if it comes from JSON, but not if it comes
+ * from YAML or was imported by 0.7.0. That is no difference.
+ */
+export function comparableValue<Text extends string | null | undefined>(
   key: string,
-  first: string | null | undefined,
-  second: string | null | undefined,
-): boolean {
-  if (first === second || directoryOutlinedBy(key) === undefined) return first !== second;
-  return withoutStrictMarks(first) !== withoutStrictMarks(second);
-}
-
-function withoutStrictMarks(text: string | null | undefined): string | null | undefined {
-  const members = [...(parseOutline(text) ?? [])];
+  text: Text,
+): Text | string {
+  const members = directoryOutlinedBy(key) === undefined ? [] : [...(parseOutline(text) ?? [])];
   if (!members.some(([, { strict }]) => strict)) return text;
   return formatOutline(new Map(members.map(([path, { strict: _, ...member }]) => [path, member])));
+}
+
+/** Whether two values of a key differ. */
+export function areDifferent(key: string, first: string | null | undefined, second: typeof first): boolean {
+  return first !== second && comparableValue(key, first) !== comparableValue(key, second);
 }
 
 class Resolver {

@@ -98,6 +98,13 @@ describe(
       expect(compared).to.include({ status: 0 });
     });
 
+    it('the id of a diff does not depend on a tag, which 0.7.0 did not record', async () => {
+      const dryRun = (name: string, text: string) =>
+        cluster.run('import', cluster.write(name, text), '--prefix', '/a/', '--exact', '--dry-run');
+      const [json, yaml] = [await dryRun('a.json', '{"rate":1e-05}'), await dryRun('a.yaml', 'rate: 1e-05')];
+      expect(json.err).to.include(/--diff-id \w+/.exec(yaml.err)?.[0] ?? 'an id');
+    });
+
     it('a promotion and a move keep the tag', async () => {
       await exportOf('a.json', '{"rate":1e-05}');
       await cluster.run('promote', '/a.json/', '/b/', '--yes');
