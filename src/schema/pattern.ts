@@ -1,13 +1,17 @@
 import type { RE2JS } from 're2js';
+import { requireRoom } from '../document/heap-room.ts';
 import { library } from './libraries.ts';
 import { expandedAtomsOf } from './pattern-size.ts';
-import { MAX_WORK_PER_OPERATION, type Meter } from './work.ts';
+import { MAX_WORK_PER_OPERATION, type Meter, TooExpensiveError } from './work.ts';
 
 /** RE2 takes too long to compile a longer pattern, and too much memory for a larger program. */
 const MAX_LINEAR_LENGTH = 512;
 const MAX_PROGRAM_SIZE = 5_000;
-/** Compiling is the only way to learn the size, and itself takes too much memory beyond this many atoms. */
-const MAX_EXPANDED_ATOMS = 25_000;
+/** Compiling is the only way to learn the size. It takes this much memory per atom, and too long for more atoms. */
+const COMPILATION_BYTES_PER_ATOM = 800;
+const MAX_EXPANDED_ATOMS = 250_000;
+/** No timeout interrupts V8 while it compiles, which takes up to a second at this depth, and 20 at five times as much. */
+const MAX_NATIVE_DEPTH = 500;
 const WORK_PER_COMPILATION = 5_000;
 /** The memory of a compiled pattern, as measured. Each Unicode property, such as `\p{L}`, has its own table of ranges. */
 const PROGRAM_BYTES = 5_000;
@@ -36,12 +40,14 @@ const TOKEN = /\\.|\[(?:\\.|\[:\^?[a-z]+:\]|[^\]\\])*\]|\./gs;
 export class Pattern {
   readonly source: string;
   readonly #native: RegExp;
+  readonly #isTooDeep: boolean;
   /** Null if RE2 cannot match the pattern; undefined unless it is compiled. */
   #linear: RE2JS | null | undefined;
 
   /** Throws a `SyntaxError`. */
   constructor(source: string) {
     this.source = source;
+    this.#isTooDeep = source.length > MAX_NATIVE_DEPTH && depthOf(source) > MAX_NATIVE_DEPTH;
     try {
       this.#native = new RegExp(source, 'u');
     } catch {
@@ -54,8 +60,10 @@ export class Pattern {
   test(text: string, meter: Meter): boolean {
     if (this.#linear === undefined) this.#linear = this.#compile(meter);
     const work = (this.#linear?.programSize() ?? Number.POSITIVE_INFINITY) * (text.length + 1);
-    if (this.#linear === null || work > MAX_WORK_PER_OPERATION)
+    if (this.#linear === null || work > MAX_WORK_PER_OPERATION) {
+      if (this.#isTooDeep) throw new TooExpensiveError();
       return meter.runWithTimeout(() => this.#native.test(text));
+    }
     meter.charge(work);
     // Use a matcher, since RE2JS's own `test` would retain a cache of automaton states.
     return this.#linear.matcher(text).find();
@@ -79,12 +87,25 @@ export function compileLinear(source: string, translated = source): RE2JS | unde
   const { RE2JS } = library('re2js');
   try {
     const text = RE2JS.translateRegExp(translated);
-    if (expandedAtomsOf(text) > MAX_EXPANDED_ATOMS) return undefined;
+    const atoms = expandedAtomsOf(text);
+    if (atoms > MAX_EXPANDED_ATOMS) return undefined;
+    if (atoms > MAX_PROGRAM_SIZE && !requireRoom(COMPILATION_BYTES_PER_ATOM * atoms)) return undefined;
     const program = RE2JS.compile(text);
     return program.programSize() <= MAX_PROGRAM_SIZE ? program : undefined;
   } catch {
     return undefined;
   }
+}
+
+/** How deeply the groups of a pattern are nested. */
+function depthOf(source: string): number {
+  let [depth, maxDepth] = [0, 0];
+  for (const character of source.replace(/\\.|\[(?:\\.|[^\]\\])*\]/gs, '')) {
+    if (character === '(') depth += 1;
+    else if (character === ')') depth -= 1;
+    maxDepth = Math.max(maxDepth, depth);
+  }
+  return maxDepth;
 }
 
 function translate(source: string): string {

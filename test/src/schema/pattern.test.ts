@@ -1,14 +1,38 @@
 import { expect } from 'chai';
 import { RE2JS } from 're2js';
 import { Rng } from '../../../sim/core/rng.ts';
+import { setRoomMaker } from '../../../src/document/heap-room.ts';
 import { compileLinear, Pattern } from '../../../src/schema/pattern.ts';
 import { expandedAtomsOf } from '../../../src/schema/pattern-size.ts';
-import { Meter } from '../../../src/schema/work.ts';
+import { Meter, TooExpensiveError } from '../../../src/schema/work.ts';
 
 describe('the pattern of a schema', () => {
   it('RE2 gets every pattern whose program is small enough, however it is repeated', () => {
     const sources = String.raw`^.{1,1000}$ (?:abc|def){500} ([{}()]{9}\(){100} (?<a>\p{L}\u{1F600}){1000} (a{30}){30,} ^(?:\w|\d|-|\.|:|@|=|,|;|~|%|#){1,1000}$ ^(?:[a-z0-9]+-?)+\.example\.com:\d{2,5}/[^\[]*$`;
     for (const source of sources.split(' ')) expect(compileLinear(source), source).not.to.equal(undefined);
+  });
+
+  it('a pattern that may be large gets RE2 only if the heap has room to compile it', () => {
+    const source = `^(?:(?:${[...'abcdefghijklmnopqrstuvwxyz0123456789'].join('|')}|%20){1,500}-?)+$`;
+    expect(compileLinear(source)).not.to.equal(undefined);
+    setRoomMaker(() => false);
+    try {
+      expect(compileLinear(source)).to.equal(undefined);
+      expect(compileLinear('^.{1,1000}$')).not.to.equal(undefined);
+    } finally {
+      setRoomMaker(() => true);
+    }
+  });
+
+  it('the estimate counts the captures of a repeated choice', () => {
+    const source = '(a|b){0,1000}';
+    expect(expandedAtomsOf(source)).to.be.at.least(RE2JS.compile(source).programSize());
+  });
+
+  it('a pattern that is nested too deeply to compile in time is too expensive', () => {
+    const test = (source: string) => () => new Pattern(source).test('x€', new Meter());
+    expect(test(`${'('.repeat(2_700)}a${')*'.repeat(2_700)}`)).to.throw(TooExpensiveError);
+    expect(test('(a)?[(]?\\(?'.repeat(600))).not.to.throw();
   });
 
   it('the estimate is never far below the size of the program', () => {
