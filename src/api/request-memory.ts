@@ -1,11 +1,11 @@
 /*
- * A request with very many parts takes up to 60 times its bytes once it is decoded. It is decoded only while the heap has
- * room, and flow control then charges it for its parts.
+ * Flow control charges a request by its bytes, but one with very many parts takes up to 60 times as much once it is
+ * decoded. Such a request is decoded only while the heap has room.
  */
 import { makeRoom, requireRoom } from '../document/heap-room.ts';
 import { JsonText } from '../document/json-text.ts';
+import { countOf } from '../document/parse-value.ts';
 import { RaftlineError, rejectRequest } from '../wire/errors.ts';
-import { LARGE_LIMITS } from '../wire/limits.ts';
 import { UnparsedRequestError } from '../wire/request.ts';
 
 /** A request that takes less is not checked. */
@@ -27,17 +27,6 @@ const CHARACTERS_PER_NAME = 16;
 /** No valid request comes near this depth. It bounds the recursion. */
 const MAX_DEPTH = 1_000;
 
-/** What a pending operation or condition takes, on this node and once it is forwarded. */
-const PENDING_PART_BYTES = 128;
-/** A request with fewer parts is charged by its bytes. */
-const MIN_CHARGED_PARTS = 1_024;
-
-/** What flow control charges for a request. That is at most the largest line, which always fits if it comes alone. */
-export function chargedBytesOf(bytes: number, parts: number): number {
-  if (parts < MIN_CHARGED_PARTS) return bytes;
-  return Math.max(bytes, Math.min(PENDING_PART_BYTES * parts, LARGE_LIMITS.line));
-}
-
 /** Throws BUSY unless the heap has room for a request that is about to be decoded. */
 export function ensureRoomToDecode(bytes: number): void {
   if (bytes < MIN_CHECKED_BYTES || requireRoom(bytes)) return;
@@ -47,8 +36,7 @@ export function ensureRoomToDecode(bytes: number): void {
 /** Like `JSON.parse`. If the worst case does not fit, it parses piece by piece, and throws BUSY once the heap is short. */
 export function parseRequestJson(text: string): unknown {
   if (text.length <= MAX_PIECE_CHARACTERS) return JSON.parse(text);
-  const maxBytes =
-    MAX_CONTAINER_BYTES * (countOf('{', text) + countOf('[', text)) + MAX_MEMBER_BYTES * countOf(',', text);
+  const maxBytes = MAX_CONTAINER_BYTES * countOf('[{', text) + MAX_MEMBER_BYTES * countOf(',', text);
   if (maxBytes < MIN_CHECKED_BYTES || makeRoom(maxBytes)) return JSON.parse(text);
   const json = new JsonText(text);
   try {
@@ -90,10 +78,4 @@ function idOf(json: JsonText): unknown {
   for (const [name, at] of json.membersOf(json.root))
     if (name === 'id') return json.isLongContainer(at, 0) ? null : json.parse(at);
   return undefined;
-}
-
-function countOf(character: string, text: string): number {
-  let count = 0;
-  for (let at = text.indexOf(character); at !== -1; at = text.indexOf(character, at + 1)) count += 1;
-  return count;
 }

@@ -13,7 +13,7 @@ const MIN_LARGE_CHARACTERS = 65_536;
 /** Undefined if the text is not JSON. A node that has no room for a dense value gets a slower, read-only view of it. */
 export function parseValue(text: string): unknown {
   if (text.length < MIN_LARGE_CHARACTERS) return parseJson(text);
-  const isDense = countOpeningBrackets(text) > MAX_SPARSE_CONTAINERS;
+  const isDense = countOf('[{', text) > MAX_SPARSE_CONTAINERS;
   const bytesPerCharacter = isDense ? MAX_BYTES_PER_DENSE_CHARACTER : MAX_BYTES_PER_PARSED_CHARACTER;
   const hasRoom = makeRoom(bytesPerCharacter * text.length);
   return isDense && !hasRoom ? viewOfJson(text) : parseJson(text);
@@ -24,9 +24,9 @@ export function* entriesOf(object: object): Generator<[string, unknown], void> {
   for (const name of Object.keys(object)) yield [name, Reflect.get(object, name)];
 }
 
-function countOpeningBrackets(text: string): number {
+export function countOf(characters: string, text: string): number {
   let count = 0;
-  for (const bracket of '[{')
-    for (let at = text.indexOf(bracket); at !== -1; at = text.indexOf(bracket, at + 1)) count += 1;
+  for (const character of characters)
+    for (let at = text.indexOf(character); at !== -1; at = text.indexOf(character, at + 1)) count += 1;
   return count;
 }

@@ -1,5 +1,6 @@
 import { Backlog } from './backlog.ts';
 import type { ConnectionFlow } from './connection-flow.ts';
+import { PART_BYTES } from './decoded-parts.ts';
 import type { Release } from './reply-reservations.ts';
 
 /** The part of a connection's memory that one gRPC call or HTTP request holds. Closing it releases everything. */
@@ -7,6 +8,8 @@ export class CallFlow extends Backlog {
   readonly #connection: ConnectionFlow;
   #stateBytes = 0;
   #requestBytes = 0;
+  #partBytes = 0;
+  #stopWaiting: (() => void) | undefined;
   #releaseReply: Release | undefined;
   #isClosed = false;
 
@@ -41,6 +44,23 @@ export class CallFlow extends Backlog {
   releaseRequest(bytes = this.#requestBytes): void {
     this.#requestBytes -= bytes;
     this.#connection.requests.release(bytes);
+    if (this.#partBytes > 0) this.#connection.parts.release(this.#partBytes);
+    this.#partBytes = 0;
+  }
+
+  /** Calls `decode` once the node has memory for a request with many parts, possibly at once, unless the call closes first. */
+  whenDecodable(decode: () => void): void {
+    const { parts } = this.#connection.control;
+    if (this.#isClosed) return;
+    if (parts.isFull) this.#stopWaiting = parts.wait(decode);
+    else decode();
+  }
+
+  /** Charges the parts of the decoded request, until `releaseRequest`. */
+  addParts(count: number): void {
+    if (this.#isClosed) return;
+    this.#partBytes += PART_BYTES * count;
+    this.#connection.parts.add(PART_BYTES * count);
   }
 
   /** Calls `start` once memory for a large reply is reserved, possibly at once, unless the call closes first. */
@@ -61,7 +81,8 @@ export class CallFlow extends Backlog {
   close(): void {
     if (this.#isClosed) return;
     if (this.unreadBytes > 0) this.addUnread(-this.unreadBytes);
-    if (this.#requestBytes > 0) this.releaseRequest();
+    this.releaseRequest();
+    this.#stopWaiting?.();
     this.#isClosed = true;
     this.#connection.calls.release(this.#stateBytes);
     if (this.#releaseReply !== undefined) this.#connection.releaseAfterWrites(this.#releaseReply);

@@ -67,6 +67,8 @@ export class ConnectionFlow extends Backlog {
   readonly openedAt: number;
   readonly requests: Share;
   readonly calls: Share;
+  /** Its share of `DecodedParts`, whether or not it has logged in. */
+  readonly parts: Share;
   readonly #replies: Share;
   readonly #buffers: Share;
   readonly #owner: FlowOwner;
@@ -83,6 +85,8 @@ export class ConnectionFlow extends Backlog {
     this.openedAt = control.clock.now();
     this.requests = new Share(control);
     this.calls = new Share(control);
+    this.parts = new Share(control);
+    this.parts.moveTo(control.parts);
     this.#replies = new Share(control);
     this.#buffers = new Share(control);
     this.#moveShares(undefined);
@@ -180,6 +184,7 @@ export class ConnectionFlow extends Backlog {
   close(): void {
     this.#chargedTo = 'closed';
     this.#moveShares(NO_ACCOUNT);
+    this.parts.moveTo(NO_ACCOUNT);
     this.#reservations?.close();
     this.control.readers.delete(this);
     this.control.anonymous.delete(this);

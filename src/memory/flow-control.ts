@@ -2,10 +2,12 @@
  * What happens when the clients of a node reach the limit of an account (see docs/design/memory.md):
  *
  * - `requests` rejects new requests, and `calls` makes new calls wait. Each `ConnectionFlow` does that itself.
+ * - `DecodedParts` makes further requests with lists wait before they are decoded.
  * - `replies` and `anonymous` count memory that is already allocated, so this class disconnects clients.
  */
 import type { Clock } from '../ports/clock.ts';
 import { CLIENT_STALLED_AFTER_MS } from '../wire/limits.ts';
+import { DecodedParts } from './decoded-parts.ts';
 import type { Account, Ledger } from './ledger.ts';
 import { ReplyReservations } from './reply-reservations.ts';
 
@@ -24,6 +26,7 @@ interface Holder {
   readonly isAnonymous: boolean;
   readonly msWithoutProgress: number;
   readonly hasReservations: boolean;
+  readonly parts: { readonly bytes: number };
   disconnect(cause: DisconnectCause): void;
 }
 
@@ -31,6 +34,7 @@ export class FlowControl {
   readonly accounts: Ledger['accounts'];
   readonly clock: Clock;
   readonly reservations: ReplyReservations;
+  readonly parts: DecodedParts;
   /** The node's running time. Only `sweep` advances it, so a pause of this process is not blamed on clients. */
   elapsedMs = 0;
   /** The connections with unread output. The one that has made no progress for the longest time comes first. */
@@ -42,14 +46,19 @@ export class FlowControl {
     this.accounts = accounts;
     this.clock = clock;
     this.reservations = new ReplyReservations(accounts.replies.maxBytes, clock);
+    this.parts = new DecodedParts(accounts, clock);
   }
 
   sweep(intervalMs: number): void {
     this.elapsedMs += intervalMs;
-    if (!this.reservations.isContended) return;
-    for (const flow of this.readers)
-      if (flow.msWithoutProgress > CLIENT_STALLED_AFTER_MS && flow.hasReservations)
+    const { reservations, parts } = this;
+    if (!reservations.isContended && !parts.isContended) return;
+    for (const flow of this.readers) {
+      // Requests that wait for the reservations of their own connection keep their parts.
+      const blocksOthers = reservations.isContended || flow.parts.bytes > 0;
+      if (flow.msWithoutProgress > CLIENT_STALLED_AFTER_MS && flow.hasReservations && blocksOthers)
         flow.disconnect('stalled');
+    }
   }
 
   /** Called when an account exceeds its limit. */

@@ -397,10 +397,3 @@ export function operationsOf({ then, else: elseOps }: TxnBranches): readonly Key
   ops.forEach(add);
   return all;
 }
-
-/** The number of operations and conditions in the branches of a transaction. */
-export function countParts(txn: TxnBranches): number {
-  let parts = 0;
-  for (const op of operationsOf(txn)) parts += 1 + (('if' in op && op.if?.length) || 0);
-  return parts;
-}

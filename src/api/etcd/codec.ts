@@ -5,6 +5,7 @@ import protobuf from 'protobufjs';
 import type { Work } from '../../state/work.ts';
 import { allowDeepMessages } from '../../wire/protobuf-depth.ts';
 import { PACKAGE } from '../../wire/version.ts';
+import { ensureRoomToDecode } from '../request-memory.ts';
 import { encodeBytes } from './entries.ts';
 import { stepsOf } from './large-replies.ts';
 import type { Int64 } from './schema.ts';
@@ -57,6 +58,13 @@ const SCALAR_KINDS: Readonly<Record<string, Exclude<Field['kind'], 'enum' | 'mes
   string: 'string',
   bytes: 'bytes',
 };
+
+/** The room for each message of a request. Its keys are buffers, and it is converted to a native request. */
+export const MESSAGE_BYTES = 200;
+/** A shorter request cannot have enough messages to need a check. */
+const MIN_COUNTED_BYTES = 32_768;
+/** The wire type of a nested message. */
+const LENGTH_DELIMITED = 2;
 
 /** The values of absent fields in a decoded message. An absent nested message is null. */
 const DEFAULT_VALUES = {
@@ -137,7 +145,7 @@ export function methodsOf(service: string): ReadonlyMap<string, Method> {
       request: messageTypeOf(request),
       reply: messageTypeOf(reply),
       isStreaming: requestStream === true || responseStream === true,
-      decode: bytes => request.decode(new MessageReader(bytes) as unknown as protobuf.Reader),
+      decode: bytes => decode(request, bytes),
       encode: (message, sharedLength = 0) => new MessageWriter().frame(reply, message, sharedLength),
       sizeOf: message => request.encode(message, new MessageWriter()).len,
       encodeInSteps: message => encodeParts(reply, message),
@@ -145,6 +153,25 @@ export function methodsOf(service: string): ReadonlyMap<string, Method> {
     });
   }
   return methods;
+}
+
+/** Throws BUSY if the heap has no room for the nested messages. */
+function decode(type: protobuf.Type, bytes: Buffer): object {
+  if (bytes.length >= MIN_COUNTED_BYTES) ensureRoomToDecode(MESSAGE_BYTES * countMessages(type, bytes));
+  return type.decode(new MessageReader(bytes) as unknown as protobuf.Reader);
+}
+
+function countMessages(type: protobuf.Type, bytes: Uint8Array): number {
+  const reader = protobuf.Reader.create(bytes);
+  let count = 1;
+  while (reader.pos < reader.len) {
+    const tag = reader.uint32();
+    const nested = type.fieldsById[tag >>> 3]?.resolvedType;
+    if (nested instanceof protobuf.Type && (tag & 7) === LENGTH_DELIMITED)
+      count += countMessages(nested, reader.bytes());
+    else reader.skipType(tag & 7);
+  }
+  return count;
 }
 
 /** Yields after each batch of a repeated field. A nested message is encoded first, to learn its length prefix. */
@@ -159,7 +186,7 @@ function* encodeParts(type: protobuf.Type, message: object): Work<Buffer[]> {
       for (const item of items) {
         const nestedParts = yield* encodeParts(resolvedType, item);
         const size = nestedParts.reduce((sum, { length }) => sum + length, 0);
-        const tagAndLength = new MessageWriter().uint32((id << 3) | 2).uint32(size);
+        const tagAndLength = new MessageWriter().uint32((id << 3) | LENGTH_DELIMITED).uint32(size);
         parts.push(tagAndLength.finish() as Buffer, ...nestedParts);
         if (repeated) yield;
       }

@@ -3,9 +3,10 @@ import type { ClientConnection } from '../../net/client-connection.ts';
 import type { RequestHead } from '../../net/exchange.ts';
 import type { Stream } from '../../net/http2-stream.ts';
 import type { Work } from '../../state/work.ts';
+import { RaftlineError } from '../../wire/errors.ts';
 import { SplitReply } from './call.ts';
 import type { Endpoint } from './endpoints.ts';
-import { EtcdError, etcdErrorOf, unimplemented } from './errors.ts';
+import { EtcdError, errorFromFailure, etcdErrorOf, unimplemented } from './errors.ts';
 import { EMPTY_BUFFER } from './incoming-bytes.ts';
 import { isLargeReply } from './large-replies.ts';
 import { ServerCall } from './server-call.ts';
@@ -67,6 +68,7 @@ export class GrpcCall extends ServerCall {
     try {
       return endpoint.decode(message);
     } catch (error) {
+      if (error instanceof RaftlineError) throw errorFromFailure(error.failure);
       const { name } = endpoint.request;
       throw new EtcdError('INTERNAL', `the request is not a valid ${name}: ${(error as Error).message}`);
     }

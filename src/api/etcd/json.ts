@@ -1,12 +1,14 @@
+import { countOf } from '../../document/parse-value.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import { type Exchange, type RequestHead, TEXT_HEADERS } from '../../net/exchange.ts';
 import type { Work } from '../../state/work.ts';
 import { RaftlineError } from '../../wire/errors.ts';
 import { GRPC_STATUS } from '../../wire/grpc-status.ts';
 import { unreadyReason } from '../readiness.ts';
-import { parseRequestJson } from '../request-memory.ts';
+import { ensureRoomToDecode, parseRequestJson } from '../request-memory.ts';
 import type { EtcdNode } from './call.ts';
 import type { CallDispatcher } from './call-dispatcher.ts';
+import { MESSAGE_BYTES } from './codec.ts';
 import type { Endpoint } from './endpoints.ts';
 import { crossOriginError, EtcdError, errorFromFailure, etcdErrorOf } from './errors.ts';
 import { heldLevelProblem } from './held-level.ts';
@@ -138,7 +140,9 @@ class JsonCall extends ServerCall {
   protected decode(endpoint: Endpoint, bytes: Buffer, start: number, end: number): object {
     let input: unknown;
     try {
-      input = parseRequestJson(bytes.toString('utf8', start, end));
+      const text = bytes.toString('utf8', start, end);
+      input = parseRequestJson(text);
+      ensureRoomToDecode(MESSAGE_BYTES * countOf('{', text));
     } catch (error) {
       if (error instanceof RaftlineError) throw errorFromFailure(error.failure);
       throw new EtcdError('INVALID_ARGUMENT', `the request is not JSON: ${(error as Error).message}`);

@@ -21,12 +21,16 @@ import { EtcdError, errorFromThrown, etcdErrorOf } from './errors.ts';
 import { EMPTY_BUFFER, IncomingBytes } from './incoming-bytes.ts';
 import { PacedOutput } from './paced-output.ts';
 import { MAX_REPLY_BYTES } from './requests.ts';
+import type { TxnRequest } from './schema.ts';
+import { countTxnParts } from './transactions.ts';
 
 /**
  * Charged to an anonymous client for each stream message, until its call ends. This far exceeds the message's size, so
  * that the memory limit of anonymous clients also bounds the CPU time spent on rejecting their messages.
  */
 const ANONYMOUS_MESSAGE_COST_BYTES = 65_536;
+
+const isTxn = ({ request }: Endpoint): boolean => request.name === 'TxnRequest';
 
 /**
  * A call as its method sees it: messages, cancellation and backpressure in both directions. A subclass supplies the
@@ -47,6 +51,8 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
   /** When a sweep first found the call waiting for its current message. */
   #awaitingSince: number | undefined;
   #unaryRequest: object | undefined;
+  /** A transaction stays encoded until the node has memory for its parts. */
+  #turn: 'not requested' | 'awaited' | 'granted' = 'not requested';
   /** The number of stream messages that the method has not finished handling. */
   #pendingMessages = 0;
   /** Set while a large message is being written as fast as the client reads it. */
@@ -102,6 +108,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
 
   async #runUnary(endpoint: Endpoint, request: object): Promise<void> {
     this.#unaryRequest = request;
+    if (isTxn(endpoint)) this.#exchange.addParts(countTxnParts(request as TxnRequest));
     try {
       const reply = await (endpoint.run as UnaryMethod<object, object>)(request, this);
       // Another reply in this tick may have caused the client to be disconnected.
@@ -129,7 +136,8 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
 
   /** Backpressure: further messages stay encoded while many are being handled, or their replies are queued. */
   get #acceptsMessages(): boolean {
-    if (this.#state !== 'receiving' || this.connection.socket.destroyed) return false;
+    if (this.#state !== 'receiving' || this.#turn === 'awaited' || this.connection.socket.destroyed)
+      return false;
     const pending = this.#pendingMessages + (this.#paced?.size ?? 0);
     return pending === 0 || (pending < MAX_PENDING_REQUESTS && !this.connection.flow.lacksCallMemory);
   }
@@ -143,7 +151,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     try {
       while (endpoint !== undefined && start < bytes.length && this.#acceptsMessages) {
         const end = this.endOfMessage(bytes, start);
-        if (end === undefined) break;
+        if (end === undefined || (isTxn(endpoint) && !this.#takeTurn())) break;
         const bytesOfOtherMessages = exchange.requestBytes - (end - start);
         const message = this.decode(endpoint, bytes, start, end);
         start = end;
@@ -159,6 +167,17 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     } catch (error) {
       this.abort(errorFromThrown(error));
     }
+  }
+
+  /** Whether the transaction may be decoded now. Otherwise it is read again in its turn. */
+  #takeTurn(): boolean {
+    if (this.#turn === 'granted' || !this.connection.flow.control.parts.isFull) return true;
+    this.#turn = 'awaited';
+    this.#exchange.whenDecodable(() => {
+      this.#turn = 'granted';
+      this.#readBuffered();
+    });
+    return false;
   }
 
   /** A message keeps its bytes reserved until it is handled. For a unary call, that is when the call ends. */

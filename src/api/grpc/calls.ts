@@ -38,24 +38,42 @@ import { type Outcome, outcomeOfError } from '../../wire/reply.ts';
 import { checkRequest } from '../../wire/request.ts';
 import { encodeOnce } from '../encoded-revisions.ts';
 import { PendingRequest } from '../pending-request.ts';
-import { chargedBytesOf, ensureRoomToDecode } from '../request-memory.ts';
+import { ensureRoomToDecode } from '../request-memory.ts';
 
 /** The room for each part of a request. It is copied twice while it is decoded, and again when it is logged. */
 const DECODED_MESSAGE_BYTES = 130;
 const DECODED_SCALAR_BYTES = 16;
+const NO_BYTES = Buffer.alloc(0);
 
 /** A decoded request, with the fields of the line protocol, or the reason why it is invalid. */
-export type IncomingRequest =
-  | { readonly size: number; readonly fields: Fields; readonly messageCount: number }
-  | { readonly size: number; readonly failure: Failure };
+type DecodedRequest =
+  | { readonly fields: Fields; readonly messageCount: number }
+  | { readonly failure: Failure };
+
+/** A request as it was received. Its bytes are dropped once they are decoded. */
+export class IncomingRequest {
+  readonly size: number;
+  #bytes: Buffer;
+
+  constructor(bytes: Buffer) {
+    this.size = bytes.length;
+    this.#bytes = bytes;
+  }
+
+  decode(method: Method): DecodedRequest {
+    const bytes = this.#bytes;
+    this.#bytes = NO_BYTES;
+    return decodeRequest(method, bytes);
+  }
+}
 
 /** Decodes a request. Never throws, whatever the bytes are. */
-export function readRequest(method: Method, bytes: Buffer): IncomingRequest {
+function decodeRequest(method: Method, bytes: Buffer): DecodedRequest {
   const { op, impliedFields, request, definition } = method;
   const size = bytes.length;
-  const tooLong = (limit: number): IncomingRequest => {
+  const tooLong = (limit: number): DecodedRequest => {
     const reason = `the request exceeds ${limit} bytes; split it up`;
-    return { size, failure: failure('LINE_TOO_LONG', reason, { limit }) };
+    return { failure: failure('LINE_TOO_LONG', reason, { limit }) };
   };
   const maxBytes = request.byJsonName.has('large') ? LARGE_LIMITS.line : LIMITS.line;
   if (size > maxBytes) return tooLong(maxBytes);
@@ -64,10 +82,10 @@ export function readRequest(method: Method, bytes: Buffer): IncomingRequest {
     ensureRoomToDecode(DECODED_MESSAGE_BYTES * messages + DECODED_SCALAR_BYTES * scalars);
     const fields = fromMessage(request, definition.requestDeserialize(bytes) as Message);
     if (size > LIMITS.line && fields.large !== true) return tooLong(LIMITS.line);
-    return { size, fields: { op, ...fields, ...impliedFields }, messageCount: messages };
+    return { fields: { op, ...fields, ...impliedFields }, messageCount: messages };
   } catch (error) {
-    if (error instanceof RaftlineError) return { size, failure: error.failure };
-    return { size, failure: failure('BAD_REQUEST', `the request is not a valid ${request.name}`) };
+    if (error instanceof RaftlineError) return { failure: error.failure };
+    return { failure: failure('BAD_REQUEST', `the request is not a valid ${request.name}`) };
   }
 }
 
@@ -87,7 +105,7 @@ function serve(
   method: Method,
   { server, connection, flow, caller }: AdmittedCall,
   call: ServerUnaryCall<IncomingRequest, Buffer>,
-  incoming: IncomingRequest,
+  incoming: DecodedRequest,
   onOutcome: Responder['reply'],
   timeoutMs: number,
   client?: Client,
@@ -139,11 +157,13 @@ export function serveUnary(
     done(null, result);
     onSent?.();
   };
-  const parts = 'fields' in call.request ? call.request.messageCount : 0;
-  const incoming = flow.reserveRequest(chargedBytesOf(call.request.size, parts))
-    ? call.request
-    : { size: 0, failure: TOO_MANY_REQUESTS };
-  serve(method, admitted, call, incoming, onOutcome, msUntilDeadline(call.getDeadline(), server.clock));
+  const start = (incoming: DecodedRequest): void => {
+    if ('fields' in incoming) flow.addParts(incoming.messageCount);
+    serve(method, admitted, call, incoming, onOutcome, msUntilDeadline(call.getDeadline(), server.clock));
+  };
+  if (!flow.reserveRequest(call.request.size)) start({ failure: TOO_MANY_REQUESTS });
+  else if (method.op === 'txn') flow.whenDecodable(() => start(call.request.decode(method)));
+  else start(call.request.decode(method));
 }
 
 function encodeReply(server: Frontend, method: Method, { ok, ...reply }: Outcome): Buffer | Failure {
@@ -183,7 +203,15 @@ export class ServerStreamingCall extends Receiver {
     this.#flow = admitted.flow;
     this.#call = call;
     call.once('cancelled', () => this.close());
-    serve(method, admitted, call, call.request, this.#onOutcome, Number.POSITIVE_INFINITY, this);
+    serve(
+      method,
+      admitted,
+      call,
+      call.request.decode(method),
+      this.#onOutcome,
+      Number.POSITIVE_INFINITY,
+      this,
+    );
   }
 
   readonly #onOutcome: Responder['reply'] = (outcome, onSent) => {

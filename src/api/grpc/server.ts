@@ -27,13 +27,7 @@ import {
 } from '../../wire/limits.ts';
 import { localStatus, unreadyReason } from '../readiness.ts';
 import { admittedCalls, GrpcAdmission, rejectCall } from './admission.ts';
-import {
-  type AdmittedCall,
-  type IncomingRequest,
-  readRequest,
-  ServerStreamingCall,
-  serveUnary,
-} from './calls.ts';
+import { type AdmittedCall, IncomingRequest, ServerStreamingCall, serveUnary } from './calls.ts';
 import { IncomingCall, MAX_MESSAGE_BYTES, type PeerMessages, readMessages } from './peer-stream.ts';
 import { reflectionSchema } from './reflection.ts';
 
@@ -90,7 +84,7 @@ export class GrpcServer implements ProtocolListener {
           void new ServerStreamingCall(method, admissionOf(call), call)
       : (call: ServerUnaryCall<IncomingRequest, Buffer>, done: sendUnaryData<Buffer>) =>
           serveUnary(method, admissionOf(call), call, done);
-    const read = (bytes: Buffer) => readRequest(method, bytes);
+    const read = (bytes: Buffer) => new IncomingRequest(bytes);
     const type = responseStream ? 'serverStream' : 'unary';
     this.#grpc.register(path, handle, (bytes: Buffer) => bytes, read, type);
   }

@@ -1,4 +1,5 @@
 import type { ConnectionFlow } from '../../memory/connection-flow.ts';
+import { countParts, PART_BYTES } from '../../memory/decoded-parts.ts';
 import type { DisconnectCause } from '../../memory/flow-control.ts';
 import { LARGE_REPLY_BYTES, type Release } from '../../memory/reply-reservations.ts';
 import { stringBytes } from '../../memory/sizes.ts';
@@ -16,7 +17,6 @@ import { Receiver } from '../../net/receiver.ts';
 import { parseHandshake } from '../../peers/incoming-lines.ts';
 import { type ClientListener, type Identity, type Notification, timeoutOf } from '../../ports/requests.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
-import { countParts } from '../../wire/key-ops.ts';
 import {
   LIMITS,
   MAX_PENDING_BYTES,
@@ -34,7 +34,7 @@ import {
   startsLikeObject,
 } from '../../wire/request.ts';
 import type { ReplyLine } from '../reply-line.ts';
-import { chargedBytesOf, parseRequestJson } from '../request-memory.ts';
+import { parseRequestJson } from '../request-memory.ts';
 import { IncomingPeer } from './incoming-peer.ts';
 import { LineRequest, PendingSet, Pipeline } from './pipeline.ts';
 import { helpText } from './status.ts';
@@ -92,7 +92,7 @@ export class Connection extends Receiver implements ConnectionHandler {
   readonly pipeline: Pipeline;
   readonly #pendingWithId = new PendingSet();
   /**
-   * The number of requests that block later lines: a login, which changes the user, or one waiting for reply memory.
+   * The number of requests that block later lines: a login, which changes the user, or one waiting for memory.
    */
   #barriers = 0;
   /** The limit on pending requests. It drops to 1 while the node lacks memory for calls. */
@@ -154,16 +154,33 @@ export class Connection extends Receiver implements ConnectionHandler {
     if (!this.#readsLines) return;
     if (!startsLikeObject(line) && this.#handleText(line)) return;
     if (this.#phase.is === 'greeting' && this.#handleHandshake(line, this.#phase.peer)) return;
+    const bytes = line.length < MIN_MEASURED_LINE_LENGTH ? line.length : stringBytes(line);
+    // A request without a list has no parts. One whose bytes do not fit is parsed only to be rejected.
+    if (this.#flow.control.parts.isFull && line.includes('[') && this.#flow.requests.reserve(bytes))
+      this.#parseLater(line, bytes);
+    else this.#parse(line, bytes);
+    this.#updateFlowControl();
+  }
+
+  #parse(line: string, bytes: number): void {
     this.#isHandlingLine = true;
     const parsed = parseRequestLine(line, this.#server.service.stage, parseRequestJson);
-    const bytes = line.length < MIN_MEASURED_LINE_LENGTH ? line.length : stringBytes(line);
     if ('failure' in parsed) this.#replyImmediately(parsed.id, failed(parsed.failure));
-    else {
-      const { request } = parsed;
-      this.#handleRequest(request, request.op === 'txn' ? chargedBytesOf(bytes, countParts(request)) : bytes);
-    }
+    else this.#handleRequest(parsed.request, bytes);
     this.#isHandlingLine = false;
-    this.#updateFlowControl();
+  }
+
+  /** The request's timeout starts only once it is parsed, like the timeouts of the unread lines behind it. */
+  #parseLater(line: string, bytes: number): void {
+    this.#barriers += 1;
+    this.#flow.control.parts.wait(() => {
+      if (this.isClosed) return;
+      this.#barriers -= 1;
+      this.#flow.requests.release(bytes);
+      this.#readAt = this.#server.now();
+      this.#parse(line, bytes);
+      this.#updateFlowControl();
+    });
   }
 
   /** Handles a line that is not JSON. Returns false if it has to be parsed as a request. */
@@ -223,6 +240,7 @@ export class Connection extends Receiver implements ConnectionHandler {
     else if (!this.#flow.requests.reserve(bytes))
       this.#replyImmediately(request.id, failed(TOO_MANY_REQUESTS));
     else {
+      this.#flow.parts.add(PART_BYTES * countParts(request));
       const replyBytes = connection.isAnonymous ? 0 : this.#server.service.estimateReply(request);
       if (replyBytes < LARGE_REPLY_BYTES) this.#start(request, bytes, this.#readAt);
       else this.#startWhenReserved(request, bytes, replyBytes);
@@ -269,6 +287,7 @@ export class Connection extends Receiver implements ConnectionHandler {
     }
     if (pending.request.op === 'auth') this.#barriers -= 1;
     this.#flow.requests.release(pending.bytes);
+    this.#flow.parts.release(PART_BYTES * countParts(pending.request));
     if (pending.request.id === undefined) this.pipeline.advance();
     else {
       this.#pendingWithId.delete(pending);

@@ -1,6 +1,6 @@
 import { requireRoom } from '../../document/heap-room.ts';
+import { countParts } from '../../memory/decoded-parts.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
-import { countParts } from '../../wire/key-ops.ts';
 import type { WriteRequest } from '../../wire/ops.ts';
 
 /** What an operation or a condition takes while it is encoded for the leader, decoded there, and received as an entry. */

@@ -1,8 +1,6 @@
 import { expect } from 'chai';
-import { chargedBytesOf, parseRequestJson } from '../../../src/api/request-memory.ts';
+import { parseRequestJson } from '../../../src/api/request-memory.ts';
 import { setRoomMaker } from '../../../src/document/heap-room.ts';
-import { countParts } from '../../../src/wire/key-ops.ts';
-import { LARGE_LIMITS } from '../../../src/wire/limits.ts';
 import { parseRequestLine } from '../../../src/wire/request.ts';
 
 const STEP = {
@@ -48,16 +46,5 @@ describe('a request with very many parts on a heap that lacks room for the worst
   it('gets BAD_REQUEST if it is far deeper than any valid request', () => {
     const line = `{"op":"txn","then":${'['.repeat(100_000)}${']'.repeat(100_000)}}`;
     expect(parse(line)).to.nested.include({ 'failure.code': 'BAD_REQUEST' });
-  });
-});
-
-describe('the charge for a pending request', () => {
-  it('is its size, unless it has thousands of operations and conditions', () => {
-    expect(chargedBytesOf(5_000, 256)).to.equal(5_000);
-    expect(chargedBytesOf(66_000, countParts(STEP))).to.equal(128 * 128 * 129);
-  });
-
-  it('never exceeds the largest line', () => {
-    expect(chargedBytesOf(1_600_000, 400_000)).to.equal(LARGE_LIMITS.line);
   });
 });

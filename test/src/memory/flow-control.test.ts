@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { CallFlow } from '../../../src/memory/call-flow.ts';
+import { PART_BYTES } from '../../../src/memory/decoded-parts.ts';
 import type { ClientConnection } from '../../../src/net/client-connection.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
@@ -78,6 +79,56 @@ describe(
       expect(closedOf(stalled, watcher)).to.deep.equal([true, false]);
     });
 
+    describe('while pending requests have many parts', () => {
+      const LIMIT_PARTS = MIB / 2 / PART_BYTES;
+
+      /** Opens a call whose request has this many parts. */
+      function send(host: TestHost, parts: number, connection = host.connect()) {
+        const call = Object.assign(new CallFlow(connection.flow, 0), { isDecoded: false });
+        call.whenDecodable(() => {
+          call.isDecoded = true;
+          call.addParts(parts);
+        });
+        return call;
+      }
+      const decodedOf = (calls: readonly { isDecoded: boolean }[]) => calls.map(({ isDecoded }) => isDecoded);
+
+      it('further requests are decoded in their order as earlier ones end, unless they are cancelled', async () => {
+        const host = new TestHost({ requests: MIB });
+        const calls = [LIMIT_PARTS - 1, 1, 1, LIMIT_PARTS, 1].map(parts => send(host, parts));
+        expect(decodedOf(calls)).to.eql([true, true, false, false, false]);
+        calls[2]?.close();
+        calls[0]?.releaseRequest();
+        await advance(1);
+        expect(decodedOf(calls)).to.eql([true, true, false, true, false]);
+        calls[3]?.close();
+        await advance(1);
+        expect(decodedOf(calls)).to.eql([true, true, false, true, true]);
+      });
+
+      it('unapplied entries leave room for only one request at a time', async () => {
+        const host = new TestHost({ requests: MIB, log: MIB });
+        host.flowControl.accounts.log.set(MIB);
+        const calls = [1, 1, 1].map(parts => send(host, parts));
+        calls[0]?.close();
+        await advance(1);
+        expect(decodedOf(calls)).to.eql([true, true, false]);
+      });
+
+      it('a stalled client is disconnected once another waits for its parts', async () => {
+        const host = new TestHost({ requests: MIB });
+        const stalled = host.connect();
+        stalled.flow.reserveReply(MIB, true, () => stalled.flow.addUnread(MIB));
+        send(host, LIMIT_PARTS, stalled);
+        host.flowControl.sweep(60_000);
+        expect(closedOf(stalled)).to.eql([false]);
+        const waiting = send(host, 1);
+        host.flowControl.sweep(50);
+        await advance(1);
+        expect([...closedOf(stalled), waiting.isDecoded]).to.eql([true, true]);
+      });
+    });
+
     it('connections with many calls wait before the others, and one without a call never waits', () => {
       const host = new TestHost({ calls: 8 * MIB });
       const [heavy, light, idle] = [host.connect().flow, host.connect().flow, host.connect().flow];
@@ -125,6 +176,7 @@ describe(
           return random.pick<() => unknown>([
             () => calls.push(new CallFlow(connection.flow, 100)),
             () => call.reserveRequest(bytes),
+            () => call.whenDecodable(() => call.addParts(random.below(10_000))),
             () => call.releaseRequest(),
             () => call.addUnread(bytes),
             () => call.close(),
@@ -139,7 +191,8 @@ describe(
         for (const { socket } of connections) socket.destroy();
         await advance(1);
         for (let step = 0; step < 100; step += 1) act();
-        const { readers, anonymous, reservations } = host.flowControl;
+        const { readers, anonymous, reservations, parts } = host.flowControl;
+        expect([parts.bytes, parts.isFull]).to.deep.equal([0, false]);
         expect(ACCOUNTS.map(account => host.bytesOf(account))).to.deep.equal([0, 0, 0, 0, 0]);
         expect([readers.size, anonymous.size, reservations.isAvailable(8 * MIB)]).to.deep.equal([0, 0, true]);
       }));

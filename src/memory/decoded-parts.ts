@@ -1,0 +1,83 @@
+/*
+ * Backpressure for requests with many operations and conditions. Decoded, these parts take up to 60 times their bytes,
+ * and a follower holds them again once they come back as an entry. So while the pending requests have many parts,
+ * further ones stay encoded.
+ */
+import type { Clock } from '../ports/clock.ts';
+import { type KeyOp, operationsOf } from '../wire/key-ops.ts';
+import type { Request } from '../wire/ops.ts';
+import { Account, type Ledger } from './ledger.ts';
+
+/** What a pending operation or condition takes, on this node and once it is forwarded. */
+export const PART_BYTES = 128;
+
+/** The number of operations and conditions of a request. */
+export function countParts(request: Request): number {
+  let parts = countConditions(request);
+  if (request.op === 'txn') for (const op of operationsOf(request)) parts += 1 + countConditions(op);
+  return parts;
+}
+
+function countConditions(op: Request | KeyOp): number {
+  return ('if' in op && op.if?.length) || 0;
+}
+
+/** Only decoding tells the parts of a request, so the last one that is decoded may exceed the limit. */
+export class DecodedParts extends Account {
+  readonly #log: Account;
+  readonly #clock: Clock;
+  /** Longest waiting first. */
+  readonly #waiting = new Set<() => void>();
+  #isScheduled = false;
+
+  constructor({ requests, log }: Ledger['accounts'], clock: Clock) {
+    super(requests.maxBytes / 2);
+    this.#log = log;
+    this.#clock = clock;
+  }
+
+  /** Whether a request that may have many parts must wait. */
+  get isFull(): boolean {
+    return this.#isAtLimit || this.#waiting.size > 0;
+  }
+
+  /** Whether requests wait for memory that other requests hold. */
+  get isContended(): boolean {
+    return this.#isAtLimit && this.#waiting.size > 0;
+  }
+
+  /**
+   * A follower may relay a reply long before it applies the entry, so unapplied entries count too. Applied ones take
+   * less than half of the account `log`. One request can always be pending.
+   */
+  get #isAtLimit(): boolean {
+    const unappliedBytes = Math.max(0, this.#log.bytes - this.#log.maxBytes / 2);
+    return this.bytes > 0 && this.bytes + unappliedBytes >= this.maxBytes;
+  }
+
+  /** Calls `decode` in its turn, which must charge its parts before it returns. Returns a function that stops waiting. */
+  wait(decode: () => void): () => void {
+    this.#waiting.add(decode);
+    this.#schedule();
+    return () => this.#waiting.delete(decode);
+  }
+
+  override release(bytes: number): void {
+    super.release(bytes);
+    this.#schedule();
+  }
+
+  #schedule(): void {
+    if (this.#isScheduled || this.#waiting.size === 0) return;
+    this.#isScheduled = true;
+    this.#clock.soon(this.#startWaiting);
+  }
+
+  readonly #startWaiting = (): void => {
+    this.#isScheduled = false;
+    for (const decode of [...this.#waiting]) {
+      if (this.#isAtLimit) return;
+      if (this.#waiting.delete(decode)) decode();
+    }
+  };
+}

@@ -1,0 +1,75 @@
+import { once } from 'node:events';
+import { expect } from 'chai';
+import { methodOf } from '../../shared/grpc-client.ts';
+import { long } from '../../shared/long.ts';
+import { framed, openCall, type PortName, replySize, SmallHeapNode } from '../../shared/small-heap-node.ts';
+import { methodOf as etcdMethodOf } from '../api/etcd/etcd-client.ts';
+
+const TIMEOUT_MS = 120_000;
+
+/** Each test sends more parts than the node may hold decoded, in fewer bytes than it may receive. */
+long.describe('concurrent transactions with very many parts', function () {
+  this.timeout(2 * TIMEOUT_MS);
+  let node: SmallHeapNode;
+
+  before(async () => {
+    node = await SmallHeapNode.start();
+  });
+  afterEach(() => node.closeConnections());
+  after(() => node.stop());
+
+  const removal = { op: 'remove', key: 'k', if: Array(128).fill({ mod: 0 }) };
+  const txn = { op: 'txn', timeout: TIMEOUT_MS, then: Array(128).fill(removal) };
+  const etcdTxnWith = (key: unknown, count: number) => ({
+    success: [
+      { requestDeleteRange: { key } },
+      ...Array(32).fill({
+        requestTxn: { success: Array(count).fill({ requestTxn: { compare: Array(64).fill({ key }) } }) },
+      }),
+    ],
+  });
+
+  async function expectAllServed(port: PortName, path: string, message: Buffer, count: number) {
+    const session = node.http2(port);
+    await once(session, 'remoteSettings');
+    const call = () => replySize(openCall(session, path).end(framed(message)));
+    expect(await Promise.all(Array.from({ length: count }, call))).not.to.include(-1);
+  }
+
+  it('are served as lines in their order, also if the client has ended its side', async () => {
+    const send = async () => {
+      const client = await node.lines();
+      client.send(txn, { op: 'set', key: '/between', value: '' }, txn);
+      client.socket.end();
+      return client.readReplies(3, TIMEOUT_MS);
+    };
+    for (const replies of await Promise.all(Array.from({ length: 24 }, send)))
+      expect(replies.map(({ ok, results }) => [ok, results?.length])).to.eql([
+        [true, 128],
+        [true, undefined],
+        [true, 128],
+      ]);
+  });
+
+  it('are served over gRPC', async () => {
+    const { path, requestSerialize } = methodOf('Txn').definition;
+    const remove = { key: 'k', if: removal.if };
+    const message = requestSerialize({ timeout: TIMEOUT_MS, then: Array(128).fill({ remove }) });
+    await expectAllServed('grpc', path, message, 32);
+  });
+
+  it('are served on the etcd port', async () => {
+    const { path, requestSerialize } = etcdMethodOf('Txn');
+    await expectAllServed('etcd', path, requestSerialize(etcdTxnWith(Buffer.from('k'), 30)), 16);
+  });
+
+  it('are served by the JSON gateway', async () => {
+    const body = JSON.stringify(etcdTxnWith(btoa('k'), 15));
+    const call = async () => {
+      const response = await fetch(`http://${node.address('etcd')}/v3/kv/txn`, { method: 'POST', body });
+      return response.json();
+    };
+    for (const reply of await Promise.all(Array.from({ length: 8 }, call)))
+      expect(reply).to.include({ succeeded: true });
+  });
+});
