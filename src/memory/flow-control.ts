@@ -2,7 +2,7 @@
  * What happens when the clients of a node reach the limit of an account (see docs/design/memory.md):
  *
  * - `requests` rejects new requests, and `calls` makes new calls wait. Each `ConnectionFlow` does that itself.
- * - `DecodedParts` makes further requests with lists wait before they are decoded.
+ * - `DecodedParts` makes further transactions wait before they are decoded.
  * - `replies` and `anonymous` count memory that is already allocated, so this class disconnects clients.
  */
 import type { Clock } from '../ports/clock.ts';

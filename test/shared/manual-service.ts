@@ -10,11 +10,12 @@ import { isSimulated, simulation } from './simulated.ts';
 
 /** A service that never answers by itself. Its requests wait in `pending`, and the test answers them. */
 export class ManualService implements Service {
-  readonly stage = 0;
+  readonly stage: number;
   readonly server: LineServer;
   readonly pending: { readonly request: Request; readonly responder: Responder }[] = [];
 
-  constructor(options: Partial<ServerOptions> = {}) {
+  constructor(options: Partial<ServerOptions> = {}, stage = 0) {
+    this.stage = stage;
     this.server = new LineServer(withoutRaft(this), {
       platform: isSimulated() ? simulation().createHost('service') : systemPlatform,
       ...options,

@@ -41,6 +41,10 @@ import { helpText } from './status.ts';
 
 /** The memory of a shorter line is estimated at one byte per character. The error is below `PENDING_REQUEST_BYTES`. */
 const MIN_MEASURED_LINE_LENGTH = 512;
+/** Operations and conditions are objects in a list. */
+const LIST_OF_OBJECTS = /\[\s*\{/;
+const MAX_LIGHT_LINE_LENGTH = 2_048;
+const MAX_LIGHT_PARTS = 32;
 /** Before a forced disconnect, requests are rejected for this long, so that the client can close first. */
 const DISCONNECT_GRACE_MS = 250;
 
@@ -95,6 +99,7 @@ export class Connection extends Receiver implements ConnectionHandler {
    * The number of requests that block later lines: a login, which changes the user, or one waiting for memory.
    */
   #barriers = 0;
+  #stopWaitingToParse: (() => void) | undefined;
   /** The limit on pending requests. It drops to 1 while the node lacks memory for calls. */
   #maxPending = MAX_PENDING_REQUESTS;
   /** When the lines that are being handled were read. Their timeouts start then. */
@@ -155,11 +160,17 @@ export class Connection extends Receiver implements ConnectionHandler {
     if (!startsLikeObject(line) && this.#handleText(line)) return;
     if (this.#phase.is === 'greeting' && this.#handleHandshake(line, this.#phase.peer)) return;
     const bytes = line.length < MIN_MEASURED_LINE_LENGTH ? line.length : stringBytes(line);
-    // A request without a list has no parts. One whose bytes do not fit is parsed only to be rejected.
-    if (this.#flow.control.parts.isFull && line.includes('[') && this.#flow.requests.reserve(bytes))
-      this.#parseLater(line, bytes);
+    // A line whose bytes do not fit is parsed only to be rejected.
+    if (this.#mustWaitToParse(line) && this.#flow.requests.reserve(bytes)) this.#parseLater(line, bytes);
     else this.#parse(line, bytes);
     this.#updateFlowControl();
+  }
+
+  /** A connection with only a few small transactions never waits, since the renewals behind them would wait too. */
+  #mustWaitToParse(line: string): boolean {
+    const { control, parts } = this.#flow;
+    if (!control.parts.isFull || !LIST_OF_OBJECTS.test(line)) return false;
+    return line.length > MAX_LIGHT_LINE_LENGTH || parts.bytes > MAX_LIGHT_PARTS * PART_BYTES;
   }
 
   #parse(line: string, bytes: number): void {
@@ -173,8 +184,8 @@ export class Connection extends Receiver implements ConnectionHandler {
   /** The request's timeout starts only once it is parsed, like the timeouts of the unread lines behind it. */
   #parseLater(line: string, bytes: number): void {
     this.#barriers += 1;
-    this.#flow.control.parts.wait(() => {
-      if (this.isClosed) return;
+    this.#stopWaitingToParse = this.#flow.control.parts.wait(() => {
+      this.#stopWaitingToParse = undefined;
       this.#barriers -= 1;
       this.#flow.requests.release(bytes);
       this.#readAt = this.#server.now();
@@ -440,6 +451,7 @@ export class Connection extends Receiver implements ConnectionHandler {
   #markClosed(): void {
     this.#phase = { is: 'closed' };
     this.#input.destroy();
+    this.#stopWaitingToParse?.();
   }
 }
 

@@ -19,8 +19,8 @@ describe(
     let address: string;
     const clients: LineClient[] = [];
 
-    async function start(options: Partial<ServerOptions> = {}): Promise<LineClient> {
-      service = new ManualService(options);
+    async function start(options: Partial<ServerOptions> = {}, stage = 0): Promise<LineClient> {
+      service = new ManualService(options, stage);
       address = await service.listen();
       return connect();
     }
@@ -46,6 +46,45 @@ describe(
     afterEach(async () => {
       await Promise.all(clients.splice(0).map(client => client.close()));
       await service.server.close();
+    });
+
+    describe('while another client has a transaction with very many parts pending', () => {
+      const txnOf = (count: number) => ({
+        op: 'txn',
+        id: 1,
+        then: Array(count).fill({ op: 'remove', key: '/k', if: Array(50).fill({ mod: 0 }) }),
+      });
+
+      beforeEach(async () => {
+        (await start({ ledger: ledgerWith({ requests: 1_024 * KIBIBYTE }) }, 8)).send(txnOf(100));
+        await waitForPending(1);
+      });
+
+      it('a large transaction and the lines behind it wait for its reply', async () => {
+        (await connect()).send(txnOf(10), { ...get, id: 2 });
+        await advance(100);
+        expect(pendingRequests()).to.eql(['txn']);
+        service.pending.shift()?.responder.reply({ ok: true, rev: 1 });
+        await advance(100);
+        expect(pendingRequests()).to.eql(['txn', 'get']);
+      });
+
+      it('a small transaction and a renewal do not wait', async () => {
+        (await connect()).send(txnOf(1), { op: 'renew', id: 2, leases: [1, 2] });
+        await advance(100);
+        expect(pendingRequests()).to.eql(['txn', 'txn', 'renew']);
+      });
+
+      it('a waiting transaction is dropped with its connection', async () => {
+        const client = await connect();
+        client.send(txnOf(10));
+        await advance(100);
+        client.socket.resetAndDestroy();
+        await advance(100);
+        service.pending.shift()?.responder.reply({ ok: true, rev: 1 });
+        await advance(100);
+        expect(pendingRequests()).to.eql([]);
+      });
     });
 
     it('pipelined writes without an id run concurrently, and their replies keep the request order', async () => {
