@@ -1,7 +1,10 @@
 import { Backlog } from './backlog.ts';
 import type { ConnectionFlow } from './connection-flow.ts';
-import { PART_BYTES } from './decoded-parts.ts';
+import { isLight, PART_BYTES } from './decoded-parts.ts';
 import type { Release } from './reply-reservations.ts';
+
+/** Decoded, such a message takes about as much memory as its connection. */
+const MAX_SMALL_MESSAGE_BYTES = 512;
 
 /** The part of a connection's memory that one gRPC call or HTTP request holds. Closing it releases everything. */
 export class CallFlow extends Backlog {
@@ -48,12 +51,20 @@ export class CallFlow extends Backlog {
     this.#partBytes = 0;
   }
 
-  /** Calls `decode` once the node has memory for a request with many parts, possibly at once, unless the call closes first. */
+  /** Whether the node has memory for the request, which may have many parts. */
+  get mayDecode(): boolean {
+    const { control, parts } = this.#connection;
+    return (
+      control.parts.isAvailable(parts) || (this.#requestBytes <= MAX_SMALL_MESSAGE_BYTES && isLight(parts))
+    );
+  }
+
+  /** Calls `decode` once `mayDecode` is true, possibly at once, unless the call closes first. */
   whenDecodable(decode: () => void): void {
-    const { parts } = this.#connection.control;
+    const { control, parts } = this.#connection;
     if (this.#isClosed) return;
-    if (parts.isFull) this.#stopWaiting = parts.wait(decode);
-    else decode();
+    if (this.mayDecode) decode();
+    else this.#stopWaiting = control.parts.wait(decode, parts);
   }
 
   /** Charges the parts of the decoded request, until `releaseRequest`. */

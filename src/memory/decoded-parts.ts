@@ -10,6 +10,10 @@ import { Account, type Ledger } from './ledger.ts';
 
 /** What a pending operation or condition takes, on this node and once it is forwarded. */
 export const PART_BYTES = 128;
+/** The fraction of the limit that one multiplexed connection may hold. */
+const CONNECTION_RATIO = 1 / 8;
+/** A connection that holds no more than this may decode a small request whatever the others hold. */
+const MAX_LIGHT_BYTES = 32 * PART_BYTES;
 
 /** The number of operations and conditions of a request. */
 export function countParts(request: Request): number {
@@ -22,12 +26,21 @@ function countConditions(op: Request | KeyOp): number {
   return ('if' in op && op.if?.length) || 0;
 }
 
-/** Only decoding tells the parts of a request, so the last one that is decoded may exceed the limit. */
+/** The parts that one connection holds. */
+interface Holding {
+  readonly bytes: number;
+}
+
+export function isLight({ bytes }: Holding): boolean {
+  return bytes <= MAX_LIGHT_BYTES;
+}
+
+/** Only decoding tells the parts of a request, so the last one that is decoded may exceed a limit. */
 export class DecodedParts extends Account {
   readonly #log: Account;
   readonly #clock: Clock;
-  /** Longest waiting first. */
-  readonly #waiting = new Set<() => void>();
+  /** Longest waiting first, each with the holding that must be below its cap. */
+  readonly #waiting = new Map<() => void, Holding | undefined>();
   #isScheduled = false;
 
   constructor({ requests, log }: Ledger['accounts'], clock: Clock) {
@@ -36,14 +49,17 @@ export class DecodedParts extends Account {
     this.#clock = clock;
   }
 
-  /** Whether a request that may have many parts must wait. */
-  get isFull(): boolean {
-    return this.#isAtLimit || this.#waiting.size > 0;
+  /** Whether requests wait for memory that other connections hold. */
+  get isContended(): boolean {
+    return this.#waiting.size > 0 && this.#isAtLimit;
   }
 
-  /** Whether requests wait for memory that other requests hold. */
-  get isContended(): boolean {
-    return this.#isAtLimit && this.#waiting.size > 0;
+  /**
+   * Whether a request may be decoded at once. A multiplexed connection passes its `holding`, which is capped, since any
+   * number of its requests may wait while it reads earlier replies slowly.
+   */
+  isAvailable(holding?: Holding): boolean {
+    return !this.#isScheduled && !this.#isAtLimit && this.#isBelowCap(holding);
   }
 
   /**
@@ -55,29 +71,28 @@ export class DecodedParts extends Account {
     return this.bytes > 0 && this.bytes + unappliedBytes >= this.maxBytes;
   }
 
+  #isBelowCap(holding: Holding | undefined): boolean {
+    return holding === undefined || holding.bytes < CONNECTION_RATIO * this.maxBytes;
+  }
+
   /** Calls `decode` in its turn, which must charge its parts before it returns. Returns a function that stops waiting. */
-  wait(decode: () => void): () => void {
-    this.#waiting.add(decode);
-    this.#schedule();
+  wait(decode: () => void, holding?: Holding): () => void {
+    this.#waiting.set(decode, holding);
     return () => this.#waiting.delete(decode);
   }
 
   override release(bytes: number): void {
     super.release(bytes);
-    this.#schedule();
-  }
-
-  #schedule(): void {
-    if (this.#isScheduled || this.#waiting.size === 0) return;
+    if (bytes === 0 || this.#isScheduled || this.#waiting.size === 0) return;
     this.#isScheduled = true;
     this.#clock.soon(this.#startWaiting);
   }
 
   readonly #startWaiting = (): void => {
     this.#isScheduled = false;
-    for (const decode of [...this.#waiting]) {
+    for (const [decode, holding] of [...this.#waiting]) {
       if (this.#isAtLimit) return;
-      if (this.#waiting.delete(decode)) decode();
+      if (this.#isBelowCap(holding) && this.#waiting.delete(decode)) decode();
     }
   };
 }

@@ -171,7 +171,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
 
   /** Whether the transaction may be decoded now. Otherwise it is read again in its turn. */
   #takeTurn(): boolean {
-    if (this.#turn === 'granted' || !this.connection.flow.control.parts.isFull) return true;
+    if (this.#turn === 'granted' || this.#exchange.mayDecode) return true;
     this.#turn = 'awaited';
     this.#exchange.whenDecodable(() => {
       this.#turn = 'granted';

@@ -1,5 +1,5 @@
 import type { ConnectionFlow } from '../../memory/connection-flow.ts';
-import { countParts, PART_BYTES } from '../../memory/decoded-parts.ts';
+import { countParts, isLight, PART_BYTES } from '../../memory/decoded-parts.ts';
 import type { DisconnectCause } from '../../memory/flow-control.ts';
 import { LARGE_REPLY_BYTES, type Release } from '../../memory/reply-reservations.ts';
 import { stringBytes } from '../../memory/sizes.ts';
@@ -43,8 +43,8 @@ import { helpText } from './status.ts';
 const MIN_MEASURED_LINE_LENGTH = 512;
 /** Operations and conditions are objects in a list. */
 const LIST_OF_OBJECTS = /\[\s*\{/;
-const MAX_LIGHT_LINE_LENGTH = 2_048;
-const MAX_LIGHT_PARTS = 32;
+/** Parsed, such a line takes about as much memory as its connection. */
+const MAX_SMALL_LINE_LENGTH = 2_048;
 /** Before a forced disconnect, requests are rejected for this long, so that the client can close first. */
 const DISCONNECT_GRACE_MS = 250;
 
@@ -169,8 +169,8 @@ export class Connection extends Receiver implements ConnectionHandler {
   /** A connection with only a few small transactions never waits, since the renewals behind them would wait too. */
   #mustWaitToParse(line: string): boolean {
     const { control, parts } = this.#flow;
-    if (!control.parts.isFull || !LIST_OF_OBJECTS.test(line)) return false;
-    return line.length > MAX_LIGHT_LINE_LENGTH || parts.bytes > MAX_LIGHT_PARTS * PART_BYTES;
+    if (control.parts.isAvailable() || !LIST_OF_OBJECTS.test(line)) return false;
+    return line.length > MAX_SMALL_LINE_LENGTH || !isLight(parts);
   }
 
   #parse(line: string, bytes: number): void {

@@ -83,8 +83,9 @@ describe(
       const LIMIT_PARTS = MIB / 2 / PART_BYTES;
 
       /** Opens a call whose request has this many parts. */
-      function send(host: TestHost, parts: number, connection = host.connect()) {
+      function send(host: TestHost, parts: number, connection = host.connect(), bytes = 1_000) {
         const call = Object.assign(new CallFlow(connection.flow, 0), { isDecoded: false });
+        call.reserveRequest(bytes);
         call.whenDecodable(() => {
           call.isDecoded = true;
           call.addParts(parts);
@@ -104,6 +105,26 @@ describe(
         calls[3]?.close();
         await advance(1);
         expect(decodedOf(calls)).to.eql([true, true, false, true, true]);
+      });
+
+      it('a connection that holds an eighth of the limit makes only its own requests wait', async () => {
+        const host = new TestHost({ requests: MIB });
+        const slow = host.connect();
+        const calls = [send(host, LIMIT_PARTS / 8, slow), send(host, 1, slow), send(host, 1)];
+        calls[2]?.close();
+        await advance(1);
+        expect(decodedOf([...calls, send(host, 1)])).to.eql([true, false, true, true]);
+        calls[0]?.close();
+        await advance(1);
+        expect(decodedOf(calls)).to.eql([true, true, true]);
+      });
+
+      it('a small request waits only if its own connection has many parts', () => {
+        const host = new TestHost({ requests: MIB });
+        const heavy = host.connect();
+        send(host, LIMIT_PARTS, heavy);
+        const calls = [heavy, host.connect()].map(connection => send(host, 1, connection, 100));
+        expect(decodedOf(calls)).to.eql([false, true]);
       });
 
       it('unapplied entries leave room for only one request at a time', async () => {
@@ -192,7 +213,7 @@ describe(
         await advance(1);
         for (let step = 0; step < 100; step += 1) act();
         const { readers, anonymous, reservations, parts } = host.flowControl;
-        expect([parts.bytes, parts.isFull]).to.deep.equal([0, false]);
+        expect([parts.bytes, parts.isContended]).to.deep.equal([0, false]);
         expect(ACCOUNTS.map(account => host.bytesOf(account))).to.deep.equal([0, 0, 0, 0, 0]);
         expect([readers.size, anonymous.size, reservations.isAvailable(8 * MIB)]).to.deep.equal([0, 0, true]);
       }));
