@@ -97,7 +97,7 @@ export function compileLinear(source: string, translated = source): RE2JS | unde
   }
 }
 
-/** How deeply the groups of a pattern are nested. */
+/** An upper bound for how deeply repeated groups are nested. Other groups compile quickly. */
 function depthOf(source: string): number {
   let [depth, maxDepth] = [0, 0];
   for (const character of source.replace(/\\.|\[(?:\\.|[^\]\\])*\]/gs, '')) {
@@ -105,7 +105,7 @@ function depthOf(source: string): number {
     else if (character === ')') depth -= 1;
     maxDepth = Math.max(maxDepth, depth);
   }
-  return maxDepth;
+  return Math.min(maxDepth, source.match(/\)[*+?{]/g)?.length ?? 0);
 }
 
 function translate(source: string): string {

@@ -32,6 +32,7 @@ describe('the pattern of a schema', () => {
   it('a pattern that is nested too deeply to compile in time is too expensive', () => {
     const test = (source: string) => () => new Pattern(source).test('x€', new Meter());
     expect(test(`${'('.repeat(2_700)}a${')*'.repeat(2_700)}`)).to.throw(TooExpensiveError);
+    expect(test(`${'(?:'.repeat(600)}a+${')'.repeat(600)}`)).not.to.throw();
     expect(test('(a)?[(]?\\(?'.repeat(600))).not.to.throw();
   });
 
