@@ -1,5 +1,5 @@
 import { Backlog } from './backlog.ts';
-import type { ConnectionFlow } from './connection-flow.ts';
+import type { ConnectionFlow, Share } from './connection-flow.ts';
 import { isLight, PART_BYTES } from './decoded-parts.ts';
 import type { Release } from './reply-reservations.ts';
 
@@ -12,6 +12,8 @@ export class CallFlow extends Backlog {
   #stateBytes = 0;
   #requestBytes = 0;
   #partBytes = 0;
+  /** The share that holds those bytes. */
+  #parts: Share;
   #stopWaiting: (() => void) | undefined;
   #releaseReply: Release | undefined;
   #isClosed = false;
@@ -20,6 +22,7 @@ export class CallFlow extends Backlog {
   constructor(connection: ConnectionFlow, stateBytes: number) {
     super(connection.control);
     this.#connection = connection;
+    this.#parts = connection.parts;
     this.addState(stateBytes);
   }
 
@@ -47,39 +50,44 @@ export class CallFlow extends Backlog {
   releaseRequest(bytes = this.#requestBytes): void {
     this.#requestBytes -= bytes;
     this.#connection.requests.release(bytes);
-    if (this.#partBytes > 0) this.#connection.parts.release(this.#partBytes);
+    if (this.#partBytes > 0) this.#parts.release(this.#partBytes);
     this.#partBytes = 0;
   }
 
-  /** Whether the node has memory for the request, which may have many parts. */
-  get mayDecode(): boolean {
-    const { control, parts } = this.#connection;
-    return (
-      control.parts.isAvailable(parts) || (this.#requestBytes <= MAX_SMALL_MESSAGE_BYTES && isLight(parts))
-    );
+  /** Whether the node has memory for the request, which may have many parts. A compressed one never counts as small. */
+  mayDecode(isCompressed = false): boolean {
+    const connection = this.#connection;
+    const isSmall = !isCompressed && this.#requestBytes <= MAX_SMALL_MESSAGE_BYTES;
+    return connection.control.parts.isAvailable(connection) || (isSmall && isLight(connection));
   }
 
-  /** Calls `decode` once `mayDecode` is true, possibly at once, unless the call closes first. */
-  whenDecodable(decode: () => void): void {
-    const { control, parts } = this.#connection;
-    if (this.#isClosed) return;
-    if (this.mayDecode) decode();
-    else this.#stopWaiting = control.parts.wait(decode, parts);
+  /** Called if `mayDecode` is false. Calls `decode` in its turn, unless the call closes first. */
+  waitToDecode(decode: () => void): void {
+    if (!this.#isClosed) this.#stopWaiting = this.#connection.control.parts.wait(decode, this.#connection);
   }
 
   /** Charges the parts of the decoded request, until `releaseRequest`. */
   addParts(count: number): void {
     if (this.#isClosed) return;
     this.#partBytes += PART_BYTES * count;
-    this.#connection.parts.add(PART_BYTES * count);
+    this.#parts.add(PART_BYTES * count);
   }
 
   /** Calls `start` once memory for a large reply is reserved, possibly at once, unless the call closes first. */
   reserveReply(bytes: number, start: () => void): void {
     if (this.#isClosed) return;
-    const release = this.#connection.reserveReply(bytes, true, start);
+    this.#moveParts(this.#connection.stalledParts);
+    const release = this.#connection.reserveReply(bytes, true, () => {
+      this.#moveParts(this.#connection.parts);
+      start();
+    });
     if (this.#isClosed) release();
     else this.#releaseReply = release;
+  }
+
+  #moveParts(to: Share): void {
+    this.#parts.transfer(this.#partBytes, to);
+    this.#parts = to;
   }
 
   /** Adds unread output, or subtracts what the client has read if `bytes` is negative. */

@@ -54,6 +54,11 @@ export class Share {
     if (bytes > 0 && account.bytes > account.maxBytes) this.#control.shed(account);
   }
 
+  transfer(bytes: number, to: Share): void {
+    this.release(bytes);
+    to.add(bytes);
+  }
+
   moveTo(account: Account): void {
     this.#account.release(this.#bytes);
     this.#account = account;
@@ -67,8 +72,9 @@ export class ConnectionFlow extends Backlog {
   readonly openedAt: number;
   readonly requests: Share;
   readonly calls: Share;
-  /** Its share of `DecodedParts`, whether or not it has logged in. */
+  /** Its shares of `DecodedParts`, whether or not it has logged in. */
   readonly parts: Share;
+  readonly stalledParts: Share;
   readonly #replies: Share;
   readonly #buffers: Share;
   readonly #owner: FlowOwner;
@@ -86,7 +92,9 @@ export class ConnectionFlow extends Backlog {
     this.requests = new Share(control);
     this.calls = new Share(control);
     this.parts = new Share(control);
-    this.parts.moveTo(control.parts);
+    this.parts.moveTo(control.parts.running);
+    this.stalledParts = new Share(control);
+    this.stalledParts.moveTo(control.parts.stalled);
     this.#replies = new Share(control);
     this.#buffers = new Share(control);
     this.#moveShares(undefined);
@@ -94,6 +102,10 @@ export class ConnectionFlow extends Backlog {
 
   get bytes(): number {
     return this.requests.bytes + this.calls.bytes + this.#replies.bytes + this.#buffers.bytes;
+  }
+
+  get partBytes(): number {
+    return this.parts.bytes + this.stalledParts.bytes;
   }
 
   get isAnonymous(): boolean {
@@ -185,6 +197,7 @@ export class ConnectionFlow extends Backlog {
     this.#chargedTo = 'closed';
     this.#moveShares(NO_ACCOUNT);
     this.parts.moveTo(NO_ACCOUNT);
+    this.stalledParts.moveTo(NO_ACCOUNT);
     this.#reservations?.close();
     this.control.readers.delete(this);
     this.control.anonymous.delete(this);

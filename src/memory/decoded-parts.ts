@@ -3,6 +3,7 @@
  * and a follower holds them again once they come back as an entry. So while the pending requests have many parts,
  * further ones stay encoded.
  */
+import { makeRoom } from '../document/heap-room.ts';
 import type { Clock } from '../ports/clock.ts';
 import { type KeyOp, operationsOf } from '../wire/key-ops.ts';
 import type { Request } from '../wire/ops.ts';
@@ -26,73 +27,98 @@ function countConditions(op: Request | KeyOp): number {
   return ('if' in op && op.if?.length) || 0;
 }
 
-/** The parts that one connection holds. */
-interface Holding {
-  readonly bytes: number;
+/** A connection. */
+interface Holder {
+  readonly partBytes: number;
 }
 
-export function isLight({ bytes }: Holding): boolean {
-  return bytes <= MAX_LIGHT_BYTES;
+export function isLight({ partBytes }: Holder): boolean {
+  return partBytes <= MAX_LIGHT_BYTES;
 }
 
-/** Only decoding tells the parts of a request, so the last one that is decoded may exceed a limit. */
-export class DecodedParts extends Account {
-  readonly #log: Account;
-  readonly #clock: Clock;
-  /** Longest waiting first, each with the holding that must be below its cap. */
-  readonly #waiting = new Map<() => void, Holding | undefined>();
-  #isScheduled = false;
+class PartsAccount extends Account {
+  readonly #onRelease: () => void;
 
-  constructor({ requests, log }: Ledger['accounts'], clock: Clock) {
-    super(requests.maxBytes / 2);
-    this.#log = log;
-    this.#clock = clock;
-  }
-
-  /** Whether requests wait for memory that other connections hold. */
-  get isContended(): boolean {
-    return this.#waiting.size > 0 && this.#isAtLimit;
-  }
-
-  /**
-   * Whether a request may be decoded at once. A multiplexed connection passes its `holding`, which is capped, since any
-   * number of its requests may wait while it reads earlier replies slowly.
-   */
-  isAvailable(holding?: Holding): boolean {
-    return !this.#isScheduled && !this.#isAtLimit && this.#isBelowCap(holding);
-  }
-
-  /**
-   * A follower may relay a reply long before it applies the entry, so unapplied entries count too. Applied ones take
-   * less than half of the account `log`. One request can always be pending.
-   */
-  get #isAtLimit(): boolean {
-    const unappliedBytes = Math.max(0, this.#log.bytes - this.#log.maxBytes / 2);
-    return this.bytes > 0 && this.bytes + unappliedBytes >= this.maxBytes;
-  }
-
-  #isBelowCap(holding: Holding | undefined): boolean {
-    return holding === undefined || holding.bytes < CONNECTION_RATIO * this.maxBytes;
-  }
-
-  /** Calls `decode` in its turn, which must charge its parts before it returns. Returns a function that stops waiting. */
-  wait(decode: () => void, holding?: Holding): () => void {
-    this.#waiting.set(decode, holding);
-    return () => this.#waiting.delete(decode);
+  constructor(onRelease: () => void) {
+    super(Number.POSITIVE_INFINITY);
+    this.#onRelease = onRelease;
   }
 
   override release(bytes: number): void {
     super.release(bytes);
-    if (bytes === 0 || this.#isScheduled || this.#waiting.size === 0) return;
+    if (bytes > 0) this.#onRelease();
+  }
+}
+
+/** Only decoding tells the parts of a request, so the last one that is decoded may exceed a limit. */
+export class DecodedParts {
+  /** The parts of the requests that are being executed. */
+  readonly running: Account = new PartsAccount(() => this.#schedule());
+  /** The parts of those that wait for memory for their replies, which takes as long as other replies go unread. */
+  readonly stalled: Account = new PartsAccount(() => this.#schedule());
+  readonly #maxBytes: number;
+  readonly #log: Account;
+  readonly #clock: Clock;
+  /** Longest waiting first, each with the connection that must be below its cap. */
+  readonly #waiting = new Map<() => void, Holder | undefined>();
+  #isScheduled = false;
+
+  constructor({ requests, log }: Ledger['accounts'], clock: Clock) {
+    this.#maxBytes = requests.maxBytes / 2;
+    this.#log = log;
+    this.#clock = clock;
+  }
+
+  /** Whether requests wait because of the stalled ones of other connections. */
+  get isContended(): boolean {
+    return this.#waiting.size > 0 && this.#areTooManyStalled;
+  }
+
+  /**
+   * Whether a request may be decoded at once. A multiplexed connection passes itself and is capped, since any number of
+   * its requests may be stalled.
+   */
+  isAvailable(holder?: Holder): boolean {
+    return !this.#isScheduled && !this.#isAtLimit && this.#isBelowCap(holder);
+  }
+
+  /**
+   * A follower may relay a reply long before it applies the entry, so unapplied entries count too. Applied ones take
+   * less than half of the account `log`. They never keep the only request from running.
+   */
+  get #isAtLimit(): boolean {
+    const { bytes } = this.running;
+    const unappliedBytes = Math.max(0, this.#log.bytes - this.#log.maxBytes / 2);
+    return (bytes > 0 && bytes + unappliedBytes >= this.#maxBytes) || this.#areTooManyStalled;
+  }
+
+  /** Slow readers hold up other clients only if the heap is really short. */
+  get #areTooManyStalled(): boolean {
+    return this.stalled.bytes >= this.#maxBytes && !makeRoom(this.#maxBytes);
+  }
+
+  #isBelowCap(holder: Holder | undefined): boolean {
+    return holder === undefined || holder.partBytes < CONNECTION_RATIO * this.#maxBytes;
+  }
+
+  /** Calls `decode` in its turn, which must charge its parts before it returns. Returns a function that stops waiting. */
+  wait(decode: () => void, holder?: Holder): () => void {
+    this.#waiting.set(decode, holder);
+    return () => this.#waiting.delete(decode);
+  }
+
+  #schedule(): void {
+    if (this.#isScheduled || this.#waiting.size === 0) return;
     this.#isScheduled = true;
     this.#clock.soon(this.#startWaiting);
   }
 
   readonly #startWaiting = (): void => {
     this.#isScheduled = false;
-    for (const [decode, holding] of [...this.#waiting]) {
+    for (const [decode, holder] of [...this.#waiting]) {
+      if (!this.#isBelowCap(holder)) continue;
       if (this.#isAtLimit) return;
-      if (this.#isBelowCap(holding) && this.#waiting.delete(decode)) decode();
+      if (this.#waiting.delete(decode)) decode();
     }
   };
 }

@@ -26,7 +26,7 @@ interface Holder {
   readonly isAnonymous: boolean;
   readonly msWithoutProgress: number;
   readonly hasReservations: boolean;
-  readonly parts: { readonly bytes: number };
+  readonly stalledParts: { readonly bytes: number };
   disconnect(cause: DisconnectCause): void;
 }
 
@@ -54,8 +54,7 @@ export class FlowControl {
     const { reservations, parts } = this;
     if (!reservations.isContended && !parts.isContended) return;
     for (const flow of this.readers) {
-      // Requests that wait for the reservations of their own connection keep their parts.
-      const blocksOthers = reservations.isContended || flow.parts.bytes > 0;
+      const blocksOthers = reservations.isContended || flow.stalledParts.bytes > 0;
       if (flow.msWithoutProgress > CLIENT_STALLED_AFTER_MS && flow.hasReservations && blocksOthers)
         flow.disconnect('stalled');
     }

@@ -62,6 +62,10 @@ export class GrpcCall extends ServerCall {
     return end > bytes.length ? undefined : end;
   }
 
+  protected override get isCompressed(): boolean {
+    return (this.#compression ?? 'identity') !== 'identity';
+  }
+
   protected decode(endpoint: Endpoint, bytes: Buffer, start: number, end: number): object {
     const payload = bytes.subarray(start + MESSAGE_PREFIX_BYTES, end);
     const message = bytes[start] === 0 ? payload : this.#decompress(payload, bytes[start]);

@@ -86,6 +86,10 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
   /** Sends the final status. */
   protected abstract finish(error: EtcdError | undefined): void;
 
+  protected get isCompressed(): boolean {
+    return false;
+  }
+
   get isFinished(): boolean {
     return this.#state === 'finished';
   }
@@ -171,9 +175,9 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
 
   /** Whether the transaction may be decoded now. Otherwise it is read again in its turn. */
   #takeTurn(): boolean {
-    if (this.#turn === 'granted' || this.#exchange.mayDecode) return true;
+    if (this.#turn === 'granted' || this.#exchange.mayDecode(this.isCompressed)) return true;
     this.#turn = 'awaited';
-    this.#exchange.whenDecodable(() => {
+    this.#exchange.waitToDecode(() => {
       this.#turn = 'granted';
       this.#readBuffered();
     });

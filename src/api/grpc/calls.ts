@@ -162,7 +162,8 @@ export function serveUnary(
     serve(method, admitted, call, incoming, onOutcome, msUntilDeadline(call.getDeadline(), server.clock));
   };
   if (!flow.reserveRequest(call.request.size)) start({ failure: TOO_MANY_REQUESTS });
-  else if (method.op === 'txn') flow.whenDecodable(() => start(call.request.decode(method)));
+  else if (method.request.byJsonName.has('if') && !flow.mayDecode())
+    flow.waitToDecode(() => start(call.request.decode(method)));
   else start(call.request.decode(method));
 }
 

@@ -41,8 +41,8 @@ import { helpText } from './status.ts';
 
 /** The memory of a shorter line is estimated at one byte per character. The error is below `PENDING_REQUEST_BYTES`. */
 const MIN_MEASURED_LINE_LENGTH = 512;
-/** Operations and conditions are objects in a list. */
-const LIST_OF_OBJECTS = /\[\s*\{/;
+/** Operations and conditions are objects in a list. In a value, the quote would be escaped. */
+const LIST_OF_OBJECTS = /\[\s*\{\s*"/;
 /** Parsed, such a line takes about as much memory as its connection. */
 const MAX_SMALL_LINE_LENGTH = 2_048;
 /** Before a forced disconnect, requests are rejected for this long, so that the client can close first. */
@@ -99,7 +99,7 @@ export class Connection extends Receiver implements ConnectionHandler {
    * The number of requests that block later lines: a login, which changes the user, or one waiting for memory.
    */
   #barriers = 0;
-  #stopWaitingToParse: (() => void) | undefined;
+  #waitingLine: { parse(): void; stopWaiting(): void } | undefined;
   /** The limit on pending requests. It drops to 1 while the node lacks memory for calls. */
   #maxPending = MAX_PENDING_REQUESTS;
   /** When the lines that are being handled were read. Their timeouts start then. */
@@ -168,9 +168,8 @@ export class Connection extends Receiver implements ConnectionHandler {
 
   /** A connection with only a few small transactions never waits, since the renewals behind them would wait too. */
   #mustWaitToParse(line: string): boolean {
-    const { control, parts } = this.#flow;
-    if (control.parts.isAvailable() || !LIST_OF_OBJECTS.test(line)) return false;
-    return line.length > MAX_SMALL_LINE_LENGTH || !isLight(parts);
+    if (this.#flow.control.parts.isAvailable() || !LIST_OF_OBJECTS.test(line)) return false;
+    return line.length > MAX_SMALL_LINE_LENGTH || !isLight(this.#flow);
   }
 
   #parse(line: string, bytes: number): void {
@@ -184,14 +183,15 @@ export class Connection extends Receiver implements ConnectionHandler {
   /** The request's timeout starts only once it is parsed, like the timeouts of the unread lines behind it. */
   #parseLater(line: string, bytes: number): void {
     this.#barriers += 1;
-    this.#stopWaitingToParse = this.#flow.control.parts.wait(() => {
-      this.#stopWaitingToParse = undefined;
+    const parse = (): void => {
+      this.#waitingLine = undefined;
       this.#barriers -= 1;
       this.#flow.requests.release(bytes);
       this.#readAt = this.#server.now();
       this.#parse(line, bytes);
       this.#updateFlowControl();
-    });
+    };
+    this.#waitingLine = { parse, stopWaiting: this.#flow.control.parts.wait(parse) };
   }
 
   /** Handles a line that is not JSON. Returns false if it has to be parsed as a request. */
@@ -261,7 +261,11 @@ export class Connection extends Receiver implements ConnectionHandler {
   /** The request's timeout starts only once memory is reserved, like the timeouts of the unread lines behind it. */
   #startWhenReserved(request: Request, bytes: number, replyBytes: number): void {
     this.#barriers += 1;
+    const { parts, stalledParts } = this.#flow;
+    const partBytes = PART_BYTES * countParts(request);
+    parts.transfer(partBytes, stalledParts);
     this.#flow.reserveReply(replyBytes, false, release => {
+      stalledParts.transfer(partBytes, parts);
       this.#start(request, bytes, this.#server.now(), release);
       this.#barriers -= 1;
       if (!this.#isHandlingLine) this.#updateFlowControl();
@@ -424,6 +428,8 @@ export class Connection extends Receiver implements ConnectionHandler {
   shutDown(): void {
     this.#startRejecting(SHUTTING_DOWN);
     this.pipeline.rejectBlocked(failed(SHUTTING_DOWN));
+    this.#waitingLine?.stopWaiting();
+    this.#waitingLine?.parse();
     this.#updateFlowControl();
   }
 
@@ -451,7 +457,8 @@ export class Connection extends Receiver implements ConnectionHandler {
   #markClosed(): void {
     this.#phase = { is: 'closed' };
     this.#input.destroy();
-    this.#stopWaitingToParse?.();
+    this.#waitingLine?.stopWaiting();
+    this.#waitingLine = undefined;
   }
 }
 

@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { setRoomMaker } from '../../../src/document/heap-room.ts';
 import { CallFlow } from '../../../src/memory/call-flow.ts';
 import { PART_BYTES } from '../../../src/memory/decoded-parts.ts';
 import type { ClientConnection } from '../../../src/net/client-connection.ts';
@@ -86,10 +87,12 @@ describe(
       function send(host: TestHost, parts: number, connection = host.connect(), bytes = 1_000) {
         const call = Object.assign(new CallFlow(connection.flow, 0), { isDecoded: false });
         call.reserveRequest(bytes);
-        call.whenDecodable(() => {
+        const decode = () => {
           call.isDecoded = true;
           call.addParts(parts);
-        });
+        };
+        if (call.mayDecode()) decode();
+        else call.waitToDecode(decode);
         return call;
       }
       const decodedOf = (calls: readonly { isDecoded: boolean }[]) => calls.map(({ isDecoded }) => isDecoded);
@@ -125,6 +128,7 @@ describe(
         send(host, LIMIT_PARTS, heavy);
         const calls = [heavy, host.connect()].map(connection => send(host, 1, connection, 100));
         expect(decodedOf(calls)).to.eql([false, true]);
+        expect(new CallFlow(host.connect().flow, 0).mayDecode(true), 'if it is compressed').to.equal(false);
       });
 
       it('unapplied entries leave room for only one request at a time', async () => {
@@ -136,17 +140,35 @@ describe(
         expect(decodedOf(calls)).to.eql([true, true, false]);
       });
 
-      it('a stalled client is disconnected once another waits for its parts', async () => {
+      /** A client whose second request waits for it to read the first reply. */
+      function connectSlowReader(host: TestHost) {
+        const reader = host.connect();
+        for (const _ of [1, 2]) reader.flow.reserveReply(4 * MIB, true, () => reader.flow.addUnread(MIB));
+        send(host, LIMIT_PARTS, reader).reserveReply(MIB, () => {});
+        return reader;
+      }
+
+      it('the requests of a slow reader hold up nobody while the heap has room', () => {
         const host = new TestHost({ requests: MIB });
-        const stalled = host.connect();
-        stalled.flow.reserveReply(MIB, true, () => stalled.flow.addUnread(MIB));
-        send(host, LIMIT_PARTS, stalled);
+        const reader = connectSlowReader(host);
+        const call = send(host, 1);
         host.flowControl.sweep(60_000);
-        expect(closedOf(stalled)).to.eql([false]);
-        const waiting = send(host, 1);
-        host.flowControl.sweep(50);
-        await advance(1);
-        expect([...closedOf(stalled), waiting.isDecoded]).to.eql([true, true]);
+        expect([...closedOf(reader), call.isDecoded]).to.eql([false, true]);
+      });
+
+      it('on a short heap they do, and the reader is disconnected if it stalls', async () => {
+        const host = new TestHost({ requests: MIB });
+        const reader = connectSlowReader(host);
+        setRoomMaker(() => false);
+        try {
+          const call = send(host, 1);
+          expect(call.isDecoded).to.equal(false);
+          host.flowControl.sweep(60_000);
+          await advance(1);
+          expect([...closedOf(reader), call.isDecoded]).to.eql([true, true]);
+        } finally {
+          setRoomMaker(() => true);
+        }
       });
     });
 
@@ -197,7 +219,8 @@ describe(
           return random.pick<() => unknown>([
             () => calls.push(new CallFlow(connection.flow, 100)),
             () => call.reserveRequest(bytes),
-            () => call.whenDecodable(() => call.addParts(random.below(10_000))),
+            () => call.addParts(random.below(10_000)),
+            () => call.reserveReply(bytes, () => {}),
             () => call.releaseRequest(),
             () => call.addUnread(bytes),
             () => call.close(),
@@ -213,7 +236,7 @@ describe(
         await advance(1);
         for (let step = 0; step < 100; step += 1) act();
         const { readers, anonymous, reservations, parts } = host.flowControl;
-        expect([parts.bytes, parts.isContended]).to.deep.equal([0, false]);
+        expect([parts.running.bytes, parts.stalled.bytes]).to.deep.equal([0, 0]);
         expect(ACCOUNTS.map(account => host.bytesOf(account))).to.deep.equal([0, 0, 0, 0, 0]);
         expect([readers.size, anonymous.size, reservations.isAvailable(8 * MIB)]).to.deep.equal([0, 0, true]);
       }));

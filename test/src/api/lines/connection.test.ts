@@ -75,6 +75,21 @@ describe(
         expect(pendingRequests()).to.eql(['txn', 'txn', 'renew']);
       });
 
+      it('a value that looks like a list of operations does not wait', async () => {
+        (await connect()).send(set(JSON.stringify(txnOf(10))));
+        await waitForPending(2);
+      });
+
+      it('a waiting transaction is rejected when the node shuts down', async () => {
+        const client = await connect();
+        client.send(txnOf(10));
+        await advance(100);
+        const closed = service.server.close();
+        expect((await client.readReply()).error).to.include({ code: 'SHUTTING_DOWN' });
+        service.reply(0);
+        await closed;
+      });
+
       it('a waiting transaction is dropped with its connection', async () => {
         const client = await connect();
         client.send(txnOf(10));
