@@ -13,11 +13,12 @@ import {
 } from '@grpc/grpc-js';
 import { ReflectionService } from '@grpc/reflection';
 import { HealthImplementation } from 'grpc-health-check';
+import { makeRoom } from '../../document/heap-room.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
-import { ALWAYS_SERVED_OPS } from '../../net/client-limits.ts';
+import { ALWAYS_SERVED_OPS, TOO_MANY_REQUESTS } from '../../net/client-limits.ts';
 import type { Frontend, ProtocolListener } from '../../net/frontend.ts';
 import type { Address } from '../../wire/address.ts';
-import { failure } from '../../wire/errors.ts';
+import { type Failure, failure } from '../../wire/errors.ts';
 import { CLIENT_SERVICES, METHODS, type Method, RAFT_SERVICE, serviceOf } from '../../wire/grpc.ts';
 import {
   KEEP_ALIVE_INTERVAL_MS,
@@ -31,11 +32,14 @@ import { type AdmittedCall, IncomingRequest, ServerStreamingCall, serveUnary } f
 import { IncomingCall, MAX_MESSAGE_BYTES, type PeerMessages, readMessages } from './peer-stream.ts';
 import { reflectionSchema } from './reflection.ts';
 
-/** The methods that are rejected when the connection limit is exceeded. */
+/** The methods that are rejected when the connection limit is exceeded, or the heap is short. */
 const CONNECTION_LIMITED_PATHS: ReadonlySet<string> = new Set(
   METHODS.filter(({ op }) => !ALWAYS_SERVED_OPS.has(op)).map(({ definition }) => definition.path),
 );
 const HEALTH_CHECK_INTERVAL_MS = 500;
+/** The room that new calls must leave once they exceed the account `calls`. */
+const ROOM_TO_ADMIT_BYTES = 9_000_000;
+const ROOM_TO_REJECT_BYTES = 5_000_000;
 
 /** Serves gRPC on connections that the `Frontend` hands over, and turns calls into requests of the service. */
 export class GrpcServer implements ProtocolListener {
@@ -94,10 +98,23 @@ export class GrpcServer implements ProtocolListener {
     const admission = this.#admissions.get(call.getPeer());
     if (admission === undefined)
       return rejectCall(call, failure('SHUTTING_DOWN', 'the connection has closed'), clock);
-    const { overflow } = admission.connection;
-    const isRejected = overflow !== undefined && CONNECTION_LIMITED_PATHS.has(path);
-    return isRejected ? rejectCall(call, overflow.rejection, clock) : admission.admit(call);
+    const { connection } = admission;
+    const rejection = connection.overflow?.rejection ?? this.#checkRoom(connection);
+    const isRejected = rejection !== undefined && CONNECTION_LIMITED_PATHS.has(path);
+    return isRejected ? rejectCall(call, rejection, clock) : admission.admit(call);
   };
+
+  /**
+   * grpc-js cannot make new calls wait, so a node that is short of heap rejects them. Rejected calls take memory too,
+   * until all sockets have been read. So the last resort before an abort is to disconnect the clients.
+   */
+  #checkRoom({ flow }: ClientConnection): Failure | undefined {
+    if (!flow.lacksCallMemory || makeRoom(ROOM_TO_ADMIT_BYTES)) return undefined;
+    if (!makeRoom(ROOM_TO_REJECT_BYTES))
+      for (const { connection } of this.#admissions.values())
+        if (connection.role !== 'peer') connection.socket.destroy();
+    return TOO_MANY_REQUESTS;
+  }
 
   #acceptPeerCall(call: ServerDuplexStream<PeerMessages, PeerMessages>): void {
     const { peers, clock, ledger } = this.#server;

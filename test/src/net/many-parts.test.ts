@@ -58,6 +58,19 @@ long.describe('concurrent transactions with very many parts', function () {
     await expectAllServed('grpc', path, message, 32);
   });
 
+  it('do not abort the node if tens of thousands of gRPC calls arrive at once', async () => {
+    const { path, requestSerialize } = methodOf('Remove').definition;
+    const message = framed(requestSerialize({ key: 'k', if: removal.if }));
+    const sessions = Array.from({ length: 120 }, () => node.http2('grpc'));
+    await Promise.all(sessions.map(session => once(session, 'remoteSettings')));
+    await Promise.all(
+      sessions.flatMap(session =>
+        Array.from({ length: 250 }, () => replySize(openCall(session, path).end(message))),
+      ),
+    );
+    expect(await (await node.lines()).request({ op: 'ping' }, TIMEOUT_MS)).to.include({ ok: true });
+  });
+
   it('are served on the etcd port', async () => {
     const { path, requestSerialize } = etcdMethodOf('Txn');
     await expectAllServed('etcd', path, requestSerialize(etcdTxnWith(Buffer.from('k'), 30)), 16);
