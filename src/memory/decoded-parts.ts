@@ -13,6 +13,8 @@ import { Account, type Ledger } from './ledger.ts';
 export const PART_BYTES = 128;
 /** The fraction of the limit that one multiplexed connection may hold. */
 const CONNECTION_RATIO = 1 / 8;
+/** As stalled requests fill the heap, connections that hold parts stop first. They leave this much room for others. */
+const OTHERS_ROOM_RATIO = 1 / 3;
 /** A connection that holds no more than this may decode a small request whatever the others hold. */
 const MAX_LIGHT_BYTES = 32 * PART_BYTES;
 
@@ -71,7 +73,7 @@ export class DecodedParts {
 
   /** Whether requests wait because of the stalled ones of other connections. */
   get isContended(): boolean {
-    return this.#waiting.size > 0 && this.#areTooManyStalled;
+    return this.#waiting.size > 0 && this.#areTooManyStalled(OTHERS_ROOM_RATIO);
   }
 
   /**
@@ -89,16 +91,18 @@ export class DecodedParts {
   get #isAtLimit(): boolean {
     const { bytes } = this.running;
     const unappliedBytes = Math.max(0, this.#log.bytes - this.#log.maxBytes / 2);
-    return (bytes > 0 && bytes + unappliedBytes >= this.#maxBytes) || this.#areTooManyStalled;
+    const isFull = bytes > 0 && bytes + unappliedBytes >= this.#maxBytes;
+    return isFull || this.#areTooManyStalled(OTHERS_ROOM_RATIO);
   }
 
-  /** Slow readers hold up other clients only if the heap is really short. */
-  get #areTooManyStalled(): boolean {
-    return this.stalled.bytes >= this.#maxBytes && !makeRoom(this.#maxBytes);
+  /** Stalled requests count only if the heap has no room for this fraction of the limit. */
+  #areTooManyStalled(roomRatio: number): boolean {
+    return this.stalled.bytes >= this.#maxBytes && !makeRoom(roomRatio * this.#maxBytes);
   }
 
   #isBelowCap(holder: Holder | undefined): boolean {
-    return holder === undefined || holder.partBytes < CONNECTION_RATIO * this.#maxBytes;
+    if (holder === undefined || holder.partBytes === 0) return true;
+    return holder.partBytes < CONNECTION_RATIO * this.#maxBytes && !this.#areTooManyStalled(1);
   }
 
   /** Calls `decode` in its turn, which must charge its parts before it returns. Returns a function that stops waiting. */

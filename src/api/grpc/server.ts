@@ -18,7 +18,7 @@ import type { ClientConnection } from '../../net/client-connection.ts';
 import { ALWAYS_SERVED_OPS, TOO_MANY_REQUESTS } from '../../net/client-limits.ts';
 import type { Frontend, ProtocolListener } from '../../net/frontend.ts';
 import type { Address } from '../../wire/address.ts';
-import { type Failure, failure } from '../../wire/errors.ts';
+import { failure } from '../../wire/errors.ts';
 import { CLIENT_SERVICES, METHODS, type Method, RAFT_SERVICE, serviceOf } from '../../wire/grpc.ts';
 import {
   KEEP_ALIVE_INTERVAL_MS,
@@ -36,10 +36,12 @@ import { reflectionSchema } from './reflection.ts';
 const CONNECTION_LIMITED_PATHS: ReadonlySet<string> = new Set(
   METHODS.filter(({ op }) => !ALWAYS_SERVED_OPS.has(op)).map(({ definition }) => definition.path),
 );
+/** A lease must not end because other calls have taken the memory. */
+const RENEW_PATH = METHODS.find(({ op }) => op === 'renew')?.definition.path;
 const HEALTH_CHECK_INTERVAL_MS = 500;
 /** The room that new calls must leave once they exceed the account `calls`. */
-const ROOM_TO_ADMIT_BYTES = 9_000_000;
-const ROOM_TO_REJECT_BYTES = 5_000_000;
+const ROOM_TO_ADMIT_BYTES = 3_000_000;
+const ROOM_TO_REJECT_BYTES = 2_000_000;
 
 /** Serves gRPC on connections that the `Frontend` hands over, and turns calls into requests of the service. */
 export class GrpcServer implements ProtocolListener {
@@ -99,7 +101,8 @@ export class GrpcServer implements ProtocolListener {
     if (admission === undefined)
       return rejectCall(call, failure('SHUTTING_DOWN', 'the connection has closed'), clock);
     const { connection } = admission;
-    const rejection = connection.overflow?.rejection ?? this.#checkRoom(connection);
+    const isOutOfRoom = this.#isOutOfRoom(connection) && path !== RENEW_PATH;
+    const rejection = connection.overflow?.rejection ?? (isOutOfRoom ? TOO_MANY_REQUESTS : undefined);
     const isRejected = rejection !== undefined && CONNECTION_LIMITED_PATHS.has(path);
     return isRejected ? rejectCall(call, rejection, clock) : admission.admit(call);
   };
@@ -108,12 +111,12 @@ export class GrpcServer implements ProtocolListener {
    * grpc-js cannot make new calls wait, so a node that is short of heap rejects them. Rejected calls take memory too,
    * until all sockets have been read. So the last resort before an abort is to disconnect the clients.
    */
-  #checkRoom({ flow }: ClientConnection): Failure | undefined {
-    if (!flow.lacksCallMemory || makeRoom(ROOM_TO_ADMIT_BYTES)) return undefined;
+  #isOutOfRoom({ flow }: ClientConnection): boolean {
+    if (!flow.lacksCallMemory || makeRoom(ROOM_TO_ADMIT_BYTES)) return false;
     if (!makeRoom(ROOM_TO_REJECT_BYTES))
       for (const { connection } of this.#admissions.values())
         if (connection.role !== 'peer') connection.socket.destroy();
-    return TOO_MANY_REQUESTS;
+    return true;
   }
 
   #acceptPeerCall(call: ServerDuplexStream<PeerMessages, PeerMessages>): void {

@@ -156,7 +156,20 @@ describe(
         expect([...closedOf(reader), call.isDecoded]).to.eql([false, true]);
       });
 
-      it('on a short heap they do, and the reader is disconnected if it stalls', async () => {
+      it('as the heap fills, connections that hold parts wait before the others', () => {
+        const host = new TestHost({ requests: MIB });
+        connectSlowReader(host);
+        const holder = host.connect();
+        send(host, 1, holder);
+        setRoomMaker(bytes => bytes < MIB / 4);
+        try {
+          expect(decodedOf([send(host, 1, holder), send(host, 1)])).to.eql([false, true]);
+        } finally {
+          setRoomMaker(() => true);
+        }
+      });
+
+      it('on a short heap they hold up everyone, and the reader is disconnected if it stalls', async () => {
         const host = new TestHost({ requests: MIB });
         const reader = connectSlowReader(host);
         setRoomMaker(() => false);
