@@ -61,7 +61,7 @@ export class DecodedParts {
   readonly #maxBytes: number;
   readonly #log: Account;
   readonly #clock: Clock;
-  /** Longest waiting first, each with the connection that must be below its cap. */
+  /** Longest waiting first, each with its connection if that is capped. */
   readonly #waiting = new Map<() => void, Holder | undefined>();
   #isScheduled = false;
 
@@ -81,7 +81,7 @@ export class DecodedParts {
    * its requests may be stalled.
    */
   isAvailable(holder?: Holder): boolean {
-    return !this.#isScheduled && !this.#isAtLimit && this.#isBelowCap(holder);
+    return !this.#isScheduled && !this.#isAtLimit && this.#mayHoldMore(holder);
   }
 
   /**
@@ -100,7 +100,7 @@ export class DecodedParts {
     return this.stalled.bytes >= this.#maxBytes && !makeRoom(roomRatio * this.#maxBytes);
   }
 
-  #isBelowCap(holder: Holder | undefined): boolean {
+  #mayHoldMore(holder: Holder | undefined): boolean {
     if (holder === undefined || holder.partBytes === 0) return true;
     return holder.partBytes < CONNECTION_RATIO * this.#maxBytes && !this.#areTooManyStalled(1);
   }
@@ -120,7 +120,7 @@ export class DecodedParts {
   readonly #startWaiting = (): void => {
     this.#isScheduled = false;
     for (const [decode, holder] of [...this.#waiting]) {
-      if (!this.#isBelowCap(holder)) continue;
+      if (!this.#mayHoldMore(holder)) continue;
       if (this.#isAtLimit) return;
       if (this.#waiting.delete(decode)) decode();
     }

@@ -13,7 +13,6 @@ import {
 } from '@grpc/grpc-js';
 import { ReflectionService } from '@grpc/reflection';
 import { HealthImplementation } from 'grpc-health-check';
-import { makeRoom } from '../../document/heap-room.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import { ALWAYS_SERVED_OPS, TOO_MANY_REQUESTS } from '../../net/client-limits.ts';
 import type { Frontend, ProtocolListener } from '../../net/frontend.ts';
@@ -39,9 +38,6 @@ const CONNECTION_LIMITED_PATHS: ReadonlySet<string> = new Set(
 /** A lease must not end because other calls have taken the memory. */
 const RENEW_PATH = METHODS.find(({ op }) => op === 'renew')?.definition.path;
 const HEALTH_CHECK_INTERVAL_MS = 500;
-/** The room that new calls must leave once they exceed the account `calls`. */
-const ROOM_TO_ADMIT_BYTES = 3_000_000;
-const ROOM_TO_REJECT_BYTES = 2_000_000;
 
 /** Serves gRPC on connections that the `Frontend` hands over, and turns calls into requests of the service. */
 export class GrpcServer implements ProtocolListener {
@@ -100,23 +96,18 @@ export class GrpcServer implements ProtocolListener {
     const admission = this.#admissions.get(call.getPeer());
     if (admission === undefined)
       return rejectCall(call, failure('SHUTTING_DOWN', 'the connection has closed'), clock);
-    const { connection } = admission;
-    const isOutOfRoom = this.#isOutOfRoom(connection) && path !== RENEW_PATH;
-    const rejection = connection.overflow?.rejection ?? (isOutOfRoom ? TOO_MANY_REQUESTS : undefined);
+    const room = admission.measureRoom();
+    if (room === 'none') this.#disconnectClients();
+    const isBusy = room !== 'to-admit' && path !== RENEW_PATH;
+    const rejection = admission.connection.overflow?.rejection ?? (isBusy ? TOO_MANY_REQUESTS : undefined);
     const isRejected = rejection !== undefined && CONNECTION_LIMITED_PATHS.has(path);
     return isRejected ? rejectCall(call, rejection, clock) : admission.admit(call);
   };
 
-  /**
-   * grpc-js cannot make new calls wait, so a node that is short of heap rejects them. Rejected calls take memory too,
-   * until all sockets have been read. So the last resort before an abort is to disconnect the clients.
-   */
-  #isOutOfRoom({ flow }: ClientConnection): boolean {
-    if (!flow.lacksCallMemory || makeRoom(ROOM_TO_ADMIT_BYTES)) return false;
-    if (!makeRoom(ROOM_TO_REJECT_BYTES))
-      for (const { connection } of this.#admissions.values())
-        if (connection.role !== 'peer') connection.socket.destroy();
-    return true;
+  /** The last resort before an abort, since rejected calls take memory too until all sockets have been read. */
+  #disconnectClients(): void {
+    for (const { connection } of this.#admissions.values())
+      if (connection.role !== 'peer') connection.socket.destroy();
   }
 
   #acceptPeerCall(call: ServerDuplexStream<PeerMessages, PeerMessages>): void {
