@@ -30,14 +30,14 @@ export function overlappingKeysOf(layers: readonly Layer[]): readonly Layer[] {
 /** The paths of the values and nulls that have keys below them, and of the nulls that meet a value. */
 function findOverlaps(layers: readonly Layer[]): Set<string> {
   const [roots, values, nulls] = [new Set<string>(), new Set<string>(), new Set<string>()];
+  const withSlashedName = new Set<string>();
   for (const { prefix, entries } of layers)
     for (const entry of entries.values()) {
       const path = pathOf(prefix, entry.key);
       values.add(path);
       for (const [at, { name, type }] of listedIn(path, entry)) {
         if (type === 'null') nulls.add(at);
-        // Other layers adopt a name such as `/api` only if this one has keys for it.
-        if (name.includes('/')) roots.add(at);
+        if (name.includes('/')) withSlashedName.add(at);
       }
     }
   for (const paths of [values, nulls])
@@ -47,6 +47,9 @@ function findOverlaps(layers: readonly Layer[]): Set<string> {
       if (ambiguousAt !== -1) roots.add(parentsOf(path.slice(0, ambiguousAt + 1)).at(-1) ?? '');
     }
   for (const path of nulls) if (values.has(path)) roots.add(path);
+  // Other layers adopt a name such as `/api` only if this one has keys for it, so an overlap below it needs all of them.
+  for (const root of [...roots])
+    for (const parent of parentsOf(root)) if (withSlashedName.has(parent)) roots.add(parent);
   return roots;
 }
 

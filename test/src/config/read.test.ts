@@ -130,6 +130,16 @@ describe('reading layers', () => {
     ]);
   });
 
+  it('the search for hidden keys reads a member with a slash in its name only if keys overlap in it', () => {
+    const lower = exact({ '/api': { host: 'a', tls: { on: true } }, '/web': { host: 'b' } });
+    const keptUnder = (upper: Texts) =>
+      overlappingKeysOf(layersOf(lower, upper))
+        .flatMap(({ entries }) => [...entries.values()])
+        .flatMap(({ key }) => (key.endsWith('host') ? key : []));
+    expect(keptUnder({})).to.deep.equal([]);
+    expect(keptUnder({ 'api/tls': 'off' })).to.deep.equal(['/0/api/host']);
+  });
+
   it('every reader follows a recorded order, and puts an added member last', () => {
     const texts = { ...ordered('z', '404', 'm'), a: 'added' };
     const names = ['z', '404', 'm', 'a'];
