@@ -52,6 +52,11 @@ const MIN_SEARCHED_CHARS = 6;
 const COMMON_TEXT = /^(?:true|false|yes|no|on|off|-?\d{1,2})$/i;
 /** A default password such as `postgres` is also part of the URL or the image of its product. */
 const WORD = /^[a-z]+$/;
+/** A port or a host name, which a pattern such as `db/*` encrypts too. */
+const ADDRESS = /^(?:\d{1,5}|[a-z\d-]+(?:\.[a-z\d-]+)+(?::\d{1,5})?)$/;
+const ADDRESS_NAME = /(?:host|hostname|port|address|addr|server|endpoint)$/i;
+/** A member whose value a template fills in, such as `"password": "${PASSWORD}"`. */
+const PLACEHOLDER_MEMBER = /"[^"]*"\s*:\s*("?)(?:\$\{\w+\}|\{\{[\w\s.]+\}\})\1(?=\s*[,}])/g;
 
 export function reviewSecrets(target: Target, goal: Goal, planned: readonly Write[]): PlanFinding[] {
   const { policies, entries: stored, base, canonicalKey } = target;
@@ -108,7 +113,7 @@ function survivalTestOf(
 /**
  * The text of a decrypted secret appears in a plain value. If the secret has also left its place for no other encrypted
  * one, it was renamed, and the plan is refused. A copy may be a coincidence, as with the password `postgres`, and so may
- * a common text such as `true`, or a word inside a longer value. These cause only a warning.
+ * a common text such as `true`, a host or a port, or a word inside a longer value. These cause only a warning.
  */
 function* exposedSecrets({ goal, policies, stored, writes, keyOf }: Change): Iterable<PlanFinding> {
   if (goal.kind !== 'edit') return;
@@ -142,7 +147,7 @@ function* exposedSecrets({ goal, policies, stored, writes, keyOf }: Change): Ite
     // A plain value that already had this text may be renamed, as with a section whose user and password are equal.
     if (added.length <= [...known].filter(name => !newKeys.has(name)).length) continue;
     for (const { key: into, text: plain } of added) {
-      if (hasLeft && !newSecretTexts.has(text) && !mayBeChance(plain, text))
+      if (hasLeft && !newSecretTexts.has(text) && !mayBeChance(plain, { key, text }))
         yield { code: 'secret-exposed', keys: [key], into };
       else if (hasLeft || text.length >= MIN_SEARCHED_CHARS)
         yield { code: 'secret-copied', keys: [key], into };
@@ -154,7 +159,8 @@ function reveals(text: string, secret: string): boolean {
   return hasAsValue(text, secret) || (secret.length >= MIN_SEARCHED_CHARS && text.includes(secret));
 }
 
-function mayBeChance(text: string, secret: string): boolean {
+function mayBeChance(text: string, { key, text: secret }: ValuePart): boolean {
+  if (ADDRESS_NAME.test(key) && ADDRESS.test(secret)) return true;
   return COMMON_TEXT.test(secret) || (WORD.test(secret) && !hasAsValue(text, secret));
 }
 
@@ -171,9 +177,10 @@ function* secretsInInvalidJson({ goal, policies, writes }: Change): Iterable<Pla
     if (before?.plain === undefined || before.plain === before.value) continue;
     const isInvalidJson = /^\s*[[{]|"\s*:/.test(text) && !isContainer(text);
     if (!isInvalidJson || hasEncryptedPart(policies, key, text)) continue;
-    // An INI file or a template starts like JSON too, and may replace the value if it names none of its secrets.
+    // An INI file or a template starts like JSON too, and may replace the value if it sets none of its secrets.
     const secrets = encryptedParts(policies, key, before.plain);
-    if (secrets.some(secret => text.includes(memberNameOf(secret.key.slice(key.length)))))
+    const rest = text.replace(PLACEHOLDER_MEMBER, '');
+    if (secrets.some(secret => rest.includes(memberNameOf(secret.key.slice(key.length)))))
       yield { code: 'secret-in-invalid-json', keys: [key] };
   }
 }

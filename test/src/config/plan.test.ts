@@ -355,6 +355,29 @@ describe('the plan of an edit', () => {
       expect(findingsAfter({ db })).to.deep.equal(['secret-lost /p/db/password']);
   });
 
+  it('only warns if a template has a placeholder for the secret member', () => {
+    const templateWith = (password: string) => ({ db: `{"password":"${password}", "pool": {{ pool }} }` });
+    for (const placeholder of [`$\{DB_password}`, '{{ .password }}'])
+      expect(findingsAfter(templateWith(placeholder))).to.deep.equal(['secret-lost /p/db/password']);
+    expect(findingsAfter(templateWith(`$\{A}new`))).to.include('secret-in-invalid-json /p/db');
+  });
+
+  it('only warns if a removed host or port appears in a plain value, but not a PIN', () => {
+    const findingsOfMove = (name: string, plain: string, other: string) => {
+      const goal: Goal = { kind: 'edit', values: versionsOf({ other }), removes: () => true };
+      return findingsOf(planOf({ [`account/${name}`]: { value: SECRET, plain } }, goal)).at(-1);
+    };
+    expect({
+      port: findingsOfMove('port', '5432', '5432'),
+      host: findingsOfMove('host', 'db.internal', 'https://db.internal/health'),
+      pin: findingsOfMove('pin', '5432', '5432'),
+    }).to.deep.equal({
+      port: 'secret-copied /p/account/port',
+      host: 'secret-copied /p/account/host',
+      pin: 'secret-exposed /p/account/pin',
+    });
+  });
+
   it('only warns of a copy of a secret that stays encrypted', () => {
     expect(findingsAfter({ note: 'it is hunter2', initials: 'pw' })).to.deep.equal([
       'secret-copied /p/password',
