@@ -81,11 +81,11 @@ export class DocumentRenderer implements Renderer {
       printed = print(
         await Promise.all(layers.map(({ entries }) => this.#view.decrypt(entries, printed.secrets))),
       );
-    const { content, secrets, guessedNumbers } = printed;
+    const { content, secrets, guessedNumbers, findings } = printed;
     for (const key of guessedNumbers) this.#noteGuessedNumber(key);
     return {
       content,
-      findings: findUndecrypted(secrets),
+      findings: [...findUndecrypted(secrets), ...findings],
       decryptedKeys,
       saveCache: () => saveCache({ schemas }),
     };

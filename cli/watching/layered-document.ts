@@ -2,9 +2,15 @@
 import type { SecretFinder } from '../../client/config/view-secrets.ts';
 import { type Secret, secretsInValue } from '../../src/config/ciphertext.ts';
 import { READERS, read } from '../../src/config/read.ts';
+import type { ReadFinding } from '../../src/config/read-findings.ts';
 import type { Layer } from '../../src/config/read-layer.ts';
 import { allMembers, type Member, secretsOf } from '../../src/config/read-member.ts';
-import { type Property, propertiesOf, splitIntoDocuments } from '../../src/config/read-properties.ts';
+import {
+  findReplacedItems,
+  type Property,
+  propertiesOf,
+  splitIntoDocuments,
+} from '../../src/config/read-properties.ts';
 import { Literal, unlessTooComplex } from '../../src/document/tree.ts';
 import { escapeControls } from '../../src/wire/text.ts';
 import { printProperties } from '../files/formats/properties-printer.ts';
@@ -24,6 +30,7 @@ export interface PrintedLayers {
   readonly secrets: readonly Secret[];
   /** The keys whose texts are written as numbers without being known to be numbers, and would lose digits. */
   readonly guessedNumbers: readonly string[];
+  readonly findings: readonly ReadFinding[];
 }
 
 export class LayeredDocument {
@@ -66,12 +73,14 @@ export class LayeredDocument {
         content: splitIntoDocuments(properties).map(printProperties).join(DOCUMENT_SEPARATOR),
         secrets: secretsIn(document, properties),
         guessedNumbers: [],
+        findings: findReplacedItems(document, properties),
       };
     }
     return {
       content: this.#printer.printDocument(document, this.#format, escapeControls),
       secrets: secretsIn(document),
       guessedNumbers: allMembers(document).flatMap(member => guessedKeyOf(member) ?? []),
+      findings: [],
     };
   }
 

@@ -7,6 +7,8 @@ export type ReadFinding =
   | { readonly code: 'not-decrypted'; readonly keys: readonly string[] }
   /** The plain texts of these keys were written to a new file that all users can read. No `file` is standard output. */
   | { readonly code: 'readable-file'; readonly keys: readonly string[]; readonly file: string | undefined }
+  /** The properties lack these keys, because a later layer has only other members of their list items. */
+  | { readonly code: 'replaced-item'; readonly keys: readonly string[] }
   /** `env` has variables for these keys, which the document lacks because those of `hiddenBy` take their place. */
   | {
       readonly code: 'hidden-variable';
@@ -23,6 +25,8 @@ export const READ_DESCRIBERS: Describers<ReadFinding> = {
     const name = file === undefined ? 'the output file' : quoteKey(file);
     return `other users can read the decrypted ${listKeys(keys)} in ${name}; run chmod go-rwx on it, or set umask 077 first`;
   },
+  'replaced-item': ({ keys }) =>
+    `the properties lack ${listKeys(keys)}, because a later layer replaces the whole list, as in Spring; to change one member of an item, repeat all items in that layer`,
   'hidden-variable': ({ keys, hiddenBy }) =>
     `the variables include ${listKeys(keys)}, which settings and render drop because of ${listKeys(hiddenBy)}; remove or rename one of them`,
 };

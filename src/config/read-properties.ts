@@ -3,6 +3,7 @@
  * the same name, such as `server.port` and `server: {port}`. So a later layer also overrides by name here.
  */
 import { type ConfigNode, DocumentError, Literal } from '../document/tree.ts';
+import type { ReadFinding } from './read-findings.ts';
 import { type Member, membersOf } from './read-member.ts';
 import type { StoredValue } from './read-place.ts';
 
@@ -23,12 +24,32 @@ const INDEXED_NAME = /^[\w.-]*(?:\[[^\]]*\][\w.-]*)+$/;
 /** Brackets, or the text between dots and brackets. */
 const ELEMENT = /\[[^\]]*\]|[^.[]+/g;
 const LIST_INDEX = /^\[\d+\]$/;
+/** The outermost list item in a name, and its member: `users[0]` and `.roles` in `users[0].roles[1]`. */
+const ITEM_MEMBER = /^(.*?\[\d+\])(\.[^[]+)/;
 
 /** Throws a `DocumentError` if two members of one layer get the same name, as `a.b` and `a: {b: …}` do. */
 export function propertiesOf(document: Member): Property[] {
   const all = listProperties(document);
   const overridden = findOverridden(all, exactIdOf);
   return all.filter(property => !overridden.has(property));
+}
+
+/** Whoever sets only `servers[0].port` in a later layer may not mean to drop `servers[0].host`, as Spring does. */
+export function findReplacedItems(document: Member, properties: readonly Property[]): ReadFinding[] {
+  const [items, members] = [new Set<string>(), new Set<string>()];
+  for (const { name, source } of properties) {
+    const [member, item] = ITEM_MEMBER.exec(name) ?? [];
+    // A list that is stored as one value is plainly meant as a whole.
+    if (member === undefined || source.layer.index === 0 || !source.key.includes(']')) continue;
+    items.add(item as string);
+    members.add(member);
+  }
+  if (items.size === 0) return [];
+  const keys = [...findOverridden(listProperties(document), exactIdOf)].flatMap(({ name, source }) => {
+    const [member = '', item = ''] = ITEM_MEMBER.exec(name) ?? [];
+    return items.has(item) && !members.has(member) ? source.key : [];
+  });
+  return keys.length === 0 ? [] : [{ code: 'replaced-item', keys: [...new Set(keys)] }];
 }
 
 /**

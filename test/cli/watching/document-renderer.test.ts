@@ -53,6 +53,17 @@ describe(
       ]);
     });
 
+    it('properties warn if a later layer has only some members of a list item', async () => {
+      await write({ '/prod/db[0]/host': 'a', '/prod/db[0]/port': '1', '/prod/db[1]/host': 'b' });
+      await write({ '/canary/db[0]/port': '2' });
+      const render = () => cluster.run(...RENDER, '--format', 'properties');
+      const partial = await render();
+      expect(partial).to.include({ status: 0, out: 'db[0].port=2\n' });
+      expect(partial.err).to.include('the properties lack "/prod/db[0]/host", because');
+      await write({ '/canary/db[0]/host': 'c' });
+      expect(await render()).to.deep.equal({ status: 0, out: 'db[0].host=c\ndb[0].port=2\n', err: '' });
+    });
+
     it('YAML quotes the texts for which PyYAML or SnakeYAML would refuse the file', async () => {
       await write({ '/prod/<<': '<<', '/prod/a': '=', '/prod/b': '\uffff' });
       expect((await cluster.run(...RENDER, '--format', 'yaml')).out).to.equal(
