@@ -400,7 +400,8 @@ export const nodeIds: Field<readonly string[]> = {
   check: (input, name, stage) => {
     if (!Array.isArray(input) || input.length === 0) rejectFieldType(name, nodeIds.type, input);
     const ids = input.map((id, index) => nodeId.check(id, `${name}[${index}]`, stage));
-    const duplicate = ids.find((id, index) => ids.indexOf(id) !== index);
+    const seen = new Set<string>();
+    const duplicate = ids.find(id => seen.size === seen.add(id).size);
     if (duplicate !== undefined) rejectField(name, `"${name}" contains ${duplicate} twice`);
     return ids;
   },
