@@ -61,6 +61,8 @@ const SCALAR_KINDS: Readonly<Record<string, Exclude<Field['kind'], 'enum' | 'mes
 
 /** The room for each message of a request. Its keys are buffers, and it is converted to a native request. */
 export const MESSAGE_BYTES = 200;
+/** The room for each item of a list of scalars, which is copied as it grows. */
+const ITEM_BYTES = 10;
 /** A shorter request cannot have enough messages to need a check. */
 const MIN_COUNTED_BYTES = 32_768;
 /** The wire type of a nested message. */
@@ -155,23 +157,28 @@ export function methodsOf(service: string): ReadonlyMap<string, Method> {
   return methods;
 }
 
-/** Throws BUSY if the heap has no room for the nested messages. */
+/** Throws BUSY if the heap has no room for the nested messages and lists. */
 function decode(type: protobuf.Type, bytes: Buffer): object {
-  if (bytes.length >= MIN_COUNTED_BYTES) ensureRoomToDecode(MESSAGE_BYTES * countMessages(type, bytes));
+  if (bytes.length >= MIN_COUNTED_BYTES) ensureRoomToDecode(estimateDecodedBytes(type, bytes));
   return type.decode(new MessageReader(bytes) as unknown as protobuf.Reader);
 }
 
-function countMessages(type: protobuf.Type, bytes: Uint8Array): number {
+function estimateDecodedBytes(type: protobuf.Type, bytes: Uint8Array): number {
   const reader = protobuf.Reader.create(bytes);
-  let count = 1;
+  let total = MESSAGE_BYTES;
   while (reader.pos < reader.len) {
     const tag = reader.uint32();
-    const nested = type.fieldsById[tag >>> 3]?.resolvedType;
-    if (nested instanceof protobuf.Type && (tag & 7) === LENGTH_DELIMITED)
-      count += countMessages(nested, reader.bytes());
-    else reader.skipType(tag & 7);
+    const field = type.fieldsById[tag >>> 3];
+    const start = reader.pos;
+    if (field?.resolvedType instanceof protobuf.Type && (tag & 7) === LENGTH_DELIMITED)
+      total += estimateDecodedBytes(field.resolvedType, reader.bytes());
+    else {
+      reader.skipType(tag & 7);
+      // A packed list may have an item in each byte.
+      if (field?.repeated) total += ITEM_BYTES * (reader.pos - start);
+    }
   }
-  return count;
+  return total;
 }
 
 /** Yields after each batch of a repeated field. A nested message is encoded first, to learn its length prefix. */

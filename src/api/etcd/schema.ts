@@ -134,7 +134,7 @@ export interface WatchCreateRequest {
   readonly rangeEnd: Buffer;
   readonly startRevision: Int64;
   readonly progressNotify: boolean;
-  readonly filters: readonly number[];
+  filters: readonly number[];
   readonly prevKv: boolean;
   readonly watchId: Int64;
   readonly fragment: boolean;

@@ -11,7 +11,14 @@ import { decodeKey } from './entries.ts';
 import { EtcdError, errorFromFailure, errorFromThrown, etcdErrorOf } from './errors.ts';
 import type { Writable } from './key-ops.ts';
 import { sendLargeRevision } from './large-revisions.ts';
-import type { Int64, ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse } from './schema.ts';
+import {
+  FILTER,
+  type Int64,
+  type ResponseHeader,
+  type WatchCreateRequest,
+  type WatchRequest,
+  type WatchResponse,
+} from './schema.ts';
 import { createEventFilter, type EventFilter, splitIntoFragments, toEtcdEvents } from './watch-events.ts';
 
 /** The watch id of a response that concerns no watch, or all watches of the stream. */
@@ -82,6 +89,10 @@ class WatchStream extends Receiver {
   }
 
   #receive(request: WatchRequest): Promise<void> {
+    // The list may have millions of items, and is kept for as long as the watch.
+    const { createRequest } = request;
+    if (createRequest !== null)
+      createRequest.filters = Object.values(FILTER).filter(type => createRequest.filters.includes(type));
     this.#requestChain = this.#requestChain
       .then(() => this.#handleRequest(request))
       .catch(error => this.#end(errorFromThrown(error)));

@@ -76,6 +76,7 @@ export class GrpcAdmission implements ConnectionHandler {
               if (this.#receivingSince.has(call)) receive(metadata);
             };
             const caller = connection.authenticate(metadata.get('authorization')[0]?.toString());
+            clear(metadata);
             if (!(caller instanceof Promise)) proceed(caller);
             else caller.then(proceed, error => proceed(failure('INTERNAL', `internal error: ${error}`)));
           },
@@ -129,5 +130,10 @@ export class GrpcAdmission implements ConnectionHandler {
 /** Ends a call without reading its request. */
 export function rejectCall(call: TransportCall, reason: Failure, clock: Clock): ServerInterceptingCall {
   clock.soon(() => call.sendStatus(serviceErrorOf(reason)));
-  return new ServerInterceptingCall(call, { start: () => {} });
+  return new ServerInterceptingCall(call, { start: next => next({ onReceiveMetadata: clear }) });
+}
+
+/** grpc-js keeps the metadata for as long as its call. A binary header of 30 kB may have 10,000 values, each a buffer. */
+function clear(metadata: Metadata): void {
+  for (const name of Object.keys(metadata.toJSON())) metadata.remove(name);
 }
