@@ -62,8 +62,9 @@ export class CallFlow extends Backlog {
   }
 
   /** Called if `mayDecode` is false. Calls `decode` in its turn, unless the call closes first. */
-  waitToDecode(decode: () => void): void {
-    if (!this.#isClosed) this.#stopWaiting = this.#connection.control.parts.wait(decode, this.#connection);
+  waitToDecode(decode: () => void, isRenewal = false): void {
+    if (this.#isClosed) return;
+    this.#stopWaiting = this.#connection.control.parts.wait(decode, isRenewal ? 'renewal' : this.#connection);
   }
 
   /** Charges the parts of the decoded request, until `releaseRequest`. */

@@ -1,7 +1,7 @@
 /*
- * Backpressure for requests with many operations and conditions. Decoded, these parts take up to 60 times their bytes,
- * and a follower holds them again once they come back as an entry. So while the pending requests have many parts,
- * further ones stay encoded.
+ * Backpressure for requests with many operations, conditions or lease ids. Decoded, these parts take up to 60 times
+ * their bytes, and a follower holds them again once they come back as an entry. So while the pending requests have many
+ * parts, further ones stay encoded.
  */
 import { makeRoom } from '../document/heap-room.ts';
 import type { Clock } from '../ports/clock.ts';
@@ -11,18 +11,24 @@ import { Account, type Ledger } from './ledger.ts';
 
 /** What a pending operation or condition takes, on this node and once it is forwarded. */
 export const PART_BYTES = 128;
-/** The fraction of the limit that one multiplexed connection may hold. */
+/** The lease ids of a renewal are smaller, so this many count as one part. */
+const LEASES_PER_PART = 4;
+/** The fraction of the limit that the running requests of one multiplexed connection may hold. */
 const CONNECTION_RATIO = 1 / 8;
 /** As stalled requests fill the heap, connections that hold parts stop first. They leave this much room for others. */
 const OTHERS_ROOM_RATIO = 1 / 3;
 /** A connection that holds no more than this may decode a small request whatever the others hold. */
 const MAX_LIGHT_BYTES = 32 * PART_BYTES;
 
-/** The number of operations and conditions of a request. */
 export function countParts(request: Request): number {
+  if (request.op === 'renew') return partsOfLeases(request.leases ?? []);
   let parts = countConditions(request);
   if (request.op === 'txn') for (const op of operationsOf(request)) parts += 1 + countConditions(op);
   return parts;
+}
+
+export function partsOfLeases(ids: readonly unknown[]): number {
+  return Math.floor(ids.length / LEASES_PER_PART);
 }
 
 function countConditions(op: Request | KeyOp): number {
@@ -31,8 +37,13 @@ function countConditions(op: Request | KeyOp): number {
 
 /** A connection. */
 interface Holder {
+  /** The parts of its running requests, and the total with the stalled ones. */
+  readonly parts: { readonly bytes: number };
   readonly partBytes: number;
 }
+
+/** A multiplexed connection is capped. A renewal is not, and overtakes the other requests, because expiry does too. */
+type Waiter = Holder | 'renewal' | undefined;
 
 export function isLight({ partBytes }: Holder): boolean {
   return partBytes <= MAX_LIGHT_BYTES;
@@ -61,8 +72,8 @@ export class DecodedParts {
   readonly #maxBytes: number;
   readonly #log: Account;
   readonly #clock: Clock;
-  /** Longest waiting first, each with its connection if that is capped. */
-  readonly #waiting = new Map<() => void, Holder | undefined>();
+  /** Longest waiting first. */
+  readonly #waiting = new Map<() => void, Waiter>();
   #isScheduled = false;
 
   constructor({ requests, log }: Ledger['accounts'], clock: Clock) {
@@ -76,10 +87,7 @@ export class DecodedParts {
     return this.#waiting.size > 0 && this.#areTooManyStalled(OTHERS_ROOM_RATIO);
   }
 
-  /**
-   * Whether a request may be decoded at once. A multiplexed connection passes itself and is capped, since any number of
-   * its requests may be stalled.
-   */
+  /** Whether a request may be decoded at once. A multiplexed connection passes itself. */
   isAvailable(holder?: Holder): boolean {
     return !this.#isScheduled && !this.#isAtLimit && this.#mayHoldMore(holder);
   }
@@ -100,14 +108,15 @@ export class DecodedParts {
     return this.stalled.bytes >= this.#maxBytes && !makeRoom(roomRatio * this.#maxBytes);
   }
 
-  #mayHoldMore(holder: Holder | undefined): boolean {
-    if (holder === undefined || holder.partBytes === 0) return true;
-    return holder.partBytes < CONNECTION_RATIO * this.#maxBytes && !this.#areTooManyStalled(1);
+  #mayHoldMore(waiter: Waiter): boolean {
+    if (typeof waiter !== 'object' || waiter.partBytes === 0) return true;
+    return waiter.parts.bytes < CONNECTION_RATIO * this.#maxBytes && !this.#areTooManyStalled(1);
   }
 
   /** Calls `decode` in its turn, which must charge its parts before it returns. Returns a function that stops waiting. */
-  wait(decode: () => void, holder?: Holder): () => void {
-    this.#waiting.set(decode, holder);
+  wait(decode: () => void, waiter?: Waiter): () => void {
+    this.#waiting.set(decode, waiter);
+    if (waiter === 'renewal') this.#schedule();
     return () => this.#waiting.delete(decode);
   }
 
@@ -119,8 +128,11 @@ export class DecodedParts {
 
   readonly #startWaiting = (): void => {
     this.#isScheduled = false;
-    for (const [decode, holder] of [...this.#waiting]) {
-      if (!this.#mayHoldMore(holder)) continue;
+    const inTurn = [...this.#waiting].sort(
+      ([, a], [, b]) => Number(b === 'renewal') - Number(a === 'renewal'),
+    );
+    for (const [decode, waiter] of inTurn) {
+      if (!this.#mayHoldMore(waiter)) continue;
       if (this.#isAtLimit) return;
       if (this.#waiting.delete(decode)) decode();
     }

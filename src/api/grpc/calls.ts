@@ -6,6 +6,7 @@ import {
   type sendUnaryData,
 } from '@grpc/grpc-js';
 import type { CallFlow } from '../../memory/call-flow.ts';
+import { partsOfLeases } from '../../memory/decoded-parts.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import { TOO_MANY_REQUESTS } from '../../net/client-limits.ts';
 import type { Frontend } from '../../net/frontend.ts';
@@ -43,12 +44,12 @@ import { ensureRoomToDecode } from '../request-memory.ts';
 /** The room for each part of a request. It is copied twice while it is decoded, and again when it is logged. */
 const DECODED_MESSAGE_BYTES = 130;
 const DECODED_SCALAR_BYTES = 16;
+/** A renewal of up to this size has too few lease ids to wait before it is decoded. */
+const MAX_SHORT_RENEWAL_BYTES = 128;
 const NO_BYTES = Buffer.alloc(0);
 
 /** A decoded request, with the fields of the line protocol, or the reason why it is invalid. */
-type DecodedRequest =
-  | { readonly fields: Fields; readonly messageCount: number }
-  | { readonly failure: Failure };
+type DecodedRequest = { readonly fields: Fields; readonly partCount: number } | { readonly failure: Failure };
 
 /** A request as it was received. Its bytes are dropped once they are decoded. */
 export class IncomingRequest {
@@ -82,7 +83,8 @@ function decodeRequest(method: Method, bytes: Buffer): DecodedRequest {
     ensureRoomToDecode(DECODED_MESSAGE_BYTES * messages + DECODED_SCALAR_BYTES * scalars);
     const fields = fromMessage(request, definition.requestDeserialize(bytes) as Message);
     if (size > LIMITS.line && fields.large !== true) return tooLong(LIMITS.line);
-    return { fields: { op, ...fields, ...impliedFields }, messageCount: messages };
+    const leaseParts = Array.isArray(fields.leases) ? partsOfLeases(fields.leases) : 0;
+    return { fields: { op, ...fields, ...impliedFields }, partCount: messages + leaseParts };
   } catch (error) {
     if (error instanceof RaftlineError) return { failure: error.failure };
     return { failure: failure('BAD_REQUEST', `the request is not a valid ${request.name}`) };
@@ -158,12 +160,13 @@ export function serveUnary(
     onSent?.();
   };
   const start = (incoming: DecodedRequest): void => {
-    if ('fields' in incoming) flow.addParts(incoming.messageCount);
+    if ('fields' in incoming) flow.addParts(incoming.partCount);
     serve(method, admitted, call, incoming, onOutcome, msUntilDeadline(call.getDeadline(), server.clock));
   };
+  const isLongRenewal = method.op === 'renew' && call.request.size > MAX_SHORT_RENEWAL_BYTES;
   if (!flow.reserveRequest(call.request.size)) start({ failure: TOO_MANY_REQUESTS });
-  else if (method.request.byJsonName.has('if') && !flow.mayDecode())
-    flow.waitToDecode(() => start(call.request.decode(method)));
+  else if ((isLongRenewal || method.request.byJsonName.has('if')) && !flow.mayDecode())
+    flow.waitToDecode(() => start(call.request.decode(method)), isLongRenewal);
   else start(call.request.decode(method));
 }
 

@@ -43,6 +43,8 @@ import { helpText } from './status.ts';
 const MIN_MEASURED_LINE_LENGTH = 512;
 /** Operations and conditions are objects in a list. In a value, the quote would be escaped. */
 const LIST_OF_OBJECTS = /\[\s*\{\s*"/;
+/** A list of more than 16 short items, such as the lease ids of a renewal. */
+const LONG_LIST = /[^\\]"\s*:\s*\[(?:[^,\]]{1,40},){16}/;
 /** Parsed, such a line takes about as much memory as its connection. */
 const MAX_SMALL_LINE_LENGTH = 2_048;
 /** Before a forced disconnect, requests are rejected for this long, so that the client can close first. */
@@ -168,7 +170,8 @@ export class Connection extends Receiver implements ConnectionHandler {
 
   /** A connection with only a few small transactions never waits, since the renewals behind them would wait too. */
   #mustWaitToParse(line: string): boolean {
-    if (this.#flow.control.parts.isAvailable() || !LIST_OF_OBJECTS.test(line)) return false;
+    if (this.#flow.control.parts.isAvailable()) return false;
+    if (!LIST_OF_OBJECTS.test(line) && !LONG_LIST.test(line)) return false;
     return line.length > MAX_SMALL_LINE_LENGTH || !isLight(this.#flow);
   }
 
@@ -191,7 +194,8 @@ export class Connection extends Receiver implements ConnectionHandler {
       this.#parse(line, bytes);
       this.#updateFlowControl();
     };
-    this.#waitingLine = { parse, stopWaiting: this.#flow.control.parts.wait(parse) };
+    const waiter = LIST_OF_OBJECTS.test(line) ? undefined : 'renewal';
+    this.#waitingLine = { parse, stopWaiting: this.#flow.control.parts.wait(parse, waiter) };
   }
 
   /** Handles a line that is not JSON. Returns false if it has to be parsed as a request. */
@@ -251,7 +255,8 @@ export class Connection extends Receiver implements ConnectionHandler {
     else if (!this.#flow.requests.reserve(bytes))
       this.#replyImmediately(request.id, failed(TOO_MANY_REQUESTS));
     else {
-      this.#flow.parts.add(PART_BYTES * countParts(request));
+      const partBytes = PART_BYTES * countParts(request);
+      if (partBytes > 0) this.#flow.parts.add(partBytes);
       const replyBytes = connection.isAnonymous ? 0 : this.#server.service.estimateReply(request);
       if (replyBytes < LARGE_REPLY_BYTES) this.#start(request, bytes, this.#readAt);
       else this.#startWhenReserved(request, bytes, replyBytes);
@@ -302,7 +307,8 @@ export class Connection extends Receiver implements ConnectionHandler {
     }
     if (pending.request.op === 'auth') this.#barriers -= 1;
     this.#flow.requests.release(pending.bytes);
-    this.#flow.parts.release(PART_BYTES * countParts(pending.request));
+    const partBytes = PART_BYTES * countParts(pending.request);
+    if (partBytes > 0) this.#flow.parts.release(partBytes);
     if (pending.request.id === undefined) this.pipeline.advance();
     else {
       this.#pendingWithId.delete(pending);

@@ -84,7 +84,13 @@ describe(
       const LIMIT_PARTS = MIB / 2 / PART_BYTES;
 
       /** Opens a call whose request has this many parts. */
-      function send(host: TestHost, parts: number, connection = host.connect(), bytes = 1_000) {
+      function send(
+        host: TestHost,
+        parts: number,
+        connection = host.connect(),
+        bytes = 1_000,
+        isRenewal = false,
+      ) {
         const call = Object.assign(new CallFlow(connection.flow, 0), { isDecoded: false });
         call.reserveRequest(bytes);
         const decode = () => {
@@ -92,7 +98,7 @@ describe(
           call.addParts(parts);
         };
         if (call.mayDecode()) decode();
-        else call.waitToDecode(decode);
+        else call.waitToDecode(decode, isRenewal);
         return call;
       }
       const decodedOf = (calls: readonly { isDecoded: boolean }[]) => calls.map(({ isDecoded }) => isDecoded);
@@ -120,6 +126,17 @@ describe(
         calls[0]?.close();
         await advance(1);
         expect(decodedOf(calls)).to.eql([true, true, true]);
+      });
+
+      it('a renewal overtakes the requests that wait, whatever its own connection holds', async () => {
+        const host = new TestHost({ requests: MIB });
+        const heavy = host.connect();
+        send(host, LIMIT_PARTS / 2, heavy);
+        const [running, waiting] = [send(host, LIMIT_PARTS / 2), send(host, 1)];
+        const renewal = send(host, LIMIT_PARTS / 2, heavy, 1_000, true);
+        running.close();
+        await advance(1);
+        expect(decodedOf([waiting, renewal])).to.eql([false, true]);
       });
 
       it('a small request waits only if its own connection has many parts', () => {
@@ -151,9 +168,9 @@ describe(
       it('the requests of a slow reader hold up nobody while the heap has room', () => {
         const host = new TestHost({ requests: MIB });
         const reader = connectSlowReader(host);
-        const call = send(host, 1);
+        const calls = [send(host, 1), send(host, 1, reader)];
         host.flowControl.sweep(60_000);
-        expect([...closedOf(reader), call.isDecoded]).to.eql([false, true]);
+        expect([...closedOf(reader), ...decodedOf(calls)]).to.eql([false, true, true]);
       });
 
       it('as the heap fills, connections that hold parts wait before the others', () => {

@@ -8,7 +8,7 @@ import { methodOf as etcdMethodOf } from '../api/etcd/etcd-client.ts';
 const TIMEOUT_MS = 120_000;
 
 /** Each test sends more parts than the node may hold decoded, in fewer bytes than it may receive. */
-long.describe('concurrent transactions with very many parts', function () {
+long.describe('concurrent requests with very many parts', function () {
   this.timeout(2 * TIMEOUT_MS);
   let node: SmallHeapNode;
 
@@ -84,5 +84,42 @@ long.describe('concurrent transactions with very many parts', function () {
     };
     for (const reply of await Promise.all(Array.from({ length: 8 }, call)))
       expect(reply).to.include({ succeeded: true });
+  });
+
+  it('open watches on the etcd port that repeat a filter a million times', async () => {
+    const { path, requestSerialize, responseDeserialize } = etcdMethodOf('Watch');
+    const createRequest = { key: Buffer.from('k'), filters: Array(1_000_000).fill(0) };
+    const message = framed(requestSerialize({ createRequest }));
+    const session = node.http2('etcd');
+    for (let count = 0; count < 40; count += 1) {
+      const call = openCall(session, path);
+      call.write(message);
+      const [reply] = await once(call, 'data');
+      expect(responseDeserialize(reply.subarray(5))).to.include({ created: true, canceled: false });
+    }
+  });
+
+  it('open gRPC watches whose metadata has 10,000 values', async () => {
+    const { path, requestSerialize } = methodOf('Watch').definition;
+    const metadata = { 'ids-bin': Array(10_000).fill('AQ').join(',') };
+    const message = framed(requestSerialize({ key: 'k' }));
+    for (let count = 0; count < 350; count += 1)
+      await once(openCall(node.http2('grpc'), path, metadata).end(message), 'data');
+    expect(await node.metric('raftline_watches')).to.be.at.least(350);
+  });
+
+  // This test leaves the store full, so it is the last.
+  it('renew 1,000 leases each on a full node', async () => {
+    const client = await node.lines();
+    const { lease } = await client.request({ op: 'grant', ttl: 600 });
+    const value = 'x'.repeat(1_000_000);
+    for (let count = 0; (await client.request({ op: 'set', key: `/${count}`, value })).ok; ) count += 1;
+    const renewal = { op: 'renew', timeout: TIMEOUT_MS, leases: Array(1_000).fill(lease) };
+    const countFailures = async () => {
+      const renewer = await node.lines();
+      renewer.send(...Array.from({ length: 600 }, (_, id) => ({ id, ...renewal })));
+      return (await renewer.readReplies(600, TIMEOUT_MS)).filter(({ ok }) => !ok).length;
+    };
+    expect(await Promise.all(Array.from({ length: 20 }, countFailures))).to.eql(Array(20).fill(0));
   });
 });
