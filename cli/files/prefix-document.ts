@@ -81,14 +81,16 @@ export async function documentOf(
       shown.push({ key: `/${path}`, value: isMasked ? KEPT_VALUE : value });
     }
   }
-  const { parseStoredJson, printDocument } = await import('./formats/printer.ts');
-  const reading = read([layerOf('/', shown, view.shape)], READERS.export, parseStoredJson);
+  const { fileTreeOf, parseStoredJson, printTree } = await import('./formats/printer.ts');
+  // A reading caches the outlines, so each one is dropped before the next step.
+  const readShown = () => read([layerOf('/', shown, view.shape)], READERS.export, parseStoredJson);
+  const readTree = () => fileTreeOf(readShown().document(), view.format);
   return {
-    text: printDocument(reading.document(), view.format, view.escapeLine ?? escapeControls),
+    text: printTree(readTree(), view.format, view.escapeLine ?? escapeControls),
     masked,
     leased,
     unnamed,
-    hidden: [...reading.hiddenKeys().keys()].map(key => prefix + key.slice(1)),
+    hidden: [...readShown().hiddenKeys().keys()].map(key => prefix + key.slice(1)),
   };
 }
 

@@ -76,8 +76,9 @@ export class LayeredDocument {
         findings: findReplacedItems(document, properties),
       };
     }
+    const { fileTreeOf, printTree } = this.#printer;
     return {
-      content: this.#printer.printDocument(document, this.#format, escapeControls),
+      content: printTree(fileTreeOf(document, this.#format), this.#format, escapeControls),
       secrets: secretsIn(document),
       guessedNumbers: allMembers(document).flatMap(member => guessedKeyOf(member) ?? []),
       findings: [],

@@ -30,12 +30,14 @@ const FRAGILE_SPACE = /^\s| $|(?![ \n])[\s\p{Cf}]| \n|\n\n$/u;
 /** The merge key and the default value of YAML 1.1. Without quotes, PyYAML refuses the whole file. */
 const YAML_1_1_INDICATOR = /^(?:<<|=)$/;
 
-export function printDocument(document: Member, format: 'yaml' | 'json', escapeForOutput: Escaper): string {
+/** The tree takes a fraction of the memory of its document, which a caller can drop before it prints. */
+export function fileTreeOf(document: Member, format: 'yaml' | 'json'): ConfigMap {
+  return format === 'json' ? treeOfMembers(document) : treeOfMembers(document, keepKnownTypes);
+}
+
+export function printTree(tree: ConfigMap, format: 'yaml' | 'json', escapeForOutput: Escaper): string {
   const escapeLine = (line: string) => escapeNoncharacters(escapeForOutput(line));
-  const text =
-    format === 'json'
-      ? `${printJson(treeOfMembers(document), '')}\n`
-      : printYaml(treeOfMembers(document, keepKnownTypes), escapeLine);
+  const text = format === 'json' ? `${printJson(tree, '')}\n` : printYaml(tree, escapeLine);
   return text.split('\n').map(escapeLine).join('\n');
 }
 
