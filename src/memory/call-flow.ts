@@ -62,9 +62,16 @@ export class CallFlow extends Backlog {
   }
 
   /** Called if `mayDecode` is false. Calls `decode` in its turn, unless the call closes first. */
-  waitToDecode(decode: () => void, isRenewal = false): void {
-    if (this.#isClosed) return;
-    this.#stopWaiting = this.#connection.control.parts.wait(decode, isRenewal ? 'renewal' : this.#connection);
+  waitToDecode(decode: () => void): void {
+    if (!this.#isClosed) this.#stopWaiting = this.#connection.control.parts.wait(decode, this.#connection);
+  }
+
+  /** Calls `decode` once the pending renewals leave room, possibly at once. The call's parts then count among theirs. */
+  decodeRenewal(decode: () => void): void {
+    const { renewalParts, control } = this.#connection;
+    this.#parts = renewalParts;
+    if (control.renewalParts.isAvailable()) decode();
+    else if (!this.#isClosed) this.#stopWaiting = control.renewalParts.wait(decode);
   }
 
   /** Charges the parts of the decoded request, until `releaseRequest`. */

@@ -75,6 +75,7 @@ export class ConnectionFlow extends Backlog {
   /** Its shares of `DecodedParts`, whether or not it has logged in. */
   readonly parts: Share;
   readonly stalledParts: Share;
+  readonly renewalParts: Share;
   readonly #replies: Share;
   readonly #buffers: Share;
   readonly #owner: FlowOwner;
@@ -95,6 +96,8 @@ export class ConnectionFlow extends Backlog {
     this.parts.moveTo(control.parts.running);
     this.stalledParts = new Share(control);
     this.stalledParts.moveTo(control.parts.stalled);
+    this.renewalParts = new Share(control);
+    this.renewalParts.moveTo(control.renewalParts.running);
     this.#replies = new Share(control);
     this.#buffers = new Share(control);
     this.#moveShares(undefined);
@@ -198,6 +201,7 @@ export class ConnectionFlow extends Backlog {
     this.#moveShares(NO_ACCOUNT);
     this.parts.moveTo(NO_ACCOUNT);
     this.stalledParts.moveTo(NO_ACCOUNT);
+    this.renewalParts.moveTo(NO_ACCOUNT);
     this.#reservations?.close();
     this.control.readers.delete(this);
     this.control.anonymous.delete(this);

@@ -42,9 +42,6 @@ interface Holder {
   readonly partBytes: number;
 }
 
-/** A multiplexed connection is capped. A renewal is not, and overtakes the other requests, because expiry does too. */
-type Waiter = Holder | 'renewal' | undefined;
-
 export function isLight({ partBytes }: Holder): boolean {
   return partBytes <= MAX_LIGHT_BYTES;
 }
@@ -72,8 +69,8 @@ export class DecodedParts {
   readonly #maxBytes: number;
   readonly #log: Account;
   readonly #clock: Clock;
-  /** Longest waiting first. */
-  readonly #waiting = new Map<() => void, Waiter>();
+  /** Longest waiting first, each with its connection if that is capped. */
+  readonly #waiting = new Map<() => void, Holder | undefined>();
   #isScheduled = false;
 
   constructor({ requests, log }: Ledger['accounts'], clock: Clock) {
@@ -108,15 +105,14 @@ export class DecodedParts {
     return this.stalled.bytes >= this.#maxBytes && !makeRoom(roomRatio * this.#maxBytes);
   }
 
-  #mayHoldMore(waiter: Waiter): boolean {
-    if (typeof waiter !== 'object' || waiter.partBytes === 0) return true;
-    return waiter.parts.bytes < CONNECTION_RATIO * this.#maxBytes && !this.#areTooManyStalled(1);
+  #mayHoldMore(holder: Holder | undefined): boolean {
+    if (holder === undefined || holder.partBytes === 0) return true;
+    return holder.parts.bytes < CONNECTION_RATIO * this.#maxBytes && !this.#areTooManyStalled(1);
   }
 
   /** Calls `decode` in its turn, which must charge its parts before it returns. Returns a function that stops waiting. */
-  wait(decode: () => void, waiter?: Waiter): () => void {
-    this.#waiting.set(decode, waiter);
-    if (waiter === 'renewal') this.#schedule();
+  wait(decode: () => void, holder?: Holder): () => void {
+    this.#waiting.set(decode, holder);
     return () => this.#waiting.delete(decode);
   }
 
@@ -128,11 +124,8 @@ export class DecodedParts {
 
   readonly #startWaiting = (): void => {
     this.#isScheduled = false;
-    const inTurn = [...this.#waiting].sort(
-      ([, a], [, b]) => Number(b === 'renewal') - Number(a === 'renewal'),
-    );
-    for (const [decode, waiter] of inTurn) {
-      if (!this.#mayHoldMore(waiter)) continue;
+    for (const [decode, holder] of [...this.#waiting]) {
+      if (!this.#mayHoldMore(holder)) continue;
       if (this.#isAtLimit) return;
       if (this.#waiting.delete(decode)) decode();
     }

@@ -35,6 +35,8 @@ export class FlowControl {
   readonly clock: Clock;
   readonly reservations: ReplyReservations;
   readonly parts: DecodedParts;
+  /** Renewals have a limit of their own, since they must not wait for transactions. */
+  readonly renewalParts: DecodedParts;
   /** The node's running time. Only `sweep` advances it, so a pause of this process is not blamed on clients. */
   elapsedMs = 0;
   /** The connections with unread output. The one that has made no progress for the longest time comes first. */
@@ -47,6 +49,7 @@ export class FlowControl {
     this.clock = clock;
     this.reservations = new ReplyReservations(accounts.replies.maxBytes, clock);
     this.parts = new DecodedParts(accounts, clock);
+    this.renewalParts = new DecodedParts(accounts, clock);
   }
 
   sweep(intervalMs: number): void {

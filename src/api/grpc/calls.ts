@@ -163,11 +163,11 @@ export function serveUnary(
     if ('fields' in incoming) flow.addParts(incoming.partCount);
     serve(method, admitted, call, incoming, onOutcome, msUntilDeadline(call.getDeadline(), server.clock));
   };
-  const isLongRenewal = method.op === 'renew' && call.request.size > MAX_SHORT_RENEWAL_BYTES;
+  const decode = (): void => start(call.request.decode(method));
   if (!flow.reserveRequest(call.request.size)) start({ failure: TOO_MANY_REQUESTS });
-  else if ((isLongRenewal || method.request.byJsonName.has('if')) && !flow.mayDecode())
-    flow.waitToDecode(() => start(call.request.decode(method)), isLongRenewal);
-  else start(call.request.decode(method));
+  else if (method.op === 'renew' && call.request.size > MAX_SHORT_RENEWAL_BYTES) flow.decodeRenewal(decode);
+  else if (method.request.byJsonName.has('if') && !flow.mayDecode()) flow.waitToDecode(decode);
+  else decode();
 }
 
 function encodeReply(server: Frontend, method: Method, { ok, ...reply }: Outcome): Buffer | Failure {

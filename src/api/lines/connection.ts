@@ -1,5 +1,5 @@
-import type { ConnectionFlow } from '../../memory/connection-flow.ts';
-import { countParts, isLight, PART_BYTES } from '../../memory/decoded-parts.ts';
+import type { ConnectionFlow, Share } from '../../memory/connection-flow.ts';
+import { countParts, type DecodedParts, isLight, PART_BYTES } from '../../memory/decoded-parts.ts';
 import type { DisconnectCause } from '../../memory/flow-control.ts';
 import { LARGE_REPLY_BYTES, type Release } from '../../memory/reply-reservations.ts';
 import { stringBytes } from '../../memory/sizes.ts';
@@ -162,17 +162,26 @@ export class Connection extends Receiver implements ConnectionHandler {
     if (!startsLikeObject(line) && this.#handleText(line)) return;
     if (this.#phase.is === 'greeting' && this.#handleHandshake(line, this.#phase.peer)) return;
     const bytes = line.length < MIN_MEASURED_LINE_LENGTH ? line.length : stringBytes(line);
+    const queue = this.#queueFor(line);
     // A line whose bytes do not fit is parsed only to be rejected.
-    if (this.#mustWaitToParse(line) && this.#flow.requests.reserve(bytes)) this.#parseLater(line, bytes);
+    if (queue !== undefined && this.#flow.requests.reserve(bytes)) this.#parseLater(line, bytes, queue);
     else this.#parse(line, bytes);
     this.#updateFlowControl();
   }
 
-  /** A connection with only a few small transactions never waits, since the renewals behind them would wait too. */
-  #mustWaitToParse(line: string): boolean {
-    if (this.#flow.control.parts.isAvailable()) return false;
-    if (!LIST_OF_OBJECTS.test(line) && !LONG_LIST.test(line)) return false;
-    return line.length > MAX_SMALL_LINE_LENGTH || !isLight(this.#flow);
+  /** Where a line must wait before it is parsed, if anywhere. */
+  #queueFor(line: string): DecodedParts | undefined {
+    const { parts, renewalParts } = this.#flow.control;
+    if (!parts.isAvailable() && LIST_OF_OBJECTS.test(line)) {
+      // A connection with only a few small transactions never waits, since the renewals behind them would wait too.
+      if (line.length > MAX_SMALL_LINE_LENGTH || !isLight(this.#flow)) return parts;
+    }
+    if (renewalParts.isAvailable() || LIST_OF_OBJECTS.test(line)) return undefined;
+    return LONG_LIST.test(line) ? renewalParts : undefined;
+  }
+
+  #partsShareOf({ op }: Request): Share {
+    return op === 'renew' ? this.#flow.renewalParts : this.#flow.parts;
   }
 
   #parse(line: string, bytes: number): void {
@@ -184,7 +193,7 @@ export class Connection extends Receiver implements ConnectionHandler {
   }
 
   /** The request's timeout starts only once it is parsed, like the timeouts of the unread lines behind it. */
-  #parseLater(line: string, bytes: number): void {
+  #parseLater(line: string, bytes: number, queue: DecodedParts): void {
     this.#barriers += 1;
     const parse = (): void => {
       this.#waitingLine = undefined;
@@ -194,8 +203,7 @@ export class Connection extends Receiver implements ConnectionHandler {
       this.#parse(line, bytes);
       this.#updateFlowControl();
     };
-    const waiter = LIST_OF_OBJECTS.test(line) ? undefined : 'renewal';
-    this.#waitingLine = { parse, stopWaiting: this.#flow.control.parts.wait(parse, waiter) };
+    this.#waitingLine = { parse, stopWaiting: queue.wait(parse) };
   }
 
   /** Handles a line that is not JSON. Returns false if it has to be parsed as a request. */
@@ -256,7 +264,7 @@ export class Connection extends Receiver implements ConnectionHandler {
       this.#replyImmediately(request.id, failed(TOO_MANY_REQUESTS));
     else {
       const partBytes = PART_BYTES * countParts(request);
-      if (partBytes > 0) this.#flow.parts.add(partBytes);
+      if (partBytes > 0) this.#partsShareOf(request).add(partBytes);
       const replyBytes = connection.isAnonymous ? 0 : this.#server.service.estimateReply(request);
       if (replyBytes < LARGE_REPLY_BYTES) this.#start(request, bytes, this.#readAt);
       else this.#startWhenReserved(request, bytes, replyBytes);
@@ -308,7 +316,7 @@ export class Connection extends Receiver implements ConnectionHandler {
     if (pending.request.op === 'auth') this.#barriers -= 1;
     this.#flow.requests.release(pending.bytes);
     const partBytes = PART_BYTES * countParts(pending.request);
-    if (partBytes > 0) this.#flow.parts.release(partBytes);
+    if (partBytes > 0) this.#partsShareOf(pending.request).release(partBytes);
     if (pending.request.id === undefined) this.pipeline.advance();
     else {
       this.#pendingWithId.delete(pending);

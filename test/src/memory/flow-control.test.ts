@@ -97,8 +97,9 @@ describe(
           call.isDecoded = true;
           call.addParts(parts);
         };
-        if (call.mayDecode()) decode();
-        else call.waitToDecode(decode, isRenewal);
+        if (isRenewal) call.decodeRenewal(decode);
+        else if (call.mayDecode()) decode();
+        else call.waitToDecode(decode);
         return call;
       }
       const decodedOf = (calls: readonly { isDecoded: boolean }[]) => calls.map(({ isDecoded }) => isDecoded);
@@ -128,15 +129,17 @@ describe(
         expect(decodedOf(calls)).to.eql([true, true, true]);
       });
 
-      it('a renewal overtakes the requests that wait, whatever its own connection holds', async () => {
+      it('a renewal waits only for other renewals, and a transaction never for them', async () => {
         const host = new TestHost({ requests: MIB });
         const heavy = host.connect();
-        send(host, LIMIT_PARTS / 2, heavy);
-        const [running, waiting] = [send(host, LIMIT_PARTS / 2), send(host, 1)];
-        const renewal = send(host, LIMIT_PARTS / 2, heavy, 1_000, true);
-        running.close();
+        const transaction = send(host, LIMIT_PARTS, heavy);
+        const renewals = [LIMIT_PARTS, LIMIT_PARTS].map(parts => send(host, parts, heavy, 1_000, true));
+        expect(decodedOf(renewals)).to.eql([true, false]);
+        renewals[0]?.close();
         await advance(1);
-        expect(decodedOf([waiting, renewal])).to.eql([false, true]);
+        expect(decodedOf(renewals)).to.eql([true, true]);
+        transaction.close();
+        expect(send(host, 1, heavy).isDecoded).to.equal(true);
       });
 
       it('a small request waits only if its own connection has many parts', () => {
