@@ -109,6 +109,7 @@ export function createElectionService(node: EtcdNode): ElectionService {
     /** Streams the current leader and every later one, until the client ends the call. */
     Observe: call => {
       call.onMessage(({ name }) => {
+        call.onMessage(() => {}); // the method takes a single request
         observe(name, call).catch(error => call.end(errorFromThrown(error)));
       });
     },

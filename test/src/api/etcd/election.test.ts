@@ -78,6 +78,19 @@ describe(
       await elections.call('Resign', { leader });
     });
 
+    it('an observer that repeats its request observes only once', async () => {
+      const leader = await (await campaign('once', 'one')).won;
+      const observed: string[] = [];
+      const observer = elections.stream('Observe');
+      observer.on('data', ({ kv }) => observed.push(String(kv.value)));
+      for (const _ of [1, 2, 3]) observer.write({ name: 'once' });
+      await eventually('the observer sees the leader', () => observed.length > 0);
+      await elections.call('Proclaim', { leader, value: 'two' });
+      await eventually('the observer sees the new value', () => observed.includes('two'));
+      observer.cancel();
+      expect(observed).to.deep.equal(['one', 'two']);
+    });
+
     it('an observer sees each leader and each proclaimed value', async () => {
       const observed: string[] = [];
       const observer = elections.stream('Observe', { name: 'seen' });
