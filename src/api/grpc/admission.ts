@@ -8,7 +8,7 @@ import { CallFlow } from '../../memory/call-flow.ts';
 import type { ClientConnection, ConnectionHandler } from '../../net/client-connection.ts';
 import type { Frontend } from '../../net/frontend.ts';
 import type { Clock } from '../../ports/clock.ts';
-import { type Failure, failure } from '../../wire/errors.ts';
+import { type Failure, failure, RaftlineError } from '../../wire/errors.ts';
 import { PARTIAL_REQUEST_TIMEOUT_MS } from '../../wire/limits.ts';
 import { type AdmittedCall, serviceErrorOf } from './calls.ts';
 import { MAX_MESSAGE_BYTES } from './peer-stream.ts';
@@ -85,7 +85,8 @@ export class GrpcAdmission implements ConnectionHandler {
             this.#deliveredBytes += message.size ?? 0;
             if (this.#reservedBytes > 0) this.#reservePartialRequests(true);
             if (connection.isAnonymous) flow.addState(ANONYMOUS_MESSAGE_COST_BYTES);
-            receive(message);
+            if (message instanceof RaftlineError) call.sendStatus(serviceErrorOf(message.failure));
+            else receive(message);
           },
           // Also called at the end of a successful call, when the client has read the whole reply.
           onCancel: () => {

@@ -11,8 +11,6 @@ import {
   type sendUnaryData,
   type UntypedHandleCall,
 } from '@grpc/grpc-js';
-import { ReflectionService } from '@grpc/reflection';
-import { HealthImplementation } from 'grpc-health-check';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import { ALWAYS_SERVED_OPS, TOO_MANY_REQUESTS } from '../../net/client-limits.ts';
 import type { Frontend, ProtocolListener } from '../../net/frontend.ts';
@@ -25,11 +23,10 @@ import {
   MAX_GRPC_CALLS_PER_CONNECTION,
   SHUTDOWN_TIMEOUT_MS,
 } from '../../wire/limits.ts';
-import { localStatus, unreadyReason } from '../readiness.ts';
 import { admittedCalls, GrpcAdmission, rejectCall } from './admission.ts';
 import { type AdmittedCall, IncomingRequest, ServerStreamingCall, serveUnary } from './calls.ts';
 import { IncomingCall, MAX_MESSAGE_BYTES, type PeerMessages, readMessages } from './peer-stream.ts';
-import { reflectionSchema } from './reflection.ts';
+import { addReflection, HEALTH_SERVICE, HealthService } from './standard-services.ts';
 
 /** The methods that are rejected when the connection limit is exceeded, or the heap is short. */
 const CONNECTION_LIMITED_PATHS: ReadonlySet<string> = new Set(
@@ -75,7 +72,7 @@ export class GrpcServer implements ProtocolListener {
     }
     this.#health = new HealthService(server, this.#grpc);
     const services = [...CLIENT_SERVICES, ...(hasPeers ? [RAFT_SERVICE] : []), HEALTH_SERVICE];
-    new ReflectionService(reflectionSchema(), { services }).addToServer(this.#grpc);
+    addReflection(this.#grpc, services);
     this.#injector = this.#grpc.createConnectionInjector(ServerCredentials.createInsecure());
   }
 
@@ -175,41 +172,4 @@ export class GrpcServer implements ProtocolListener {
 
 function admissionOf({ metadata }: { readonly metadata: Metadata }): AdmittedCall {
   return admittedCalls.get(metadata) as AdmittedCall;
-}
-
-const HEALTH_SERVICE = 'grpc.health.v1.Health';
-
-const [KV_SERVICE, CLUSTER_SERVICE] = CLIENT_SERVICES;
-
-/**
- * The standard health service (grpc.health.v1). The server itself and `Cluster` are healthy as long as they accept
- * calls. `Kv` is healthy while this node is ready, so that a load balancer picks nodes that can serve.
- */
-class HealthService {
-  readonly #server: Frontend;
-  readonly #health = new HealthImplementation({
-    '': 'SERVING',
-    [CLUSTER_SERVICE]: 'SERVING',
-    [KV_SERVICE]: 'NOT_SERVING',
-  });
-  #isServing: boolean | undefined;
-  #isShutDown = false;
-
-  constructor(server: Frontend, grpc: Server) {
-    this.#server = server;
-    this.#health.addToServer(grpc);
-  }
-
-  check(): void {
-    if (this.#isShutDown) return;
-    const isServing = unreadyReason(localStatus(this.#server.service)) === undefined;
-    if (isServing === this.#isServing) return;
-    this.#isServing = isServing;
-    this.#health.setStatus(KV_SERVICE, isServing ? 'SERVING' : 'NOT_SERVING');
-  }
-
-  shutDown(): void {
-    this.#isShutDown = true;
-    for (const service of ['', CLUSTER_SERVICE, KV_SERVICE]) this.#health.setStatus(service, 'NOT_SERVING');
-  }
 }

@@ -132,6 +132,20 @@ describe('gRPC server reflection', () => {
     expect(nested.map(({ name }) => name)).to.deep.equal(['StatusesEntry']);
   });
 
+  it('a client that sends all its requests before it reads gets every reply in order', async () => {
+    const { path, requestSerialize, responseDeserialize } = reflection as NonNullable<typeof reflection>;
+    const stream = client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize);
+    const hosts = Array.from({ length: 50 }, (_, index) => `host-${index}`);
+    for (const host of hosts) stream.write({ host, list_services: '*' });
+    const replies = await stream.end().toArray();
+    expect(replies.map(reply => reply.valid_host)).to.deep.equal(hosts);
+  });
+
+  it('a request above 1 KiB gets an error that names the limit', async () => {
+    const reply = await reflect({ host: 'h'.repeat(1_025), list_services: '*' }).catch(String);
+    expect(reply).to.include('the request exceeds 1024 bytes');
+  });
+
   it('an unknown symbol gets an error that names it', async () => {
     const { error_response: error } = await reflect({ file_containing_symbol: 'raftline.v1.Nothing' });
     expect(error?.error_message).to.contain('raftline.v1.Nothing');

@@ -202,6 +202,22 @@ describe('the gRPC health service', () => {
     },
   );
 
+  long.it('a health watch reports an unknown service, and a very long name is rejected', async () => {
+    await cluster.start('n1', options);
+    connectClient();
+    if (Watch === undefined) throw new Error('health has no watch');
+    const { path, requestSerialize, responseDeserialize } = Watch;
+    const firstReplyFor = (service: string) =>
+      new Promise(resolve => {
+        client
+          .makeServerStreamRequest(path, requestSerialize, responseDeserialize, { service })
+          .on('data', reply => resolve(reply.status))
+          .on('error', error => resolve(error.message));
+      });
+    expect(await firstReplyFor('no.such.Service')).to.equal('SERVICE_UNKNOWN');
+    expect(await firstReplyFor('x'.repeat(1_025))).to.include('the request exceeds 1024 bytes');
+  });
+
   long.it('a health watch reports when a leader is elected and when the node stops', async () => {
     await cluster.bootstrap({ nodes: 1, ...options });
     connectClient();
