@@ -70,6 +70,11 @@ async function editKey(invocation: Invocation, client: Client): Promise<number> 
   const [key = ''] = invocation.args;
   const { entry, text: original, review } = await loadValue(client, key, identityOptionOf(invocation));
   const { value, mod, lease } = entry;
+  if (mod === 0 && key.endsWith('/'))
+    printNote(
+      invocation,
+      `edit: ${quoteIfNeeded(key)} is edited as one new key; to edit the keys with that prefix, add --format yaml`,
+    );
   const isBinary = invocation.flags.bytes === true;
   const initialBytes = Buffer.from(
     isBinary ? decodeBinaryValue(original) : lacksFinalNewline(original) ? `${original}\n` : original,

@@ -58,6 +58,15 @@ describe(
     }
     const shownText = () => readFileSync(cluster.path('shown'), 'utf8');
 
+    it('edit without --format says that a prefix is taken as one key', async () => {
+      cluster.env.VISUAL = 'true';
+      const { status, err } = await cluster.run('edit', '/app/');
+      expect(status).to.equal(0);
+      expect(err).to.include(
+        '/app/ is edited as one new key; to edit the keys with that prefix, add --format',
+      );
+    });
+
     it('edit --format commits all changes in one revision, and keeps a masked value', async () => {
       const { rev } = await admin.set('/app/lock', 'me', { ttl: 600 });
       const { out } = await edit(`sed -i.bak 's/old:/new:/; s/size: 1/size: 2/' "$1"`, '-m', 'tidy');
