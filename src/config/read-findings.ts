@@ -7,7 +7,7 @@ export type ReadFinding =
   | { readonly code: 'not-decrypted'; readonly keys: readonly string[] }
   /** The plain texts of these keys were written to a new file that all users can read. No `file` is standard output. */
   | { readonly code: 'readable-file'; readonly keys: readonly string[]; readonly file: string | undefined }
-  /** The properties lack these keys, because a later layer has only other members of their list items. */
+  /** The output lacks the properties with these names, because a later layer has only other members of their items. */
   | { readonly code: 'replaced-item'; readonly keys: readonly string[] }
   /** `env` has variables for these keys, which the document lacks because those of `hiddenBy` take their place. */
   | {
@@ -26,7 +26,7 @@ export const READ_DESCRIBERS: Describers<ReadFinding> = {
     return `other users can read the decrypted ${listKeys(keys)} in ${name}; run chmod go-rwx on it, or set umask 077 first`;
   },
   'replaced-item': ({ keys }) =>
-    `the properties lack ${listKeys(keys)}, because a later layer replaces the whole list, as in Spring; to change one member of an item, repeat all items in that layer`,
+    `the output lacks ${listKeys(keys)}, because a later layer replaces the whole list, as in Spring; to change one member, repeat all items with all their members in that layer`,
   'hidden-variable': ({ keys, hiddenBy }) =>
     `the variables include ${listKeys(keys)}, which settings and render drop because of ${listKeys(hiddenBy)}; remove or rename one of them`,
 };

@@ -45,9 +45,9 @@ export function findReplacedItems(document: Member, properties: readonly Propert
     members.add(member);
   }
   if (items.size === 0) return [];
-  const keys = [...findOverridden(listProperties(document), exactIdOf)].flatMap(({ name, source }) => {
+  const keys = [...findOverridden(listProperties(document), exactIdOf)].flatMap(({ name }) => {
     const [member = '', item = ''] = ITEM_MEMBER.exec(name) ?? [];
-    return items.has(item) && !members.has(member) ? source.key : [];
+    return items.has(item) && !members.has(member) ? member : [];
   });
   return keys.length === 0 ? [] : [{ code: 'replaced-item', keys: [...new Set(keys)] }];
 }

@@ -59,7 +59,7 @@ describe(
       const render = () => cluster.run(...RENDER, '--format', 'properties');
       const partial = await render();
       expect(partial).to.include({ status: 0, out: 'db[0].port=2\n' });
-      expect(partial.err).to.include('the properties lack "/prod/db[0]/host", because');
+      expect(partial.err).to.include('the output lacks "db[0].host", because');
       await write({ '/canary/db[0]/host': 'c' });
       expect(await render()).to.deep.equal({ status: 0, out: 'db[0].host=c\ndb[0].port=2\n', err: '' });
     });

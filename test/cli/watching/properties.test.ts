@@ -15,6 +15,8 @@ interface Case {
   /** The source files, lowest first. One that starts with `shop:` is YAML, and is imported exactly. */
   readonly layers: readonly string[];
   readonly rendered: string;
+  /** The property that a warning names as lost. */
+  readonly lost?: string;
 }
 
 const CASES: readonly Case[] = [
@@ -34,6 +36,7 @@ const CASES: readonly Case[] = [
       'shop.hosts[0]=x\nshop.users[0].name=eve',
     ],
     rendered: 'shop.hosts[0]=x\nshop.users[0].name=eve',
+    lost: 'shop.users[0].roles',
   },
   {
     rule: 'items and a text with commas replace each other',
@@ -85,7 +88,7 @@ describe(
   simulated(() => {
     const cluster = TestCluster.forEachTest({ nodes: 1 });
 
-    async function render({ layers }: Case, name: string): Promise<{ files: string[]; out: string }> {
+    async function render({ layers, lost }: Case, name: string): Promise<{ files: string[]; out: string }> {
       const files: string[] = [];
       const prefixes = layers.map((_, index) => `/${name}/${index}/`);
       for (const [index, text] of layers.entries()) {
@@ -96,7 +99,8 @@ describe(
         files.push(file);
       }
       const { status, out, err } = await cluster.run('render', ...prefixes, '--format', 'properties');
-      expect({ status, err }).to.deep.equal({ status: 0, err: '' });
+      const warning = lost === undefined ? '' : `raftline: render: warning: the output lacks "${lost}"`;
+      expect({ status, warning: err.split(',')[0] }).to.deep.equal({ status: 0, warning });
       return { files, out };
     }
 
