@@ -16,7 +16,7 @@ import { leaderTimeoutOf } from './cluster/leadership.ts';
 import { type ComponentOptions, type Components, createComponents } from './components.ts';
 import type { LevelHoldStore, ReplicaContext } from './context.ts';
 import { Idleness } from './idleness.ts';
-import { hasMemoryForEntries } from './memory/full-memory.ts';
+import { hasMemoryForEntries, mustApplyFirst } from './memory/full-memory.ts';
 import { isHeartbeat, Messenger } from './messenger.ts';
 import { ReplicaReport } from './report.ts';
 import type { RequestRouter } from './request-router.ts';
@@ -158,6 +158,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
   #hasMemoryFor(message: Message): boolean {
     if (message.type !== 'append' || message.entries.length === 0) return true;
     if (this.#components.loader.isLoading) return false;
+    if (mustApplyFirst(this.#state, this.#context.ledger.accounts.log)) return false;
     return hasMemoryForEntries(message.entries, this.#context.memory, this.store);
   }
 

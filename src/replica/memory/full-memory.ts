@@ -1,5 +1,7 @@
 /** Decides which writes fit in memory. A committed entry must be applied, so its worst-case cost is checked first. */
+import { makeRoom } from '../../document/heap-room.ts';
 import { type Headroom, type MemoryUsage, SMALL_METADATA_BYTES } from '../../memory/headroom.ts';
+import type { Account } from '../../memory/ledger.ts';
 import type { Entry } from '../../raft/log.ts';
 import type { State } from '../../raft/state.ts';
 import type { Store } from '../../state/store.ts';
@@ -156,6 +158,14 @@ export function hasMemoryForEntries(entries: readonly Entry[], memory: Headroom,
     if (write === undefined) return false;
     return addsData(write) || (memory.isOverloaded && metadataBytesOf(write, store) > SMALL_METADATA_BYTES);
   });
+}
+
+/**
+ * Whether a follower must apply what it has before it takes more entries. Nothing else slows the leader to the pace of a
+ * busy follower. Only committed entries count, since applying them needs no further message.
+ */
+export function mustApplyFirst({ lastApplied, commitIndex }: State, { bytes, maxBytes }: Account): boolean {
+  return lastApplied < commitIndex && bytes > maxBytes / 2 && !makeRoom(maxBytes / 2);
 }
 
 function lacksMemory(subject: string, bytes: number, hint: string): Failure {

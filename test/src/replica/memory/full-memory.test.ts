@@ -1,10 +1,14 @@
 import { expect } from 'chai';
+import { setRoomMaker } from '../../../../src/document/heap-room.ts';
+import { Account } from '../../../../src/memory/ledger.ts';
 import type { Entry } from '../../../../src/raft/log.ts';
+import type { State } from '../../../../src/raft/state.ts';
 import {
   checkMemory,
   describeMemoryUse,
   hasMemoryForEntries,
   isMemoryFull,
+  mustApplyFirst,
 } from '../../../../src/replica/memory/full-memory.ts';
 import { StoreMemory } from '../../../../src/replica/memory/store-memory.ts';
 import type { WriteRequest } from '../../../../src/wire/ops.ts';
@@ -216,6 +220,25 @@ describe('metadata in a full memory', () => {
     const node = fullNodeWith(0, 0.1);
     node.ledger.accounts.sessions.set(node.heap.capacityBytes / 7);
     expect(acceptedOf(node, [...LARGE, ...SMALL])).to.eql(SMALL);
+  });
+
+  it('a follower that is short of heap takes no entries while it has many committed ones to apply', () => {
+    const dropsAt = ({ commitIndex = 9, logBytes = 600, hasRoom = false }) => {
+      const log = new Account(1_000);
+      log.set(logBytes);
+      setRoomMaker(() => hasRoom);
+      try {
+        return mustApplyFirst({ lastApplied: 1, commitIndex } as State, log);
+      } finally {
+        setRoomMaker(() => true);
+      }
+    };
+    expect({
+      behind: dropsAt({}),
+      withRoom: dropsAt({ hasRoom: true }),
+      withShortLog: dropsAt({ logBytes: 400 }),
+      withNothingToApply: dropsAt({ commitIndex: 1 }),
+    }).to.eql({ behind: true, withRoom: false, withShortLog: false, withNothingToApply: false });
   });
 
   it('a follower with a smaller heap drops data first, then large metadata, and never a removal', () => {
