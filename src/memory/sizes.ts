@@ -29,6 +29,20 @@ export function valueBytes(value: unknown): number {
   return bytes;
 }
 
+/** The heap size of the strings of a value once it is one JSON text. An escape takes up to six characters. */
+export function jsonTextBytes(value: unknown): number {
+  let [characters, bytesPerCharacter] = [0, 1];
+  const pending = [value];
+  for (const item of pending) {
+    if (typeof item === 'string') {
+      characters += JSON.stringify(item).length + ','.length;
+      if (TWO_BYTE_CHARACTER.test(item)) bytesPerCharacter = 2;
+    } else if (typeof item === 'object' && item !== null)
+      for (const member of Object.values(item)) pending.push(member);
+  }
+  return characters * bytesPerCharacter;
+}
+
 /** The heap size of each kind of item in the state, including its slots in trees and lists, but not its strings. */
 export const OBJECT_BYTES = {
   key: 80,

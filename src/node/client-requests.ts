@@ -2,7 +2,7 @@ import type { LineServer } from '../api/lines/server.ts';
 import { handleNodeRequest, type NodeStatus, pong } from '../api/lines/status.ts';
 import { nodeDnsName } from '../files/certificate-names.ts';
 import { Account, type Ledger } from '../memory/ledger.ts';
-import { valueBytes } from '../memory/sizes.ts';
+import { jsonTextBytes } from '../memory/sizes.ts';
 import { listClients } from '../net/client-list.ts';
 import type { Credentials } from '../net/legacy-token.ts';
 import { PasswordVerifier } from '../net/logins.ts';
@@ -399,7 +399,7 @@ export class ClientRequests implements RaftService {
   #whoami(login: number | undefined): Outcome {
     const { rev, access } = this.store;
     const description = access.describe(login);
-    const bytes = valueBytes(description);
+    const bytes = jsonTextBytes(description);
     const limit = bytes > LIMITS.value ? this.#maxReplyBytes : LIMITS.value;
     if (bytes <= limit) return { ok: true, rev, ...description };
     const message = `the permissions of this user exceed the ${limit} bytes that this node has memory for; list them with "roles"`;

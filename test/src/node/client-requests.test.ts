@@ -247,6 +247,14 @@ long.describe(
       expect(await node.send({ op: 'whoami' }, node.as('root'))).to.include({ ok: true });
     });
 
+    it('whoami counts the escapes of its reply', async () => {
+      const read = Array(LIMITS.conditions).fill('\u0001'.repeat(LIMITS.key));
+      const role = { op: 'set-role', role: 'a', read, by: OWNER_LOGIN };
+      const node = new ScriptedNode(write(storeWithUsers(), role, setUser('bob', { roles: ['a', 'a'] })));
+      node.heap.used = node.heap.limit - 2_000_000;
+      expect((await node.send({ op: 'whoami' }, node.as('bob'))).error?.code).to.equal('TOO_LARGE');
+    });
+
     it('hello hides the node and its cluster only from anonymous clients under access control', async () => {
       const [on, off] = [new ScriptedNode(storeWithUsers()), new ScriptedNode(storeWithUsers(false))];
       const hello = { op: 'hello' };
