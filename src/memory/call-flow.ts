@@ -70,7 +70,7 @@ export class CallFlow extends Backlog {
   decodeRenewal(decode: () => void): void {
     const { renewalParts, control } = this.#connection;
     this.#parts = renewalParts;
-    if (control.renewalParts.isAvailable()) decode();
+    if (this.#connection.mayDecodeRenewal()) decode();
     else if (!this.#isClosed) this.#stopWaiting = control.renewalParts.wait(decode);
   }
 

@@ -111,6 +111,12 @@ export class ConnectionFlow extends Backlog {
     return this.parts.bytes + this.stalledParts.bytes;
   }
 
+  /** Leases can expire while their renewal waits. So a connection's only renewal waits only if the heap is short. */
+  mayDecodeRenewal(): boolean {
+    const { renewalParts } = this.control;
+    return renewalParts.isAvailable() || (this.renewalParts.bytes === 0 && renewalParts.makeAmpleRoom());
+  }
+
   get isAnonymous(): boolean {
     return this.#chargedTo === 'anonymous';
   }

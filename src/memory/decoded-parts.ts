@@ -89,6 +89,11 @@ export class DecodedParts {
     return !this.#isScheduled && !this.#isAtLimit && this.#mayHoldMore(holder);
   }
 
+  /** Returns whether the heap has room to exceed the limit, also for what the other nodes forward meanwhile. */
+  makeAmpleRoom(): boolean {
+    return makeRoom(2 * this.#maxBytes);
+  }
+
   /**
    * A follower may relay a reply long before it applies the entry, so unapplied entries count too. Applied ones take
    * less than half of the account `log`. They never keep the only request from running.

@@ -41,10 +41,10 @@ import { helpText } from './status.ts';
 
 /** The memory of a shorter line is estimated at one byte per character. The error is below `PENDING_REQUEST_BYTES`. */
 const MIN_MEASURED_LINE_LENGTH = 512;
-/** Operations and conditions are objects in a list. In a value, the quote would be escaped. */
-const LIST_OF_OBJECTS = /\[\s*\{\s*"/;
+/** Operations and conditions are objects in a list. No string can contain this, since its quote would be escaped. */
+const LIST_OF_OBJECTS = /\w"\s*:\s*\[\s*\{/;
 /** A list of more than 16 short items, such as the lease ids of a renewal. */
-const LONG_LIST = /[^\\]"\s*:\s*\[(?:[^,\]]{1,40},){16}/;
+const LONG_LIST = /\w"\s*:\s*\[(?:[^,\]{]{1,40},){16}/;
 /** Parsed, such a line takes about as much memory as its connection. */
 const MAX_SMALL_LINE_LENGTH = 2_048;
 /** Before a forced disconnect, requests are rejected for this long, so that the client can close first. */
@@ -176,8 +176,8 @@ export class Connection extends Receiver implements ConnectionHandler {
       // A connection with only a few small transactions never waits, since the renewals behind them would wait too.
       if (line.length > MAX_SMALL_LINE_LENGTH || !isLight(this.#flow)) return parts;
     }
-    if (renewalParts.isAvailable() || LIST_OF_OBJECTS.test(line)) return undefined;
-    return LONG_LIST.test(line) ? renewalParts : undefined;
+    if (renewalParts.isAvailable() || !LONG_LIST.test(line)) return undefined;
+    return this.#flow.mayDecodeRenewal() ? undefined : renewalParts;
   }
 
   #partsShareOf({ op }: Request): Share {

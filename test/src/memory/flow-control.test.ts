@@ -142,6 +142,18 @@ describe(
         expect(send(host, 1, heavy).isDecoded).to.equal(true);
       });
 
+      it('the only renewal of a connection waits only if the heap is short', () => {
+        const host = new TestHost({ requests: MIB });
+        const renew = () => send(host, LIMIT_PARTS, host.connect(), 1_000, true);
+        const withRoom = [renew(), renew()];
+        setRoomMaker(() => false);
+        try {
+          expect(decodedOf([...withRoom, renew()])).to.eql([true, true, false]);
+        } finally {
+          setRoomMaker(() => true);
+        }
+      });
+
       it('a small request waits only if its own connection has many parts', () => {
         const host = new TestHost({ requests: MIB });
         const heavy = host.connect();

@@ -117,7 +117,7 @@ long.describe('concurrent requests with very many parts', function () {
     const renewal = { op: 'renew', timeout: TIMEOUT_MS, leases: Array(1_000).fill(lease) };
     const countFailures = async () => {
       const renewer = await node.lines();
-      renewer.send(...Array.from({ length: 600 }, (_, id) => ({ id, ...renewal })));
+      renewer.send(...Array.from({ length: 600 }, (_, id) => ({ id: `${id}[{`, ...renewal })));
       return (await renewer.readReplies(600, TIMEOUT_MS)).filter(({ ok }) => !ok).length;
     };
     expect(await Promise.all(Array.from({ length: 20 }, countFailures))).to.eql(Array(20).fill(0));
