@@ -25,7 +25,9 @@ export function acceptHttp1(
 ): Acceptor {
   const http = createServer({ ServerResponse: TrackedResponse }, request => {
     const { connection, exchange } = streamOf(request);
-    if (exchange !== undefined && !connection.socket.destroyed) handle(exchange, connection);
+    if (exchange === undefined || connection.socket.destroyed) return;
+    frontend.limitByHeap(connection);
+    handle(exchange, connection);
   });
   rejectOtherProtocols(http, protocolName, frontend);
   return connection => {

@@ -31,6 +31,11 @@ export const ALWAYS_SERVED_OPS: ReadonlySet<string> = new Set<OpName>([
   'quit',
 ]);
 
+const REMEDIES = {
+  limit: 'raise the open file limit (ulimit -n)',
+  heap: 'give the node a larger heap (--max-old-space-size)',
+};
+
 /**
  * Connections beyond the client limit. They are accepted because they may come from a peer, or from an operator who
  * needs the status. A client is rejected when it sends a request outside `ALWAYS_SERVED_OPS`, or stays too long. When
@@ -39,8 +44,12 @@ export const ALWAYS_SERVED_OPS: ReadonlySet<string> = new Set<OpName>([
 export class OverflowConnections {
   #connections: ClientConnection[] = [];
 
-  add(connection: ClientConnection, maxClients: number): void {
-    const hint = 'use another node, close unused connections, or raise the open file limit (ulimit -n)';
+  get isEmpty(): boolean {
+    return this.#connections.length === 0;
+  }
+
+  add(connection: ClientConnection, maxClients: number, cause: keyof typeof REMEDIES = 'limit'): void {
+    const hint = `use another node, close unused connections, or ${REMEDIES[cause]}`;
     const message = `too many connections (limit ${maxClients}), closing this one: ${hint}`;
     const rejection = failure('BUSY', message, { connections: maxClients });
     connection.overflow = { since: connection.clock.now(), rejection };

@@ -1,5 +1,6 @@
 import type { Server, Socket } from 'node:net';
 import { TransientMap } from '../collections/transient-map.ts';
+import { makeRoom } from '../document/heap-room.ts';
 import { FlowControl } from '../memory/flow-control.ts';
 import { PROCESS_HEAP } from '../memory/heap.ts';
 import { Ledger } from '../memory/ledger.ts';
@@ -66,6 +67,11 @@ const SWEEP_INTERVAL_MS = 50;
 const RESERVED_PEER_CONNECTIONS = 32;
 /** File descriptors reserved for the node's own files. */
 const RESERVED_DESCRIPTORS = 64;
+/** Beyond this many connections, a further one must leave this much room on the heap. */
+const ALWAYS_FITTING_CONNECTIONS = 256;
+const ROOM_FOR_CONNECTION_BYTES = 4_000_000;
+/** A connection of the line protocol is small, and an operator needs one. */
+const ROOM_FOR_LINES_BYTES = 2_500_000;
 /** The estimated memory of a TLS connection, most of which is outside the V8 heap. */
 const BYTES_PER_TLS_CONNECTION = 65_536;
 const SOCKET_OPTIONS = {
@@ -248,6 +254,7 @@ export abstract class Frontend {
       else {
         connection.open(readySocket);
         connection.handler = accept(connection);
+        this.limitByHeap(connection);
       }
     };
     const { tls } = this.security;
@@ -255,6 +262,20 @@ export abstract class Frontend {
     const options = { tls, alpn, acceptsHttp2, timeoutMs: this.partialLineTimeoutMs };
     if (tls === undefined && !acceptsHttp2) start(socket, 'lines');
     else connection.handler = new ProtocolSniffer(socket, options, start);
+  }
+
+  /**
+   * Every connection may hold a call, whatever the accounts say, so thousands of them can fill a small heap. While it is
+   * short, a connection that is about to take more memory counts as over the connection limit.
+   */
+  limitByHeap(connection: ClientConnection): void {
+    const roomBytes = connection.protocol === 'lines' ? ROOM_FOR_LINES_BYTES : ROOM_FOR_CONNECTION_BYTES;
+    if (connection.overflow === undefined && !this.#makeRoomForConnection(roomBytes))
+      this.#overflowConnections.add(connection, this.#connections.size - 1, 'heap');
+  }
+
+  #makeRoomForConnection(bytes = ROOM_FOR_CONNECTION_BYTES): boolean {
+    return this.#connections.size <= ALWAYS_FITTING_CONNECTIONS || makeRoom(bytes);
   }
 
   #sweep(): void {
@@ -265,7 +286,10 @@ export abstract class Frontend {
       if (isNewPeriod) connection.record.startPeriod(now);
       connection.sweep(now);
     }
-    this.#overflowConnections.sweep(now, this.#connections.size <= this.#maxClients);
+    if (!this.#overflowConnections.isEmpty) {
+      const isBelowLimit = this.#connections.size <= this.#maxClients && this.#makeRoomForConnection();
+      this.#overflowConnections.sweep(now, isBelowLimit);
+    }
     this.flowControl.sweep(SWEEP_INTERVAL_MS);
     this.security.sweep(now);
     for (const request of this.timedRequests.values()) request.timeOut(now);

@@ -142,13 +142,13 @@ export class KeyRoutes {
     connection.caller = caller;
     const credential = caller.login ?? caller.node ?? caller.user ?? caller.ignoredUser;
     if (credential === undefined && this.#server.service.isAccessControlOn) return LOGIN_REQUIRED;
+    const request = checkRequest(fields, this.#server.service.stage);
     if (wait !== undefined) {
       const { key, prefix } = fields;
       const watched = { ...(key !== undefined ? { key } : { prefix }), from: wait.afterRev + 1 };
       const watchFailure = await this.#waitForChange(watched, wait.timeoutMs, caller, exchange, connection);
       if (watchFailure !== undefined) return failed(watchFailure);
     }
-    const request = checkRequest(fields, this.#server.service.stage);
     const bytes = connection.bytesToReserve(request);
     if (bytes > 0) await new Promise<void>(start => exchange.reserveReply(bytes, start));
     const outcome = await this.#execute(request, caller);

@@ -3,6 +3,7 @@ import type { OutgoingHttpHeaders } from 'node:http';
 import { request as securely } from 'node:https';
 import { text } from 'node:stream/consumers';
 import { expect } from 'chai';
+import { setRoomMaker } from '../../../../src/document/heap-room.ts';
 import type { RunningNode } from '../../../../src/node/options.ts';
 import { parseAddress } from '../../../../src/wire/address.ts';
 import { LineClient } from '../../../../tools/shared/line-client.ts';
@@ -33,6 +34,37 @@ describe(
 
     const set = async (key: string, value: string) =>
       (await client.request({ op: 'set', key, value })).mod as number;
+
+    it('an unknown parameter is rejected before the wait for a change', async () => {
+      const rev = await set('/app/idle', '');
+      const startedAt = now();
+      expect(await get(`/keys/app/idle?wait=${rev}&colour=red`)).to.include({ status: 400 });
+      expect(now() - startedAt).to.be.below(1_000);
+    });
+
+    it('with hundreds of connections and a short heap, keys get 503 before the line protocol is refused', async () => {
+      const idle: LineClient[] = [];
+      while (idle.length <= 256) idle.push(await LineClient.connect(node.address));
+      async function answersWithRoom(freeBytes: number) {
+        setRoomMaker(bytes => 2 * bytes <= freeBytes);
+        const { error } = await LineClient.request(node.address, { op: 'get', key: '/app/db' });
+        return {
+          keys: (await get('/keys/app/db')).status,
+          probe: (await get('/livez')).status,
+          lines: error?.code ?? 'ok',
+          openLines: (await client.request({ op: 'get', key: '/app/db' })).ok,
+        };
+      }
+      try {
+        const served = { keys: 200, probe: 200, lines: 'ok', openLines: true };
+        expect(await answersWithRoom(6_000_000)).to.eql({ ...served, keys: 503 });
+        expect(await answersWithRoom(4_000_000)).to.eql({ ...served, keys: 503, lines: 'BUSY' });
+        expect(await answersWithRoom(9_000_000)).to.eql(served);
+      } finally {
+        setRoomMaker(() => true);
+        await Promise.all(idle.map(connection => connection.close()));
+      }
+    });
 
     it('GET returns the value of a key unchanged, with its revisions in the headers', async () => {
       const mod = await set('/app/new', 'pö\r\nSet-Cookie: a=b\n');
