@@ -4,7 +4,7 @@ import { sleep, type Timer } from '../ports/clock.ts';
 import { emitEvent } from '../ports/events.ts';
 import type { Platform } from '../ports/platform.ts';
 import type { Access } from '../state/access.ts';
-import { type Failure, failure } from '../wire/errors.ts';
+import { type Failure, failure, rejectRequest } from '../wire/errors.ts';
 import { FAILED_LOGINS_BEFORE_WARNING } from '../wire/limits.ts';
 import { PasswordCache } from './password-cache.ts';
 
@@ -24,6 +24,8 @@ const MAX_WAITING_PER_ADDRESS = 32;
 const MAX_WAITING_ATTEMPTS = 1_024;
 /** The memory charged per attempt that joins a pending check. */
 const DUPLICATE_ATTEMPT_COST_BYTES = 8_192;
+/** The memory of a request that waits for its new password to be hashed, without its fields. */
+const QUEUED_HASH_COST_BYTES = 2_048;
 
 /** Whether a password is correct; undefined if it could not be checked, for example for lack of memory. */
 type Verdict = boolean | undefined;
@@ -230,10 +232,17 @@ export class PasswordVerifier {
     this.#waitingCount = 0;
   }
 
-  /** Hashes a new password. Such hashes run one at a time, in a queue separate from that of the password checks. */
-  hash(password: string): Promise<string> {
+  /**
+   * Hashes a new password. Such hashes run one at a time, in a queue separate from that of the password checks. The queue
+   * keeps a request of `requestBytes` even after it has timed out, and throws BUSY if it has no memory for that.
+   */
+  hash(password: string, requestBytes: number): Promise<string> {
+    const bytes = QUEUED_HASH_COST_BYTES + requestBytes;
+    if (!this.#memory.reserve(bytes))
+      rejectRequest('BUSY', 'too many new passwords are waiting to be hashed; try again later');
     const hash = this.#hashQueue.then(() => hashPassword(this.#platform, password));
-    this.#hashQueue = hash.catch(() => {});
+    const release = (): void => this.#memory.release(bytes);
+    this.#hashQueue = hash.then(release, release);
     return hash;
   }
 }

@@ -2,7 +2,7 @@ import type { LineServer } from '../api/lines/server.ts';
 import { handleNodeRequest, type NodeStatus, pong } from '../api/lines/status.ts';
 import { nodeDnsName } from '../files/certificate-names.ts';
 import { Account, type Ledger } from '../memory/ledger.ts';
-import { jsonTextBytes } from '../memory/sizes.ts';
+import { jsonTextBytes, valueBytes } from '../memory/sizes.ts';
 import { listClients } from '../net/client-list.ts';
 import type { Credentials } from '../net/legacy-token.ts';
 import { PasswordVerifier } from '../net/logins.ts';
@@ -367,7 +367,8 @@ export class ClientRequests implements RaftService {
 
   /** Replaces a request's password with its hash, so that the plaintext never reaches another node or a disk. */
   async #hashPassword({ password = '', ...request }: RequestOf<'set-user'>): Promise<RequestOf<'set-user'>> {
-    return { ...request, hash: await this.#passwordVerifier.hash(password) };
+    const bytes = valueBytes(request) + valueBytes(password);
+    return { ...request, hash: await this.#passwordVerifier.hash(password, bytes) };
   }
 
   /** Serves a request about the node itself. */

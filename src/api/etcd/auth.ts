@@ -4,11 +4,13 @@ import { OPS, type RequestOf } from '../../wire/ops.ts';
 import type { UserStatus as User } from '../../wire/replies.ts';
 import { type Call, catchUp, type EtcdNode, type UnaryMethod, withNodeIdentity } from './call.ts';
 import { decodeKey } from './entries.ts';
-import { EtcdError, errorFromFailure, failureCodeOf, unimplemented } from './errors.ts';
+import { EtcdError, errorFromFailure, etcdErrorOf, failureCodeOf, unimplemented } from './errors.ts';
 import type { Bytes, Empty, WithHeader } from './schema.ts';
 
 /** etcd's superuser role. Here it is an ordinary role with all permissions. */
 const ROOT_NAME = 'root';
+/** The memory of a call that waits to change a user or a role, without its request. */
+const QUEUED_CALL_BYTES = 2_048;
 
 /** The etcd errors that are specific to the Auth service. */
 const AUTH_ERRORS = {
@@ -97,8 +99,13 @@ export function createAuthService(node: EtcdNode): AuthService {
       }
     };
     return (request, call) => {
+      // A call keeps its place in the queue even if it is cancelled, and its connection then no longer pays for it.
+      const { logins } = node.server.ledger.accounts;
+      const bytes = QUEUED_CALL_BYTES + (call.requestBytes ?? 0);
+      if (!logins.reserve(bytes)) return Promise.reject(etcdErrorOf('BUSY'));
       const result = lastWrite.then(() => attempt(request, call));
-      lastWrite = result.catch(() => {});
+      const release = (): void => logins.release(bytes);
+      lastWrite = result.then(release, release);
       return result;
     };
   }

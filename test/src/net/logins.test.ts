@@ -45,6 +45,16 @@ describe(
       for (const verifier of verifiers.splice(0)) verifier.dropQueuedAttempts();
     });
 
+    it('a new password is refused while the queued ones take all memory, and accepted after them', async () => {
+      const memory = new Account(10_000);
+      const logins = createVerifier(memory);
+      const queued = logins.hash('first', 5_000);
+      expect(() => logins.hash('second', 5_000)).to.throw('too many new passwords');
+      await queued;
+      expect(await logins.hash('third', 5_000)).to.match(/^\$scrypt\$/);
+      expect(memory.bytes).to.equal(0);
+    });
+
     it('dropping queued login attempts fails them with BUSY, but the attempt in progress completes', async () => {
       const logins = createVerifier();
       const attempts = ['a', 'b', 'c'].map(guess => logins.logIn('app', guess, '10.0.0.1'));

@@ -70,6 +70,17 @@ describe(
       expect(node.sent('set-role')).to.have.length(2);
     });
 
+    it('a write is refused while the queued ones take all their memory', async () => {
+      const { logins } = node.server.ledger.accounts;
+      logins.set(logins.maxBytes - 3_000);
+      const replies = await Promise.all(['a', 'b'].map(name => auth('RoleAdd', { name })));
+      expect(replies).to.deep.equal([
+        { header: HEADER },
+        'RESOURCE_EXHAUSTED: etcdserver: too many requests',
+      ]);
+      expect(await auth('RoleAdd', { name: 'c' })).to.deep.equal({ header: HEADER });
+    });
+
     it('users and roles are listed across pages', async () => {
       node.on('users', { users: [user('a')], next: 'a' }, { users: [user('b')], next: null, rev: 9 });
       expect(await auth('UserList')).to.deep.equal({ header: { revision: 9 }, users: ['a', 'b'] });
