@@ -2,15 +2,20 @@ import type { AccessRequest, AccessRole } from '../../state/access.ts';
 import { byCodePoint, prefixEnd } from '../../wire/key-order.ts';
 import { OPS, type RequestOf } from '../../wire/ops.ts';
 import type { UserStatus as User } from '../../wire/replies.ts';
-import { type Call, catchUp, type EtcdNode, type UnaryMethod, withNodeIdentity } from './call.ts';
+import {
+  type Call,
+  catchUp,
+  chargeOnceCancelled,
+  type EtcdNode,
+  type UnaryMethod,
+  withNodeIdentity,
+} from './call.ts';
 import { decodeKey } from './entries.ts';
 import { EtcdError, errorFromFailure, etcdErrorOf, failureCodeOf, unimplemented } from './errors.ts';
 import type { Bytes, Empty, WithHeader } from './schema.ts';
 
 /** etcd's superuser role. Here it is an ordinary role with all permissions. */
 const ROOT_NAME = 'root';
-/** The memory of a call that waits to change a user or a role, without its request. */
-const QUEUED_CALL_BYTES = 2_048;
 
 /** The etcd errors that are specific to the Auth service. */
 const AUTH_ERRORS = {
@@ -99,13 +104,12 @@ export function createAuthService(node: EtcdNode): AuthService {
       }
     };
     return (request, call) => {
-      // A call keeps its place in the queue even if it is cancelled, and its connection then no longer pays for it.
+      // A call keeps its place in the queue even if it is cancelled.
       const { logins } = node.server.ledger.accounts;
-      const bytes = QUEUED_CALL_BYTES + (call.requestBytes ?? 0);
-      if (!logins.reserve(bytes)) return Promise.reject(etcdErrorOf('BUSY'));
-      const result = lastWrite.then(() => attempt(request, call));
-      const release = (): void => logins.release(bytes);
-      lastWrite = result.then(release, release);
+      if (logins.bytes >= logins.maxBytes) return Promise.reject(etcdErrorOf('BUSY'));
+      const work = lastWrite.then(() => attempt(request, call));
+      const result = chargeOnceCancelled(work, call, logins, call.requestBytes ?? 0);
+      lastWrite = result.catch(() => {});
       return result;
     };
   }

@@ -1,3 +1,4 @@
+import type { Account } from '../../memory/ledger.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import type { Frontend } from '../../net/frontend.ts';
 import { type Clock, yieldToEventLoop } from '../../ports/clock.ts';
@@ -9,6 +10,9 @@ import type { Status } from '../../wire/status.ts';
 import { type EtcdError, errorFromFailure } from './errors.ts';
 import type { LeaseIds } from './lease-ids.ts';
 import type { ResponseHeader } from './schema.ts';
+
+/** The memory that the work of a cancelled call keeps, without its request. */
+const CANCELLED_CALL_BYTES = 4_096;
 
 /** One call of an etcd client, over gRPC or over HTTP with JSON. */
 export interface Call {
@@ -116,6 +120,24 @@ export interface EtcdNode {
 export async function catchUp({ server }: EtcdNode): Promise<void> {
   const failure = await server.service.catchUp();
   if (failure !== undefined) throw errorFromFailure(failure);
+}
+
+/** A cancelled call no longer pays for its request. Work that goes on regardless is charged to `account` until it ends. */
+export function chargeOnceCancelled<T>(
+  work: Promise<T>,
+  call: Call,
+  account: Account,
+  requestBytes: number,
+): Promise<T> {
+  let chargedBytes = 0;
+  const removeListener = call.onCancelled(() => {
+    chargedBytes = CANCELLED_CALL_BYTES + requestBytes;
+    account.charge(chargedBytes);
+  });
+  return work.finally(() => {
+    removeListener();
+    account.release(chargedBytes);
+  });
 }
 
 /** A copy of the call that ignores cancellation, for requests that must complete. */

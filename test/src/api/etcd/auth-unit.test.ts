@@ -70,14 +70,14 @@ describe(
       expect(node.sent('set-role')).to.have.length(2);
     });
 
-    it('a write is refused while the queued ones take all their memory', async () => {
+    it('a write is refused only while cancelled ones take all the memory of the queue', async () => {
       const { logins } = node.server.ledger.accounts;
-      logins.set(logins.maxBytes - 3_000);
-      const replies = await Promise.all(['a', 'b'].map(name => auth('RoleAdd', { name })));
-      expect(replies).to.deep.equal([
-        { header: HEADER },
-        'RESOURCE_EXHAUSTED: etcdserver: too many requests',
-      ]);
+      logins.set(logins.maxBytes - 1);
+      const call = new RecordingCall();
+      const queued = [auth('RoleAdd', { name: 'a' }, call), auth('RoleAdd', { name: 'b' })];
+      for (const listener of call.cancelListeners) listener();
+      expect(await auth('RoleAdd', { name: 'c' })).to.include('too many requests');
+      expect(await Promise.all(queued)).to.deep.equal([{ header: HEADER }, { header: HEADER }]);
       expect(await auth('RoleAdd', { name: 'c' })).to.deep.equal({ header: HEADER });
     });
 
