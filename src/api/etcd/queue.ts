@@ -1,4 +1,4 @@
-import { stringBytes } from '../../memory/sizes.ts';
+import { valueBytes } from '../../memory/sizes.ts';
 import { type Clock, sleep } from '../../ports/clock.ts';
 import { GRPC_STATUS } from '../../wire/grpc-status.ts';
 import type { Request } from '../../wire/ops.ts';
@@ -68,7 +68,8 @@ export class WaitQueue {
    */
   enter(lease: Int64, value: string, call: Call): Promise<QueueEntry> {
     const { requests } = this.#node.server.ledger.accounts;
-    return chargeOnceCancelled(this.#enter(lease, value, call), call, requests, stringBytes(value));
+    const bytes = valueBytes(this.#keyRange) + valueBytes(value);
+    return chargeOnceCancelled(this.#enter(lease, value, call), call, requests, bytes);
   }
 
   async #enter(lease: Int64, value: string, call: Call): Promise<QueueEntry> {
