@@ -1,3 +1,4 @@
+import { valueBytes } from '../memory/sizes.ts';
 import type { Frontend } from '../net/frontend.ts';
 import {
   type Client,
@@ -75,6 +76,8 @@ export class PendingRequest implements Responder, ClientOrigin {
     this.#onOutcome = undefined;
     this.server.timedRequests.delete(this.#id);
     this.server.meter?.recordReply(this.meteredOp, outcome, this.server.now() - this.#startedAt);
+    if (!outcome.ok && outcome.error.code === 'TIMEOUT')
+      this.server.flowControl.abandoned.add(valueBytes(this.request));
     onOutcome(outcome, onSent);
   }
 

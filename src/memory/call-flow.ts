@@ -42,7 +42,8 @@ export class CallFlow extends Backlog {
 
   /** Returns false if the node has no memory for these bytes of a request. */
   reserveRequest(bytes: number): boolean {
-    if (this.#isClosed || !this.#connection.requests.reserve(bytes)) return false;
+    if (this.#isClosed || !this.#connection.hasRoomFor(this.#requestBytes + bytes)) return false;
+    if (!this.#connection.requests.reserve(bytes)) return false;
     this.#requestBytes += bytes;
     return true;
   }
@@ -103,6 +104,11 @@ export class CallFlow extends Backlog {
     if (this.#isClosed) return;
     this.count(bytes);
     this.#connection.addUnread(bytes);
+  }
+
+  /** Called before a call ends early, since its work may go on. */
+  abandon(): void {
+    if (!this.#isClosed) this.#connection.control.abandoned.add(this.#requestBytes + this.#partBytes);
   }
 
   close(): void {

@@ -111,6 +111,11 @@ export class ConnectionFlow extends Backlog {
     return this.parts.bytes + this.stalledParts.bytes;
   }
 
+  /** Whether the heap has room for a new request. A peer's flow is closed, so it always has. */
+  hasRoomFor(requestBytes: number): boolean {
+    return this.control.abandoned.leaveRoomFor(requestBytes) || this.#chargedTo === 'closed';
+  }
+
   /** Leases can expire while their renewal waits. So a connection's only renewal waits only if the heap is short. */
   mayDecodeRenewal(): boolean {
     const { renewalParts } = this.control;
@@ -203,6 +208,9 @@ export class ConnectionFlow extends Backlog {
   }
 
   close(): void {
+    const { requests, calls, partBytes, renewalParts } = this;
+    if (requests.bytes > 0 && this.#chargedTo !== 'closed')
+      this.control.abandoned.add(requests.bytes + calls.bytes + partBytes + renewalParts.bytes);
     this.#chargedTo = 'closed';
     this.#moveShares(NO_ACCOUNT);
     this.parts.moveTo(NO_ACCOUNT);

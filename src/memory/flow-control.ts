@@ -3,10 +3,12 @@
  *
  * - `requests` rejects new requests, and `calls` makes new calls wait. Each `ConnectionFlow` does that itself.
  * - `DecodedParts` makes further transactions wait before they are decoded.
+ * - `AbandonedRequests` rejects new requests while those that have left their accounts may fill the heap.
  * - `replies` and `anonymous` count memory that is already allocated, so this class disconnects clients.
  */
 import type { Clock } from '../ports/clock.ts';
 import { CLIENT_STALLED_AFTER_MS } from '../wire/limits.ts';
+import { AbandonedRequests } from './abandoned-requests.ts';
 import { DecodedParts } from './decoded-parts.ts';
 import type { Account, Ledger } from './ledger.ts';
 import { ReplyReservations } from './reply-reservations.ts';
@@ -37,6 +39,7 @@ export class FlowControl {
   readonly parts: DecodedParts;
   /** Renewals have a limit of their own, since they must not wait for transactions. */
   readonly renewalParts: DecodedParts;
+  readonly abandoned: AbandonedRequests;
   /** The node's running time. Only `sweep` advances it, so a pause of this process is not blamed on clients. */
   elapsedMs = 0;
   /** The connections with unread output. The one that has made no progress for the longest time comes first. */
@@ -44,16 +47,19 @@ export class FlowControl {
   /** The connections that are charged to the `anonymous` account, oldest first. */
   readonly anonymous = new Set<Holder>();
 
-  constructor({ accounts }: Ledger, clock: Clock) {
+  constructor(ledger: Ledger, clock: Clock) {
+    const { accounts } = ledger;
     this.accounts = accounts;
     this.clock = clock;
     this.reservations = new ReplyReservations(accounts.replies.maxBytes, clock);
     this.parts = new DecodedParts(accounts, clock);
     this.renewalParts = new DecodedParts(accounts, clock);
+    this.abandoned = new AbandonedRequests(ledger);
   }
 
   sweep(intervalMs: number): void {
     this.elapsedMs += intervalMs;
+    this.abandoned.sweep(intervalMs);
     const { reservations, parts } = this;
     if (!reservations.isContended && !parts.isContended) return;
     for (const flow of this.readers) {

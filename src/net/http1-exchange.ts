@@ -23,6 +23,7 @@ export class Http1Exchange extends Exchange implements RequestHead {
     response.req.on('data', (bytes: Buffer) => this.handler?.handleData(bytes));
     response.req.once('end', () => this.onRemoteEnd());
     response.once('close', () => {
+      if (!response.writableEnded) this.abandon();
       this.handler?.handleCancel();
       this.close();
     });

@@ -96,6 +96,7 @@ export class Stream extends Exchange {
 
   cancel(): void {
     if (this.isClosed) return;
+    this.abandon();
     this.close();
     this.#blockedChunks = undefined;
     this.handler?.handleCancel();

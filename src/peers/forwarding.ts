@@ -1,5 +1,4 @@
 import { TransientMap } from '../collections/transient-map.ts';
-import { makeRoom } from '../document/heap-room.ts';
 import { valueBytes } from '../memory/sizes.ts';
 import type { RaftService } from '../net/raft-service.ts';
 import type { Clock } from '../ports/clock.ts';
@@ -32,8 +31,6 @@ function ticketOf(node: string, number: number): string {
 }
 
 const DEPOSED_LEADER_TIMEOUT_MS = 1_000;
-/** The room on the heap that a request must leave if it has to wait for the window. */
-const ROOM_TO_QUEUE_BYTES = 3_000_000;
 
 /** Executes the requests that other nodes forward, and estimates the replies to those that this node forwards. */
 export type ForwardedService = Pick<RaftService, 'stage' | 'execute' | 'estimateReply'>;
@@ -95,19 +92,11 @@ export class RequestForwarder {
   }
 
   forward(request: Request, responder: Responder, to: NodeAddress, terms: WriteTerms = { term: 0 }): void {
-    const mustQueue =
-      !terms.overtakes && (this.#unsent.size > 0 || this.#inFlightBytes >= THRESHOLDS.forwardWindowBytes);
-    // The queue keeps a request whose client has gone, and no account knows of that one.
-    if (mustQueue && !makeRoom(ROOM_TO_QUEUE_BYTES)) {
-      responder.reply(
-        failed(failure('BUSY', 'too many requests are waiting to be forwarded; try again later')),
-      );
-      return;
-    }
     this.#lastRequestNumber += 1;
     const forwarded = { to, request, responder, terms, deposedAt: undefined, bytes: 0 };
     this.#pending.set(this.#lastRequestNumber, forwarded);
-    if (mustQueue) this.#unsent.add(this.#lastRequestNumber);
+    if (!terms.overtakes && (this.#unsent.size > 0 || this.#inFlightBytes >= THRESHOLDS.forwardWindowBytes))
+      this.#unsent.add(this.#lastRequestNumber);
     else if (!this.#send(this.#lastRequestNumber, forwarded))
       this.#removePending(this.#lastRequestNumber)?.responder.reply(leaderUnreachable(to));
   }

@@ -2,16 +2,9 @@ import type { AccessRequest, AccessRole } from '../../state/access.ts';
 import { byCodePoint, prefixEnd } from '../../wire/key-order.ts';
 import { OPS, type RequestOf } from '../../wire/ops.ts';
 import type { UserStatus as User } from '../../wire/replies.ts';
-import {
-  type Call,
-  catchUp,
-  chargeOnceCancelled,
-  type EtcdNode,
-  type UnaryMethod,
-  withNodeIdentity,
-} from './call.ts';
+import { type Call, catchUp, type EtcdNode, type UnaryMethod, withNodeIdentity } from './call.ts';
 import { decodeKey } from './entries.ts';
-import { EtcdError, errorFromFailure, etcdErrorOf, failureCodeOf, unimplemented } from './errors.ts';
+import { EtcdError, errorFromFailure, failureCodeOf, unimplemented } from './errors.ts';
 import type { Bytes, Empty, WithHeader } from './schema.ts';
 
 /** etcd's superuser role. Here it is an ordinary role with all permissions. */
@@ -104,11 +97,7 @@ export function createAuthService(node: EtcdNode): AuthService {
       }
     };
     return (request, call) => {
-      // A call keeps its place in the queue even if it is cancelled.
-      const { logins } = node.server.ledger.accounts;
-      if (logins.bytes >= logins.maxBytes) return Promise.reject(etcdErrorOf('BUSY'));
-      const work = lastWrite.then(() => attempt(request, call));
-      const result = chargeOnceCancelled(work, call, logins, call.requestBytes ?? 0);
+      const result = lastWrite.then(() => attempt(request, call));
       lastWrite = result.catch(() => {});
       return result;
     };

@@ -32,10 +32,7 @@ export class CallDispatcher {
   /** `header` is a token from Authenticate, with or without a "Bearer" prefix. */
   dispatch(call: ServerCall, endpoint: Endpoint, header: string | undefined): void {
     const token = header?.replace(/^Bearer +/i, '');
-    const caller = call.connection.authenticate(
-      endpoint.path === AUTHENTICATE_PATH ? undefined : header,
-      token,
-    );
+    const caller = call.connection.admitCall(endpoint.path === AUTHENTICATE_PATH ? undefined : header, token);
     if (!(caller instanceof Promise)) this.#start(call, endpoint, caller, token);
     else {
       caller

@@ -1,4 +1,3 @@
-import type { Account } from '../../memory/ledger.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import type { Frontend } from '../../net/frontend.ts';
 import { type Clock, yieldToEventLoop } from '../../ports/clock.ts';
@@ -10,9 +9,6 @@ import type { Status } from '../../wire/status.ts';
 import { type EtcdError, errorFromFailure } from './errors.ts';
 import type { LeaseIds } from './lease-ids.ts';
 import type { ResponseHeader } from './schema.ts';
-
-/** The memory that the work of a cancelled call keeps, without its request. */
-const CANCELLED_CALL_BYTES = 4_096;
 
 /** One call of an etcd client, over gRPC or over HTTP with JSON. */
 export interface Call {
@@ -27,8 +23,8 @@ export interface Call {
   /** Exempts the requests of this call from the user's rate limit (see `asFollowUp`). */
   readonly isFollowUp?: boolean;
   /**
-   * Registers a listener for when the client cancels the call or disconnects. Returns a function that removes it, so
-   * that listeners do not accumulate on a long-lived stream.
+   * Registers a listener for when the client cancels the call or disconnects, and calls it at once if that has happened.
+   * Returns a function that removes it, so that listeners do not accumulate on a long-lived stream.
    */
   onCancelled(listener: () => void): () => void;
 }
@@ -120,24 +116,6 @@ export interface EtcdNode {
 export async function catchUp({ server }: EtcdNode): Promise<void> {
   const failure = await server.service.catchUp();
   if (failure !== undefined) throw errorFromFailure(failure);
-}
-
-/** A cancelled call no longer pays for its request. Work that goes on regardless is charged to `account` until it ends. */
-export function chargeOnceCancelled<T>(
-  work: Promise<T>,
-  call: Call,
-  account: Account,
-  requestBytes: number,
-): Promise<T> {
-  let chargedBytes = 0;
-  const removeListener = call.onCancelled(() => {
-    chargedBytes = CANCELLED_CALL_BYTES + requestBytes;
-    account.charge(chargedBytes);
-  });
-  return work.finally(() => {
-    removeListener();
-    account.release(chargedBytes);
-  });
 }
 
 /** A copy of the call that ignores cancellation, for requests that must complete. */

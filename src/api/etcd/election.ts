@@ -1,12 +1,5 @@
 import { encodeBinaryValue } from '../../wire/binary-value.ts';
-import {
-  type Call,
-  type EtcdNode,
-  type StreamCall,
-  type StreamingMethod,
-  type UnaryMethod,
-  withoutCancellation,
-} from './call.ts';
+import type { Call, EtcdNode, StreamCall, StreamingMethod, UnaryMethod } from './call.ts';
 import { decodeKey, keyValueOf } from './entries.ts';
 import { EtcdError, errorFromThrown } from './errors.ts';
 import { KeyEvents } from './key-events.ts';
@@ -62,7 +55,7 @@ export function createElectionService(node: EtcdNode): ElectionService {
   async function observe(name: Buffer, call: StreamCall<LeaderRequest, LeaderResponse>): Promise<void> {
     const queue = queueOf(name);
     for (;;) {
-      const { rev, entry } = await queue.first(withoutCancellation(call));
+      const { rev, entry } = await queue.first(call);
       const events = new KeyEvents(node, call);
       try {
         if (entry === undefined) {

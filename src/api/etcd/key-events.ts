@@ -18,7 +18,7 @@ export class KeyEvents extends Receiver {
   readonly #node: EtcdNode;
   readonly #call: Call;
   readonly #events: KeyEvent[] = [];
-  readonly #removeCancelListener: () => void;
+  readonly #removeCancelListener: () => void = () => {};
   #error: EtcdError | undefined;
   #wakeReader: (() => void) | undefined;
 

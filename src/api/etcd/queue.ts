@@ -1,16 +1,8 @@
-import { valueBytes } from '../../memory/sizes.ts';
 import { type Clock, sleep } from '../../ports/clock.ts';
 import { GRPC_STATUS } from '../../wire/grpc-status.ts';
 import type { Request } from '../../wire/ops.ts';
 import type { ReplyOf } from '../../wire/replies.ts';
-import {
-  asFollowUp,
-  type Call,
-  chargeOnceCancelled,
-  type EtcdNode,
-  withNodeIdentity,
-  withoutCancellation,
-} from './call.ts';
+import { asFollowUp, type Call, type EtcdNode, withNodeIdentity, withoutCancellation } from './call.ts';
 import type { Entry } from './entries.ts';
 import { EtcdError, failureCodeOf } from './errors.ts';
 import { KeyEvents } from './key-events.ts';
@@ -66,13 +58,7 @@ export class WaitQueue {
    * Joins the queue and resolves on reaching the front. A client that is already queued keeps its position. If the call
    * fails or is cancelled, the client leaves the queue. A `lease` of 0 grants a new lease.
    */
-  enter(lease: Int64, value: string, call: Call): Promise<QueueEntry> {
-    const { requests } = this.#node.server.ledger.accounts;
-    const bytes = valueBytes(this.#keyRange) + valueBytes(value);
-    return chargeOnceCancelled(this.#enter(lease, value, call), call, requests, bytes);
-  }
-
-  async #enter(lease: Int64, value: string, call: Call): Promise<QueueEntry> {
+  async enter(lease: Int64, value: string, call: Call): Promise<QueueEntry> {
     const events = new KeyEvents(this.#node, call);
     // Only the first request counts against the rate limit. A client that could join the queue but not leave it would
     // become the holder without knowing.

@@ -60,6 +60,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
   #onMessage: ((message: object) => Promise<void> | void) | undefined;
   #onEnd: (() => void) | undefined;
   #onDrain: (() => void) | undefined;
+  #isCancelled = false;
   readonly #cancelListeners = new Set<() => void>();
 
   constructor(exchange: Exchange, connection: ClientConnection, deadline: number, needsLeader = false) {
@@ -304,13 +305,19 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
   /** Ends a call at once, even in the middle of a message. Its method sees a cancellation and releases what it holds. */
   abort(error: EtcdError): void {
     if (this.isFinished) return;
+    if (this.#unaryRequest !== undefined || this.endpoint?.isStreaming) this.#exchange.abandon();
     this.#end(error);
-    for (const listener of this.#cancelListeners) listener();
+    this.#cancelMethod();
   }
 
   handleCancel(): void {
     if (this.isFinished) return;
     this.#markFinished();
+    this.#cancelMethod();
+  }
+
+  #cancelMethod(): void {
+    this.#isCancelled = true;
     for (const listener of this.#cancelListeners) listener();
   }
 
@@ -322,7 +329,8 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
   }
 
   onCancelled(listener: () => void): () => void {
-    this.#cancelListeners.add(listener);
+    if (this.#isCancelled) listener();
+    else this.#cancelListeners.add(listener);
     return () => this.#cancelListeners.delete(listener);
   }
 }

@@ -75,7 +75,7 @@ export class GrpcAdmission implements ConnectionHandler {
               admittedCalls.set(metadata, { server: this.#server, connection, flow, caller });
               if (this.#receivingSince.has(call)) receive(metadata);
             };
-            const caller = connection.authenticate(metadata.get('authorization')[0]?.toString());
+            const caller = connection.admitCall(metadata.get('authorization')[0]?.toString());
             clear(metadata);
             if (!(caller instanceof Promise)) proceed(caller);
             else caller.then(proceed, error => proceed(failure('INTERNAL', `internal error: ${error}`)));
@@ -90,7 +90,8 @@ export class GrpcAdmission implements ConnectionHandler {
           },
           // Also called at the end of a successful call, when the client has read the whole reply.
           onCancel: () => {
-            this.#receivingSince.delete(call);
+            const wasReceiving = this.#receivingSince.delete(call);
+            if (wasReceiving || flow.requestBytes > 0) flow.abandon();
             flow.close();
           },
         }),

@@ -206,7 +206,10 @@ export class ServerStreamingCall extends Receiver {
     this.#method = method;
     this.#flow = admitted.flow;
     this.#call = call;
-    call.once('cancelled', () => this.close());
+    call.once('cancelled', () => {
+      if (!this.isClosed) admitted.server.flowControl.abandoned.add(call.request.size);
+      this.close();
+    });
     serve(
       method,
       admitted,

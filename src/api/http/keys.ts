@@ -137,7 +137,7 @@ export class KeyRoutes {
   async #handle(url: KeyUrl, exchange: Http1Exchange, connection: ClientConnection): Promise<Outcome> {
     if (connection.overflow !== undefined) return failed(connection.overflow.rejection);
     const { fields, wait, wantsBytes } = parseKeyUrl(url);
-    const caller = await connection.authenticate(exchange.get('authorization') || undefined);
+    const caller = await connection.admitCall(exchange.get('authorization') || undefined);
     if ('code' in caller) return failed(caller);
     connection.caller = caller;
     const credential = caller.login ?? caller.node ?? caller.user ?? caller.ignoredUser;

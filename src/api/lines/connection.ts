@@ -260,7 +260,7 @@ export class Connection extends Receiver implements ConnectionHandler {
     if (connection.overflow !== undefined && !ALWAYS_SERVED_OPS.has(request.op))
       this.#startRejecting(connection.overflow.rejection);
     if (this.#phase.is === 'rejecting') this.#replyImmediately(request.id, failed(this.#phase.reason));
-    else if (!this.#flow.requests.reserve(bytes))
+    else if (!this.#flow.hasRoomFor(bytes) || !this.#flow.requests.reserve(bytes))
       this.#replyImmediately(request.id, failed(TOO_MANY_REQUESTS));
     else {
       const partBytes = PART_BYTES * countParts(request);
@@ -317,6 +317,8 @@ export class Connection extends Receiver implements ConnectionHandler {
     this.#flow.requests.release(pending.bytes);
     const partBytes = PART_BYTES * countParts(pending.request);
     if (partBytes > 0) this.#partsShareOf(pending.request).release(partBytes);
+    if (!outcome.ok && outcome.error.code === 'TIMEOUT')
+      this.#flow.control.abandoned.add(pending.bytes + partBytes);
     if (pending.request.id === undefined) this.pipeline.advance();
     else {
       this.#pendingWithId.delete(pending);

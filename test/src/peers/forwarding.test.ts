@@ -1,5 +1,4 @@
 import { expect } from 'chai';
-import { setRoomMaker } from '../../../src/document/heap-room.ts';
 import type { ForwardMessage } from '../../../src/peers/forward-messages.ts';
 import { RequestForwarder } from '../../../src/peers/forwarding.ts';
 import type { Responder } from '../../../src/ports/requests.ts';
@@ -150,18 +149,5 @@ describe('requests that this node forwarded to the leader', () => {
     forwarding.onLinkDown('n2', true);
     expect(pendingWrite[0]).to.have.property('error').that.includes({ code: 'NO_LEADER', definite: true });
     expect(forwarded[0]).to.have.property('error').that.includes({ code: 'LEADER_LOST', definite: false });
-  });
-
-  it('a request that would wait for the window gets BUSY while the heap is short', () => {
-    const codes: unknown[] = [];
-    const reply = (outcome: Outcome) => codes.push(!outcome.ok && outcome.error.code);
-    setRoomMaker(() => false);
-    try {
-      for (const key of 'abcde')
-        forwarding.forward({ op: 'remove', key } as Request, responderOf({ reply }), LEADER);
-    } finally {
-      setRoomMaker(() => true);
-    }
-    expect({ sent: sent.length, codes }).to.deep.equal({ sent: 4, codes: ['BUSY'] });
   });
 });

@@ -70,17 +70,6 @@ describe(
       expect(node.sent('set-role')).to.have.length(2);
     });
 
-    it('a write is refused only while cancelled ones take all the memory of the queue', async () => {
-      const { logins } = node.server.ledger.accounts;
-      logins.set(logins.maxBytes - 1);
-      const call = new RecordingCall();
-      const queued = [auth('RoleAdd', { name: 'a' }, call), auth('RoleAdd', { name: 'b' })];
-      for (const listener of call.cancelListeners) listener();
-      expect(await auth('RoleAdd', { name: 'c' })).to.include('too many requests');
-      expect(await Promise.all(queued)).to.deep.equal([{ header: HEADER }, { header: HEADER }]);
-      expect(await auth('RoleAdd', { name: 'c' })).to.deep.equal({ header: HEADER });
-    });
-
     it('users and roles are listed across pages', async () => {
       node.on('users', { users: [user('a')], next: 'a' }, { users: [user('b')], next: null, rev: 9 });
       expect(await auth('UserList')).to.deep.equal({ header: { revision: 9 }, users: ['a', 'b'] });

@@ -153,6 +153,13 @@ long.describe(
       ]);
     });
 
+    it('a method that listens for a cancellation too late still learns of it', async () => {
+      await open(WATCH);
+      await settle(stream.destroy());
+      methods.call.onCancelled(() => methods.events.push('late'));
+      expect(methods.events).to.deep.equal(['cancel', 'late']);
+    });
+
     it('a stream holds memory only for its incomplete message', async () => {
       await open(WATCH, {}, Buffer.concat([EMPTY_MESSAGE, prefixOf(2), Buffer.of(0x1a)]));
       expect([methods.requests.length, connection.flow.requests.bytes]).to.deep.equal([1, 6]);

@@ -8,7 +8,6 @@ import {
   type Any,
   callerOf,
   entryOf,
-  gate,
   HEADER,
   outcomeOf,
   REV,
@@ -58,20 +57,6 @@ describe(
       node.on('txn', joined(0, OWN_KEY));
       expect(await lock()).to.deep.equal({ header: HEADER, key: OWN_KEY });
       expect([node.ops, call.cancelListeners.size]).to.deep.equal([['txn'], 0]);
-    });
-
-    it('a cancelled call is charged for its name until its request has a reply', async () => {
-      const { opened, open } = gate();
-      const send = node.send.bind(node);
-      node.send = (...args) => opened.then(() => send(...args));
-      const reply = lockService()('Lock', { name: 'l'.repeat(50_000), lease: 31 }, call);
-      await advance(1);
-      call.cancel();
-      const { requests } = node.server.ledger.accounts;
-      expect(requests.bytes).to.be.above(50_000);
-      open();
-      await reply;
-      expect(requests.bytes).to.equal(0);
     });
 
     it('a waiter watches its own key once and each predecessor in turn, from the revisions that it read', async () => {

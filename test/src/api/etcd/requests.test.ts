@@ -34,7 +34,8 @@ describe(
         if (outcome !== undefined) pending.reply(outcome);
       };
       const ledger = { accounts: { replies: { maxBytes: 9 } } };
-      bridge = new RequestBridge({ service, serve, now, timedRequests, ledger } as Any, 'n1');
+      const flowControl = { abandoned: { add: () => {} } };
+      bridge = new RequestBridge({ service, serve, now, timedRequests, ledger, flowControl } as Any, 'n1');
     });
 
     const send = (request: Any, fields = {}) =>
