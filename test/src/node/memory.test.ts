@@ -74,13 +74,14 @@ long.describe('a node with little memory', function () {
     }
   }
 
-  /** Sends a request, and repeats it while the node has not yet collected its garbage. */
+  /** Sends a request that must succeed, and repeats it while the node has not yet collected its garbage. */
   async function send(message: object): Promise<Reply> {
     let reply: Reply = { ok: false };
     await eventually('the node has space', async () => {
       reply = await withConnection(request => request(message));
       return reply.error?.code !== 'NO_SPACE';
     });
+    expect(reply.ok, [JSON.stringify(reply.error), ...node.stderr].join('\n')).to.equal(true);
     return reply;
   }
 
@@ -96,10 +97,10 @@ long.describe('a node with little memory', function () {
     await send({ op: 'set', key: '/big', value: VALUE });
     for (let count = 0; count < 300; count += 1) {
       const { session } = await send({ op: 'session' });
-      expect(await send(txnOf(get, session))).to.include({ ok: true });
+      await send(txnOf(get, session));
     }
     await send({ op: 'set', key: '/big', value: 'changed' });
-    expect(await send({ op: 'snapshot' })).to.include({ ok: true });
+    await send({ op: 'snapshot' });
     await restart();
     for (const session of [1, 300])
       expect((await send(txnOf(get, session))).results[0].value === VALUE).to.equal(true);
@@ -170,7 +171,7 @@ long.describe('a node with little memory', function () {
     await followAdvice();
     expect((await send({ op: 'get', key: '/last' })).value).to.equal('kept');
 
-    expect(await send({ op: 'snapshot' })).to.include({ ok: true });
+    await send({ op: 'snapshot' });
     await node.kill();
     nodeFlags[0] = `--max-old-space-size=${HEAP_MEGABYTES}`;
     await followAdvice();
@@ -184,7 +185,7 @@ long.describe('a node with little memory', function () {
     const value = 'x'.repeat(1_000_000);
     for (let n = 0; n < 70; n += 1) await send({ op: 'set', key: `/${n}`, value });
     await send({ op: 'set', key: '/last', value: 'kept' });
-    expect(await send({ op: 'snapshot' })).to.include({ ok: true });
+    await send({ op: 'snapshot' });
     const { term } = await send({ op: 'status' });
     await node.kill();
     const then = Array.from({ length: 100 }, (_, n) => ({ op: 'set', key: `/small/${n}`, value: '' }));
