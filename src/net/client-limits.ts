@@ -1,5 +1,5 @@
 import { readdirSync, readFileSync } from 'node:fs';
-import { failure } from '../wire/errors.ts';
+import { type Failure, failure } from '../wire/errors.ts';
 import type { OpName } from '../wire/ops.ts';
 import type { ClientConnection } from './client-connection.ts';
 
@@ -31,10 +31,20 @@ export const ALWAYS_SERVED_OPS: ReadonlySet<string> = new Set<OpName>([
   'quit',
 ]);
 
-const REMEDIES = {
-  limit: 'raise the open file limit (ulimit -n)',
-  heap: 'give the node a larger heap (--max-old-space-size)',
-};
+export function connectionLimitFailure(maxClients: number): Failure {
+  return overflowFailure(`(limit ${maxClients})`, 'raise the open file limit (ulimit -n)', maxClients);
+}
+
+export function shortHeapFailure(connections: number): Failure {
+  const remedy = 'give the node a larger heap (--max-old-space-size)';
+  return overflowFailure(`for the heap (${connections} are open)`, remedy, connections);
+}
+
+/** Clients recognise this failure by its field `connections`. */
+function overflowFailure(cause: string, remedy: string, connections: number): Failure {
+  const hint = `use another node, close unused connections, or ${remedy}`;
+  return failure('BUSY', `too many connections ${cause}, closing this one: ${hint}`, { connections });
+}
 
 /**
  * Connections beyond the client limit. They are accepted because they may come from a peer, or from an operator who
@@ -48,10 +58,7 @@ export class OverflowConnections {
     return this.#connections.length === 0;
   }
 
-  add(connection: ClientConnection, maxClients: number, cause: keyof typeof REMEDIES = 'limit'): void {
-    const hint = `use another node, close unused connections, or ${REMEDIES[cause]}`;
-    const message = `too many connections (limit ${maxClients}), closing this one: ${hint}`;
-    const rejection = failure('BUSY', message, { connections: maxClients });
+  add(connection: ClientConnection, rejection: Failure): void {
     connection.overflow = { since: connection.clock.now(), rejection };
     const others = this.#connections.filter(({ overflow, socket }) => overflow && !socket.destroyed);
     const [oldest] = others;

@@ -21,9 +21,11 @@ import { AcceptBatch } from './accept-batch.ts';
 import { ClientConnection, type ConnectionHandler } from './client-connection.ts';
 import {
   availableDescriptors,
+  connectionLimitFailure,
   LISTEN_BACKLOG,
   MAX_OVERFLOW_CONNECTIONS,
   OverflowConnections,
+  shortHeapFailure,
 } from './client-limits.ts';
 import { RATE_PERIOD_MS } from './client-record.ts';
 import { type Protocol, ProtocolSniffer } from './protocol-sniffer.ts';
@@ -247,7 +249,7 @@ export abstract class Frontend {
       this.#connections.delete(connection);
       if (this.#onClientsClosed !== undefined && this.connections === 0) this.#onClientsClosed();
     });
-    if (isOverLimit) this.#overflowConnections.add(connection, this.#maxClients);
+    if (isOverLimit) this.#overflowConnections.add(connection, connectionLimitFailure(this.#maxClients));
     const start = (readySocket: Socket, protocol: Protocol): void => {
       const accept = protocol === 'http2' ? http2 : main;
       if (accept === undefined || readySocket.destroyed) readySocket.destroy();
@@ -271,7 +273,7 @@ export abstract class Frontend {
   limitByHeap(connection: ClientConnection): void {
     const roomBytes = connection.protocol === 'lines' ? ROOM_FOR_LINES_BYTES : ROOM_FOR_CONNECTION_BYTES;
     if (connection.overflow === undefined && !this.#makeRoomForConnection(roomBytes))
-      this.#overflowConnections.add(connection, this.#connections.size - 1, 'heap');
+      this.#overflowConnections.add(connection, shortHeapFailure(this.#connections.size - 1));
   }
 
   #makeRoomForConnection(bytes = ROOM_FOR_CONNECTION_BYTES): boolean {
