@@ -119,7 +119,9 @@ export class ConnectionFlow extends Backlog {
   /** Leases can expire while their renewal waits. So a connection's only renewal waits only if the heap is short. */
   mayDecodeRenewal(): boolean {
     const { renewalParts } = this.control;
-    return renewalParts.isAvailable() || (this.renewalParts.bytes === 0 && renewalParts.makeAmpleRoom());
+    return (
+      renewalParts.isAvailable() || (this.renewalParts.bytes === 0 && renewalParts.makeRoomToExceedLimit())
+    );
   }
 
   get isAnonymous(): boolean {

@@ -90,7 +90,7 @@ export class DecodedParts {
   }
 
   /** Returns whether the heap has room to exceed the limit, also for what the other nodes forward meanwhile. */
-  makeAmpleRoom(): boolean {
+  makeRoomToExceedLimit(): boolean {
     return makeRoom(2 * this.#maxBytes);
   }
 

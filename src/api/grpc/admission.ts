@@ -56,10 +56,10 @@ export class GrpcAdmission implements ConnectionHandler {
     connection.flow.setBufferedBytes(SESSION_BYTES);
   }
 
-  /** The room for one more call. grpc-js cannot make a call wait, so a node that is short of heap has to reject it. */
-  measureRoom(): 'to-admit' | 'to-reject' | 'none' {
-    if (!this.connection.flow.lacksCallMemory || makeRoom(ROOM_TO_ADMIT_BYTES)) return 'to-admit';
-    return makeRoom(ROOM_TO_REJECT_BYTES) ? 'to-reject' : 'none';
+  /** What to do with a new call. grpc-js cannot make it wait, so a node that is short of heap has to reject it. */
+  decideOnCall(): 'admit' | 'reject' | 'disconnect' {
+    if (!this.connection.flow.lacksCallMemory || makeRoom(ROOM_TO_ADMIT_BYTES)) return 'admit';
+    return makeRoom(ROOM_TO_REJECT_BYTES) ? 'reject' : 'disconnect';
   }
 
   admit(call: TransportCall): ServerInterceptingCall {

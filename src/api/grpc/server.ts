@@ -93,9 +93,9 @@ export class GrpcServer implements ProtocolListener {
     const admission = this.#admissions.get(call.getPeer());
     if (admission === undefined)
       return rejectCall(call, failure('SHUTTING_DOWN', 'the connection has closed'), clock);
-    const room = admission.measureRoom();
-    if (room === 'none') this.#disconnectClients();
-    const isBusy = room !== 'to-admit' && path !== RENEW_PATH;
+    const decision = admission.decideOnCall();
+    if (decision === 'disconnect') this.#disconnectClients();
+    const isBusy = decision !== 'admit' && path !== RENEW_PATH;
     const rejection = admission.connection.overflow?.rejection ?? (isBusy ? TOO_MANY_REQUESTS : undefined);
     const isRejected = rejection !== undefined && CONNECTION_LIMITED_PATHS.has(path);
     return isRejected ? rejectCall(call, rejection, clock) : admission.admit(call);
