@@ -1,3 +1,4 @@
+import { ABANDONED_CALL_BYTES } from './abandoned-requests.ts';
 import { Backlog } from './backlog.ts';
 import type { ConnectionFlow, Share } from './connection-flow.ts';
 import { isLight, PART_BYTES } from './decoded-parts.ts';
@@ -42,9 +43,13 @@ export class CallFlow extends Backlog {
 
   /** Returns false if the node has no memory for these bytes of a request. */
   reserveRequest(bytes: number): boolean {
-    if (this.#isClosed || !this.#connection.hasRoomFor(this.#requestBytes + bytes)) return false;
-    if (!this.#connection.requests.reserve(bytes)) return false;
-    this.#requestBytes += bytes;
+    const connection = this.#connection;
+    const totalBytes = this.#requestBytes + bytes;
+    // A small message may be a renewal, and adds little to a call that is already admitted.
+    if (this.#isClosed || !connection.makeRoomFor(totalBytes, totalBytes <= ABANDONED_CALL_BYTES))
+      return false;
+    if (!connection.requests.reserve(bytes)) return false;
+    this.#requestBytes = totalBytes;
     return true;
   }
 
@@ -108,7 +113,8 @@ export class CallFlow extends Backlog {
 
   /** Called before a call ends early, since its work may go on. */
   abandon(): void {
-    if (!this.#isClosed) this.#connection.control.abandoned.add(this.#requestBytes + this.#partBytes);
+    if (this.#isClosed) return;
+    this.#connection.control.abandoned.add(ABANDONED_CALL_BYTES + this.#requestBytes + this.#partBytes);
   }
 
   close(): void {

@@ -1,4 +1,5 @@
 import type { Socket } from 'node:net';
+import { ABANDONED_CALL_BYTES } from './abandoned-requests.ts';
 import { Backlog } from './backlog.ts';
 import type { DisconnectCause, FlowControl } from './flow-control.ts';
 import { Account } from './ledger.ts';
@@ -111,9 +112,9 @@ export class ConnectionFlow extends Backlog {
     return this.parts.bytes + this.stalledParts.bytes;
   }
 
-  /** Whether the heap has room for a new request. A peer's flow is closed, so it always has. */
-  hasRoomFor(requestBytes: number): boolean {
-    return this.control.abandoned.leaveRoomFor(requestBytes) || this.#chargedTo === 'closed';
+  /** See `AbandonedRequests.makeRoomFor`. The flow of a peer is closed, and has no limit. */
+  makeRoomFor(requestBytes: number, isUrgent = false): boolean {
+    return this.#chargedTo === 'closed' || this.control.abandoned.makeRoomFor(requestBytes, isUrgent);
   }
 
   /** Leases can expire while their renewal waits. So a connection's only renewal waits only if the heap is short. */
@@ -212,7 +213,9 @@ export class ConnectionFlow extends Backlog {
   close(): void {
     const { requests, calls, partBytes, renewalParts } = this;
     if (requests.bytes > 0 && this.#chargedTo !== 'closed')
-      this.control.abandoned.add(requests.bytes + calls.bytes + partBytes + renewalParts.bytes);
+      this.control.abandoned.add(
+        ABANDONED_CALL_BYTES + requests.bytes + calls.bytes + partBytes + renewalParts.bytes,
+      );
     this.#chargedTo = 'closed';
     this.#moveShares(NO_ACCOUNT);
     this.parts.moveTo(NO_ACCOUNT);

@@ -117,4 +117,10 @@ export class Ledger {
     });
     this.accounts = Object.fromEntries(accounts);
   }
+
+  /** The total of all accounts, without the reserve for removals, which is not in use. */
+  get chargedBytes(): number {
+    const totalBytes = Object.values(this.accounts).reduce((sum, { bytes }) => sum + bytes, 0);
+    return totalBytes - this.accounts.removals.bytes;
+  }
 }

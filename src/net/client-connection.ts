@@ -7,7 +7,6 @@ import type { Log } from '../ports/events.ts';
 import type { Identity } from '../ports/requests.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import type { Request } from '../wire/ops.ts';
-import { TOO_MANY_REQUESTS } from './client-limits.ts';
 import { ClientRecord } from './client-record.ts';
 import type { RaftService } from './raft-service.ts';
 import type { Receiver } from './receiver.ts';
@@ -122,14 +121,13 @@ export class ClientConnection {
   }
 
   /**
-   * Admits a gRPC or HTTP call, and authenticates it by its `authorization`. `token` is the bearer token in it, if any. The
-   * latest token is verified only once, but every call extends it, and every request checks that its login is still valid.
+   * Authenticates a gRPC or HTTP call by its `authorization`. `token` is the bearer token in it, if any. The latest
+   * token is verified only once, but every call extends it, and every request checks that its login is still valid.
    */
-  admitCall(
+  authenticate(
     authorization: string | undefined,
     token = authorization && /^Bearer +(\S+)$/i.exec(authorization)?.[1],
   ): Identity | Promise<Identity | Failure> {
-    if (!this.flow.hasRoomFor(0)) return Promise.resolve(TOO_MANY_REQUESTS);
     if (authorization === undefined) return this.identity;
     if (token === undefined) return this.identify(authorization);
     const { service } = this.#host;

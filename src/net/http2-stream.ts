@@ -96,7 +96,8 @@ export class Stream extends Exchange {
 
   cancel(): void {
     if (this.isClosed) return;
-    this.abandon();
+    // A cancellation is the usual end of a stream that has had its first reply.
+    if (!this.#hasSentHeaders || this.requestBytes > 0) this.abandon();
     this.close();
     this.#blockedChunks = undefined;
     this.handler?.handleCancel();

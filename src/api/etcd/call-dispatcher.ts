@@ -10,6 +10,7 @@ import type { ServerCall } from './server-call.ts';
 const STREAM_CHECK_INTERVAL_MS = 500;
 /** Authenticate ignores the token of its call, since clientv3 still sends its invalid token when it logs in again. */
 const AUTHENTICATE_PATH = '/etcdserverpb.Auth/Authenticate';
+const KEEP_ALIVE_PATH = '/etcdserverpb.Lease/LeaseKeepAlive';
 const WATCH_PATH = '/etcdserverpb.Watch/Watch';
 /** A login id that no user has. Requests with it fail like those of a removed user. */
 const INVALID_LOGIN = -1;
@@ -31,8 +32,15 @@ export class CallDispatcher {
 
   /** `header` is a token from Authenticate, with or without a "Bearer" prefix. */
   dispatch(call: ServerCall, endpoint: Endpoint, header: string | undefined): void {
+    if (!call.connection.flow.makeRoomFor(0, endpoint.path === KEEP_ALIVE_PATH)) {
+      call.end(etcdErrorOf('BUSY'));
+      return;
+    }
     const token = header?.replace(/^Bearer +/i, '');
-    const caller = call.connection.admitCall(endpoint.path === AUTHENTICATE_PATH ? undefined : header, token);
+    const caller = call.connection.authenticate(
+      endpoint.path === AUTHENTICATE_PATH ? undefined : header,
+      token,
+    );
     if (!(caller instanceof Promise)) this.#start(call, endpoint, caller, token);
     else {
       caller

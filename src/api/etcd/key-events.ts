@@ -18,6 +18,7 @@ export class KeyEvents extends Receiver {
   readonly #node: EtcdNode;
   readonly #call: Call;
   readonly #events: KeyEvent[] = [];
+  /** It has a default, since the listener runs within the constructor if the call is already cancelled. */
   readonly #removeCancelListener: () => void = () => {};
   #error: EtcdError | undefined;
   #wakeReader: (() => void) | undefined;

@@ -75,7 +75,7 @@ export class GrpcAdmission implements ConnectionHandler {
               admittedCalls.set(metadata, { server: this.#server, connection, flow, caller });
               if (this.#receivingSince.has(call)) receive(metadata);
             };
-            const caller = connection.admitCall(metadata.get('authorization')[0]?.toString());
+            const caller = connection.authenticate(metadata.get('authorization')[0]?.toString());
             clear(metadata);
             if (!(caller instanceof Promise)) proceed(caller);
             else caller.then(proceed, error => proceed(failure('INTERNAL', `internal error: ${error}`)));

@@ -206,10 +206,7 @@ export class ServerStreamingCall extends Receiver {
     this.#method = method;
     this.#flow = admitted.flow;
     this.#call = call;
-    call.once('cancelled', () => {
-      if (!this.isClosed) admitted.server.flowControl.abandoned.add(call.request.size);
-      this.close();
-    });
+    call.once('cancelled', () => this.close());
     serve(
       method,
       admitted,

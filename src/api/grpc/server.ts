@@ -11,11 +11,12 @@ import {
   type sendUnaryData,
   type UntypedHandleCall,
 } from '@grpc/grpc-js';
+import { TOO_MANY_ABANDONED } from '../../memory/abandoned-requests.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import { ALWAYS_SERVED_OPS, TOO_MANY_REQUESTS } from '../../net/client-limits.ts';
 import type { Frontend, ProtocolListener } from '../../net/frontend.ts';
 import type { Address } from '../../wire/address.ts';
-import { failure } from '../../wire/errors.ts';
+import { type Failure, failure } from '../../wire/errors.ts';
 import { CLIENT_SERVICES, METHODS, type Method, RAFT_SERVICE, serviceOf } from '../../wire/grpc.ts';
 import {
   KEEP_ALIVE_INTERVAL_MS,
@@ -95,10 +96,8 @@ export class GrpcServer implements ProtocolListener {
       return rejectCall(call, failure('SHUTTING_DOWN', 'the connection has closed'), clock);
     const decision = admission.decideOnCall();
     if (decision === 'disconnect') this.#disconnectClients();
-    const isBusy = decision !== 'admit' && path !== RENEW_PATH;
-    const rejection = admission.connection.overflow?.rejection ?? (isBusy ? TOO_MANY_REQUESTS : undefined);
-    const isRejected = rejection !== undefined && CONNECTION_LIMITED_PATHS.has(path);
-    return isRejected ? rejectCall(call, rejection, clock) : admission.admit(call);
+    const rejection = findRejection(path, admission.connection, decision !== 'admit');
+    return rejection === undefined ? admission.admit(call) : rejectCall(call, rejection, clock);
   };
 
   /** The last resort before an abort, since rejected calls take memory too until all sockets have been read. */
@@ -168,6 +167,19 @@ export class GrpcServer implements ProtocolListener {
   close(): void {
     this.#grpc.forceShutdown();
   }
+}
+
+/** Why a new call is not admitted. Calls of peers and for diagnosis always are, and renewals are rejected last. */
+function findRejection(
+  path: string,
+  { overflow, flow }: ClientConnection,
+  isBusy: boolean,
+): Failure | undefined {
+  if (!CONNECTION_LIMITED_PATHS.has(path)) return undefined;
+  if (overflow !== undefined) return overflow.rejection;
+  const isRenewal = path === RENEW_PATH;
+  if (isBusy && !isRenewal) return TOO_MANY_REQUESTS;
+  return flow.makeRoomFor(0, isRenewal) ? undefined : TOO_MANY_ABANDONED;
 }
 
 function admissionOf({ metadata }: { readonly metadata: Metadata }): AdmittedCall {

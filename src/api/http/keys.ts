@@ -1,3 +1,4 @@
+import { TOO_MANY_ABANDONED } from '../../memory/abandoned-requests.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import { type ResponseHeaders, TEXT_HEADERS } from '../../net/exchange.ts';
 import type { Frontend } from '../../net/frontend.ts';
@@ -136,8 +137,9 @@ export class KeyRoutes {
 
   async #handle(url: KeyUrl, exchange: Http1Exchange, connection: ClientConnection): Promise<Outcome> {
     if (connection.overflow !== undefined) return failed(connection.overflow.rejection);
+    if (!connection.flow.makeRoomFor(0)) return failed(TOO_MANY_ABANDONED);
     const { fields, wait, wantsBytes } = parseKeyUrl(url);
-    const caller = await connection.admitCall(exchange.get('authorization') || undefined);
+    const caller = await connection.authenticate(exchange.get('authorization') || undefined);
     if ('code' in caller) return failed(caller);
     connection.caller = caller;
     const credential = caller.login ?? caller.node ?? caller.user ?? caller.ignoredUser;

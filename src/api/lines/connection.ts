@@ -1,3 +1,4 @@
+import { TOO_MANY_ABANDONED } from '../../memory/abandoned-requests.ts';
 import type { ConnectionFlow, Share } from '../../memory/connection-flow.ts';
 import { countParts, type DecodedParts, isLight, PART_BYTES } from '../../memory/decoded-parts.ts';
 import type { DisconnectCause } from '../../memory/flow-control.ts';
@@ -260,7 +261,9 @@ export class Connection extends Receiver implements ConnectionHandler {
     if (connection.overflow !== undefined && !ALWAYS_SERVED_OPS.has(request.op))
       this.#startRejecting(connection.overflow.rejection);
     if (this.#phase.is === 'rejecting') this.#replyImmediately(request.id, failed(this.#phase.reason));
-    else if (!this.#flow.hasRoomFor(bytes) || !this.#flow.requests.reserve(bytes))
+    else if (!this.#flow.makeRoomFor(bytes, isUrgent(request)))
+      this.#replyImmediately(request.id, failed(TOO_MANY_ABANDONED));
+    else if (!this.#flow.requests.reserve(bytes))
       this.#replyImmediately(request.id, failed(TOO_MANY_REQUESTS));
     else {
       const partBytes = PART_BYTES * countParts(request);
@@ -318,7 +321,7 @@ export class Connection extends Receiver implements ConnectionHandler {
     const partBytes = PART_BYTES * countParts(pending.request);
     if (partBytes > 0) this.#partsShareOf(pending.request).release(partBytes);
     if (!outcome.ok && outcome.error.code === 'TIMEOUT')
-      this.#flow.control.abandoned.add(pending.bytes + partBytes);
+      this.#flow.control.abandoned.add(PENDING_REQUEST_BYTES + pending.bytes + partBytes);
     if (pending.request.id === undefined) this.pipeline.advance();
     else {
       this.#pendingWithId.delete(pending);
@@ -476,6 +479,10 @@ export class Connection extends Receiver implements ConnectionHandler {
     this.#waitingLine?.stopWaiting();
     this.#waitingLine = undefined;
   }
+}
+
+function isUrgent({ op }: Request): boolean {
+  return op === 'renew' || ALWAYS_SERVED_OPS.has(op);
 }
 
 function* enclose(head: string, parts: Iterable<string>, tail: string): Generator<string> {

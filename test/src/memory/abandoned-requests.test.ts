@@ -3,61 +3,81 @@ import { expect } from 'chai';
 import { setRoomMaker } from '../../../src/document/heap-room.ts';
 import { AbandonedRequests } from '../../../src/memory/abandoned-requests.ts';
 import { Ledger } from '../../../src/memory/ledger.ts';
+import { UNLIMITED_HEAP } from '../../../src/ports/memory.ts';
+import { toMessage } from '../../../src/wire/grpc.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { methodOf } from '../../shared/grpc-client.ts';
-import { ledgerWith } from '../../shared/ledger.ts';
 import { long } from '../../shared/long.ts';
 import { framed, openCall, replySize, stringFields } from '../../shared/small-heap-node.ts';
 import { ANY_PORT, TestCluster } from '../../shared/test-cluster.ts';
 import { openRequest, sendHttp } from '../api/http/http-client.ts';
 
 const MB = 1_000_000;
+/** `setFreeHeap` decides how full it is. */
+const HEAP = { ...UNLIMITED_HEAP, capacityBytes: 128 * MB, exceeds: () => false };
+
+const namesOf = (flags: object) => Object.entries(flags).flatMap(([name, isSet]) => (isSet ? [name] : []));
 
 function setFreeHeap(freeBytes: number): void {
   setRoomMaker(bytes => 2 * bytes <= freeBytes);
 }
 
 describe('abandoned requests', () => {
+  let ledger: Ledger;
   let abandoned: AbandonedRequests;
 
   beforeEach(() => {
-    abandoned = new AbandonedRequests(new Ledger({ ...ledgerWith({}).heap, capacityBytes: 128 * MB }));
+    ledger = new Ledger(HEAP);
+    abandoned = new AbandonedRequests(ledger);
   });
   afterEach(() => setFreeHeap(Number.POSITIVE_INFINITY));
 
-  it('a short heap rejects nothing until they exceed a quarter of the memory for requests', () => {
-    setFreeHeap(0);
-    abandoned.add(3.9 * MB);
-    expect(abandoned.leaveRoomFor(MB)).to.equal(true);
-    abandoned.add(0.1 * MB);
-    expect(abandoned.leaveRoomFor(0)).to.equal(false);
+  function admittedWith(usedBytes: number): string[] {
+    setFreeHeap(HEAP.capacityBytes - usedBytes);
+    return namesOf({
+      large: abandoned.makeRoomFor(MB, false),
+      small: abandoned.makeRoomFor(100, false),
+      renewal: abandoned.makeRoomFor(100, true),
+    });
+  }
+
+  it('a full heap rejects nothing until they exceed half of the memory for requests', () => {
+    abandoned.add(8 * MB);
+    expect(admittedWith(128 * MB)).to.eql(['large', 'small', 'renewal']);
+    abandoned.add(1);
+    expect(admittedWith(128 * MB)).to.eql([]);
   });
 
-  it('small ones count too', () => {
-    setFreeHeap(0);
-    for (let count = 0; count < 250; count += 1) abandoned.add(0);
-    expect(abandoned.leaveRoomFor(0)).to.equal(false);
-  });
-
-  it('as the heap fills, large requests are rejected before small ones', () => {
+  it('as the heap grows beyond its accounts, large requests are rejected first, and renewals last', () => {
     abandoned.add(100 * MB);
-    const admittedWith = (freeBytes: number) => {
-      setFreeHeap(freeBytes);
-      return [100, MB].filter(bytes => abandoned.leaveRoomFor(bytes));
-    };
-    expect(admittedWith(16 * MB)).to.eql([100, MB]);
-    expect(admittedWith(9 * MB)).to.eql([100]);
-    expect(admittedWith(7 * MB)).to.eql([]);
+    ledger.accounts.keys.set(50 * MB);
+    expect(admittedWith(74 * MB)).to.eql(['large', 'small', 'renewal']);
+    expect(admittedWith(81 * MB)).to.eql(['small', 'renewal']);
+    expect(admittedWith(83 * MB)).to.eql(['renewal']);
+    expect(admittedWith(121 * MB)).to.eql([]);
+  });
+
+  it('they may not use the reserve for removals', () => {
+    abandoned.add(100 * MB);
+    ledger.accounts.removals.set(40 * MB);
+    expect(admittedWith(33 * MB)).to.eql(['renewal']);
+  });
+
+  it('after a rejection, the heap is not measured again for half a second', () => {
+    abandoned.add(100 * MB);
+    expect(admittedWith(50 * MB)).to.eql(['renewal']);
+    expect(admittedWith(0)).to.eql(['renewal']);
+    abandoned.sweep(500);
+    expect(admittedWith(0)).to.eql(['large', 'small', 'renewal']);
   });
 
   it('they are forgotten within a minute', () => {
-    setFreeHeap(0);
     abandoned.add(100 * MB);
     abandoned.sweep(30_000);
-    expect(abandoned.leaveRoomFor(0)).to.equal(false);
-    abandoned.sweep(30_000);
-    expect(abandoned.leaveRoomFor(0)).to.equal(true);
+    expect(admittedWith(128 * MB)).to.eql([]);
+    abandoned.sweep(60_000);
+    expect(admittedWith(128 * MB)).to.eql(['large', 'small', 'renewal']);
   });
 });
 
@@ -67,8 +87,8 @@ long.describe('a node with a short heap and a silent follower', () => {
   let ledger: Ledger;
 
   beforeEach(async () => {
-    // A single abandoned request exceeds a quarter of this account.
-    ledger = ledgerWith({ requests: 32_768 });
+    // A single abandoned request exceeds half of this account.
+    ledger = new Ledger(HEAP, { requests: 1_000 });
     await cluster.bootstrap({ nodes: 2, ledger, http: ANY_PORT, etcd: ANY_PORT, grpcListen: ANY_PORT });
     await cluster.set('n1', '/a', '');
     await cluster.stop('n2');
@@ -88,17 +108,22 @@ long.describe('a node with a short heap and a silent follower', () => {
     return openCall(session, path, headers).end(framed(message));
   }
 
+  const get = { key: '/a', read: 'stale' };
+  const readStale = () => LineClient.request(cluster.address('n1'), { op: 'get', ...get });
+  const { definition, request } = methodOf('Get');
+  const staleGet = definition.requestSerialize(toMessage(request, get));
+
   /** The protocols that serve a request which needs no majority. */
   async function servingProtocols(): Promise<string[]> {
     const isServed = {
-      lines: (await LineClient.request(cluster.address('n1'), { op: 'ping' })).ok,
+      lines: (await readStale()).ok,
       http: (await sendHttp(cluster.httpAddress('n1'), '/keys/a?read=stale')).status === 200,
-      grpc: (await replySize(call(grpcAddress(), grpcPathOf('Ping'), stringFields()))) >= 0,
+      grpc: (await replySize(call(grpcAddress(), grpcPathOf('Get'), staleGet))) >= 0,
       etcd:
         (await replySize(call(cluster.etcdAddress('n1'), '/grpc.health.v1.Health/Check', stringFields()))) >=
         0,
     };
-    return Object.entries(isServed).flatMap(([name, value]) => (value ? [name] : []));
+    return namesOf(isServed);
   }
 
   const untilPending = () => eventually('the request is pending', () => ledger.accounts.requests.bytes > 0);
@@ -141,13 +166,22 @@ long.describe('a node with a short heap and a silent follower', () => {
     for (const _ of [1, 2]) expect(await servingProtocols()).to.eql(['lines', 'http', 'grpc', 'etcd']);
   });
 
+  it('an operator can still ask for the status, and a renewal is still accepted', async () => {
+    await WAYS_TO_ABANDON['the connection of a line is reset']();
+    await eventually('the node is busy', async () => (await readStale()).error?.code === 'BUSY');
+    setFreeHeap(10 * MB);
+    expect(await servingProtocols()).to.eql([]);
+    expect(await cluster.status('n1')).to.include({ ok: true });
+    const { error } = await cluster.request('n1', { op: 'renew', leases: [1], timeout: 1 });
+    expect(error).to.include({ code: 'TIMEOUT' });
+  });
+
   for (const [way, abandon] of Object.entries(WAYS_TO_ABANDON))
     it(`after ${way}, no protocol takes a request until the heap has room`, async () => {
       await abandon();
-      const ping = () => LineClient.request(cluster.address('n1'), { op: 'ping' });
-      await eventually('the node is busy', async () => (await ping()).error?.code === 'BUSY');
+      await eventually('the node is busy', async () => (await readStale()).error?.code === 'BUSY');
       expect(await servingProtocols()).to.eql([]);
       setFreeHeap(Number.POSITIVE_INFINITY);
-      expect(await servingProtocols()).to.eql(['lines', 'http', 'grpc', 'etcd']);
+      await eventually('all protocols serve again', async () => (await servingProtocols()).length === 4);
     });
 });

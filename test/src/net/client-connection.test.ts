@@ -22,27 +22,27 @@ describe('the login of a connection', () => {
 
   it('the latest token is verified once, for as long as it can be extended', async () => {
     for (const header of ['Bearer a', 'bearer  a', 'Bearer b', 'Bearer b'])
-      expect(await connection.admitCall(header)).to.deep.equal(result);
+      expect(await connection.authenticate(header)).to.deep.equal(result);
     host.service.tokens.extend = () => false;
-    await connection.admitCall('Bearer b');
+    await connection.authenticate('Bearer b');
     expect(checks).to.deep.equal(['Bearer a', 'Bearer b', 'Bearer b again']);
   });
 
   it('a password is verified for every call, and is not throttled if it was the last to be accepted', async () => {
-    for (const header of ['Basic a', 'Basic a', 'Basic b', 'Basic a']) await connection.admitCall(header);
+    for (const header of ['Basic a', 'Basic a', 'Basic b', 'Basic a']) await connection.authenticate(header);
     expect(checks).to.deep.equal(['Basic a', 'Basic a again', 'Basic b', 'Basic a']);
   });
 
   it('a token that was ignored is checked again by the next call', async () => {
     result = {};
-    for (const _ of [1, 2]) await connection.admitCall('Bearer a');
+    for (const _ of [1, 2]) await connection.authenticate('Bearer a');
     expect([checks, connection.isAnonymous]).to.deep.equal([['Bearer a', 'Bearer a'], true]);
   });
 
   it('only a recognised token lifts the anonymous limit before it is verified', () => {
     host.service.recognizes = token => token === 'known';
     const isAnonymousWith = (token: string): boolean => {
-      void connection.admitCall(`Bearer ${token}`);
+      void connection.authenticate(`Bearer ${token}`);
       return connection.flow.isAnonymous;
     };
     expect([isAnonymousWith('unknown'), isAnonymousWith('known')]).to.deep.equal([true, false]);
