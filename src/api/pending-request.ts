@@ -77,7 +77,8 @@ export class PendingRequest implements Responder, ClientOrigin {
     this.#onOutcome = undefined;
     this.server.timedRequests.delete(this.#id);
     this.server.meter?.recordReply(this.meteredOp, outcome, this.server.now() - this.#startedAt);
-    if (!outcome.ok && outcome.error.code === 'TIMEOUT') this.#countAsAbandoned();
+    if (!outcome.ok && outcome.error.code === 'TIMEOUT')
+      this.server.flowControl.abandoned.add(ABANDONED_CALL_BYTES + valueBytes(this.request));
     onOutcome(outcome, onSent);
   }
 
@@ -88,13 +89,8 @@ export class PendingRequest implements Responder, ClientOrigin {
 
   /** Called when the client disconnects. Expiring the deadline keeps a request that has not started from running. */
   abandon(): void {
-    if (this.isPending) this.#countAsAbandoned();
     this.#onOutcome = undefined;
     this.server.timedRequests.delete(this.#id);
     this.deadline = this.server.now();
-  }
-
-  #countAsAbandoned(): void {
-    this.server.flowControl.abandoned.add(ABANDONED_CALL_BYTES + valueBytes(this.request));
   }
 }

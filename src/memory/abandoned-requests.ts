@@ -1,9 +1,10 @@
 /*
- * A request that is cancelled, times out or loses its connection is no longer charged to any account. But it may live on,
- * in a queue or in work that cannot be interrupted, and its client can send the next one at once.
+ * A request that is cancelled, times out or loses its connection leaves its accounts at once. But it may live on, in a
+ * queue or in work that cannot be interrupted, and its client can send the next one meanwhile.
  */
 import { makeRoom } from '../document/heap-room.ts';
 import { failure } from '../wire/errors.ts';
+import { FULL_MEMORY_RATIO } from '../wire/limits.ts';
 import type { Ledger } from './ledger.ts';
 
 export const TOO_MANY_ABANDONED = failure(
@@ -12,29 +13,28 @@ export const TOO_MANY_ABANDONED = failure(
 );
 
 /** What an abandoned call or connection keeps alive besides its requests. */
-export const ABANDONED_CALL_BYTES = 16_384;
-/** An abandoned request counts for one to two periods. */
-const PERIOD_MS = 30_000;
-/** The heap is not measured until abandoned requests exceed this fraction of the account `requests`. */
-const UNMEASURED_RATIO = 1 / 2;
-/** Beyond its accounts, the heap may hold the runtime, and as much for abandoned requests as for pending ones. */
-const RUNTIME_BYTES = 16_000_000;
-const ABANDONED_RATIO = 1 / 8;
-/** Large requests are rejected first: each byte needs this much more room, up to half of that share. */
-const ROOM_PER_REQUEST_BYTE = 8;
-/** Below this much free heap, even a renewal is rejected. */
+export const ABANDONED_CALL_BYTES = 8_192;
+/** The total decays, so that occasional cancellations never cause a measurement. */
+const HALF_LIFE_MS = 30_000;
+/** What a heap holds beyond its accounts once all modules are loaded. */
+const RUNTIME_BYTES = 20_000_000;
+/** Below this much free heap, even an urgent request is rejected. */
 const MIN_FREE_BYTES = 8_000_000;
-/** A rejection also applies to larger requests for this long, or their retries would keep the node collecting garbage. */
-const REJECTION_MS = 500;
+/** While requests are rejected, measurements are this far apart, or the retries would keep the node collecting garbage. */
+const MEASUREMENT_INTERVAL_MS = 500;
+/** A heap that stays full for this long has another cause, which rejections do not cure. */
+const MAX_REJECTION_MS = 60_000;
 
-/** Nothing tells when these requests are freed, so after many of them the measured heap decides on new ones. */
+/**
+ * Nothing tells when abandoned requests are freed. So each time that they add up to half of the account `requests`, the
+ * heap is measured, and new requests are rejected while it holds too much.
+ */
 export class AbandonedRequests {
   readonly #ledger: Ledger;
+  /** The total since the last measurement. */
   #bytes = 0;
-  #previousPeriodBytes = 0;
-  #periodStartedAt = 0;
-  #elapsedMs = 0;
-  #rejection: { readonly requestBytes: number; readonly until: number } | undefined;
+  /** Set while requests are rejected. */
+  #rejection: { elapsedMs: number; measuredAtMs: number } | undefined;
 
   constructor(ledger: Ledger) {
     this.#ledger = ledger;
@@ -45,36 +45,44 @@ export class AbandonedRequests {
   }
 
   /**
-   * Returns whether the heap has room for a new request, and may collect garbage to find out. An urgent request, such as
-   * a renewal, may use the room that is set aside for other work.
+   * Returns whether a new request may start, and may collect garbage to find out. An urgent one, such as a renewal, may
+   * use the room that is set aside for other work.
    */
-  makeRoomFor(requestBytes: number, isUrgent: boolean): boolean {
-    const { accounts, heap } = this.#ledger;
-    const isUnmeasured =
-      this.#bytes + this.#previousPeriodBytes <= UNMEASURED_RATIO * accounts.requests.maxBytes;
-    if (isUnmeasured || heap.exceeds === undefined) return true;
-    const shareBytes = ABANDONED_RATIO * heap.capacityBytes;
-    const ownBytes = Math.min(ROOM_PER_REQUEST_BYTE * requestBytes, shareBytes / 2);
-    if (isUrgent) return makeFree(MIN_FREE_BYTES + ownBytes);
-    if (this.#rejection !== undefined && requestBytes >= this.#rejection.requestBytes) return false;
-    const plannedBytes = this.#ledger.chargedBytes + RUNTIME_BYTES + shareBytes;
-    if (makeFree(Math.max(MIN_FREE_BYTES, heap.capacityBytes - plannedBytes) + ownBytes)) return true;
-    this.#rejection = { requestBytes, until: this.#elapsedMs + REJECTION_MS };
-    return false;
+  admit(isUrgent: boolean): boolean {
+    if (this.#isMeasurementDue) this.#measure();
+    if (this.#rejection === undefined) return true;
+    // `makeRoom` asks for twice its argument.
+    return isUrgent && makeRoom(MIN_FREE_BYTES / 2);
   }
 
-  /** `elapsedMs`: the running time of the node. */
-  sweep(elapsedMs: number): void {
-    this.#elapsedMs = elapsedMs;
-    if (this.#rejection !== undefined && elapsedMs >= this.#rejection.until) this.#rejection = undefined;
-    if (elapsedMs - this.#periodStartedAt < PERIOD_MS) return;
-    this.#previousPeriodBytes = this.#bytes;
+  get #isMeasurementDue(): boolean {
+    const rejection = this.#rejection;
+    if (rejection === undefined) return this.#bytes > this.#ledger.accounts.requests.maxBytes / 2;
+    return rejection.elapsedMs - rejection.measuredAtMs >= MEASUREMENT_INTERVAL_MS;
+  }
+
+  #measure(): void {
     this.#bytes = 0;
-    this.#periodStartedAt = elapsedMs;
+    const { elapsedMs = 0 } = this.#rejection ?? {};
+    const isFull = this.#ledger.heap.exceedsNow?.(this.#maxUsedBytes) === true;
+    this.#rejection = isFull ? { elapsedMs, measuredAtMs: elapsedMs } : undefined;
   }
-}
 
-/** `makeRoom` asks for twice its argument. */
-function makeFree(bytes: number): boolean {
-  return makeRoom(bytes / 2);
+  /**
+   * Abandoned requests may take as much as pending ones, half of it before the next measurement. They may also take what
+   * the data leaves unused, but never the reserve for removals.
+   */
+  get #maxUsedBytes(): number {
+    const { accounts, heap, chargedBytes } = this.#ledger;
+    const withShareBytes = chargedBytes + RUNTIME_BYTES + accounts.requests.maxBytes / 2;
+    const dataLimitBytes = FULL_MEMORY_RATIO * heap.capacityBytes - accounts.removals.bytes;
+    return Math.min(Math.max(withShareBytes, dataLimitBytes), heap.capacityBytes - MIN_FREE_BYTES);
+  }
+
+  sweep(intervalMs: number): void {
+    this.#bytes *= 0.5 ** (intervalMs / HALF_LIFE_MS);
+    if (this.#rejection === undefined) return;
+    this.#rejection.elapsedMs += intervalMs;
+    if (this.#rejection.elapsedMs >= MAX_REJECTION_MS) this.#rejection = undefined;
+  }
 }

@@ -43,13 +43,11 @@ export class CallFlow extends Backlog {
 
   /** Returns false if the node has no memory for these bytes of a request. */
   reserveRequest(bytes: number): boolean {
-    const connection = this.#connection;
-    const totalBytes = this.#requestBytes + bytes;
     // A small message may be a renewal, and adds little to a call that is already admitted.
-    if (this.#isClosed || !connection.makeRoomFor(totalBytes, totalBytes <= ABANDONED_CALL_BYTES))
-      return false;
-    if (!connection.requests.reserve(bytes)) return false;
-    this.#requestBytes = totalBytes;
+    const isUrgent = this.#requestBytes + bytes <= MAX_SMALL_MESSAGE_BYTES;
+    if (this.#isClosed || !this.#connection.admitRequest(isUrgent)) return false;
+    if (!this.#connection.requests.reserve(bytes)) return false;
+    this.#requestBytes += bytes;
     return true;
   }
 
@@ -114,7 +112,8 @@ export class CallFlow extends Backlog {
   /** Called before a call ends early, since its work may go on. */
   abandon(): void {
     if (this.#isClosed) return;
-    this.#connection.control.abandoned.add(ABANDONED_CALL_BYTES + this.#requestBytes + this.#partBytes);
+    // Decoded text may take two bytes for each one received.
+    this.#connection.control.abandoned.add(ABANDONED_CALL_BYTES + 2 * this.#requestBytes + this.#partBytes);
   }
 
   close(): void {

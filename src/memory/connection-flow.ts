@@ -112,9 +112,9 @@ export class ConnectionFlow extends Backlog {
     return this.parts.bytes + this.stalledParts.bytes;
   }
 
-  /** See `AbandonedRequests.makeRoomFor`. The flow of a peer is closed, and has no limit. */
-  makeRoomFor(requestBytes: number, isUrgent = false): boolean {
-    return this.#chargedTo === 'closed' || this.control.abandoned.makeRoomFor(requestBytes, isUrgent);
+  /** See `AbandonedRequests.admit`. The flow of a peer is closed, and has no limit. */
+  admitRequest(isUrgent = false): boolean {
+    return this.#chargedTo === 'closed' || this.control.abandoned.admit(isUrgent);
   }
 
   /** Leases can expire while their renewal waits. So a connection's only renewal waits only if the heap is short. */

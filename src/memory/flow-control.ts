@@ -59,7 +59,7 @@ export class FlowControl {
 
   sweep(intervalMs: number): void {
     this.elapsedMs += intervalMs;
-    this.abandoned.sweep(this.elapsedMs);
+    this.abandoned.sweep(intervalMs);
     const { reservations, parts } = this;
     if (!reservations.isContended && !parts.isContended) return;
     for (const flow of this.readers) {

@@ -104,6 +104,8 @@ export const PROCESS_HEAP: Heap = {
     collectNow();
     return bytesAfterCollection > bytes;
   },
+
+  exceedsNow,
 };
 
 /**
@@ -113,10 +115,15 @@ export const PROCESS_HEAP: Heap = {
  */
 function makeRoomFor(bytes: number, isRequired: boolean): boolean {
   const maxUsedBytes = heapCapacity() - 2 * bytes;
-  const hasRoom = () => getHeapStatistics().used_heap_size <= maxUsedBytes;
-  if (!isRequired) PROCESS_HEAP.exceeds?.(maxUsedBytes);
-  else if (!hasRoom()) collectNow();
-  return hasRoom();
+  if (isRequired) return !exceedsNow(maxUsedBytes);
+  PROCESS_HEAP.exceeds?.(maxUsedBytes);
+  return getHeapStatistics().used_heap_size <= maxUsedBytes;
+}
+
+function exceedsNow(bytes: number): boolean {
+  if (getHeapStatistics().used_heap_size <= bytes) return false;
+  collectNow();
+  return bytesAfterCollection > bytes;
 }
 
 function collectNow(): void {

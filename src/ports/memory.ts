@@ -10,6 +10,8 @@ export interface Heap {
    * only a node that is about to abort can afford. Missing if the heap cannot run out.
    */
   exceeds?(bytes: number): boolean;
+  /** Like `exceeds`, but it never relies on an earlier collection, so the caller has to limit how often it asks. */
+  exceedsNow?(bytes: number): boolean;
 }
 
 /** A heap without a limit, as for a simulated node. It never needs to be measured. */

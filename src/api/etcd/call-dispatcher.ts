@@ -10,7 +10,13 @@ import type { ServerCall } from './server-call.ts';
 const STREAM_CHECK_INTERVAL_MS = 500;
 /** Authenticate ignores the token of its call, since clientv3 still sends its invalid token when it logs in again. */
 const AUTHENTICATE_PATH = '/etcdserverpb.Auth/Authenticate';
-const KEEP_ALIVE_PATH = '/etcdserverpb.Lease/LeaseKeepAlive';
+/** A node that is short of memory rejects these last: they keep or release leases and locks, or show its state. */
+const URGENT_PATHS: ReadonlySet<string> = new Set([
+  '/etcdserverpb.Lease/LeaseKeepAlive',
+  '/etcdserverpb.Lease/LeaseRevoke',
+  '/v3lockpb.Lock/Unlock',
+  '/etcdserverpb.Maintenance/Status',
+]);
 const WATCH_PATH = '/etcdserverpb.Watch/Watch';
 /** A login id that no user has. Requests with it fail like those of a removed user. */
 const INVALID_LOGIN = -1;
@@ -32,7 +38,7 @@ export class CallDispatcher {
 
   /** `header` is a token from Authenticate, with or without a "Bearer" prefix. */
   dispatch(call: ServerCall, endpoint: Endpoint, header: string | undefined): void {
-    if (!call.connection.flow.makeRoomFor(0, endpoint.path === KEEP_ALIVE_PATH)) {
+    if (!call.connection.flow.admitRequest(URGENT_PATHS.has(endpoint.path))) {
       call.end(etcdErrorOf('BUSY'));
       return;
     }

@@ -5,6 +5,7 @@ import {
   type ServiceError,
   type sendUnaryData,
 } from '@grpc/grpc-js';
+import { ABANDONED_CALL_BYTES } from '../../memory/abandoned-requests.ts';
 import type { CallFlow } from '../../memory/call-flow.ts';
 import { partsOfLeases } from '../../memory/decoded-parts.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
@@ -200,13 +201,18 @@ export class ServerStreamingCall extends Receiver {
   readonly #call: ServerWritableStream<IncomingRequest, Buffer>;
   /** The store's revision when the watch started; events up to it are history. Set to 0 once an event is sent. */
   #replayEndRev = 0;
+  #hasOutcome = false;
 
   constructor(method: Method, admitted: AdmittedCall, call: ServerWritableStream<IncomingRequest, Buffer>) {
     super(admitted.connection);
     this.#method = method;
     this.#flow = admitted.flow;
     this.#call = call;
-    call.once('cancelled', () => this.close());
+    call.once('cancelled', () => {
+      if (!this.#hasOutcome)
+        admitted.server.flowControl.abandoned.add(ABANDONED_CALL_BYTES + call.request.size);
+      this.close();
+    });
     serve(
       method,
       admitted,
@@ -219,6 +225,7 @@ export class ServerStreamingCall extends Receiver {
   }
 
   readonly #onOutcome: Responder['reply'] = (outcome, onSent) => {
+    this.#hasOutcome = true;
     if (this.isClosed) return;
     if (!outcome.ok) {
       this.#endWithError(outcome.error);

@@ -179,7 +179,7 @@ function findRejection(
   if (overflow !== undefined) return overflow.rejection;
   const isRenewal = path === RENEW_PATH;
   if (isBusy && !isRenewal) return TOO_MANY_REQUESTS;
-  return flow.makeRoomFor(0, isRenewal) ? undefined : TOO_MANY_ABANDONED;
+  return flow.admitRequest(isRenewal) ? undefined : TOO_MANY_ABANDONED;
 }
 
 function admissionOf({ metadata }: { readonly metadata: Metadata }): AdmittedCall {

@@ -137,7 +137,7 @@ export class KeyRoutes {
 
   async #handle(url: KeyUrl, exchange: Http1Exchange, connection: ClientConnection): Promise<Outcome> {
     if (connection.overflow !== undefined) return failed(connection.overflow.rejection);
-    if (!connection.flow.makeRoomFor(0)) return failed(TOO_MANY_ABANDONED);
+    if (!connection.flow.admitRequest()) return failed(TOO_MANY_ABANDONED);
     const { fields, wait, wantsBytes } = parseKeyUrl(url);
     const caller = await connection.authenticate(exchange.get('authorization') || undefined);
     if ('code' in caller) return failed(caller);

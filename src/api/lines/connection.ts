@@ -261,7 +261,7 @@ export class Connection extends Receiver implements ConnectionHandler {
     if (connection.overflow !== undefined && !ALWAYS_SERVED_OPS.has(request.op))
       this.#startRejecting(connection.overflow.rejection);
     if (this.#phase.is === 'rejecting') this.#replyImmediately(request.id, failed(this.#phase.reason));
-    else if (!this.#flow.makeRoomFor(bytes, isUrgent(request)))
+    else if (!this.#flow.admitRequest(isUrgent(request)))
       this.#replyImmediately(request.id, failed(TOO_MANY_ABANDONED));
     else if (!this.#flow.requests.reserve(bytes))
       this.#replyImmediately(request.id, failed(TOO_MANY_REQUESTS));

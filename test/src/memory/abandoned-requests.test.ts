@@ -14,88 +14,118 @@ import { ANY_PORT, TestCluster } from '../../shared/test-cluster.ts';
 import { openRequest, sendHttp } from '../api/http/http-client.ts';
 
 const MB = 1_000_000;
-/** `setFreeHeap` decides how full it is. */
-const HEAP = { ...UNLIMITED_HEAP, capacityBytes: 128 * MB, exceeds: () => false };
+
+/** A heap of 128 MB, whose use a test sets. */
+function createHeap() {
+  const heap = {
+    ...UNLIMITED_HEAP,
+    capacityBytes: 128 * MB,
+    usedBytes: 128 * MB,
+    measurements: 0,
+    exceedsNow(bytes: number) {
+      heap.measurements += 1;
+      return heap.usedBytes > bytes;
+    },
+  };
+  setRoomMaker(bytes => heap.usedBytes + 2 * bytes <= heap.capacityBytes);
+  return heap;
+}
 
 const namesOf = (flags: object) => Object.entries(flags).flatMap(([name, isSet]) => (isSet ? [name] : []));
 
-function setFreeHeap(freeBytes: number): void {
-  setRoomMaker(bytes => 2 * bytes <= freeBytes);
-}
-
 describe('abandoned requests', () => {
+  let heap: ReturnType<typeof createHeap>;
   let ledger: Ledger;
   let abandoned: AbandonedRequests;
 
   beforeEach(() => {
-    ledger = new Ledger(HEAP);
+    heap = createHeap();
+    ledger = new Ledger(heap);
     abandoned = new AbandonedRequests(ledger);
   });
-  afterEach(() => setFreeHeap(Number.POSITIVE_INFINITY));
+  afterEach(() => setRoomMaker(() => true));
 
   function admittedWith(usedBytes: number): string[] {
-    setFreeHeap(HEAP.capacityBytes - usedBytes);
-    return namesOf({
-      large: abandoned.makeRoomFor(MB, false),
-      small: abandoned.makeRoomFor(100, false),
-      renewal: abandoned.makeRoomFor(100, true),
-    });
+    heap.usedBytes = usedBytes;
+    return namesOf({ ordinary: abandoned.admit(false), urgent: abandoned.admit(true) });
+  }
+
+  function admittedAfterMany(usedBytes: number): string[] {
+    abandoned.add(100 * MB);
+    return admittedWith(usedBytes);
   }
 
   it('a full heap rejects nothing until they exceed half of the memory for requests', () => {
     abandoned.add(8 * MB);
-    expect(admittedWith(128 * MB)).to.eql(['large', 'small', 'renewal']);
+    expect(admittedWith(128 * MB)).to.eql(['ordinary', 'urgent']);
     abandoned.add(1);
     expect(admittedWith(128 * MB)).to.eql([]);
   });
 
-  it('as the heap grows beyond its accounts, large requests are rejected first, and renewals last', () => {
-    abandoned.add(100 * MB);
-    ledger.accounts.keys.set(50 * MB);
-    expect(admittedWith(74 * MB)).to.eql(['large', 'small', 'renewal']);
-    expect(admittedWith(81 * MB)).to.eql(['small', 'renewal']);
-    expect(admittedWith(83 * MB)).to.eql(['renewal']);
+  it('occasional ones never cause a measurement', () => {
+    for (let second = 0; second < 1_000; second += 1) {
+      abandoned.add(100_000);
+      abandoned.sweep(1_000);
+      abandoned.admit(false);
+    }
+    expect(heap.measurements).to.equal(0);
+  });
+
+  it('as the heap grows beyond its accounts, urgent requests are rejected last', () => {
+    ledger.accounts.keys.set(70 * MB);
+    expect(admittedAfterMany(98 * MB)).to.eql(['ordinary', 'urgent']);
+    expect(admittedAfterMany(99 * MB)).to.eql(['urgent']);
     expect(admittedWith(121 * MB)).to.eql([]);
   });
 
+  it('they may use the memory that the data leaves unused', () => {
+    expect(admittedAfterMany(83 * MB)).to.eql(['ordinary', 'urgent']);
+    expect(admittedAfterMany(84 * MB)).to.eql(['urgent']);
+  });
+
   it('they may not use the reserve for removals', () => {
-    abandoned.add(100 * MB);
     ledger.accounts.removals.set(40 * MB);
-    expect(admittedWith(33 * MB)).to.eql(['renewal']);
+    expect(admittedAfterMany(44 * MB)).to.eql(['urgent']);
   });
 
-  it('after a rejection, the heap is not measured again for half a second', () => {
-    abandoned.add(100 * MB);
-    expect(admittedWith(50 * MB)).to.eql(['renewal']);
-    expect(admittedWith(0)).to.eql(['renewal']);
+  it('once a measurement shows that they are gone, the heap is not measured again', () => {
+    expect(admittedAfterMany(10 * MB)).to.eql(['ordinary', 'urgent']);
+    expect(admittedWith(100 * MB)).to.eql(['ordinary', 'urgent']);
+    expect(heap.measurements).to.equal(1);
+  });
+
+  it('a rejection stands for half a second', () => {
+    expect(admittedAfterMany(100 * MB)).to.eql(['urgent']);
+    expect(admittedWith(0)).to.eql(['urgent']);
     abandoned.sweep(500);
-    expect(admittedWith(0)).to.eql(['large', 'small', 'renewal']);
+    expect(admittedWith(0)).to.eql(['ordinary', 'urgent']);
   });
 
-  it('they are forgotten within a minute', () => {
-    abandoned.add(100 * MB);
-    abandoned.sweep(30_000);
-    expect(admittedWith(128 * MB)).to.eql([]);
-    abandoned.sweep(60_000);
-    expect(admittedWith(128 * MB)).to.eql(['large', 'small', 'renewal']);
+  it('a heap that stays full for another reason rejects requests for only a minute', () => {
+    expect(admittedAfterMany(100 * MB)).to.eql(['urgent']);
+    abandoned.sweep(59_000);
+    expect(admittedWith(100 * MB)).to.eql(['urgent']);
+    abandoned.sweep(1_000);
+    expect(admittedWith(100 * MB)).to.eql(['ordinary', 'urgent']);
   });
 });
 
 long.describe('a node with a short heap and a silent follower', () => {
   const cluster = TestCluster.forEachTest();
   const sessions: ClientHttp2Session[] = [];
+  let heap: ReturnType<typeof createHeap>;
   let ledger: Ledger;
 
   beforeEach(async () => {
     // A single abandoned request exceeds half of this account.
-    ledger = new Ledger(HEAP, { requests: 1_000 });
+    heap = createHeap();
+    ledger = new Ledger(heap, { requests: 1_000 });
     await cluster.bootstrap({ nodes: 2, ledger, http: ANY_PORT, etcd: ANY_PORT, grpcListen: ANY_PORT });
     await cluster.set('n1', '/a', '');
     await cluster.stop('n2');
-    setFreeHeap(0);
   });
   afterEach(() => {
-    setFreeHeap(Number.POSITIVE_INFINITY);
+    setRoomMaker(() => true);
     for (const session of sessions.splice(0)) session.destroy();
   });
 
@@ -169,7 +199,7 @@ long.describe('a node with a short heap and a silent follower', () => {
   it('an operator can still ask for the status, and a renewal is still accepted', async () => {
     await WAYS_TO_ABANDON['the connection of a line is reset']();
     await eventually('the node is busy', async () => (await readStale()).error?.code === 'BUSY');
-    setFreeHeap(10 * MB);
+    heap.usedBytes = 100 * MB;
     expect(await servingProtocols()).to.eql([]);
     expect(await cluster.status('n1')).to.include({ ok: true });
     const { error } = await cluster.request('n1', { op: 'renew', leases: [1], timeout: 1 });
@@ -181,7 +211,7 @@ long.describe('a node with a short heap and a silent follower', () => {
       await abandon();
       await eventually('the node is busy', async () => (await readStale()).error?.code === 'BUSY');
       expect(await servingProtocols()).to.eql([]);
-      setFreeHeap(Number.POSITIVE_INFINITY);
+      heap.usedBytes = 0;
       await eventually('all protocols serve again', async () => (await servingProtocols()).length === 4);
     });
 });
