@@ -19,6 +19,7 @@ export interface LeaderKey<Key extends Bytes = Bytes> {
 
 type LeaderRequest = { name: Buffer };
 type LeaderResponse = WithHeader<{ kv: KeyValue }>;
+type ObserveCall = StreamCall<LeaderRequest, LeaderResponse>;
 
 type ElectionService = {
   Campaign: UnaryMethod<{ name: Buffer; lease: Int64; value: Buffer }, WithHeader<{ leader: LeaderKey }>>;
@@ -52,27 +53,38 @@ export function createElectionService(node: EtcdNode): ElectionService {
     return { header: node.header(rev), isLeader: succeeded };
   }
 
-  async function observe(name: Buffer, call: StreamCall<LeaderRequest, LeaderResponse>): Promise<void> {
+  async function observe(name: Buffer, call: ObserveCall): Promise<void> {
     const queue = queueOf(name);
     for (;;) {
-      const { rev, entry } = await queue.first(call);
-      const events = new KeyEvents(node, call);
+      const { rev, key } = await sendLeader(queue, call);
+      const events = new KeyEvents(node, call, call);
       try {
-        if (entry === undefined) {
-          await events.watch({ prefix: queue.prefix }, rev + 1);
-          while ((await events.next()).type !== 'set');
-          continue;
-        }
-        call.send({ header: node.header(rev), kv: keyValueOf(entry) });
-        await events.watch({ key: entry.key }, rev + 1);
-        for (let event = await events.next(); event.type === 'set'; event = await events.next()) {
-          if (call.isFull) await new Promise<void>(resolve => call.onDrain(resolve));
-          call.send({ header: node.header(event.mod), kv: keyValueOf(event) });
-        }
+        await events.watch(key === undefined ? { prefix: queue.prefix } : { key }, rev + 1);
+        if (key === undefined) while ((await events.next()).type !== 'set');
+        else while (await sendProclamation(events, call));
       } finally {
         events.close();
       }
     }
+  }
+
+  // These two steps are functions of their own, so that `observe` keeps no value alive while it waits.
+
+  /** Sends the current leader, if there is one, and resolves with its key. */
+  async function sendLeader(
+    queue: WaitQueue,
+    call: ObserveCall,
+  ): Promise<{ rev: number; key: string | undefined }> {
+    const { rev, entry } = await queue.first(call);
+    if (entry !== undefined) call.send({ header: node.header(rev), kv: keyValueOf(entry) });
+    return { rev, key: entry?.key };
+  }
+
+  /** Sends the leader's next value. Resolves with false if its key is removed instead. */
+  async function sendProclamation(events: KeyEvents, call: ObserveCall): Promise<boolean> {
+    const event = await events.next();
+    if (event.type === 'set') call.send({ header: node.header(event.mod), kv: keyValueOf(event) });
+    return event.type === 'set';
   }
 
   return {

@@ -1,6 +1,6 @@
 import { closeReasonOf, Receiver } from '../../net/receiver.ts';
 import type { Notification } from '../../ports/requests.ts';
-import { asFollowUp, type Call, type EtcdNode } from './call.ts';
+import { asFollowUp, type Call, type EtcdNode, type StreamCall } from './call.ts';
 import type { Entry } from './entries.ts';
 import { cancelledError, type EtcdError, errorFromFailure, loginError } from './errors.ts';
 
@@ -9,25 +9,30 @@ export interface KeyEvent extends Entry {
   readonly type: 'set' | 'remove';
 }
 
-/** Backpressure: the watches pause while this many events are buffered. */
-const MAX_BUFFERED_EVENTS = 64;
+/** The stream to which the events are passed on. */
+type Output = Pick<StreamCall<object, object>, 'isFull' | 'isStalled' | 'onDrain'>;
 
-/** A queue of the events on a few keys, for a call that waits on them. */
+/**
+ * A queue of the events on a few keys, for a call that waits on them. It takes one batch at a time, and only while its
+ * output has room. A backlog thus stays in the history, which the memory ledger counts.
+ */
 export class KeyEvents extends Receiver {
-  readonly isStalled = false;
   readonly #node: EtcdNode;
   readonly #call: Call;
+  readonly #output: Output | undefined;
   readonly #events: KeyEvent[] = [];
   /** It has a default, since the listener runs within the constructor if the call is already cancelled. */
   readonly #removeCancelListener: () => void = () => {};
   #error: EtcdError | undefined;
   #wakeReader: (() => void) | undefined;
 
-  constructor(node: EtcdNode, call: Call) {
+  constructor(node: EtcdNode, call: Call, output?: Output) {
     // These watches are internal, so they are not registered with the client's connection.
     super({ receivers: new Set() });
     this.#node = node;
     this.#call = asFollowUp(call);
+    this.#output = output;
+    output?.onDrain(() => this.drain());
     this.#removeCancelListener = call.onCancelled(() => {
       this.#fail(cancelledError());
       this.close();
@@ -48,10 +53,9 @@ export class KeyEvents extends Receiver {
   async next(): Promise<KeyEvent> {
     for (;;) {
       this.throwIfFailed();
-      const wasFull = this.isFull;
       const event = this.#events.shift();
-      if (wasFull) this.drain();
       if (event !== undefined) return event;
+      if (!this.isFull) this.drain();
       await new Promise<void>(resolve => {
         this.#wakeReader = resolve;
       });
@@ -75,7 +79,11 @@ export class KeyEvents extends Receiver {
   }
 
   get isFull(): boolean {
-    return this.#events.length >= MAX_BUFFERED_EVENTS;
+    return this.#events.length > 0 || this.#output?.isFull === true;
+  }
+
+  get isStalled(): boolean {
+    return this.#output?.isStalled === true;
   }
 
   override close(): void {

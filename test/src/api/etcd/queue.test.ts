@@ -179,7 +179,7 @@ describe(
       expect(await election('Leader')).to.equal('UNKNOWN: election: no leader');
     });
 
-    it('an observer waits for a candidate, follows its values at the client’s pace, and then looks for the next', async () => {
+    it('an observer waits for a candidate, follows its values, and then looks for the next', async () => {
       node.on('range', { entries: [] }, { entries: [entryOf('e/1')], rev: 9 }, rejection('DENIED'));
       createElectionService(node).Observe(call);
       call.receive({ name: Buffer.from('e') });
@@ -187,11 +187,7 @@ describe(
       expect(call.messages).to.deep.equal([]);
       await push({ type: 'set' });
       await push(entryOf('e/1', { type: 'set', mod: 10 }));
-      call.isFull = true;
       await push(entryOf('e/1', { type: 'set', mod: 11 }), { type: 'remove' });
-      expect(call.messages).to.have.length(2);
-      call.drain();
-      await advance(1);
       expect(call.messages.map(({ header }) => header.revision)).to.deep.equal([9, 10, 11]);
       expect(node.sent('watch')).to.deep.equal([
         { op: 'watch', prefix: 'e/', from: 8 },
@@ -210,13 +206,28 @@ describe(
         notices = [];
       });
 
-      it('their watches pause at 64 unread events, and resume when one is read', async () => {
+      it('their watches pause until the reader has taken all events', async () => {
         const events = new KeyEvents(node, call);
         events.setListener(listener);
-        events.push([{ fields: { events: Array(64).fill({}) } } as Any]);
-        expect(events).to.include({ isFull: true, isClosed: false });
-        for (const _ of [1, 2]) await events.next();
-        expect([events.isFull, notices]).to.deep.equal([false, ['drain']]);
+        events.push([{ fields: { events: [{}, {}] } } as Any]);
+        await events.next();
+        expect({ isFull: events.isFull, notices }).to.eql({ isFull: true, notices: [] });
+        await events.next();
+        void events.next();
+        expect({ isFull: events.isFull, notices }).to.eql({ isFull: false, notices: ['drain'] });
+      });
+
+      it('the watch of an observer is full and stalled when its client is', async () => {
+        node.on('range', { entries: [entryOf('e/1')] });
+        createElectionService(node).Observe(call);
+        call.receive({ name: Buffer.from('e') });
+        await advance(1);
+        const events = node.clients.findLast(Boolean);
+        events.setListener(listener);
+        Object.assign(call, { isFull: true, isStalled: true });
+        expect(events).to.include({ isFull: true, isStalled: true });
+        call.drain();
+        expect({ isFull: events.isFull, notices }).to.eql({ isFull: false, notices: ['drain'] });
       });
 
       it('a cancellation closes their watches, even one that starts later', () => {
