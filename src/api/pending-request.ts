@@ -53,6 +53,10 @@ export class PendingRequest implements Responder, ClientOrigin {
     return this;
   }
 
+  get isAbandoned(): boolean {
+    return !this.isPending;
+  }
+
   protected get isPending(): boolean {
     return this.#onOutcome !== undefined;
   }

@@ -1,8 +1,9 @@
 import { TransientMap } from '../collections/transient-map.ts';
+import { ABANDONED_CALL_BYTES } from '../memory/abandoned-requests.ts';
 import { valueBytes } from '../memory/sizes.ts';
 import type { RaftService } from '../net/raft-service.ts';
 import type { Clock } from '../ports/clock.ts';
-import { type Responder, timeoutOutcome, UNKNOWN_PIPELINE } from '../ports/requests.ts';
+import { clientOriginOf, type Responder, timeoutOutcome, UNKNOWN_PIPELINE } from '../ports/requests.ts';
 import type { Transport } from '../ports/transport.ts';
 import { isLargerThan } from '../state/result-budget.ts';
 import { THRESHOLDS } from '../tuning/thresholds.ts';
@@ -233,6 +234,17 @@ export class RequestForwarder {
     forwarded.responder.reply(failed(failure('LEADER_LOST', `${reason}; ${hint}`, { definite: !isWrite })));
   }
 
+  /** No account limits the queued requests of clients that have gone, so at most a window's worth of them is still sent. */
+  #dropAbandoned(): void {
+    let keptBytes = 0;
+    for (const number of this.#unsent) {
+      const { request, responder } = this.#pending.get(number) as ForwardedRequest;
+      if (clientOriginOf(responder)?.isAbandoned !== true) continue;
+      if (keptBytes < THRESHOLDS.forwardWindowBytes) keptBytes += ABANDONED_CALL_BYTES + valueBytes(request);
+      else this.#removePending(number)?.responder.reply(timeoutOutcome(request, false));
+    }
+  }
+
   /** Fails requests that are past their deadline, or whose target was deposed and has not replied. */
   sweep(leader: string | null): void {
     const now = this.#clock.now();
@@ -245,6 +257,7 @@ export class RequestForwarder {
       } else if (forwarded.deposedAt !== undefined && now - forwarded.deposedAt >= this.#deposedTimeoutMs)
         this.#failAsLost(number, `${to.id} at ${to.address} is no longer the leader, and has not replied`);
     }
+    this.#dropAbandoned();
     this.#sendWaiting();
     for (const [id, { deadline }] of this.#inboundRequests)
       if (deadline < now) this.#inboundRequests.delete(id);

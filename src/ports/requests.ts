@@ -88,6 +88,8 @@ export interface ClientOrigin {
   readonly pipeline?: Pipeline | undefined;
   /** The size limit for the reply to a read. If set, the results of a write may also exceed `LIMITS.line`. */
   readonly maxReplyBytes?: number | undefined;
+  /** Whether the client has cancelled the request or has disconnected. */
+  readonly isAbandoned?: boolean;
   /** Logs the connection in, so that its later requests run under this login. */
   logIn?(login: number): void;
   /**

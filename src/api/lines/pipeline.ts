@@ -57,6 +57,10 @@ export class LineRequest implements Responder, ClientOrigin {
     return this.client.identity;
   }
 
+  get isAbandoned(): boolean {
+    return this.client.isClosed;
+  }
+
   logIn(login: number): void {
     // Ignore a login whose request has already failed with a timeout.
     if (this.replyLine === undefined) this.client.logIn?.({ login });

@@ -119,6 +119,17 @@ describe('requests that this node forwarded to the leader', () => {
     expect(sent.map(({ number }) => number)).to.deep.equal([1, 2, 3, 4, 5, 6]);
   });
 
+  it('of the queued requests whose clients have gone, only a window’s worth is still sent', () => {
+    const set = { op: 'set', key: '/a', value: 'x'.repeat(1_500_000) } as const;
+    for (let n = 0; n < 20; n += 1)
+      forwarding.forward(set, responderOf({ deadline: 30_000, isAbandoned: true }), LEADER);
+    forward(set);
+    pass(100, 'n2');
+    for (const { number } of sent)
+      forwarding.step('n2', { type: 'forwarded', number, op: 'set', outcome: { ok: true, rev: 1 } });
+    expect(sent.map(({ number }) => number)).to.deep.equal([1, 2, 3, 4, 5, 6, 21]);
+  });
+
   it('a former leader’s reply to a forwarded request is accepted only within a short grace period', () => {
     const [change, lateWrite] = [
       forward({ op: 'set', key: '/a', value: '1' }),
