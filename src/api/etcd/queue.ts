@@ -78,21 +78,10 @@ export class WaitQueue {
         leaveRequest = { op: 'revoke', lease: leaseId };
       }
       const key = `${this.#keyRange.key}${BigInt(leaseId).toString(16)}`;
-      // The key is rewritten even if it exists. If an earlier call with the same lease is cancelled afterwards, its
-      // conditional remove then fails on the new mod revision, and leaves the key in place.
-      const { rev, results } = await send({
-        op: 'txn',
-        then: [
-          { op: 'get', key },
-          { op: 'set', key, value, lease: leaseId },
-          { op: 'range', ...this.#keyRange, by: 'create', limit: 1, only: 'keys' },
-        ],
-      });
-      const [existing, , { entries }] = results as [ReplyOf<'get'>, ReplyOf<'set'>, ReplyOf<'range'>];
-      const isFirst = entries[0]?.key === key;
+      const { rev, isFirst, earlierCreate } = await this.#join(key, value, leaseId, send);
       // A client that was already at the front stays there, even if this call fails.
-      if (!isFirst || existing.create === 0) leaveRequest ??= { op: 'remove', key, if: [{ mod: rev }] };
-      const queueEntry = { key, lease: leaseId, create: existing.create || rev };
+      if (!isFirst || earlierCreate === 0) leaveRequest ??= { op: 'remove', key, if: [{ mod: rev }] };
+      const queueEntry = { key, lease: leaseId, create: earlierCreate || rev };
       const acquiredRev = isFirst ? rev : await this.#waitUntilFirst(queueEntry, events, send);
       events.throwIfFailed();
       return { ...queueEntry, rev: acquiredRev };
@@ -104,6 +93,27 @@ export class WaitQueue {
     } finally {
       events.close();
     }
+  }
+
+  /** Writes the client's key. `earlierCreate` is 0 if it is new. Its earlier value is not kept during the wait. */
+  async #join(
+    key: string,
+    value: string,
+    lease: Int64,
+    send: Send,
+  ): Promise<{ rev: number; isFirst: boolean; earlierCreate: number }> {
+    // The key is rewritten even if it exists. If an earlier call with the same lease is cancelled afterwards, its
+    // conditional remove then fails on the new mod revision, and leaves the key in place.
+    const { rev, results } = await send({
+      op: 'txn',
+      then: [
+        { op: 'get', key },
+        { op: 'set', key, value, lease },
+        { op: 'range', ...this.#keyRange, by: 'create', limit: 1, only: 'keys' },
+      ],
+    });
+    const [existing, , { entries }] = results as [ReplyOf<'get'>, ReplyOf<'set'>, ReplyOf<'range'>];
+    return { rev, isFirst: entries[0]?.key === key, earlierCreate: existing.create };
   }
 
   /**
