@@ -3,9 +3,9 @@
  * queue or in work that cannot be interrupted, and its client can send the next one meanwhile.
  */
 import { makeRoom } from '../document/heap-room.ts';
+import type { Heap } from '../ports/memory.ts';
 import { failure } from '../wire/errors.ts';
 import { FULL_MEMORY_RATIO } from '../wire/limits.ts';
-import type { Ledger } from './ledger.ts';
 
 export const TOO_MANY_ABANDONED = failure(
   'BUSY',
@@ -24,6 +24,15 @@ const MIN_FREE_BYTES = 8_000_000;
 const MEASUREMENT_INTERVAL_MS = 500;
 /** A heap that stays full for this long has another cause, which rejections do not cure. */
 const MAX_REJECTION_MS = 60_000;
+/** By then, a snapshot has been loaded, and the accounts show it. */
+const SNAPSHOT_RESERVATION_MS = 60_000;
+
+/** The part of the `Ledger` that decides how much room there is. */
+interface Ledger {
+  readonly heap: Heap;
+  readonly chargedBytes: number;
+  readonly accounts: { readonly requests: { maxBytes: number }; readonly removals: { bytes: number } };
+}
 
 /**
  * Nothing tells when abandoned requests are freed. So each time that they add up to half of the account `requests`, the
@@ -31,10 +40,14 @@ const MAX_REJECTION_MS = 60_000;
  */
 export class AbandonedRequests {
   readonly #ledger: Ledger;
+  /** The running time of the node. */
+  #now = 0;
   /** The total since the last measurement. */
   #bytes = 0;
+  #measuredAt = Number.NEGATIVE_INFINITY;
   /** Set while requests are rejected. */
-  #rejection: { elapsedMs: number; measuredAtMs: number } | undefined;
+  #rejectingSince: number | undefined;
+  #snapshot: { readonly bytes: number; readonly until: number } | undefined;
 
   constructor(ledger: Ledger) {
     this.#ledger = ledger;
@@ -50,39 +63,48 @@ export class AbandonedRequests {
    */
   admit(isUrgent: boolean): boolean {
     if (this.#isMeasurementDue) this.#measure();
-    if (this.#rejection === undefined) return true;
+    if (this.#rejectingSince === undefined) return true;
     // `makeRoom` asks for twice its argument.
     return isUrgent && makeRoom(MIN_FREE_BYTES / 2);
   }
 
+  /** Takes back the room that a snapshot needs. Returns false while abandoned requests still use it. */
+  makeRoomForSnapshot(bytes: number): boolean {
+    const isNew = this.#snapshot?.bytes !== bytes;
+    this.#snapshot = { bytes, until: this.#now + SNAPSHOT_RESERVATION_MS };
+    const wereThereMany = this.#now - this.#measuredAt < MAX_REJECTION_MS;
+    if (isNew && wereThereMany) this.#measure();
+    return this.admit(false);
+  }
+
   get #isMeasurementDue(): boolean {
-    const rejection = this.#rejection;
-    if (rejection === undefined) return this.#bytes > this.#ledger.accounts.requests.maxBytes / 2;
-    return rejection.elapsedMs - rejection.measuredAtMs >= MEASUREMENT_INTERVAL_MS;
+    if (this.#rejectingSince === undefined) return this.#bytes > this.#ledger.accounts.requests.maxBytes / 2;
+    return this.#now - this.#measuredAt >= MEASUREMENT_INTERVAL_MS;
   }
 
   #measure(): void {
     this.#bytes = 0;
-    const { elapsedMs = 0 } = this.#rejection ?? {};
+    this.#measuredAt = this.#now;
     const isFull = this.#ledger.heap.exceedsNow?.(this.#maxUsedBytes) === true;
-    this.#rejection = isFull ? { elapsedMs, measuredAtMs: elapsedMs } : undefined;
+    this.#rejectingSince = isFull ? (this.#rejectingSince ?? this.#now) : undefined;
   }
 
   /**
    * Abandoned requests may take as much as pending ones, half of it before the next measurement. They may also take what
-   * the data leaves unused, but never the reserve for removals.
+   * the data leaves unused, but not what is reserved for removals or for a snapshot.
    */
   get #maxUsedBytes(): number {
     const { accounts, heap, chargedBytes } = this.#ledger;
     const withShareBytes = chargedBytes + RUNTIME_BYTES + accounts.requests.maxBytes / 2;
-    const dataLimitBytes = FULL_MEMORY_RATIO * heap.capacityBytes - accounts.removals.bytes;
+    const reservedBytes = accounts.removals.bytes + (this.#snapshot?.bytes ?? 0);
+    const dataLimitBytes = FULL_MEMORY_RATIO * heap.capacityBytes - reservedBytes;
     return Math.min(Math.max(withShareBytes, dataLimitBytes), heap.capacityBytes - MIN_FREE_BYTES);
   }
 
   sweep(intervalMs: number): void {
+    this.#now += intervalMs;
     this.#bytes *= 0.5 ** (intervalMs / HALF_LIFE_MS);
-    if (this.#rejection === undefined) return;
-    this.#rejection.elapsedMs += intervalMs;
-    if (this.#rejection.elapsedMs >= MAX_REJECTION_MS) this.#rejection = undefined;
+    if (this.#now - (this.#rejectingSince ?? this.#now) >= MAX_REJECTION_MS) this.#rejectingSince = undefined;
+    if (this.#snapshot !== undefined && this.#now >= this.#snapshot.until) this.#snapshot = undefined;
   }
 }

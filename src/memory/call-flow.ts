@@ -9,6 +9,8 @@ const MAX_SMALL_MESSAGE_BYTES = 512;
 
 /** The part of a connection's memory that one gRPC call or HTTP request holds. Closing it releases everything. */
 export class CallFlow extends Backlog {
+  /** See `AbandonedRequests.admit`. */
+  isUrgent = false;
   readonly #connection: ConnectionFlow;
   #stateBytes = 0;
   #requestBytes = 0;
@@ -43,9 +45,9 @@ export class CallFlow extends Backlog {
 
   /** Returns false if the node has no memory for these bytes of a request. */
   reserveRequest(bytes: number): boolean {
-    // A small message may be a renewal, and adds little to a call that is already admitted.
-    const isUrgent = this.#requestBytes + bytes <= MAX_SMALL_MESSAGE_BYTES;
-    if (this.#isClosed || !this.#connection.admitRequest(isUrgent)) return false;
+    // A small message adds little to a call that is already admitted, and its rejection would end a whole stream.
+    const isSmall = this.#requestBytes + bytes <= MAX_SMALL_MESSAGE_BYTES;
+    if (this.#isClosed || !this.#connection.admitRequest(this.isUrgent || isSmall)) return false;
     if (!this.#connection.requests.reserve(bytes)) return false;
     this.#requestBytes += bytes;
     return true;

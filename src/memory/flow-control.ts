@@ -8,7 +8,7 @@
  */
 import type { Clock } from '../ports/clock.ts';
 import { CLIENT_STALLED_AFTER_MS } from '../wire/limits.ts';
-import { AbandonedRequests } from './abandoned-requests.ts';
+import type { AbandonedRequests } from './abandoned-requests.ts';
 import { DecodedParts } from './decoded-parts.ts';
 import type { Account, Ledger } from './ledger.ts';
 import { ReplyReservations } from './reply-reservations.ts';
@@ -47,14 +47,13 @@ export class FlowControl {
   /** The connections that are charged to the `anonymous` account, oldest first. */
   readonly anonymous = new Set<Holder>();
 
-  constructor(ledger: Ledger, clock: Clock) {
-    const { accounts } = ledger;
+  constructor({ accounts, abandoned }: Ledger, clock: Clock) {
     this.accounts = accounts;
     this.clock = clock;
     this.reservations = new ReplyReservations(accounts.replies.maxBytes, clock);
     this.parts = new DecodedParts(accounts, clock);
     this.renewalParts = new DecodedParts(accounts, clock);
-    this.abandoned = new AbandonedRequests(ledger);
+    this.abandoned = abandoned;
   }
 
   sweep(intervalMs: number): void {

@@ -3,6 +3,7 @@
  * releases in the same place. The ledger is local: nothing replicated may depend on it.
  */
 import type { Heap } from '../ports/memory.ts';
+import { AbandonedRequests } from './abandoned-requests.ts';
 
 const MEBIBYTE = 1_048_576;
 
@@ -107,6 +108,7 @@ export class Account {
 export class Ledger {
   readonly heap: Heap;
   readonly accounts: { readonly [Name in AccountName]: Account };
+  readonly abandoned: AbandonedRequests = new AbandonedRequests(this);
 
   /** `limits` replaces the limits that the accounts derive from the size of the heap. */
   constructor(heap: Heap, limits: { readonly [Name in AccountName]?: number } = {}) {
@@ -118,9 +120,9 @@ export class Ledger {
     this.accounts = Object.fromEntries(accounts);
   }
 
-  /** The total of all accounts, without the reserve for removals, which is not in use. */
+  /** The total of the accounts on the heap. The reserve for removals is not in use, and replies are mostly buffers. */
   get chargedBytes(): number {
-    const totalBytes = Object.values(this.accounts).reduce((sum, { bytes }) => sum + bytes, 0);
-    return totalBytes - this.accounts.removals.bytes;
+    const { removals: _, replies: __, ...onHeap } = this.accounts;
+    return Object.values(onHeap).reduce((sum, { bytes }) => sum + bytes, 0);
   }
 }

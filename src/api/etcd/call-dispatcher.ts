@@ -38,7 +38,7 @@ export class CallDispatcher {
 
   /** `header` is a token from Authenticate, with or without a "Bearer" prefix. */
   dispatch(call: ServerCall, endpoint: Endpoint, header: string | undefined): void {
-    if (!call.connection.flow.admitRequest(URGENT_PATHS.has(endpoint.path))) {
+    if (!call.admit(URGENT_PATHS.has(endpoint.path))) {
       call.end(etcdErrorOf('BUSY'));
       return;
     }

@@ -99,6 +99,12 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     return (this.#unaryRequest && this.endpoint?.sizeOf(this.#unaryRequest)) ?? 0;
   }
 
+  /** Returns false if the node has no memory for this call. An urgent call, and its messages, are rejected last. */
+  admit(isUrgent: boolean): boolean {
+    this.#exchange.isUrgent = isUrgent;
+    return this.connection.flow.admitRequest(isUrgent);
+  }
+
   /** Starts the method, and passes it the input that has arrived meanwhile. */
   run(endpoint: Endpoint): void {
     if (this.isFinished) return;

@@ -165,6 +165,7 @@ export function serveUnary(
     serve(method, admitted, call, incoming, onOutcome, msUntilDeadline(call.getDeadline(), server.clock));
   };
   const decode = (): void => start(call.request.decode(method));
+  flow.isUrgent = method.op === 'renew';
   if (!flow.reserveRequest(call.request.size)) start({ failure: TOO_MANY_REQUESTS });
   else if (method.op === 'renew' && call.request.size > MAX_SHORT_RENEWAL_BYTES) flow.decodeRenewal(decode);
   else if (method.request.byJsonName.has('if') && !flow.mayDecode()) flow.waitToDecode(decode);

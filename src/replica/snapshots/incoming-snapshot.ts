@@ -1,3 +1,4 @@
+import type { AbandonedRequests } from '../../memory/abandoned-requests.ts';
 import { snapshotLimitsOf } from '../../memory/headroom.ts';
 import { needsMargin, warnOfTightHeap } from '../../memory/heap-too-small.ts';
 import type { Clock } from '../../ports/clock.ts';
@@ -39,6 +40,7 @@ export class IncomingSnapshot {
   readonly #scheduler: Scheduler;
   readonly #compaction: Pick<Compaction, 'install'>;
   readonly #heap: Heap;
+  readonly #abandoned: AbandonedRequests;
   readonly #maxStateBytes: number;
   #incoming: SnapshotReceiver | undefined;
   #lastChunkAt = 0;
@@ -56,6 +58,7 @@ export class IncomingSnapshot {
     this.#scheduler = scheduler;
     this.#compaction = compaction;
     this.#heap = ledger.heap;
+    this.#abandoned = ledger.abandoned;
     this.#maxStateBytes = snapshotLimitsOf(ledger).stateBytes;
   }
 
@@ -141,6 +144,7 @@ export class IncomingSnapshot {
     const header = incoming?.header;
     if (incoming === undefined || header === undefined || incoming.isSaving || !this.#state.isVoteDurable)
       return;
+    if (!this.#abandoned.makeRoomForSnapshot(incoming.stateBytes)) return;
     if (needsMargin(this.#heap, incoming.stateBytes)) warnOfTightHeap(this.#heap, incoming.stateBytes);
     this.#snapshots.save(incoming, snapshotInfo => {
       this.#incoming = undefined;

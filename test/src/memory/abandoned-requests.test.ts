@@ -1,7 +1,7 @@
 import { type ClientHttp2Session, connect as connectHttp2 } from 'node:http2';
 import { expect } from 'chai';
 import { setRoomMaker } from '../../../src/document/heap-room.ts';
-import { AbandonedRequests } from '../../../src/memory/abandoned-requests.ts';
+import type { AbandonedRequests } from '../../../src/memory/abandoned-requests.ts';
 import { Ledger } from '../../../src/memory/ledger.ts';
 import { UNLIMITED_HEAP } from '../../../src/ports/memory.ts';
 import { toMessage } from '../../../src/wire/grpc.ts';
@@ -41,7 +41,7 @@ describe('abandoned requests', () => {
   beforeEach(() => {
     heap = createHeap();
     ledger = new Ledger(heap);
-    abandoned = new AbandonedRequests(ledger);
+    abandoned = ledger.abandoned;
   });
   afterEach(() => setRoomMaker(() => true));
 
@@ -204,6 +204,18 @@ long.describe('a node with a short heap and a silent follower', () => {
     expect(await cluster.status('n1')).to.include({ ok: true });
     const { error } = await cluster.request('n1', { op: 'renew', leases: [1], timeout: 1 });
     expect(error).to.include({ code: 'TIMEOUT' });
+  });
+
+  it('a keep-alive stream with many leases stays open', async () => {
+    await WAYS_TO_ABANDON['the connection of a line is reset']();
+    await eventually('the node is busy', async () => (await readStale()).error?.code === 'BUSY');
+    heap.usedBytes = 100 * MB;
+    const session = connectHttp2(`http://${cluster.etcdAddress('n1')}`).on('error', () => {});
+    sessions.push(session);
+    const leaseOne = framed(Buffer.of(8, 1));
+    const renewals = Buffer.concat(Array(100).fill(leaseOne));
+    openCall(session, '/etcdserverpb.Lease/LeaseKeepAlive').write(renewals);
+    await eventually('all renewals are pending', () => ledger.accounts.requests.bytes === renewals.length);
   });
 
   for (const [way, abandon] of Object.entries(WAYS_TO_ABANDON))
