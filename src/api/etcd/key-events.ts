@@ -1,3 +1,5 @@
+import type { Ledger } from '../../memory/ledger.ts';
+import { valueBytes } from '../../memory/sizes.ts';
 import { closeReasonOf, Receiver } from '../../net/receiver.ts';
 import type { Notification } from '../../ports/requests.ts';
 import { asFollowUp, type Call, type EtcdNode, type StreamCall } from './call.ts';
@@ -12,12 +14,13 @@ export interface KeyEvent extends Entry {
 /** The stream to which the events are passed on. */
 type Output = Pick<StreamCall<object, object>, 'isFull' | 'isStalled' | 'onDrain'>;
 
-/**
- * A queue of the events on a few keys, for a call that waits on them. It takes one batch at a time, and only while its
- * output has room. A backlog thus stays in the history, which the memory ledger counts.
- */
+/** Backpressure: the watches pause while this many events are buffered. */
+const MAX_BUFFERED_EVENTS = 64;
+
+/** A queue of the events on a few keys, for a call that waits on them. Their values are charged to the account `calls`. */
 export class KeyEvents extends Receiver {
   readonly #node: EtcdNode;
+  readonly #accounts: Ledger['accounts'];
   readonly #call: Call;
   readonly #output: Output | undefined;
   readonly #events: KeyEvent[] = [];
@@ -26,13 +29,18 @@ export class KeyEvents extends Receiver {
   #error: EtcdError | undefined;
   #wakeReader: (() => void) | undefined;
 
+  /** A call without an `output` waits only for removals, and gets no other events. */
   constructor(node: EtcdNode, call: Call, output?: Output) {
     // These watches are internal, so they are not registered with the client's connection.
     super({ receivers: new Set() });
     this.#node = node;
+    this.#accounts = node.server.ledger.accounts;
     this.#call = asFollowUp(call);
     this.#output = output;
-    output?.onDrain(() => this.drain());
+    output?.onDrain(() => {
+      this.drain();
+      this.#wakeReader?.();
+    });
     this.#removeCancelListener = call.onCancelled(() => {
       this.#fail(cancelledError());
       this.close();
@@ -49,13 +57,15 @@ export class KeyEvents extends Receiver {
     if (this.#error !== undefined) throw this.#error;
   }
 
-  /** Resolves with the next event, or rejects like `throwIfFailed`. */
+  /** Resolves with the next event once the output has room for it, or rejects like `throwIfFailed`. */
   async next(): Promise<KeyEvent> {
     for (;;) {
       this.throwIfFailed();
-      const event = this.#events.shift();
+      const wasFull = this.isFull;
+      const event = this.#output?.isFull ? undefined : this.#events.shift();
+      if (event !== undefined) this.#accounts.calls.release(valueBytes(event));
+      if (wasFull && !this.isFull) this.drain();
       if (event !== undefined) return event;
-      if (!this.isFull) this.drain();
       await new Promise<void>(resolve => {
         this.#wakeReader = resolve;
       });
@@ -66,11 +76,17 @@ export class KeyEvents extends Receiver {
     for (const notification of notifications) {
       const { events = [] } = notification.fields as { events?: readonly KeyEvent[] };
       const closed = closeReasonOf(notification);
-      for (const event of events) this.#events.push(event); // `push(...events)` could overflow the stack
+      for (const event of events) this.#buffer(event);
       if (closed === undefined) this.#wakeReader?.();
       else if (closed.code === 'UNAUTHENTICATED') this.#fail(loginError(closed, this.#call.identity));
       else this.#fail(errorFromFailure(closed));
     }
+  }
+
+  #buffer(event: KeyEvent): void {
+    if (this.isClosed || (event.type === 'set' && this.#output === undefined)) return;
+    this.#accounts.calls.charge(valueBytes(event));
+    this.#events.push(event);
   }
 
   #fail(error: EtcdError): void {
@@ -79,15 +95,24 @@ export class KeyEvents extends Receiver {
   }
 
   get isFull(): boolean {
-    return this.#events.length > 0 || this.#output?.isFull === true;
+    return (
+      this.#events.length >= MAX_BUFFERED_EVENTS || (this.#output?.isFull === true && this.#isMemoryShort)
+    );
   }
 
   get isStalled(): boolean {
-    return this.#output?.isStalled === true;
+    return this.#output?.isStalled === true && this.#isMemoryShort;
+  }
+
+  /** Until then, the buffer and the history keep the backlog of a client that does not read. */
+  get #isMemoryShort(): boolean {
+    const { calls, watches } = this.#accounts;
+    return calls.bytes + watches.bytes > calls.maxBytes / 2;
   }
 
   override close(): void {
     this.#removeCancelListener();
+    for (const event of this.#events.splice(0)) this.#accounts.calls.release(valueBytes(event));
     super.close();
   }
 }

@@ -10,6 +10,7 @@ import { simulated, simulation } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 import { EtcdClient } from './etcd-client.ts';
 import { WITH_ETCD } from './etcd-cluster.ts';
+import { ScriptedNode } from './scripted-node.ts';
 
 describe(
   'the queue of a lock',
@@ -27,7 +28,7 @@ describe(
       };
       const call = { onCancelled: () => () => {} } as unknown as Call;
       const entry = await new WaitQueue(
-        { send, clock: simulation().main.clock } as unknown as EtcdNode,
+        { send, clock: simulation().main.clock, server: new ScriptedNode().server } as unknown as EtcdNode,
         'jobs',
         'lost',
       ).enter(2, '', call);

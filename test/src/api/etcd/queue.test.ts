@@ -179,7 +179,7 @@ describe(
       expect(await election('Leader')).to.equal('UNKNOWN: election: no leader');
     });
 
-    it('an observer waits for a candidate, follows its values, and then looks for the next', async () => {
+    it('an observer waits for a candidate, follows its values at the client’s pace, and then looks for the next', async () => {
       node.on('range', { entries: [] }, { entries: [entryOf('e/1')], rev: 9 }, rejection('DENIED'));
       createElectionService(node).Observe(call);
       call.receive({ name: Buffer.from('e') });
@@ -187,7 +187,11 @@ describe(
       expect(call.messages).to.deep.equal([]);
       await push({ type: 'set' });
       await push(entryOf('e/1', { type: 'set', mod: 10 }));
+      call.isFull = true;
       await push(entryOf('e/1', { type: 'set', mod: 11 }), { type: 'remove' });
+      expect(call.messages).to.have.length(2);
+      call.drain();
+      await advance(1);
       expect(call.messages.map(({ header }) => header.revision)).to.deep.equal([9, 10, 11]);
       expect(node.sent('watch')).to.deep.equal([
         { op: 'watch', prefix: 'e/', from: 8 },
@@ -206,28 +210,37 @@ describe(
         notices = [];
       });
 
-      it('their watches pause until the reader has taken all events', async () => {
+      it('their watches pause at 64 unread events, and resume when one is read', async () => {
         const events = new KeyEvents(node, call);
         events.setListener(listener);
-        events.push([{ fields: { events: [{}, {}] } } as Any]);
-        await events.next();
-        expect({ isFull: events.isFull, notices }).to.eql({ isFull: true, notices: [] });
-        await events.next();
-        void events.next();
-        expect({ isFull: events.isFull, notices }).to.eql({ isFull: false, notices: ['drain'] });
+        events.push([{ fields: { events: Array(64).fill({}) } } as Any]);
+        expect(events).to.include({ isFull: true, isClosed: false });
+        for (const _ of [1, 2]) await events.next();
+        expect([events.isFull, notices]).to.deep.equal([false, ['drain']]);
       });
 
-      it('the watch of an observer is full and stalled when its client is', async () => {
-        node.on('range', { entries: [entryOf('e/1')] });
-        createElectionService(node).Observe(call);
-        call.receive({ name: Buffer.from('e') });
-        await advance(1);
-        const events = node.clients.findLast(Boolean);
-        events.setListener(listener);
+      it('a waiter keeps no event but removals', async () => {
+        const events = new KeyEvents(node, call);
+        events.push([
+          { fields: { events: [...Array(64).fill({ type: 'set' }), { type: 'remove' }] } } as Any,
+        ]);
+        expect(events.isFull).to.equal(false);
+        expect(await events.next()).to.eql({ type: 'remove' });
+      });
+
+      it('an observer that does not read counts as stalled only once its values take much memory', () => {
+        const { calls } = node.server.ledger.accounts;
+        calls.fitTo(3_000_000);
+        const events = new KeyEvents(node, call, call);
+        const proclaim = () =>
+          events.push([{ fields: { events: [{ type: 'set', value: 'v'.repeat(1_000_000) }] } } as Any]);
         Object.assign(call, { isFull: true, isStalled: true });
+        proclaim();
+        expect(events).to.include({ isFull: false, isStalled: false });
+        proclaim();
         expect(events).to.include({ isFull: true, isStalled: true });
-        call.drain();
-        expect({ isFull: events.isFull, notices }).to.eql({ isFull: false, notices: ['drain'] });
+        call.cancel();
+        expect(calls.bytes).to.equal(0);
       });
 
       it('a cancellation closes their watches, even one that starts later', () => {
