@@ -110,21 +110,30 @@ export function createAuthService(node: EtcdNode): AuthService {
     return { header: node.header(rev) };
   }
 
-  /** All users or roles, with the header of the last page. */
-  async function listAll<Item>(op: 'users' | 'roles', call: Call): Promise<WithHeader<{ items: Item[] }>> {
-    const items: Item[] = [];
-    for (let after: unknown = null; ; ) {
+  /**
+   * Reads all users or roles, with the header of the last page. Only what `select` returns for each is kept, since many
+   * calls may be reading at once.
+   */
+  async function listAll<Item, Selected>(
+    op: 'users' | 'roles',
+    call: Call,
+    select: (item: Item) => Selected | undefined,
+  ): Promise<WithHeader<{ items: Selected[] }>> {
+    const items: Selected[] = [];
+    async function readPage(after: unknown): Promise<{ rev: number; next: unknown }> {
       const page = await node.send({ op, ...(typeof after === 'string' && { after }) }, call);
-      items.push(...(page[op] as Item[]));
-      after = page.next;
-      if (after === null) return { header: node.header(page.rev), items };
+      for (const item of (page[op] as Item[]).map(select)) if (item !== undefined) items.push(item);
+      return { rev: page.rev, next: page.next };
     }
+    let page = await readPage(null);
+    while (page.next !== null) page = await readPage(page.next);
+    return { header: node.header(page.rev), items };
   }
 
   const findUser = async (name: string, call: Call) =>
-    (await listAll<User>('users', call)).items.find(({ user }) => user === name);
+    (await listAll('users', call, (user: User) => (user.user === name ? user : undefined))).items[0];
   const findRole = async (name: string, call: Call) =>
-    (await listAll<Role>('roles', call)).items.find(({ role }) => role === name);
+    (await listAll('roles', call, (role: Role) => (role.role === name ? role : undefined))).items[0];
 
   async function requireUser(name: string, call: Call): Promise<User> {
     const user = await findUser(name, call);
@@ -140,12 +149,15 @@ export function createAuthService(node: EtcdNode): AuthService {
 
   return {
     AuthEnable: async (_request, call) => {
-      const { items: users } = await listAll<User>('users', call);
-      const { items: roles } = await listAll<Role>('roles', call);
-      const isAdministrator = ({ all, roles: userRoles, password }: User) =>
-        password && (all || roles.some(role => role.all && userRoles.includes(role.role)));
-      if (!users.some(isAdministrator))
-        throw authError(users.some(({ user }) => user === ROOT_NAME) ? 'noRootRole' : 'noRootUser');
+      const { items: adminRoles } = await listAll('roles', call, ({ role, all }: Role) =>
+        all ? role : undefined,
+      );
+      const isAdministrator = ({ all, roles, password }: User) =>
+        password && (all || adminRoles.some(role => roles.includes(role)));
+      const { items: users } = await listAll('users', call, (user: User) =>
+        isAdministrator(user) || user.user === ROOT_NAME ? user : undefined,
+      );
+      if (!users.some(isAdministrator)) throw authError(users.length > 0 ? 'noRootRole' : 'noRootUser');
       return writeAccess({ op: 'access', on: true }, call);
     },
 
@@ -188,8 +200,8 @@ export function createAuthService(node: EtcdNode): AuthService {
     },
 
     UserList: async (_request, call) => {
-      const { header, items } = await listAll<User>('users', call);
-      return { header, users: items.map(({ user }) => user) };
+      const { header, items } = await listAll('users', call, ({ user }: User) => user);
+      return { header, users: items };
     },
 
     UserDelete: serialized(async ({ name: user }, call) => {
@@ -238,8 +250,8 @@ export function createAuthService(node: EtcdNode): AuthService {
     },
 
     RoleList: async (_request, call) => {
-      const { header, items } = await listAll<Role>('roles', call);
-      return { header, roles: items.map(({ role }) => role) };
+      const { header, items } = await listAll('roles', call, ({ role }: Role) => role);
+      return { header, roles: items };
     },
 
     RoleDelete: serialized(async ({ role }, call) => {
