@@ -72,7 +72,7 @@ export class AbandonedRequests {
   makeRoomForSnapshot(bytes: number): boolean {
     const isNew = this.#snapshot?.bytes !== bytes;
     this.#snapshot = { bytes, until: this.#now + SNAPSHOT_RESERVATION_MS };
-    const wereThereMany = this.#now - this.#measuredAt < MAX_REJECTION_MS;
+    const wereThereMany = this.#now - this.#measuredAt < 2 * HALF_LIFE_MS;
     if (isNew && wereThereMany) this.#measure();
     return this.admit(false);
   }

@@ -37,6 +37,7 @@ export class KeyEvents extends Receiver {
     this.#accounts = node.server.ledger.accounts;
     this.#call = asFollowUp(call);
     this.#output = output;
+    // A call has one listener, so this replaces that of its previous queue.
     output?.onDrain(() => {
       this.drain();
       this.#wakeReader?.();
