@@ -1,13 +1,11 @@
 import { closeReasonOf, Receiver } from '../../net/receiver.ts';
-import { sleep } from '../../ports/clock.ts';
+import { sleep, yieldToEventLoop } from '../../ports/clock.ts';
 import type { Notification, WatchTerms } from '../../ports/requests.ts';
 import type { Work } from '../../state/work.ts';
 import { ERRORS, type Failure } from '../../wire/errors.ts';
-import { byCodePoint, prefixEnd } from '../../wire/key-order.ts';
 import type { RequestOf } from '../../wire/ops.ts';
 import type { Success } from '../../wire/reply.ts';
 import type { EtcdNode, StreamCall } from './call.ts';
-import { decodeKey } from './entries.ts';
 import { EtcdError, errorFromFailure, errorFromThrown, etcdErrorOf } from './errors.ts';
 import type { Writable } from './key-ops.ts';
 import { sendLargeRevision } from './large-revisions.ts';
@@ -20,12 +18,15 @@ import {
   type WatchResponse,
 } from './schema.ts';
 import { createEventFilter, type EventFilter, splitIntoFragments, toEtcdEvents } from './watch-events.ts';
+import { toWatchedRange, type WatchedRange } from './watched-range.ts';
 
 /** The watch id of a response that concerns no watch, or all watches of the stream. */
 const NO_WATCH_ID = -1;
-/** The memory of a `Watch` with its slots in the maps, and of the functions that filter a range of keys. */
+/** The memory of a `Watch` with its slots in the maps. */
 const WATCH_BYTES = 160;
-const RANGE_FILTER_BYTES = 400;
+/** One change of a role can close all watches of a stream. The client is told in batches, at the pace at which it reads. */
+const CANCELLATIONS_PER_BATCH = 512;
+const CANCELLATION_RETRY_MS = 50;
 
 /**
  * A watch is acknowledged without waiting for the leader to confirm its permission. etcd's clients create thousands of
@@ -57,6 +58,8 @@ interface Watch {
   readonly bytes: number;
 }
 
+type Cancellation = Pick<WatchResponse, 'watchId' | 'compactRevision' | 'cancelReason'>;
+
 /**
  * One Watch stream, whose watches map one-to-one to watches of the node. Requests are handled sequentially, since
  * clients match `created` responses to them by order.
@@ -67,6 +70,8 @@ class WatchStream extends Receiver {
   readonly #call: StreamCall<WatchRequest, WatchResponse>;
   readonly #watches = new Map<Int64, Watch>();
   readonly #watchesByNumber = new Map<number, Watch>();
+  /** The watches that the node has closed, until the client is told. */
+  readonly #cancellations: Cancellation[] = [];
   #nextId = 0;
   #requestChain: Promise<void> = Promise.resolve();
   #progress: 'idle' | 'requested' | 'reporting' = 'idle';
@@ -112,7 +117,7 @@ class WatchStream extends Receiver {
     const from = Math.min(Number(startRevision), Number.MAX_SAFE_INTEGER);
     try {
       if (from < 0) throw etcdErrorOf('COMPACTED');
-      const { watched, includes } = toWatchedRange(key, rangeEnd);
+      const { watched, includes, filterBytes = 0 } = toWatchedRange(key, rangeEnd);
       if (this.#watches.has(id))
         throw new EtcdError('INVALID_ARGUMENT', 'mvcc: duplicate watch ID provided on the WatchStream');
       // As in etcd, an invalid request uses up no id.
@@ -127,7 +132,7 @@ class WatchStream extends Receiver {
         wantsProgress: request.progressNotify,
         wantsFragments: request.fragment,
         filter: createEventFilter(filters, includes, this.#isCompactionRev(from, rev) ? from : undefined),
-        bytes: WATCH_BYTES + (includes === undefined ? 0 : RANGE_FILTER_BYTES + key.length + rangeEnd.length),
+        bytes: WATCH_BYTES + filterBytes,
       };
       this.#watches.set(id, watch);
       this.#watchesByNumber.set(watch.number, watch);
@@ -229,9 +234,10 @@ class WatchStream extends Receiver {
       this.#progress = 'reporting';
       const reply = await this.#node.send({ op: 'progress' }, this.#call, this).catch(() => undefined);
       if (reply === undefined) continue; // the client reads too slowly, and can repeat its request
-      // Clients resume all watches from the reported revision, so skip the report if any watch starts after it.
+      // Clients resume all watches from the reported revision, so skip the report if any watch starts after it,
+      // or has been closed without the client's knowledge.
       const haveAllWatchesStarted = [...this.#watches.values()].every(({ from }) => from <= reply.rev);
-      if (haveAllWatchesStarted)
+      if (haveAllWatchesStarted && this.#cancellations.length === 0)
         this.#call.send({ header: this.#node.header(reply.rev), watchId: NO_WATCH_ID });
     }
     this.#progress = 'idle';
@@ -296,9 +302,21 @@ class WatchStream extends Receiver {
       code === 'COMPACTED'
         ? { compactRevision: Number(compacted) + 1 }
         : { cancelReason: errorFromFailure(closed).message };
-    const send = (header: ResponseHeader) =>
-      this.#call.send({ header, watchId: watch.id, canceled: true, ...reason });
-    this.#fetchHeader().then(send, error => this.#end(errorFromThrown(error)));
+    this.#cancellations.push({ watchId: watch.id, ...reason });
+    if (this.#cancellations.length === 1)
+      this.#sendCancellations().catch(error => this.#end(errorFromThrown(error)));
+  }
+
+  async #sendCancellations(): Promise<void> {
+    const { clock } = this.#node;
+    while (!this.isClosed) {
+      const header = await this.#fetchHeader();
+      for (const cancellation of this.#cancellations.splice(0, CANCELLATIONS_PER_BATCH))
+        this.#call.send({ header, canceled: true, ...cancellation });
+      if (this.#cancellations.length === 0) return;
+      await yieldToEventLoop(clock);
+      while (this.isFull && !this.isClosed) await sleep(clock, CANCELLATION_RETRY_MS);
+    }
   }
 
   #end(error: EtcdError): void {
@@ -311,44 +329,6 @@ class WatchStream extends Receiver {
     for (const watch of this.#watches.values()) this.#removeWatch(watch);
     super.close();
   }
-}
-
-/** The key or prefix that the node watches, plus a key filter if that prefix is wider than the requested range. */
-interface WatchedRange {
-  readonly watched: { readonly key: string } | { readonly prefix: string };
-  readonly includes?: (key: string) => boolean;
-}
-
-const ZERO_BYTE = Buffer.of(0);
-
-/**
- * Converts etcd's `key` and `range_end`. An empty `end` means a single key, and a single zero byte means no upper
- * bound. The node watches the longest common prefix of the range.
- */
-function toWatchedRange(key: Buffer, end: Buffer): WatchedRange {
-  if (end.length === 0) return { watched: { key: key.length === 0 ? '\0' : decodeKey(key) } };
-  const from = decodeKey(key);
-  if (end.equals(ZERO_BYTE)) {
-    if (key.compare(ZERO_BYTE) <= 0) return { watched: { prefix: '' } };
-    // Every key from `key` on starts with the same leading 0xff bytes, so those are the common prefix.
-    const [prefix = ''] = /^\udcff*/.exec(from) ?? [];
-    return { watched: { prefix }, includes: name => byCodePoint(from, name) <= 0 };
-  }
-  if (key.compare(end) >= 0) throw new EtcdError('INVALID_ARGUMENT', 'mvcc: watcher range is empty');
-  const to = decodeKey(end);
-  if (to === prefixEnd(from)) return { watched: { prefix: from } };
-  // If `end` is the range end of a prefix of `key`, all keys in the range start with that prefix.
-  const lastPrefix = Buffer.from(end);
-  lastPrefix[lastPrefix.length - 1] = (lastPrefix.at(-1) ?? 0) - 1;
-  let length = 0;
-  while (length < key.length && key[length] === end[length]) length += 1;
-  const commonPrefix = key.subarray(0, lastPrefix.length).equals(lastPrefix)
-    ? lastPrefix
-    : key.subarray(0, length);
-  return {
-    watched: { prefix: decodeKey(commonPrefix) },
-    includes: name => byCodePoint(from, name) <= 0 && byCodePoint(name, to) < 0,
-  };
 }
 
 /** The events of one or more revisions, shared by all watches on the same keys. */

@@ -224,6 +224,28 @@ describe(
       expect(await read()).to.deep.equal([{ ...canceled, cancelReason: 'etcdserver: permission denied' }]);
     });
 
+    it('many watches that are closed at once are cancelled in batches, as the client reads', async () => {
+      for (let count = 0; count < 600; count += 1) write({ createRequest: { key: 'a' } });
+      await read();
+      call.isFull = true;
+      for (let number = 1; number <= 600; number += 1)
+        stream.push([{ fields: { closed: failure('DENIED', 'why') } }], number);
+      await advance(1_000);
+      expect(await read()).to.have.length(512);
+      call.isFull = false;
+      await advance(100);
+      expect(await read()).to.have.length(88);
+      expect(node.sent('ping')).to.have.length(2);
+    });
+
+    it('a watch keeps no more of a long bound than decides about a key', async () => {
+      const longestKey = `c${'z'.repeat(1_023)}`;
+      await create({ rangeEnd: `c${'z'.repeat(1_000_000)}` });
+      expect(node.server.ledger.accounts.watchers.bytes).to.be.below(4_000);
+      stream.push([small(8, longestKey, 'd')], 1);
+      expect(keysOf(await read())).to.deep.equal([longestKey]);
+    });
+
     for (const code of ['SLOW_CONSUMER', 'UNAUTHENTICATED'] as const)
       it(`a watch that is closed with ${code} ends the stream, so that the client resumes it`, async () => {
         await create();
