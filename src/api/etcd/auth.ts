@@ -5,6 +5,7 @@ import type { UserStatus as User } from '../../wire/replies.ts';
 import { type Call, catchUp, type EtcdNode, type UnaryMethod, withNodeIdentity } from './call.ts';
 import { decodeKey } from './entries.ts';
 import { EtcdError, errorFromFailure, failureCodeOf, unimplemented } from './errors.ts';
+import { Listings } from './listings.ts';
 import type { Bytes, Empty, WithHeader } from './schema.ts';
 
 /** etcd's superuser role. Here it is an ordinary role with all permissions. */
@@ -76,6 +77,7 @@ type AuthService = {
  */
 export function createAuthService(node: EtcdNode): AuthService {
   const { service } = node.server;
+  const listings = new Listings();
   let lastWrite: Promise<unknown> = Promise.resolve();
 
   /**
@@ -118,16 +120,13 @@ export function createAuthService(node: EtcdNode): AuthService {
     op: 'users' | 'roles',
     call: Call,
     select: (item: Item) => Selected | undefined,
-  ): Promise<WithHeader<{ items: Selected[] }>> {
-    const items: Selected[] = [];
-    async function readPage(after: unknown): Promise<{ rev: number; next: unknown }> {
-      const page = await node.send({ op, ...(typeof after === 'string' && { after }) }, call);
-      for (const item of (page[op] as Item[]).map(select)) if (item !== undefined) items.push(item);
-      return { rev: page.rev, next: page.next };
-    }
-    let page = await readPage(null);
-    while (page.next !== null) page = await readPage(page.next);
-    return { header: node.header(page.rev), items };
+  ): Promise<WithHeader<{ items: readonly Selected[] }>> {
+    const { rev, items } = await listings.read(async (after: string | null) => {
+      const page = await node.send({ op, ...(after !== null && { after }) }, call);
+      const selected = (page[op] as Item[]).map(select).filter(item => item !== undefined);
+      return { rev: page.rev, items: selected, next: page.next };
+    });
+    return { header: node.header(rev), items };
   }
 
   const findUser = async (name: string, call: Call) =>

@@ -18,6 +18,7 @@ import {
   withoutCancellation,
 } from './call.ts';
 import { EtcdError, errorFromThrown, etcdErrorOf, failureCodeOf } from './errors.ts';
+import { Listings } from './listings.ts';
 import type { Bytes, Empty, Int64, WithHeader } from './schema.ts';
 
 type LeaseTtl = WithHeader<{ ID: Int64; TTL: number }>;
@@ -36,6 +37,7 @@ type LeaseService = {
 
 export function createLeaseService(node: EtcdNode): LeaseService {
   const renewals = new RenewalBatcher(node);
+  const listings = new Listings();
   const { service } = node.server;
 
   const loginOf = ({ identity }: Call) => service.store.access.loginOf(identity);
@@ -108,16 +110,14 @@ export function createLeaseService(node: EtcdNode): LeaseService {
     },
 
     LeaseLeases: async (_request, call) => {
-      const leases: { ID: Int64 }[] = [];
-      for (let from: Int64 | null = null; ; ) {
-        const page: ReplyOf<'leases'> = await node.send(
+      const { rev, items } = await listings.read(async (from: Int64 | null) => {
+        const page = await node.send(
           { op: 'leases', ...(from !== null && { from }), limit: LIMITS.list },
           call,
         );
-        for (const { lease } of page.leases) leases.push({ ID: lease });
-        from = page.next;
-        if (from === null) return { header: node.header(page.rev), leases };
-      }
+        return { rev: page.rev, items: page.leases.map(({ lease }) => ({ ID: lease })), next: page.next };
+      });
+      return { header: node.header(rev), leases: items };
     },
 
     /** Responds in request order. An expired lease gets a TTL of 0. */

@@ -303,6 +303,7 @@ class WatchStream extends Receiver {
         ? { compactRevision: Number(compacted) + 1 }
         : { cancelReason: errorFromFailure(closed).message };
     this.#cancellations.push({ watchId: watch.id, ...reason });
+    // `#sendCancellations` runs for exactly as long as the list is not empty.
     if (this.#cancellations.length === 1)
       this.#sendCancellations().catch(error => this.#end(errorFromThrown(error)));
   }

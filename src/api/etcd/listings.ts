@@ -1,0 +1,43 @@
+/** A listing with more items than this takes its turn. */
+const MAX_CONCURRENT_ITEMS = 1_000;
+
+export interface Listing<Item> {
+  /** The revision of the last page. */
+  readonly rev: number;
+  readonly items: readonly Item[];
+}
+
+/** Reads the page at a cursor, which is null for the first. `next` is null for the last. */
+type PageReader<Item, Cursor> = (cursor: Cursor | null) => Promise<Listing<Item> & { next: Cursor | null }>;
+
+/**
+ * etcd lists all leases, users or roles in one reply, where the node has pages. No account charges a partial list, so
+ * long ones are read one at a time.
+ */
+export class Listings {
+  #lastTurn: Promise<unknown> = Promise.resolve();
+
+  async read<Item, Cursor>(readPage: PageReader<Item, Cursor>): Promise<Listing<Item>> {
+    const short = await readPages(readPage, MAX_CONCURRENT_ITEMS);
+    if (short !== undefined) return short;
+    const long = this.#lastTurn.then(() => readPages(readPage, Number.POSITIVE_INFINITY));
+    const forget = () => {};
+    this.#lastTurn = long.then(forget, forget);
+    return long as Promise<Listing<Item>>;
+  }
+}
+
+/** Resolves with undefined if it would have to keep more than `maxItems` while it waits for a page. */
+async function readPages<Item, Cursor>(
+  readPage: PageReader<Item, Cursor>,
+  maxItems: number,
+): Promise<Listing<Item> | undefined> {
+  const items: Item[] = [];
+  for (let cursor: Cursor | null = null; items.length <= maxItems; ) {
+    const page = await readPage(cursor);
+    for (const item of page.items) items.push(item);
+    if (page.next === null) return { rev: page.rev, items };
+    cursor = page.next;
+  }
+  return undefined;
+}

@@ -1,0 +1,33 @@
+import { expect } from 'chai';
+import { Listings } from '../../../../src/api/etcd/listings.ts';
+
+describe('concurrent listings of the etcd API', () => {
+  /** Runs three listings of three pages each, and resolves with the listing that each page was read for. */
+  async function orderOfPages(pageSize: number, failing = ''): Promise<string> {
+    const listings = new Listings();
+    let order = '';
+    const list = async (name: string) => {
+      const { items } = await listings.read(async (cursor: number | null) => {
+        order += name;
+        if (name === failing && cursor === 1) throw new Error('no leader');
+        return { rev: 1, items: Array(pageSize).fill(name), next: cursor === 2 ? null : (cursor ?? 0) + 1 };
+      });
+      return items.length;
+    };
+    const lengths = await Promise.all([...'abc'].map(name => list(name).catch(() => name)));
+    expect(lengths).to.eql([...'abc'].map(name => (name === failing ? name : 3 * pageSize)));
+    return order;
+  }
+
+  it('short ones do not wait for each other', async () => {
+    expect(await orderOfPages(500)).to.equal('abcabcabc');
+  });
+
+  it('long ones start again, one at a time', async () => {
+    expect(await orderOfPages(1_001)).to.equal('abcaaabbbccc');
+  });
+
+  it('one that fails does not hold up the others', async () => {
+    expect(await orderOfPages(1_001, 'a')).to.equal('abcaabbbccc');
+  });
+});
