@@ -132,7 +132,8 @@ function holdsValues({ parsesValues, hasStarted }: LongRead): boolean {
 
 /** Whether the client is still waiting for this read. After the deadline, the client has received a timeout error. */
 function isAwaited({ responder }: LongRead, now: number): boolean {
-  return responder.deadline > now && clientOriginOf(responder)?.client?.isClosed !== true;
+  const origin = clientOriginOf(responder);
+  return responder.deadline > now && origin?.isAbandoned !== true && origin?.client?.isClosed !== true;
 }
 
 /** Identifies a read's client. Requests of the etcd and HTTP APIs have no `client`, so their address is used. */

@@ -74,11 +74,11 @@ describe('the queue of long range reads', () => {
 
   long.unless(IS_MUTATION_RUN)('a read whose client has left or timed out gets no reply', () => {
     const client = new FakeClient();
-    const calls = [read({ deadline: 100 }), read({ client }), read()];
+    const calls = [read({ deadline: 100 }), read({ client }), read({ isAbandoned: true }), read()];
     client.isClosed = true;
     node.clock.time = 100;
     node.clock.run();
-    expect(calls.map(({ result }) => result)).to.deep.equal(['pending', 'pending', 'ok']);
+    expect(calls.map(({ result }) => result)).to.deep.equal(['pending', 'pending', 'pending', 'ok']);
   });
 
   long.unless(IS_MUTATION_RUN)('clients without a connection take turns by their address', () => {
