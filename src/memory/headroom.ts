@@ -63,6 +63,8 @@ export function snapshotLimitsOf({ heap }: Ledger): { stateBytes: number; storeB
 export class Headroom {
   /** Stops observing the heap. */
   readonly stop: () => void;
+  /** Whether this node is writing a snapshot. Unlike a backup, that ends without the help of a client. */
+  isWritingSnapshot = false;
   readonly pending = new PendingGrowth();
   readonly validations = new PausedValidations(() => this.maxValidations);
   readonly #ledger: Ledger;
@@ -104,6 +106,19 @@ export class Headroom {
   /** Whether any more data could abort the process. */
   get isExhausted(): boolean {
     return this.#heldBytes > EXHAUSTED_RATIO * this.#capacityBytes;
+  }
+
+  /** Whether a snapshot or backup keeps so much replaced data alive that a further write may not fit. */
+  get hasTooMuchPinned(): boolean {
+    return this.#spareBytesBesidePinned < MIN_SHARE_RATIO * this.#capacityBytes;
+  }
+
+  /** The writes that make a snapshot keep much data also fill the log and the queues to the peers. */
+  get #spareBytesBesidePinned(): number {
+    const { snapshots, log, peers } = this.#ledger.accounts;
+    if (snapshots.bytes <= MIN_SHARE_RATIO * this.#capacityBytes) return Number.POSITIVE_INFINITY;
+    const maxBytes = Math.min(LIMIT_RATIO * this.#capacityBytes, this.#capacityBytes - WORKING_BYTES);
+    return maxBytes - this.#heldBytes - log.bytes - peers.bytes;
   }
 
   /** Whether the state is larger than any leader with the same heap would have let it grow. */
@@ -213,7 +228,11 @@ export class Headroom {
   }
 
   get maxHistoryBytes(): number {
-    const spareBytes = Math.min(this.freeBytes, this.reservableBytes - this.#ledger.accounts.watchers.bytes);
+    const spareBytes = Math.min(
+      this.freeBytes,
+      this.reservableBytes - this.#ledger.accounts.watchers.bytes,
+      this.#spareBytesBesidePinned,
+    );
     return Math.max(MIN_SHARE_RATIO * this.#capacityBytes, spareBytes);
   }
 

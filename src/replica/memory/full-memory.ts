@@ -87,6 +87,14 @@ function checkEstimate(
       const message = 'the memory of the nodes is full, so only writes that remove keys are accepted';
       return failure('NO_SPACE', `${message}; ${describeMemoryUse(memory.usage)}`);
     }
+    if (memory.hasTooMuchPinned) {
+      if (memory.isWritingSnapshot) return 'wait';
+      const [name, hint] = MEMORY_CONSUMERS.snapshots;
+      return failure(
+        'NO_SPACE',
+        `the memory of the leader is full of ${name}: ${hint}, or ${MORE_MEMORY_HINT}`,
+      );
+    }
     const mayFill = unappliedBytes > 0 && MAX_GROWTH_RATIO * (unappliedBytes + reserveBytes) > freeBytes;
     if (mayFill || memory.isMeasuring) return 'wait';
     if (reserveBytes > 0 && reserveBytes > memory.reservableBytes)
@@ -148,11 +156,11 @@ function acknowledgedBytesOf({ session = 0, answered = 0 }: WriteRequest, store:
 }
 
 /**
- * Whether a follower has the memory for these entries. It lacks it only if its heap is smaller than the leader's, and
- * accepting them would then abort the process.
+ * Whether a follower has the memory for these entries. It lacks it only if its heap is smaller than the leader's, or
+ * while it writes a snapshot. Accepting them would then abort the process.
  */
 export function hasMemoryForEntries(entries: readonly Entry[], memory: Headroom, store: Store): boolean {
-  if (!memory.isExhausted) return true;
+  if (!memory.isExhausted && !memory.hasTooMuchPinned) return true;
   return !entries.some(entry => {
     const write = writeOf(entry);
     if (write === undefined) return false;

@@ -8,7 +8,7 @@ import { BrokenInvariantError } from '../../raft/invariant-error.ts';
 import type { Entry, Position } from '../../raft/log.ts';
 import type { InstallSnapshot } from '../../raft/messages.ts';
 import type { State } from '../../raft/state.ts';
-import { FrozenStore } from '../../state/frozen-store.ts';
+import { FrozenStore, pinnedBytes } from '../../state/frozen-store.ts';
 import type { Store } from '../../state/store.ts';
 import { THRESHOLDS } from '../../tuning/thresholds.ts';
 import { failure } from '../../wire/errors.ts';
@@ -117,7 +117,6 @@ export class Compaction {
   #bytesSinceSnapshot = 0;
   /** Bytes of entries after which the next snapshot is due. */
   #thresholdBytes: number;
-  #isWriting = false;
   /** The newest snapshot is corrupt, so a new one is made even if nothing has changed. */
   #isSnapshotCorrupt = false;
   #nextAttemptAt = Number.NEGATIVE_INFINITY;
@@ -164,9 +163,10 @@ export class Compaction {
 
   /** Starts a snapshot if one is due or requested. `isServing`: this cycle applied writes or served reads. */
   afterReadyCycle(isServing: boolean): void {
-    if (isServing && this.#isWriting) this.#lastServedAt = this.#clock.now();
+    if (isServing && this.#context.memory.isWritingSnapshot) this.#lastServedAt = this.#clock.now();
     // A snapshot must not have a later term than the vote file, or the node could not start from it.
-    if (this.#isWriting || this.#state.isApplying || !this.#state.isVoteDurable) return;
+    if (this.#context.memory.isWritingSnapshot || this.#state.isApplying || !this.#state.isVoteDurable)
+      return;
     const isDue =
       this.#entriesSinceSnapshot >= this.#limits.entries ||
       this.#bytesSinceSnapshot >= this.#thresholdBytes ||
@@ -199,14 +199,16 @@ export class Compaction {
     const tailStart = Math.max(index - this.#limits.tail, raftLog.firstCachedIndex - 1, raftLog.base.index);
     const base = this.#positionOf(Math.min(index, tailStart));
     const header = { ...this.#positionOf(index), configuration: this.#state.configurationAt(index), base };
-    this.#isWriting = true;
+    this.#context.memory.isWritingSnapshot = true;
     this.#entriesSinceSnapshot = 0;
     this.#bytesSinceSnapshot = 0;
     const startedAt = this.#clock.now();
     const frozen = new FrozenStore(this.#context.store);
     const onWritten = (snapshotInfo: SnapshotInfo | undefined) => {
-      this.#isWriting = false;
+      this.#context.memory.isWritingSnapshot = false;
       frozen.release();
+      // The writes that have waited are checked before the next update of the accounts.
+      this.#context.ledger.accounts.snapshots.set(pinnedBytes(this.#context.store));
       log('entry %d: %o, %d ms', index, snapshotInfo, this.#clock.now() - startedAt);
       this.#onSnapshotWritten(header, snapshotInfo);
     };
@@ -221,7 +223,7 @@ export class Compaction {
   get #isThrottled(): boolean {
     const { memory, ledger } = this.#context;
     const isServing = this.#clock.now() - this.#lastServedAt < IDLE_THRESHOLD_MS;
-    return isServing && ledger.accounts.snapshots.bytes < memory.reservableBytes;
+    return isServing && ledger.accounts.snapshots.bytes < memory.reservableBytes && !memory.hasTooMuchPinned;
   }
 
   #positionOf(index: number): Position {

@@ -66,6 +66,18 @@ describe('full memory', () => {
     expect(isFull()).to.equal(true);
   });
 
+  it('if pinned data and the queues to peers fill the heap, a write waits for a snapshot but not for a backup', () => {
+    const node = nodeWith(0, 0.84);
+    const entries = [{ command: SET }] as unknown as Entry[];
+    expect(check(node, SET)).to.equal('ok');
+    node.ledger.accounts.peers.set(0.1 * node.heap.capacityBytes);
+    expect(check(node, SET)).to.include('close a stalled backup');
+    expect(check(node, { op: 'remove', key: '/a' })).to.equal('ok');
+    node.memory.isWritingSnapshot = true;
+    expect(check(node, SET)).to.equal('wait');
+    expect(hasMemoryForEntries(entries, node.memory, node.store)).to.equal(false);
+  });
+
   it('the largest consumer of memory is named, and connections are never blamed for the rest', () => {
     const usage = { ...new FakeNode().memory.usage, runtime: 9, keys: 1, leases: 2_000_001 };
     expect(describeMemoryUse(usage)).to.include('leases (3 MB): revoke some, or start');
