@@ -43,6 +43,7 @@ const MAX_GROWTH_RATIO = 16;
 const MIN_SESSIONS_RATIO = 1 / 64;
 /** A leader does not know the room that full followers have left, so it limits metadata to this fraction of its heap. */
 const FOLLOWER_METADATA_RATIO = 1 / 8;
+const ROOM_BESIDE_BACKUP_BYTES = 4_000_000;
 
 type Context = Pick<ReplicaContext, 'store' | 'memory' | 'ledger'>;
 
@@ -87,7 +88,7 @@ function checkEstimate(
       const message = 'the memory of the nodes is full, so only writes that remove keys are accepted';
       return failure('NO_SPACE', `${message}; ${describeMemoryUse(memory.usage)}`);
     }
-    if (memory.hasTooMuchPinned) {
+    if (isFullOfPinnedData(memory)) {
       if (memory.isWritingSnapshot) return 'wait';
       const [name, hint] = MEMORY_CONSUMERS.snapshots;
       return failure(
@@ -105,6 +106,11 @@ function checkEstimate(
       );
   }
   return checkMetadata(request, context, isFull && !memory.isFull);
+}
+
+/** Waiting for a snapshot costs little. Behind a backup, writes fail, so that takes a measurement of the heap too. */
+function isFullOfPinnedData(memory: Headroom): boolean {
+  return memory.hasTooMuchPinned && (memory.isWritingSnapshot || !makeRoom(ROOM_BESIDE_BACKUP_BYTES));
 }
 
 /** Metadata, which includes the result that a session retains, is accepted for as long as it fits. */
@@ -160,7 +166,7 @@ function acknowledgedBytesOf({ session = 0, answered = 0 }: WriteRequest, store:
  * while it writes a snapshot. Accepting them would then abort the process.
  */
 export function hasMemoryForEntries(entries: readonly Entry[], memory: Headroom, store: Store): boolean {
-  if (!memory.isExhausted && !memory.hasTooMuchPinned) return true;
+  if (!memory.isExhausted && !isFullOfPinnedData(memory)) return true;
   return !entries.some(entry => {
     const write = writeOf(entry);
     if (write === undefined) return false;

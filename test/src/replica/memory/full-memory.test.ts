@@ -71,8 +71,14 @@ describe('full memory', () => {
     const entries = [{ command: SET }] as unknown as Entry[];
     expect(check(node, SET)).to.equal('ok');
     node.ledger.accounts.peers.set(0.1 * node.heap.capacityBytes);
-    expect(check(node, SET)).to.include('close a stalled backup');
-    expect(check(node, { op: 'remove', key: '/a' })).to.equal('ok');
+    expect(check(node, SET)).to.equal('ok');
+    setRoomMaker(() => false);
+    try {
+      expect(check(node, SET)).to.include('close a stalled backup');
+      expect(check(node, { op: 'remove', key: '/a' })).to.equal('ok');
+    } finally {
+      setRoomMaker(() => true);
+    }
     node.memory.isWritingSnapshot = true;
     expect(check(node, SET)).to.equal('wait');
     expect(hasMemoryForEntries(entries, node.memory, node.store)).to.equal(false);
