@@ -58,12 +58,17 @@ export class KeyEvents extends Receiver {
     if (this.#error !== undefined) throw this.#error;
   }
 
-  /** Resolves with the next event once the output has room for it, or rejects like `throwIfFailed`. */
-  async next(): Promise<KeyEvent> {
+  /**
+   * Resolves with the next event, or rejects like `throwIfFailed`. While the output is full, a value that `isPassedOn`
+   * waits. Other events wait only if memory is short, since an observer would miss the leaders in between.
+   */
+  async next({ isPassedOn = false } = {}): Promise<KeyEvent> {
     for (;;) {
       this.throwIfFailed();
       const wasFull = this.isFull;
-      const event = this.#output?.isFull ? undefined : this.#events.shift();
+      const isValue = isPassedOn && this.#events[0]?.type === 'set';
+      const mustWait = this.#output?.isFull === true && (isValue || this.#isMemoryShort);
+      const event = mustWait ? undefined : this.#events.shift();
       if (event !== undefined) this.#accounts.calls.release(valueBytes(event));
       if (wasFull && !this.isFull) this.drain();
       if (event !== undefined) return event;

@@ -219,6 +219,13 @@ describe(
         expect([events.isFull, notices]).to.deep.equal([false, ['drain']]);
       });
 
+      it('an observer that reads slowly still learns at once that a leader has gone', async () => {
+        const events = new KeyEvents(node, call, call);
+        call.isFull = true;
+        events.push([{ fields: { events: [{ type: 'remove' }] } } as Any]);
+        expect(await events.next({ isPassedOn: true })).to.eql({ type: 'remove' });
+      });
+
       it('a waiter keeps no event but removals', async () => {
         const events = new KeyEvents(node, call);
         events.push([
