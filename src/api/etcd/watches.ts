@@ -234,10 +234,13 @@ class WatchStream extends Receiver {
       this.#progress = 'reporting';
       const reply = await this.#node.send({ op: 'progress' }, this.#call, this).catch(() => undefined);
       if (reply === undefined) continue; // the client reads too slowly, and can repeat its request
-      // Clients resume all watches from the reported revision, so skip the report if any watch starts after it,
-      // or has been closed without the client's knowledge.
+      // Clients resume all watches from the reported revision, so skip the report if any watch starts after it.
       const haveAllWatchesStarted = [...this.#watches.values()].every(({ from }) => from <= reply.rev);
-      if (haveAllWatchesStarted && this.#cancellations.length === 0)
+      if (this.#cancellations.length > 0) {
+        // They would also resume a watch that has been closed, so they must learn of that first.
+        this.#progress = 'requested';
+        await sleep(this.#node.clock, CANCELLATION_RETRY_MS);
+      } else if (haveAllWatchesStarted)
         this.#call.send({ header: this.#node.header(reply.rev), watchId: NO_WATCH_ID });
     }
     this.#progress = 'idle';

@@ -225,16 +225,19 @@ describe(
     });
 
     it('many watches that are closed at once are cancelled in batches, as the client reads', async () => {
-      for (let count = 0; count < 600; count += 1) write({ createRequest: { key: 'a' } });
+      for (let count = 0; count <= 600; count += 1) write({ createRequest: { key: 'a' } });
       await read();
       call.isFull = true;
       for (let number = 1; number <= 600; number += 1)
         stream.push([{ fields: { closed: failure('DENIED', 'why') } }], number);
+      write({ progressRequest: {} });
       await advance(1_000);
       expect(await read()).to.have.length(512);
       call.isFull = false;
       await advance(100);
-      expect(await read()).to.have.length(88);
+      const rest = await read();
+      expect(rest).to.have.length(89);
+      expect(rest.at(-1), 'the progress report').to.eql({ header: HEADER, watchId: -1 });
       expect(node.sent('ping')).to.have.length(2);
     });
 
