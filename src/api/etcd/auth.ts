@@ -121,8 +121,8 @@ export function createAuthService(node: EtcdNode): AuthService {
     call: Call,
     select: (item: Item) => Selected | undefined,
   ): Promise<WithHeader<{ items: readonly Selected[] }>> {
-    const { rev, items } = await listings.read(async (after: string | null) => {
-      const page = await node.send({ op, ...(after !== null && { after }) }, call);
+    const { rev, items } = await listings.read(call, async (after: string | null, caller) => {
+      const page = await node.send({ op, ...(after !== null && { after }) }, caller);
       const selected = (page[op] as Item[]).map(select).filter(item => item !== undefined);
       return { rev: page.rev, items: selected, next: page.next };
     });

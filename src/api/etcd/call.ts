@@ -137,6 +137,15 @@ export function asFollowUp(call: Call): Call {
   return withoutCancellation(call, { isFollowUp: true });
 }
 
+/** A copy of the call whose requests do not count against the user's rate limit. */
+export function withoutRateLimit(call: Call): Call {
+  return {
+    ...asFollowUp(call),
+    deadline: call.deadline,
+    onCancelled: listener => call.onCancelled(listener),
+  };
+}
+
 /** A copy of the call with all permissions, for reading what etcd shows to more users than raftline does. */
 export function withNodeIdentity(call: Call): Call {
   return { ...withoutCancellation(call), identity: { node: '' } };

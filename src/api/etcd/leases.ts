@@ -110,10 +110,10 @@ export function createLeaseService(node: EtcdNode): LeaseService {
     },
 
     LeaseLeases: async (_request, call) => {
-      const { rev, items } = await listings.read(async (from: Int64 | null) => {
+      const { rev, items } = await listings.read(call, async (from: Int64 | null, caller) => {
         const page = await node.send(
           { op: 'leases', ...(from !== null && { from }), limit: LIMITS.list },
-          call,
+          caller,
         );
         return { rev: page.rev, items: page.leases.map(({ lease }) => ({ ID: lease })), next: page.next };
       });

@@ -1,3 +1,5 @@
+import { type Call, withoutRateLimit } from './call.ts';
+
 /** A listing with more items than this takes its turn. */
 const MAX_CONCURRENT_ITEMS = 1_000;
 
@@ -8,7 +10,10 @@ export interface Listing<Item> {
 }
 
 /** Reads the page at a cursor, which is null for the first. `next` is null for the last. */
-type PageReader<Item, Cursor> = (cursor: Cursor | null) => Promise<Listing<Item> & { next: Cursor | null }>;
+type PageReader<Item, Cursor> = (
+  cursor: Cursor | null,
+  call: Call,
+) => Promise<Listing<Item> & { next: Cursor | null }>;
 
 /**
  * etcd lists all leases, users or roles in one reply, where the node has pages. No account charges a partial list, so
@@ -17,10 +22,13 @@ type PageReader<Item, Cursor> = (cursor: Cursor | null) => Promise<Listing<Item>
 export class Listings {
   #lastTurn: Promise<unknown> = Promise.resolve();
 
-  async read<Item, Cursor>(readPage: PageReader<Item, Cursor>): Promise<Listing<Item>> {
-    const short = await readPages(readPage, MAX_CONCURRENT_ITEMS);
+  async read<Item, Cursor>(call: Call, readPage: PageReader<Item, Cursor>): Promise<Listing<Item>> {
+    const short = await readPages(call, readPage, MAX_CONCURRENT_ITEMS);
     if (short !== undefined) return short;
-    const long = this.#lastTurn.then(() => readPages(readPage, Number.POSITIVE_INFINITY));
+    // The first attempt has already counted against the user's rate limit.
+    const long = this.#lastTurn.then(() =>
+      readPages(withoutRateLimit(call), readPage, Number.POSITIVE_INFINITY),
+    );
     const forget = () => {};
     this.#lastTurn = long.then(forget, forget);
     return long as Promise<Listing<Item>>;
@@ -29,12 +37,13 @@ export class Listings {
 
 /** Resolves with undefined if it would have to keep more than `maxItems` while it waits for a page. */
 async function readPages<Item, Cursor>(
+  call: Call,
   readPage: PageReader<Item, Cursor>,
   maxItems: number,
 ): Promise<Listing<Item> | undefined> {
   const items: Item[] = [];
   for (let cursor: Cursor | null = null; items.length <= maxItems; ) {
-    const page = await readPage(cursor);
+    const page = await readPage(cursor, call);
     for (const item of page.items) items.push(item);
     if (page.next === null) return { rev: page.rev, items };
     cursor = page.next;

@@ -1,14 +1,15 @@
 import { expect } from 'chai';
 import { Listings } from '../../../../src/api/etcd/listings.ts';
+import { RecordingCall } from './scripted-node.ts';
 
 describe('concurrent listings of the etcd API', () => {
-  /** Runs three listings of three pages each, and resolves with the listing that each page was read for. */
+  /** Runs three listings of three pages each, and resolves with the listing of each page, in capitals if it is exempt from the rate limit. */
   async function orderOfPages(pageSize: number, failing = ''): Promise<string> {
     const listings = new Listings();
     let order = '';
     const list = async (name: string) => {
-      const { items } = await listings.read(async (cursor: number | null) => {
-        order += name;
+      const { items } = await listings.read(new RecordingCall(), async (cursor: number | null, call) => {
+        order += call.isFollowUp ? name.toUpperCase() : name;
         if (name === failing && cursor === 1) throw new Error('no leader');
         return { rev: 1, items: Array(pageSize).fill(name), next: cursor === 2 ? null : (cursor ?? 0) + 1 };
       });
@@ -23,11 +24,11 @@ describe('concurrent listings of the etcd API', () => {
     expect(await orderOfPages(500)).to.equal('abcabcabc');
   });
 
-  it('long ones start again, one at a time', async () => {
-    expect(await orderOfPages(1_001)).to.equal('abcaaabbbccc');
+  it('long ones start again, one at a time and outside the rate limit', async () => {
+    expect(await orderOfPages(1_001)).to.equal('abcAAABBBCCC');
   });
 
   it('one that fails does not hold up the others', async () => {
-    expect(await orderOfPages(1_001, 'a')).to.equal('abcaabbbccc');
+    expect(await orderOfPages(1_001, 'a')).to.equal('abcAABBBCCC');
   });
 });
