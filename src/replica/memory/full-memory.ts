@@ -163,7 +163,7 @@ function acknowledgedBytesOf({ session = 0, answered = 0 }: WriteRequest, store:
 
 /**
  * Whether a follower has the memory for these entries. It lacks it only if its heap is smaller than the leader's, or
- * while it writes a snapshot. Accepting them would then abort the process.
+ * while a snapshot or backup keeps much replaced data. Accepting them would then abort the process.
  */
 export function hasMemoryForEntries(entries: readonly Entry[], memory: Headroom, store: Store): boolean {
   if (!memory.isExhausted && !isFullOfPinnedData(memory)) return true;

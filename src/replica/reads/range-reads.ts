@@ -36,6 +36,10 @@ export class RangeReads {
     this.#context = context;
   }
 
+  get isEmpty(): boolean {
+    return this.#queue.length === 0;
+  }
+
   /** Reads the keys as of this call. Returns undefined if that takes long, and then replies later. */
   execute(request: ScanQuery, responder: Responder): Outcome | undefined {
     const origin = clientOriginOf(responder);

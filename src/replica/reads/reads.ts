@@ -259,6 +259,10 @@ export class Reads {
     this.#isServing = false;
   }
 
+  get hasLongReads(): boolean {
+    return !this.#ranges.isEmpty;
+  }
+
   get isPaused(): boolean {
     return this.#isPaused;
   }

@@ -3,12 +3,20 @@ import type { Store } from '../../state/store.ts';
 import type { Work } from '../../state/work.ts';
 import type { ReplicaContext } from '../context.ts';
 
-type Context = Pick<ReplicaContext, 'store' | 'state' | 'storage' | 'scheduler' | 'scheduleReadyCycle'>;
+type Context = Pick<
+  ReplicaContext,
+  'store' | 'state' | 'storage' | 'scheduler' | 'memory' | 'ledger' | 'scheduleReadyCycle'
+>;
+
+/** A state that takes at most this fraction of the heap fits beside a full store. */
+const SMALL_STATE_RATIO = 1 / 4;
 
 export interface LoadListener {
   /** The store has been cleared. */
   onLoading(index: number): void;
   onLoaded(): void;
+  /** Whether reads that started earlier still keep the old state alive. */
+  isOldStateInUse(): boolean;
 }
 
 /**
@@ -19,6 +27,7 @@ export class SnapshotLoader {
   readonly #context: Context;
   readonly #listener: LoadListener;
   #loading: { readonly index: number; readonly steps: Work<Store | undefined> } | undefined;
+  #wasStateLarge = false;
 
   constructor(context: Context, listener: LoadListener) {
     this.#context = context;
@@ -30,7 +39,9 @@ export class SnapshotLoader {
   }
 
   start(snapshot: Position): void {
-    const { store, state, storage } = this.#context;
+    const { store, state, storage, memory, ledger } = this.#context;
+    if (!this.isLoading)
+      this.#wasStateLarge = memory.usedBytes > SMALL_STATE_RATIO * ledger.heap.capacityBytes;
     this.stop();
     this.#loading = { index: snapshot.index, steps: storage.snapshots.load(snapshot) };
     store.clear();
@@ -41,6 +52,7 @@ export class SnapshotLoader {
   /** Called in each Ready cycle, so that heartbeats and votes are not delayed. */
   runSlice(): void {
     if (this.#loading === undefined) return;
+    if (this.#wasStateLarge && this.#listener.isOldStateInUse()) return; // each tick starts another Ready cycle
     const { store, state, scheduler, scheduleReadyCycle } = this.#context;
     const { index, steps } = this.#loading;
     const step = scheduler.startSlice('snapshot').advance(steps);
