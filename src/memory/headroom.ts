@@ -65,6 +65,8 @@ export class Headroom {
   readonly stop: () => void;
   /** Whether this node is writing a snapshot. Unlike a backup, that ends without the help of a client. */
   isWritingSnapshot = false;
+  /** Whether long reads are queued, each with a copy of the store. */
+  hasLongReads = false;
   readonly pending = new PendingGrowth();
   readonly validations = new PausedValidations(() => this.maxValidations);
   readonly #ledger: Ledger;

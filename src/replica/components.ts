@@ -108,7 +108,6 @@ export function createComponents(context: ReplicaContext, options: ComponentOpti
       reads.setPaused(false);
       consistency.onSnapshotRestored();
     },
-    isOldStateInUse: () => reads.hasLongReads,
   });
   const compaction: Compaction = new Compaction(context, limits, snapshot => loader.start(snapshot));
   const incomingSnapshot = new IncomingSnapshot(context, compaction);

@@ -8,7 +8,7 @@ import type { Store } from '../../state/store.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
 import { addsData, OPS, type WriteRequest } from '../../wire/ops.ts';
 import type { ReplicaContext } from '../context.ts';
-import { metadataBytesOf, reserveBytesOf, scratchBytesOf, writeOf } from './write-costs.ts';
+import { dataBytesOf, metadataBytesOf, reserveBytesOf, scratchBytesOf, writeOf } from './write-costs.ts';
 
 export const MORE_MEMORY_HINT =
   'start the nodes with more memory (NODE_OPTIONS=--max-old-space-size=MEGABYTES)';
@@ -43,7 +43,14 @@ const MAX_GROWTH_RATIO = 16;
 const MIN_SESSIONS_RATIO = 1 / 64;
 /** A leader does not know the room that full followers have left, so it limits metadata to this fraction of its heap. */
 const FOLLOWER_METADATA_RATIO = 1 / 8;
-const ROOM_BESIDE_BACKUP_BYTES = 4_000_000;
+const MIN_FREE_BESIDE_READERS_BYTES = 8_000_000;
+/** A write is copied this often while it is logged and applied, and the next one is being received. */
+const COPIES_OF_A_WRITE = 4;
+
+const FULL_OF_REPLACED_DATA = failure(
+  'NO_SPACE',
+  `the memory of the leader is full of replaced data that backups or long reads in progress still use: let them finish, close a stalled backup, or ${MORE_MEMORY_HINT}`,
+);
 
 type Context = Pick<ReplicaContext, 'store' | 'memory' | 'ledger'>;
 
@@ -88,14 +95,9 @@ function checkEstimate(
       const message = 'the memory of the nodes is full, so only writes that remove keys are accepted';
       return failure('NO_SPACE', `${message}; ${describeMemoryUse(memory.usage)}`);
     }
-    if (isFullOfPinnedData(memory)) {
-      if (memory.isWritingSnapshot) return 'wait';
-      const [name, hint] = MEMORY_CONSUMERS.snapshots;
-      return failure(
-        'NO_SPACE',
-        `the memory of the leader is full of ${name}: ${hint}, or ${MORE_MEMORY_HINT}`,
-      );
-    }
+    if (mustAwaitSnapshot(memory)) return 'wait';
+    if (hasReaders(memory, store) && !makeRoomBesideReaders(unappliedBytes + dataBytesOf(request)))
+      return unappliedBytes > 0 ? 'wait' : FULL_OF_REPLACED_DATA;
     const mayFill = unappliedBytes > 0 && MAX_GROWTH_RATIO * (unappliedBytes + reserveBytes) > freeBytes;
     if (mayFill || memory.isMeasuring) return 'wait';
     if (reserveBytes > 0 && reserveBytes > memory.reservableBytes)
@@ -108,9 +110,18 @@ function checkEstimate(
   return checkMetadata(request, context, isFull && !memory.isFull);
 }
 
-/** Waiting for a snapshot costs little. Behind a backup, writes fail, so that takes a measurement of the heap too. */
-function isFullOfPinnedData(memory: Headroom): boolean {
-  return memory.hasTooMuchPinned && (memory.isWritingSnapshot || !makeRoom(ROOM_BESIDE_BACKUP_BYTES));
+function mustAwaitSnapshot(memory: Headroom): boolean {
+  return memory.isWritingSnapshot && memory.hasTooMuchPinned;
+}
+
+/** Whether backups or long reads have copies of the store. Each may keep other replaced values, which no account sums. */
+function hasReaders(memory: Headroom, store: Store): boolean {
+  return memory.hasLongReads || store.pins.size > (memory.isWritingSnapshot ? 1 : 0);
+}
+
+function makeRoomBesideReaders(dataBytes: number): boolean {
+  // `makeRoom` asks for twice its argument.
+  return makeRoom((MIN_FREE_BESIDE_READERS_BYTES + COPIES_OF_A_WRITE * dataBytes) / 2);
 }
 
 /** Metadata, which includes the result that a session retains, is accepted for as long as it fits. */
@@ -163,10 +174,13 @@ function acknowledgedBytesOf({ session = 0, answered = 0 }: WriteRequest, store:
 
 /**
  * Whether a follower has the memory for these entries. It lacks it only if its heap is smaller than the leader's, or
- * while a snapshot or backup keeps much replaced data. Accepting them would then abort the process.
+ * while a snapshot, a backup or a long read keeps much replaced data. Accepting them would then abort the process.
  */
 export function hasMemoryForEntries(entries: readonly Entry[], memory: Headroom, store: Store): boolean {
-  if (!memory.isExhausted && !isFullOfPinnedData(memory)) return true;
+  const lacksRoomBesideReaders =
+    hasReaders(memory, store) &&
+    !makeRoomBesideReaders(entries.reduce((bytes, { size }) => Math.max(bytes, size), 0));
+  if (!memory.isExhausted && !mustAwaitSnapshot(memory) && !lacksRoomBesideReaders) return true;
   return !entries.some(entry => {
     const write = writeOf(entry);
     if (write === undefined) return false;

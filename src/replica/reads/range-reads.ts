@@ -36,10 +36,6 @@ export class RangeReads {
     this.#context = context;
   }
 
-  get isEmpty(): boolean {
-    return this.#queue.length === 0;
-  }
-
   /** Reads the keys as of this call. Returns undefined if that takes long, and then replies later. */
   execute(request: ScanQuery, responder: Responder): Outcome | undefined {
     const origin = clientOriginOf(responder);
@@ -61,6 +57,7 @@ export class RangeReads {
     const store = isCurrent ? latestCopy : new Store(liveStore);
     origin?.onLongRead?.();
     this.#queue.push({ store, work: readFrom(store), responder, parsesValues, hasStarted: false });
+    this.#context.memory.hasLongReads = true;
     this.#startServing();
     return undefined;
   }
@@ -100,6 +97,7 @@ export class RangeReads {
       if (this.#queue.length > 0) yield;
     }
     this.#isServing = false;
+    memory.hasLongReads = this.#queue.length > 0;
   }
 
   /**

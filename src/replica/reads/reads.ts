@@ -259,10 +259,6 @@ export class Reads {
     this.#isServing = false;
   }
 
-  get hasLongReads(): boolean {
-    return !this.#ranges.isEmpty;
-  }
-
   get isPaused(): boolean {
     return this.#isPaused;
   }

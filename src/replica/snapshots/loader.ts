@@ -15,8 +15,6 @@ export interface LoadListener {
   /** The store has been cleared. */
   onLoading(index: number): void;
   onLoaded(): void;
-  /** Whether reads that started earlier still keep the old state alive. */
-  isOldStateInUse(): boolean;
 }
 
 /**
@@ -52,7 +50,8 @@ export class SnapshotLoader {
   /** Called in each Ready cycle, so that heartbeats and votes are not delayed. */
   runSlice(): void {
     if (this.#loading === undefined) return;
-    if (this.#wasStateLarge && this.#listener.isOldStateInUse()) return; // each tick starts another Ready cycle
+    // Long reads keep the old state alive. Each tick starts another Ready cycle, which looks again.
+    if (this.#wasStateLarge && this.#context.memory.hasLongReads) return;
     const { store, state, scheduler, scheduleReadyCycle } = this.#context;
     const { index, steps } = this.#loading;
     const step = scheduler.startSlice('snapshot').advance(steps);

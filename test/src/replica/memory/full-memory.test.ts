@@ -11,6 +11,7 @@ import {
   mustApplyFirst,
 } from '../../../../src/replica/memory/full-memory.ts';
 import { StoreMemory } from '../../../../src/replica/memory/store-memory.ts';
+import { FrozenStore } from '../../../../src/state/frozen-store.ts';
 import type { WriteRequest } from '../../../../src/wire/ops.ts';
 import { FakeNode } from '../fake-node.ts';
 
@@ -66,23 +67,39 @@ describe('full memory', () => {
     expect(isFull()).to.equal(true);
   });
 
-  it('if pinned data and the queues to peers fill the heap, a write waits for a snapshot but not for a backup', () => {
+  it('a write waits while a snapshot and the queues to peers fill the heap', () => {
     const node = nodeWith(0, 0.84);
-    const entries = [{ command: SET }] as unknown as Entry[];
+    node.memory.isWritingSnapshot = true;
     expect(check(node, SET)).to.equal('ok');
     node.ledger.accounts.peers.set(0.1 * node.heap.capacityBytes);
-    expect(check(node, SET)).to.equal('ok');
-    setRoomMaker(() => false);
-    try {
-      expect(check(node, SET)).to.include('close a stalled backup');
-      expect(check(node, { op: 'remove', key: '/a' })).to.equal('ok');
-    } finally {
-      setRoomMaker(() => true);
-    }
-    node.memory.isWritingSnapshot = true;
     expect(check(node, SET)).to.equal('wait');
-    expect(hasMemoryForEntries(entries, node.memory, node.store)).to.equal(false);
+    expect(hasMemoryForEntries([{ command: SET } as Entry], node.memory, node.store)).to.equal(false);
   });
+
+  for (const [reader, start] of Object.entries({
+    'a backup': (node: FakeNode) => new FrozenStore(node.store),
+    'a long read': (node: FakeNode) => Object.assign(node.memory, { hasLongReads: true }),
+  }))
+    it(`during ${reader}, a write needs room on the measured heap in proportion to its size`, () => {
+      const node = new FakeNode();
+      const large = { ...SET, value: 'v'.repeat(1_000_000) };
+      const isTakenByFollower = () =>
+        hasMemoryForEntries([{ command: large, size: 1_000_000 } as Entry], node.memory, node.store);
+      setRoomMaker(bytes => 2 * bytes <= 10_000_000);
+      try {
+        expect({ leader: check(node, large), follower: isTakenByFollower() }).to.eql({
+          leader: 'ok',
+          follower: true,
+        });
+        start(node);
+        expect(check(node, large)).to.include('backups or long reads');
+        expect(check(node, large, { unappliedBytes: 1 })).to.equal('wait');
+        expect(isTakenByFollower()).to.equal(false);
+        expect(check(node, SET)).to.equal('ok');
+      } finally {
+        setRoomMaker(() => true);
+      }
+    });
 
   it('the largest consumer of memory is named, and connections are never blamed for the rest', () => {
     const usage = { ...new FakeNode().memory.usage, runtime: 9, keys: 1, leases: 2_000_001 };

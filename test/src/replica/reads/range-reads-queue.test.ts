@@ -44,7 +44,9 @@ describe('the queue of long range reads', () => {
         ['ok', 'pending', 'pending'],
         1,
       ]);
+      expect(node.memory.hasLongReads).to.equal(true);
       expect([node.clock.run(), calls.map(({ result }) => result)]).to.deep.equal([1, ['ok', 'ok', 'ok']]);
+      expect(node.memory.hasLongReads).to.equal(false);
     },
   );
 

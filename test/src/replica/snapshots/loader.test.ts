@@ -7,7 +7,7 @@ describe('loading a snapshot while long reads use the old state', () => {
   /** Starts a load at a node whose keys take this fraction of its heap. */
   function startLoad(ratio: number) {
     const node = new FakeNode();
-    const reads = { areQueued: true };
+    node.memory.hasLongReads = true;
     function* load() {
       yield;
       return new Store();
@@ -17,18 +17,17 @@ describe('loading a snapshot while long reads use the old state', () => {
     const loader = new SnapshotLoader(node.context, {
       onLoading: () => {},
       onLoaded: () => {},
-      isOldStateInUse: () => reads.areQueued,
     });
     loader.start({ index: 20, term: 2 });
     node.ledger.accounts.keys.set(0);
     loader.runSlice();
-    return { loader, reads };
+    return { loader, node };
   }
 
   it('the load waits for the reads if the old state is large', () => {
-    const { loader, reads } = startLoad(0.5);
+    const { loader, node } = startLoad(0.5);
     expect(loader.isLoading).to.equal(true);
-    reads.areQueued = false;
+    node.memory.hasLongReads = false;
     loader.runSlice();
     expect(loader.isLoading).to.equal(false);
   });
