@@ -44,7 +44,7 @@ export class SimSocket extends Duplex {
   #blockedWrite: { bytes: Buffer; readonly done: WriteCallback } | undefined;
   #blockedEnd: (() => void) | undefined;
   #unreadByPeer = 0;
-  /** What waits for a throttled path, or behind a dropped packet, in order. The first item is at the bottleneck. */
+  /** What waits for a throttled path, or behind a dropped packet, in order. The first burst is at the bottleneck. */
   readonly #sendBuffer: { readonly bytes: number; readonly onArrival: Arrival }[] = [];
   #isSilent = false;
   #idleTimer: Timer | undefined;
@@ -223,11 +223,24 @@ export class SimSocket extends Duplex {
       this.#link?.path.awaitLargerPackets(() => this.#drainSendBuffer());
       return;
     }
-    this.#link?.path.queuePacket(next.bytes, () => {
-      this.#sendBuffer.shift();
-      this.#transmit(next.onArrival);
+    const { count, bytes } = this.#nextBurst;
+    this.#link?.path.queuePacket(bytes, () => {
+      for (const { onArrival } of this.#sendBuffer.splice(0, count)) this.#transmit(onArrival);
       this.#drainSendBuffer();
     });
+  }
+
+  /** As in TCP, small writes that have queued up leave together, and do not each wait for the other connections. */
+  get #nextBurst(): { count: number; bytes: number } {
+    const burst = { count: 0, bytes: 0 };
+    const isSlow = Number.isFinite(this.#link?.path.bitsPerSecond);
+    for (const { bytes } of this.#sendBuffer) {
+      const fits = isSlow && burst.bytes + bytes <= MAX_BURST_BYTES && !this.#isTooLarge(burst.bytes + bytes);
+      if (burst.count > 0 && !fits) break;
+      burst.count += 1;
+      burst.bytes += bytes;
+    }
+    return burst;
   }
 
   #transmit(onArrival: Arrival): void {

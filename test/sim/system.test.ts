@@ -120,6 +120,23 @@ describe(
       expect(String(await readAll(accepted))).to.equal('late');
     });
 
+    it('on a slow link, small writes leave together beside a large transfer', async () => {
+      const host = simulation().createHost('slow');
+      const [bulk, bulkReceiver] = await connectedPair(host);
+      server.close();
+      const [control, controlReceiver] = await connectedPair(host);
+      simulation().network.throttle('slow', 'main', 1_000_000);
+      for (const receiver of [bulkReceiver, controlReceiver]) receiver.resume();
+      bulk.write(Buffer.alloc(1_000_000));
+      for (let count = 0; count < 50; count += 1) {
+        control.write('x');
+        await advance(20);
+      }
+      await advance(300);
+      expect(controlReceiver.bytesRead).to.equal(50);
+      expect(bulkReceiver.bytesRead).to.be.below(200_000);
+    });
+
     it('the sockets of a killed process are closed, and none of its callbacks runs again', async () => {
       const host = simulation().createHost('killed');
       const [client, accepted] = await connectedPair(host);
