@@ -77,7 +77,7 @@ export function createComponents(context: ReplicaContext, options: ComponentOpti
     execute: (request, responder) => router.route(request, responder),
   };
   const forwarding = new RequestForwarder(transport, service, clock, firstRequestId, leaderTimeout / 2);
-  const writes = new Writes(context, { forwarding, time, featureLevel, renewals });
+  const writes = new Writes(context, { forwarding, time, featureLevel, renewals, reads });
   const failedLogins = new FailedLoginReports(context);
   const leaderEntries = new LeaderEntries(context, time, featureLevel, failedLogins, renewals, newTokenKey);
   const applier = new Applier(context, { time, renewals, watches, writes, forwarding }, onApplied);

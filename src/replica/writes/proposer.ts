@@ -10,6 +10,7 @@ import { noQuorum } from '../cluster/leadership.ts';
 import type { ReplicaContext } from '../context.ts';
 import type { ClusterTime } from '../leases/cluster-time.ts';
 import type { Renewals } from '../leases/renewals.ts';
+import type { Reads } from '../reads/reads.ts';
 import { commandOf } from './command.ts';
 import { type Batch, checkAll, type Gate } from './gates.ts';
 import type { Lane, WriteInLane } from './lanes.ts';
@@ -38,6 +39,7 @@ export class Proposer {
   readonly logged: LoggedWrites;
   readonly #context: Context;
   readonly #time: ClusterTime;
+  readonly #reads: Reads;
   readonly #renewals: Pick<Renewals, 'onProposed'>;
   /** The gates of all lanes. */
   readonly #gates: readonly Gate[];
@@ -50,10 +52,12 @@ export class Proposer {
     context: Context,
     time: ClusterTime,
     renewals: Pick<Renewals, 'onProposed'>,
+    reads: Reads,
     lanes: readonly Lane[],
   ) {
     this.#context = context;
     this.#time = time;
+    this.#reads = reads;
     this.#renewals = renewals;
     this.#gates = [...new Set(lanes.flatMap(({ gates }) => gates))];
     this.#applyingGates = this.#gates.filter(gate => gate.onApplied !== undefined);
@@ -129,6 +133,9 @@ export class Proposer {
       case 'reject':
         batch.replies.push([write.responder, failed(verdict.failure)]);
         return 'done';
+      case 'reject at this level':
+        this.#rejectUnlessLevelRose(write.responder, verdict.failure);
+        return 'done';
       case 'reply':
         batch.replies.push([write.responder, verdict.outcome]);
         return 'done';
@@ -137,6 +144,14 @@ export class Proposer {
       default:
         return verdict.type;
     }
+  }
+
+  #rejectUnlessLevelRose(responder: Responder, rejection: Failure): void {
+    const { store } = this.#context;
+    const { level } = store;
+    this.#reads.confirm(responder, () =>
+      responder.reply(failed(store.level === level ? rejection : LEVEL_ROSE)),
+    );
   }
 
   /** Encodes a write as the next entry of the batch. Only then is its final size known, which may still reject it. */
@@ -174,6 +189,11 @@ export class Proposer {
     this.logged.sweep(now);
   }
 }
+
+const LEVEL_ROSE = failure(
+  'CHANGE_IN_PROGRESS',
+  'the feature level of the cluster has just risen; try again',
+);
 
 function entryTooLarge({ op }: WriteRequest): Failure {
   const limit = LARGE_LIMITS.entry;

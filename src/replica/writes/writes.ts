@@ -16,6 +16,7 @@ import {
 import type { ReplicaContext } from '../context.ts';
 import type { ClusterTime } from '../leases/cluster-time.ts';
 import type { Renewals } from '../leases/renewals.ts';
+import type { Reads } from '../reads/reads.ts';
 import { EncryptionGate } from './encryption-gate.ts';
 import { WriteForwarder } from './forwarder.ts';
 import { FeatureLevelGate, MemoryGate, RenewalGate } from './gates.ts';
@@ -32,6 +33,7 @@ interface Dependencies {
   readonly time: ClusterTime;
   readonly featureLevel: ClusterFeatureLevel;
   readonly renewals: Renewals;
+  readonly reads: Reads;
 }
 
 /**
@@ -47,7 +49,7 @@ export class Writes {
   /** Writes that are waiting for a leader, or for a leadership transfer to finish. */
   readonly #awaitingLeader: WriteInLane[] = [];
 
-  constructor(context: ReplicaContext, { forwarding, time, featureLevel, renewals }: Dependencies) {
+  constructor(context: ReplicaContext, { forwarding, time, featureLevel, renewals, reads }: Dependencies) {
     this.#context = context;
     const ruleChanges = new RuleChangeGate(context);
     const schemas = new SchemaGate(context, new WriteValidator(context, time, ruleChanges));
@@ -61,7 +63,7 @@ export class Writes {
     ]);
     // A renewal writes no keys, so no policy concerns it.
     this.#renewalLane = urgentLane([...commonGates, new RenewalGate(renewals)]);
-    this.#proposer = new Proposer(context, time, renewals, [this.#ordinaryLane, this.#renewalLane]);
+    this.#proposer = new Proposer(context, time, renewals, reads, [this.#ordinaryLane, this.#renewalLane]);
     this.#forwarder = new WriteForwarder(context, forwarding, featureLevel, {
       route: write => this.#route(write),
       awaitingLeader: this.#awaitingLeader,

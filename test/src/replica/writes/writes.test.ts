@@ -29,6 +29,7 @@ class WritingNode extends FakeNode {
   readonly applier: Applier;
   readonly forwarded: ({ request: Fields; responder: Responder; to: Fields } & WriteTerms)[] = [];
   readonly tickets: string[] = [];
+  readonly barriers: (() => void)[] = [];
 
   constructor(level?: number) {
     super(level, { log: MAX_UNCOMMITTED_BYTES });
@@ -45,6 +46,7 @@ class WritingNode extends FakeNode {
       time,
       featureLevel: new ClusterFeatureLevel(context),
       renewals,
+      reads: { confirm: (_: Responder, run: () => void) => this.barriers.push(run) } as unknown as Reads,
     });
     const watches = { dispatchBeforeApply: () => true };
     this.writes = writes;
@@ -106,6 +108,17 @@ describe('writes at the leader', () => {
     node.applyProposed();
     node.writes.shutDown();
     expect(calls.map(({ result, fields }) => `${result} ${fields.rev}`)).to.deep.equal(['ok 1', 'ok 2']);
+  });
+
+  it('a schema is rejected for the feature level only after a read barrier, and not if the level has risen', () => {
+    node = new WritingNode(8);
+    const policy = { op: 'set-policy', prefix: '/p/', schema: '{"not":{"pattern":"a"},"$defs":{}}' };
+    const calls = [node.propose(policy), node.propose({ ...policy })];
+    expect(calls.map(({ result }) => result)).to.deep.equal(['pending', 'pending']);
+    node.barriers[0]?.();
+    Object.assign(node.store, { level: 9 });
+    node.barriers[1]?.();
+    expect(calls.map(({ result }) => result)).to.deep.equal(['BAD_REQUEST', 'CHANGE_IN_PROGRESS']);
   });
 
   it('a command carries the time, the login, the certificate name and the ticket only where they are needed', () => {
