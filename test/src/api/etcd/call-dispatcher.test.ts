@@ -19,12 +19,14 @@ describe(
     let connection: Any;
     let log: string[];
     let identity: object;
+    let hasRoom: boolean;
 
     beforeEach(() => {
       node = new ScriptedNode();
       Object.assign(node.service, { isAccessControlOn: true, tokens: { extend: () => true } });
       dispatcher = new CallDispatcher(node);
       log = [];
+      hasRoom = true;
       identity = { login: 1 };
       node.service.authenticate = async (header: string) => {
         log.push(header);
@@ -35,6 +37,7 @@ describe(
 
     async function dispatch(endpoint: object, header?: string, needsLeader = false): Promise<Any> {
       const call: Any = { connection, needsLeader, encoding: 'protobuf', states: [] };
+      call.admit = (isUrgent: boolean) => hasRoom || isUrgent;
       call.run = () => call.states.push('running');
       call.end = call.abort = (error: Any) => call.states.push(textOf(error));
       dispatcher.dispatch(call, endpoint as Any, header);
@@ -57,6 +60,13 @@ describe(
         expect(call.states).to.deep.equal([`UNAUTHENTICATED: ${INVALID_TOKEN}`]);
       identity = failure('BUSY', 'why');
       expect((await dispatch(WATCH, 'a')).states[0]).to.include('too many requests');
+    });
+
+    it('a node that is short of memory rejects a call before it checks the token, but not a keep-alive', async () => {
+      hasRoom = false;
+      expect((await dispatch(RANGE, 'a')).states[0]).to.include('too many requests');
+      expect((await dispatch(KEEP_ALIVE, 'b')).states).to.deep.equal(['running']);
+      expect(log).to.deep.equal(['Bearer b']);
     });
 
     it('only the tokens of open streams with a login are extended', async () => {
