@@ -55,14 +55,14 @@ describe('abandoned requests', () => {
     return admittedWith(usedBytes);
   }
 
-  it('a full heap rejects nothing until they exceed half of the memory for requests', () => {
+  it('a full heap rejects nothing until abandoned requests exceed half of the memory for requests', () => {
     abandoned.add(8 * MB);
     expect(admittedWith(128 * MB)).to.eql(['ordinary', 'urgent']);
     abandoned.add(1);
     expect(admittedWith(128 * MB)).to.eql([]);
   });
 
-  it('occasional ones never cause a measurement', () => {
+  it('occasional cancellations never cause a measurement', () => {
     for (let second = 0; second < 1_000; second += 1) {
       abandoned.add(100_000);
       abandoned.sweep(1_000);
@@ -78,17 +78,17 @@ describe('abandoned requests', () => {
     expect(admittedWith(121 * MB)).to.eql([]);
   });
 
-  it('they may use the memory that the data leaves unused', () => {
+  it('abandoned requests may use the memory that the data leaves unused', () => {
     expect(admittedAfterMany(83 * MB)).to.eql(['ordinary', 'urgent']);
     expect(admittedAfterMany(84 * MB)).to.eql(['urgent']);
   });
 
-  it('they may not use the reserve for removals', () => {
+  it('abandoned requests may not use the reserve for removals', () => {
     ledger.accounts.removals.set(40 * MB);
     expect(admittedAfterMany(44 * MB)).to.eql(['urgent']);
   });
 
-  it('once a measurement shows that they are gone, the heap is not measured again', () => {
+  it('once a measurement shows that abandoned requests are gone, the heap is not measured again', () => {
     expect(admittedAfterMany(10 * MB)).to.eql(['ordinary', 'urgent']);
     expect(admittedWith(100 * MB)).to.eql(['ordinary', 'urgent']);
     expect(heap.measurements).to.equal(1);

@@ -119,7 +119,7 @@ describe('requests that this node forwarded to the leader', () => {
     expect(sent.map(({ number }) => number)).to.deep.equal([1, 2, 3, 4, 5, 6]);
   });
 
-  it('of the queued requests whose clients have gone, only a window’s worth is still sent', () => {
+  it('a follower forwards at most one window of queued requests whose clients have disconnected', () => {
     const set = { op: 'set', key: '/a', value: 'x'.repeat(1_500_000) } as const;
     for (let n = 0; n < 20; n += 1)
       forwarding.forward(set, responderOf({ deadline: 30_000, isAbandoned: true }), LEADER);

@@ -20,15 +20,15 @@ describe('concurrent listings of the etcd API', () => {
     return order;
   }
 
-  it('short ones do not wait for each other', async () => {
+  it('short listings do not wait for each other', async () => {
     expect(await orderOfPages(500)).to.equal('abcabcabc');
   });
 
-  it('long ones start again, one at a time and outside the rate limit', async () => {
+  it('long listings start again, one at a time and outside the rate limit', async () => {
     expect(await orderOfPages(1_001)).to.equal('abcAAABBBCCC');
   });
 
-  it('one that fails does not hold up the others', async () => {
+  it('a listing that fails does not hold up the others', async () => {
     expect(await orderOfPages(1_001, 'a')).to.equal('abcAABBBCCC');
   });
 });
