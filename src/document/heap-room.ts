@@ -2,6 +2,9 @@
 
 type RoomMaker = (bytes: number, isRequired: boolean) => boolean;
 
+/** A node with less free heap than this takes on no more work that its accounts cannot bound. */
+export const MIN_FREE_BYTES = 8_000_000;
+
 let roomMaker: RoomMaker = () => true;
 
 /** Only a node calls this. Elsewhere there is always room. */
@@ -9,9 +12,17 @@ export function setRoomMaker(maker: RoomMaker): void {
   roomMaker = maker;
 }
 
-/** Collects garbage if the heap has no room for this many bytes, unless it has just done so. Returns whether it has room. */
+/**
+ * Returns whether the heap has room to allocate this many bytes, for which twice as many must be free. If not, it first
+ * collects garbage, unless it has just done so.
+ */
 export function makeRoom(bytes: number): boolean {
   return roomMaker(bytes, false);
+}
+
+/** Like `makeRoom`, for a lower bound on the free heap instead of an allocation. */
+export function hasFreeHeap(bytes: number): boolean {
+  return makeRoom(bytes / 2);
 }
 
 /** For work that is refused if there is no room. It returns false only right after a collection. */

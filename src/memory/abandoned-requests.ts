@@ -2,7 +2,7 @@
  * A request that is cancelled, times out or loses its connection leaves its accounts at once. But it may live on, in a
  * queue or in work that cannot be interrupted, and its client can send the next one meanwhile.
  */
-import { makeRoom } from '../document/heap-room.ts';
+import { hasFreeHeap, MIN_FREE_BYTES } from '../document/heap-room.ts';
 import type { Heap } from '../ports/memory.ts';
 import { failure } from '../wire/errors.ts';
 import { FULL_MEMORY_RATIO } from '../wire/limits.ts';
@@ -18,8 +18,6 @@ export const ABANDONED_CALL_BYTES = 8_192;
 const HALF_LIFE_MS = 30_000;
 /** What a heap holds beyond its accounts once all modules are loaded. */
 const RUNTIME_BYTES = 20_000_000;
-/** Below this much free heap, even an urgent request is rejected. */
-const MIN_FREE_BYTES = 8_000_000;
 /** While requests are rejected, measurements are this far apart, or the retries would keep the node collecting garbage. */
 const MEASUREMENT_INTERVAL_MS = 500;
 /** A heap that stays full for this long has another cause, which rejections do not cure. */
@@ -64,16 +62,15 @@ export class AbandonedRequests {
   admit(isUrgent: boolean): boolean {
     if (this.#isMeasurementDue) this.#measure();
     if (this.#rejectingSince === undefined) return true;
-    // `makeRoom` asks for twice its argument.
-    return isUrgent && makeRoom(MIN_FREE_BYTES / 2);
+    return isUrgent && hasFreeHeap(MIN_FREE_BYTES);
   }
 
   /** Takes back the room that a snapshot needs. Returns false while abandoned requests still use it. */
   makeRoomForSnapshot(bytes: number): boolean {
     const isNew = this.#snapshot?.bytes !== bytes;
     this.#snapshot = { bytes, until: this.#now + SNAPSHOT_RESERVATION_MS };
-    const wereThereMany = this.#now - this.#measuredAt < 2 * HALF_LIFE_MS;
-    if (isNew && wereThereMany) this.#measure();
+    const wasMeasuredRecently = this.#now - this.#measuredAt < 2 * HALF_LIFE_MS;
+    if (isNew && wasMeasuredRecently) this.#measure();
     return this.admit(false);
   }
 
@@ -95,10 +92,10 @@ export class AbandonedRequests {
    */
   get #maxUsedBytes(): number {
     const { accounts, heap, chargedBytes } = this.#ledger;
-    const withShareBytes = chargedBytes + RUNTIME_BYTES + accounts.requests.maxBytes / 2;
+    const accountLimitBytes = chargedBytes + RUNTIME_BYTES + accounts.requests.maxBytes / 2;
     const reservedBytes = accounts.removals.bytes + (this.#snapshot?.bytes ?? 0);
     const dataLimitBytes = FULL_MEMORY_RATIO * heap.capacityBytes - reservedBytes;
-    return Math.min(Math.max(withShareBytes, dataLimitBytes), heap.capacityBytes - MIN_FREE_BYTES);
+    return Math.min(Math.max(accountLimitBytes, dataLimitBytes), heap.capacityBytes - MIN_FREE_BYTES);
   }
 
   sweep(intervalMs: number): void {

@@ -112,11 +112,11 @@ export class Headroom {
 
   /** Whether a snapshot or backup keeps so much replaced data alive that a further write may not fit. */
   get hasTooMuchPinned(): boolean {
-    return this.#spareBytesBesidePinned < MIN_SHARE_RATIO * this.#capacityBytes;
+    return this.#freeBytesDuringSnapshot < MIN_SHARE_RATIO * this.#capacityBytes;
   }
 
   /** The writes that make a snapshot keep much data also fill the log and the queues to the peers. */
-  get #spareBytesBesidePinned(): number {
+  get #freeBytesDuringSnapshot(): number {
     const { snapshots, log, peers } = this.#ledger.accounts;
     if (snapshots.bytes <= MIN_SHARE_RATIO * this.#capacityBytes) return Number.POSITIVE_INFINITY;
     const maxBytes = Math.min(LIMIT_RATIO * this.#capacityBytes, this.#capacityBytes - WORKING_BYTES);
@@ -233,7 +233,7 @@ export class Headroom {
     const spareBytes = Math.min(
       this.freeBytes,
       this.reservableBytes - this.#ledger.accounts.watchers.bytes,
-      this.#spareBytesBesidePinned,
+      this.#freeBytesDuringSnapshot,
     );
     return Math.max(MIN_SHARE_RATIO * this.#capacityBytes, spareBytes);
   }

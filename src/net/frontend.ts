@@ -1,6 +1,6 @@
 import type { Server, Socket } from 'node:net';
 import { TransientMap } from '../collections/transient-map.ts';
-import { makeRoom } from '../document/heap-room.ts';
+import { hasFreeHeap, MIN_FREE_BYTES } from '../document/heap-room.ts';
 import { FlowControl } from '../memory/flow-control.ts';
 import { PROCESS_HEAP } from '../memory/heap.ts';
 import { Ledger } from '../memory/ledger.ts';
@@ -69,11 +69,10 @@ const SWEEP_INTERVAL_MS = 50;
 const RESERVED_PEER_CONNECTIONS = 32;
 /** File descriptors reserved for the node's own files. */
 const RESERVED_DESCRIPTORS = 64;
-/** Beyond this many connections, a further one must leave this much room on the heap. */
+/** Beyond this many connections, a further one needs `MIN_FREE_BYTES` of heap. */
 const ALWAYS_FITTING_CONNECTIONS = 256;
-const ROOM_FOR_CONNECTION_BYTES = 4_000_000;
 /** A connection of the line protocol is small, and an operator needs one. */
-const ROOM_FOR_LINES_BYTES = 2_500_000;
+const MIN_FREE_FOR_LINES_BYTES = 5_000_000;
 /** The estimated memory of a TLS connection, most of which is outside the V8 heap. */
 const BYTES_PER_TLS_CONNECTION = 65_536;
 const SOCKET_OPTIONS = {
@@ -271,13 +270,13 @@ export abstract class Frontend {
    * short, a connection that is about to take more memory counts as over the connection limit.
    */
   limitByHeap(connection: ClientConnection): void {
-    const roomBytes = connection.protocol === 'lines' ? ROOM_FOR_LINES_BYTES : ROOM_FOR_CONNECTION_BYTES;
-    if (connection.overflow === undefined && !this.#makeRoomForConnection(roomBytes))
+    const freeBytes = connection.protocol === 'lines' ? MIN_FREE_FOR_LINES_BYTES : MIN_FREE_BYTES;
+    if (connection.overflow === undefined && !this.#makeRoomForConnection(freeBytes))
       this.#overflowConnections.add(connection, shortHeapFailure(this.#connections.size - 1));
   }
 
-  #makeRoomForConnection(bytes = ROOM_FOR_CONNECTION_BYTES): boolean {
-    return this.#connections.size <= ALWAYS_FITTING_CONNECTIONS || makeRoom(bytes);
+  #makeRoomForConnection(freeBytes = MIN_FREE_BYTES): boolean {
+    return this.#connections.size <= ALWAYS_FITTING_CONNECTIONS || hasFreeHeap(freeBytes);
   }
 
   #sweep(): void {

@@ -1,5 +1,5 @@
 /** Decides which writes fit in memory. A committed entry must be applied, so its worst-case cost is checked first. */
-import { makeRoom } from '../../document/heap-room.ts';
+import { hasFreeHeap, MIN_FREE_BYTES, makeRoom } from '../../document/heap-room.ts';
 import { type Headroom, type MemoryUsage, SMALL_METADATA_BYTES } from '../../memory/headroom.ts';
 import type { Account } from '../../memory/ledger.ts';
 import type { Entry } from '../../raft/log.ts';
@@ -43,7 +43,6 @@ const MAX_GROWTH_RATIO = 16;
 const MIN_SESSIONS_RATIO = 1 / 64;
 /** A leader does not know the room that full followers have left, so it limits metadata to this fraction of its heap. */
 const FOLLOWER_METADATA_RATIO = 1 / 8;
-const MIN_FREE_BESIDE_READERS_BYTES = 8_000_000;
 /** A write is copied this often while it is logged and applied, and the next one is being received. */
 const COPIES_OF_A_WRITE = 4;
 
@@ -120,8 +119,7 @@ function hasReaders(memory: Headroom, store: Store): boolean {
 }
 
 function makeRoomBesideReaders(dataBytes: number): boolean {
-  // `makeRoom` asks for twice its argument.
-  return makeRoom((MIN_FREE_BESIDE_READERS_BYTES + COPIES_OF_A_WRITE * dataBytes) / 2);
+  return hasFreeHeap(MIN_FREE_BYTES + COPIES_OF_A_WRITE * dataBytes);
 }
 
 /** Metadata, which includes the result that a session retains, is accepted for as long as it fits. */
