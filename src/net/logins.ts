@@ -7,6 +7,7 @@ import type { Access } from '../state/access.ts';
 import { type Failure, failure, rejectRequest } from '../wire/errors.ts';
 import { FAILED_LOGINS_BEFORE_WARNING } from '../wire/limits.ts';
 import { PasswordCache } from './password-cache.ts';
+import { SerialQueue } from './serial-queue.ts';
 
 /** 16 MiB and about 0.2 s of CPU time per hash, the minimum that OWASP recommends for scrypt. */
 const SCRYPT_COST = 'ln=14,r=8,p=5';
@@ -75,7 +76,7 @@ export class PasswordVerifier {
   readonly #failedLogins = new Map<string, FailedLogins>();
   #isChecking = false;
   #timer: Timer | undefined;
-  #hashQueue: Promise<unknown> = Promise.resolve();
+  readonly #hashQueue = new SerialQueue();
 
   constructor(access: () => Access | undefined, platform: Platform, memory: Account) {
     this.#memory = memory;
@@ -240,9 +241,9 @@ export class PasswordVerifier {
     const bytes = QUEUED_HASH_COST_BYTES + requestBytes;
     if (!this.#memory.reserve(bytes))
       rejectRequest('BUSY', 'too many new passwords are waiting to be hashed; try again later');
-    const hash = this.#hashQueue.then(() => hashPassword(this.#platform, password));
+    const hash = this.#hashQueue.run(() => hashPassword(this.#platform, password));
     const release = (): void => this.#memory.release(bytes);
-    this.#hashQueue = hash.then(release, release);
+    void hash.then(release, release);
     return hash;
   }
 }

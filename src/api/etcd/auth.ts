@@ -1,3 +1,4 @@
+import { SerialQueue } from '../../net/serial-queue.ts';
 import type { AccessRequest, AccessRole } from '../../state/access.ts';
 import { byCodePoint, prefixEnd } from '../../wire/key-order.ts';
 import { OPS, type RequestOf } from '../../wire/ops.ts';
@@ -78,7 +79,7 @@ type AuthService = {
 export function createAuthService(node: EtcdNode): AuthService {
   const { service } = node.server;
   const listings = new Listings();
-  let lastWrite: Promise<unknown> = Promise.resolve();
+  const writes = new SerialQueue();
 
   /**
    * Serialises this node's writes to users and roles, since each is a read-modify-write. The handler adds `guard` to its
@@ -98,11 +99,7 @@ export function createAuthService(node: EtcdNode): AuthService {
         throw error;
       }
     };
-    return (request, call) => {
-      const result = lastWrite.then(() => attempt(request, call));
-      lastWrite = result.catch(() => {});
-      return result;
-    };
+    return (request, call) => writes.run(() => attempt(request, call));
   }
 
   /** Waits until this node has applied the write, so that the next call is checked against the new permissions. */

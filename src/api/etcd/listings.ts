@@ -1,3 +1,4 @@
+import { SerialQueue } from '../../net/serial-queue.ts';
 import { type Call, withoutRateLimit } from './call.ts';
 
 /** A listing with more items than this takes its turn. */
@@ -20,17 +21,15 @@ type PageReader<Item, Cursor> = (
  * long ones are read one at a time.
  */
 export class Listings {
-  #lastTurn: Promise<unknown> = Promise.resolve();
+  readonly #longListings = new SerialQueue();
 
   async read<Item, Cursor>(call: Call, readPage: PageReader<Item, Cursor>): Promise<Listing<Item>> {
     const short = await readPages(call, readPage, MAX_CONCURRENT_ITEMS);
     if (short !== undefined) return short;
     // The first attempt has already counted against the user's rate limit.
-    const long = this.#lastTurn.then(() =>
+    const long = this.#longListings.run(() =>
       readPages(withoutRateLimit(call), readPage, Number.POSITIVE_INFINITY),
     );
-    const forget = () => {};
-    this.#lastTurn = long.then(forget, forget);
     return long as Promise<Listing<Item>>;
   }
 }
