@@ -8,12 +8,16 @@ import type { Validation } from './work.ts';
 
 const MAX_REPORTED_PROBLEMS = 20;
 
-/** Returns why a cluster at a feature level cannot enforce a schema; undefined if it can. */
-export function* checkSchema(text: string, level: number): Validation<string | undefined> {
+/** Returns why no cluster can enforce a schema; undefined if it is valid. */
+export function* checkSchema(text: string): Validation<string | undefined> {
   const { problems } = yield* checkSchemaText(text);
+  if (problems.length === 0) return undefined;
   const omitted = problems.length - MAX_REPORTED_PROBLEMS;
-  if (problems.length > 0)
-    return problems.slice(0, MAX_REPORTED_PROBLEMS).join('; ') + (omitted > 0 ? `; and ${omitted} more` : '');
+  return problems.slice(0, MAX_REPORTED_PROBLEMS).join('; ') + (omitted > 0 ? `; and ${omitted} more` : '');
+}
+
+/** Returns why a cluster at a feature level cannot enforce a valid schema; undefined if it can. */
+export function* checkSchemaLevel(text: string, level: number): Validation<string | undefined> {
   if (level < FEATURE_LEVEL.describedSchemas && isLongerThan(text, MAX_SCHEMA_BYTES))
     return `it is longer than ${MAX_SCHEMA_BYTES} bytes with its descriptions, which requires raftline 0.7.0 on every node (feature level ${FEATURE_LEVEL.describedSchemas})`;
   const needed = FEATURE_LEVEL.standardSchemas;

@@ -1,9 +1,8 @@
 import { NoRoomError } from '../../schema/load-guard.ts';
-import { checkSchema } from '../../schema/schema-admission.ts';
+import { checkSchema, checkSchemaLevel } from '../../schema/schema-admission.ts';
 import type { Store } from '../../state/store.ts';
 import type { Work } from '../../state/work.ts';
-import { failure } from '../../wire/errors.ts';
-import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
+import { type Failure, failure } from '../../wire/errors.ts';
 import type { RequestOf } from '../../wire/ops.ts';
 import { PASS, type Verdict } from './gates.ts';
 
@@ -16,19 +15,19 @@ export function* checkNewSchema(
   // Checking a schema is expensive, so check the user's permission first.
   const denial = access.checkPermission(login, request);
   if (denial !== undefined) return { type: 'reject', failure: denial };
-  let problem: string | undefined;
-  let isLevelTooLow = false;
+  const schema = request.schema ?? '{}';
   try {
-    const schema = request.schema ?? '{}';
-    problem = yield* checkSchema(schema, level);
-    if (problem !== undefined && level < FEATURE_LEVEL.describedSchemas)
-      isLevelTooLow = (yield* checkSchema(schema, FEATURE_LEVEL.describedSchemas)) === undefined;
+    const problem = yield* checkSchema(schema);
+    if (problem !== undefined) return { type: 'reject', failure: unenforceable(problem) };
+    const levelProblem = yield* checkSchemaLevel(schema, level);
+    if (levelProblem === undefined) return PASS;
+    return { type: 'reject at this level', failure: unenforceable(levelProblem) };
   } catch (error) {
     if (!(error instanceof NoRoomError)) throw error;
     return { type: 'reject', failure: failure('NO_SPACE', error.message) };
   }
-  if (problem === undefined) return PASS;
-  const message = `the schema cannot be enforced: ${problem}`;
-  const type = isLevelTooLow ? 'reject at this level' : 'reject';
-  return { type, failure: failure('BAD_REQUEST', message, { field: 'schema' }) };
+}
+
+function unenforceable(problem: string): Failure {
+  return failure('BAD_REQUEST', `the schema cannot be enforced: ${problem}`, { field: 'schema' });
 }

@@ -1,12 +1,13 @@
 import { expect } from 'chai';
-import { checkSchema } from '../../../src/schema/schema-admission.ts';
+import { checkSchema, checkSchemaLevel } from '../../../src/schema/schema-admission.ts';
 import { checkSchemaText } from '../../../src/schema/schema-text.ts';
 import { runToCompletion } from '../../../src/state/work.ts';
 import { long } from '../../shared/long.ts';
 import { property } from './schemas.ts';
 
 const problemAt = (level: number, schema: object) =>
-  runToCompletion(checkSchema(JSON.stringify(schema), level));
+  runToCompletion(checkSchema(JSON.stringify(schema))) ??
+  runToCompletion(checkSchemaLevel(JSON.stringify(schema), level));
 
 describe('the check of a new schema', function () {
   this.timeout(60_000);
@@ -68,7 +69,7 @@ describe('the check of a new schema', function () {
 
   it('refuses a constant that is nested too deeply for the stack', () => {
     const constant = '['.repeat(100_000) + ']'.repeat(100_000);
-    expect(runToCompletion(checkSchema(`{"const":${constant}}`, 9))).to.include('levels deep');
+    expect(runToCompletion(checkSchema(`{"const":${constant}}`))).to.include('levels deep');
   });
 
   long.it('below feature level 9, accepts only what version 0.5.0 can enforce', () => {
