@@ -82,7 +82,7 @@ export function createElectionService(node: EtcdNode): ElectionService {
 
   /** Sends the leader's next value. Resolves with false if its key is removed instead. */
   async function sendProclamation(events: KeyEvents, call: ObserveCall): Promise<boolean> {
-    const event = await events.next({ isPassedOn: true });
+    const event = await events.next({ willSendValue: true });
     if (event.type === 'set') call.send({ header: node.header(event.mod), kv: keyValueOf(event) });
     return event.type === 'set';
   }

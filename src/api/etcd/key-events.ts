@@ -59,14 +59,14 @@ export class KeyEvents extends Receiver {
   }
 
   /**
-   * Resolves with the next event, or rejects like `throwIfFailed`. While the output is full, a value that `isPassedOn`
-   * waits. Other events wait only if memory is short, since an observer would miss the leaders in between.
+   * Resolves with the next event, or rejects like `throwIfFailed`. While the output is full, a value waits if the caller
+   * `willSendValue`. Other events wait only if memory is short, since an observer would miss the leaders in between.
    */
-  async next({ isPassedOn = false } = {}): Promise<KeyEvent> {
+  async next({ willSendValue = false } = {}): Promise<KeyEvent> {
     for (;;) {
       this.throwIfFailed();
       const wasFull = this.isFull;
-      const isValue = isPassedOn && this.#events[0]?.type === 'set';
+      const isValue = willSendValue && this.#events[0]?.type === 'set';
       const mustWait = this.#output?.isFull === true && (isValue || this.#isMemoryShort);
       const event = mustWait ? undefined : this.#events.shift();
       if (event !== undefined) this.#accounts.calls.release(valueBytes(event));

@@ -223,7 +223,7 @@ describe(
         const events = new KeyEvents(node, call, call);
         call.isFull = true;
         events.push([{ fields: { events: [{ type: 'remove' }] } } as Any]);
-        expect(await events.next({ isPassedOn: true })).to.eql({ type: 'remove' });
+        expect(await events.next({ willSendValue: true })).to.eql({ type: 'remove' });
       });
 
       it('a waiter keeps no event but removals', async () => {
