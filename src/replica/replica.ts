@@ -16,7 +16,6 @@ import { leaderTimeoutOf } from './cluster/leadership.ts';
 import { type ComponentOptions, type Components, createComponents } from './components.ts';
 import type { LevelHoldStore, ReplicaContext } from './context.ts';
 import { Idleness } from './idleness.ts';
-import { hasMemoryForEntries, mustApplyFirst } from './memory/full-memory.ts';
 import { isHeartbeat, Messenger } from './messenger.ts';
 import { ReplicaReport } from './report.ts';
 import type { RequestRouter } from './request-router.ts';
@@ -151,15 +150,11 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     }
   }
 
-  /**
-   * Whether this node has the memory for a message's entries. If not, it drops them and the leader resends them later.
-   * Accepting them would crash the process, and again after each restart.
-   */
+  /** The leader resends the entries that a node drops for lack of memory. */
   #hasMemoryFor(message: Message): boolean {
     if (message.type !== 'append' || message.entries.length === 0) return true;
-    if (this.#components.loader.isLoading) return false;
-    if (mustApplyFirst(this.#state, this.#context.ledger.accounts.log)) return false;
-    return hasMemoryForEntries(message.entries, this.#context.memory, this.store);
+    const { loader, entryAdmission } = this.#components;
+    return !loader.isLoading && entryAdmission.admit(message.entries);
   }
 
   onLinkUp(to: string): void {

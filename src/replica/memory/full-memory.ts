@@ -1,14 +1,12 @@
 /** Decides which writes fit in memory. A committed entry must be applied, so its worst-case cost is checked first. */
-import { hasFreeHeap, MIN_FREE_BYTES, makeRoom } from '../../document/heap-room.ts';
-import { type Headroom, type MemoryUsage, SMALL_METADATA_BYTES } from '../../memory/headroom.ts';
-import type { Account } from '../../memory/ledger.ts';
-import type { Entry } from '../../raft/log.ts';
+import { type MemoryUsage, SMALL_METADATA_BYTES } from '../../memory/headroom.ts';
 import type { State } from '../../raft/state.ts';
 import type { Store } from '../../state/store.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
 import { addsData, OPS, type WriteRequest } from '../../wire/ops.ts';
 import type { ReplicaContext } from '../context.ts';
-import { dataBytesOf, metadataBytesOf, reserveBytesOf, scratchBytesOf, writeOf } from './write-costs.ts';
+import { lacksRoomBesideReaders, mustAwaitSnapshot } from './store-copies.ts';
+import { dataBytesOf, metadataBytesOf, reserveBytesOf, scratchBytesOf } from './write-costs.ts';
 
 export const MORE_MEMORY_HINT =
   'start the nodes with more memory (NODE_OPTIONS=--max-old-space-size=MEGABYTES)';
@@ -43,8 +41,6 @@ const MAX_GROWTH_RATIO = 16;
 const MIN_SESSIONS_RATIO = 1 / 64;
 /** A leader does not know the room that full followers have left, so it limits metadata to this fraction of its heap. */
 const FOLLOWER_METADATA_RATIO = 1 / 8;
-/** A write is copied this often while it is logged and applied, and the next one is being received. */
-const COPIES_OF_A_WRITE = 4;
 
 const FULL_OF_REPLACED_DATA = failure(
   'NO_SPACE',
@@ -95,7 +91,7 @@ function checkEstimate(
       return failure('NO_SPACE', `${message}; ${describeMemoryUse(memory.usage)}`);
     }
     if (mustAwaitSnapshot(memory)) return 'wait';
-    if (hasReaders(memory, store) && !makeRoomBesideReaders(unappliedBytes + dataBytesOf(request)))
+    if (lacksRoomBesideReaders(context, unappliedBytes + dataBytesOf(request)))
       return unappliedBytes > 0 ? 'wait' : FULL_OF_REPLACED_DATA;
     const mayFill = unappliedBytes > 0 && MAX_GROWTH_RATIO * (unappliedBytes + reserveBytes) > freeBytes;
     if (mayFill || memory.isMeasuring) return 'wait';
@@ -107,19 +103,6 @@ function checkEstimate(
       );
   }
   return checkMetadata(request, context, isFull && !memory.isFull);
-}
-
-function mustAwaitSnapshot(memory: Headroom): boolean {
-  return memory.isWritingSnapshot && memory.hasTooMuchPinned;
-}
-
-/** Whether backups or long reads have copies of the store. Each may keep other replaced values, which no account sums. */
-function hasReaders(memory: Headroom, store: Store): boolean {
-  return memory.hasLongReads || store.pins.size > (memory.isWritingSnapshot ? 1 : 0);
-}
-
-function makeRoomBesideReaders(dataBytes: number): boolean {
-  return hasFreeHeap(MIN_FREE_BYTES + COPIES_OF_A_WRITE * dataBytes);
 }
 
 /** Metadata, which includes the result that a session retains, is accepted for as long as it fits. */
@@ -168,30 +151,6 @@ function isRetry({ session = 0, seq = 0 }: WriteRequest, store: Store): boolean 
 function acknowledgedBytesOf({ session = 0, answered = 0 }: WriteRequest, store: Store): number {
   const results = store.sessions.get(session)?.results ?? [];
   return results.reduce((sum, { seq, bytes }) => (seq <= answered ? sum + bytes : sum), 0);
-}
-
-/**
- * Whether a follower has the memory for these entries. It lacks it only if its heap is smaller than the leader's, or
- * while a snapshot, a backup or a long read keeps much replaced data. Accepting them would then abort the process.
- */
-export function hasMemoryForEntries(entries: readonly Entry[], memory: Headroom, store: Store): boolean {
-  const lacksRoomBesideReaders =
-    hasReaders(memory, store) &&
-    !makeRoomBesideReaders(entries.reduce((bytes, { size }) => Math.max(bytes, size), 0));
-  if (!memory.isExhausted && !mustAwaitSnapshot(memory) && !lacksRoomBesideReaders) return true;
-  return !entries.some(entry => {
-    const write = writeOf(entry);
-    if (write === undefined) return false;
-    return addsData(write) || (memory.isOverloaded && metadataBytesOf(write, store) > SMALL_METADATA_BYTES);
-  });
-}
-
-/**
- * Whether a follower must apply what it has before it takes more entries. Nothing else slows the leader to the pace of a
- * busy follower. Only committed entries count, since applying them needs no further message.
- */
-export function mustApplyFirst({ lastApplied, commitIndex }: State, { bytes, maxBytes }: Account): boolean {
-  return lastApplied < commitIndex && bytes > maxBytes / 2 && !makeRoom(maxBytes / 2);
 }
 
 function lacksMemory(subject: string, bytes: number, hint: string): Failure {

@@ -1,15 +1,8 @@
 import { expect } from 'chai';
 import { setRoomMaker } from '../../../../src/document/heap-room.ts';
-import { Account } from '../../../../src/memory/ledger.ts';
 import type { Entry } from '../../../../src/raft/log.ts';
-import type { State } from '../../../../src/raft/state.ts';
-import {
-  checkMemory,
-  describeMemoryUse,
-  hasMemoryForEntries,
-  isMemoryFull,
-  mustApplyFirst,
-} from '../../../../src/replica/memory/full-memory.ts';
+import { EntryAdmission } from '../../../../src/replica/memory/entry-admission.ts';
+import { checkMemory, describeMemoryUse, isMemoryFull } from '../../../../src/replica/memory/full-memory.ts';
 import { StoreMemory } from '../../../../src/replica/memory/store-memory.ts';
 import { FrozenStore } from '../../../../src/state/frozen-store.ts';
 import type { WriteRequest } from '../../../../src/wire/ops.ts';
@@ -51,6 +44,10 @@ function check(node: FakeNode, request: object, { isFull = false, unappliedBytes
   return typeof verdict === 'string' ? verdict : verdict.message;
 }
 
+function isTakenByFollower({ context }: FakeNode, command: object | null, size = 100): boolean {
+  return new EntryAdmission(context).admit([{ command, size } as Entry]);
+}
+
 describe('full memory', () => {
   it('memory counts as full at a full node, and at a leader without a majority of voters with space', () => {
     const node = new FakeNode();
@@ -73,7 +70,7 @@ describe('full memory', () => {
     expect(check(node, SET)).to.equal('ok');
     node.ledger.accounts.peers.set(0.1 * node.heap.capacityBytes);
     expect(check(node, SET)).to.equal('wait');
-    expect(hasMemoryForEntries([{ command: SET } as Entry], node.memory, node.store)).to.equal(false);
+    expect(isTakenByFollower(node, SET)).to.equal(false);
   });
 
   for (const [reader, start] of Object.entries({
@@ -83,23 +80,38 @@ describe('full memory', () => {
     it(`during ${reader}, a write needs room on the measured heap in proportion to its size`, () => {
       const node = new FakeNode();
       const large = { ...SET, value: 'v'.repeat(1_000_000) };
-      const isTakenByFollower = () =>
-        hasMemoryForEntries([{ command: large, size: 1_000_000 } as Entry], node.memory, node.store);
       setRoomMaker(bytes => 2 * bytes <= 10_000_000);
       try {
-        expect({ leader: check(node, large), follower: isTakenByFollower() }).to.eql({
+        expect({ leader: check(node, large), follower: isTakenByFollower(node, large, 1_000_000) }).to.eql({
           leader: 'ok',
           follower: true,
         });
         start(node);
         expect(check(node, large)).to.include('backups or long reads');
         expect(check(node, large, { unappliedBytes: 1 })).to.equal('wait');
-        expect(isTakenByFollower()).to.equal(false);
+        expect(isTakenByFollower(node, large, 1_000_000)).to.equal(false);
         expect(check(node, SET)).to.equal('ok');
       } finally {
         setRoomMaker(() => true);
       }
     });
+
+  it('a follower reports that it drops entries because of a backup, until the backup ends', () => {
+    const node = new FakeNode();
+    node.follow('n2');
+    const admission = new EntryAdmission(node.context);
+    const backup = new FrozenStore(node.store);
+    setRoomMaker(() => false);
+    try {
+      expect(admission.notices).to.eql([]);
+      expect(admission.admit([{ command: SET, size: 100 } as Entry])).to.equal(false);
+      expect(admission.notices.map(({ code }) => code)).to.eql(['out-of-memory']);
+      backup.release();
+      expect(admission.notices).to.eql([]);
+    } finally {
+      setRoomMaker(() => true);
+    }
+  });
 
   it('the largest consumer of memory is named, and connections are never blamed for the rest', () => {
     const usage = { ...new FakeNode().memory.usage, runtime: 9, keys: 1, leases: 2_000_001 };
@@ -258,12 +270,14 @@ describe('metadata in a full memory', () => {
   });
 
   it('a follower that is short of heap takes no entries while it has many committed ones to apply', () => {
-    const dropsAt = ({ commitIndex = 9, logBytes = 600, hasRoom = false }) => {
-      const log = new Account(1_000);
-      log.set(logBytes);
+    const dropsAt = ({ commitIndex = 9, logShare = 0.6, hasRoom = false }) => {
+      const node = new FakeNode();
+      Object.assign(node.state, { lastApplied: 1, commitIndex });
+      const { log } = node.ledger.accounts;
+      log.set(logShare * log.maxBytes);
       setRoomMaker(() => hasRoom);
       try {
-        return mustApplyFirst({ lastApplied: 1, commitIndex } as State, log);
+        return !isTakenByFollower(node, SET);
       } finally {
         setRoomMaker(() => true);
       }
@@ -271,7 +285,7 @@ describe('metadata in a full memory', () => {
     expect({
       behind: dropsAt({}),
       withRoom: dropsAt({ hasRoom: true }),
-      withShortLog: dropsAt({ logBytes: 400 }),
+      withShortLog: dropsAt({ logShare: 0.4 }),
       withNothingToApply: dropsAt({ commitIndex: 1 }),
     }).to.eql({ behind: true, withRoom: false, withShortLog: false, withNothingToApply: false });
   });
@@ -279,8 +293,8 @@ describe('metadata in a full memory', () => {
   it('a follower with a smaller heap drops data first, then large metadata, and never a removal', () => {
     const commands = [SET, LISTING, ...SESSION_WRITES, null, { op: 'future' }];
     const takenAt = (ratio: number) => {
-      const { memory, store } = fullNodeWith(0, ratio);
-      return commands.filter(command => hasMemoryForEntries([{ command } as Entry], memory, store));
+      const node = fullNodeWith(0, ratio);
+      return commands.filter(command => isTakenByFollower(node, command));
     };
     expect([0.84, 0.94, 0.96].map(takenAt)).to.eql([commands, commands.slice(1), commands.slice(2)]);
   });
