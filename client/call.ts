@@ -100,7 +100,8 @@ export class Call {
   readonly needsSessionStamp: boolean;
   /** The caller manages its own session, and has set `session` and `seq`. */
   readonly #hasCallerSession: boolean;
-  /** A time of the monotonic clock. */
+  /** These two are times of the monotonic clock. */
+  readonly madeAt: number;
   deadline: number;
   /** The timeout in milliseconds. */
   timeout: number;
@@ -127,6 +128,8 @@ export class Call {
   encryption: 'unchecked' | 'checked' | 'rejected' | 'rechecked' = 'unchecked';
   /** For `validate`: what the client found in the value before it encrypted it. */
   violation: Violation | undefined;
+  /** Whether the caller may abort it. */
+  hasSignal = false;
   #isSettled = false;
   #onSettled: (() => void) | undefined;
 
@@ -148,7 +151,8 @@ export class Call {
     this.#hasCallerSession = fields.session !== undefined && fields.seq !== undefined;
     this.isIdempotent = this.#traits.isSafe || this.#hasCallerSession;
     this.timeout = timeout;
-    this.deadline = clock.now() + timeout;
+    this.madeAt = clock.now();
+    this.deadline = this.madeAt + timeout;
     this.#sentTimeout = sentTimeout;
     this.#fields = fields;
     this.#body = encodeBody(op, fields);

@@ -166,6 +166,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
     } else if (signal?.aborted) {
       call.fail(abortError(call, signal, false, undefined));
     } else {
+      call.hasSignal = signal !== undefined;
       if (signal) call.onSettled(onAbort(signal, () => this.#abortCall(call, signal)));
       this.#sweepTimer ??= this.#clock.every(SWEEP_INTERVAL_MS, () => this.#sweep());
       this.#enqueue(call);
@@ -241,15 +242,24 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
   }
 
   #sendTo(link: Link): void {
+    this.#discountEncryptionTime();
     const isAnyHeld = this.#outbox.sendTo(link, this.#clock.now(), this.#encrypter);
-    if (isAnyHeld)
-      this.#encrypter?.startBatch(this.#outbox.calls, workMs => this.#resumeAfterEncryption(workMs));
+    if (isAnyHeld) this.#encrypter?.startBatch(this.#outbox.calls, () => this.#resumeAfterEncryption());
   }
 
-  #resumeAfterEncryption(workMs: number): void {
-    if (this.#lifecycle.is === 'closed') return;
+  /** The time that encryption takes does not count against the calls that wait for it. */
+  #discountEncryptionTime(): void {
+    const encrypter = this.#encrypter;
+    const workMs = encrypter?.takeWorkMs() ?? 0;
+    if (workMs === 0) return;
     for (const call of [...this.#outbox.calls, ...(this.#session?.waitingCalls ?? [])])
-      if (call.isOrdered || call.encryption !== 'unchecked') call.deadline += workMs;
+      if (call.isOrdered || call.encryption !== 'unchecked' || encrypter?.holds(call))
+        call.deadline += workMs;
+  }
+
+  #resumeAfterEncryption(): void {
+    if (this.#lifecycle.is === 'closed') return;
+    this.#discountEncryptionTime();
     // The node may have accepted the login or caught up by now, and then lists the encrypted prefixes.
     const link = this.#link;
     if (link?.isOpen && this.#encrypter?.prefixes.knowledge === 'unknown') this.#verifier.refresh(link);
@@ -522,10 +532,11 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
   }
 
   #sweep(): void {
+    this.#discountEncryptionTime();
     const now = this.#clock.now();
     for (const call of this.#outbox.takeResumed(now)) this.#enqueue(call);
     for (const call of this.#outbox.overdueCalls(now))
-      if (!this.#encrypter?.keepsWaiting(call)) this.#failOverdueUnsent(call);
+      if (!this.#encrypter?.isInBatch(call)) this.#failOverdueUnsent(call);
     for (const call of this.#session?.waitingCalls ?? []) this.#failIfSessionWaitOverdue(call, now);
     for (const link of this.#links) this.#sweepLink(link, now);
     this.#outbox.dropSettled();
@@ -587,7 +598,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
    */
   #failIfSessionWaitOverdue(call: Call, now: number): void {
     const graceMs = this.#link?.isOpen ? DEADLINE_GRACE_MS : 0;
-    if (call.isSettled || call.deadline + graceMs > now || this.#encrypter?.keepsWaiting(call)) return;
+    if (call.isSettled || call.deadline + graceMs > now) return;
     const { openError } = this.#session ?? {};
     if (openError !== undefined) call.fail(errorForCall(call, openError));
     else if (this.#link?.isOpen) call.fail(errorForCall(call, timeoutError(call, this.#link.name)));

@@ -9,6 +9,8 @@ export function isDiscardable({ isSafe, op }: Call): boolean {
 /** Keeps calls in the outbox until they are ready to be sent. */
 export interface SendGate {
   holds(call: Call): boolean;
+  /** The writes that need not wait behind the held ones. */
+  findOvertakers(queued: readonly Call[], now: number): ReadonlySet<Call>;
   onSent(call: Call): void;
 }
 
@@ -72,21 +74,22 @@ export class Outbox {
 
   /**
    * Sends calls until the connection's buffer is full. The others wait for `onDrain`. A call that `gate` holds stays
-   * queued, and so do the writes behind it. Returns whether there was such a call.
+   * queued, and so do the writes behind it, unless `gate` lets them overtake. Returns whether there was such a call.
    */
   sendTo(link: Link, now: number, gate?: SendGate): boolean {
     const queue = this.#queue;
     const held: Call[] = [];
-    let isWriteHeld = false;
+    /** Set once a write is held. */
+    let overtakers: ReadonlySet<Call> | undefined;
     let capacity = link.writeCapacity;
     let text = '';
     let index = 0;
     for (; index < queue.length && capacity > 0; index += 1) {
       const call = queue[index];
       if (call === undefined || call.isSettled) continue;
-      if ((isWriteHeld && call.isOrdered) || gate?.holds(call)) {
+      if ((overtakers?.has(call) === false && call.isOrdered) || gate?.holds(call)) {
         held.push(call);
-        isWriteHeld ||= !call.isSafe;
+        if (!call.isSafe) overtakers ??= gate?.findOvertakers(queue.slice(index), now);
         continue;
       }
       const line = this.#startAttempt(call, link, now);

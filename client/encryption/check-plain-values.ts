@@ -3,6 +3,7 @@ import { rootKeyOf } from '../../src/document/paths.ts';
 import type { SchemaPolicy } from '../../src/schema/policy-schemas.ts';
 import type { ListedPolicy, Violation } from '../../src/wire/policy-ops.ts';
 import { readOuterOutlines, textsOf } from '../config/surroundings.ts';
+import { ignoring } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
 import type { ClientContext } from '../recipes/context.ts';
 import { loadValidator } from './packages.ts';
@@ -30,8 +31,11 @@ export class PlainValueChecker {
     const checkedKeys = keys.filter(key => checker.#schemasOf(key).length > 0);
     // The keys of one directory have the same outlines.
     const keysByDirectory = new Map(checkedKeys.map(key => [directoriesOf(key).at(-1), key]));
+    // An invalid key must fail only its own write.
     const outlines = await Promise.all(
-      [...keysByDirectory.values()].map(key => readOuterOutlines(context, key, options())),
+      [...keysByDirectory.values()].map(
+        async key => (await readOuterOutlines(context, key, options()).catch(ignoring('BAD_REQUEST'))) ?? [],
+      ),
     );
     for (const [key, text] of textsOf(outlines.flat())) checker.#storedOutlines.set(key, text);
     return checker;

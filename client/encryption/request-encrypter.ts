@@ -9,6 +9,7 @@ import { encryptRequest, violationError } from './encrypt-request.ts';
 import { EncryptedPrefixes } from './encrypted-prefixes.ts';
 import { distinctPolicies, PolicyLoader } from './policy-loader.ts';
 import { valueFieldsOf } from './value-fields.ts';
+import { findOvertakers } from './write-order.ts';
 
 interface Rules {
   readonly policies: readonly ListedPolicy[];
@@ -19,14 +20,20 @@ interface Rules {
  * Encrypts requests while they wait in the outbox, so that they keep their place in it.
  *
  * It works in batches. The requests of a batch share one read of their policies. That read starts after all of them
- * were made, so no value is encrypted for a recipient that had been removed by then.
+ * were made, so no value is encrypted for a recipient that had been removed by then. One batch reads at a time, but
+ * several may encrypt, so that a large batch does not hold up the next.
  */
 export class RequestEncrypter {
   readonly prefixes: EncryptedPrefixes;
   readonly #context: ClientContext;
   readonly #loader: PolicyLoader;
-  #phase: 'idle' | 'loading' | 'encrypting' = 'idle';
-  #batch: ReadonlySet<Call> = new Set();
+  #isLoading = false;
+  /** The calls of all batches that have yet to be encrypted. */
+  readonly #batchedCalls = new Set<Call>();
+  #encryptingBatchCount = 0;
+  /** The time spent on encryption that `takeWorkMs` has yet to return, as of `#countedAt`. */
+  #workMs = 0;
+  #countedAt = 0;
   /** The policy changes of this client that are in flight. A read could overtake them. */
   #policyChanges: Call[] = [];
 
@@ -37,7 +44,7 @@ export class RequestEncrypter {
   }
 
   get isLoading(): boolean {
-    return this.#phase === 'loading';
+    return this.#isLoading;
   }
 
   observeStatus(status: Reply): void {
@@ -47,10 +54,16 @@ export class RequestEncrypter {
 
   /** Whether a call has values that must be checked against the policies before it is sent. */
   holds(call: Call): boolean {
-    if (call.encryption === 'rejected') return true;
+    if (call.encryption === 'rejected' || this.isInBatch(call)) return true;
     // A write that may have been applied must be repeated exactly.
     if (call.encryption !== 'unchecked' || call.unansweredBy !== undefined) return false;
     return this.prefixes.concerns(call.op, call.fields);
+  }
+
+  /** Until the prefixes are known, a held write may turn out to need no encryption, so it keeps its place. */
+  findOvertakers(queued: readonly Call[], now: number): ReadonlySet<Call> {
+    if (this.prefixes.knowledge !== 'known') return new Set();
+    return findOvertakers(queued, call => this.holds(call), now);
   }
 
   /** Under an encrypting prefix, a request that is too long has the same error before and after its encryption. */
@@ -65,61 +78,77 @@ export class RequestEncrypter {
     if (isPolicyChange(call)) this.#policyChanges = [...this.#policyChanges.filter(isUnsettled), call];
   }
 
-  /**
-   * Whether the exchange must not time a call out now. The reads of a batch end at its earliest deadline, with a better
-   * error, and the time that encryption takes does not count.
-   */
-  keepsWaiting(call: Call): boolean {
-    return this.#batch.has(call) || (this.#phase === 'encrypting' && call.isOrdered);
+  /** The exchange must not time such a call out. The reads of a batch end at its earliest deadline, with a better error. */
+  isInBatch(call: Call): boolean {
+    return this.#batchedCalls.has(call);
   }
 
-  /**
-   * Starts a batch with the queued calls that are held, unless that is not possible yet. `onEnd` gets the milliseconds
-   * that encryption took.
-   */
-  startBatch(queued: readonly Call[], onEnd: (workMs: number) => void): void {
-    if (this.#phase !== 'idle' || this.prefixes.knowledge === 'pending') return;
+  /** Returns the milliseconds that encryption has taken since the last call. */
+  takeWorkMs(): number {
+    if (this.#encryptingBatchCount > 0) this.#countWork();
+    const workMs = this.#workMs;
+    this.#workMs = 0;
+    return workMs;
+  }
+
+  #countWork(): void {
+    const now = this.#context.awakeClock.now();
+    if (this.#encryptingBatchCount > 0) this.#workMs += now - this.#countedAt;
+    this.#countedAt = now;
+  }
+
+  /** Starts a batch with the queued calls that are held and in no batch, unless that is not possible yet. */
+  startBatch(queued: readonly Call[], onEnd: () => void): void {
+    if (this.#isLoading || this.prefixes.knowledge === 'pending') return;
     if (this.#policyChanges.some(isUnsettled)) return;
     const batch: Call[] = [];
     for (const call of queued) {
       if (call.isSettled) continue;
       if (isPolicyChange(call)) break;
-      if (this.holds(call)) batch.push(call);
+      if (!this.isInBatch(call) && this.holds(call)) batch.push(call);
     }
     if (batch.length === 0) return;
-    this.#phase = 'loading';
-    this.#batch = new Set(batch);
-    void this.#run(batch).then(workMs => {
-      this.#phase = 'idle';
-      this.#batch = new Set();
-      onEnd(workMs);
-    });
+    for (const call of batch) this.#batchedCalls.add(call);
+    void this.#run(batch).then(onEnd);
   }
 
-  async #run(batch: readonly Call[]): Promise<number> {
+  async #run(batch: readonly Call[]): Promise<void> {
+    this.#isLoading = true;
+    const rules = await this.#loadRulesOrFail(batch);
+    this.#isLoading = false;
+    if (rules !== undefined) await this.#encrypt(batch, rules);
+    else for (const call of batch) this.#batchedCalls.delete(call);
+  }
+
+  /** Takes the smallest requests first, so that an urgent one need not wait for large transactions. */
+  async #encrypt(batch: readonly Call[], rules: Rules): Promise<void> {
+    const sized = batch.map(call => ({ call, size: valueFieldsOf(call.op, call.fields).length }));
+    this.#countWork();
+    this.#encryptingBatchCount += 1;
+    for (const { call } of sized.sort((a, b) => a.size - b.size)) {
+      if (!call.isSettled) await encryptCall(call, rules).catch(error => call.isSettled || call.fail(error));
+      this.#batchedCalls.delete(call);
+    }
+    this.#countWork();
+    this.#encryptingBatchCount -= 1;
+  }
+
+  async #loadRulesOrFail(batch: readonly Call[]): Promise<Rules | undefined> {
     const clock = this.#context.awakeClock;
     const deadline = batch.reduce(
       (earliest, call) => Math.min(earliest, call.deadline),
       Number.POSITIVE_INFINITY,
     );
-    let rules: Rules;
     try {
-      rules = await this.#loadRules(batch, deadline);
+      return await this.#loadRules(batch, deadline);
     } catch (error) {
       // After a transient error, calls with a later deadline join the next batch.
       const isTransient = error instanceof ClientError && (error.retry || error.code === 'TIMEOUT');
       for (const call of batch.filter(isUnsettled))
         if (!isTransient || call.deadline <= Math.max(deadline, clock.now()))
           call.fail(error instanceof ClientError ? errorForCall(call, error) : (error as ClientError));
-      return 0;
+      return undefined;
     }
-    this.#phase = 'encrypting';
-    const startedAt = clock.now();
-    for (const call of batch) {
-      if (call.isSettled) continue;
-      await encryptCall(call, rules).catch(error => call.isSettled || call.fail(error));
-    }
-    return clock.now() - startedAt;
   }
 
   /** Schemas are large, so they are read only for the values that will be encrypted. */

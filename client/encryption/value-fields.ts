@@ -33,6 +33,6 @@ export function withValues(fields: Fields, values: ReadonlyMap<Fields, string>):
   return copy;
 }
 
-function objectsIn(field: unknown): Fields[] {
+export function objectsIn(field: unknown): Fields[] {
   return [field].flat().filter(item => typeof item === 'object' && item !== null) as Fields[];
 }

@@ -30,10 +30,14 @@ export function isInRange(key: string, range: KeyRange): boolean {
   return byCodePoint(key, range.key) >= 0 && endsAfter(range, key);
 }
 
+export function rangesOverlap(a: KeyRange, b: KeyRange): boolean {
+  return endsAfter(a, b.key) && endsAfter(b, a.key);
+}
+
 /** The parts of some ranges that lie outside `hole`, in the same order. */
 export function withoutRange(ranges: readonly KeyRange[], hole: KeyRange): KeyRange[] {
   return ranges.flatMap(range => {
-    if (!endsAfter(range, hole.key) || !endsAfter(hole, range.key)) return range;
+    if (!rangesOverlap(range, hole)) return range;
     return [
       ...(byCodePoint(range.key, hole.key) < 0 ? [{ key: range.key, to: hole.key }] : []),
       ...(hole.to !== '' && endsAfter(range, hole.to) ? [{ key: hole.to, to: range.to }] : []),

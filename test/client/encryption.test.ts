@@ -209,6 +209,51 @@ describe('a client with encrypted values', function () {
       },
     );
 
+  describe('with hundreds of secrets to encrypt', () => {
+    const secrets = (count: number) =>
+      Array.from({ length: count }, (_, index) => ({
+        op: 'set' as const,
+        key: `/app/${index}/password`,
+        value: 'hunter2',
+      }));
+    beforeEach(() => encrypt());
+
+    long.it('the time that encryption takes does not shorten their timeouts', async () => {
+      let elapsedMs = 0;
+      const sent = await sentBy({ timeout: 50_000 }, async client => {
+        await client.set('/app/password', 'loads the package');
+        const startedAt = performance.now();
+        await Promise.all(secrets(300).map(({ key, value }) => client.set(key, value)));
+        elapsedMs = performance.now() - startedAt;
+      });
+      const [, ...timeouts] = [...sent.matchAll(/"op":"set","timeout":(\d+)/g)].map(([, ms]) => Number(ms));
+      expect(Math.max(...timeouts) - Math.min(...timeouts)).to.be.below(elapsedMs / 2);
+    });
+
+    for (const key of ['/other', '/app/size', '/app/password'])
+      long.it(`a later write to ${key} with a signal does not wait for them`, async () => {
+        await using(connect(cluster.addresses, { timeout: 50_000 }), async client => {
+          await client.set('/app/password', 'loads the package');
+          const large = Promise.all([0, 1].map(() => client.request('txn', { then: secrets(128) })));
+          await client.get('/app/password');
+          const { rev } = await client.set(key, '1', { signal: new AbortController().signal });
+          expect(rev).to.be.below(Math.max(...(await large).map(reply => reply.rev)));
+        });
+      });
+  });
+
+  long.it('an invalid key fails only its own write', async () => {
+    await encrypt();
+    await cluster.client().setPolicy('/app/', { schema: { type: 'object' } });
+    await using(cluster.client(), async client => {
+      const [invalid] = await Promise.all([
+        failureOf(client.set('/app/\ud800/password', 'hunter2')),
+        client.set('/app/db/password', 'hunter2'),
+      ]);
+      expect(invalid.code).to.equal('BAD_REQUEST');
+    });
+  });
+
   long.it('encrypts for a policy that it has set without waiting for the reply', async () => {
     const other = await generateKeyPair();
     const sent = await sentBy({ timeout: 50_000 }, client =>
