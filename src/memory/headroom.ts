@@ -8,6 +8,7 @@ import { FULL_MEMORY_RATIO, LARGE_LIMITS, LIMITS } from '../wire/limits.ts';
 import type { Account, AccountName, Ledger } from './ledger.ts';
 import { PausedValidations } from './paused-validations.ts';
 import { PendingGrowth } from './pending-growth.ts';
+import { StoreReaders } from './store-readers.ts';
 
 /** The fraction of the heap that the state may use at its peak: during snapshots and the removal of all keys. */
 const PEAK_RATIO = 0.88;
@@ -65,10 +66,9 @@ export class Headroom {
   readonly stop: () => void;
   /** Whether this node is writing a snapshot. Unlike a backup, that ends without the help of a client. */
   isWritingSnapshot = false;
-  /** Whether long reads are queued, each with a copy of the store. */
-  hasLongReads = false;
   readonly pending = new PendingGrowth();
   readonly validations = new PausedValidations(() => this.maxValidations);
+  readonly readers: StoreReaders;
   readonly #ledger: Ledger;
   readonly #capacityBytes: number;
   readonly #ceilingRatio: number;
@@ -90,6 +90,7 @@ export class Headroom {
   constructor(ledger: Ledger) {
     this.#ledger = ledger;
     this.#capacityBytes = ledger.heap.capacityBytes;
+    this.readers = new StoreReaders(ledger.heap, () => this.usedBytes);
     const ratio = Math.max(MIN_CEILING_RATIO, 1 - MIN_SHARES_RATIO - WORKING_BYTES / this.#capacityBytes);
     this.#ceilingRatio = Math.min(MAX_CEILING_RATIO, ratio);
     this.stop = ledger.heap.observe(usedBytes => this.#onMeasured(usedBytes));
@@ -110,17 +111,21 @@ export class Headroom {
     return this.#heldBytes > EXHAUSTED_RATIO * this.#capacityBytes;
   }
 
-  /** Whether a snapshot or backup keeps so much replaced data alive that a further write may not fit. */
-  get hasTooMuchPinned(): boolean {
-    return this.#freeBytesDuringSnapshot < MIN_SHARE_RATIO * this.#capacityBytes;
+  /** Whether the snapshot that is being written keeps so much replaced data alive that a further write may not fit. */
+  get mustAwaitSnapshot(): boolean {
+    return this.isWritingSnapshot && this.#freeBytesDuringSnapshot < MIN_SHARE_RATIO * this.#capacityBytes;
+  }
+
+  /** What must stay free while entries are applied or a snapshot is loaded. */
+  get workingBytes(): number {
+    return Math.max(WORKING_BYTES, (1 - LIMIT_RATIO) * this.#capacityBytes);
   }
 
   /** The writes that make a snapshot keep much data also fill the log and the queues to the peers. */
   get #freeBytesDuringSnapshot(): number {
     const { snapshots, log, peers } = this.#ledger.accounts;
     if (snapshots.bytes <= MIN_SHARE_RATIO * this.#capacityBytes) return Number.POSITIVE_INFINITY;
-    const maxBytes = Math.min(LIMIT_RATIO * this.#capacityBytes, this.#capacityBytes - WORKING_BYTES);
-    return maxBytes - this.#heldBytes - log.bytes - peers.bytes;
+    return this.#capacityBytes - this.workingBytes - this.#heldBytes - log.bytes - peers.bytes;
   }
 
   /** Whether the state is larger than any leader with the same heap would have let it grow. */

@@ -15,7 +15,6 @@ import { ClusterOrigin } from './cluster/origin.ts';
 import type { ReplicaContext } from './context.ts';
 import { ClusterTime } from './leases/cluster-time.ts';
 import { Renewals } from './leases/renewals.ts';
-import { EntryAdmission } from './memory/entry-admission.ts';
 import { StoreMemory } from './memory/store-memory.ts';
 import { Reads } from './reads/reads.ts';
 import { RequestRouter } from './request-router.ts';
@@ -52,7 +51,6 @@ export function createComponents(context: ReplicaContext, options: ComponentOpti
   // ---- The cluster ----
   const clusterStatus = new ClusterStatus(context);
   const storeMemory = new StoreMemory(context);
-  const entryAdmission = new EntryAdmission(context);
   const health = new Health(context);
   const featureLevel = new ClusterFeatureLevel(context);
   const transfers = new LeadershipTransfers(context);
@@ -128,7 +126,6 @@ export function createComponents(context: ReplicaContext, options: ComponentOpti
     incomingSnapshot,
     clusterStatus,
     storeMemory,
-    entryAdmission,
     health,
     featureLevel,
     consistency,

@@ -16,6 +16,7 @@ import { leaderTimeoutOf } from './cluster/leadership.ts';
 import { type ComponentOptions, type Components, createComponents } from './components.ts';
 import type { LevelHoldStore, ReplicaContext } from './context.ts';
 import { Idleness } from './idleness.ts';
+import { hasMemoryForEntries } from './memory/entry-admission.ts';
 import { isHeartbeat, Messenger } from './messenger.ts';
 import { ReplicaReport } from './report.ts';
 import type { RequestRouter } from './request-router.ts';
@@ -153,8 +154,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
   /** The leader resends the entries that a node drops for lack of memory. */
   #hasMemoryFor(message: Message): boolean {
     if (message.type !== 'append' || message.entries.length === 0) return true;
-    const { loader, entryAdmission } = this.#components;
-    return !loader.isLoading && entryAdmission.admit(message.entries);
+    return !this.#components.loader.isLoading && hasMemoryForEntries(message.entries, this.#context);
   }
 
   onLinkUp(to: string): void {
@@ -251,6 +251,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     const isChangingStore = applier.hasEntries || loader.isLoading;
     if (loader.isLoading) loader.runSlice();
     else applier.runSlice();
+    if (isChangingStore) this.#context.memory.readers.cancelIfShort(this.#context.memory.workingBytes);
     if (time.hasExpiryBacklog) leaderEntries.propose();
 
     for (const read of ready.reads) reads.onReadIndex(read);

@@ -55,8 +55,8 @@ export class ReplicaReport {
   }
 
   get notices(): readonly Notice[] {
-    const { featureLevel, storeMemory, entryAdmission, health } = this.#components;
-    return [...featureLevel.notices, ...storeMemory.notices, ...entryAdmission.notices, ...health.notices];
+    const { featureLevel, storeMemory, health } = this.#components;
+    return [...featureLevel.notices, ...storeMemory.notices, ...health.notices];
   }
 
   /** Set while an operator holds the cluster's feature level. */

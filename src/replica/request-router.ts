@@ -19,7 +19,15 @@ import type { Writes } from './writes/writes.ts';
 
 type Context = Pick<
   ReplicaContext,
-  'store' | 'core' | 'state' | 'storage' | 'clock' | 'scheduler' | 'leaderTimeout' | 'hasHeartbeats'
+  | 'store'
+  | 'core'
+  | 'state'
+  | 'storage'
+  | 'clock'
+  | 'scheduler'
+  | 'memory'
+  | 'leaderTimeout'
+  | 'hasHeartbeats'
 >;
 
 /** The parts of the replica that carry out requests. */

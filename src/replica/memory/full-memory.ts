@@ -5,8 +5,7 @@ import type { Store } from '../../state/store.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
 import { addsData, OPS, type WriteRequest } from '../../wire/ops.ts';
 import type { ReplicaContext } from '../context.ts';
-import { lacksRoomBesideReaders, mustAwaitSnapshot } from './store-copies.ts';
-import { dataBytesOf, metadataBytesOf, reserveBytesOf, scratchBytesOf } from './write-costs.ts';
+import { metadataBytesOf, reserveBytesOf, scratchBytesOf } from './write-costs.ts';
 
 export const MORE_MEMORY_HINT =
   'start the nodes with more memory (NODE_OPTIONS=--max-old-space-size=MEGABYTES)';
@@ -41,11 +40,6 @@ const MAX_GROWTH_RATIO = 16;
 const MIN_SESSIONS_RATIO = 1 / 64;
 /** A leader does not know the room that full followers have left, so it limits metadata to this fraction of its heap. */
 const FOLLOWER_METADATA_RATIO = 1 / 8;
-
-const FULL_OF_REPLACED_DATA = failure(
-  'NO_SPACE',
-  `the memory of the leader is full of replaced data that backups or long reads in progress still use: let them finish, close a stalled backup, or ${MORE_MEMORY_HINT}`,
-);
 
 type Context = Pick<ReplicaContext, 'store' | 'memory' | 'ledger'>;
 
@@ -90,9 +84,7 @@ function checkEstimate(
       const message = 'the memory of the nodes is full, so only writes that remove keys are accepted';
       return failure('NO_SPACE', `${message}; ${describeMemoryUse(memory.usage)}`);
     }
-    if (mustAwaitSnapshot(memory)) return 'wait';
-    if (lacksRoomBesideReaders(context, unappliedBytes + dataBytesOf(request)))
-      return unappliedBytes > 0 ? 'wait' : FULL_OF_REPLACED_DATA;
+    if (memory.mustAwaitSnapshot) return 'wait';
     const mayFill = unappliedBytes > 0 && MAX_GROWTH_RATIO * (unappliedBytes + reserveBytes) > freeBytes;
     if (mayFill || memory.isMeasuring) return 'wait';
     if (reserveBytes > 0 && reserveBytes > memory.reservableBytes)

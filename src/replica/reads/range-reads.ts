@@ -11,6 +11,14 @@ import type { ReplicaContext } from '../context.ts';
 
 type Context = Pick<ReplicaContext, 'store' | 'clock' | 'scheduler' | 'memory'>;
 
+/** The partial result of a read grows with the stored data. It may take the heap up to this margin. */
+const MIN_FREE_FOR_STEP_BYTES = 5_000_000;
+
+const NO_MEMORY = failure(
+  'BUSY',
+  'this node has no memory left for its long reads; retry later, or read fewer keys at a time',
+);
+
 interface LongRead {
   readonly store: Store;
   readonly work: Work<Outcome>;
@@ -57,7 +65,7 @@ export class RangeReads {
     const store = isCurrent ? latestCopy : new Store(liveStore);
     origin?.onLongRead?.();
     this.#queue.push({ store, work: readFrom(store), responder, parsesValues, hasStarted: false });
-    this.#context.memory.hasLongReads = true;
+    this.#context.memory.readers.add(this.#cancelAll);
     this.#startServing();
     return undefined;
   }
@@ -94,11 +102,19 @@ export class RangeReads {
       )
         this.#endTurn(clientOf(read), now);
       if (step?.done === true) read.responder.reply(step.value);
+      memory.readers.cancelIfShort(MIN_FREE_FOR_STEP_BYTES);
       if (this.#queue.length > 0) yield;
     }
     this.#isServing = false;
-    memory.hasLongReads = this.#queue.length > 0;
+    if (this.#queue.length === 0) memory.readers.delete(this.#cancelAll);
   }
+
+  readonly #cancelAll = (): void => {
+    const reads = this.#queue.splice(0);
+    this.#turnStartedAt = undefined;
+    this.#countValidations();
+    for (const { responder } of reads) responder.reply(failed(NO_MEMORY));
+  };
 
   /**
    * The memory of a long read grows with the stored data, so only a few may be in progress. One that parses values also

@@ -1,14 +1,21 @@
+import type { StoreReaders } from '../../memory/store-readers.ts';
 import { clientOriginOf, Notification, type Responder } from '../../ports/requests.ts';
 import type { SnapshotStream } from '../../ports/storage.ts';
 import { FrozenStore } from '../../state/frozen-store.ts';
 import { LEVEL_OF_RECORD_FORMAT } from '../../state/image.ts';
 import type { Work } from '../../state/work.ts';
 import { THRESHOLDS } from '../../tuning/thresholds.ts';
-import { failure } from '../../wire/errors.ts';
+import { type Failure, failure } from '../../wire/errors.ts';
 import { failed, type Outcome } from '../../wire/reply.ts';
 import type { ReplicaContext } from '../context.ts';
 
 const BACKPRESSURE_POLL_MS = 10;
+
+const FELL_BEHIND = failure('BUSY', 'this node fell behind, and is loading a snapshot; back up again');
+const NO_MEMORY = failure(
+  'BUSY',
+  'this node has no memory left for the data that has been replaced since the backup began; back up again, over a faster connection or while fewer clients write',
+);
 
 type Context = Pick<ReplicaContext, 'clock' | 'scheduler'>;
 
@@ -20,12 +27,19 @@ export interface Backup {
   readonly hash: string;
 }
 
+/** The copy of the store that a backup reads. */
+interface Source {
+  /** Why the node has taken the copy back, if it has. */
+  interruption(): Failure | undefined;
+  release(): void;
+}
+
 /**
  * Streams the current state to the client. The backup is downgraded to the lowest feature level that its content
  * allows, so that earlier versions can restore it. The hash in the reply is that of the live store.
  */
 export function streamBackup(
-  context: Context & Pick<ReplicaContext, 'state' | 'store' | 'storage'>,
+  context: Context & Pick<ReplicaContext, 'state' | 'store' | 'storage' | 'memory'>,
   responder: Responder,
 ): void {
   const { state, store, storage } = context;
@@ -41,7 +55,22 @@ export function streamBackup(
   // restores them keeps the level of the state, and then refuses to start a node on it.
   const format = Math.min(copy.level, LEVEL_OF_RECORD_FORMAT);
   const text = storage.snapshots.openStream({ ...header, format }, frozen.records(true));
-  sendBackup({ text, ...reply }, responder, context, frozen);
+  sendBackup({ text, ...reply }, responder, context, sourceOf(frozen, context.memory.readers));
+}
+
+function sourceOf(frozen: FrozenStore, readers: StoreReaders): Source {
+  let isCancelled = false;
+  const cancel = (): void => {
+    isCancelled = true;
+  };
+  readers.add(cancel);
+  return {
+    interruption: () => (isCancelled ? NO_MEMORY : frozen.isReleased ? FELL_BEHIND : undefined),
+    release() {
+      readers.delete(cancel);
+      frozen.release();
+    },
+  };
 }
 
 /** Streams the lines of a snapshot to the client, with backpressure, and then replies. */
@@ -49,7 +78,7 @@ export function sendBackup(
   { text, ...reply }: Backup,
   responder: Responder,
   { clock, scheduler }: Context,
-  source?: Pick<FrozenStore, 'isReleased' | 'release'>,
+  source?: Source,
 ): void {
   const { deadline } = responder;
   const client = clientOriginOf(responder)?.client;
@@ -59,8 +88,8 @@ export function sendBackup(
       return failed(failure('BAD_REQUEST', 'backup must be sent to a node directly, not forwarded'));
     for (;;) {
       if (client.isClosed || clock.now() >= deadline) return 'abandoned';
-      if (source?.isReleased === true)
-        return failed(failure('BUSY', 'this node fell behind, and is loading a snapshot; back up again'));
+      const interruption = source?.interruption();
+      if (interruption !== undefined) return failed(interruption);
       if (client.isFull) return 'backpressure';
       client.push([new Notification({ chunk: text.read(bytes => bytes >= THRESHOLDS.backupChunkBytes) })]);
       if (text.hash !== undefined) return { ok: true, ...reply };

@@ -223,7 +223,7 @@ export class Compaction {
   get #isThrottled(): boolean {
     const { memory, ledger } = this.#context;
     const isServing = this.#clock.now() - this.#lastServedAt < IDLE_THRESHOLD_MS;
-    return isServing && ledger.accounts.snapshots.bytes < memory.reservableBytes && !memory.hasTooMuchPinned;
+    return isServing && ledger.accounts.snapshots.bytes < memory.reservableBytes && !memory.mustAwaitSnapshot;
   }
 
   #positionOf(index: number): Position {

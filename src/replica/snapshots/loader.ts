@@ -3,13 +3,7 @@ import type { Store } from '../../state/store.ts';
 import type { Work } from '../../state/work.ts';
 import type { ReplicaContext } from '../context.ts';
 
-type Context = Pick<
-  ReplicaContext,
-  'store' | 'state' | 'storage' | 'scheduler' | 'memory' | 'ledger' | 'scheduleReadyCycle'
->;
-
-/** A state that takes at most this fraction of the heap fits beside a full store. */
-const SMALL_STATE_RATIO = 1 / 4;
+type Context = Pick<ReplicaContext, 'store' | 'state' | 'storage' | 'scheduler' | 'scheduleReadyCycle'>;
 
 export interface LoadListener {
   /** The store has been cleared. */
@@ -25,7 +19,6 @@ export class SnapshotLoader {
   readonly #context: Context;
   readonly #listener: LoadListener;
   #loading: { readonly index: number; readonly steps: Work<Store | undefined> } | undefined;
-  #wasStateLarge = false;
 
   constructor(context: Context, listener: LoadListener) {
     this.#context = context;
@@ -37,9 +30,7 @@ export class SnapshotLoader {
   }
 
   start(snapshot: Position): void {
-    const { store, state, storage, memory, ledger } = this.#context;
-    if (!this.isLoading)
-      this.#wasStateLarge = memory.usedBytes > SMALL_STATE_RATIO * ledger.heap.capacityBytes;
+    const { store, state, storage } = this.#context;
     this.stop();
     this.#loading = { index: snapshot.index, steps: storage.snapshots.load(snapshot) };
     store.clear();
@@ -50,8 +41,6 @@ export class SnapshotLoader {
   /** Called in each Ready cycle, so that heartbeats and votes are not delayed. */
   runSlice(): void {
     if (this.#loading === undefined) return;
-    // Long reads keep the old state alive. Each tick starts another Ready cycle, which looks again.
-    if (this.#wasStateLarge && this.#context.memory.hasLongReads) return;
     const { store, state, scheduler, scheduleReadyCycle } = this.#context;
     const { index, steps } = this.#loading;
     const step = scheduler.startSlice('snapshot').advance(steps);

@@ -1,6 +1,6 @@
 /** Fills real heaps. A node that aborts closes its connections, which fails the test. */
 import { once } from 'node:events';
-import { connect } from 'node:net';
+import { connect, type Socket } from 'node:net';
 import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { Rng } from '../../../sim/core/rng.ts';
@@ -181,6 +181,30 @@ long.describe('a node whose memory fills up', function () {
     expect(await write(10, index => set(`/k/${index}`, AWKWARD_VALUE))).to.equal(undefined);
     expect(await fill(128, index => set(`/k/${index}`, AWKWARD_VALUE))).to.be.above(0.55);
     expect((await send(set('/more', ''))).error?.message).to.include('keys and their values');
+  });
+
+  it('stalled backups end before the leases that were renewed behind them fill the heap', async () => {
+    await start(128, 1);
+    const client = await LineClient.connect(cluster.node('n1').address);
+    const batches: unknown[][] = [];
+    while (batches.length < 60) {
+      for (let count = 0; count < 1_000; count += 1)
+        client.send({ op: 'grant', ttl: 3_600, timeout: TIMEOUT_MS });
+      const leases: unknown[] = [];
+      while (leases.length < 1_000) leases.push(JSON.parse(await client.readLine(TIMEOUT_MS)).lease);
+      batches.push(leases);
+    }
+    await client.close();
+    await fill(128, index => set(`/k/${index}`, 'x'.repeat(1_000_000)));
+    const backups: Socket[] = [];
+    while (backups.length < 7) {
+      const stalled = connect(parseAddress(cluster.node('n1').address)).on('error', () => {});
+      backups.push(stalled.end(`${JSON.stringify({ op: 'backup', timeout: TIMEOUT_MS })}\n`));
+      await once(stalled, 'readable');
+      for (const leases of batches) await accept({ op: 'renew', leases });
+    }
+    for (const stalled of backups) stalled.destroy();
+    expect(await backUp()).to.be.above(50_000_000);
   });
 
   it('a long history yields to writes, and keeps the memory that is left', async () => {

@@ -1,10 +1,9 @@
 import { expect } from 'chai';
 import { setRoomMaker } from '../../../../src/document/heap-room.ts';
 import type { Entry } from '../../../../src/raft/log.ts';
-import { EntryAdmission } from '../../../../src/replica/memory/entry-admission.ts';
+import { hasMemoryForEntries } from '../../../../src/replica/memory/entry-admission.ts';
 import { checkMemory, describeMemoryUse, isMemoryFull } from '../../../../src/replica/memory/full-memory.ts';
 import { StoreMemory } from '../../../../src/replica/memory/store-memory.ts';
-import { FrozenStore } from '../../../../src/state/frozen-store.ts';
 import type { WriteRequest } from '../../../../src/wire/ops.ts';
 import { FakeNode } from '../fake-node.ts';
 
@@ -44,8 +43,8 @@ function check(node: FakeNode, request: object, { isFull = false, unappliedBytes
   return typeof verdict === 'string' ? verdict : verdict.message;
 }
 
-function isTakenByFollower({ context }: FakeNode, command: object | null, size = 100): boolean {
-  return new EntryAdmission(context).admit([{ command, size } as Entry]);
+function isTakenByFollower({ context }: FakeNode, command: object | null): boolean {
+  return hasMemoryForEntries([{ command } as Entry], context);
 }
 
 describe('full memory', () => {
@@ -71,46 +70,6 @@ describe('full memory', () => {
     node.ledger.accounts.peers.set(0.1 * node.heap.capacityBytes);
     expect(check(node, SET)).to.equal('wait');
     expect(isTakenByFollower(node, SET)).to.equal(false);
-  });
-
-  for (const [reader, start] of Object.entries({
-    'a backup': (node: FakeNode) => new FrozenStore(node.store),
-    'a long read': (node: FakeNode) => Object.assign(node.memory, { hasLongReads: true }),
-  }))
-    it(`during ${reader}, a write needs room on the measured heap in proportion to its size`, () => {
-      const node = new FakeNode();
-      const large = { ...SET, value: 'v'.repeat(1_000_000) };
-      setRoomMaker(bytes => 2 * bytes <= 10_000_000);
-      try {
-        expect({ leader: check(node, large), follower: isTakenByFollower(node, large, 1_000_000) }).to.eql({
-          leader: 'ok',
-          follower: true,
-        });
-        start(node);
-        expect(check(node, large)).to.include('backups or long reads');
-        expect(check(node, large, { unappliedBytes: 1 })).to.equal('wait');
-        expect(isTakenByFollower(node, large, 1_000_000)).to.equal(false);
-        expect(check(node, SET)).to.equal('ok');
-      } finally {
-        setRoomMaker(() => true);
-      }
-    });
-
-  it('a follower reports that it drops entries because of a backup, until the backup ends', () => {
-    const node = new FakeNode();
-    node.follow('n2');
-    const admission = new EntryAdmission(node.context);
-    const backup = new FrozenStore(node.store);
-    setRoomMaker(() => false);
-    try {
-      expect(admission.notices).to.eql([]);
-      expect(admission.admit([{ command: SET, size: 100 } as Entry])).to.equal(false);
-      expect(admission.notices.map(({ code }) => code)).to.eql(['out-of-memory']);
-      backup.release();
-      expect(admission.notices).to.eql([]);
-    } finally {
-      setRoomMaker(() => true);
-    }
   });
 
   it('the largest consumer of memory is named, and connections are never blamed for the rest', () => {

@@ -44,11 +44,19 @@ describe('the queue of long range reads', () => {
         ['ok', 'pending', 'pending'],
         1,
       ]);
-      expect(node.memory.hasLongReads).to.equal(true);
       expect([node.clock.run(), calls.map(({ result }) => result)]).to.deep.equal([1, ['ok', 'ok', 'ok']]);
-      expect(node.memory.hasLongReads).to.equal(false);
     },
   );
+
+  it('long reads get BUSY when the heap runs out, and later ones are served again', () => {
+    const heap = Object.assign(node.heap, { exceeds: (): boolean => true });
+    const calls = [read(), read()];
+    node.clock.run();
+    heap.exceeds = () => false;
+    calls.push(read());
+    node.clock.run();
+    expect(calls.map(({ result }) => result)).to.deep.equal(['BUSY', 'BUSY', 'ok']);
+  });
 
   long.unless(IS_MUTATION_RUN)('only a long read is told so, and can extend its deadline', () => {
     const calls = ['/k1', '/l'].map(to => {

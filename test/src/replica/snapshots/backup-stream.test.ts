@@ -85,6 +85,20 @@ describe('streaming a backup', () => {
     expect(json).to.not.include(`"level":${node.store.level}`);
   });
 
+  it('a stalled backup gets BUSY, and releases its copy, when the heap runs out', () => {
+    const node = new FakeNode();
+    Object.assign(node.storage, { snapshots: { openStream: () => ({ read: () => 'line' }) } });
+    Object.assign(node.heap, { exceeds: () => true });
+    const call = new Call({ client });
+    client.capacity = 1;
+    streamBackup(node.context, call);
+    node.clock.advance(10);
+    expect([call.result, node.store.pins.size]).to.deep.equal(['pending', 1]);
+    node.memory.readers.cancelIfShort(0);
+    node.clock.advance(10);
+    expect([call.result, node.store.pins.size]).to.deep.equal(['BUSY', 0]);
+  });
+
   it('the first line of a backup states a format that 0.5.0 accepts, and the second the level of its content', () => {
     const node = new FakeNode();
     node.store.policies = node.store.policies.with('/app/', {
