@@ -112,6 +112,9 @@ function fieldsOfLease({ time }: Store, { id, ttl, deadline, keys }: Lease): Lea
   return { lease: id, ttl, left: Math.max(0, Math.ceil((deadline - time) / 1_000)), keys };
 }
 
+/** One character, two quotes and a comma. */
+const MIN_JSON_KEY_BYTES = 4;
+
 /** One lease, with as many of its key names as fit. A user who can read all keys sees every lease. */
 function leaseWithKeys(
   store: Store,
@@ -128,7 +131,7 @@ function leaseWithKeys(
   if (denial !== undefined) return failed(denial);
   let bytesLeft = maxBytes;
   const keyNames: string[] = [];
-  for (const key of store.leases.keysOf(id, lease.keys)) {
+  for (const key of store.leases.keysOf(id, Math.floor(maxBytes / MIN_JSON_KEY_BYTES))) {
     bytesLeft -= maxBytes === Number.POSITIVE_INFINITY ? 0 : jsonBytesOf(key) + 1;
     if (bytesLeft < 0) break;
     keyNames.push(key);

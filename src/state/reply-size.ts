@@ -1,5 +1,6 @@
 import { type KeyRange, rangeOf } from '../kv/key-range.ts';
 import { MAX_PAGE_BYTES } from '../kv/list.ts';
+import type { LeaseId } from '../wire/fields.ts';
 import { type KeyOp, operationsOf, SINGLE_OPS, type SingleOp } from '../wire/key-ops.ts';
 import { byCodePoint } from '../wire/key-order.ts';
 import { LIMITS } from '../wire/limits.ts';
@@ -22,6 +23,8 @@ const ASSUMED_LISTING_BYTES = 65_536;
 export function estimateReplyBytes(store: Store, request: Request, maxBytes = MAX_PAGE_BYTES): number {
   if (isSingleOp(request)) return Math.min(maxBytes, resultBytes(store, request, MAX_SAMPLED_KEYS, maxBytes));
   if (request.op === 'changes') return MAX_PAGE_BYTES;
+  if (request.op === 'leases' && request.lease !== undefined)
+    return Math.min(maxBytes, leaseKeyBytes(store, request.lease));
   if (request.op !== 'txn')
     return isOfKind(request, 'read') || request.op === 'clients' ? ASSUMED_LISTING_BYTES : 0;
   const operations = operationsOf(request);
@@ -43,6 +46,12 @@ export function estimatePageBytes(items: readonly PageItem[]): number {
   for (const item of items)
     bytes += typeof item === 'string' ? item.length : item.key.length + (item.value?.length ?? 0);
   return bytes;
+}
+
+function leaseKeyBytes({ leases }: Store, id: LeaseId): number {
+  const sample = leases.keysOf(id, MAX_SAMPLED_KEYS);
+  if (sample.length === 0) return 0;
+  return Math.ceil((estimatePageBytes(sample) / sample.length) * (leases.get(id)?.keys ?? 0));
 }
 
 function isSingleOp(request: Request): request is Request & SingleOp {

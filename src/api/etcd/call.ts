@@ -22,6 +22,8 @@ export interface Call {
   readonly requestBytes?: number;
   /** Exempts the requests of this call from the user's rate limit (see `asFollowUp`). */
   readonly isFollowUp?: boolean;
+  /** Replaces the size limit for the replies to the requests of this call (see `withReplyLimit`). */
+  readonly maxReplyBytes?: number;
   /**
    * Registers a listener for when the client cancels the call or disconnects, and calls it at once if that has happened.
    * Returns a function that removes it, so that listeners do not accumulate on a long-lived stream.
@@ -139,8 +141,17 @@ export function asFollowUp(call: Call): Call {
 
 /** A copy of the call whose requests do not count against the user's rate limit. */
 export function withoutRateLimit(call: Call): Call {
+  return { ...copyOf(call), isFollowUp: true };
+}
+
+/** A copy of the call whose reads return no more than this. */
+export function withReplyLimit(call: Call, maxReplyBytes: number): Call {
+  return { ...copyOf(call), maxReplyBytes };
+}
+
+function copyOf(call: Call): Call {
   return {
-    ...asFollowUp(call),
+    ...withoutCancellation(call),
     deadline: call.deadline,
     onCancelled: listener => call.onCancelled(listener),
   };

@@ -25,12 +25,14 @@ export function* stepsOf<T>(items: readonly T[]): Generator<T[]> {
   }
 }
 
-/** The cost of the keys in a reply. Counting stops after one step's worth. */
+/** The cost of the keys and other listed items in a reply. Counting stops after one step's worth. */
 function costOfReply(reply: object): number {
   const { kvs, prevKvs, prevKv, responses } = reply as Partial<
     RangeResponse & DeleteRangeResponse & PutResponse & TxnResponse
   >;
-  let cost = prevKv ? costOf(prevKv) : 0;
+  const { keys, leases, users, roles } = reply as Readonly<Record<string, readonly unknown[] | undefined>>;
+  let cost = ITEM_COST_BYTES * ((keys ?? leases ?? users ?? roles)?.length ?? 0);
+  if (prevKv) cost += costOf(prevKv);
   for (const keyValue of kvs ?? prevKvs ?? []) {
     cost += costOf(keyValue);
     if (cost > BYTES_PER_STEP) break;

@@ -16,6 +16,7 @@ import {
   type UnaryMethod,
   withNodeIdentity,
   withoutCancellation,
+  withReplyLimit,
 } from './call.ts';
 import { EtcdError, errorFromThrown, etcdErrorOf, failureCodeOf } from './errors.ts';
 import { Listings } from './listings.ts';
@@ -91,14 +92,17 @@ export function createLeaseService(node: EtcdNode): LeaseService {
       const { ID } = request;
       if (ID === 0) return { header: node.header((await node.send({ op: 'ping' }, call)).rev), ID, TTL: -1 };
       const query = { op: 'leases', lease: ID } as const;
+      if (request.keys) await call.reserveReply(query);
+      // The reply has the names of the lease's keys, as far as they fit.
+      const ask = (caller: Call) => node.send(query, request.keys ? caller : withReplyLimit(caller, 0));
       // Ask as the caller first, which checks its login. raftline hides a lease that belongs to another user or has keys
       // that the caller may not read. In that case, ask again with all permissions.
-      const visible = await node.send(query, call).catch(error => {
+      const visible = await ask(call).catch(error => {
         if (failureCodeOf(error) === 'DENIED') return undefined;
         throw error;
       });
       const mayBeHidden = visible === undefined || (service.isAccessControlOn && visible.leases.length === 0);
-      const found = mayBeHidden ? await node.send(query, withNodeIdentity(call)) : visible;
+      const found = mayBeHidden ? await ask(withNodeIdentity(call)) : visible;
       const { rev, leases, keys = [] } = found;
       // Check the keys in this reply, not those in the store, which may have changed since.
       if (mayBeHidden && request.keys && !keys.every(key => mayRead(key, call))) throw etcdErrorOf('DENIED');

@@ -153,7 +153,7 @@ class EtcdRequest extends PendingRequest {
     const isRangeRead = request.op === 'range' || isReadTxn(request);
     this.maxReplyBytes = isRangeRead
       ? Math.min(MAX_REPLY_BYTES, server.ledger.accounts.replies.maxBytes)
-      : MAX_REPLY_BYTES;
+      : (call.maxReplyBytes ?? MAX_REPLY_BYTES);
     this.deadline = Math.min(this.deadline, call.deadline);
     this.#call = call;
   }

@@ -20,6 +20,16 @@ function estimate(keys: number, request: object, maxBytes: number): { bytes: num
   return { bytes: estimateReplyBytes(store, request as Request, maxBytes), visits };
 }
 
+describe('the size of the reply about one lease', () => {
+  it('grows with the names of its keys, up to the limit of the protocol', () => {
+    const store = storeAfter({ op: 'grant', ttl: 60 });
+    for (let index = 0; index < 2_000; index += 1) store.put(`/${index}`.padEnd(36, 'x'), '', 1);
+    const bytesOf = (lease: number, maxBytes: number) =>
+      estimateReplyBytes(store, { op: 'leases', lease }, maxBytes);
+    expect([bytesOf(1, 1e9), bytesOf(1, 300), bytesOf(2, 1e9)]).to.eql([200_000, 300, 0]);
+  });
+});
+
 describe('the cost of estimating the size of a reply', () => {
   it('an estimate stops visiting keys once it reaches the limit of the protocol', () => {
     expect(estimate(10, RANGE, 300)).to.deep.equal({ bytes: 300, visits: 3 });

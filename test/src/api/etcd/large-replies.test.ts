@@ -25,6 +25,11 @@ describe('the steps of a large etcd reply', () => {
       expect(isLargeReply(reply)).to.equal(true);
   });
 
+  it('a long list of names or leases makes a reply large too', () => {
+    for (const list of ['keys', 'leases', 'users', 'roles'])
+      expect([2_048, 2_049].map(length => isLargeReply({ [list]: Array(length) }))).to.eql([false, true]);
+  });
+
   it('the entries beyond the first step are converted later, a step at a time', () => {
     const converter = new EntryConverter();
     expect([converter.convert([HALF, HALF]).length, converter.isDone]).to.deep.equal([2, true]);

@@ -116,6 +116,17 @@ describe(
       expect(await lease('LeaseTimeToLive')).to.deep.equal({ header: HEADER, ID: 0, TTL: -1 });
     });
 
+    it('TimeToLive reads the names of the keys only if it returns them, and reserves their memory first', async () => {
+      node.on('leases', { leases: [{ lease: 1, ttl: 9, left: 4 }] });
+      const reservation = gate();
+      const call = Object.assign(new RecordingCall(), { reserveReply: () => reservation.opened });
+      const withKeys = lease('LeaseTimeToLive', { ID: 1, keys: true }, call);
+      await lease('LeaseTimeToLive', { ID: 1 }, call);
+      reservation.open();
+      await withKeys;
+      expect(node.calls.map(({ maxReplyBytes }) => maxReplyBytes)).to.deep.equal([0, undefined]);
+    });
+
     it('leases are listed across pages', async () => {
       node.on('leases', { leases: [{ lease: 1 }], next: 2 }, { leases: [{ lease: 2 }], next: null });
       expect(await lease('LeaseLeases')).to.deep.equal({ header: HEADER, leases: [{ ID: 1 }, { ID: 2 }] });
