@@ -22,6 +22,11 @@ export function commandOf(write: PendingWrite, store: Store, clusterTime: number
   return command as unknown as Command;
 }
 
+/** Changes whenever `commandOf` may give a request other fields, apart from the time. That is rare. */
+export function commandFormatOf({ level, access }: Store): string {
+  return `level ${level}, ${access.lastId > 0 ? 'with' : 'without'} logins`;
+}
+
 /** Whether the client's protocol and the feature level allow results above `LIMITS.line`. False in a session. */
 export function allowsLargeResult({ request, responder: { origin } }: PendingWrite, store: Store): boolean {
   if (origin.is === 'node' || request.session !== undefined) return false;

@@ -4,6 +4,7 @@ import type { Work } from '../../state/work.ts';
 import type { WriteRequest } from '../../wire/ops.ts';
 import type { ReplicaContext } from '../context.ts';
 import type { Slice } from '../scheduler.ts';
+import { commandFormatOf } from './command.ts';
 import { type Batch, DEFER, type Gate, PASS, type Verdict, WAIT } from './gates.ts';
 import { AWAITS_ENTRY, IN_DRY_RUN } from './lookahead.ts';
 import { checkNewSchema } from './new-schema.ts';
@@ -21,6 +22,8 @@ interface Unfinished {
   readonly policies: Policies;
   readonly term: number;
   readonly verdictCount: number;
+  /** A dry run must have the fields of the command that is logged, or it may fail where that one succeeds. */
+  readonly commandFormat: string;
 }
 
 /**
@@ -82,9 +85,13 @@ export class SchemaGate implements Gate {
     const { policies } = store;
     const { term } = state;
     const verdictCount = schemas.reduce((sum, schema) => sum + (this.#verdictCounts.get(schema) ?? 0), 0);
+    const commandFormat = commandFormatOf(store);
     const known = this.#unfinished.get(request);
     const isCurrent =
-      known?.policies === policies && known.term === term && known.verdictCount === verdictCount;
+      known?.policies === policies &&
+      known.term === term &&
+      known.verdictCount === verdictCount &&
+      known.commandFormat === commandFormat;
     // An outdated validation must not keep its copy of the store while the new one makes its own.
     if (known !== undefined && !isCurrent) {
       known.steps.return(DEFER);
@@ -102,7 +109,7 @@ export class SchemaGate implements Gate {
       this.#forget(request);
       return step.value;
     }
-    this.#unfinished.set(request, { steps, policies, term, verdictCount });
+    this.#unfinished.set(request, { steps, policies, term, verdictCount, commandFormat });
     memory.validations.pauseWrite(request);
     // A dry run blocks all later writes, since it might otherwise never catch up with the log.
     if (step.value === AWAITS_ENTRY) return WAIT; // the lookahead schedules the next cycle

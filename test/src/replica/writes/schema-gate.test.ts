@@ -191,7 +191,7 @@ describe('the validation of a document at the end of the log', () => {
   function ruleOf(request: object, onPause: (type: string, count: number) => void = () => {}): string {
     for (let count = 0; ; count += 1) {
       gate.startBatch({ proposals: batch });
-      const verdict = gate.check(writeOf(request));
+      const verdict = gate.check(writeOf(request, 0));
       if (verdict.type === 'pass')
         return (verdict.fields as Findings | undefined)?.documentViolation?.rule ?? 'valid';
       onPause(verdict.type, count);
@@ -207,6 +207,23 @@ describe('the validation of a document at the end of the log', () => {
       'valid',
       hash,
     ]);
+  });
+
+  it('a write is checked with its login if access control is turned on during its validation', () => {
+    const changes = [
+      { op: 'set-user', user: 'root', hash: 'h', all: true },
+      { op: 'access', on: true, by: 0 },
+    ];
+    for (const change of changes) append(change);
+    node.clock.cost = 100;
+    const rule = ruleOf(txn({ key: '/p/a', exists: true }, [remove('/p/a'), remove('/p/b')]), type => {
+      if (type !== 'wait' || batch.length === 0) return;
+      node.apply(...changes);
+      node.state.lastApplied += changes.length;
+      node.state.log.last.index += changes.length;
+      batch = [];
+    });
+    expect({ rule, isOn: node.store.access.isOn }).to.eql({ rule: 'anyOf', isOn: true });
   });
 
   it('the entries of an earlier term count for nothing once they are gone', () => {
