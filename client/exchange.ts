@@ -112,6 +112,8 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
   #connection: Connection;
   #lifecycle: Lifecycle = { is: 'open' };
   #isFlushScheduled = false;
+  /** Whether the session has held a write back since the last flush. */
+  #hasHeldWrites = false;
   #sweepTimer: Timer | undefined;
 
   constructor(addresses: readonly Address[], options: ExchangeOptions) {
@@ -186,6 +188,13 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
     else this.dispatch(call);
   }
 
+  holds(call: Call): boolean {
+    if (this.#encrypter?.holds(call) !== true) return false;
+    this.#hasHeldWrites = true;
+    this.#scheduleFlush();
+    return true;
+  }
+
   dispatch(call: Call): void {
     this.#outbox.push(call);
     if (call.isSafe && this.#outbox.size === READ_FLUSH_BATCH_SIZE) this.#flush();
@@ -233,7 +242,9 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
   }
 
   #flush(): void {
-    if (this.#outbox.isEmpty || this.#lifecycle.is === 'closed') return;
+    if (this.#lifecycle.is === 'closed') return;
+    if (this.#hasHeldWrites) this.#serveHeldWrites();
+    if (this.#outbox.isEmpty) return;
     const connection = this.#connection;
     if (connection.is === 'linked') {
       const { link } = connection;
@@ -244,7 +255,24 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
   #sendTo(link: Link): void {
     this.#discountEncryptionTime();
     const isAnyHeld = this.#outbox.sendTo(link, this.#clock.now(), this.#encrypter);
-    if (isAnyHeld) this.#encrypter?.startBatch(this.#outbox.calls, () => this.#resumeAfterEncryption());
+    if (isAnyHeld) this.#startEncryption();
+  }
+
+  #serveHeldWrites(): void {
+    this.#hasHeldWrites = false;
+    const [session, encrypter] = [this.#session, this.#encrypter];
+    if (session === undefined || encrypter === undefined) return;
+    session.advanceOutOfOrder(encrypter.findOvertakers([...session.waitingCalls], this.#clock.now()));
+    this.#startEncryption();
+  }
+
+  #startEncryption(): void {
+    this.#encrypter?.startBatch(this.#unsentCalls, () => this.#resumeAfterEncryption());
+  }
+
+  /** In order, without those that are backing off. */
+  get #unsentCalls(): Call[] {
+    return [...this.#outbox.calls, ...(this.#session?.waitingCalls ?? [])];
   }
 
   /** The time that encryption takes does not count against the calls that wait for it. */
@@ -252,7 +280,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
     const encrypter = this.#encrypter;
     const workMs = encrypter?.takeWorkMs() ?? 0;
     if (workMs === 0) return;
-    for (const call of [...this.#outbox.calls, ...(this.#session?.waitingCalls ?? [])])
+    for (const call of this.#unsentCalls)
       if (call.isOrdered || call.encryption !== 'unchecked' || encrypter?.holds(call))
         call.deadline += workMs;
   }
@@ -598,7 +626,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
    */
   #failIfSessionWaitOverdue(call: Call, now: number): void {
     const graceMs = this.#link?.isOpen ? DEADLINE_GRACE_MS : 0;
-    if (call.isSettled || call.deadline + graceMs > now) return;
+    if (call.isSettled || call.deadline + graceMs > now || this.#encrypter?.isInBatch(call)) return;
     const { openError } = this.#session ?? {};
     if (openError !== undefined) call.fail(errorForCall(call, openError));
     else if (this.#link?.isOpen) call.fail(errorForCall(call, timeoutError(call, this.#link.name)));

@@ -30,6 +30,11 @@ type SessionState =
 
 export interface SessionOwner {
   submit(call: Call, signal: undefined): void;
+  /**
+   * Whether a write must wait for its encryption. It gets no sequence number meanwhile, since that would keep all writes
+   * within `MAX_UNACKED_WRITES` of it.
+   */
+  holds(call: Call): boolean;
   /** Sends a call that has its sequence number, or needs none. */
   dispatch(call: Call): void;
   /** Fails a call because no session could be opened. */
@@ -61,7 +66,7 @@ export class Session {
   #reopenAfterIdleMs = 0;
   /** A wall-clock time, since a session also expires while this process is paused. */
   #lastUsedAt = 0;
-  /** Writes that wait for a sequence number: there is no session yet, or `MAX_UNACKED_WRITES` is reached. */
+  /** Writes that wait for a sequence number: there is no session yet, the first is held, or `MAX_UNACKED_WRITES` is reached. */
   readonly #waitingWrites = new IndexedQueue<Call>();
   /** Writes by sequence number. Settled ones stay until all earlier ones are settled. */
   readonly #writesBySeq = new IndexedQueue<Call>();
@@ -106,12 +111,26 @@ export class Session {
   /** Numbers and dispatches the waiting writes in order, up to the first that must keep waiting. */
   advance(): void {
     for (let call = this.#waitingWrites.first; call !== undefined; call = this.#waitingWrites.first) {
-      if (!call.isSettled && !this.#isReady(call)) return;
+      if (!call.isSettled && (!this.#isReady(call) || this.#owner.holds(call))) return;
       this.#waitingWrites.shift();
-      if (call.isSettled) continue;
-      if (this.#state.is === 'open') this.#assignSeq(call, this.#state.id);
-      this.#owner.dispatch(call);
+      if (!call.isSettled) this.#dispatch(call);
     }
+  }
+
+  /** Numbers and dispatches these waiting writes ahead of the others, as far as sequence numbers are available. */
+  advanceOutOfOrder(overtakers: ReadonlySet<Call>): void {
+    if (overtakers.size === 0) return;
+    const waiting = [...this.#waitingWrites.values()];
+    this.#waitingWrites.clear();
+    for (const call of waiting) {
+      if (overtakers.has(call) && this.#isReady(call)) this.#dispatch(call);
+      else this.#waitingWrites.push(call);
+    }
+  }
+
+  #dispatch(call: Call): void {
+    if (this.#state.is === 'open') this.#assignSeq(call, this.#state.id);
+    this.#owner.dispatch(call);
   }
 
   #isReady(call: Call): boolean {

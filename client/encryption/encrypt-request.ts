@@ -7,7 +7,10 @@ import type { Fields } from '../call.ts';
 import { type ClientError, localError } from '../errors.ts';
 import { encryptText } from './age.ts';
 import type { PlainValueChecker } from './check-plain-values.ts';
-import { valueFieldsOf, withValues } from './value-fields.ts';
+import { type ValueField, valueFieldsOf, withValues } from './value-fields.ts';
+
+/** Each value waits several times for Web Crypto's threads. Many more than this at once would delay the client's timers. */
+export const CONCURRENT_VALUES = 16;
 
 export interface EncryptedRequest {
   /** The request's own object, if nothing had to be encrypted. */
@@ -33,7 +36,10 @@ export async function encryptRequest(
   const writes = all.filter(({ isCondition }) => !isCondition);
   const violation = await checker.findViolation(plain, writes);
   const values = new Map<Fields, string>();
-  for (const { key, value, owner } of plain) values.set(owner, await encryptValue(policies, key, value));
+  const encrypt = async ({ key, value, owner }: ValueField) =>
+    values.set(owner, await encryptValue(policies, key, value));
+  for (let start = 0; start < plain.length; start += CONCURRENT_VALUES)
+    await Promise.all(plain.slice(start, start + CONCURRENT_VALUES).map(encrypt));
   return { fields: withValues(fields, values), violation };
 }
 

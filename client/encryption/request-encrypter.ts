@@ -5,7 +5,7 @@ import { ClientError, errorForCall, hasCode, localError } from '../errors.ts';
 import type { Reply } from '../link.ts';
 import type { ClientContext } from '../recipes/context.ts';
 import { PlainValueChecker } from './check-plain-values.ts';
-import { encryptRequest, violationError } from './encrypt-request.ts';
+import { CONCURRENT_VALUES, encryptRequest, violationError } from './encrypt-request.ts';
 import { EncryptedPrefixes } from './encrypted-prefixes.ts';
 import { distinctPolicies, PolicyLoader } from './policy-loader.ts';
 import { valueFieldsOf } from './value-fields.ts';
@@ -17,7 +17,7 @@ interface Rules {
 }
 
 /**
- * Encrypts requests while they wait in the outbox, so that they keep their place in it.
+ * Encrypts requests while they wait in the session or the outbox, so that they keep their place.
  *
  * It works in batches. The requests of a batch share one read of their policies. That read starts after all of them
  * were made, so no value is encrypted for a recipient that had been removed by then. One batch reads at a time, but
@@ -120,14 +120,17 @@ export class RequestEncrypter {
     else for (const call of batch) this.#batchedCalls.delete(call);
   }
 
-  /** Takes the smallest requests first, so that an urgent one need not wait for large transactions. */
   async #encrypt(batch: readonly Call[], rules: Rules): Promise<void> {
-    const sized = batch.map(call => ({ call, size: valueFieldsOf(call.op, call.fields).length }));
     this.#countWork();
     this.#encryptingBatchCount += 1;
-    for (const { call } of sized.sort((a, b) => a.size - b.size)) {
-      if (!call.isSettled) await encryptCall(call, rules).catch(error => call.isSettled || call.fail(error));
-      this.#batchedCalls.delete(call);
+    for (const group of groupsOf(batch)) {
+      await Promise.all(
+        group.map(
+          call =>
+            call.isSettled || encryptCall(call, rules).catch(error => call.isSettled || call.fail(error)),
+        ),
+      );
+      for (const call of group) this.#batchedCalls.delete(call);
     }
     this.#countWork();
     this.#encryptingBatchCount -= 1;
@@ -173,6 +176,20 @@ export class RequestEncrypter {
     const checker = await PlainValueChecker.load(this.#context, policies, secretKeys(policies), options);
     return { policies, checker };
   }
+}
+
+/** The requests to encrypt concurrently. The smallest come first, so that an urgent one need not wait for large ones. */
+function* groupsOf(batch: readonly Call[]): Generator<Call[]> {
+  const sized = batch.map(call => ({ call, size: valueFieldsOf(call.op, call.fields).length }));
+  let group: Call[] = [];
+  for (const { call, size } of sized.sort((a, b) => a.size - b.size)) {
+    if (group.length > 0 && (group.length + 1) * size > CONCURRENT_VALUES) {
+      yield group;
+      group = [];
+    }
+    group.push(call);
+  }
+  yield group;
 }
 
 async function encryptCall(call: Call, { policies, checker }: Rules): Promise<void> {

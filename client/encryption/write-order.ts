@@ -7,12 +7,12 @@ import type { Call, Fields } from '../call.ts';
 import { isInRange, type KeyRange, rangeOfKey, rangesOverlap } from '../recipes/key-ranges.ts';
 import { objectsIn } from './value-fields.ts';
 
-/** The operations that affect only the keys and leases that they name. */
-const SCOPED_OPS: ReadonlySet<string> = new Set(['set', 'add', 'remove', 'txn', 'grant', 'revoke']);
+const KEY_WRITES: ReadonlySet<unknown> = new Set(['set', 'add', 'remove']);
+const LEASE_WRITES: ReadonlySet<unknown> = new Set(['grant', 'revoke']);
 
 /**
  * Returns the queued writes that may be sent ahead of the held ones. There are none until one of them is urgent. Then all
- * that share no key or lease with a waiting write go together, so that they keep their order among themselves.
+ * that do not conflict with a waiting write go together, so that they keep their order among themselves.
  */
 export function findOvertakers(
   queued: readonly Call[],
@@ -22,13 +22,12 @@ export function findOvertakers(
   const overtakers = new Set<Call>();
   const writes = queued.filter(call => !call.isSettled && !call.isSafe && call.op !== 'renew');
   if (!writes.some(call => !isHeld(call) && isUrgent(call, now))) return overtakers;
-  const waiting = new Scope();
+  const [read, written] = [new Scope(), new Scope()];
+  const conflicts = (part: Fields) => written.overlaps(part) || (isWrite(part) && read.overlaps(part));
   for (const call of writes) {
-    if (isHeld(call)) waiting.add(call.fields);
-    else if (SCOPED_OPS.has(call.op) && !waiting.overlaps(call.fields)) overtakers.add(call);
-    // Writes that never needed encryption keep their order among themselves.
-    else if (call.encryption === 'unchecked') break;
-    else waiting.add(call.fields);
+    const parts = partsOf({ ...call.fields, op: call.op });
+    if (!isHeld(call) && !parts.some(conflicts)) overtakers.add(call);
+    else for (const part of parts) (isWrite(part) ? written : read).add(part);
   }
   return overtakers;
 }
@@ -39,29 +38,39 @@ function isUrgent({ op, fields, hasSignal, madeAt, timeout }: Call, now: number)
   return partsOf(fields).some(({ lease }) => lease !== undefined);
 }
 
-/** The keys and leases that some requests read or write. A request may be malformed, which the node will report. */
+/**
+ * A request, its conditions and its operations, at any depth. Attaching a key only reads its lease, so that is a part
+ * of its own. The request may be malformed, which the node will report.
+ */
+function partsOf(fields: Fields): Fields[] {
+  const { op, key, to, prefix, lease } = fields;
+  const own = LEASE_WRITES.has(op) ? [{ op, lease }] : [{ op, key, to, prefix }, { lease }];
+  return [...own, ...[fields.if, fields.then, fields.else].flatMap(objectsIn).flatMap(partsOf)];
+}
+
+function isWrite({ op }: Fields): boolean {
+  return KEY_WRITES.has(op) || LEASE_WRITES.has(op);
+}
+
+/** A set of keys, ranges and leases. */
 class Scope {
   readonly #keys = new Set<string>();
   readonly #ranges: KeyRange[] = [];
   readonly #leases = new Set<string>();
 
-  add(fields: Fields): void {
-    for (const part of partsOf(fields)) {
-      const range = multiKeyRangeOf(part);
-      if (range !== undefined) this.#ranges.push(range);
-      else if (typeof part.key === 'string') this.#keys.add(part.key);
-      if (part.lease !== undefined) this.#leases.add(String(part.lease));
-    }
+  add(part: Fields): void {
+    const range = multiKeyRangeOf(part);
+    if (range !== undefined) this.#ranges.push(range);
+    else if (typeof part.key === 'string') this.#keys.add(part.key);
+    else if (part.lease !== undefined) this.#leases.add(String(part.lease));
   }
 
-  overlaps(fields: Fields): boolean {
-    return partsOf(fields).some(part => {
-      const { key, lease } = part;
-      if (lease !== undefined && this.#leases.has(String(lease))) return true;
-      const range = multiKeyRangeOf(part);
-      if (range !== undefined) return this.#overlapsRange(range) || this.#hasKeyIn(range);
-      return typeof key === 'string' && (this.#keys.has(key) || this.#overlapsRange(rangeOfKey(key)));
-    });
+  overlaps(part: Fields): boolean {
+    const { key, lease } = part;
+    const range = multiKeyRangeOf(part);
+    if (range !== undefined) return this.#overlapsRange(range) || this.#hasKeyIn(range);
+    if (typeof key === 'string') return this.#keys.has(key) || this.#overlapsRange(rangeOfKey(key));
+    return lease !== undefined && this.#leases.has(String(lease));
   }
 
   #overlapsRange(range: KeyRange): boolean {
@@ -71,11 +80,6 @@ class Scope {
   #hasKeyIn(range: KeyRange): boolean {
     return [...this.#keys].some(key => isInRange(key, range));
   }
-}
-
-/** A request, its conditions and its operations, at any depth. */
-function partsOf(fields: Fields): Fields[] {
-  return [fields, ...[fields.if, fields.then, fields.else].flatMap(objectsIn).flatMap(partsOf)];
 }
 
 function multiKeyRangeOf({ key, to, prefix }: Fields): KeyRange | undefined {

@@ -230,6 +230,20 @@ describe('a client with encrypted values', function () {
       expect(Math.max(...timeouts) - Math.min(...timeouts)).to.be.below(elapsedMs / 2);
     });
 
+    long.it(
+      'a write with a signal does not wait for them, even if they exceed the window of the session',
+      async () => {
+        await using(connect(cluster.addresses, { timeout: 50_000 }), async client => {
+          await client.set('/app/password', 'loads the package');
+          const writes = Promise.all(secrets(1_500).map(({ key, value }) => client.set(key, value)));
+          const { rev } = await client.set('/other', '1', { signal: new AbortController().signal });
+          const revs = (await writes).map(reply => reply.rev);
+          expect(revs).to.eql(revs.toSorted((a, b) => a - b));
+          expect(rev).to.be.below(Math.min(...revs));
+        });
+      },
+    );
+
     for (const key of ['/other', '/app/size', '/app/password'])
       long.it(`a later write to ${key} with a signal does not wait for them`, async () => {
         await using(connect(cluster.addresses, { timeout: 50_000 }), async client => {

@@ -8,12 +8,11 @@ const SECRET = { op: 'set', key: '/app/password', is: 'held' };
 const URGENT = { op: 'set', key: '/urgent', hasSignal: true };
 const PLAIN = { op: 'set', key: '/plain' };
 
-/** The positions of the requests that may overtake. `is` says whether a request is held or has been encrypted. */
+/** The positions of the requests that may overtake. `is` marks those that are held. */
 function overtakersOf(requests: readonly Fields[], now = 0): number[] {
-  const calls = requests.map(({ op, hasSignal = false, is, ...fields }) =>
+  const calls = requests.map(({ op, hasSignal = false, is: _, ...fields }) =>
     Object.assign(new Call({ now: () => 0 } as Clock, { op: String(op), fields, timeout: TIMEOUT_MS }), {
       hasSignal,
-      encryption: is === 'encrypted' ? 'checked' : 'unchecked',
     }),
   ) as Call[];
   const isHeld = (call: Call) => requests[calls.indexOf(call)]?.is === 'held';
@@ -56,13 +55,19 @@ describe('writes behind one that is being encrypted', () => {
     expect(overtakersOf([clearing, URGENT])).to.eql([]);
   });
 
-  it('never overtake a plain write or a policy change that must wait', () => {
-    expect(overtakersOf([SECRET, { op: 'remove', prefix: '/app/' }, URGENT])).to.eql([]);
-    expect(overtakersOf([SECRET, { op: 'set-policy', prefix: '/other/' }, URGENT])).to.eql([]);
+  it('never change what a held write reads, but may read it too', () => {
+    const guarded = { ...SECRET, lease: 7, if: [{ key: '/lock', create: 3 }] };
+    expect(overtakersOf([guarded, { op: 'remove', key: '/lock', hasSignal: true }])).to.eql([]);
+    expect(overtakersOf([guarded, { ...PLAIN, lease: 7, if: guarded.if }])).to.eql([1]);
   });
 
-  it('overtake an encrypted write that must wait, unless they share a key with it', () => {
-    const encrypted = { op: 'txn', else: [SECRET, PLAIN], is: 'encrypted' };
-    expect(overtakersOf([SECRET, encrypted, URGENT, PLAIN])).to.eql([2]);
+  it('overtake a write that must wait, unless they conflict with that too', () => {
+    const waiting = { op: 'txn', else: [{ op: 'remove', prefix: '/app/' }, PLAIN] };
+    expect(overtakersOf([SECRET, waiting, URGENT, PLAIN])).to.eql([2]);
+  });
+
+  it('include a policy change, unless it applies to a held write', () => {
+    const changes = ['/other/', '/app/'].map(prefix => ({ op: 'set-policy', prefix }));
+    expect(overtakersOf([SECRET, ...changes, URGENT])).to.eql([1, 3]);
   });
 });
