@@ -4,8 +4,10 @@ import type { LeaseId } from '../wire/fields.ts';
 import { type KeyOp, operationsOf, SINGLE_OPS, type SingleOp } from '../wire/key-ops.ts';
 import { byCodePoint } from '../wire/key-order.ts';
 import { LIMITS } from '../wire/limits.ts';
-import { isOfKind, type Request } from '../wire/ops.ts';
+import { isOfKind, type Request, type RequestOf } from '../wire/ops.ts';
 import type { Store } from './store.ts';
+
+type RangeQuery = Pick<RequestOf<'range'>, 'rev' | 'to' | 'limit'>;
 
 /** The bytes that a key takes in a reply besides its name and value. */
 const ENTRY_OVERHEAD_BYTES = 64;
@@ -75,13 +77,32 @@ function resultBytes(store: Store, op: KeyOp, samples: number, maxBytes: number)
     case 'range': {
       const { only, limit, desc } = op;
       if (only === 'count') return 0;
-      return rangeBytes(store, rangeOf(op), { samples, maxBytes, limit, values: only !== 'keys', desc });
+      const bytes = rangeBytes(store, rangeOf(op), {
+        samples,
+        maxBytes,
+        limit,
+        values: only !== 'keys',
+        desc,
+      });
+      // A page of the line protocol is small, and is encoded at once.
+      return maxBytes > MAX_PAGE_BYTES ? bytes + removedKeyBytes(store, op) : bytes;
     }
     case 'txn':
       return 0;
     default:
       return op.prev ? (store.get(op.key)?.value.length ?? 0) : 0;
   }
+}
+
+/**
+ * A range at a past revision may also return keys that have been removed since. Finding them takes long, so this
+ * counts all that has changed.
+ */
+function removedKeyBytes({ history, versions }: Store, range: RangeQuery): number {
+  const { rev, to, limit = Number.POSITIVE_INFINITY } = range;
+  if (rev === undefined || to === undefined) return 0;
+  const changedBytes = history.bytesAfter(rev) + (rev < history.compacted ? versions.bytes : 0);
+  return Math.min(changedBytes, limit * ENTRY_OVERHEAD_BYTES);
 }
 
 interface Selection {

@@ -110,7 +110,10 @@ export function createKvService(node: EtcdNode) {
 
     async Txn(request: TxnRequest, call: UnaryCall): Promise<TxnResponse> {
       const txn = toTxnOp(request, isReadOnly(request) ? toQuery : toRangeOp);
-      const [reply, resultOfRange] = await whenReserved(call, txn, () => executeTxn(request, txn, call));
+      // The past ranges of a Txn that writes are read apart from it, but their results are in its reply.
+      const pastReads = isReadOnly(request) ? [] : pastRangesOf(request).map(toQuery);
+      const whole = pastReads.length === 0 ? txn : { ...txn, then: [...txn.then, ...pastReads] };
+      const [reply, resultOfRange] = await whenReserved(call, whole, () => executeTxn(request, txn, call));
       return buildReply(node.clock, converter =>
         txnResponse(request, reply, node.header(reply.rev), converter, resultOfRange),
       );

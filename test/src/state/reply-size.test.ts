@@ -2,7 +2,7 @@ import { expect } from 'chai';
 import { MAX_PAGE_BYTES } from '../../../src/kv/list.ts';
 import { estimateReplyBytes } from '../../../src/state/reply-size.ts';
 import type { Request } from '../../../src/wire/ops.ts';
-import { fill, storeAfter, txn } from './stores.ts';
+import { fill, storeAfter, txn, write } from './stores.ts';
 
 const RANGE = { op: 'range', key: '/', to: '0' };
 
@@ -27,6 +27,17 @@ describe('the size of the reply about one lease', () => {
     const bytesOf = (lease: number, maxBytes: number) =>
       estimateReplyBytes(store, { op: 'leases', lease }, maxBytes);
     expect([bytesOf(1, 1e9), bytesOf(1, 300), bytesOf(2, 1e9)]).to.eql([200_000, 300, 0]);
+  });
+});
+
+describe('the size of a range at a past revision', () => {
+  it('includes the keys that have been removed since, up to its limit', () => {
+    const store = fill(storeAfter(), 1_000, '');
+    const { rev } = store;
+    write(store, { op: 'remove', prefix: '/' });
+    const bytesOf = (fields: object) => estimateReplyBytes(store, { ...RANGE, ...fields } as Request, 1e9);
+    expect(bytesOf({ rev })).to.be.above(1_000 * 64);
+    expect([bytesOf({ rev, limit: 10 }), bytesOf({ rev: store.rev }), bytesOf({})]).to.eql([640, 0, 0]);
   });
 });
 

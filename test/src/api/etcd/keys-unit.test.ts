@@ -50,6 +50,18 @@ long.describe(
         : node.requests.map(({ op, isReadOnly, read = 'read' }) => (isReadOnly ? read : op)).join(' ');
     }
 
+    it('a Txn that writes reserves memory for its past ranges too', async () => {
+      let reserved: Any;
+      const call = Object.assign(new RecordingCall(), {
+        reserveReply(request?: object) {
+          reserved = request;
+          return undefined;
+        },
+      });
+      await kv('Txn', { success: [put('a')], failure: [get('b', { ...ALL, revision: 3 })] }, call);
+      expect(reserved.then.at(-1)).to.include({ op: 'range', rev: 3 });
+    });
+
     it('only a plain read of one key is a get, and every option reaches the range', async () => {
       const range = { op: 'range', key: 'a' };
       for (const [fields, request] of [
