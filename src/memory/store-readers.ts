@@ -4,13 +4,13 @@ import type { Heap } from '../ports/memory.ts';
 const MIN_GROWTH_BYTES = 4_000_000;
 
 /**
- * The backups and long reads in progress. Each has a copy of the store, which keeps alive whatever later entries replace.
- * No account sums that, and renewals and removals cannot be refused. So the readers give way when the heap runs out.
+ * The snapshot, backups and long reads in progress. Each has a copy of the store, which keeps alive whatever later entries
+ * replace. No account sums that, and renewals and removals cannot be refused. So the readers act when the heap runs out.
  */
 export class StoreReaders {
   readonly #heap: Heap;
   readonly #usedBytes: () => number;
-  readonly #cancellers = new Set<() => void>();
+  readonly #listeners = new Set<() => void>();
   #initialBytes = 0;
 
   /** `usedBytes` estimates the heap in use, without garbage. */
@@ -19,23 +19,23 @@ export class StoreReaders {
     this.#usedBytes = usedBytes;
   }
 
-  /** `cancel` must drop the copy, and fail the request. */
-  add(cancel: () => void): void {
-    if (this.#cancellers.size === 0) this.#initialBytes = this.#usedBytes();
-    this.#cancellers.add(cancel);
+  /** `onShortHeap` is called at most once. It must drop the reader's copy, or keep it from growing. */
+  add(onShortHeap: () => void): void {
+    if (this.#listeners.size === 0) this.#initialBytes = this.#usedBytes();
+    this.#listeners.add(onShortHeap);
   }
 
-  delete(cancel: () => void): void {
-    this.#cancellers.delete(cancel);
+  delete(onShortHeap: () => void): void {
+    this.#listeners.delete(onShortHeap);
   }
 
-  /** Cancels all readers if a collection leaves less than this free. It cannot tell which of them holds the memory. */
-  cancelIfShort(minFreeBytes: number): void {
-    if (this.#cancellers.size === 0) return;
+  /** Notifies all readers if a collection leaves less than this free. It cannot tell which of them holds the memory. */
+  notifyIfShort(minFreeBytes: number): void {
+    if (this.#listeners.size === 0) return;
     const maxBytes = Math.max(this.#heap.capacityBytes - minFreeBytes, this.#initialBytes + MIN_GROWTH_BYTES);
     if (this.#heap.exceeds?.(maxBytes) !== true) return;
-    const cancellers = [...this.#cancellers];
-    this.#cancellers.clear();
-    for (const cancel of cancellers) cancel();
+    const listeners = [...this.#listeners];
+    this.#listeners.clear();
+    for (const listener of listeners) listener();
   }
 }

@@ -82,6 +82,8 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
   readonly #onClusterChange: (() => void) | undefined;
   readonly #onSweep: (() => void) | undefined;
   #isCycleScheduled = false;
+  /** A snapshot that started during recovery would make no progress, and keep all replaced data alive. */
+  #isRecovering = false;
   #isStopped = false;
   /** The sequence numbers (`Batch.mark`) of the last batch passed to the storage, and of the last durable one. */
   #writtenMark = 0;
@@ -250,8 +252,8 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     applier.add(ready.committed);
     const isChangingStore = applier.hasEntries || loader.isLoading;
     if (loader.isLoading) loader.runSlice();
-    else applier.runSlice();
-    if (isChangingStore) this.#context.memory.readers.cancelIfShort(this.#context.memory.workingBytes);
+    else if (!compaction.isSnapshotUrgent) applier.runSlice();
+    if (isChangingStore) this.#context.memory.readers.notifyIfShort(this.#context.memory.workingBytes);
     if (time.hasExpiryBacklog) leaderEntries.propose();
 
     for (const read of ready.reads) reads.onReadIndex(read);
@@ -266,7 +268,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     if (!hasOnlyReads) this.#updateMemory();
     const changes = clusterStatus.takeChanges();
     incomingSnapshot.afterReadyCycle();
-    compaction.afterReadyCycle(ready.committed.length + ready.reads.length > 0);
+    if (!this.#isRecovering) compaction.afterReadyCycle(ready.committed.length + ready.reads.length > 0);
     if (changes.length === 0) return;
     watches.onClusterChange(changes);
     this.#onClusterChange?.();
@@ -294,7 +296,9 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
    */
   applyRecoveredEntries(): void {
     const { commitIndex } = this.#state;
+    this.#isRecovering = true;
     while (this.#state.lastApplied < commitIndex && !this.#isStopped) this.#runReadyCycle();
+    this.#isRecovering = false;
   }
 
   get #acceptsWrites(): boolean {

@@ -102,7 +102,7 @@ export class RangeReads {
       )
         this.#endTurn(clientOf(read), now);
       if (step?.done === true) read.responder.reply(step.value);
-      memory.readers.cancelIfShort(MIN_FREE_FOR_STEP_BYTES);
+      memory.readers.notifyIfShort(MIN_FREE_FOR_STEP_BYTES);
       if (this.#queue.length > 0) yield;
     }
     this.#isServing = false;

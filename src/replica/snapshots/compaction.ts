@@ -119,6 +119,7 @@ export class Compaction {
   #thresholdBytes: number;
   /** The newest snapshot is corrupt, so a new one is made even if nothing has changed. */
   #isSnapshotCorrupt = false;
+  #isSnapshotUrgent = false;
   #nextAttemptAt = Number.NEGATIVE_INFINITY;
   /** When a request was last served while a snapshot was being written. */
   #lastServedAt = Number.NEGATIVE_INFINITY;
@@ -148,6 +149,11 @@ export class Compaction {
     const normal = Math.min(LOG_TO_SNAPSHOT_RATIO * bytes, MAX_SNAPSHOT_INTERVAL_BYTES);
     const large = Math.min(LOG_TO_LARGE_SNAPSHOT_RATIO * bytes, maxLarge);
     return Math.max(MIN_SNAPSHOT_INTERVAL_BYTES, normal, large, bytes / MAX_WRITE_AMPLIFICATION);
+  }
+
+  /** Whether the heap has run out during a snapshot. No entry may then be applied until it is written. */
+  get isSnapshotUrgent(): boolean {
+    return this.#isSnapshotUrgent;
   }
 
   /** Takes a snapshot now, and replies when it is durable. */
@@ -204,7 +210,13 @@ export class Compaction {
     this.#bytesSinceSnapshot = 0;
     const startedAt = this.#clock.now();
     const frozen = new FrozenStore(this.#context.store);
+    const onShortHeap = (): void => {
+      this.#isSnapshotUrgent = true;
+    };
+    this.#context.memory.readers.add(onShortHeap);
     const onWritten = (snapshotInfo: SnapshotInfo | undefined) => {
+      this.#context.memory.readers.delete(onShortHeap);
+      this.#isSnapshotUrgent = false;
       this.#context.memory.isWritingSnapshot = false;
       frozen.release();
       // The writes that have waited are checked before the next update of the accounts.
@@ -221,6 +233,7 @@ export class Compaction {
 
   /** A snapshot yields to requests, until the old data that it keeps alive exceeds the free memory. */
   get #isThrottled(): boolean {
+    if (this.#isSnapshotUrgent) return false;
     const { memory, ledger } = this.#context;
     const isServing = this.#clock.now() - this.#lastServedAt < IDLE_THRESHOLD_MS;
     return isServing && ledger.accounts.snapshots.bytes < memory.reservableBytes && !memory.mustAwaitSnapshot;

@@ -4,8 +4,8 @@ import { UNLIMITED_HEAP } from '../../../src/ports/memory.ts';
 
 const MB = 1_000_000;
 
-/** How often a reader is cancelled in two checks for 12 MB, on a heap of 100 MB that has grown since it started. */
-function cancellations(initialMb: number, usedMb: number, hasEnded = false): number {
+/** How often a reader is notified in two checks for 12 MB, on a heap of 100 MB that has grown since it started. */
+function notifications(initialMb: number, usedMb: number, hasEnded = false): number {
   const heap = {
     ...UNLIMITED_HEAP,
     capacityBytes: 100 * MB,
@@ -13,22 +13,22 @@ function cancellations(initialMb: number, usedMb: number, hasEnded = false): num
   };
   const readers = new StoreReaders(heap, () => initialMb * MB);
   let count = 0;
-  const cancel = () => {
+  const listener = () => {
     count += 1;
   };
-  readers.add(cancel);
-  if (hasEnded) readers.delete(cancel);
-  readers.cancelIfShort(12 * MB);
-  readers.cancelIfShort(12 * MB);
+  readers.add(listener);
+  if (hasEnded) readers.delete(listener);
+  readers.notifyIfShort(12 * MB);
+  readers.notifyIfShort(12 * MB);
   return count;
 }
 
 describe('the readers of copies of the store', () => {
-  it('are cancelled once when the heap is short, unless they have ended', () => {
-    expect([cancellations(60, 88), cancellations(60, 89), cancellations(60, 89, true)]).to.eql([0, 1, 0]);
+  it('are notified once when the heap is short, unless they have ended', () => {
+    expect([notifications(60, 88), notifications(60, 89), notifications(60, 89, true)]).to.eql([0, 1, 0]);
   });
 
   it('go on if the heap was as short when they started, so that an overfull node can be backed up', () => {
-    expect([cancellations(92, 95), cancellations(92, 97)]).to.eql([0, 1]);
+    expect([notifications(92, 95), notifications(92, 97)]).to.eql([0, 1]);
   });
 });

@@ -73,6 +73,22 @@ async function fill(heapMebibytes: number, writeOf: (index: number) => object): 
   return (keys + versions + leases + removals + snapshots) / (heapMebibytes * MEBIBYTE);
 }
 
+/** Grants up to this many thousands of leases, and resolves with the ids of each thousand. */
+async function grantLeases(thousands: number): Promise<unknown[][]> {
+  const client = await LineClient.connect(cluster.node('n1').address);
+  const batches: unknown[][] = [];
+  while (batches.length < thousands) {
+    for (let count = 0; count < 1_000; count += 1)
+      client.send({ op: 'grant', ttl: 3_600, timeout: TIMEOUT_MS });
+    const leases: unknown[] = [];
+    while (leases.length < 1_000) leases.push(JSON.parse(await client.readLine(TIMEOUT_MS)).lease);
+    if (leases.includes(undefined)) break;
+    batches.push(leases);
+  }
+  await client.close();
+  return batches;
+}
+
 async function restart(id = 'n1'): Promise<void> {
   await cluster.node(id).kill();
   await cluster.node(id).start();
@@ -185,16 +201,7 @@ long.describe('a node whose memory fills up', function () {
 
   it('stalled backups end before the leases that were renewed behind them fill the heap', async () => {
     await start(128, 1);
-    const client = await LineClient.connect(cluster.node('n1').address);
-    const batches: unknown[][] = [];
-    while (batches.length < 60) {
-      for (let count = 0; count < 1_000; count += 1)
-        client.send({ op: 'grant', ttl: 3_600, timeout: TIMEOUT_MS });
-      const leases: unknown[] = [];
-      while (leases.length < 1_000) leases.push(JSON.parse(await client.readLine(TIMEOUT_MS)).lease);
-      batches.push(leases);
-    }
-    await client.close();
+    const batches = await grantLeases(60);
     await fill(128, index => set(`/k/${index}`, 'x'.repeat(1_000_000)));
     const backups: Socket[] = [];
     while (backups.length < 7) {
@@ -205,6 +212,16 @@ long.describe('a node whose memory fills up', function () {
     }
     for (const stalled of backups) stalled.destroy();
     expect(await backUp()).to.be.above(50_000_000);
+  });
+
+  it('a heap full of leases survives their renewal during a snapshot', async () => {
+    await start(128, 1);
+    const batches = await grantLeases(Number.POSITIVE_INFINITY);
+    const snapshot = accept({ op: 'snapshot' });
+    expect(await write(batches.length, index => ({ op: 'renew', leases: batches[index] }))).to.equal(
+      undefined,
+    );
+    await snapshot;
   });
 
   it('a long history yields to writes, and keeps the memory that is left', async () => {

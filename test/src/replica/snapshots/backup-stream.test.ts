@@ -94,7 +94,7 @@ describe('streaming a backup', () => {
     streamBackup(node.context, call);
     node.clock.advance(10);
     expect([call.result, node.store.pins.size]).to.deep.equal(['pending', 1]);
-    node.memory.readers.cancelIfShort(0);
+    node.memory.readers.notifyIfShort(0);
     node.clock.advance(10);
     expect([call.result, node.store.pins.size]).to.deep.equal(['BUSY', 0]);
   });

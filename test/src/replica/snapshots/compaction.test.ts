@@ -161,6 +161,19 @@ describe('the snapshots that a replica takes', () => {
     expect([pauseAt(149), pauseAt(150)]).to.deep.equal([2, 0]);
   });
 
+  it('a snapshot is urgent, and not throttled, from when the heap runs out until it is written', () => {
+    const node = new CompactingNode({ entries: 1 });
+    Object.assign(node.heap, { exceeds: () => true });
+    node.cycle(1);
+    node.cycle(1);
+    const stateOf = () => [node.compaction.isSnapshotUrgent, node.writes[0]?.pacing.pauseAfter(1)];
+    expect(stateOf()).to.deep.equal([false, 2]);
+    node.memory.readers.notifyIfShort(0);
+    expect(stateOf()).to.deep.equal([true, 0]);
+    node.finish();
+    expect(node.compaction.isSnapshotUrgent).to.equal(false);
+  });
+
   it('the log keeps a tail of cached entries before a snapshot', () => {
     const baseFor = (firstCachedIndex: number, base: number) => {
       const node = new CompactingNode({ tail: 4 });
