@@ -124,8 +124,11 @@ export class Call {
   unansweredBy: string | undefined;
   /** Whether a second attempt does no harm even without a `sessionStamp`. */
   isIdempotent: boolean;
-  /** Whether its values were checked against the policies. If a node still finds plain text, they are checked once more. */
-  encryption: 'unchecked' | 'checked' | 'rejected' | 'rechecked' = 'unchecked';
+  /**
+   * Whether its values were checked against the policies, or are `claimed` for that. If a node still finds plain text, they
+   * are checked once more.
+   */
+  encryption: 'unchecked' | 'claimed' | 'checked' | 'rejected' | 'rechecked' = 'unchecked';
   /** For `validate`: what the client found in the value before it encrypted it. */
   violation: Violation | undefined;
   /** Whether the caller may abort it. */

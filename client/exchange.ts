@@ -27,6 +27,7 @@ import {
   withUncertainOutcome,
   withUpgradeHint,
 } from './errors.ts';
+import { HeldWrites } from './held-writes.ts';
 import type { Dial, Link, LinkOwner, Reply, Stream, StreamListener } from './link.ts';
 import { ConnectionMonitor } from './monitor.ts';
 import { NodeVerifier, type VerifierOwner } from './node-verifier.ts';
@@ -95,6 +96,8 @@ export interface ExchangeOptions {
  * applied. It is not retried, because only the caller knows whether applying it twice is harmful.
  */
 export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, VerifierOwner {
+  /** Without a session, such writes wait in the outbox. */
+  readonly heldWrites: HeldWrites | undefined;
   readonly #clock: Clock;
   readonly #random: () => number;
   readonly #addresses: AddressList;
@@ -112,8 +115,6 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
   #connection: Connection;
   #lifecycle: Lifecycle = { is: 'open' };
   #isFlushScheduled = false;
-  /** Whether the session has held a write back since the last flush. */
-  #hasHeldWrites = false;
   #sweepTimer: Timer | undefined;
 
   constructor(addresses: readonly Address[], options: ExchangeOptions) {
@@ -134,6 +135,8 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
     });
     this.#connection = this.#dialIn(0);
     this.#failFast = failFast;
+    if (session && options.encrypter)
+      this.heldWrites = new HeldWrites(options.encrypter, () => this.#scheduleFlush());
     this.#session = session && new Session(this.#clock, this, session.ttl, this.#cluster);
   }
 
@@ -185,14 +188,12 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
     if (call.op === 'renew' && this.#session?.isUnavailable === false) call.isIdempotent = true;
     if (this.#session !== undefined && call.needsSessionStamp && call.sessionStamp === undefined)
       this.#session.enqueue(call);
-    else this.dispatch(call);
+    else if (!this.#followsHeldWrites(call)) this.dispatch(call);
   }
 
-  holds(call: Call): boolean {
-    if (this.#encrypter?.holds(call) !== true) return false;
-    this.#hasHeldWrites = true;
-    this.#scheduleFlush();
-    return true;
+  /** Keeps a write with the caller's own session in its place among the held ones. */
+  #followsHeldWrites(call: Call): boolean {
+    return call.isOrdered && this.heldWrites?.isEmpty === false && this.heldWrites.hold(call);
   }
 
   dispatch(call: Call): void {
@@ -243,7 +244,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
 
   #flush(): void {
     if (this.#lifecycle.is === 'closed') return;
-    if (this.#hasHeldWrites) this.#serveHeldWrites();
+    this.#serveHeldWrites();
     if (this.#outbox.isEmpty) return;
     const connection = this.#connection;
     if (connection.is === 'linked') {
@@ -259,10 +260,11 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
   }
 
   #serveHeldWrites(): void {
-    this.#hasHeldWrites = false;
-    const [session, encrypter] = [this.#session, this.#encrypter];
-    if (session === undefined || encrypter === undefined) return;
-    session.advanceOutOfOrder(encrypter.findOvertakers([...session.waitingCalls], this.#clock.now()));
+    const [heldWrites, session, encrypter] = [this.heldWrites, this.#session, this.#encrypter];
+    if (heldWrites?.isEmpty !== false || session === undefined || encrypter === undefined) return;
+    const overtakers = encrypter.findOvertakers([...heldWrites.values()], this.#clock.now());
+    if (overtakers.size > 0)
+      heldWrites.removeIf(call => overtakers.has(call) && session.dispatchIfReady(call));
     this.#startEncryption();
   }
 
@@ -563,7 +565,10 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
     this.#discountEncryptionTime();
     const now = this.#clock.now();
     for (const call of this.#outbox.takeResumed(now)) this.#enqueue(call);
-    for (const call of this.#outbox.overdueCalls(now))
+    const overdueHeld = [...(this.heldWrites?.values() ?? [])].filter(
+      call => !call.isSettled && call.deadline <= now,
+    );
+    for (const call of [...this.#outbox.overdueCalls(now), ...overdueHeld])
       if (!this.#encrypter?.isInBatch(call)) this.#failOverdueUnsent(call);
     for (const call of this.#session?.waitingCalls ?? []) this.#failIfSessionWaitOverdue(call, now);
     for (const link of this.#links) this.#sweepLink(link, now);

@@ -5,6 +5,7 @@ import type { Success } from '../src/wire/reply.ts';
 import { Call } from './call.ts';
 import type { ClusterIdentity } from './cluster-identity.ts';
 import { type ClientError, isQuotaExceeded } from './errors.ts';
+import type { HeldWrites } from './held-writes.ts';
 
 /**
  * The number of results that the cluster retains per session. The client never sends more writes than this beyond its
@@ -29,12 +30,9 @@ type SessionState =
   | { readonly is: 'limited'; readonly until: number };
 
 export interface SessionOwner {
+  /** Undefined for a client that encrypts nothing. */
+  readonly heldWrites?: HeldWrites | undefined;
   submit(call: Call, signal: undefined): void;
-  /**
-   * Whether a write must wait for its encryption. It gets no sequence number meanwhile, since that would keep all writes
-   * within `MAX_UNACKED_WRITES` of it.
-   */
-  holds(call: Call): boolean;
   /** Sends a call that has its sequence number, or needs none. */
   dispatch(call: Call): void;
   /** Fails a call because no session could be opened. */
@@ -66,7 +64,7 @@ export class Session {
   #reopenAfterIdleMs = 0;
   /** A wall-clock time, since a session also expires while this process is paused. */
   #lastUsedAt = 0;
-  /** Writes that wait for a sequence number: there is no session yet, the first is held, or `MAX_UNACKED_WRITES` is reached. */
+  /** Writes that wait for a sequence number: there is no session yet, or `MAX_UNACKED_WRITES` is reached. */
   readonly #waitingWrites = new IndexedQueue<Call>();
   /** Writes by sequence number. Settled ones stay until all earlier ones are settled. */
   readonly #writesBySeq = new IndexedQueue<Call>();
@@ -84,11 +82,11 @@ export class Session {
   }
 
   get waitingCalls(): Iterable<Call> {
-    return this.#waitingWrites.values();
+    return [...(this.#owner.heldWrites?.values() ?? []), ...this.#waitingWrites.values()];
   }
 
   get isIdle(): boolean {
-    return this.#waitingWrites.size === 0;
+    return this.#waitingWrites.size === 0 && this.#owner.heldWrites?.isEmpty !== false;
   }
 
   /** Whether writes are sent without a sequence number for now. */
@@ -110,26 +108,24 @@ export class Session {
 
   /** Numbers and dispatches the waiting writes in order, up to the first that must keep waiting. */
   advance(): void {
+    const { heldWrites } = this.#owner;
+    heldWrites?.release(this.dispatchIfReady);
     for (let call = this.#waitingWrites.first; call !== undefined; call = this.#waitingWrites.first) {
-      if (!call.isSettled && (!this.#isReady(call) || this.#owner.holds(call))) return;
+      if (!call.isSettled && !this.#isReady(call)) return;
       this.#waitingWrites.shift();
-      if (!call.isSettled) this.#dispatch(call);
+      if (!call.isSettled && !heldWrites?.hold(call)) this.#dispatch(call);
     }
   }
 
-  /** Numbers and dispatches these waiting writes ahead of the others, as far as sequence numbers are available. */
-  advanceOutOfOrder(overtakers: ReadonlySet<Call>): void {
-    if (overtakers.size === 0) return;
-    const waiting = [...this.#waitingWrites.values()];
-    this.#waitingWrites.clear();
-    for (const call of waiting) {
-      if (overtakers.has(call) && this.#isReady(call)) this.#dispatch(call);
-      else this.#waitingWrites.push(call);
-    }
-  }
+  /** For a held write. Returns false if no sequence number is available. */
+  readonly dispatchIfReady = (call: Call): boolean => {
+    const isReady = this.#isReady(call);
+    if (isReady) this.#dispatch(call);
+    return isReady;
+  };
 
   #dispatch(call: Call): void {
-    if (this.#state.is === 'open') this.#assignSeq(call, this.#state.id);
+    if (this.#state.is === 'open' && call.needsSessionStamp) this.#assignSeq(call, this.#state.id);
     this.#owner.dispatch(call);
   }
 
@@ -199,13 +195,9 @@ export class Session {
       return;
     }
     // If the error is retryable, writes whose deadline has not passed keep waiting. The others fail with this error.
-    const waiting = [...this.#waitingWrites.values()];
-    this.#waitingWrites.clear();
-    for (const call of waiting) {
-      if (call.isSettled) continue;
-      if (error.retry && call.deadline > now && !this.#owner.needsOperator(error))
-        this.#waitingWrites.push(call);
-      else this.#owner.rejectCall(call, error);
+    for (const call of this.waitingCalls) {
+      const mayWait = error.retry && call.deadline > now && !this.#owner.needsOperator(error);
+      if (!call.isSettled && !mayWait) this.#owner.rejectCall(call, error);
     }
   }
 

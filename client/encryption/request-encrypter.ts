@@ -9,7 +9,7 @@ import { CONCURRENT_VALUES, encryptRequest, violationError } from './encrypt-req
 import { EncryptedPrefixes } from './encrypted-prefixes.ts';
 import { distinctPolicies, PolicyLoader } from './policy-loader.ts';
 import { valueFieldsOf } from './value-fields.ts';
-import { findOvertakers } from './write-order.ts';
+import { findOvertakers, rangesOf } from './write-order.ts';
 
 interface Rules {
   readonly policies: readonly ListedPolicy[];
@@ -17,7 +17,7 @@ interface Rules {
 }
 
 /**
- * Encrypts requests while they wait in the session or the outbox, so that they keep their place.
+ * Encrypts requests while they wait in `HeldWrites` or the outbox, so that they keep their place.
  *
  * It works in batches. The requests of a batch share one read of their policies. That read starts after all of them
  * were made, so no value is encrypted for a recipient that had been removed by then. One batch reads at a time, but
@@ -30,6 +30,8 @@ export class RequestEncrypter {
   #isLoading = false;
   /** The calls of all batches that have yet to be encrypted. */
   readonly #batchedCalls = new Set<Call>();
+  /** Caches `touchesEncryptedKeys`, which each flush asks of all waiting writes. */
+  readonly #touchingCalls = new WeakSet<Call>();
   #encryptingBatchCount = 0;
   /** The time spent on encryption that `takeWorkMs` has yet to return, as of `#countedAt`. */
   #workMs = 0;
@@ -54,16 +56,43 @@ export class RequestEncrypter {
 
   /** Whether a call has values that must be checked against the policies before it is sent. */
   holds(call: Call): boolean {
-    if (call.encryption === 'rejected' || this.isInBatch(call)) return true;
+    if (call.encryption === 'claimed' || call.encryption === 'rejected' || this.isInBatch(call)) return true;
     // A write that may have been applied must be repeated exactly.
     if (call.encryption !== 'unchecked' || call.unansweredBy !== undefined) return false;
     return this.prefixes.concerns(call.op, call.fields);
   }
 
-  /** Until the prefixes are known, a held write may turn out to need no encryption, so it keeps its place. */
+  get arePrefixesKnown(): boolean {
+    return this.prefixes.knowledge === 'known';
+  }
+
+  claim(call: Call): boolean {
+    if (!this.holds(call)) return false;
+    if (call.encryption === 'unchecked') call.encryption = 'claimed';
+    return true;
+  }
+
+  touchesEncryptedKeys(call: Call): boolean {
+    if (!this.arePrefixesKnown || this.#touchingCalls.has(call)) return true;
+    const touches = rangesOf(call).some(range => this.prefixes.overlaps(range));
+    if (touches) this.#touchingCalls.add(call);
+    return touches;
+  }
+
+  /**
+   * The writes that need not wait behind the held ones: those to other keys, and urgent ones. Writes to other keys keep
+   * their order among themselves, also if one of them has been held because the prefixes were not known.
+   */
   findOvertakers(queued: readonly Call[], now: number): ReadonlySet<Call> {
-    if (this.prefixes.knowledge !== 'known') return new Set();
-    return findOvertakers(queued, call => this.holds(call), now);
+    if (!this.arePrefixesKnown) return new Set();
+    const isHeld = (call: Call) => this.holds(call);
+    const overtakers = findOvertakers(queued, isHeld, now);
+    for (const call of queued) {
+      if (call.isSettled || !call.isOrdered || this.touchesEncryptedKeys(call)) continue;
+      if (isHeld(call)) break;
+      overtakers.add(call);
+    }
+    return overtakers;
   }
 
   /** Under an encrypting prefix, a request that is too long has the same error before and after its encryption. */

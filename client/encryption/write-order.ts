@@ -1,6 +1,6 @@
 /*
- * Writes are sent in the order of the calls, so they wait behind one that is being encrypted. But encrypting thousands
- * of values takes seconds, which a write with a time limit does not have.
+ * Writes under encrypting prefixes are sent in the order of the calls, so they wait behind one that is being encrypted.
+ * But encrypting thousands of values takes seconds, which a write with a time limit does not have.
  */
 import { prefixEnd } from '../../src/wire/key-order.ts';
 import type { Call, Fields } from '../call.ts';
@@ -30,6 +30,13 @@ export function findOvertakers(
     else for (const part of parts) (isWrite(part) ? written : read).add(part);
   }
   return overtakers;
+}
+
+/** The keys that a request reads or writes. */
+export function rangesOf({ fields }: Call): KeyRange[] {
+  return partsOf(fields).flatMap(
+    part => multiKeyRangeOf(part) ?? (typeof part.key === 'string' ? rangeOfKey(part.key) : []),
+  );
 }
 
 /** A signal or a lease may end at any time. */

@@ -201,13 +201,43 @@ describe('a client with encrypted values', function () {
               client.set('/app/size', '1'),
               client.remove('/app/password'),
               client.set('/app/db/password', 'hunter3'),
-              client.set('/other', 'x'),
+              client.remove({ prefix: '/' }),
             ]);
             expect(replies.map(({ rev }) => rev - replies[0].rev)).to.deep.equal([0, 1, 2, 3, 4]);
           }
         });
       },
     );
+
+  for (const session of [true, false])
+    long.it(
+      `writes to other prefixes do not wait for encryption, ${session ? 'with' : 'without'} a session`,
+      async () => {
+        await encrypt();
+        await using(connect(cluster.addresses, { session, timeout: 50_000 }), async client => {
+          await client.set('/other', '0');
+          const [secret, first, second] = await Promise.all([
+            client.set('/app/password', 'hunter2'),
+            client.set('/other', '1'),
+            client.set('/other', '2'),
+          ]);
+          expect([second.rev, secret.rev]).to.eql([first.rev + 1, first.rev + 2]);
+        });
+      },
+    );
+
+  long.it('a write with a session of the caller keeps its place behind a secret', async () => {
+    await encrypt();
+    await using(reader(), async client => {
+      await client.set('/other', '0');
+      const { session } = await client.request('session', {});
+      await Promise.all([
+        client.set('/app/password', 'first'),
+        client.request('set', { key: '/app/password', value: 'second', session, seq: 1 }),
+      ]);
+      expect((await client.get('/app/password'))?.value).to.equal('second');
+    });
+  });
 
   describe('with hundreds of secrets to encrypt', () => {
     const secrets = (count: number) =>
@@ -236,7 +266,10 @@ describe('a client with encrypted values', function () {
         await using(connect(cluster.addresses, { timeout: 50_000 }), async client => {
           await client.set('/app/password', 'loads the package');
           const writes = Promise.all(secrets(1_500).map(({ key, value }) => client.set(key, value)));
-          const { rev } = await client.set('/other', '1', { signal: new AbortController().signal });
+          const { rev } = await client.remove(
+            { prefix: '/app/size' },
+            { signal: new AbortController().signal },
+          );
           const revs = (await writes).map(reply => reply.rev);
           expect(revs).to.eql(revs.toSorted((a, b) => a - b));
           expect(rev).to.be.below(Math.min(...revs));

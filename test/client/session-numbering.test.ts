@@ -13,15 +13,16 @@ long.describe(
     let openings: Call[];
     let sent: Call[];
     let rejected: Call[];
-    let held: Call | undefined;
 
     beforeEach(() => {
       [openings, sent, rejected] = [[], [], []];
       const owner = {
         submit: (call: Call) => openings.push(call),
-        holds: (call: Call) => call === held,
         dispatch: (call: Call) => sent.push(call),
-        rejectCall: (call: Call) => rejected.push(call),
+        rejectCall(call: Call) {
+          rejected.push(call);
+          call.cancel();
+        },
         needsOperator: ({ code }: { code: string }) => code === 'NOT_INITIALISED',
       };
       session = new Session(currentPlatform().clock, owner, undefined, { level: 4 });
@@ -35,17 +36,6 @@ long.describe(
 
     const settle = (call: Call) => call.succeed({ ok: true, rev: 1 }, '');
     const open = (id: unknown) => openings.shift()?.succeed({ ok: true, rev: 1, session: id, ttl: 60 }, '');
-
-    it('a held write has no number, and keeps back all writes but those that overtake it', () => {
-      const [first, second, third] = [write(), write(), write()];
-      held = first;
-      open(7);
-      session.advanceOutOfOrder(new Set([third]));
-      expect(sent).to.deep.equal([third]);
-      held = undefined;
-      session.advance();
-      expect([first, second, third].map(call => call.sessionStamp?.seq)).to.deep.equal([2, 3, 1]);
-    });
 
     it('waiting writes share one opening, and one that has ended meanwhile gets no number', () => {
       const [first, second] = [write(), write()];
