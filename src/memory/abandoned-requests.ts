@@ -6,6 +6,7 @@ import { hasFreeHeap, MIN_FREE_BYTES } from '../document/heap-room.ts';
 import type { Heap } from '../ports/memory.ts';
 import { failure } from '../wire/errors.ts';
 import { FULL_MEMORY_RATIO } from '../wire/limits.ts';
+import { MAX_IDLE_RUNTIME_BYTES } from './sizes.ts';
 
 export const TOO_MANY_ABANDONED = failure(
   'BUSY',
@@ -16,8 +17,6 @@ export const TOO_MANY_ABANDONED = failure(
 export const ABANDONED_CALL_BYTES = 8_192;
 /** The total decays, so that occasional cancellations never cause a measurement. */
 const HALF_LIFE_MS = 30_000;
-/** What a heap holds beyond its accounts once all modules are loaded. */
-const RUNTIME_BYTES = 20_000_000;
 /** While requests are rejected, measurements are this far apart, or the retries would keep the node collecting garbage. */
 const MEASUREMENT_INTERVAL_MS = 500;
 /** A heap that stays full for this long has another cause, which rejections do not cure. */
@@ -92,7 +91,7 @@ export class AbandonedRequests {
    */
   get #maxUsedBytes(): number {
     const { accounts, heap, chargedBytes } = this.#ledger;
-    const accountLimitBytes = chargedBytes + RUNTIME_BYTES + accounts.requests.maxBytes / 2;
+    const accountLimitBytes = chargedBytes + MAX_IDLE_RUNTIME_BYTES + accounts.requests.maxBytes / 2;
     const reservedBytes = accounts.removals.bytes + (this.#snapshot?.bytes ?? 0);
     const dataLimitBytes = FULL_MEMORY_RATIO * heap.capacityBytes - reservedBytes;
     return Math.min(Math.max(accountLimitBytes, dataLimitBytes), heap.capacityBytes - MIN_FREE_BYTES);

@@ -8,6 +8,7 @@ import { FULL_MEMORY_RATIO, LARGE_LIMITS, LIMITS } from '../wire/limits.ts';
 import type { Account, AccountName, Ledger } from './ledger.ts';
 import { PausedValidations } from './paused-validations.ts';
 import { PendingGrowth } from './pending-growth.ts';
+import { MAX_IDLE_RUNTIME_BYTES } from './sizes.ts';
 import { StoreReaders } from './store-readers.ts';
 
 /** The fraction of the heap that the state may use at its peak: during snapshots and the removal of all keys. */
@@ -64,8 +65,11 @@ export function snapshotLimitsOf({ heap }: Ledger): { stateBytes: number; storeB
 export class Headroom {
   /** Stops observing the heap. */
   readonly stop: () => void;
-  /** Whether this node is writing a snapshot. Unlike a backup, that ends without the help of a client. */
-  isWritingSnapshot = false;
+  /**
+   * The snapshot that this node is writing. Unlike a backup, it ends without the help of a client. It is urgent once the
+   * heap has run out, and no entry may then be applied until it is written.
+   */
+  snapshot: 'none' | 'writing' | 'urgent' = 'none';
   readonly pending = new PendingGrowth();
   readonly validations = new PausedValidations(() => this.maxValidations);
   readonly readers: StoreReaders;
@@ -90,7 +94,7 @@ export class Headroom {
   constructor(ledger: Ledger) {
     this.#ledger = ledger;
     this.#capacityBytes = ledger.heap.capacityBytes;
-    this.readers = new StoreReaders(ledger.heap, () => this.usedBytes);
+    this.readers = new StoreReaders(ledger.heap, () => this.#bytesWithoutCopies);
     const ratio = Math.max(MIN_CEILING_RATIO, 1 - MIN_SHARES_RATIO - WORKING_BYTES / this.#capacityBytes);
     this.#ceilingRatio = Math.min(MAX_CEILING_RATIO, ratio);
     this.stop = ledger.heap.observe(usedBytes => this.#onMeasured(usedBytes));
@@ -113,7 +117,8 @@ export class Headroom {
 
   /** Whether the snapshot that is being written keeps so much replaced data alive that a further write may not fit. */
   get mustAwaitSnapshot(): boolean {
-    return this.isWritingSnapshot && this.#freeBytesDuringSnapshot < MIN_SHARE_RATIO * this.#capacityBytes;
+    if (this.snapshot !== 'writing') return this.snapshot === 'urgent';
+    return this.#freeBytesDuringSnapshot < MIN_SHARE_RATIO * this.#capacityBytes;
   }
 
   /** What must stay free while entries are applied or a snapshot is loaded. */
@@ -255,6 +260,12 @@ export class Headroom {
   get usedBytes(): number {
     const { history, watchers, schemas } = this.#ledger.accounts;
     return this.#heldBytes + history.bytes + watchers.bytes + schemas.bytes;
+  }
+
+  /** For a while after a copy of the store is dropped, the measured runtime still includes it. */
+  get #bytesWithoutCopies(): number {
+    const excessRuntimeBytes = Math.max(0, this.#runtimeBytes - MAX_IDLE_RUNTIME_BYTES);
+    return this.usedBytes - this.#ledger.accounts.snapshots.bytes - excessRuntimeBytes;
   }
 
   get usage(): MemoryUsage {

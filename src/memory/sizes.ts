@@ -86,3 +86,6 @@ export function entryBytes(value: string): number {
 
 /** An upper bound for the heap size of a decoded log entry, per byte of its encoded record. */
 export const DECODED_TO_ENCODED_RATIO = 3;
+
+/** What a heap holds beyond its accounts once all modules are loaded. */
+export const MAX_IDLE_RUNTIME_BYTES = 20_000_000;

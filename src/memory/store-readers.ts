@@ -13,7 +13,7 @@ export class StoreReaders {
   readonly #listeners = new Set<() => void>();
   #initialBytes = 0;
 
-  /** `usedBytes` estimates the heap in use, without garbage. */
+  /** `usedBytes` estimates the heap in use, without garbage and without the copies of earlier readers. */
   constructor(heap: Heap, usedBytes: () => number) {
     this.#heap = heap;
     this.#usedBytes = usedBytes;

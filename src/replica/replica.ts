@@ -251,9 +251,10 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
 
     applier.add(ready.committed);
     const isChangingStore = applier.hasEntries || loader.isLoading;
+    const { memory } = this.#context;
     if (loader.isLoading) loader.runSlice();
-    else if (!compaction.isSnapshotUrgent) applier.runSlice();
-    if (isChangingStore) this.#context.memory.readers.notifyIfShort(this.#context.memory.workingBytes);
+    else if (memory.snapshot !== 'urgent') applier.runSlice();
+    if (isChangingStore) memory.readers.notifyIfShort(memory.workingBytes);
     if (time.hasExpiryBacklog) leaderEntries.propose();
 
     for (const read of ready.reads) reads.onReadIndex(read);

@@ -119,7 +119,6 @@ export class Compaction {
   #thresholdBytes: number;
   /** The newest snapshot is corrupt, so a new one is made even if nothing has changed. */
   #isSnapshotCorrupt = false;
-  #isSnapshotUrgent = false;
   #nextAttemptAt = Number.NEGATIVE_INFINITY;
   /** When a request was last served while a snapshot was being written. */
   #lastServedAt = Number.NEGATIVE_INFINITY;
@@ -151,11 +150,6 @@ export class Compaction {
     return Math.max(MIN_SNAPSHOT_INTERVAL_BYTES, normal, large, bytes / MAX_WRITE_AMPLIFICATION);
   }
 
-  /** Whether the heap has run out during a snapshot. No entry may then be applied until it is written. */
-  get isSnapshotUrgent(): boolean {
-    return this.#isSnapshotUrgent;
-  }
-
   /** Takes a snapshot now, and replies when it is durable. */
   requestSnapshot(responder: Responder): void {
     this.#queuedRequests.push(responder);
@@ -169,10 +163,10 @@ export class Compaction {
 
   /** Starts a snapshot if one is due or requested. `isServing`: this cycle applied writes or served reads. */
   afterReadyCycle(isServing: boolean): void {
-    if (isServing && this.#context.memory.isWritingSnapshot) this.#lastServedAt = this.#clock.now();
+    const isWriting = this.#context.memory.snapshot !== 'none';
+    if (isServing && isWriting) this.#lastServedAt = this.#clock.now();
     // A snapshot must not have a later term than the vote file, or the node could not start from it.
-    if (this.#context.memory.isWritingSnapshot || this.#state.isApplying || !this.#state.isVoteDurable)
-      return;
+    if (isWriting || this.#state.isApplying || !this.#state.isVoteDurable) return;
     const isDue =
       this.#entriesSinceSnapshot >= this.#limits.entries ||
       this.#bytesSinceSnapshot >= this.#thresholdBytes ||
@@ -205,19 +199,18 @@ export class Compaction {
     const tailStart = Math.max(index - this.#limits.tail, raftLog.firstCachedIndex - 1, raftLog.base.index);
     const base = this.#positionOf(Math.min(index, tailStart));
     const header = { ...this.#positionOf(index), configuration: this.#state.configurationAt(index), base };
-    this.#context.memory.isWritingSnapshot = true;
+    this.#context.memory.snapshot = 'writing';
     this.#entriesSinceSnapshot = 0;
     this.#bytesSinceSnapshot = 0;
     const startedAt = this.#clock.now();
     const frozen = new FrozenStore(this.#context.store);
     const onShortHeap = (): void => {
-      this.#isSnapshotUrgent = true;
+      this.#context.memory.snapshot = 'urgent';
     };
     this.#context.memory.readers.add(onShortHeap);
     const onWritten = (snapshotInfo: SnapshotInfo | undefined) => {
       this.#context.memory.readers.delete(onShortHeap);
-      this.#isSnapshotUrgent = false;
-      this.#context.memory.isWritingSnapshot = false;
+      this.#context.memory.snapshot = 'none';
       frozen.release();
       // The writes that have waited are checked before the next update of the accounts.
       this.#context.ledger.accounts.snapshots.set(pinnedBytes(this.#context.store));
@@ -233,7 +226,6 @@ export class Compaction {
 
   /** A snapshot yields to requests, until the old data that it keeps alive exceeds the free memory. */
   get #isThrottled(): boolean {
-    if (this.#isSnapshotUrgent) return false;
     const { memory, ledger } = this.#context;
     const isServing = this.#clock.now() - this.#lastServedAt < IDLE_THRESHOLD_MS;
     return isServing && ledger.accounts.snapshots.bytes < memory.reservableBytes && !memory.mustAwaitSnapshot;

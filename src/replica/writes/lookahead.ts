@@ -13,7 +13,7 @@ import type { Outcome } from '../../wire/reply.ts';
 import { isInFlight, NO_ENTRY } from '../cluster/leadership.ts';
 import type { ReplicaContext } from '../context.ts';
 
-type Context = Pick<ReplicaContext, 'store' | 'state' | 'scheduleReadyCycle'>;
+type Context = Pick<ReplicaContext, 'store' | 'state' | 'memory' | 'scheduleReadyCycle'>;
 
 /** What a dry run yields after each step. No other write should be proposed before the next step. */
 export const IN_DRY_RUN = Symbol('in a dry run');
@@ -46,7 +46,7 @@ interface Head {
  * So the result holds whatever happens to the leader, and no write has to wait for an earlier one to commit.
  *
  * The exception is an entry that removes many keys. The heap has a reserve for applying it once, but not on a copy at
- * the same time, so a dry run waits until the node itself has applied such an entry.
+ * the same time, so a dry run waits until the node itself has applied such an entry. It also waits for an urgent snapshot.
  */
 export class Lookahead {
   readonly #context: Context;
@@ -107,10 +107,10 @@ export class Lookahead {
     return isUnchanged ? result : undefined;
   }
 
-  /** Applies all proposed entries to the copy, and returns the resulting state; undefined if one of them is too long. */
+  /** Applies all proposed entries to the copy, and returns the resulting state; undefined if the heap has no room for that. */
   *#catchUp(): Work<Store | undefined> {
-    const { state, store } = this.#context;
-    while (!isInFlight(state, this.#longEntry)) {
+    const { state, store, memory } = this.#context;
+    while (!isInFlight(state, this.#longEntry) && memory.snapshot !== 'urgent') {
       const { term, lastApplied, log } = state;
       if (this.#head?.term !== term || this.#head.index < lastApplied) {
         const copy = copyOf(store, NO_HISTORY);

@@ -40,6 +40,18 @@ describe('the memory that a node has left', () => {
     memory = heap.memory;
   });
 
+  it('the copy of an earlier reader does not raise the limit for the next one', () => {
+    const limits: number[] = [];
+    Object.assign(heap, { exceeds: (bytes: number) => limits.push(bytes) === 0 });
+    heap.hold({ keys: 900 });
+    heap.report(990);
+    heap.hold({}, 60_000);
+    heap.report(990);
+    memory.readers.add(() => {});
+    memory.readers.notifyIfShort(50 * MB);
+    expect([memory.usage.runtime, ...limits]).to.eql([90 * MB, 950 * MB]);
+  });
+
   it('memory is full only once a measurement has confirmed it, and until 2% are free again', () => {
     heap.hold({ keys: 642 });
     expect(heap.measurements).to.have.length(0);

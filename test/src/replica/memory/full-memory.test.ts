@@ -65,7 +65,7 @@ describe('full memory', () => {
 
   it('a write waits while a snapshot and the queues to peers fill the heap', () => {
     const node = nodeWith(0, 0.84);
-    node.memory.isWritingSnapshot = true;
+    node.memory.snapshot = 'writing';
     expect(check(node, SET)).to.equal('ok');
     node.ledger.accounts.peers.set(0.1 * node.heap.capacityBytes);
     expect(check(node, SET)).to.equal('wait');

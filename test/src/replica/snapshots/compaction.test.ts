@@ -166,12 +166,12 @@ describe('the snapshots that a replica takes', () => {
     Object.assign(node.heap, { exceeds: () => true });
     node.cycle(1);
     node.cycle(1);
-    const stateOf = () => [node.compaction.isSnapshotUrgent, node.writes[0]?.pacing.pauseAfter(1)];
-    expect(stateOf()).to.deep.equal([false, 2]);
+    const stateOf = () => [node.memory.snapshot, node.writes[0]?.pacing.pauseAfter(1)];
+    expect(stateOf()).to.deep.equal(['writing', 2]);
     node.memory.readers.notifyIfShort(0);
-    expect(stateOf()).to.deep.equal([true, 0]);
+    expect(stateOf()).to.deep.equal(['urgent', 0]);
     node.finish();
-    expect(node.compaction.isSnapshotUrgent).to.equal(false);
+    expect(node.memory.snapshot).to.equal('none');
   });
 
   it('the log keeps a tail of cached entries before a snapshot', () => {

@@ -226,6 +226,16 @@ describe('the validation of a document at the end of the log', () => {
     expect({ rule, isOn: node.store.access.isOn }).to.eql({ rule: 'anyOf', isOn: true });
   });
 
+  it('a write waits while a snapshot has filled the heap, instead of applying entries to a copy', () => {
+    node.memory.snapshot = 'urgent';
+    const pauses: string[] = [];
+    const rule = ruleOf(remove('/p/b'), type => {
+      pauses.push(type);
+      node.memory.snapshot = 'none';
+    });
+    expect({ rule, pauses }).to.eql({ rule: 'valid', pauses: ['wait'] });
+  });
+
   it('the entries of an earlier term count for nothing once they are gone', () => {
     append(remove('/p/a'));
     expect(ruleOf(remove('/p/b'))).to.equal('anyOf');
