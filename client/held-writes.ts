@@ -18,7 +18,7 @@ export class HeldWrites {
   readonly #gate: WriteGate;
   readonly #onHeld: () => void;
   readonly #queue = new IndexedQueue<Call>();
-  /** Whether the queue may have writes to other keys, which later ones must not overtake. */
+  /** Whether the queue may have a write that needs no encryption. Such writes keep their order among themselves. */
   #isHoldingAll = false;
 
   constructor(gate: WriteGate, onHeld: () => void) {
@@ -40,8 +40,9 @@ export class HeldWrites {
     if (this.isEmpty) this.#isHoldingAll = false;
     const mustFollow =
       !this.isEmpty && call.isOrdered && (this.#isHoldingAll || gate.touchesEncryptedKeys(call));
-    if (!mustFollow && !gate.claim(call)) return false;
-    this.#isHoldingAll ||= !gate.arePrefixesKnown;
+    const isClaimed = gate.claim(call);
+    if (!mustFollow && !isClaimed) return false;
+    this.#isHoldingAll ||= !isClaimed || !gate.arePrefixesKnown;
     this.#queue.push(call);
     this.#onHeld();
     return true;

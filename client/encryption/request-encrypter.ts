@@ -80,17 +80,18 @@ export class RequestEncrypter {
   }
 
   /**
-   * The writes that need not wait behind the held ones: those to other keys, and urgent ones. Writes to other keys keep
-   * their order among themselves, also if one of them has been held because the prefixes were not known.
+   * The writes that need not wait behind the held ones: urgent ones, and those to other prefixes. The latter stop at
+   * the first write that waits although it needs no encryption, since such writes keep their order among themselves.
    */
   findOvertakers(queued: readonly Call[], now: number): ReadonlySet<Call> {
     if (!this.arePrefixesKnown) return new Set();
     const isHeld = (call: Call) => this.holds(call);
     const overtakers = findOvertakers(queued, isHeld, now);
     for (const call of queued) {
-      if (call.isSettled || !call.isOrdered || this.touchesEncryptedKeys(call)) continue;
-      if (isHeld(call)) break;
-      overtakers.add(call);
+      if (call.isSettled || !call.isOrdered || overtakers.has(call)) continue;
+      const touches = this.touchesEncryptedKeys(call);
+      if (!touches && !isHeld(call)) overtakers.add(call);
+      else if (!touches || (call.encryption === 'unchecked' && !isHeld(call))) break;
     }
     return overtakers;
   }

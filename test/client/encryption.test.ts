@@ -3,6 +3,7 @@ import { type AddressInfo, connect as connectSocket, createServer } from 'node:n
 import { expect } from 'chai';
 import { type Client, type ClientError, type ClientOptions, connect } from '../../client/client.ts';
 import { generateKeyPair } from '../../client/encryption/age.ts';
+import { Rng } from '../../sim/core/rng.ts';
 import { parseAddress } from '../../src/wire/address.ts';
 import { freeAddress } from '../../tools/shared/free-ports.ts';
 import { eventually } from '../shared/cluster.ts';
@@ -223,6 +224,54 @@ describe('a client with encrypted values', function () {
           ]);
           expect([second.rev, secret.rev]).to.eql([first.rev + 1, first.rev + 2]);
         });
+      },
+    );
+
+  for (const session of [true, false])
+    long.it(
+      `no write overtakes a removal that waits for a secret, ${session ? 'with' : 'without'} a session`,
+      async () => {
+        await encrypt('/app/db/');
+        await using(connect(cluster.addresses, { session, timeout: 50_000 }), async client => {
+          await client.set('/other', '0');
+          for (const options of [{}, { signal: new AbortController().signal }]) {
+            await Promise.all([
+              client.set('/app/db/password', 'hunter2'),
+              client.remove({ prefix: '/app/' }),
+              client.set('/app/port', '80', options),
+            ]);
+            expect((await client.get('/app/port'))?.value).to.equal('80');
+          }
+        });
+      },
+    );
+
+  for (const session of [true, false])
+    long.it(
+      `a random burst of writes has the result of their order, ${session ? 'with' : 'without'} a session`,
+      async () => {
+        await encrypt('/app/db/');
+        const keys = ['/app/db/password', '/app/db/user', '/app/db/a/password', '/app/port', '/other'];
+        for (let seed = 1; seed <= 30; seed += 1)
+          await using(connect(cluster.addresses, { session, identity, timeout: 50_000 }), async client => {
+            const rng = new Rng(seed);
+            await (rng.chance(0.5) ? client : cluster.client()).remove({ prefix: '/' });
+            const expected = new Map<string, string>();
+            const writes = Array.from({ length: 8 }, (_, index) => {
+              const options = rng.chance(0.2) ? { signal: new AbortController().signal } : {};
+              if (rng.chance(0.7)) {
+                const key = rng.pick(keys);
+                expected.set(key, `v${index}`);
+                return client.set(key, `v${index}`, options);
+              }
+              const prefix = rng.pick([...keys, '/app/', '/app/db/']);
+              for (const key of keys) if (key.startsWith(prefix)) expected.delete(key);
+              return client.remove({ prefix }, options);
+            });
+            await Promise.all(writes);
+            const values = await Promise.all(keys.map(async key => (await client.get(key)).value));
+            expect(values, `seed ${seed}`).to.eql(keys.map(key => expected.get(key) ?? null));
+          });
       },
     );
 

@@ -34,14 +34,14 @@ describe('the writes that are held for encryption', () => {
     return keys;
   }
 
-  it('only writes under an encrypting prefix wait behind a secret, and leave in order', () => {
+  it('a write under an encrypting prefix waits behind a secret, and all later ones behind that', () => {
     expect(held.hold(write('/app/size'))).to.equal(false);
     holdSecret();
-    expect(['/other', '/app/size'].map(key => held.hold(write(key)))).to.eql([false, true]);
+    expect(['/other', '/app/size', '/later'].map(key => held.hold(write(key)))).to.eql([false, true, true]);
     expect(releasedKeys()).to.eql([]);
     unencrypted.clear();
     held.release(() => false);
-    expect(releasedKeys()).to.eql(['/app/password', '/app/size']);
+    expect(releasedKeys()).to.eql(['/app/password', '/app/size', '/later']);
   });
 
   it('all writes wait behind one that was held before the prefixes were known', () => {
