@@ -1,3 +1,4 @@
+import { hasFreeHeap } from '../../document/heap-room.ts';
 import type { StoreReaders } from '../../memory/store-readers.ts';
 import { clientOriginOf, Notification, type Responder } from '../../ports/requests.ts';
 import type { SnapshotStream } from '../../ports/storage.ts';
@@ -11,6 +12,10 @@ import type { ReplicaContext } from '../context.ts';
 
 const BACKPRESSURE_POLL_MS = 10;
 
+/** No account charges the objects of a backup, so beyond this many a further one needs free heap. */
+const ALWAYS_FITTING_BACKUPS = 16;
+
+const TOO_MANY = failure('BUSY', 'this node has no memory for another backup; let those in progress finish');
 const FELL_BEHIND = failure('BUSY', 'this node fell behind, and is loading a snapshot; back up again');
 const NO_MEMORY = failure(
   'BUSY',
@@ -42,7 +47,11 @@ export function streamBackup(
   context: Context & Pick<ReplicaContext, 'state' | 'store' | 'storage' | 'memory'>,
   responder: Responder,
 ): void {
-  const { state, store, storage } = context;
+  const { state, store, storage, memory } = context;
+  if (store.pins.size >= ALWAYS_FITTING_BACKUPS && !hasFreeHeap(memory.workingBytes)) {
+    responder.reply(failed(TOO_MANY));
+    return;
+  }
   const { log, lastApplied: index } = state;
   const position = { index, term: log.termAt(index) ?? 0 };
   const header = { ...position, configuration: state.configurationAt(index), base: position };
@@ -55,7 +64,7 @@ export function streamBackup(
   // restores them keeps the level of the state, and then refuses to start a node on it.
   const format = Math.min(copy.level, LEVEL_OF_RECORD_FORMAT);
   const text = storage.snapshots.openStream({ ...header, format }, frozen.records(true));
-  sendBackup({ text, ...reply }, responder, context, sourceOf(frozen, context.memory.readers));
+  sendBackup({ text, ...reply }, responder, context, sourceOf(frozen, memory.readers));
 }
 
 function sourceOf(frozen: FrozenStore, readers: StoreReaders): Source {

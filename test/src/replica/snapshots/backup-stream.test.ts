@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { SnapshotSource } from '../../../../src/disk/snapshot-format.ts';
+import { setRoomMaker } from '../../../../src/document/heap-room.ts';
 import type { SnapshotHeader } from '../../../../src/ports/storage.ts';
 import { Scheduler } from '../../../../src/replica/scheduler.ts';
 import { sendBackup, streamBackup } from '../../../../src/replica/snapshots/backup.ts';
@@ -97,6 +98,24 @@ describe('streaming a backup', () => {
     node.memory.readers.notifyIfShort(0);
     node.clock.advance(10);
     expect([call.result, node.store.pins.size]).to.deep.equal(['BUSY', 0]);
+  });
+
+  it('a short heap has room for only 16 backups at once', () => {
+    const node = new FakeNode();
+    Object.assign(node.storage, { snapshots: { openStream: () => ({ read: () => 'line' }) } });
+    client.capacity = 1;
+    const start = () => {
+      const call = new Call({ client });
+      streamBackup(node.context, call);
+      return call.result;
+    };
+    setRoomMaker(() => false);
+    try {
+      expect(Array.from({ length: 17 }, start)).to.deep.equal([...Array(16).fill('pending'), 'BUSY']);
+    } finally {
+      setRoomMaker(() => true);
+    }
+    expect(start()).to.equal('pending');
   });
 
   it('the first line of a backup states a format that 0.5.0 accepts, and the second the level of its content', () => {
