@@ -52,6 +52,8 @@ export interface Gate {
   onProposed?(write: PendingWrite, command: Command, index: number): void;
   /** Called for every entry that this node applies. */
   onApplied?(index: number): void;
+  /** Called once this node no longer leads. It may next load a snapshot, for which no copy of the store may remain. */
+  onSteppedDown?(): void;
 }
 
 /** The first verdict that stops a write. If all gates pass it, the verdict has the fields of them all. */

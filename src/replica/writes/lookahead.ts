@@ -74,6 +74,10 @@ export class Lookahead {
     this.#writeCount += 1;
   }
 
+  dropCopy(): void {
+    this.#head = undefined;
+  }
+
   onApplied(index: number): void {
     if (this.#head !== undefined && index >= this.#head.expiresAt) this.#head = undefined;
     if (index === this.#longEntry.index) this.#context.scheduleReadyCycle();

@@ -33,6 +33,10 @@ export class PolicyGates implements Gate {
     for (const gate of this.#gates) gate.onProposed?.(write, command, index);
   }
 
+  onSteppedDown(): void {
+    for (const gate of this.#gates) gate.onSteppedDown?.();
+  }
+
   onApplied(index: number): void {
     this.#ruleChanges.onApplied(index);
     for (const gate of this.#gates) gate.onApplied?.(index);

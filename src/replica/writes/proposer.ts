@@ -179,6 +179,10 @@ export class Proposer {
     batch.accepted.push({ index, term, responder, until, size, loggedAt: this.#queue.sweptAt });
   }
 
+  onSteppedDown(): void {
+    for (const gate of this.#gates) gate.onSteppedDown?.();
+  }
+
   onApplied(entry: Position, outcome: Outcome | undefined): void {
     for (const gate of this.#applyingGates) gate.onApplied?.(entry.index);
     this.logged.onApplied(entry, outcome);

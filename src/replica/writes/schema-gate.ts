@@ -33,7 +33,7 @@ interface Unfinished {
 export class SchemaGate implements Gate {
   readonly #context: Context;
   readonly #validator: WriteValidator;
-  readonly #unfinished = new WeakMap<WriteRequest, Unfinished>();
+  #unfinished = new WeakMap<WriteRequest, Unfinished>();
   /** How many writes under each schema have been checked. Each of them may have changed its document. */
   readonly #verdictCounts = new WeakMap<Policy, number>();
   /** The schemas under which a write was deferred in this cycle. */
@@ -132,6 +132,11 @@ export class SchemaGate implements Gate {
 
   onProposed({ request }: PendingWrite, _command: Command, index: number): void {
     this.#validator.onProposed(request, index);
+  }
+
+  onSteppedDown(): void {
+    this.#unfinished = new WeakMap();
+    this.#validator.onSteppedDown();
   }
 
   onApplied(index: number): void {

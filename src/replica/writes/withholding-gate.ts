@@ -54,6 +54,10 @@ export class WithholdingGate implements Gate {
       this.#withheld.set(retryIdOf(request), { term: this.#context.state.term, index });
   }
 
+  onSteppedDown(): void {
+    this.#schemas.onSteppedDown();
+  }
+
   onApplied(index: number): void {
     this.#schemas.onApplied(index);
     if (this.#withheld.size === 0) return;

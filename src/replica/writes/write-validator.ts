@@ -101,6 +101,10 @@ export class WriteValidator {
     if (writesOutline(request)) this.#outlineChange = { term: this.#context.state.term, index };
   }
 
+  onSteppedDown(): void {
+    this.#lookahead.dropCopy();
+  }
+
   onApplied(index: number): void {
     this.#lookahead.onApplied(index);
   }

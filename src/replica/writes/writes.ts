@@ -127,6 +127,7 @@ export class Writes {
   /** Routes the writes that were waiting for a leader. */
   onLeaderChange(): void {
     const { leader, role } = this.#context.state;
+    if (role !== 'leader') this.#proposer.onSteppedDown();
     if (leader === null) return;
     if (role === 'leader') this.#proposer.logged.failTruncated();
     for (const write of this.#awaitingLeader.splice(0)) this.#route(write);

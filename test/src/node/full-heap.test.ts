@@ -6,7 +6,7 @@ import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { Rng } from '../../../sim/core/rng.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
-import { eventually, startCluster } from '../../shared/cluster.ts';
+import { addVoters, connectedLeader, eventually, startCluster } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 
 const SEED = Number(process.env.SEED ?? 1);
@@ -222,6 +222,37 @@ long.describe('a node whose memory fills up', function () {
       undefined,
     );
     await snapshot;
+  });
+
+  it('a deposed leader loads a snapshot, although it has validated a write that never committed', async () => {
+    await start(128, 3, ['--election-timeout', '2000']);
+    await accept({ op: 'set-policy', prefix: '/app/', schema: { type: 'object', required: ['name'] } });
+    await accept(set('/app/name', 'a'));
+    expect(await write(64, index => set(`/k/${index}`, 'x'.repeat(1_000_000)))).to.equal(undefined);
+    await addVoters(cluster.nodes, LineClient.request);
+    const leader = cluster.node(await connectedLeader(cluster));
+    const followers = cluster.nodes.filter(node => node !== leader);
+    await Promise.all(followers.map(node => node.kill()));
+    await LineClient.request(leader.address, { ...set('/app/port', '80'), timeout: 300 });
+    leader.pause();
+    await Promise.all(followers.map(node => node.start()));
+    const client = await LineClient.connect(followers[0]?.address ?? '');
+    const request = (fields: object) => client.request({ ...fields, timeout: TIMEOUT_MS }, TIMEOUT_MS);
+    await eventually('a new leader commits', async () => (await request(set('/x', ''))).ok, TIMEOUT_MS);
+    for (let count = 0; count < 1_500; count += 1) await request(set('/x', ''));
+    // The log is kept since the previous snapshot.
+    for (const { id } of [...followers, ...followers]) {
+      await request(set('/x', ''));
+      expect((await send({ op: 'snapshot' }, id)).ok).to.equal(true);
+    }
+    const { rev } = await request(set('/x', ''));
+    await client.close();
+    leader.resume();
+    await eventually(
+      'it has caught up',
+      async () => (await send({ op: 'status' }, leader.id)).rev === rev,
+      TIMEOUT_MS,
+    );
   });
 
   it('a long history yields to writes, and keeps the memory that is left', async () => {
