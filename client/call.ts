@@ -49,6 +49,11 @@ function traitsOf(op: string): OpTraits {
 /** The fields of a request, as in the protocol. Undefined fields are omitted. */
 export type Fields = Readonly<Record<string, unknown>>;
 
+/** The conditions or operations in a field, which may be one object or a list. */
+export function objectsIn(field: unknown): Fields[] {
+  return [field].flat().filter(item => typeof item === 'object' && item !== null) as Fields[];
+}
+
 /** The reply to an operation, as applications see it. A newer node may have operations that this version lacks. */
 export type ReplyTo<Op extends string> = Op extends OpName ? ReplyOf<Op, number> : Success;
 

@@ -262,7 +262,8 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
   #serveHeldWrites(): void {
     const [heldWrites, session, encrypter] = [this.heldWrites, this.#session, this.#encrypter];
     if (heldWrites?.isEmpty !== false || session === undefined || encrypter === undefined) return;
-    const overtakers = encrypter.findOvertakers([...heldWrites.values()], this.#clock.now());
+    const queued = heldWrites.isBlocked ? [...heldWrites.values()] : [];
+    const overtakers = encrypter.findOvertakers(queued, this.#clock.now());
     if (overtakers.size > 0)
       heldWrites.removeIf(call => overtakers.has(call) && session.dispatchIfReady(call));
     this.#startEncryption();

@@ -1,6 +1,5 @@
 import type { Fields } from '../call.ts';
 import type { Reply } from '../link.ts';
-import { isInRange, type KeyRange } from '../recipes/key-ranges.ts';
 import { valueFieldsOf } from './value-fields.ts';
 
 /** From this stage on, a cluster has policies. */
@@ -73,11 +72,6 @@ export class EncryptedPrefixes {
 
   covers(key: string): boolean {
     return this.#knowledge !== 'known' || this.prefixOf(key) !== undefined;
-  }
-
-  /** Whether a range may have a key that `covers`. */
-  overlaps(range: KeyRange): boolean {
-    return this.covers(range.key) || [...this.#prefixes].some(prefix => isInRange(prefix, range));
   }
 
   /** Whether a request has a value that may need encryption. */

@@ -9,7 +9,7 @@ import { CONCURRENT_VALUES, encryptRequest, violationError } from './encrypt-req
 import { EncryptedPrefixes } from './encrypted-prefixes.ts';
 import { distinctPolicies, PolicyLoader } from './policy-loader.ts';
 import { valueFieldsOf } from './value-fields.ts';
-import { findOvertakers, rangesOf } from './write-order.ts';
+import { findOvertakers } from './write-order.ts';
 
 interface Rules {
   readonly policies: readonly ListedPolicy[];
@@ -30,8 +30,7 @@ export class RequestEncrypter {
   #isLoading = false;
   /** The calls of all batches that have yet to be encrypted. */
   readonly #batchedCalls = new Set<Call>();
-  /** Caches `touchesEncryptedKeys`, which each flush asks of all waiting writes. */
-  readonly #touchingCalls = new WeakSet<Call>();
+  readonly #blindlyHeldCalls = new WeakSet<Call>();
   #encryptingBatchCount = 0;
   /** The time spent on encryption that `takeWorkMs` has yet to return, as of `#countedAt`. */
   #workMs = 0;
@@ -62,38 +61,22 @@ export class RequestEncrypter {
     return this.prefixes.concerns(call.op, call.fields);
   }
 
-  get arePrefixesKnown(): boolean {
-    return this.prefixes.knowledge === 'known';
-  }
-
+  /** Like `holds`, but the call is then checked even if the prefixes turn out not to concern it. */
   claim(call: Call): boolean {
     if (!this.holds(call)) return false;
-    if (call.encryption === 'unchecked') call.encryption = 'claimed';
+    if (call.encryption !== 'unchecked') return true;
+    call.encryption = 'claimed';
+    if (this.prefixes.knowledge !== 'known') this.#blindlyHeldCalls.add(call);
     return true;
   }
 
-  touchesEncryptedKeys(call: Call): boolean {
-    if (!this.arePrefixesKnown || this.#touchingCalls.has(call)) return true;
-    const touches = rangesOf(call).some(range => this.prefixes.overlaps(range));
-    if (touches) this.#touchingCalls.add(call);
-    return touches;
+  isHeldBlindly(call: Call): boolean {
+    return this.#blindlyHeldCalls.has(call);
   }
 
-  /**
-   * The writes that need not wait behind the held ones: urgent ones, and those to other prefixes. The latter stop at
-   * the first write that waits although it needs no encryption, since such writes keep their order among themselves.
-   */
+  /** Until the prefixes are known, any write may turn out to need no encryption, so all keep their place. */
   findOvertakers(queued: readonly Call[], now: number): ReadonlySet<Call> {
-    if (!this.arePrefixesKnown) return new Set();
-    const isHeld = (call: Call) => this.holds(call);
-    const overtakers = findOvertakers(queued, isHeld, now);
-    for (const call of queued) {
-      if (call.isSettled || !call.isOrdered || overtakers.has(call)) continue;
-      const touches = this.touchesEncryptedKeys(call);
-      if (!touches && !isHeld(call)) overtakers.add(call);
-      else if (!touches || (call.encryption === 'unchecked' && !isHeld(call))) break;
-    }
-    return overtakers;
+    return this.prefixes.knowledge === 'known' ? findOvertakers(queued, this, now) : new Set();
   }
 
   /** Under an encrypting prefix, a request that is too long has the same error before and after its encryption. */
@@ -135,7 +118,7 @@ export class RequestEncrypter {
     for (const call of queued) {
       if (call.isSettled) continue;
       if (isPolicyChange(call)) break;
-      if (!this.isInBatch(call) && this.holds(call)) batch.push(call);
+      if (!this.isInBatch(call) && this.claim(call)) batch.push(call);
     }
     if (batch.length === 0) return;
     for (const call of batch) this.#batchedCalls.add(call);

@@ -1,4 +1,4 @@
-import type { Fields } from '../call.ts';
+import { type Fields, objectsIn } from '../call.ts';
 
 /** A value in a request: one to store or validate, or one that a condition compares. */
 export interface ValueField {
@@ -31,8 +31,4 @@ export function withValues(fields: Fields, values: ReadonlyMap<Fields, string>):
     if (Array.isArray(steps)) copy[branch] = steps.map(step => step && withValues(step, values));
   }
   return copy;
-}
-
-export function objectsIn(field: unknown): Fields[] {
-  return [field].flat().filter(item => typeof item === 'object' && item !== null) as Fields[];
 }

@@ -8,22 +8,22 @@ const write = (key: string) =>
 
 describe('the writes that are held for encryption', () => {
   let unencrypted: Set<Call>;
-  let gate: { arePrefixesKnown: boolean };
+  let blindlyHeld: Set<Call>;
   let held: HeldWrites;
 
   beforeEach(() => {
     unencrypted = new Set();
-    const methods = {
+    blindlyHeld = new Set();
+    const gate = {
       claim: (call: Call) => unencrypted.has(call),
-      touchesEncryptedKeys: ({ fields }: Call) => String(fields.key).startsWith('/app/'),
+      isHeldBlindly: (call: Call) => blindlyHeld.has(call),
     };
-    const newGate = { ...methods, arePrefixesKnown: true };
-    gate = newGate;
-    held = new HeldWrites(newGate, () => {});
+    held = new HeldWrites(gate, () => {});
   });
 
-  function holdSecret(): void {
-    const secret = write('/app/password');
+  function holdSecret({ key = '/app/password', isBlind = false } = {}): void {
+    const secret = write(key);
+    if (isBlind) blindlyHeld.add(secret);
     unencrypted.add(secret);
     expect(held.hold(secret)).to.equal(true);
   }
@@ -34,20 +34,19 @@ describe('the writes that are held for encryption', () => {
     return keys;
   }
 
-  it('a write under an encrypting prefix waits behind a secret, and all later ones behind that', () => {
-    expect(held.hold(write('/app/size'))).to.equal(false);
+  it('a plain write waits only while it conflicts with a waiting one, and they leave in order', () => {
     holdSecret();
-    expect(['/other', '/app/size', '/later'].map(key => held.hold(write(key)))).to.eql([false, true, true]);
+    expect(['/app/size', '/app/password'].map(key => held.hold(write(key)))).to.eql([false, true]);
     expect(releasedKeys()).to.eql([]);
     unencrypted.clear();
+    holdSecret({ key: '/app/token' });
     held.release(() => false);
-    expect(releasedKeys()).to.eql(['/app/password', '/app/size', '/later']);
+    expect(releasedKeys()).to.eql(['/app/password', '/app/password']);
+    expect(held.hold(write('/app/password'))).to.equal(false);
   });
 
   it('all writes wait behind one that was held before the prefixes were known', () => {
-    gate.arePrefixesKnown = false;
-    holdSecret();
-    gate.arePrefixesKnown = true;
+    holdSecret({ isBlind: true });
     expect(held.hold(write('/other'))).to.equal(true);
     unencrypted.clear();
     releasedKeys();

@@ -7,37 +7,43 @@ const TIMEOUT_MS = 1_000;
 const SECRET = { op: 'set', key: '/app/password', is: 'held' };
 const URGENT = { op: 'set', key: '/urgent', hasSignal: true };
 const PLAIN = { op: 'set', key: '/plain' };
+const ENCRYPTED = { op: 'set', key: '/app/token', is: 'encrypted' };
 
-/** The positions of the requests that may overtake. `is` marks those that are held. */
+/** The positions of the requests that may overtake. `is` says whether one is held, held blindly or encrypted. */
 function overtakersOf(requests: readonly Fields[], now = 0): number[] {
-  const calls = requests.map(({ op, hasSignal = false, is: _, ...fields }) =>
+  const calls = requests.map(({ op, hasSignal = false, is, ...fields }) =>
     Object.assign(new Call({ now: () => 0 } as Clock, { op: String(op), fields, timeout: TIMEOUT_MS }), {
       hasSignal,
+      encryption: is === 'encrypted' ? 'checked' : 'unchecked',
     }),
   ) as Call[];
-  const isHeld = (call: Call) => requests[calls.indexOf(call)]?.is === 'held';
-  return [...findOvertakers(calls, isHeld, now)].map(call => calls.indexOf(call));
+  const stateOf = (call: Call) => requests[calls.indexOf(call)]?.is;
+  const gate = {
+    holds: (call: Call) => stateOf(call) === 'held' || stateOf(call) === 'blind',
+    isHeldBlindly: (call: Call) => stateOf(call) === 'blind',
+  };
+  return [...findOvertakers(calls, gate, now)].map(call => calls.indexOf(call));
 }
 
 describe('writes behind one that is being encrypted', () => {
-  it('keep their place until half of their timeout has passed', () => {
-    expect(overtakersOf([SECRET, PLAIN], TIMEOUT_MS / 2 - 1)).to.eql([]);
-    expect(overtakersOf([SECRET, PLAIN], TIMEOUT_MS / 2)).to.eql([1]);
+  it('overtake at once if they are plain, unless the held one may be plain too', () => {
+    expect(overtakersOf([SECRET, PLAIN, ENCRYPTED])).to.eql([1]);
+    expect(overtakersOf([{ ...SECRET, is: 'blind' }, PLAIN])).to.eql([]);
+    expect(overtakersOf([{ ...SECRET, is: 'blind' }, PLAIN, URGENT])).to.eql([1, 2]);
   });
 
-  it('overtake at once if they have a signal or concern a lease', () => {
+  it('keep their place until half of their timeout has passed, if they are encrypted', () => {
+    expect(overtakersOf([SECRET, ENCRYPTED], TIMEOUT_MS / 2 - 1)).to.eql([]);
+    expect(overtakersOf([SECRET, ENCRYPTED], TIMEOUT_MS / 2)).to.eql([1]);
+  });
+
+  it('overtake at once if they have a signal or a lease', () => {
     for (const request of [
-      URGENT,
-      { ...PLAIN, lease: 7 },
-      { op: 'txn', else: [{ ...PLAIN, lease: 7 }] },
-      { op: 'grant', ttl: 2 },
-      { op: 'revoke', lease: 7 },
+      { ...ENCRYPTED, hasSignal: true },
+      { ...ENCRYPTED, lease: 7 },
+      { op: 'txn', else: [{ ...ENCRYPTED, lease: 7 }], is: 'encrypted' },
     ])
       expect(overtakersOf([SECRET, request]), JSON.stringify(request)).to.eql([1]);
-  });
-
-  it('overtake together, in their order', () => {
-    expect(overtakersOf([SECRET, PLAIN, URGENT])).to.eql([1, 2]);
   });
 
   it('never overtake a write to the same key, range or lease', () => {
