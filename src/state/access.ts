@@ -158,6 +158,10 @@ export class Access {
     return this.#roles.size > 0;
   }
 
+  role(name: string): AccessRole | undefined {
+    return this.#roles.get(name);
+  }
+
   user(name: string): User | undefined {
     return this.#users.get(name);
   }

@@ -5,7 +5,7 @@ import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { LeaseId } from '../wire/fields.ts';
 import { isLargeValue } from '../wire/fields.ts';
 import type { Outcome } from '../wire/reply.ts';
-import type { AccessPermissions, User } from './access.ts';
+import type { Access, AccessPermissions, User } from './access.ts';
 import { AccessLog } from './access-log.ts';
 import { FutureFormatError, MAX_FEATURE_LEVEL } from './command-levels.ts';
 import { type Attribution, type KeyEvent, UNATTRIBUTED, UNBOUNDED_HISTORY } from './history.ts';
@@ -132,11 +132,16 @@ interface HistoryHeader {
   readonly access?: Pick<AccessLog, 'rights' | 'logins'>;
 }
 
+function keptIfEqual<Account>(kept: Account | undefined, loaded: Account): Account {
+  return kept !== undefined && JSON.stringify(kept) === JSON.stringify(loaded) ? kept : loaded;
+}
+
 /** Rebuilds a store from the records of `serializeStore`. Throws at the first malformed record. */
 export class ImageReader {
   readonly #store = new Store(undefined, UNBOUNDED_HISTORY);
   readonly #keptVersions = new KeptVersionsReader(this.#store.versions);
   readonly #maxBytes: number;
+  readonly #keptAccess: Access | undefined;
   #header: ImageHeader | undefined;
   /** The revision that is being read. */
   #revision: KeyEvent[] | undefined;
@@ -151,9 +156,11 @@ export class ImageReader {
 
   /**
    * The oldest revisions are dropped while the store exceeds `maxBytes`, since the node that wrote the snapshot may have
-   * had more memory. The caller can set the bounds of the history later.
+   * had more memory. The caller can set the bounds of the history later. The users and roles of `keptAccess` stay in memory
+   * during the load, so those that have not changed are shared.
    */
-  constructor(maxBytes = Number.POSITIVE_INFINITY) {
+  constructor(maxBytes = Number.POSITIVE_INFINITY, keptAccess?: Access) {
+    this.#keptAccess = keptAccess;
     this.#maxBytes = maxBytes;
   }
 
@@ -220,12 +227,12 @@ export class ImageReader {
       }
       case 'role': {
         const { name: role, ...permissions } = content as { name: string } & AccessPermissions;
-        access.restoreRole(role, permissions);
+        access.restoreRole(role, keptIfEqual(this.#keptAccess?.role(role), permissions));
         return;
       }
       case 'user': {
         const { name: user, ...account } = content as { name: string } & User;
-        access.restoreUser(user, account);
+        access.restoreUser(user, keptIfEqual(this.#keptAccess?.user(user), account));
         return;
       }
       case 'policy': {

@@ -32,7 +32,7 @@ export class SnapshotLoader {
   start(snapshot: Position): void {
     const { store, state, storage } = this.#context;
     this.stop();
-    this.#loading = { index: snapshot.index, steps: storage.snapshots.load(snapshot) };
+    this.#loading = { index: snapshot.index, steps: storage.snapshots.load(snapshot, store) };
     store.clear();
     state.lastApplied = 0;
     this.#listener.onLoading(snapshot.index);
