@@ -52,7 +52,9 @@ export class HeldWrites {
   }
 
   #mustFollow(call: Call): boolean {
-    return !this.isEmpty && call.isOrdered && (this.#isHoldingAll || this.#conflicts.conflictsWith(call));
+    if (this.isEmpty || !call.isOrdered) return false;
+    // A write may have been encrypted while it waited for the session.
+    return this.#isHoldingAll || call.encryption !== 'unchecked' || this.#conflicts.conflictsWith(call);
   }
 
   /** Removes writes from the front, until one needs encryption or `send` returns false. */

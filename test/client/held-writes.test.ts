@@ -45,6 +45,11 @@ describe('the writes that are held for encryption', () => {
     expect(held.hold(write('/app/password'))).to.equal(false);
   });
 
+  it('a secret that is already encrypted waits behind an earlier one', () => {
+    holdSecret();
+    expect(held.hold(Object.assign(write('/app/token'), { encryption: 'checked' }))).to.equal(true);
+  });
+
   it('all writes wait behind one that was held before the prefixes were known', () => {
     holdSecret({ isBlind: true });
     expect(held.hold(write('/other'))).to.equal(true);
