@@ -79,7 +79,7 @@ function writePackage(root, directory) {
     // The source maps are larger than everything else, and are in the package `raftline`.
     const built = readFileSync(join(root, file), 'utf8').replace(/^\/\/# sourceMappingURL=.*\n?/m, '');
     // Editors show the comments of the declarations, so those of the code are left out. Names stay, for stack traces.
-    const text = file.endsWith('.js') ? transformSync(built, COMPACT).code : built;
+    const text = file.endsWith('.js') ? transformSync(built, COMPACT).code : withoutHelpTypes(built);
     writeFileSync(join(directory, file), /\.c?js$/.test(file) ? hideOptionalImports(text) : text);
   }
   // The client only loads the definitions. Their comments, which are most of the file, are in the package `raftline`.
@@ -90,6 +90,14 @@ function writePackage(root, directory) {
   const manifest = manifestOf(JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')), code);
   writeFileSync(join(directory, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`);
   return manifest;
+}
+
+/**
+ * The declarations of the operation table repeat each help text as a literal type, which nothing uses.
+ * @param {string} declarations
+ */
+function withoutHelpTypes(declarations) {
+  return declarations.replace(/^( *readonly (?:about|example)): ['"].*;$/gm, '$1: string;');
 }
 
 /**
