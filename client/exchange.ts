@@ -3,7 +3,7 @@ import type { Platform } from '../src/ports/platform.ts';
 import type { Address } from '../src/wire/address.ts';
 import { AddressList, type Lookup } from './addresses.ts';
 import { backoffMs } from './backoff.ts';
-import type { Call, Fields } from './call.ts';
+import { Call, type Fields } from './call.ts';
 import type { ClusterConflict } from './cluster-check.ts';
 import { type ClusterId, ClusterIdentity, type ClusterVerdict } from './cluster-identity.ts';
 import type { RequestEncrypter } from './encryption/request-encrypter.ts';
@@ -245,12 +245,18 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
   #flush(): void {
     if (this.#lifecycle.is === 'closed') return;
     this.#serveHeldWrites();
-    if (this.#outbox.isEmpty) return;
+    const needsStatus = this.heldWrites?.isEmpty === false && this.#lacksStatus;
+    if (this.#outbox.isEmpty && !needsStatus) return;
     const connection = this.#connection;
     if (connection.is === 'linked') {
       const { link } = connection;
       if (link.isOpen && this.#verifier.admitQueuedCalls(link)) this.#sendTo(link);
     } else if (connection.is === 'none' && this.#clock.now() >= connection.dialAt) this.#connect();
+  }
+
+  /** Until a node has sent its status, no value is known to need no encryption. */
+  get #lacksStatus(): boolean {
+    return this.#encrypter?.prefixes.knowledge === 'pending';
   }
 
   #sendTo(link: Link): void {
@@ -612,6 +618,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
       // Nobody needs a late reply to an overdue or internal call. One to a watch would open it on the old connection.
       if (isOverdue || call.isInternal || call.op === 'watch') link.inFlight.delete(id);
       else link.inFlight.markResent(id, call);
+      if (call.op === 'status' && call.isInternal && this.#lacksStatus) this.#acceptLateStatus(link, id);
       if (!call.isSafe) call.unansweredBy = link.name;
       this.#verifier.handleUnanswered(call);
       if (isOverdue) call.fail(timeoutError(call, link.name));
@@ -619,6 +626,14 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
     }
     link.inFlight.pruneResent(now);
     this.#closeLinkIfIdle(link);
+  }
+
+  /** A slow node may still open the session, and the first write should not then have to wait for another probe. */
+  #acceptLateStatus(link: Link, id: number): void {
+    const [next] = link.inFlight.values();
+    if (next?.op !== 'session') return;
+    const request = { op: 'status', fields: {}, timeout: this.#silenceTimeoutFor(next), isInternal: true };
+    link.inFlight.markResent(id, new Call(this.#clock, request, status => this.onStatus(status as Reply)));
   }
 
   /** How many milliseconds the node may stay silent before the request is resent. */
